@@ -18,5 +18,4 @@ spec:
       - {setWeight: 10, pause: 300}
   rollback:
     mode: Automatic
-    scope: Fleet                  # roll back every updated cluster
     maxConcurrency: 50%

@@ -93,8 +93,8 @@ pub use v1alpha1::payload::substitution::{
 pub use v1alpha1::payload::{Content, FullPayload, OnNewRevision, Payload, Revision};
 pub use v1alpha1::policy::*;
 pub use v1alpha1::rollout::{
-    ClusterScopeRollout, ClusterScopeRolloutSpec, Dependency, FailureTolerance, Rollback, RollbackMode, RollbackScope,
-    RolloutStrategy, RolloutStrategySpec, StrategyReference, WaveOrder, spec_hash,
+    ClusterScopeRollout, ClusterScopeRolloutSpec, Dependency, Rollback, RollbackMode, RolloutStrategy,
+    RolloutStrategySpec, StrategyReference, WaveOrder, spec_hash,
 };
 pub use v1alpha1::scopes::{KINDS_RESOURCE, NAMESPACES_RESOURCE, Scopes};
 pub use v1alpha1::selector::{ClusterSelector, SelectorOperator, SelectorRequirement};

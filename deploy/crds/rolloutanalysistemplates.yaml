@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+4f55fbeb
+    rollout.example.com/release: 0.1.0+78566e40
   name: rolloutanalysistemplates.rollout.example.com
 spec:
   group: rollout.example.com
@@ -454,7 +454,7 @@ spec:
                       (http unless the port is 443), a lowercase host name or IPv4 address, and an optional port, path and query
                       parameters. A trailing /api/v1/query is ignored. For credentials or headers, use a source. Its origin (scheme, host and port) must be
                       listed in gates.allowedPrometheusOrigins of the controller's configuration, which is empty by default; otherwise
-                      the run waits (reason AddressNotAllowed). Queries are sent without credentials, and redirects are not followed.
+                      the run waits (reason SourceNotAllowed). Queries are sent without credentials, and redirects are not followed.
                     maxLength: 512
                     minLength: 1
                     nullable: true

@@ -314,11 +314,6 @@ impl Playground {
         &self.ca
     }
 
-    /// Returns the path of the controller binary, for running its subcommands.
-    pub fn controller_binary(&self) -> &Path {
-        &self.fleet.binaries.controller
-    }
-
     /// Waits until any controller reports a leader, and returns that leader.
     pub async fn leader(&self) -> Result<Leader> {
         self.fleet.leader().await

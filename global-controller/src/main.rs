@@ -21,26 +21,19 @@ struct Arguments {
 enum Command {
     /// Run a controller replica until SIGINT or SIGTERM.
     Serve(cli::serve::Arguments),
-    /// Run a query against a configured Prometheus source and print the result.
-    Query(cli::query::Arguments),
     /// Remove the finalizer from all rollouts after the controller has been deleted.
     Uninstall(cli::uninstall::Arguments),
     /// Back up, restore or inspect the embedded store.
     #[command(subcommand)]
     Store(cli::store::StoreCommand),
-    /// Export or replay recorded decisions.
-    #[command(subcommand)]
-    Decisions(cli::decisions::DecisionsCommand),
 }
 
 #[tokio::main]
 async fn main() -> ExitCode {
     let result = match Arguments::parse().command {
         Command::Serve(arguments) => cli::serve::run(arguments).await,
-        Command::Query(arguments) => cli::query::run(arguments).await,
         Command::Uninstall(arguments) => cli::uninstall::run(arguments).await,
         Command::Store(command) => cli::store::run(command).await,
-        Command::Decisions(command) => cli::decisions::run(command).await,
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

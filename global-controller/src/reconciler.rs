@@ -13,7 +13,6 @@ mod hub_marker;
 mod hub_restore;
 mod queue;
 pub(crate) mod reachability;
-mod recorder;
 mod recovery;
 pub(crate) mod revocation;
 mod store_rewind;
@@ -23,11 +22,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crds::{Fence, Revision};
+use crds::Revision;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use rollout_core::replay::RecordedInputs;
 use rollout_core::{Command, Decider, Decision, Inputs, MIN_BATCH_SIZE, Map, MemberInfo, Millis};
 use store::{Store, TermFence};
 use tokio::time::Instant;
@@ -44,7 +42,6 @@ use crate::context::Context;
 use crate::status::notifications;
 pub(crate) use commit::{ARCHIVE_INTERVAL, RETAINED_DECISIONS};
 pub(crate) use epoch::{HubEpochStore, is_plausible_epoch};
-pub(crate) use recorder::Recorder;
 
 use crate::cache::bus::Notification;
 use commit::{Commit, CommitOutcome, DecisionBasis};
@@ -170,8 +167,6 @@ struct Driver<'a> {
 #[derive(Default)]
 struct RolloutMemory {
     decider: Decider,
-    recorder: Recorder,
-
     /// The time until which changes are collected.
     debounce_until: Option<Instant>,
     /// Whether a decision with the full batch size exceeded the size of a transaction.
@@ -325,20 +320,10 @@ impl<'a> Driver<'a> {
         let to_u32 = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         *next_at = now + RESYNC_INTERVAL / to_u32(self.rollouts.len().max(1));
         let Some(uid) = remaining.pop_first() else { return };
-        let (members, decided_at) = self
-            .caches
-            .mirror
-            .read()
-            .rollout(&uid)
-            .map(|stored| (stored.state.planned_members().len(), stored.state.header.decided_at))
-            .unwrap_or_default();
+        let members = self.caches.mirror.read().rollout(&uid).map_or(0, |stored| stored.state.plan.len());
         *next_at = (now + RESYNC_DELAY_PER_MEMBER * to_u32(members)).max(*next_at);
         if let Some(memory) = self.rollouts.get_mut(&uid) {
             (memory.decider, memory.needs_small_batches) = (Decider::default(), false);
-            // The recorded inputs would keep the reports alive that were replaced since.
-            if clock::now_millis().abs_diff(decided_at) > clock::millis(RESYNC_INTERVAL) {
-                memory.recorder.forget_committed();
-            }
         }
         self.queue.wake_at(&uid, now);
     }
@@ -401,8 +386,9 @@ impl<'a> Driver<'a> {
         let cost = clock::thread_cpu_time().saturating_sub(cpu_before);
         self.queue.charge(uid, cost + cost_of_members(decision.changed_members.len()));
         memory.debounce_until = (!decision.has_more).then(|| Instant::now() + MAX_DEBOUNCE.min(cost * DEBOUNCE_FACTOR));
-        let (number, is_changed) = (decision.state.header.decisions, basis.recorded_inputs.is_some());
-
+        let number = decision.state.header.decisions;
+        // Every decision that changes anything increments the counter.
+        let is_changed = number != basis.state.header.decisions;
         let archives =
             (is_changed && number.is_multiple_of(ARCHIVE_INTERVAL)) || memory.record_bytes > commit.allowance / 4 * 5;
         if archives {
@@ -415,8 +401,8 @@ impl<'a> Driver<'a> {
     fn finish_commit(&mut self, (pending, result): FinishedCommit<'_>) -> ReconcileOutcome {
         let PendingCommit { commit: Commit { uid, .. }, basis, decision, .. } = *pending;
         match result {
-            Ok(CommitOutcome::Committed { revision }) => {
-                self.record_committed(&uid, basis, &decision, revision);
+            Ok(CommitOutcome::Committed) => {
+                self.record_committed(&uid, basis);
                 if decision.has_more { ReconcileOutcome::Requeue } else { ReconcileOutcome::Done }
             }
             Ok(CommitOutcome::Unchanged) => ReconcileOutcome::Done,
@@ -427,7 +413,7 @@ impl<'a> Driver<'a> {
                 self.queue.wake_at(&uid, Instant::now() + RETRY_DELAY);
                 // The commit may have succeeded despite the error.
                 let memory = self.rollouts.entry(uid).or_default();
-                (memory.decider, memory.recorder) = Default::default();
+                memory.decider = Decider::default();
                 memory.needs_small_batches |= matches!(error, commit::Error::Write(store::WriteError::Invalid { .. }));
                 ReconcileOutcome::Done
             }
@@ -461,21 +447,11 @@ impl<'a> Driver<'a> {
         None
     }
 
-    /// Emits the Events of a committed decision and stores its inputs, so that the next record only needs the difference.
-    fn record_committed(&mut self, uid: &str, basis: DecisionBasis, decision: &Decision, revision: u64) {
-        let Some((recorded, (record, bytes))) = basis.recorded_inputs.zip(basis.record) else { return };
+    /// Emits the Events of a committed decision, and counts the size of its record.
+    fn record_committed(&mut self, uid: &str, basis: DecisionBasis) {
+        let Some((record, bytes)) = basis.record else { return };
         self.emitter.emit_committed(uid, record);
-        if matches!(recorded, RecordedInputs::NotReplayable { .. }) {
-            self.metrics.decisions_not_replayable.inc();
-        }
-        let fence = Fence { epoch: self.epoch, generation: i64::try_from(revision).unwrap_or(i64::MAX) };
-        let memory = self.rollouts.entry(uid.to_owned()).or_default();
-        memory.record_bytes += bytes;
-        memory.recorder.mark_committed(&recorded, bytes, decision, fence);
-        let mirror = self.caches.mirror.read();
-        let (assignments, claims) = (mirror.assignments_by_rollout(uid), mirror.claims().held_by(uid));
-        drop(mirror);
-        memory.recorder.share_with(assignments, claims);
+        self.rollouts.entry(uid.to_owned()).or_default().record_bytes += bytes;
     }
 
     /// Returns true if the driver may decide on a rollout: it has the finalizer, is being deleted, or is gone from the
@@ -493,18 +469,16 @@ impl<'a> Driver<'a> {
     /// Computes the next decision. A panic only affects this rollout, which is retried later.
     fn decide(&mut self, uid: &str, snapshot: Snapshot) -> Option<(DecisionBasis, Decision)> {
         let Snapshot { state, header_revision, claims_version, mut inputs, .. } = snapshot;
-        let allowance = self.record_allowance();
         let mut memory = self.rollouts.remove(uid).unwrap_or_default();
         if !memory.needs_small_batches {
             inputs.batch_size = (self.store.max_operations() / 4).clamp(MIN_BATCH_SIZE, MAX_BATCH_SIZE);
         }
-        let (decision, violations, recorded_inputs, outbox) = self.caches.catch_panic(uid, || {
+        let (decision, violations, outbox) = self.caches.catch_panic(uid, || {
             let decision = memory.decider.decide(&state, &inputs);
             let violations = memory.decider.lint(&state, &decision, &inputs);
-            let recorded = memory.recorder.record(&state, &decision, &inputs, allowance);
             let receivers = &self.caches.settings.get().notifications;
             let outbox = notifications::build_record(&state, &decision, receivers, &self.caches.hub);
-            (decision, violations, recorded, outbox)
+            (decision, violations, outbox)
         })?;
         if !violations.is_empty() {
             tracing::error!(uid, violations = violations.join("; "), "decision violates invariants; not committing");
@@ -515,16 +489,7 @@ impl<'a> Driver<'a> {
         self.caches.incidents.clear_panic(&state.header.name);
         let (desired_revision, now) = (desired_revision(&inputs), inputs.now);
         Some((
-            DecisionBasis {
-                state,
-                header_revision,
-                claims_version,
-                record: None,
-                recorded_inputs,
-                desired_revision,
-                outbox,
-                now,
-            },
+            DecisionBasis { state, header_revision, claims_version, record: None, desired_revision, outbox, now },
             decision,
         ))
     }
@@ -532,7 +497,7 @@ impl<'a> Driver<'a> {
 
 /// Returns the cost of a decision that changes as many of the rollout's members as it can.
 fn expected_cost(caches: &Caches, uid: &str, members: &Map<MemberInfo>) -> Duration {
-    let planned = caches.mirror.read().rollout(uid).map(|stored| stored.state.planned_members().len());
+    let planned = caches.mirror.read().rollout(uid).map(|stored| stored.state.plan.len());
     let selected = || {
         let object = caches.hub.read().rollout_by_uid(uid).cloned()?;
         Some(rollout_core::select_members(object.desired().rollout()?, members).members.len())

@@ -6,5 +6,4 @@ pub(crate) mod hub;
 pub(crate) mod objects;
 pub(crate) mod replica;
 pub(crate) mod requests;
-pub(crate) mod scenario;
 pub(crate) mod users;

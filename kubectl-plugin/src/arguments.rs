@@ -17,9 +17,9 @@ const MAX_WAIT_SECONDS: u64 = 3600;
 
 /// Compares the three commands that take a change back. It is part of the help of each.
 const ROLLBACK_COMPARISON: &str = "Choosing a command:
-  abort      During a run. Rolls back at once and quarantines the revision. Does not edit the spec.
-  rollback   After a run has succeeded, until the next run changes a cluster. Otherwise like abort.
-  undo       At any time. Edits the spec. After a success, repeats all steps, pauses and approvals.";
+  rollback   Rejects a revision, during its run or after it. Rolls back at once and does not edit the spec.
+  abort      Like rollback, but only for the run in progress.
+  undo       Only edits the spec. After a success, repeats all steps, pauses and approvals.";
 
 /// Manage progressive rollouts across a fleet of Kubernetes clusters
 #[derive(Debug, Parser)]
@@ -325,7 +325,7 @@ Examples:
         stage: Option<String>,
         /// Only approve if the rollout is still at this step. Steps start at 1 in each stage, and step 0 is the approval
         /// before a stage
-        #[arg(long, value_parser = clap::value_parser!(i32).range(0..=133))]
+        #[arg(long, value_parser = clap::value_parser!(i32).range(0..=33))]
         step: Option<i32>,
         /// Only approve if the run has this revision, given by at least its first 7 characters. Without it, a revision that
         /// has replaced the reviewed one is approved
@@ -347,21 +347,29 @@ Examples:
         #[command(flatten)]
         options: RequiredReason,
     },
-    /// Roll back a run that has succeeded, without steps or pauses
+    /// Reject a revision and roll it back, during its run or after it
     ///
-    /// Returns every cluster to its previous state and quarantines the revision. Requires the RBAC verb abort.
+    /// Rolls back every cluster that has the revision, without steps or pauses, and quarantines the revision. Repeating
+    /// the command changes nothing. Requires the RBAC verb abort.
     #[command(after_help = format!("{ROLLBACK_COMPARISON}
 
 Examples:
-  # Roll back the last successful run of the rollout checkout
-  kubectl clusterrollout rollback checkout --reason=INC-1234"))]
+  # Roll back the revision in the spec of the rollout checkout
+  kubectl clusterrollout rollback checkout --reason=INC-1234
+
+  # Roll back the accepted revision while a later one is in progress
+  kubectl clusterrollout rollback checkout --revision=ccaf0e5 --reason=INC-1234"))]
     Rollback {
         /// Name of the rollout
         #[arg(add = ArgValueCandidates::new(rollout_names))]
         name: String,
-        /// Only roll back if this is the revision to be removed (at least its first 7 characters)
+        /// The revision to reject, or at least its first 7 characters. Defaults to the revision in the spec. Required if
+        /// that revision is queued or has not started
         #[arg(long)]
         revision: Option<String>,
+        /// Confirm the rollback of a successful first installation of manifests, which deletes the objects that it created
+        #[arg(long)]
+        uninstall: bool,
         #[command(flatten)]
         options: RequiredReason,
     },
@@ -450,12 +458,13 @@ Examples:
     },
     /// Resume a paused or held rollout
     ///
-    /// Without --reason, sets spec.paused to false. With --reason, resumes a run that is on hold after store loss.
+    /// Without --reason, sets spec.paused to false. With --reason, resumes a rollout that is on hold after store loss,
+    /// or because an earlier revision was rejected.
     Resume {
         /// Name of the rollout
         #[arg(add = ArgValueCandidates::new(rollout_names))]
         name: String,
-        /// Reason for resuming a run that is on hold after store loss (1 to 1024 characters)
+        /// Reason for resuming a rollout that is on hold (1 to 1024 characters)
         #[arg(long)]
         reason: Option<String>,
         #[command(flatten)]
@@ -972,7 +981,7 @@ mod tests {
     fn wait_and_step_are_range_checked() {
         assert!(parse("kubectl-clusterrollout approve checkout --wait 3600").is_ok());
         assert!(parse("kubectl-clusterrollout approve checkout --wait 3601").is_err());
-        assert!(parse("kubectl-clusterrollout approve checkout --step 134").is_err());
+        assert!(parse("kubectl-clusterrollout approve checkout --step 34").is_err());
         assert!(parse("kubectl-clusterrollout approve checkout --stage prod --step 0").is_ok());
     }
 }

@@ -92,8 +92,8 @@ async fn run(arguments: Arguments) -> Result<ExitCode> {
             let request = ActionRequest::Approve { stage: stage.as_deref(), step, revision: revision.as_deref() };
             return action::run(&hub, &name, request, &options.reason, options.wait).await;
         }
-        Command::Rollback { name, revision, options } => {
-            let request = ActionRequest::Rollback { revision: revision.as_deref() };
+        Command::Rollback { name, revision, uninstall, options } => {
+            let request = ActionRequest::Rollback { revision: revision.as_deref(), uninstall };
             return action::run(&hub, &name, request, &options.reason, options.wait).await;
         }
         Command::Expedite { name, revision, options } => {

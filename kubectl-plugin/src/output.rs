@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
-use crds::{ClusterScopeRolloutStatus, Content, Payload, StageStatus, WaitingOnStatus};
+use crds::{ClusterScopeRolloutStatus, Content, Payload, Phase, StageStatus, WaitingOnStatus};
 use jiff::Timestamp;
 use serde::Serialize;
 
@@ -27,6 +27,12 @@ pub(crate) fn format_waiting(WaitingOnStatus { reason, message, until }: &Waitin
         Some(until) => format!("{reason} (ends {}): {message}", format_relative(until.0, now)),
         None => format!("{reason}: {message}"),
     }
+}
+
+/// Formats the health of the clusters: "1/4 healthy" or, after a rollback, "healthy: 4/4 at ab12cd3".
+pub(crate) fn format_health(status: &ClusterScopeRolloutStatus) -> String {
+    let summary = &status.healthy_summary;
+    if status.phase == Some(Phase::RolledBack) { format!("healthy: {summary}") } else { format!("{summary} healthy") }
 }
 
 /// Returns the end of the rollback window, if it is open.
@@ -54,12 +60,15 @@ pub(crate) fn format_notes(
     notes.into_iter().flatten().collect()
 }
 
-/// Formats the progress of a stage, for example "prod: Pending, 0/4 healthy, approval required".
-pub(crate) fn format_stage(stage: &StageStatus) -> String {
+/// Formats the progress of a stage, for example "prod: Pending, 0/4 healthy, approval required". After a rollback,
+/// no cluster has the revision, so the health is omitted.
+pub(crate) fn format_stage(stage: &StageStatus, rollout_phase: Option<Phase>) -> String {
     let StageStatus { name, phase, total, healthy, failed, pending_approvals } = stage;
     let failed = if *failed == 0 { String::new() } else { format!(", {failed} failed") };
     let approval = if pending_approvals.is_empty() { "" } else { ", approval required" };
-    format!("{name}: {}, {healthy}/{total} healthy{failed}{approval}", phase.as_str())
+    let health =
+        if rollout_phase == Some(Phase::RolledBack) { String::new() } else { format!(", {healthy}/{total} healthy") };
+    format!("{name}: {}{health}{failed}{approval}", phase.as_str())
 }
 
 /// Summarizes a payload, for example "app=shop:v2,proxy=envoy:1" or "5 objects".

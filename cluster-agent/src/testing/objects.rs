@@ -99,6 +99,7 @@ pub(crate) fn manifest_assignment() -> RolloutAssignment {
         healthy: true,
         snapshot: Some("before".to_owned()),
         matched_revision: None,
+        revision: None,
     });
     assignment
 }

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+fdd5b68f
+    rollout.example.com/release: 0.1.0+d642ee23
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -71,8 +71,8 @@ spec:
               analysis:
                 description: |-
                   The metrics that are measured on each updated cluster, and their success conditions. If unset, the
-                  controller's default gate applies, which requires a request success rate of at least 99.5%. Changing it restarts
-                  the current pause.
+                  controller's default gate applies, which requires a request success rate of at least 99.5%. Changing it starts a
+                  new run of the same revision, which repeats the stages that use it and touches no updated cluster.
                 nullable: true
                 properties:
                   alerts:
@@ -103,7 +103,7 @@ spec:
                         type: object
                       namespaces:
                         description: |-
-                          The namespaces whose alerts apply, in addition to those that the release deploys to. Use ["*"] for a release that
+                          The namespaces whose alerts apply, in addition to those that the release deploys to. Use `*` for a release that
                           can break every namespace, such as a network plugin. At most 32.
                         items:
                           maxLength: 63
@@ -502,7 +502,7 @@ spec:
                           (http unless the port is 443), a lowercase host name or IPv4 address, and an optional port, path and query
                           parameters. A trailing /api/v1/query is ignored. For credentials or headers, use a source. Its origin (scheme, host and port) must be
                           listed in gates.allowedPrometheusOrigins of the controller's configuration, which is empty by default; otherwise
-                          the run waits (reason AddressNotAllowed). Queries are sent without credentials, and redirects are not followed.
+                          the run waits (reason SourceNotAllowed). Queries are sent without credentials, and redirects are not followed.
                         maxLength: 512
                         minLength: 1
                         nullable: true
@@ -938,8 +938,8 @@ spec:
                   Per-cluster overrides of the payload. Each one applies to the clusters that match its clusterSelector, and
                   either replaces images listed in workload.images or patches one object in manifests. If several match the same
                   cluster and container or object, the last one wins. A cluster's labels are evaluated when it is assigned the
-                  revision, so later label changes take effect in the next run. Overrides are part of the payload, so changing
-                  them starts a new run. At most 32 entries and 8 KiB as JSON.
+                  revision, so later label changes take effect with the next revision. Overrides are part of the payload, so
+                  changing them starts a new run. At most 32 entries and 8 KiB as JSON.
                 items:
                   description: An override for a subset of the clusters. It either replaces images in workload or patches one object in manifests.
                   properties:
@@ -1114,7 +1114,6 @@ spec:
                 default:
                   maxConcurrency: 100%
                   mode: Automatic
-                  scope: Fleet
                 description: How failed clusters are rolled back.
                 properties:
                   maxConcurrency:
@@ -1138,23 +1137,12 @@ spec:
                     - Automatic
                     - Manual
                     type: string
-                  scope:
-                    default: Fleet
-                    description: |-
-                      The clusters to roll back when maxFailures is exceeded. Fleet: every cluster that this rollout has updated since
-                      it last succeeded. Member: only the failed clusters. The run waits for clusters that are still updating, healthy
-                      clusters keep the revision, and the run ends as Failed. In both cases, the revision is quarantined. Defaults to
-                      Fleet.
-                    enum:
-                    - Fleet
-                    - Member
-                    type: string
                   window:
                     description: |-
                       How long the analysis continues after a run has succeeded, as seconds or a string such as 90s, 15m or 24h. A
                       failed query or a matching alert in that time rolls back every cluster and quarantines the revision. With mode
                       Manual, and for the first revision of manifests, the failure is only reported. The window ends early when the next
-                      run changes a cluster. At most 720h. Defaults to 0, so the analysis ends with the run.
+                      revision succeeds. At most 720h. Defaults to 0, so the analysis ends with the run.
                     maximum: 2592000.0
                     minimum: 0.0
                     nullable: true
@@ -1165,7 +1153,11 @@ spec:
                       rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
                 type: object
               rolloutStrategy:
-                description: How the change progresses across the clusters. Exactly one of rolloutStrategy and strategyRef is required.
+                description: |-
+                  How the change progresses across the clusters. Exactly one of rolloutStrategy and strategyRef is required.
+                  Changing the stages, steps, soak or order starts a new run of the same revision. That run touches no updated
+                  cluster, keeps unchanged stages passed, and restarts the current stage. Limits and deadlines apply to the
+                  current run.
                 nullable: true
                 properties:
                   canary:
@@ -1229,17 +1221,6 @@ spec:
                     required:
                     - steps
                     type: object
-                  failureTolerance:
-                    default: Soft
-                    description: |-
-                      How far the number of failures can exceed maxFailures. Soft: only maxConcurrency limits the number of updating
-                      clusters, and all of them may fail. Strict: the number of updating clusters is also limited to the remaining
-                      failure budget plus one, so maxFailures is exceeded only by the failure that ends the run. Strict is slower.
-                      Defaults to Soft.
-                    enum:
-                    - Soft
-                    - Strict
-                    type: string
                   maxConcurrency:
                     default: 10%
                     description: |-
@@ -1397,7 +1378,7 @@ spec:
                                   type: object
                                 namespaces:
                                   description: |-
-                                    The namespaces whose alerts apply, in addition to those that the release deploys to. Use ["*"] for a release that
+                                    The namespaces whose alerts apply, in addition to those that the release deploys to. Use `*` for a release that
                                     can break every namespace, such as a network plugin. At most 32.
                                   items:
                                     maxLength: 63
@@ -1796,7 +1777,7 @@ spec:
                                     (http unless the port is 443), a lowercase host name or IPv4 address, and an optional port, path and query
                                     parameters. A trailing /api/v1/query is ignored. For credentials or headers, use a source. Its origin (scheme, host and port) must be
                                     listed in gates.allowedPrometheusOrigins of the controller's configuration, which is empty by default; otherwise
-                                    the run waits (reason AddressNotAllowed). Queries are sent without credentials, and redirects are not followed.
+                                    the run waits (reason SourceNotAllowed). Queries are sent without credentials, and redirects are not followed.
                                   maxLength: 512
                                   minLength: 1
                                   nullable: true
@@ -2174,8 +2155,8 @@ spec:
               strategyRef:
                 description: |-
                   The RolloutStrategy to follow instead of an inline rolloutStrategy. A run pins the strategy when it starts.
-                  Setting, changing or removing the reference during a run starts the revision again from the first stage, and
-                  pending approvals stay pending.
+                  Setting or changing the reference during a run starts the revision again from the first stage, and pending
+                  approvals stay pending.
                 nullable: true
                 properties:
                   name:
@@ -2198,8 +2179,8 @@ spec:
                   variables are left unchanged. Variables are not allowed in apiVersion, kind, metadata.name, metadata.namespace,
                   map keys, paths or hook annotations. A cluster that lacks a value is not updated (reason PlaceholderUnresolved).
                   Values are resolved when a cluster is assigned the revision, so later changes to the `MemberCluster` take effect
-                  in the next run. This field is part of the payload, so changing it starts a new run. Names consist of letters,
-                  digits and underscores. At most 32 entries and 4 KiB as JSON.
+                  with the next revision. This field is part of the payload, so changing it starts a new run. Names consist of
+                  letters, digits and underscores. At most 32 entries and 4 KiB as JSON.
                 maxProperties: 32
                 type: object
               targetClusters:
@@ -2427,7 +2408,7 @@ spec:
             nullable: true
             properties:
               acceptedRevision:
-                description: The revision of the last successful run.
+                description: The revision of the last successful run that was not rolled back.
                 maxLength: 64
                 nullable: true
                 type: string
@@ -2460,8 +2441,12 @@ spec:
                 - Required
                 nullable: true
                 type: string
+              checkpoint:
+                description: What the controller needs to recover the outcomes of runs after a store loss. The format is internal.
+                maxLength: 65536
+                type: string
               clusters:
-                description: The clusters that need attention, followed by those that are partially updated. At most 50.
+                description: The clusters that need attention, followed by those that are partially updated or have retained objects. At most 50.
                 items:
                   description: A cluster that needs attention.
                   properties:
@@ -2679,7 +2664,7 @@ spec:
                 default: ''
                 description: |-
                   The number of clusters that are healthy at the revision out of all planned clusters, for display, such as "5/10"
-                  or "5/10 (2 partial)".
+                  or "5/10 (2 partial)". In the phase RolledBack, it describes what the clusters run again, such as "4/4 at ab12cd3".
                 maxLength: 40
                 type: string
               observedGeneration:
@@ -2690,11 +2675,11 @@ spec:
               pendingApprovals:
                 description: |-
                   The weight of each approval that the current stage still needs, in ascending order, with 0 for approvalBefore.
-                  Editing the steps does not remove an entry. At most 133.
+                  An approval that an edit would evade becomes an approvalBefore. At most 33.
                 items:
                   format: int32
                   type: integer
-                maxItems: 133
+                maxItems: 33
                 type: array
                 x-kubernetes-list-type: atomic
               phase:
@@ -2749,9 +2734,6 @@ spec:
                 maxLength: 64
                 nullable: true
                 type: string
-              restoring:
-                description: Whether the run returns clusters to the accepted revision after the spec was reverted. No policy blocks such a run.
-                type: boolean
               revision:
                 description: The revision (payload hash) of the current run.
                 maxLength: 64
@@ -2759,8 +2741,8 @@ spec:
                 type: string
               rollback:
                 description: |-
-                  The successful run that kubectl clusterrollout rollback would roll back. Unset once the next run has changed a
-                  cluster.
+                  The accepted revision, if kubectl clusterrollout rollback can reject it. It stays set while later runs progress
+                  or fail.
                 nullable: true
                 properties:
                   previousRevision:
@@ -2789,9 +2771,7 @@ spec:
                 type: integer
               settledRun:
                 default: 0
-                description: |-
-                  The number of the last run that succeeded or was rolled back, or 0 if there is none. A rollback never restores a
-                  state from before that run.
+                description: The number of the last run that has ended other than by being superseded, or 0 if there is none.
                 format: int64
                 type: integer
               stage:
@@ -2801,7 +2781,7 @@ spec:
               stages:
                 description: |-
                   The stages of the current run, in order. The implicit last stage is listed if it has clusters. Unset for a rollout
-                  without stages. At most 64, including stages that were removed from the spec during the run.
+                  without stages. At most 64.
                 items:
                   description: The progress of one stage in the current run.
                   properties:
@@ -2824,7 +2804,7 @@ spec:
                       items:
                         format: int32
                         type: integer
-                      maxItems: 133
+                      maxItems: 33
                       type: array
                       x-kubernetes-list-type: atomic
                     phase:
@@ -2888,13 +2868,6 @@ spec:
                   outdated:
                     description: Whether the strategy has been edited or deleted since it was pinned.
                     type: boolean
-                  selectionHash:
-                    description: |-
-                      The hash of the targetClusters and clusterSelector for which the run satisfies a policy that requires the
-                      strategy. The controller reads it after a store loss.
-                    maxLength: 64
-                    nullable: true
-                    type: string
                 required:
                 - generation
                 - name

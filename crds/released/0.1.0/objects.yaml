@@ -3634,7 +3634,6 @@ spec:
   rollback:
     maxConcurrency: 50%
     mode: Automatic
-    scope: Fleet
   rolloutStrategy:
     canary:
       steps:
@@ -4079,7 +4078,6 @@ spec:
     canary:
       steps:
       - setWeight: 100
-    failureTolerance: Strict
     maxConcurrency: 4
     maxFailures: 1
     progressDeadlineSeconds: 8

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+3f2a80e1
+    rollout.example.com/release: 0.1.0+5bcfc200
   name: rolloutactions.rollout.example.com
 spec:
   group: rollout.example.com
@@ -74,9 +74,10 @@ spec:
                   The action to perform. Approve: continues past a step whose approval is Required. Abort: ends the run and rolls
                   back every updated cluster. Retry: rolls out a rolled-back or failed revision again, reassigns it to clusters
                   whose failure was tolerated or that failed to catch up, or restarts expired deadlines. Resume: continues a run
-                  that is on hold with reason StoreRebuilt. AcceptHub: accepts the current state of the hub, which releases all
-                  rollouts that are on hold with reason HubRestored. Rollback: returns every cluster to its state before a run that
-                  has succeeded. Expedite: takes a revision past the queue, pauses and soaks.
+                  that is on hold with reason StoreRebuilt or EarlierRevisionRejected. AcceptHub: accepts the current state of the
+                  hub, which releases all rollouts that are on hold with reason HubRestored. Rollback: rejects a revision, during
+                  its run or after it, and rolls back every cluster that has it. For a first installation of manifests, this
+                  deletes the objects that it created. Expedite: takes a revision past the queue, pauses and soaks.
                 enum:
                 - Approve
                 - Abort
@@ -95,9 +96,10 @@ spec:
               revision:
                 description: |-
                   The revision (payload hash) that the action applies to. For Approve, Abort and Resume, this is the rollout's
-                  status.revision. For Retry, it is the hash of the rollout's spec.workload; after a run was rolled back or
-                  failed, it can also be status.acceptedRevision, to retry clusters that failed to catch up to that revision.
-                  For Rollback, it is status.rollback.revision. For Expedite, it is the revision of the spec or of the current run.
+                  status.revision. For Retry, it is the revision of the spec, or status.acceptedRevision to retry clusters that
+                  failed to catch up to that revision. For Rollback, it is the revision to reject: one that is in progress or
+                  superseded, the accepted one, or the previously accepted one while a cluster still runs it. A
+                  quarantined revision changes nothing. For Expedite, it is the revision of the spec or of the current run.
                   AcceptHub accepts any value. An action for a different revision is rejected. 1 to 64 characters.
                 maxLength: 64
                 minLength: 1
@@ -122,7 +124,7 @@ spec:
               run:
                 description: |-
                   The rollout's status.run as the user saw it, starting at 1. An action for a different run is rejected, except
-                  for Rollback, Expedite and AcceptHub.
+                  for Expedite, AcceptHub, and Rollback of a revision that has not started over since.
                 format: int64
                 minimum: 1.0
                 type: integer
@@ -163,9 +165,9 @@ spec:
                 description: |-
                   The rollout's status.step as the user saw it, including any implicit final step. Approve applies to this step
                   only. The other actions apply to the whole run, and the step records how far it had progressed. Step 0 is a
-                  stage's approvalBefore. 0 to 133.
+                  stage's approvalBefore. 0 to 33.
                 format: int32
-                maximum: 133.0
+                maximum: 33.0
                 minimum: 0.0
                 type: integer
               user:

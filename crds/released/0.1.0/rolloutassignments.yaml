@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+09b4dcb7
+    rollout.example.com/release: 0.1.0+66e8e37a
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -427,7 +427,12 @@ spec:
                     maxProperties: 64
                     type: object
                   matchedRevision:
-                    description: The revision that the objects already matched when they were observed, if any. Set only for manifests.
+                    description: The assigned revision, if the objects already matched it when they were observed.
+                    maxLength: 64
+                    nullable: true
+                    type: string
+                  revision:
+                    description: The revision that the rollout had applied before, if any.
                     maxLength: 64
                     nullable: true
                     type: string
@@ -478,6 +483,13 @@ spec:
                 - run
                 - uid
                 type: object
+              runningRevision:
+                description: |-
+                  The revision that the cluster may still run from an earlier assignment. The agent only stores it, and the
+                  controller reads it back after a store loss.
+                maxLength: 64
+                nullable: true
+                type: string
               workload:
                 description: The target workload and its images. Mutually exclusive with manifests.
                 nullable: true

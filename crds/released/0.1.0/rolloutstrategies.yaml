@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+6151eb3b
+    rollout.example.com/release: 0.1.0+997456ce
   name: rolloutstrategies.rollout.example.com
 spec:
   group: rollout.example.com
@@ -94,17 +94,6 @@ spec:
                 required:
                 - steps
                 type: object
-              failureTolerance:
-                default: Soft
-                description: |-
-                  How far the number of failures can exceed maxFailures. Soft: only maxConcurrency limits the number of updating
-                  clusters, and all of them may fail. Strict: the number of updating clusters is also limited to the remaining
-                  failure budget plus one, so maxFailures is exceeded only by the failure that ends the run. Strict is slower.
-                  Defaults to Soft.
-                enum:
-                - Soft
-                - Strict
-                type: string
               maxConcurrency:
                 default: 10%
                 description: |-
@@ -262,7 +251,7 @@ spec:
                               type: object
                             namespaces:
                               description: |-
-                                The namespaces whose alerts apply, in addition to those that the release deploys to. Use ["*"] for a release that
+                                The namespaces whose alerts apply, in addition to those that the release deploys to. Use `*` for a release that
                                 can break every namespace, such as a network plugin. At most 32.
                               items:
                                 maxLength: 63
@@ -661,7 +650,7 @@ spec:
                                 (http unless the port is 443), a lowercase host name or IPv4 address, and an optional port, path and query
                                 parameters. A trailing /api/v1/query is ignored. For credentials or headers, use a source. Its origin (scheme, host and port) must be
                                 listed in gates.allowedPrometheusOrigins of the controller's configuration, which is empty by default; otherwise
-                                the run waits (reason AddressNotAllowed). Queries are sent without credentials, and redirects are not followed.
+                                the run waits (reason SourceNotAllowed). Queries are sent without credentials, and redirects are not followed.
                               maxLength: 512
                               minLength: 1
                               nullable: true

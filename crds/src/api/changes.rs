@@ -62,8 +62,6 @@ pub struct ClusterChange {
 pub enum Author {
     /// A username that the hub's admission policies verified.
     User(String),
-    /// The comma-separated field managers that owned the payload. Clients choose these names freely.
-    FieldManager(String),
     /// The controller, in an automatic rollback.
     Controller,
     /// The cluster's agent.
@@ -77,7 +75,6 @@ impl fmt::Display for Author {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::User(name) => f.write_str(name),
-            Self::FieldManager(names) => write!(f, "{names} (field manager)"),
             Self::Controller => f.write_str("<controller>"),
             Self::Agent => f.write_str("<agent>"),
             Self::Unknown => f.write_str("<unknown>"),

@@ -16,7 +16,7 @@ pub struct RolloutHistory {
     /// The rollout's metadata.uid.
     #[serde(default)]
     pub uid: String,
-    /// The revision of the last successful run.
+    /// The revision of the last successful run that was not rolled back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted_revision: Option<Revision>,
     /// The revisions that were rolled back, oldest first. They are not rolled out again without a retry.
@@ -65,11 +65,11 @@ pub struct RunSummary {
 pub enum RunOutcome {
     /// The run's revision was accepted.
     Succeeded,
-    /// Every reachable updated member was rolled back.
+    /// Every updated member has confirmed its rollback.
     RolledBack,
-    /// Members did not roll back in time, or too many members failed with `rollback.scope: Member`.
+    /// Some members could not be rolled back.
     Failed,
-    /// A new payload replaced the run before it ended.
+    /// A new payload or a successor run replaced the run before it ended.
     Superseded,
     /// The spec was set back to the accepted revision before the run ended.
     Reverted,

@@ -70,7 +70,7 @@ pub struct RolloutActionSpec {
     /// The rollout that the action applies to.
     pub rollout: ActionTarget,
     /// The rollout's status.run as the user saw it, starting at 1. An action for a different run is rejected, except
-    /// for Rollback, Expedite and AcceptHub.
+    /// for Expedite, AcceptHub, and Rollback of a revision that has not started over since.
     #[schemars(range(min = 1))]
     pub run: i64,
     /// The rollout's status.stage as the user saw it. Approve applies to this stage only. Empty for a rollout without
@@ -80,23 +80,25 @@ pub struct RolloutActionSpec {
     pub stage: String,
     /// The rollout's status.step as the user saw it, including any implicit final step. Approve applies to this step
     /// only. The other actions apply to the whole run, and the step records how far it had progressed. Step 0 is a
-    /// stage's approvalBefore. 0 to 133.
-    // 32 steps in the spec, a retained approval for each of the 100 weights, and the implicit final step.
-    #[schemars(range(min = 0, max = 133))]
+    /// stage's approvalBefore. 0 to 33.
+    // 32 steps in the spec and the implicit final step.
+    #[schemars(range(min = 0, max = 33))]
     pub step: i32,
     /// The revision (payload hash) that the action applies to. For Approve, Abort and Resume, this is the rollout's
-    /// status.revision. For Retry, it is the hash of the rollout's spec.workload; after a run was rolled back or
-    /// failed, it can also be status.acceptedRevision, to retry clusters that failed to catch up to that revision.
-    /// For Rollback, it is status.rollback.revision. For Expedite, it is the revision of the spec or of the current run.
+    /// status.revision. For Retry, it is the revision of the spec, or status.acceptedRevision to retry clusters that
+    /// failed to catch up to that revision. For Rollback, it is the revision to reject: one that is in progress or
+    /// superseded, the accepted one, or the previously accepted one while a cluster still runs it. A
+    /// quarantined revision changes nothing. For Expedite, it is the revision of the spec or of the current run.
     /// AcceptHub accepts any value. An action for a different revision is rejected. 1 to 64 characters.
     #[schemars(schema_with = "revision_schema")]
     pub revision: Revision,
     /// The action to perform. Approve: continues past a step whose approval is Required. Abort: ends the run and rolls
     /// back every updated cluster. Retry: rolls out a rolled-back or failed revision again, reassigns it to clusters
     /// whose failure was tolerated or that failed to catch up, or restarts expired deadlines. Resume: continues a run
-    /// that is on hold with reason StoreRebuilt. AcceptHub: accepts the current state of the hub, which releases all
-    /// rollouts that are on hold with reason HubRestored. Rollback: returns every cluster to its state before a run that
-    /// has succeeded. Expedite: takes a revision past the queue, pauses and soaks.
+    /// that is on hold with reason StoreRebuilt or EarlierRevisionRejected. AcceptHub: accepts the current state of the
+    /// hub, which releases all rollouts that are on hold with reason HubRestored. Rollback: rejects a revision, during
+    /// its run or after it, and rolls back every cluster that has it. For a first installation of manifests, this
+    /// deletes the objects that it created. Expedite: takes a revision past the queue, pauses and soaks.
     pub action: ActionKind,
     /// The namespaces and cluster-scoped kinds that the rollout changes. An action whose scopes differ from the
     /// rollout's is rejected, except for AcceptHub.
@@ -133,13 +135,13 @@ pub enum ActionKind {
     Approve,
     /// Ends the run and rolls back every updated cluster. RBAC verb: abort.
     Abort,
-    /// Rolls back a run that has succeeded. RBAC verb: abort.
+    /// Rejects a revision, during its run or after it. RBAC verb: abort.
     Rollback,
     /// Takes a revision past the queue, pauses and soaks. RBAC verb: expedite.
     Expedite,
     /// Retries a failed revision, cluster or deadline. RBAC verb: retry.
     Retry,
-    /// Continues a run that is on hold because the controller's store was lost. RBAC verb: resume.
+    /// Continues a run that is on hold after a store loss or the rejection of an earlier revision. RBAC verb: resume.
     Resume,
     /// Accepts the current state of a hub that was restored from an older backup. RBAC verb: accept-hub.
     AcceptHub,

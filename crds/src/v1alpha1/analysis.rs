@@ -219,7 +219,7 @@ pub struct PrometheusRef {
     /// (http unless the port is 443), a lowercase host name or IPv4 address, and an optional port, path and query
     /// parameters. A trailing /api/v1/query is ignored. For credentials or headers, use a source. Its origin (scheme, host and port) must be
     /// listed in gates.allowedPrometheusOrigins of the controller's configuration, which is empty by default; otherwise
-    /// the run waits (reason AddressNotAllowed). Queries are sent without credentials, and redirects are not followed.
+    /// the run waits (reason SourceNotAllowed). Queries are sent without credentials, and redirects are not followed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(
         length(min = 1, max = 512),

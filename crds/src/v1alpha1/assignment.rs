@@ -86,6 +86,10 @@ pub struct RolloutAssignmentSpec {
     /// Withdraw. Defaults to false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub retain_snapshot: bool,
+    /// The revision that the cluster may still run from an earlier assignment. The agent only stores it, and the
+    /// controller reads it back after a store loss.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub running_revision: Option<Revision>,
     /// The time that the workload has to become healthy, in seconds from when the agent accepts the assignment. 1 to
     /// 86400.
     #[schemars(range(min = 1, max = 86_400))]
@@ -194,16 +198,20 @@ pub struct PreviousState {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub snapshot: Option<String>,
-    /// The revision that the objects already matched when they were observed, if any. Set only for manifests.
+    /// The assigned revision, if the objects already matched it when they were observed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub matched_revision: Option<Revision>,
+    /// The revision that the rollout had applied before, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<Revision>,
 }
 
 impl PreviousState {
     /// Creates the previous state from an observation for an assignment of `revision`.
     pub fn from_observation(observed: &WorkloadObservation, revision: &Revision) -> Self {
         let WorkloadObservation { uid, images, healthy, snapshot, .. } = observed.clone();
-        Self { uid, images, healthy, snapshot, matched_revision: observed.matches_payload.then(|| revision.clone()) }
+        let matched_revision = observed.matches_payload.then(|| revision.clone());
+        Self { uid, images, healthy, snapshot, matched_revision, revision: None }
     }
 }
 

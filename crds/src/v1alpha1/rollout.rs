@@ -99,8 +99,8 @@ pub struct ClusterScopeRolloutSpec {
     /// Per-cluster overrides of the payload. Each one applies to the clusters that match its clusterSelector, and
     /// either replaces images listed in workload.images or patches one object in manifests. If several match the same
     /// cluster and container or object, the last one wins. A cluster's labels are evaluated when it is assigned the
-    /// revision, so later label changes take effect in the next run. Overrides are part of the payload, so changing
-    /// them starts a new run. At most 32 entries and 8 KiB as JSON.
+    /// revision, so later label changes take effect with the next revision. Overrides are part of the payload, so
+    /// changing them starts a new run. At most 32 entries and 8 KiB as JSON.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
     pub overrides: Vec<Override>,
@@ -110,22 +110,25 @@ pub struct ClusterScopeRolloutSpec {
     /// variables are left unchanged. Variables are not allowed in apiVersion, kind, metadata.name, metadata.namespace,
     /// map keys, paths or hook annotations. A cluster that lacks a value is not updated (reason PlaceholderUnresolved).
     /// Values are resolved when a cluster is assigned the revision, so later changes to the `MemberCluster` take effect
-    /// in the next run. This field is part of the payload, so changing it starts a new run. Names consist of letters,
-    /// digits and underscores. At most 32 entries and 4 KiB as JSON.
+    /// with the next revision. This field is part of the payload, so changing it starts a new run. Names consist of
+    /// letters, digits and underscores. At most 32 entries and 4 KiB as JSON.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "variables_schema")]
     pub substitute: BTreeMap<String, String>,
     /// How the change progresses across the clusters. Exactly one of rolloutStrategy and strategyRef is required.
+    /// Changing the stages, steps, soak or order starts a new run of the same revision. That run touches no updated
+    /// cluster, keeps unchanged stages passed, and restarts the current stage. Limits and deadlines apply to the
+    /// current run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout_strategy: Option<RolloutStrategySpec>,
     /// The RolloutStrategy to follow instead of an inline rolloutStrategy. A run pins the strategy when it starts.
-    /// Setting, changing or removing the reference during a run starts the revision again from the first stage, and
-    /// pending approvals stay pending.
+    /// Setting or changing the reference during a run starts the revision again from the first stage, and pending
+    /// approvals stay pending.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub strategy_ref: Option<StrategyReference>,
     /// The metrics that are measured on each updated cluster, and their success conditions. If unset, the
-    /// controller's default gate applies, which requires a request success rate of at least 99.5%. Changing it restarts
-    /// the current pause.
+    /// controller's default gate applies, which requires a request success rate of at least 99.5%. Changing it starts a
+    /// new run of the same revision, which repeats the stages that use it and touches no updated cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub analysis: Option<Analysis>,
     /// The rollouts that must succeed first. A run starts only when each of them has succeeded with the revision that it
@@ -255,12 +258,6 @@ pub struct RolloutStrategySpec {
     #[serde(default = "default_max_failures")]
     #[schemars(extend("minimum" = 0, "pattern" = "^(100|[1-9]?[0-9])%$"))]
     pub max_failures: IntOrPercent,
-    /// How far the number of failures can exceed maxFailures. Soft: only maxConcurrency limits the number of updating
-    /// clusters, and all of them may fail. Strict: the number of updating clusters is also limited to the remaining
-    /// failure budget plus one, so maxFailures is exceeded only by the failure that ends the run. Strict is slower.
-    /// Defaults to Soft.
-    #[serde(default)]
-    pub failure_tolerance: FailureTolerance,
     /// The maximum number of clusters in started waves that can be unreachable without putting the run on hold.
     /// Unreachable clusters do not count toward maxFailures. The run does not wait for them; their update is deferred
     /// until they are reachable again. The value is an absolute number, or a percentage of the clusters planned up to
@@ -322,16 +319,6 @@ pub struct WaveOrder {
     pub max_per_domain: Option<IntOrPercent>,
 }
 
-/// How far the number of failures can exceed `maxFailures`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum FailureTolerance {
-    /// Every cluster that is updating may fail, in addition to the earlier failures.
-    #[default]
-    Soft,
-    /// The limit is exceeded only by the failure that ends the run.
-    Strict,
-}
-
 /// How failed clusters are rolled back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
@@ -342,12 +329,6 @@ pub struct Rollback {
     /// stays on hold until the clusters are healthy or the payload changes. Defaults to Automatic.
     #[serde(default)]
     pub mode: RollbackMode,
-    /// The clusters to roll back when maxFailures is exceeded. Fleet: every cluster that this rollout has updated since
-    /// it last succeeded. Member: only the failed clusters. The run waits for clusters that are still updating, healthy
-    /// clusters keep the revision, and the run ends as Failed. In both cases, the revision is quarantined. Defaults to
-    /// Fleet.
-    #[serde(default)]
-    pub scope: RollbackScope,
     /// The maximum number of clusters that can be rolling back at the same time. The value is an absolute number of at
     /// least 1, or a percentage of the updated clusters, rounded up. Defaults to "100%".
     #[serde(default = "default_rollback_concurrency")]
@@ -355,7 +336,7 @@ pub struct Rollback {
     /// How long the analysis continues after a run has succeeded, as seconds or a string such as 90s, 15m or 24h. A
     /// failed query or a matching alert in that time rolls back every cluster and quarantines the revision. With mode
     /// Manual, and for the first revision of manifests, the failure is only reported. The window ends early when the next
-    /// run changes a cluster. At most 720h. Defaults to 0, so the analysis ends with the run.
+    /// revision succeeds. At most 720h. Defaults to 0, so the analysis ends with the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "duration_schema")]
     pub window: Option<Seconds>,
@@ -371,16 +352,6 @@ pub enum RollbackMode {
     Manual,
 }
 
-/// The clusters to roll back when `maxFailures` is exceeded.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum RollbackScope {
-    /// Every updated cluster.
-    #[default]
-    Fleet,
-    /// Only the failed clusters.
-    Member,
-}
-
 /// The defaults of all fields, with neither `canary` nor `stages`.
 impl Default for RolloutStrategySpec {
     fn default() -> Self {
@@ -391,7 +362,6 @@ impl Default for RolloutStrategySpec {
             order: None,
             max_concurrency: default_max_concurrency(),
             max_failures: default_max_failures(),
-            failure_tolerance: FailureTolerance::default(),
             max_unreachable: default_max_failures(),
             progress_deadline_seconds: default_progress_deadline(),
             unhealthy_grace_period_seconds: default_unhealthy_grace_period(),
@@ -402,12 +372,7 @@ impl Default for RolloutStrategySpec {
 
 impl Default for Rollback {
     fn default() -> Self {
-        Self {
-            mode: RollbackMode::default(),
-            scope: RollbackScope::default(),
-            max_concurrency: default_rollback_concurrency(),
-            window: None,
-        }
+        Self { mode: RollbackMode::default(), max_concurrency: default_rollback_concurrency(), window: None }
     }
 }
 

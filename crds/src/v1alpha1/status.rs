@@ -31,7 +31,7 @@ pub struct ClusterScopeRolloutStatus {
     #[schemars(length(max = 63))]
     pub stage: String,
     /// The stages of the current run, in order. The implicit last stage is listed if it has clusters. Unset for a rollout
-    /// without stages. At most 64, including stages that were removed from the spec during the run.
+    /// without stages. At most 64.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "atomic"))]
     pub stages: Vec<StageStatus>,
@@ -47,9 +47,9 @@ pub struct ClusterScopeRolloutStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approval: Option<Approval>,
     /// The weight of each approval that the current stage still needs, in ascending order, with 0 for approvalBefore.
-    /// Editing the steps does not remove an entry. At most 133.
+    /// An approval that an edit would evade becomes an approvalBefore. At most 33.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 133), extend("x-kubernetes-list-type" = "atomic"))]
+    #[schemars(length(max = 33), extend("x-kubernetes-list-type" = "atomic"))]
     pub pending_approvals: Vec<i32>,
     /// The percentage of the stage's clusters that the current step may update.
     #[serde(default)]
@@ -58,7 +58,7 @@ pub struct ClusterScopeRolloutStatus {
     #[serde(default)]
     pub counts: Counts,
     /// The number of clusters that are healthy at the revision out of all planned clusters, for display, such as "5/10"
-    /// or "5/10 (2 partial)".
+    /// or "5/10 (2 partial)". In the phase RolledBack, it describes what the clusters run again, such as "4/4 at ab12cd3".
     #[serde(default)]
     #[schemars(length(max = 40))]
     pub healthy_summary: String,
@@ -87,11 +87,11 @@ pub struct ClusterScopeRolloutStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
     pub policies: Vec<crate::MatchedPolicy>,
-    /// The successful run that kubectl clusterrollout rollback would roll back. Unset once the next run has changed a
-    /// cluster.
+    /// The accepted revision, if kubectl clusterrollout rollback can reject it. It stays set while later runs progress
+    /// or fail.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback: Option<RollbackStatus>,
-    /// The revision of the last successful run.
+    /// The revision of the last successful run that was not rolled back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted_revision: Option<Revision>,
     /// The revisions that were rolled back, oldest first. They are not rolled out again unless a user retries them with
@@ -99,13 +99,13 @@ pub struct ClusterScopeRolloutStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "atomic"))]
     pub quarantined_revisions: Vec<Revision>,
-    /// The number of the last run that succeeded or was rolled back, or 0 if there is none. A rollback never restores a
-    /// state from before that run.
+    /// The number of the last run that has ended other than by being superseded, or 0 if there is none.
     #[serde(default)]
     pub settled_run: i64,
-    /// Whether the run returns clusters to the accepted revision after the spec was reverted. No policy blocks such a run.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub restoring: bool,
+    /// What the controller needs to recover the outcomes of runs after a store loss. The format is internal.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[schemars(length(max = 65536))]
+    pub checkpoint: String,
     /// The reason that the rollout is waiting. Unset when the rollout has finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_on: Option<WaitingOn>,
@@ -145,7 +145,7 @@ pub struct StageStatus {
     pub failed: i32,
     /// The weight of each approval that the stage still needs, in ascending order, with 0 for approvalBefore.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 133), extend("x-kubernetes-list-type" = "atomic"))]
+    #[schemars(length(max = 33), extend("x-kubernetes-list-type" = "atomic"))]
     pub pending_approvals: Vec<i32>,
 }
 
@@ -209,14 +209,14 @@ pub enum Phase {
     /// Too many clusters failed, a user aborted the run, or the spec was reverted to the accepted revision, and every
     /// updated cluster is rolling back.
     RollingBack,
-    /// Every reachable updated cluster has been restored to its previous state and is as healthy as it was before.
+    /// Every updated cluster has confirmed that it is back at its previous state or at the accepted revision.
     RolledBack,
     /// Every cluster is healthy at the revision, except for failed clusters within maxFailures and deferred clusters
     /// within maxUnreachable. Clusters that join later or become reachable again receive the revision without changing
     /// the phase.
     Succeeded,
-    /// Some clusters could not be rolled back, or, with rollback.scope Member, too many clusters failed and the healthy
-    /// ones keep the revision. See waitingOn for details.
+    /// Some clusters may still have a rejected revision, or the accepted revision failed on further clusters.
+    /// See waitingOn for details.
     Failed,
 }
 
@@ -344,11 +344,6 @@ pub struct PinnedStrategy {
     pub outdated: bool,
     /// The onNewRevision of the pinned version.
     pub on_new_revision: OnNewRevision,
-    /// The hash of the targetClusters and clusterSelector for which the run satisfies a policy that requires the
-    /// strategy. The controller reads it after a store loss.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 64))]
-    pub selection_hash: Option<String>,
 }
 
 /// The version of a RolloutAnalysisTemplate that a run uses.

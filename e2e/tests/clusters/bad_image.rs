@@ -24,8 +24,7 @@ fn rule_12_28_29_bad_image_updates_few_members_and_rolls_all_back() {
     shared::TEN.run(async |playground| {
         ten_percent_step_rolls_back_one_member_in_time(playground).await;
         each_member_rolls_back_to_its_own_image(playground).await;
-        strict_tolerance_updates_max_failures_plus_one(playground).await;
-        soft_tolerance_updates_at_most_max_failures_plus_concurrency(playground).await;
+        run_updates_at_most_max_failures_plus_concurrency(playground).await;
     });
 }
 
@@ -70,18 +69,10 @@ async fn each_member_rolls_back_to_its_own_image(playground: &Playground) {
     assert_eq!(images.len(), 5, "expected four distinct images plus {V1}: {images:?}");
 }
 
-async fn strict_tolerance_updates_max_failures_plus_one(playground: &Playground) {
-    let before = checkout_states(playground).await;
-    let strategy = "{progressDeadlineSeconds: 8, minReadySeconds: 0, maxConcurrency: 4, maxFailures: 1, failureTolerance: Strict, canary: {steps: [{setWeight: 100}]}}";
-    let (status, updated) = roll_back(playground, "strict", strategy, &before).await;
-    assert_eq!(updated.len(), 2, "{updated:?}");
-    assert_eq!(status.counts.failed, 2);
-}
-
-async fn soft_tolerance_updates_at_most_max_failures_plus_concurrency(playground: &Playground) {
+async fn run_updates_at_most_max_failures_plus_concurrency(playground: &Playground) {
     let before = checkout_states(playground).await;
     let strategy = "{progressDeadlineSeconds: 8, minReadySeconds: 0, maxConcurrency: 4, maxFailures: 1, canary: {steps: [{setWeight: 100}]}}";
-    let (status, updated) = roll_back(playground, "soft", strategy, &before).await;
+    let (status, updated) = roll_back(playground, "budget", strategy, &before).await;
     // Four update at once. The first failure is tolerated, so one more member may start.
     assert!((4..=5).contains(&updated.len()), "{updated:?}");
     assert!(status.counts.failed >= 2, "{:?}", status.counts);

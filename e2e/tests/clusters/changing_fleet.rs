@@ -100,14 +100,9 @@ async fn new_payload_waits_for_rollback(playground: &Playground) {
     start_stuck_rollback(playground, NEVER_READY_1, 8).await;
     let strategy = "{progressDeadlineSeconds: 120, maxConcurrency: 6, canary: {steps: [{setWeight: 100}]}}";
     apply(playground, &manifest(V3, strategy)).await;
-    let waiting = wait_for_reason(playground, ROLLOUT, "RollbackBeforeUpdate").await;
+    let waiting = wait_for_reason(playground, ROLLOUT, "Rollback").await;
     assert_eq!((waiting.phase, waiting.run), (Some(Phase::RollingBack), 2));
-    wait_for_describe(
-        playground,
-        ROLLOUT,
-        &["RollbackBeforeUpdate", "Waiting for the rollback to finish before the new revision starts"],
-    )
-    .await;
+    wait_for_describe(playground, ROLLOUT, &["The new revision starts after the rollback"]).await;
     assert!(members_with(playground, V3).await.is_empty());
     playground.start_part("member-1/controller-manager").await.unwrap();
     let done = wait_for_phase(playground, ROLLOUT, Phase::Succeeded).await;

@@ -160,7 +160,7 @@ async fn dashboard_login_shows_only_permitted_actions() {
 
     browser.page.find(Locator::Id("log-out")).await.unwrap().click().await.unwrap();
     browser.log_in(&token("alba").await).await;
-    assert!(confirm_action(&browser, "Abort", "too early").await.starts_with("Aborts the run."));
+    assert!(confirm_action(&browser, "Abort", "too early").await.starts_with("Aborts the run of revision"));
     browser.wait_until("the rollout as rolled back", &card_script("card.dataset.phase === 'RolledBack'")).await;
     confirm_action(&browser, "Retry", "now it is time").await;
     assert_eq!(confirm_action(&browser, "Approve", "").await, "Approves stage prod, so that its clusters are updated.");

@@ -50,7 +50,7 @@ async fn invalid_analysis_is_reported_before_any_update(playground: &Playground)
     assert_eq!(source_missing.phase, Some(Phase::Pending));
     assert!(source_missing.waiting_on.unwrap().message.contains("the configured sources are central."));
     apply(playground, &checkout(V2, "{prometheus: {address: 'http://127.0.0.1:9090/base'}}")).await;
-    let waiting = wait_for_reason(playground, "checkout", "AddressNotAllowed").await.waiting_on.unwrap().message;
+    let waiting = wait_for_reason(playground, "checkout", "SourceNotAllowed").await.waiting_on.unwrap().message;
     assert!(waiting.contains("Add http://127.0.0.1:9090 to gates.allowedPrometheusOrigins"), "{waiting}");
     // The API server rejects everything that the schema can express.
     let out_of_range = "{interval: 1, successRate: {minimum: 101%}}";

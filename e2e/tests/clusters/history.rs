@@ -122,7 +122,8 @@ async fn check_pages(playground: &Playground, dir: &std::path::Path, theme: Them
             browser.page.goto(&format!("{url}#{fragment}")).await.unwrap();
             browser.wait_until(page, &format!("return document.body.dataset.page === '{page}';")).await;
             if page == "cluster" {
-                let script = "return document.querySelector('#changes [data-kind=Update]')?.innerText.includes('(field manager)');";
+                let script =
+                    "return document.querySelector('#changes [data-kind=Update]')?.innerText.includes('<unknown>');";
                 browser.wait_until("the changes", script).await;
             }
             violations.extend(browser.accessibility_violations(&format!("{page}, {name}, {device}")).await);

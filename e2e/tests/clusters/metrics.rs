@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::common::{set_image_manually, shared};
+use crate::common::{V2, controllers, rollout, set_image_manually, shared};
 use e2e::harness::wait_for;
 use e2e::playground::{Playground, Rule};
 
@@ -52,35 +52,34 @@ fn success_ratio_follows_running_image() {
 #[test]
 fn controller_reloads_and_queries_prometheus_sources() {
     shared::TWO_WITH_PROMETHEUS.run(async |playground| {
-        let central_metric = "clusterrollout_controller_prometheus_queries_total{source=\"central\",result=\"ok\"}";
-        let metrics = playground.metrics("controller-1").await.unwrap();
-        assert!(metrics.contains(central_metric), "{metrics}");
-
-        let run_query = async |source: &str, query: &str| {
-            let exec = ["-n", "rollout-system", "exec", "controller-1", "--", "global-controller"];
-            let run_query = ["query", "--source", source, query];
-            let output = playground.kubectl().run(&[&exec[..], &run_query].concat()).await.unwrap();
-            output.stdout + &output.stderr
-        };
-        assert_eq!(run_query("central", "vector(1) / 4").await, "{} 0.25\n");
-        assert_eq!(
-            run_query("central", "group(http_requests_total) by (code)").await,
-            "{code=\"200\"} 1\n{code=\"500\"} 1\n"
-        );
-        let rejected = run_query("central", "rate(").await;
-        assert!(rejected.contains("query to source 'central' failed: invalid query"), "{rejected}");
-
+        assert_plan_queries(playground, "central").await;
         playground.configure(|config| config["prometheus"]["sources"][0]["name"] = "another".into()).await.unwrap();
-        let renamed_metric = central_metric.replace("central", "another");
-        wait_for("the controller to load the new source", DEADLINE, || async {
-            let metrics = playground.metrics("controller-1").await?;
-            Ok(if metrics.contains(&renamed_metric) { Ok(()) } else { Err(metrics) })
-        })
-        .await
-        .unwrap();
-        let gone = run_query("central", "1").await;
-        assert!(gone.contains("source 'central' not found; available sources: another"), "{gone}");
+        assert_plan_queries(playground, "another").await;
     });
+}
+
+/// Checks that the preflight of `plan` gets an answer from the source.
+async fn assert_plan_queries(playground: &Playground, source: &str) {
+    let before = successful_queries(playground, source).await;
+    let targets = format!("targetClusters: [member-1, member-2]\n  analysis: {{prometheus: {{source: {source}}}}}");
+    let manifest = rollout("checkout", &targets, V2, "{canary: {steps: [{setWeight: 50, pause: 300}]}}");
+    let file = playground.dir().join("source.yaml");
+    std::fs::write(&file, manifest).unwrap();
+    let url = controllers::dashboard_url(playground);
+    let plan = playground.plugin().ok(&["plan", "-f", file.to_str().unwrap(), "--controller", &url]).await.unwrap();
+    assert!(successful_queries(playground, source).await > before, "{plan}");
+}
+
+/// Waits until the controller has loaded the source, and returns the number of its successful queries.
+async fn successful_queries(playground: &Playground, source: &str) -> u64 {
+    let series = format!("clusterrollout_controller_prometheus_queries_total{{source=\"{source}\",result=\"ok\"}} ");
+    wait_for(&format!("the controller to load the source {source}"), DEADLINE, || async {
+        let metrics = playground.metrics("controller-1").await?;
+        let count = metrics.lines().find_map(|line| line.strip_prefix(&series)?.parse::<u64>().ok());
+        Ok(count.ok_or(metrics))
+    })
+    .await
+    .unwrap()
 }
 
 /// Waits until the recent success ratio of a member's checkout is within 0.02 of `expected`.

@@ -22,7 +22,6 @@ fn rule_51_previous_state_survives_deletion_and_recreation() {
     shared::TWO.run(async |playground| {
         tokio::join!(
             Box::pin(replaced_while_the_canary_runs_a_bad_image(playground)),
-            Box::pin(revert_by_recreation_rolls_back(playground)),
             Box::pin(rule_18_fix_replaces_a_stuck_stateful_set_pod(playground)),
             Box::pin(change_by_hand_in_between_is_kept(playground)),
             Box::pin(fields_are_restored_under_another_name(playground)),
@@ -53,21 +52,6 @@ async fn replaced_while_the_canary_runs_a_bad_image(playground: &Playground) {
     }
     wait_for_phase(playground, name, Phase::RolledBack).await;
     wait_for_tags(playground, name, ["v1", "v1"]).await;
-}
-
-/// The second member is restored although the new rollout's steps do not reach it.
-async fn revert_by_recreation_rolls_back(playground: &Playground) {
-    let name = "again-reverted";
-    apply(playground, &rollout(name, &manifests(name, "v1"), PATIENT)).await;
-    wait_for_phase(playground, name, Phase::Succeeded).await;
-    run_and_delete(playground, name, &manifests(name, "v2")).await;
-    let strategy = "{canary: {steps: [{setWeight: 50, approval: Required}]}}";
-    apply(playground, &rollout(name, &manifests(name, "v1"), strategy)).await;
-    wait_for_reason(playground, name, "Approval").await;
-    wait_for_tags(playground, name, ["v1", "v1"]).await;
-    let config_maps =
-        ["-n", "shop", "get", "cm", "-l", "of=again-reverted", "-o", "jsonpath={.items[*].metadata.name}"];
-    assert_eq!(kubectl_on(playground, EAST, &config_maps).await, "again-reverted-v1");
 }
 
 /// The `StatefulSet` controller waits forever for the broken pod (kubernetes/kubernetes#67250).
@@ -132,7 +116,7 @@ async fn rule_30_revision_applied_by_hand_is_not_rolled_back(playground: &Playgr
     apply(playground, &rollout(name, &format!("manifests: [{}]", deployment(name, BAD)), IMPATIENT)).await;
     let status = wait_for_reason(playground, name, "RollbackIncomplete").await;
     assert_eq!((status.phase, status.counts.rolled_back), (Some(Phase::Failed), 0));
-    assert!(status.waiting_on.unwrap().message.contains("already running before the run"));
+    assert!(status.waiting_on.unwrap().message.contains("no earlier state to restore"));
 }
 
 /// The previous image never becomes ready, so the Deployment keeps the pods of the aborted revision.

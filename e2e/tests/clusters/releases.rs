@@ -154,8 +154,10 @@ fn rule_57_rollback_after_success_restores_previous_state() {
             Box::pin(fields_are_restored(playground)),
             Box::pin(manifests_are_restored_while_next_run_is_paused(playground)),
             Box::pin(pruned_object_of_another_rollout_is_kept(playground)),
+            Box::pin(joiner_keeps_its_deployment(playground)),
+            Box::pin(next_run_holds_until_it_is_aborted(playground)),
         );
-        delete_deployments(playground, &names).await;
+        delete_deployments(playground, &[names, ["late-joiner", "late-overtaken"]].concat()).await;
     });
 }
 
@@ -166,6 +168,7 @@ async fn roll_back(playground: &Playground, name: &str) -> ClusterScopeRolloutSt
     let after = wait_for_phase(playground, name, Phase::RolledBack).await;
     assert!(after.quarantined_revisions.contains(&before.accepted_revision.unwrap()), "{after:?}");
     assert_eq!(after.observed_generation, before.observed_generation);
+    playground.plugin().ok(&["rollback", name, "--reason", "repeated"]).await.unwrap();
     after
 }
 
@@ -241,6 +244,8 @@ async fn manifests_are_restored_while_next_run_is_paused(playground: &Playground
         status.accepted_revision.as_ref() == Some(&good) && status.quarantined_revisions.contains(&bad)
     })
     .await;
+    wait_for_reason(playground, name, "EarlierRevisionRejected").await;
+    playground.plugin().ok(&["resume", name, "--reason", "not affected"]).await.unwrap();
     apply(playground, &next).await;
     wait_for_phase(playground, name, Phase::Succeeded).await;
     wait_for_config_maps(playground, name, &third).await;
@@ -250,7 +255,7 @@ async fn pruned_object_of_another_rollout_is_kept(playground: &Playground) {
     let name = "late-prune";
     roll_out(playground, name, 1, &config_maps(name, &[("kept", "1"), ("moved", "1"), ("pruned", "1")])).await;
     // This revision applies nothing, and only prunes.
-    roll_out(playground, name, 2, &config_maps(name, &[("kept", "1")])).await;
+    let bad = roll_out(playground, name, 2, &config_maps(name, &[("kept", "1")])).await;
     wait_for_config_maps(playground, name, &[("kept", "1")]).await;
     // The new owner must not hide an overwrite by repairing it.
     let moved = format!("enforce: false\n  {}", config_maps(name, &[("moved", "2")]));
@@ -267,8 +272,53 @@ async fn pruned_object_of_another_rollout_is_kept(playground: &Playground) {
         Ok(if found.spec.intent == Intent::Observe && has_reported { Ok(()) } else { Err(format!("{found:?}")) })
     })
     .await;
-    playground.plugin().ok(&["rollback", name, "--reason", "still needed"]).await.unwrap();
+    playground.plugin().ok(&["rollback", name, "--revision", bad.short(), "--reason", "still needed"]).await.unwrap();
     wait_for_config_maps(playground, name, &[("kept", "1"), ("moved", "2"), ("pruned", "1")]).await;
+}
+
+/// Returns a payload with the manifest of the Deployment `name`.
+fn deployment_payload(name: &str, tag: &str) -> String {
+    let mut manifest: Value = crds::yaml::from_str(&samples::workload(WorkloadKind::Deployment, name, tag)).unwrap();
+    manifest["spec"]["replicas"] = json!(1);
+    format!("manifests: [{manifest}]")
+}
+
+/// Restoring the previous state of a member that joined at `v2` would delete its Deployment.
+async fn joiner_keeps_its_deployment(playground: &Playground) {
+    let name = "late-joiner";
+    let only_east = format!("targetClusters: [{EAST}]");
+    for (run, tag) in [(1, "v1"), (2, "v2")] {
+        apply(playground, &rollout_of(name, &only_east, &deployment_payload(name, tag), AT_ONCE)).await;
+        wait_for_run(playground, name, run, Phase::Succeeded).await;
+    }
+    let both = format!("targetClusters: [{EAST}, {WEST}]");
+    apply(playground, &rollout_of(name, &both, &deployment_payload(name, "v2"), AT_ONCE)).await;
+    wait_for_status(playground, name, "to update the member that joined", |status| status.counts.healthy == 2).await;
+    let get_uid = ["get", "deployment", "-n", "shop", name, "-o=jsonpath={.metadata.uid}"];
+    let uid = kubectl_on(playground, WEST, &get_uid).await;
+
+    roll_back(playground, name).await;
+    assert_eq!(tags(playground, name).await, ["v1", "v1"]);
+    assert_eq!(kubectl_on(playground, WEST, &get_uid).await, uid);
+}
+
+async fn next_run_holds_until_it_is_aborted(playground: &Playground) {
+    let name = "late-overtaken";
+    let good = roll_out(playground, name, 1, &deployment_payload(name, "v1")).await;
+    let bad = roll_out(playground, name, 2, &deployment_payload(name, "v2")).await;
+    apply(playground, &rollout_of(name, SELECTOR, &deployment_payload(name, "v3"), WITH_APPROVAL)).await;
+    wait_for_approval(playground, name, "", 1).await;
+    assert_eq!(tags(playground, name).await, ["v3", "v2"]);
+
+    playground.plugin().ok(&["rollback", name, "--revision", bad.short(), "--reason", "memory leak"]).await.unwrap();
+    let held = wait_for_reason(playground, name, "EarlierRevisionRejected").await;
+    assert_eq!((held.run, held.phase), (3, Some(Phase::Holding)));
+    assert_eq!(tags(playground, name).await, ["v3", "v1"]);
+
+    // The previous state of the first member is the rejected revision.
+    playground.plugin().ok(&["abort", name, "--reason", "same leak"]).await.unwrap();
+    assert_eq!(wait_for_run(playground, name, 3, Phase::RolledBack).await.accepted_revision, Some(good));
+    assert_eq!(tags(playground, name).await, ["v1", "v1"]);
 }
 
 #[test]

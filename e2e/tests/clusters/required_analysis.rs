@@ -15,7 +15,7 @@ const FAILING: &str = "registry.example.com/checkout:v3-e300";
 
 /// Returns a rollout with a token soak and no automatic rollbacks, which tries to lower the policy's minimum.
 fn evasive(image: &str) -> String {
-    let fields = "clusterSelector: {matchLabels: {env: prod}}\n  rollback: {mode: Manual, scope: Member}\n  \
+    let fields = "clusterSelector: {matchLabels: {env: prod}}\n  rollback: {mode: Manual}\n  \
                   analysis: {args: [{name: minimum, value: '1%'}], failureLimit: 1000, interval: 5, \
                   successRate: {minimum: '1%'}}";
     rollout(

@@ -60,11 +60,12 @@ async fn rolled_back_assignment_never_reaches_offline_member(playground: &Playgr
 
     // Once unreachable, the second member frees its concurrency slot for the third, which fails.
     let failed = |status: &ClusterScopeRolloutStatus| {
-        matches!(status.phase, Some(Phase::RollingBack | Phase::RolledBack)) && status.counts.failed == 1
+        matches!(status.phase, Some(Phase::RollingBack | Phase::Failed)) && status.counts.failed == 1
     };
     wait_for_status(playground, ROLLOUT, "to roll back", failed).await;
     playground.start_part(&format!("{THIRD}/kwok")).await.unwrap();
-    let status = wait_for_phase(playground, ROLLOUT, Phase::RolledBack).await;
+    let status = wait_for_phase(playground, ROLLOUT, Phase::Failed).await;
+    assert_eq!(status.waiting_on.unwrap().reason, "RollbackIncomplete");
     let deferred = status.clusters.iter().find(|cluster| cluster.name == SECOND).unwrap();
     assert!(deferred.message.contains("rollback deferred"), "{deferred:?}");
 
@@ -73,7 +74,7 @@ async fn rolled_back_assignment_never_reaches_offline_member(playground: &Playgr
     // Start the watch before the agent, so that no change is missed.
     let watch = ImageWatch::start(cluster.client().await.unwrap(), CHECKOUT).await.unwrap();
     playground.start_part(&format!("{SECOND}/agent")).await.unwrap();
-    wait_for_status(playground, ROLLOUT, "to roll back all members", |status| status.counts.rolled_back == 3).await;
+    assert_eq!(wait_for_phase(playground, ROLLOUT, Phase::RolledBack).await.counts.rolled_back, 3);
     let images = watch.stop().unwrap();
     assert_eq!(images.into_iter().collect::<Vec<_>>(), [V1], "images of the second member since its restart");
     for ((member, _, old), (_, image, new)) in before.iter().zip(checkout_states(playground).await) {

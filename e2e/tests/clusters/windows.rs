@@ -145,6 +145,8 @@ fn rule_74_regions_wait_for_office_hours_and_an_alert_rolls_back_at_night() {
         wait_for_status(playground, "checkout", "to queue the fix", |status| status.queued_revision.is_some()).await;
         let started_at = Timestamp::now();
         send_alert(playground, "firing", started_at).await;
+        wait_for_reason(playground, "checkout", "EarlierRevisionRejected").await;
+        playground.plugin().ok(&["resume", "checkout", "--reason", "this is the fix"]).await.unwrap();
         wait_for_run(playground, "checkout", 2, Phase::Progressing).await;
         wait_for_window(playground, "office-hours-us").await;
         assert_eq!(members_with(playground, V1).await.len(), 3);

@@ -44,6 +44,6 @@ async fn enable_analysis() {
         kubectl -n rollout-agent rollout status daemonset/cluster-agent"#;
     let shell = shell().with_env("PROMETHEUS", PROMETHEUS_URL).with_env("EXAMPLES", e2e::repository().join("examples"));
     shell.run(commands).await;
-    let query = "-n rollout-system exec global-controller-0 -- global-controller query --source central vector(4711)";
-    wait_for_output(query, |output| output.contains("4711")).await;
+    let is_reload = |line: &str| line.contains("configuration reloaded") && line.contains("central");
+    wait_for_output("-n rollout-system logs global-controller-0", |log| log.lines().any(is_reload)).await;
 }

@@ -44,24 +44,19 @@ pub const MAX_METRICS: usize = 16;
 const DEFAULT_FAILURE_LIMIT: u32 = 2;
 
 /// The gate settings from the controller configuration.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GateSettings {
     /// How a pause ends while no metric source is configured.
     pub when_unconfigured: GateMode,
     /// The names of the configured Prometheus sources. The first is the default.
     pub sources: Vec<String>,
     /// The namespaces for which each source may be used, by source name. A source without an entry is unrestricted.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub namespaces: BTreeMap<String, BTreeSet<String>>,
     /// The query language of each source, by source name. A source without an entry uses PromQL.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub query_languages: BTreeMap<String, QueryLanguage>,
     /// The origins of the servers that rollouts may specify by address.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allowed_origins: Vec<Origin>,
     /// The configured web sources by name, each with the namespaces for which it may be used. Empty allows all.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub web_sources: BTreeMap<String, BTreeSet<String>>,
     /// The default gate for rollouts that do not define one.
     pub success_rate: DefaultRate,

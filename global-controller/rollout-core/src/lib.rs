@@ -15,19 +15,20 @@
 //! | Modules | Contents |
 //! |---|---|
 //! | `common`, `gate`, `model` | Helpers, gate definitions and statistics, and the spec, state and inputs |
-//! | `validate`, `planning`, `progress`, `analysis` | Spec parsing, member order and waves, member progress, verdicts |
-//! | `recovery`, `status` | Adoption after a store loss, and the status, waiting reasons and alerts |
+//! | `validate`, `planning` | Spec parsing, the next run, member order, admission by steps, and policies |
+//! | `target`, `progress`, `analysis` | What each member should run, how far it is from that, and verdicts |
+//! | `recovery`, `waiting`, `holds`, `status` | Adoption after a store loss, what keeps a run from acting, and the status |
 //! | `decide` | The phases of a decision |
-//! | `lint`, `preview`, `replay` | Invariant checks, dry runs, and the replay of recorded decisions |
+//! | `lint`, `preview` | Invariant checks and dry runs |
 //!
 //! "Rule 19" in a comment and `rule_19_…` in a test name refer to the rules in `docs/development/rules.md`.
 //!
 //! These terms are used throughout the crate:
 //!
 //! - The driver is the part of the controller that collects the [`Inputs`], calls [`decide()`] and commits the result.
-//! - A [`Campaign`] delivers one revision to an ordered list of members, called its plan. A rollout has at most two:
-//!   the latest run, and the catch-up to the last accepted revision after a failed run.
-//! - A tally groups and counts a campaign's members by progress.
+//! - The plan is the ordered list of members that the rollout's runs update.
+//! - A run admits a member when a step reaches it or its stage has succeeded.
+//! - The tally groups and counts the members by how far they are from their target.
 //! - An assignment fence ([`crds::Fence`]) orders a member's assignments, and ties a report to the assignment it
 //!   describes.
 //! - To adopt a run is to rebuild its records after the store was lost or rewound (see [`Recovery`]).
@@ -36,15 +37,17 @@ mod analysis;
 mod common;
 mod decide;
 mod gate;
+mod holds;
 mod lint;
 mod model;
 mod planning;
 mod preview;
 mod progress;
 mod recovery;
-pub mod replay;
 mod status;
+mod target;
 mod validate;
+mod waiting;
 
 pub use analysis::curve::{CompletedMeasurement, build_round};
 pub use analysis::preflight::Finding;
@@ -69,11 +72,10 @@ pub use gate::{
     Analysis, AnalysisSchedule, DefaultRate, Gate, GateDefaults, GateSettings, MAX_METRICS, Metric, MetricSource,
     RateRule, Rule, SUCCESS_RATE, SUCCESS_RATE_DROP,
 };
-pub use lint::{lint, lint_approvals, lint_assignments};
+pub use lint::{lint, lint_decision};
 pub use model::actions::{ActionInfo, ActionLog, HandledAction, find_action_mismatch};
 pub use model::alerts::{AlertKey, AlertKind, Alerts, RaisedAlert, Severity};
 pub use model::authors::{MAX_AUTHOR_CHARS, Provenance, RevisionOrigin, RunAction, RunAuthors};
-pub use model::campaign::Campaign;
 pub use model::claim_table::{Claim, ClaimTable, MemberClaims};
 pub use model::claims::{Claims, claim_of, targets, targets_of};
 pub use model::decision::{Command, Decision, Event, EventKind, MIN_BATCH_SIZE};
@@ -90,16 +92,18 @@ pub use model::problem::{Problem, ProblemScope};
 pub use model::required_analysis::{RequiredAnalysis, Verification, VerificationPhase};
 pub use model::retained::{PayloadKind, RetainedState, RetainedStates};
 pub use model::rollout::{OnConflict, Payload, Rollout};
-pub use model::run::{Clock, FailureCause, GateProgress, Limits, RollbackCheck, Run, RunFailure, RunPhase, Strategy};
+pub use model::run::{Acceptance, Cause, Clock, Effect, Failure, GateProgress, RollbackCheck, Run, RunId, RunPhase};
 pub use model::size::{FIELDS_LIMIT, FieldLimit, JsonSize, MANIFESTS_LIMIT, OVERRIDES_LIMIT, STAGES_LIMIT};
 pub use model::stability::Stability;
 pub use model::stage_progress::StageProgress;
-pub use model::state::{Header, Hold, LastSuccess, RolloutState};
+pub use model::state::{DepartedCluster, Header, RevisionHold, RolloutState};
 pub use model::strategy::{Coverage, NamedStrategy, strategy_key};
 pub use model::target::{Target, TargetError};
-pub use model::templates::{AnalysisTemplate, AnalysisTemplates, Resolution, TemplateProblem, TemplateReferences};
+pub use model::templates::{
+    AnalysisTemplate, AnalysisTemplates, Resolution, TemplateProblem, TemplateReferences, TemplateVersion,
+};
 pub use persistent_map::{Map, MapEntry};
-pub use planning::claims::{Contender, catch_up_targets, reserved_by_older};
+pub use planning::claims::{Contender, live_targets, reserved_by_older};
 pub use planning::dependencies::DependencyWait;
 pub use planning::impact::{Impact, annotations_read, involves_member, member_impact};
 pub use planning::policy::{Opening, PolicyBlock};
@@ -113,11 +117,12 @@ pub use recovery::is_recovering;
 pub use status::alerts::{Alert, alerts};
 pub use status::changes::attribute_change;
 pub use status::notifications::{NotificationEvent, NotifiedRun, RolloutNotification, notifications};
-pub use status::waiting::{PayloadDescription, WaitingOn, waiting_on};
+pub use status::reason::waiting_on;
 pub use status::{ConditionSummary, Summary, summarize};
 pub use validate::strategy::resolve_references;
-pub use validate::templates::{resolve_policy_analysis, resolve_templates};
+pub use validate::templates::resolve_policy_analysis;
 pub use validate::{validate, validate_with_artifact};
+pub use waiting::{PayloadDescription, WaitingOn};
 
 /// Milliseconds since the Unix epoch.
 pub type Millis = i64;

@@ -3,7 +3,6 @@
 pub(crate) mod actions;
 pub(crate) mod alerts;
 pub(crate) mod authors;
-pub(crate) mod campaign;
 pub(crate) mod claim_table;
 pub(crate) mod claims;
 pub(crate) mod content;

@@ -18,23 +18,19 @@ use crds::{
 use crate::analysis::missing_source;
 use crate::analysis::warnings::readiness_probe_warning;
 use crate::common::format;
-use crate::decide::{new_run, would_restore};
+use crate::holds::may_start;
 use crate::model::content::MemberContent;
 use crate::model::manifests::patch_for;
 use crate::model::placeholders::QueryScope;
 use crate::planning::approvals::order_canaries_first;
 use crate::planning::dependencies::prerequisites;
-use crate::planning::waves::{current_weight, step_size};
+use crate::planning::next_run::{NextRun, build_run, next_run};
 use crate::{
-    Campaign, DesiredState, Inputs, Map, Metric, Payload, Prerequisites, Rollout, RolloutState, Rule, Run, WaitingOn,
-    select_members, waiting_on,
+    DesiredState, Inputs, Metric, Payload, Prerequisites, Rollout, RolloutState, Rule, Run, WaitingOn, select_members,
 };
 
 pub use backtest::{BacktestOutcome, GateBacktest};
 pub use preflight::PlanPreflight;
-
-/// The run number used in a preview, where no other run exists.
-const RUN: i64 = 1;
 
 /// The note that replaces the steps when the spec returns to the accepted revision.
 const REVERT_NOTE: &str = "this is the accepted revision: clusters that a later run updated roll back at once, without steps, gates or approvals, and clusters that never ran it then catch up";
@@ -42,7 +38,8 @@ const REVERT_NOTE: &str = "this is the accepted revision: clusters that a later 
 /// Returns the plan that a rollout would follow if it started now. Only the parts of `state` that outlive a run are
 /// used.
 pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) -> PlanResponse {
-    let members = order_canaries_first(state, rollout, select_members(rollout, &inputs.members).members, inputs);
+    let members =
+        order_canaries_first(state, &rollout.pipeline, select_members(rollout, &inputs.members).members, inputs);
     let mut plan = PlanResponse {
         name: rollout.name.clone(),
         revision: rollout.payload.as_ref().map(|payload| payload.revision.clone()),
@@ -55,11 +52,7 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
     let Some(payload) = rollout.payload.as_ref().filter(|_| !members.is_empty()) else { return plan };
     variables::add_values(&payload.content, &members, inputs, &mut plan);
     plan.delivers = planned_content(payload, &members, &plan.variables, inputs);
-    if would_restore(state, rollout, &members, inputs) {
-        // No missing source or template holds a revert.
-        let unusable =
-            missing_source(rollout, &inputs.gates).map(|source| WaitingOn::SourceMissing { source }.reason());
-        plan.waiting_on.take_if(|waiting| Some(waiting.reason.as_str()) == unusable);
+    if state.is_revert(&payload.revision) {
         plan.notes.push(REVERT_NOTE.to_owned());
         return plan;
     }
@@ -140,45 +133,43 @@ fn plan_waves(
     previous_namespaces: BTreeSet<String>,
     inputs: &Inputs,
 ) -> Vec<Wave> {
-    let mut campaign = Campaign::new(new_run(RUN, rollout, payload, &inputs.gates, inputs.now), members.to_vec());
-    campaign.run.previous_namespaces = previous_namespaces;
-    let (records, mut waves) = (Map::new(), Vec::new());
-    campaign.count_stages(&records, inputs);
-    campaign.protect_stages(&records, inputs);
-    for (index, stage) in rollout.pipeline.stages.iter().enumerate() {
-        campaign.run.enter_stage(index);
-        // The plan is ordered by stage.
-        let members: Arc<[String]> =
-            campaign.unstarted_members().iter().take(campaign.run.stage().members).cloned().collect();
-        let steps = campaign.run.strategy.steps.len() + usize::from(campaign.run.strategy.has_implicit_step());
-        for step in (0..steps).filter(|_| !members.is_empty()) {
-            campaign.run.step = step;
-            if step + 1 == steps && stage.soak_seconds > campaign.run.pause_seconds() {
-                campaign.run.step = campaign.run.strategy.steps.len();
+    let state = RolloutState::new(&rollout.name, &rollout.uid);
+    let mut run = build_run(NextRun::New(payload), rollout, members, &state, inputs);
+    run.previous_namespaces = previous_namespaces;
+    run.protect(members, &state, inputs);
+    let mut waves = Vec::new();
+    for index in 0..run.stages.len() {
+        run.enter_stage(index);
+        let stage = run.stage_spec().clone();
+        let own: Arc<[String]> =
+            members.iter().filter(|name| inputs.stage_of(&run, name, None) == index).cloned().collect();
+        let steps = if own.is_empty() { 0 } else { stage.steps.len() + usize::from(stage.has_implicit_step()) };
+        for step in 0..steps {
+            run.step = step;
+            if step + 1 == steps && stage.soak_seconds > run.pause_seconds() {
+                run.step = stage.steps.len();
             }
-            let start = campaign.run.stage().started;
-            let end = start + campaign.grow_stage(step_size(&campaign.run), &records, inputs);
-            waves.push(Wave { run: campaign.run.clone(), members: Arc::clone(&members), start, end });
+            let start = run.admitted.len();
+            let end = start + run.admit(run.step_size(), members, &state, inputs);
+            waves.push(Wave { run: run.clone(), members: Arc::clone(&own), start, end });
         }
     }
     waves
 }
 
 /// Describes the referenced strategy, and what it means for the latest run.
-fn strategy_notes(state: &RolloutState, rollout: &Rollout, waves: &[Wave], inputs: &Inputs) -> Vec<String> {
+fn strategy_notes(state: &RolloutState, rollout: &Arc<Rollout>, waves: &[Wave], inputs: &Inputs) -> Vec<String> {
     let named = rollout.pipeline.strategy_name().map(|name| format!("the steps are those of RolloutStrategy {name}"));
-    let restart = "the revision starts again from the beginning of the strategy, and pending approvals stay pending";
-    let added = waves
-        .iter()
-        .map(|wave| &wave.run)
-        .filter(|run| run.strategy.steps.get(run.step).is_some_and(|step| step.retained));
+    let restart = "a new run continues the revision: updated clusters are left as they are, unchanged stages stay passed, and pending approvals stay pending";
+    let is_successor = matches!(next_run(state, rollout, &with_rollout(inputs, rollout)), Some(NextRun::Successor(_)));
+    let added = waves.iter().map(|wave| &wave.run).filter(|run| run.current_step().is_some_and(|step| step.is_added));
     let added = added.map(|run| {
         format!(
             "an approval precedes the first step{}: a policy requires the strategy, and the rollout does not start with its canary clusters",
             format::in_stage(run.stage_name())
         )
     });
-    named.into_iter().chain(state.needs_restart(rollout, inputs).then(|| restart.to_owned())).chain(added).collect()
+    named.into_iter().chain(is_successor.then(|| restart.to_owned())).chain(added).collect()
 }
 
 /// Adds what a user may not expect of the stages: empty ones, unmatched members, and names that have no effect.
@@ -306,15 +297,15 @@ fn unlabeled_for_overrides(payload: &Payload, members: &[String], inputs: &Input
 
 /// Returns the reason the rollout could not start, as the status would show it.
 fn reason_blocking_start(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) -> Option<WaitingOnStatus> {
-    let mut empty_state = RolloutState::new(&rollout.name, &rollout.uid);
-    empty_state.header.quarantine.clone_from(&state.header.quarantine);
-    empty_state.header.runs_started = state.header.runs_started;
-    empty_state.header.accepted_revision.clone_from(&state.header.accepted_revision);
-    // A plan shows what remains after the wait for dependencies that are applied at the same time.
-    empty_state.header.prerequisites =
-        prerequisites(state, rollout, inputs).map(|recorded| Prerequisites { not_before: 0, ..recorded });
-    let waiting = waiting_on(&empty_state, &with_rollout(inputs, rollout));
-    waiting.filter(|waiting| *waiting != WaitingOn::Decision).map(|waiting| waiting.status(&state.header.name, inputs))
+    let Some(payload) = &rollout.payload else { return Some(WaitingOn::NoPayload.status(&rollout.name, inputs)) };
+    let inputs = &Inputs { hub_fresh: true, ..with_rollout(inputs, rollout) };
+    // A plan shows what remains after a rollback, and after the wait for dependencies that are applied at the same time.
+    let mut settled = state.clone();
+    settled.runs.retain(|run| run.phase != crate::RunPhase::RollingBack);
+    settled.header.prerequisites =
+        prerequisites(state, rollout, inputs).map(|one| Prerequisites { not_before: 0, ..one });
+    let waiting = may_start(NextRun::New(payload), rollout, &settled, inputs).err()?;
+    Some(waiting.status(&rollout.name, inputs))
 }
 
 impl Wave {
@@ -325,20 +316,20 @@ impl Wave {
     fn planned_step(&self, inputs: &Inputs) -> PlannedStep {
         let Self { run, members, start, end } = self;
         let number = run.step_number();
-        let explicit_step = run.strategy.steps.get(number - usize::from(!run.strategy.has_approval_before()));
+        let explicit_step = run.stage_spec().steps.get(number - usize::from(!run.stage_spec().has_approval_before()));
         PlannedStep {
             stage: run.stage_name().to_owned(),
             number,
-            weight: current_weight(run).percent(),
+            weight: run.weight().percent(),
             members: *end,
             adds: members.get(*start..*end).unwrap_or_default().to_vec(),
             earliest_start: None,
-            max_concurrency: run.stage().concurrency_limit,
-            max_failures: run.stage().failure_limit,
-            max_unreachable: run.limits.unreachable,
+            max_concurrency: run.stage().concurrency_limit(),
+            max_failures: run.stage().failure_limit(),
+            max_unreachable: run.unreachable_limit(),
             pause_seconds: explicit_step.map_or(0, |step| step.pause_seconds),
             approval: explicit_step.and_then(|step| step.approval),
-            soak_seconds: if number == run.strategy.step_count() { run.strategy.soak_seconds } else { 0 },
+            soak_seconds: if number == run.stage_spec().step_count() { run.stage_spec().soak_seconds } else { 0 },
             gate: self.planned_gate(inputs).into_iter().chain(self.policy_gates(inputs)).reduce(|all, next| {
                 PlannedGate { series: all.series + next.series, metrics: [all.metrics, next.metrics].concat() }
             }),
@@ -364,7 +355,7 @@ impl Wave {
             let (seconds, member) = (analysis.min_duration_seconds, members.first().copied());
             let period = format!("for at least {}, required by policy {policy}", format::duration(seconds.into()));
             let metrics = analysis.gate.metrics.iter().map(|metric| {
-                let gate = Some(crate::GateId { run: RUN, step: 0, started_at: 0 });
+                let gate = Some(crate::GateId { run: self.run.number, step: 0, started_at: 0 });
                 let scope = QueryScope { rollout: "", member, window_seconds: seconds.into(), gate };
                 let queries = self.run.render_metric(metric, scope, inputs).unwrap_or_default();
                 PlannedMetric {
@@ -462,7 +453,7 @@ fn plan_notes(rollout: &Rollout, members: &[String], waves: &[Wave], inputs: &In
         );
     }
     for wave in waves.iter().filter(|wave| wave.end > 0) {
-        let (number, steps) = (wave.run.step_number(), wave.run.strategy.step_count());
+        let (number, steps) = (wave.run.step_number(), wave.run.stage_spec().step_count());
         let stage = format::in_stage(wave.run.stage_name());
         let label = if number == steps { "soak" } else { "pause" };
         if wave.run.pause_seconds() == 0 && wave.required_analyses(inputs).is_empty() {
@@ -500,7 +491,7 @@ fn unavailable_member_notes(members: &[String], waves: &[Wave], inputs: &Inputs)
     let (cordoned, others): (Vec<&String>, Vec<&String>) = members.iter().partition(|name| inputs.is_cordoned(name));
     let unreachable = |name: &&&String| inputs.is_unreachable(name);
     let unreachable: Vec<&String> = others.iter().filter(unreachable).copied().collect();
-    let allowed = waves.last().map_or(0, |wave| wave.run.limits.unreachable);
+    let allowed = waves.last().map_or(0, |wave| wave.run.unreachable_limit());
     let mut notes = Vec::new();
     if !cordoned.is_empty() {
         notes.push(format!("cordoned, so their update is deferred: {}", format::list(&cordoned)));

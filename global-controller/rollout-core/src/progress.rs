@@ -1,7 +1,9 @@
-//! Derives the progress of a [`crate::Campaign`] (the latest run or the catch-up), or of a rollback, from member
-//! records and agent reports.
+//! Derives the progress of runs and rollbacks from member records and agent reports.
 
+pub(crate) mod category;
 pub(crate) mod crashes;
 pub(crate) mod reports;
 pub(crate) mod rollback;
 pub(crate) mod tally;
+pub(crate) mod upkeep;
+pub(crate) mod view;

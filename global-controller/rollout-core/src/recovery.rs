@@ -1,33 +1,22 @@
-//! Reconstructs a run after the store was lost or rewound (rule 42). The sources are the remaining records, the status
-//! on the hub, and the assignments that members upload.
+//! Reconstructs the runs after the store was lost or rewound (rule 42). This is called adoption.
 //!
-//! The most recent source determines the run. When in doubt, recovery picks the more cautious option: a run that is not
-//! certainly finished goes on hold, the current step restarts, and a revision that any source reports as rolled back is
-//! quarantined.
-//!
-//! Rebuilding the records in this way is called adoption. A [`Campaign`] is the latest run or the catch-up, and its
-//! plan is its ordered member list.
+//! The runs are decoded from `status.checkpoint`, unless the stored ones are newer. The status lags, so an uploaded assignment can
+//! show a later run. A run that is not certainly finished goes on hold, and a revision that any source has rejected stays rejected.
 
+pub(crate) mod checkpoint;
 pub(crate) mod hub;
 pub(crate) mod member;
 
-use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use crds::{
-    AssignedFields, ClusterScopeRolloutStatus, Content, FieldsPayload, Intent, Location, Manifests, Phase, Revision,
-    RollbackScope, RolloutAssignment, RolloutAssignmentSpec, StagePhase, StageStatus, WorkloadPayload,
-    millis_from_time,
+    AssignedFields, ClusterScopeRolloutStatus, Content, FieldsPayload, Location, Manifests, Phase, Revision,
+    RolloutAssignment, RolloutAssignmentSpec, WorkloadPayload,
 };
 
-use crate::model::state;
-use crate::planning::approvals::Position;
-use crate::planning::catch_up::catch_up_after_failure;
-use crate::planning::waves::step_size;
-use crate::{
-    Campaign, Coverage, Header, Hold, Inputs, LastSuccess, MemberPhase, MemberRecord, Payload, Recovery, Rollout,
-    RolloutState, Run, RunPhase, StageProgress, Step, Strategy, Weight, select_members,
-};
+use crate::{Cause, Failure, Inputs, Payload, Pipeline, Recovery, RolloutState, Run, RunPhase, Stage, select_members};
 
+use checkpoint::{Checkpoint, SavedRun};
 pub(crate) use member::{AdoptedMember, adopt_member};
 
 /// Returns whether the state must be adopted first, because its records are from an earlier epoch or a member reports a
@@ -69,328 +58,150 @@ pub(crate) fn is_outdated(assignment: &RolloutAssignmentSpec, recovery: &Recover
 }
 
 /// Reconstructs the state except for the member records, which are adopted one by one afterward.
-pub(crate) fn adopt_state(state: &RolloutState, recovery: &Recovery, inputs: &Inputs) -> RolloutState {
-    let sources = RecoverySources { recovery, rollout: inputs.desired.rollout().map(AsRef::as_ref), inputs };
-    let mut next = state.clone();
-    next.header.epoch = recovery.epoch;
-    merge_outcomes(&mut next.header, &recovery.status);
-    let stored_run_number = next.header.runs_started;
-    if let Some((number, run)) = sources.recover_latest_run(stored_run_number, &next) {
-        next.header.runs_started = number;
-        let existing =
-            next.latest.take().filter(|existing| number == stored_run_number && !existing.members.is_empty());
-        if number > stored_run_number {
-            next.catch_up = None;
-        }
-        next.latest = run.map(|run| match existing {
-            Some(existing) => Campaign { run, ..existing },
-            None => sources.recover_campaign(run),
-        });
-        if let Some(latest) = next.latest.as_mut() {
-            recover_revert(&next.header, &mut latest.run, &recovery.status);
-            record_outcome(&mut next.header, &latest.run);
-            recover_last_success(&mut next.header, &latest.run, &recovery.status);
-            latest.count_stages(&next.members, inputs);
-            if latest.run.is_progressing() && !latest.run.restoring {
-                latest.grow_stage(step_size(&latest.run), &next.members, inputs);
-            }
-        } else {
-            next.header.last_success = None;
-        }
-    }
-    if let Some(accepted) = next.header.accepted_revision.clone()
-        && let Some(payload) = sources.exact_payload(&accepted, state.run())
-    {
-        next.history.record_payload(&accepted, &payload);
-    }
-    let status_is_current = recovery.status.run == next.header.runs_started && recovery.is_current;
-    let is_finished = next.run().is_some_and(|run| run.is_finished() && phase_is_terminal(&recovery.status));
-    next.header.hold =
-        (!(status_is_current && is_finished)).then_some(Hold::StoreRebuilt { since: inputs.now }).or(next.header.hold);
-    next
-}
-
-/// Merges the outcomes that outlive runs from the hub status into the header.
-///
-/// The status is never behind the store it was computed from, so its accepted revision is correct unless the store has
-/// started a later run. A revision that either source quarantines stays quarantined.
-fn merge_outcomes(header: &mut Header, status: &ClusterScopeRolloutStatus) {
-    header.settled_run_peak = header.settled_run_peak.max(status.settled_run.min(status.run));
-    header.strategy_has_approvals |= status.strategy_has_approvals;
-    // The store may have started a rollback after success that the status does not show yet.
-    let is_outdated = status
-        .rollback
-        .as_ref()
-        .is_some_and(|rollback| status.run == header.runs_started && header.quarantine.contains(&rollback.revision));
-    if status.run >= header.runs_started && !is_outdated {
-        // A rollback after success resets the accepted revision and the settled run.
-        let is_quarantined = |revision: &Revision| status.quarantined_revisions.contains(revision);
-        let stored = header.accepted_revision.take();
-        let settled_run = if stored.as_ref().is_some_and(is_quarantined) { 0 } else { header.settled_run };
-        header.settled_run = settled_run.max(status.settled_run).min(status.run);
-        header.accepted_revision =
-            status.accepted_revision.clone().or(stored.clone().filter(|stored| !is_quarantined(stored)));
-        if header.accepted_revision != stored {
-            header.accepted_stages.clear();
-            header.accepted_coverage = None;
-        }
+pub(crate) fn adopt_state(stored: &RolloutState, recovery: &Recovery, inputs: &Inputs) -> RolloutState {
+    let status = &recovery.status;
+    let mut state = stored.clone();
+    state.header.epoch = recovery.epoch;
+    state.header.settled_run = state.header.settled_run.max(status.settled_run.min(status.run));
+    state.header.strategy_has_approvals |= status.strategy_has_approvals;
+    if is_status_newer(stored, status) {
+        let Checkpoint { runs, unaccepted, departed, revision_hold, .. } = Checkpoint::decode(status);
+        state.header.runs_started = status.run;
+        state.header.unaccepted = unaccepted;
+        state.header.departed = departed;
+        state.header.revision_hold = revision_hold;
+        state.runs = runs.iter().filter_map(|saved| restore_run(saved, stored, recovery, inputs)).collect();
     }
     for revision in &status.quarantined_revisions {
-        if !header.quarantine.contains(revision) {
-            header.quarantine.push(revision.clone());
-        }
+        state.header.add_to_quarantine(revision);
     }
-    let surplus = header.quarantine.len().saturating_sub(state::MAX_QUARANTINED);
-    header.quarantine.drain(..surplus);
-}
-
-/// Recognizes the two runs of a revert (rule 52). Only a revert rolls back a revision that is not quarantined.
-fn recover_revert(header: &Header, run: &mut Run, status: &ClusterScopeRolloutStatus) {
-    run.failure.reverted = run.phase == RunPhase::RollingBack && !header.quarantine.contains(&run.revision);
-    let is_restoring = status.run == run.number && status.restoring;
-    if run.is_progressing() && is_restoring && header.accepted_revision.as_ref() == Some(&run.revision) {
-        (run.restoring, run.step) = (true, run.strategy.steps.len());
-    }
-}
-
-/// Quarantines the revision of a failed run, and marks a run that succeeded or was rolled back as settled.
-fn record_outcome(header: &mut Header, run: &Run) {
-    if run.is_failed_or_aborted() && !run.failure.reverted && !header.quarantine.contains(&run.revision) {
-        header.quarantine.push(run.revision.clone());
-    }
-    if matches!(run.phase, RunPhase::Succeeded | RunPhase::RolledBack) {
-        header.settled_run = run.number;
-    }
-}
-
-fn phase_is_terminal(status: &ClusterScopeRolloutStatus) -> bool {
-    matches!(status.phase, Some(Phase::Succeeded | Phase::RolledBack | Phase::Failed))
-}
-
-/// Restores the possibility of a rollback after success. It needs the previous states, which the assignments of a later
-/// run no longer have.
-fn recover_last_success(header: &mut Header, run: &Run, status: &ClusterScopeRolloutStatus) {
-    let rollback = status.rollback.as_ref().filter(|_| run.phase == RunPhase::Succeeded);
-    header.last_success = rollback.map(|rollback| LastSuccess {
-        previous_revision: rollback.previous_revision.clone(),
-        accepted_at: run.finished_at.unwrap_or_default(),
-        previous_settled_run: run.number - 1,
-        ..LastSuccess::default()
+    let accepted = state.accepted_revision().cloned();
+    state.header.quarantine.retain(|revision| accepted.as_ref() != Some(revision));
+    adopt_later_run(&mut state, recovery, inputs);
+    state.plan = Arc::new(match inputs.desired.rollout() {
+        Some(rollout) => select_members(rollout, &inputs.members).members,
+        None => stored
+            .plan
+            .iter()
+            .chain(recovery.assignments.keys().filter(|name| !stored.plan.contains(name)))
+            .cloned()
+            .collect(),
     });
-    if run.phase == RunPhase::Succeeded {
-        header.accepted_stages = run.succeeded_stages();
-        header.accepted_coverage.clone_from(&run.coverage);
+    for run in &mut state.runs {
+        state.history.record_payload(&run.revision, &run.payload);
+        // The run may have assigned members since the status was written.
+        if run.is_candidate() {
+            state.header.add_unaccepted(&run.revision);
+        }
+        if run.is_candidate() && state.header.quarantine.contains(&run.revision) {
+            let message = "the revision was rejected before the store was lost".to_owned();
+            run.failure = Some(Failure { cause: Cause::Members, message, at: inputs.now, after_success: false });
+            run.phase = RunPhase::RollingBack;
+        }
     }
+    let unfinished = state.runs.iter().filter(|run| run.phase != RunPhase::RolledBack).map(|run| run.revision.clone());
+    state.header.unlocated = state.header.unaccepted.iter().cloned().chain(unfinished).collect();
+    let is_finished = state.run().is_some_and(Run::is_finished)
+        && matches!(status.phase, Some(Phase::Succeeded | Phase::RolledBack | Phase::Failed));
+    if !(is_finished && recovery.is_current && status.run == state.header.runs_started) {
+        state.header.rebuilt_at = Some(inputs.now);
+    }
+    state
 }
 
-/// Returns the stages in the status, and the index of the current one.
-fn stages_in_status(status: &ClusterScopeRolloutStatus) -> (Vec<StageProgress>, usize) {
-    let canary = StageStatus {
-        phase: StagePhase::Progressing,
-        failed: status.counts.failed,
-        pending_approvals: status.pending_approvals.clone(),
-        ..StageStatus::default()
+/// Returns whether the status is at least as recent as the stored records. It is never ahead of the store that it was
+/// computed from, but a backup of that store may have started a later run or a rollback after success.
+fn is_status_newer(stored: &RolloutState, status: &ClusterScopeRolloutStatus) -> bool {
+    let header = &stored.header;
+    let lacks_rollback = status.accepted_revision.as_ref().is_some_and(|one| header.quarantine.contains(one));
+    let is_adopted = header.rebuilt_at.is_some() && status.checkpoint.is_empty();
+    status.run > header.runs_started || (status.run == header.runs_started && !lacks_rollback && !is_adopted)
+}
+
+/// Adds the run that a member shows and the status did not know yet. It is at its beginning, and keeps the pending approvals if it
+/// is a successor.
+fn adopt_later_run(state: &mut RolloutState, recovery: &Recovery, inputs: &Inputs) {
+    let specs = recovery.assignments.values().map(|assignment| &assignment.spec);
+    let Some(spec) = specs.max_by_key(|spec| (spec.rollout.run, spec.fence)) else { return };
+    let number = spec.rollout.run;
+    if state.run().is_some() && number <= state.header.runs_started {
+        return;
+    }
+    state.header.runs_started = state.header.runs_started.max(number);
+    let number = state.header.runs_started;
+    let known = state.live_runs().find(|run| run.revision == spec.revision).map(|run| run.id);
+    if let Some(id) = known {
+        let Some(mut run) = state.runs.extract_if(.., |run| run.id == id).next() else { return };
+        run.number = number;
+        Arc::make_mut(&mut run.pipeline).hash.clear();
+        state.runs.iter_mut().filter(|run| run.is_progressing()).for_each(|run| run.supersede(inputs.now));
+        return state.runs.push(run);
+    }
+    let Some(content) = find_payload(&spec.revision, state, recovery, inputs) else { return };
+    let rollout = inputs.desired.rollout().filter(|rollout| rollout.revision() == Some(&spec.revision));
+    let pipeline = match rollout.filter(|rollout| rollout.pipeline.resolution.problem.is_none()) {
+        Some(rollout) => Arc::clone(&rollout.pipeline),
+        None => Arc::new(Pipeline { stages: vec![Stage::of_name(String::new())], ..Pipeline::default() }),
     };
-    let listed = if status.stages.is_empty() { std::slice::from_ref(&canary) } else { &status.stages };
-    let recover = |stage: &StageStatus| StageProgress {
-        phase: if stage.phase == StagePhase::Failed { StagePhase::Progressing } else { stage.phase },
-        failures: usize::try_from(stage.failed).unwrap_or(0),
-        approvals: stage.pending_approvals.iter().copied().filter_map(parse_weight).collect(),
-        ..StageProgress::new(stage.name.clone())
-    };
-    (listed.iter().map(recover).collect(), listed.iter().position(|stage| stage.name == status.stage).unwrap_or(0))
+    let mut run = Run::new(number, Payload { revision: spec.revision.clone(), content }, pipeline, inputs.now);
+    run.rules = inputs.desired.rollout().map_or(run.rules, |rollout| rollout.failures);
+    run.gating.defaults = Some(inputs.gates.defaults(None, run.pipeline.needs_source()));
+    run.enter_stage(0);
+    state.runs.iter_mut().filter(|run| run.is_progressing()).for_each(|run| run.supersede(inputs.now));
+    state.runs.retain(|run| run.is_accepted() || !run.is_rolled_back());
+    state.runs.push(run);
 }
 
-fn parse_weight(percent: i32) -> Option<Weight> {
-    Weight::try_from(i64::from(percent)).ok()
+/// Rebuilds a run. Returns `None` if no source has a payload, so that even the kind of its objects is unknown.
+fn restore_run(saved: &SavedRun, stored: &RolloutState, recovery: &Recovery, inputs: &Inputs) -> Option<Run> {
+    let rollout = inputs.desired.rollout();
+    let backup = stored.find_run(saved.id).filter(|run| run.revision == saved.revision);
+    let pipelines: Vec<&Arc<Pipeline>> =
+        rollout.map(|one| &one.pipeline).into_iter().chain(backup.map(|run| &run.pipeline)).collect();
+    let mut run = saved.restore(find_payload(&saved.revision, stored, recovery, inputs)?, &pipelines, inputs);
+    run.rules = rollout.map(|rollout| rollout.failures).or(backup.map(|run| run.rules)).unwrap_or_default();
+    if let Some(backup) = backup {
+        run.previous_namespaces.clone_from(&backup.previous_namespaces);
+    }
+    Some(run)
 }
 
-/// The recovery sources other than the stored records.
-struct RecoverySources<'a> {
-    recovery: &'a Recovery,
-    rollout: Option<&'a Rollout>,
-    inputs: &'a Inputs,
+/// Returns the payload of a revision from any source that has it.
+///
+/// Otherwise returns a payload without content. That is sufficient for a rollback, and such a run updates no member.
+fn find_payload(
+    revision: &Revision,
+    stored: &RolloutState,
+    recovery: &Recovery,
+    inputs: &Inputs,
+) -> Option<crds::Payload> {
+    let desired = inputs.desired.rollout().and_then(|rollout| rollout.payload.as_ref());
+    if let Some(payload) = desired.filter(|payload| payload.revision == *revision) {
+        return Some(payload.content.clone());
+    }
+    if let Some(payload) = stored.history.payloads.get(revision) {
+        return Some(payload.clone());
+    }
+    let known = desired.map(|payload| &payload.content).or(stored.run().map(|run| &run.payload));
+    let mut payload = known.cloned().or_else(|| recovery.assignments.values().map(payload_of).next())?;
+    match &mut payload.content {
+        Content::Images(workload) => workload.images.clear(),
+        Content::Manifests(manifests) => manifests.hash.clear(),
+        Content::Fields(fields) => fields.set.clear(),
+    }
+    payload.overrides.clear();
+    payload.substitute.clear();
+    Some(payload)
 }
 
-impl RecoverySources<'_> {
-    /// Returns the latest run and its number, if a source other than the store determines it. The run is `None` if its
-    /// target object is unknown.
-    fn recover_latest_run(&self, stored_run_number: i64, state: &RolloutState) -> Option<(i64, Option<Run>)> {
-        let uploaded = self
-            .recovery
-            .assignments
-            .values()
-            .max_by_key(|assignment| (assignment.spec.rollout.run, assignment.spec.fence));
-        let uploaded = uploaded.map(|assignment| (assignment.spec.rollout.run, assignment.spec.revision.clone()));
-        let status = &self.recovery.status;
-        match (uploaded, &status.revision) {
-            (Some((number, revision)), status_revision)
-                if number > stored_run_number && (number > status.run || status_revision.is_none()) =>
-            {
-                let phase = self.recover_phase(&revision, &state.header, None);
-                Some((number, self.recover_run((number, &revision), phase, state.run())))
-            }
-            (_, Some(revision)) if status.run > 0 && status.run >= stored_run_number => {
-                let phase = self.recover_phase(revision, &state.header, status.phase);
-
-                Some((status.run, self.recover_run((status.run, revision), phase, state.run())))
-            }
-            // Only the run number is known. The store must not fall behind it.
-            (_, None) if status.run > stored_run_number => Some((status.run, None)),
-            _ => None,
-        }
+/// Fills in the payload of the runs that were adopted without it.
+pub(crate) fn restore_payload(state: &mut RolloutState, payload: &Payload) {
+    if state.history.payloads.contains_key(&payload.revision) {
+        return;
     }
-
-    fn recover_phase(&self, revision: &Revision, header: &Header, published: Option<Phase>) -> RunPhase {
-        let is_quarantined = header.quarantine.contains(revision);
-        let member_scope = self.rollout.is_some_and(|rollout| rollout.failures.scope == RollbackScope::Member);
-        let is_halted =
-            self.recovery.status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == "MaxFailuresExceeded");
-        match published {
-            Some(Phase::Succeeded) if !is_quarantined && header.accepted_revision.as_ref() == Some(revision) => {
-                RunPhase::Succeeded
-            }
-            Some(Phase::RolledBack) => RunPhase::RolledBack,
-            Some(Phase::Failed) if is_halted => RunPhase::Halted,
-            Some(Phase::Failed) => RunPhase::Failed,
-            Some(Phase::RollingBack) => RunPhase::RollingBack,
-            _ if is_quarantined && member_scope => RunPhase::Finishing,
-            _ if is_quarantined => RunPhase::RollingBack,
-            _ => RunPhase::Updating,
-        }
-    }
-
-    fn recover_run(&self, (number, revision): (i64, &Revision), phase: RunPhase, stored: Option<&Run>) -> Option<Run> {
-        let payload = Payload { revision: revision.clone(), content: self.recover_payload(revision, stored)? };
-        let status = Some(&self.recovery.status).filter(|status| status.run == number);
-        let time = |time: Option<&_>| time.map_or(self.inputs.now, millis_from_time);
-        let mut run = Run {
-            strategy: self.rollout.map(Strategy::of).unwrap_or_default(),
-            changed_members: true,
-            has_assigned: status.is_some_and(|status| status.counts.assigned > 0),
-            coverage: status.and_then(|status| self.recover_coverage(status)),
-            expedited_by: status.and_then(|status| status.expedited_by.clone()),
-            ..Run::new(number, payload, time(status.and_then(|status| status.started_at.as_ref())))
-        };
-        self.recover_stage(&mut run, status);
-        // The step in the status says nothing about a stage that has replaced its own. A restoring run names no stage.
-        let position = status.filter(|status| {
-            status.stage == run.stage().name || (status.stage.is_empty() && !status.stages.is_empty())
-        });
-        let step_number = position.and_then(|status| usize::try_from(status.step).ok()).unwrap_or(0);
-        let step = step_number.saturating_sub(usize::from(!run.strategy.has_approval_before()));
-        run.step = if phase == RunPhase::Succeeded { usize::MAX } else { step }.min(run.strategy.steps.len());
-        run.phase = phase;
-        run.finished_at = run.is_finished().then(|| time(status.and_then(|status| status.finished_at.as_ref())));
-        if run.is_progressing() {
-            Self::recover_position(&mut run, position);
-        }
-        Some(run)
-    }
-
-    /// Returns the coverage in the status, unless the strategy or the selection has changed since it was written.
-    fn recover_coverage(&self, status: &ClusterScopeRolloutStatus) -> Option<Coverage> {
-        let pinned = status.strategy.clone()?;
-        let coverage = Coverage { strategy: pinned.name, selection_hash: pinned.selection_hash?, is_partial: false };
-        Coverage::of(self.rollout?).filter(|current| *current == coverage)
-    }
-
-    /// Gives a new run the stages of the spec with their progress in the status, and enters the current one.
-    fn recover_stage(&self, run: &mut Run, status: Option<&ClusterScopeRolloutStatus>) {
-        (run.stages, run.stage_index) = stages_in_status(status.unwrap_or(&ClusterScopeRolloutStatus::default()));
-        if let Some(rollout) = self.rollout {
-            run.set_pipeline(&rollout.pipeline, |_| Vec::new());
-        }
-        let phase = run.stage().phase;
-        run.enter_stage(run.stage_index);
-        if let Some(stage) = run.stages.get_mut(run.stage_index) {
-            stage.phase = phase;
-        }
-    }
-
-    /// Moves a progressing run to the weight in the status, and restores its pending approvals. The step number alone
-    /// is not enough, because the steps may have changed since the status was written.
-    fn recover_position(run: &mut Run, status: Option<&ClusterScopeRolloutStatus>) {
-        let first_weight = run.strategy.steps.first().map_or(Weight::MIN, |step| step.weight);
-        let weight = status.and_then(|status| parse_weight(status.weight)).unwrap_or(first_weight);
-        let pending_approvals: Vec<Weight> =
-            status.iter().flat_map(|status| &status.pending_approvals).copied().filter_map(parse_weight).collect();
-        if run.is_past_steps() && weight == Weight::FULL && pending_approvals.is_empty() {
-            return;
-        }
-        // Without a valid spec there are no steps, and a run without steps would update all members.
-        if run.strategy.steps.is_empty() {
-            run.strategy.steps.push(Step { weight, pause_seconds: 0, approval: None, retained: false });
-        }
-        let position = Position { index: run.step, weight, pending_approvals };
-        (run.strategy.steps, run.step) = position.map_to(&run.strategy.steps);
-    }
-
-    /// Returns the payload of a revision from any source that has it.
-    ///
-    /// If no source has it, returns a payload without content. That is sufficient, because a run assigns nothing when
-    /// its revision is not the desired one or its payload is unknown.
-    fn recover_payload(&self, revision: &Revision, stored: Option<&Run>) -> Option<crds::Payload> {
-        let others = self.recovery.assignments.values().map(payload_of);
-        let any_payload = || self.known_payloads(stored).into_iter().map(|(_, payload)| payload).chain(others).next();
-        let exact = self.exact_payload(revision, stored);
-        exact.or_else(|| {
-            let mut payload = any_payload()?;
-            match &mut payload.content {
-                Content::Images(workload) => workload.images.clear(),
-                Content::Manifests(manifests) => manifests.hash.clear(),
-                Content::Fields(fields) => fields.set.clear(),
-            }
-            payload.overrides.clear();
-            payload.substitute.clear();
-            Some(payload)
-        })
-    }
-
-    fn exact_payload(&self, revision: &Revision, stored: Option<&Run>) -> Option<crds::Payload> {
-        self.known_payloads(stored)
-            .into_iter()
-            .find(|(candidate, _)| *candidate == revision)
-            .map(|(_, payload)| payload)
-    }
-
-    /// Returns the payloads from all sources, with their revisions.
-    fn known_payloads<'a>(&'a self, stored: Option<&'a Run>) -> Vec<(&'a Revision, crds::Payload)> {
-        let desired = self.rollout.and_then(|rollout| rollout.payload.as_ref());
-        let desired = desired.map(|payload| (&payload.revision, payload.content.clone()));
-        let stored = stored.map(|run| (&run.revision, run.payload.clone()));
-        let is_apply_or_observe =
-            |assignment: &&RolloutAssignment| matches!(assignment.spec.intent, Intent::Apply | Intent::Observe);
-        let assigned = self
-            .recovery
-            .assignments
-            .values()
-            .filter(is_apply_or_observe)
-            .map(|assignment| (&assignment.spec.revision, payload_of(assignment)));
-        desired.into_iter().chain(stored).chain(assigned).collect()
-    }
-
-    /// Builds the campaign of a run. Members with an assignment from the run come first, then the others, each group in
-    /// plan order.
-    ///
-    /// After a successful run, members that have not uploaded their assignments also count as started: they either have
-    /// the revision or are deferred.
-    fn recover_campaign(&self, run: Run) -> Campaign {
-        let members = match self.rollout {
-            Some(rollout) => select_members(rollout, &self.inputs.members).members,
-            None => self.recovery.assignments.keys().cloned().collect(),
-        };
-        let assignments = self.recovery.assignments.iter();
-        let assigned: BTreeSet<&String> = assignments
-            .filter(|(_, assignment)| belongs_to_run(&assignment.spec, &run))
-            .map(|(name, _)| name)
-            .collect();
-        let succeeded = run.phase == RunPhase::Succeeded;
-        let is_started = |name: &String| assigned.contains(name) || (succeeded && !self.inputs.has_uploaded(name));
-        let (mut members, rest): (Vec<String>, Vec<String>) = members.into_iter().partition(is_started);
-        let wave_end = members.len();
-        members.extend(rest);
-        Campaign { wave_end, ..Campaign::new(run, members) }
+    for run in state.runs.iter_mut().filter(|run| run.revision == payload.revision) {
+        run.payload.clone_from(&payload.content);
+        state.history.record_payload(&payload.revision, &payload.content);
     }
 }
 
@@ -416,71 +227,17 @@ fn payload_of(assignment: &RolloutAssignment) -> crds::Payload {
     workload.into()
 }
 
-/// Returns whether the assignment belongs to this run.
-pub(crate) fn belongs_to_run(spec: &RolloutAssignmentSpec, run: &Run) -> bool {
-    spec.rollout.run == run.number && spec.revision == run.revision && spec.intent != Intent::Withdraw
-}
-
-/// Moves a member that has an assignment from the latest run into the started waves.
-pub(crate) fn mark_started(state: &mut RolloutState, name: &str) {
-    let Some(latest) = state.latest.as_mut() else { return };
-    let position = latest.members.iter().position(|member| member == name);
-    let Some(position) = position.filter(|position| *position >= latest.wave_end) else { return };
-    let members = std::sync::Arc::make_mut(&mut latest.members);
-    let member = members.remove(position);
-    members.insert(latest.wave_end, member);
-    latest.wave_end += 1;
-}
-
-/// Adds a member to the started waves of the catch-up, if its assignment is from the run that was accepted before the
-/// latest, failed run.
-///
-/// The member qualifies if it is applying, has failed, or is already part of the catch-up. `previous_record` is its
-/// record before adoption. A failure that this record already shows does not qualify the member, because it happened in
-/// the original run or has been counted.
-pub(crate) fn add_to_catch_up(
-    state: &mut RolloutState,
-    name: &str,
-    assignment: &RolloutAssignment,
-    previous_record: Option<&MemberRecord>,
-) {
-    let Some(mut catch_up) =
-        catch_up_after_failure(state).filter(|catch_up| belongs_to_run(&assignment.spec, &catch_up.run))
-    else {
-        return;
-    };
-    let Some(record) = state.members.get(name) else { return };
-    let number = catch_up.run.number;
-    let is_in_catch_up = catch_up.members.iter().any(|member| member == name);
-    let is_started = match record.phase {
-        MemberPhase::Applying { .. } => true,
-        phase if phase.is_rollback_assigned() => {
-            is_in_catch_up || previous_record.is_none_or(|previous_record| previous_record.failed_in != number)
+/// Completes the payloads of runs from the assigned and the previous images of an upload. The revision is the hash
+/// of the payload, so a member cannot supply a false one.
+pub(crate) fn recover_payloads(state: &mut RolloutState, assignment: &RolloutAssignment) {
+    let assigned = payload_of(assignment);
+    let mut previous = assigned.clone();
+    if let (Content::Images(workload), Some(before)) = (&mut previous.content, &assignment.spec.previous) {
+        for (container, image) in &mut workload.images {
+            *image = before.images.get(container).cloned().unwrap_or_default();
         }
-        _ => is_in_catch_up,
-    };
-    if !is_started {
-        return;
     }
-    catch_up.mark_started(name);
-    state.catch_up = Some(catch_up);
-}
-
-/// Recounts the members and failures of both campaigns. The records may show more failures than the status did. Any
-/// member of a stage that has succeeded may have been left behind, because that information was lost.
-pub(crate) fn update_counts(state: &mut RolloutState, inputs: &Inputs) {
-    let records = &state.members;
-    if let Some(latest) = &mut state.latest {
-        let number = latest.run.number;
-        latest.count_stages(records, inputs);
-        latest.count_failures(records.iter().filter(|(_, record)| record.failed_in == number), inputs);
-        let in_progress = if latest.run.is_finished() { 0 } else { latest.run.stage().started };
-        latest.run.caught_up = latest.run.caught_up.max(latest.wave_end - in_progress);
-    }
-    if let Some(catch_up) = &mut state.catch_up {
-        let members = catch_up.members.iter().filter_map(|name| records.get_key_value(name));
-        let failed: Vec<_> = members.filter(|(_, record)| record.failed_in == catch_up.run.number).collect();
-        catch_up.count_stages(records, inputs);
-        catch_up.count_failures(failed.into_iter(), inputs);
+    for payload in [assigned, previous] {
+        restore_payload(state, &Payload::new(payload));
     }
 }

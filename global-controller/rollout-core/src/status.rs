@@ -6,8 +6,7 @@ mod clusters;
 mod conditions;
 pub(crate) mod notifications;
 pub(crate) mod policies;
-pub(crate) mod view;
-pub(crate) mod waiting;
+pub(crate) mod reason;
 
 use std::collections::BTreeSet;
 
@@ -21,15 +20,15 @@ use crate::analysis::required::{pending_result, severity};
 use crate::analysis::warnings::gate_warnings;
 use crate::analysis::window::window_result;
 use crate::common::format;
-use crate::model::campaign::CampaignKind;
-use crate::planning::waves::current_weight;
+use crate::holds::rollback::incomplete_rollback;
 use crate::progress::reports::member_problem;
-use crate::progress::rollback::members_without_known_good;
-use crate::status::view::RolloutView;
-use crate::status::waiting::{catch_up_hold, select};
+use crate::progress::rollback::RollbackCategory;
+use crate::progress::tally::Tally;
+use crate::progress::view::{RolloutView, RunView};
+use crate::recovery::checkpoint::Checkpoint;
 use crate::{
-    Campaign, DesiredState, FailureCause, Inputs, MemberPhase, MemberProblem, QueryEvidence, RolloutState, Run,
-    RunPhase, StageProgress, WaitingOn, select_members, strategy_key,
+    Cause, Inputs, MemberPhase, MemberProblem, QueryEvidence, RolloutState, Run, RunPhase, StageProgress, WaitingOn,
+    select_members, strategy_key,
 };
 
 /// The status and conditions to publish to the hub.
@@ -56,10 +55,11 @@ pub struct ConditionSummary {
 
 /// Builds the status and conditions from a rollout's state and inputs.
 pub fn summarize(state: &RolloutState, inputs: &Inputs) -> Summary {
-    let inputs = state.effective_inputs(inputs);
-    let rollout_view = RolloutView::new(state, &inputs);
-    let waiting = select::select_reason(&rollout_view);
-    let catch_up_hold = catch_up_hold(&rollout_view, waiting.as_ref());
+    let inputs = inputs.not_before(state.header.decided_at);
+    let tally = Tally::of(state, &inputs);
+    let rollout_view = RolloutView::new(state, &inputs, &tally);
+    let waiting = reason::select_reason(rollout_view);
+    let catch_up_hold = reason::catch_up_hold(rollout_view, waiting.as_ref());
     let view = StatusView { drifted_members: drifted_members(state, &inputs), rollout_view, waiting, catch_up_hold };
     Summary { status: view.status(), conditions: conditions::build_conditions(&view) }
 }
@@ -95,26 +95,30 @@ impl StatusView<'_> {
         &self.state().header.name
     }
 
-    /// Applies `find` to the [`Campaign`] (the run and its members) of the latest run. Returns an empty list if no run
-    /// has started.
-    fn find_planned_members<'a>(&'a self, find: impl Fn(&'a Campaign) -> Vec<&'a str>) -> Vec<&'a str> {
-        self.state().latest.as_ref().map(find).unwrap_or_default()
+    /// Returns the view of the latest run.
+    fn latest(&self) -> Option<RunView<'_>> {
+        Some(self.rollout_view.of(self.state().run()?))
+    }
+
+    /// Returns the planned members whose phase in the latest run matches `predicate`.
+    fn members_in(&self, predicate: fn(MemberPhase) -> bool) -> Vec<&str> {
+        self.state().run().map(|run| self.state().members_in(run, predicate)).unwrap_or_default()
     }
 
     /// Returns the planned members that failed in the latest run and were assigned a rollback.
     fn failed_members(&self) -> Vec<&str> {
-        self.find_planned_members(|latest| latest.failed_members(&self.state().members))
+        self.members_in(MemberPhase::is_rollback_assigned)
     }
 
     /// Returns the planned members that are healthy at the revision but still run pods of an older template.
     fn partial_members(&self) -> Vec<&str> {
-        self.find_planned_members(|latest| latest.partial_members(&self.state().members))
+        self.state().run().map(|run| self.state().partial_members(run)).unwrap_or_default()
     }
 
     fn status(&self) -> ClusterScopeRolloutStatus {
         let run = self.state().run();
         let counts = self.counts();
-        let steps = run.map_or(0, |run| run.strategy.step_count());
+        let steps = run.map_or(0, |run| run.stage_spec().step_count());
         let step = run.map_or(0, Run::step_number);
         ClusterScopeRolloutStatus {
             observed_generation: self.inputs().desired.generation(),
@@ -133,26 +137,26 @@ impl StatusView<'_> {
             analysis_templates: run.map(|run| self.pinned_templates(run)).unwrap_or_default(),
             policies: run
                 .into_iter()
-                .flat_map(|run| policies::matched_policies(run, self.state().planned_members(), self.inputs()))
+                .flat_map(|run| policies::matched_policies(run, &self.state().plan, self.inputs()))
                 .take(policies::MAX_POLICIES_IN_STATUS)
                 .collect(),
             rollback: self.rollback_status(),
             step: format::status_count(step),
-            approval: run.and_then(|run| run.strategy.steps.get(run.step)?.approval),
+            approval: run.and_then(|run| run.current_step()?.approval),
             pending_approvals: run
                 .into_iter()
-                .flat_map(Run::pending_approvals)
+                .flat_map(|run| run.pending_approvals(run.stage_index))
                 .map(|weight| weight.percent().into())
                 .collect(),
             step_summary: run.map_or_else(String::new, |_| format!("{step}/{steps}")),
-            weight: run.map_or(0, |run| i32::from(current_weight(run).percent())),
+            weight: run.map_or(0, |run| i32::from(run.weight().percent())),
             counts,
-            healthy_summary: format::healthy_summary(counts),
+            healthy_summary: self.healthy_summary(counts),
             revision: run.map(|run| run.revision.clone()),
-            accepted_revision: self.state().header.accepted_revision.clone(),
+            accepted_revision: self.state().accepted_revision().cloned(),
             quarantined_revisions: self.state().header.quarantine.clone(),
             settled_run: self.state().header.settled_run,
-            restoring: run.is_some_and(Run::is_restoring),
+            checkpoint: Checkpoint::encode(self.state(), self.inputs()),
             waiting_on: self.waiting.as_ref().map(|waiting| waiting.status(self.name(), self.inputs())),
             gate: self.gate_status(),
             started_at: run.map(|run| time_from_millis(run.started_at)),
@@ -162,23 +166,21 @@ impl StatusView<'_> {
     }
 
     fn queued_revision(&self) -> Option<&Revision> {
-        self.inputs().desired.rollout()?.queued.as_ref()
+        self.state().queued_revision(self.inputs())
     }
 
     fn stages(&self, run: &Run) -> Vec<StageStatus> {
-        let tally = self.rollout_view.tally(CampaignKind::Latest);
         let to_status = |(index, stage): (usize, &StageProgress)| StageStatus {
             name: stage.name.clone(),
             phase: match stage.phase {
-                StagePhase::Progressing if run.is_failed_or_aborted() => StagePhase::Failed,
+                StagePhase::Progressing if run.is_rolled_back() => StagePhase::Failed,
                 StagePhase::Skipped if stage.members > 0 => StagePhase::Pending,
-                StagePhase::Succeeded if run.is_restoring() => StagePhase::Progressing,
                 phase => phase,
             },
             total: format::status_count(stage.members),
-            healthy: format::status_count(tally.map_or(0, |tally| tally.stage(index).healthy)),
+            healthy: format::status_count(self.rollout_view.of(run).stage(index).healthy),
             failed: format::status_count(stage.failures),
-            pending_approvals: run.pending_approvals_of(index).iter().map(|weight| weight.percent().into()).collect(),
+            pending_approvals: run.pending_approvals(index).iter().map(|weight| weight.percent().into()).collect(),
         };
         let is_listed = |stage: &StageStatus| match stage.name.as_str() {
             "" => run.stages.len() > 1,
@@ -191,8 +193,8 @@ impl StatusView<'_> {
         let run = self.state().successful_run()?;
         Some(RollbackStatus {
             revision: run.revision.clone(),
-            previous_revision: self.state().header.last_success.as_ref()?.previous_revision.clone(),
-            window_ends_at: run.gating.window_ends_at.map(time_from_millis),
+            previous_revision: self.state().previous_revision().cloned(),
+            window_ends_at: run.window_ends_at().map(time_from_millis),
         })
     }
 
@@ -210,31 +212,50 @@ impl StatusView<'_> {
             return if self.is_done() { Phase::Succeeded } else { Phase::Pending };
         };
         let phase = self.current_run().map(|run| &run.phase);
+        let has_rejected = incomplete_rollback(self.rollout_view).is_some();
         match (waiting, phase) {
+            (WaitingOn::EarlierRevisionRejected { .. }, _) => Phase::Holding,
             (_, None) | (WaitingOn::NoPayload | WaitingOn::NoMembersSelected, _) => Phase::Pending,
+            (_, Some(RunPhase::RolledBack)) if has_rejected || self.is_run_of_accepted_revision() => Phase::Failed,
             (_, Some(RunPhase::RolledBack)) => Phase::RolledBack,
-            (_, Some(RunPhase::Failed | RunPhase::Halted)) => Phase::Failed,
+            (_, Some(RunPhase::Failed)) => Phase::Failed,
             // The run has finished but is waiting for a catch-up, or for members to acknowledge a deletion.
-            (_, Some(RunPhase::Succeeded)) if !self.current_run().is_some_and(|run| run.restoring) => Phase::Succeeded,
+            (_, Some(RunPhase::Succeeded)) if !has_rejected => Phase::Succeeded,
             (WaitingOn::Paused { .. }, _) => Phase::Paused,
             (waiting, _) if waiting.is_hold() || matches!(waiting, WaitingOn::Approval { .. }) => Phase::Holding,
             (WaitingOn::PolicyAnalysis { .. }, _)
             | (_, Some(RunPhase::Pausing(_) | RunPhase::AwaitingApproval | RunPhase::Soaking(_))) => Phase::Verifying,
-            (_, Some(RunPhase::Updating | RunPhase::Finishing | RunPhase::RollingBack | RunPhase::Succeeded)) => {
+            (_, Some(RunPhase::Updating | RunPhase::RollingBack | RunPhase::Succeeded | RunPhase::Superseded)) => {
                 Phase::Progressing
             }
         }
     }
 
-    /// Returns the latest run, unless the spec has a different revision or a user requested a new run.
-    fn current_run(&self) -> Option<&Run> {
-        let run = self.state().run().filter(|run| !run.awaits_rerun())?;
-        match &self.inputs().desired {
-            DesiredState::Present { rollout } => {
-                rollout.payload.as_ref().filter(|payload| payload.revision == run.revision).map(|_| run)
-            }
-            DesiredState::Invalid { .. } | DesiredState::Deleted { .. } => Some(run),
+    fn is_run_of_accepted_revision(&self) -> bool {
+        self.state().run().is_some_and(Run::is_accepted)
+    }
+
+    /// Summarizes the health of the latest run's revision or, after its rollback, that of what the members run again.
+    /// A member that was never observed counts in neither number.
+    fn healthy_summary(&self, counts: Counts) -> String {
+        let inputs = self.inputs();
+        if self.phase() != Phase::RolledBack {
+            return format::healthy_summary(counts);
         }
+        let accepted = self.state().accepted_revision();
+        let mut total = 0;
+        let mut healthy = 0;
+        for (name, record) in self.state().members.iter() {
+            let observed = inputs.reports.get(name).and_then(|report| report.workload.as_ref());
+            let is_healthy = inputs.is_reachable(name) && observed.is_some_and(|workload| workload.healthy);
+            total += 1;
+            healthy += usize::from(is_healthy && record.revision.as_ref() == accepted);
+        }
+        format!("{healthy}/{total} at {}", accepted.map_or("previous state", Revision::short))
+    }
+
+    fn current_run(&self) -> Option<&Run> {
+        self.state().current_run(self.inputs())
     }
 
     /// Returns whether the desired revision was rolled out successfully.
@@ -247,10 +268,10 @@ impl StatusView<'_> {
         let (state, inputs) = (self.state(), self.inputs());
         let planned = match (state.run(), inputs.desired.rollout()) {
             (None, Some(rollout)) => select_members(rollout, &inputs.members).members,
-            _ => state.planned_members().to_vec(),
+            _ => state.plan.to_vec(),
         };
         let is_unreachable = |name: &&String| inputs.is_unreachable(name);
-        // Include members beyond the started waves: those that a superseded run updated also roll back.
+        // Include members that no step has reached: those that a superseded run updated also roll back.
         let phases: Vec<MemberPhase> = planned.iter().map(|name| state.phase_of(name)).collect();
         let count_phases =
             |matches_phase: fn(MemberPhase) -> bool| phases.iter().filter(|phase| matches_phase(**phase)).count();
@@ -258,7 +279,8 @@ impl StatusView<'_> {
         let (failed_members, rolling_back) =
             (count_phases(MemberPhase::is_rollback_assigned), count_phases(MemberPhase::has_pending_rollback));
         // A member that still runs the rejected revision has not rolled back.
-        let unchanged: BTreeSet<&String> = members_without_known_good(state, inputs).into_iter().collect();
+        let unchanged: BTreeSet<&String> =
+            self.rollout_view.rollbacks(&RollbackCategory::REMAINING).map(|(_, name)| name).collect();
         let is_stuck =
             |name: &&String| unchanged.contains(name) && matches!(state.phase_of(name), MemberPhase::RolledBack { .. });
         let rolling_back = rolling_back + planned.iter().filter(is_stuck).count();
@@ -288,64 +310,58 @@ impl StatusView<'_> {
         }
     }
 
-    /// Returns the members in the started waves whose update is deferred: cordoned members, and unreachable members
+    /// Returns the admitted members whose update is deferred: cordoned members, and unreachable members
     /// that were not healthy at the revision when last seen.
     fn deferred_members(&self) -> Vec<&String> {
-        let (state, inputs) = (self.state(), self.inputs());
-        let deferred = |name: &&String| {
-            let phase = state.phase_of(name);
+        let Some(latest) = self.latest() else { return Vec::new() };
+        let inputs = self.inputs();
+        let others = self.rollout_view.tally.unhealthy_members(latest.run.id).map(|(name, _)| name);
+        let deferred = others.filter(|name| {
+            let phase = self.state().phase_of(name);
             (inputs.is_unreachable(name) || inputs.is_blocked_by_cordon(name, phase))
                 && !matches!(phase, MemberPhase::Healthy { .. })
                 && !phase.is_rollback_assigned()
-        };
-        let is_active = state.run().is_some_and(Run::evaluates_members);
-        state.started_members().iter().filter(|_| is_active).filter(deferred).collect()
-    }
-
-    /// Returns `(members that failed to catch up, members that those failures block)`.
-    fn catch_up_failures(&self) -> (Vec<&str>, Vec<&str>) {
-        let Some(campaign) = &self.state().catch_up else { return Default::default() };
-        let records = &self.state().members;
-        let blocked_members =
-            if campaign.run.allows_catch_up() { Vec::new() } else { campaign.unassigned_members(records) };
-        (campaign.failed_members(records), blocked_members)
+        });
+        deferred.collect()
     }
 
     fn pinned_strategy(&self, run: &Run) -> Option<PinnedStrategy> {
         let strategy = run.pipeline.resolution.strategy.as_ref()?;
-        let current = self.inputs().desired.rollout().map(|rollout| &rollout.pipeline.resolution.hashes);
-        let coverage = run.coverage.as_ref().filter(|one| !one.is_partial && one.strategy == strategy.name);
+        let PinnedTemplate { generation, outdated, .. } = self.pinned_template(run, &strategy_key(&strategy.name))?;
         Some(PinnedStrategy {
             name: strategy.name.clone(),
-            generation: strategy.generation,
-            outdated: current
-                .and_then(|all| all.get(&strategy_key(&strategy.name)))
-                .is_some_and(|hash| *hash != strategy.hash),
+            generation,
+            outdated,
             on_new_revision: strategy.on_new_revision,
-            selection_hash: coverage.map(|coverage| coverage.selection_hash.clone()),
         })
     }
 
     fn pinned_templates(&self, run: &Run) -> Vec<PinnedTemplate> {
-        let current = self.inputs().desired.rollout().map(|rollout| &rollout.pipeline.resolution.hashes);
-        let pinned = run.pipeline.resolution.pinned.iter().map(|(name, template)| PinnedTemplate {
-            name: name.clone(),
-            generation: template.generation,
-            outdated: current.and_then(|hashes| hashes.get(name)).is_some_and(|hash| *hash != template.hash),
-        });
         let strategy = run.pipeline.strategy_name().map(strategy_key);
-        pinned.filter(|template| Some(&template.name) != strategy.as_ref()).collect()
+        let names = run.pipeline.resolution.versions.keys().filter(|name| Some(*name) != strategy.as_ref());
+        names.filter_map(|name| self.pinned_template(run, name)).collect()
+    }
+
+    fn pinned_template(&self, run: &Run, name: &str) -> Option<PinnedTemplate> {
+        let pinned = &run.pipeline.resolution;
+        let current = self.inputs().desired.rollout().filter(|rollout| rollout.pipeline.hash == run.pipeline.hash);
+        let outdated = current.is_some_and(|rollout| !rollout.pipeline.resolution.has_same_version(name, pinned));
+        Some(PinnedTemplate { name: name.to_owned(), generation: pinned.versions.get(name)?.generation, outdated })
     }
 
     /// Returns the gate status, or `None` if the rollout has no pause or soak.
     fn gate_status(&self) -> Option<GateStatus> {
         let (state, inputs) = (self.state(), self.inputs());
         let rollout = inputs.desired.rollout()?;
-        let window = window_result(state, inputs).filter(|_| state.run().is_some_and(Run::is_finished));
+        let window = if state.run().is_some_and(|run| run.is_accepted() && run.is_finished()) {
+            window_result(state, inputs)
+        } else {
+            None
+        };
         let required = pending_result(state, inputs, |_| true).map(|(result, _)| result);
         let has_gate = required.is_some()
             || window.is_some()
-            || rollout.pinned_pipeline.as_ref().unwrap_or(&rollout.pipeline).longest_pause() > 0;
+            || self.current_run().map_or(&rollout.pipeline, |run| &run.pipeline).longest_pause() > 0;
         if window.is_none()
             && required.is_none()
             && self.last_gate_result().is_none()
@@ -354,7 +370,9 @@ impl StatusView<'_> {
         {
             return has_gate.then(|| self.unmeasured_gate_status());
         }
-        let evaluation = GateEvaluation::of(state, inputs)
+        let evaluation = state
+            .active_run()
+            .and_then(|run| GateEvaluation::of(run, state, inputs))
             .into_iter()
             .chain(required)
             .max_by_key(|result| severity(result, inputs.now));
@@ -381,12 +399,8 @@ impl StatusView<'_> {
     /// Returns the verdict, message and queries of the gate that failed the run or that passed last, if any.
     fn last_gate_result(&self) -> Option<(Option<Verdict>, String, QueryEvidence)> {
         let run = self.state().run()?;
-        if run.is_failed_or_aborted() && run.failure.cause == FailureCause::Gate {
-            return Some((
-                Some(Verdict::Fail),
-                run.failure.message.clone(),
-                run.failure.evidence.clone().unwrap_or_default(),
-            ));
+        if let Some(Cause::Analysis(evidence)) = run.cause() {
+            return Some((Some(Verdict::Fail), run.describe_failure(), evidence.clone()));
         }
         (!run.gating.pass_evidence.is_empty())
             .then(|| (Some(Verdict::Pass), run.gating.pass_evidence.clone(), QueryEvidence::default()))

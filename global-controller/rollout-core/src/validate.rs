@@ -34,7 +34,7 @@ const MAX_DEPENDENCIES: usize = 16;
 const MAX_IMAGES: usize = 32;
 /// The maximum number of `matchLabels`, and of `matchExpressions`, in a selector.
 const MAX_REQUIREMENTS: usize = 32;
-/// The maximum number of problems. They are kept in memory and recorded with decisions, and a status shows only four.
+/// The maximum number of problems. They are kept in memory, and a status shows only four.
 const MAX_PROBLEMS: usize = 64;
 /// The maximum length of a problem's field, value and message, in characters. Each can quote the spec.
 const MAX_PROBLEM_CHARS: usize = 512;
@@ -97,15 +97,12 @@ pub fn validate_with_artifact(
         targets: spec.target_clusters.clone(),
         selector: spec.cluster_selector.clone(),
         pipeline: pipeline.into(),
-        pinned_pipeline: None,
         references: (!references.analyses.is_empty() || references.strategy.is_some()).then(|| references.into()),
         on_new_revision,
-        queued: None,
         depends_on,
         window_seconds,
         failures: FailureRules {
             mode: spec.rollback.mode,
-            scope: spec.rollback.scope,
             rollback_concurrency: spec.rollback.max_concurrency,
             ..failures
         },

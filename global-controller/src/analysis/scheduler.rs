@@ -10,8 +10,8 @@ use std::time::Duration;
 use crds::QueryResult;
 
 use rollout_core::{
-    CompletedMeasurement, DueMeasurements, Measurement, MeasurementRequest, Millis, Sample, SampleKey, build_round,
-    measurements_due,
+    CompletedMeasurement, DueMeasurements, Measurement, MeasurementRequest, Millis, Sample, SampleKey, Samples,
+    build_round, measurements_due,
 };
 use store::{Op, Store, TermFence, TxnOutcome};
 use tokio::task::{Id, JoinError, JoinSet};
@@ -217,24 +217,33 @@ async fn measure(
         .map(|(request, results)| request.record_results(&previous_samples, results))
         .collect();
     let completed = requests.iter().zip(&results).zip(&samples);
-    let completed: Vec<_> = completed
+    let mut completed: Vec<_> = completed
         .map(|((request, results), sample)| CompletedMeasurement { request, results, sample: sample.as_ref() })
         .collect();
+    // The rollback window of an earlier run is measured together with the latest run, and each has its own history.
+    completed.sort_by_key(|measurement| measurement.request.gate.run);
+    let history_ops: Vec<Op> = completed
+        .chunk_by(|left, right| left.request.gate.run == right.request.gate.run)
+        .flat_map(|of_run| round_ops(uid, of_run, &previous_samples))
+        .collect();
+    all_samples.extend(samples.into_iter().flatten());
+    for (key, sample) in &all_samples {
+        tracing::debug!(uid, series = %key, verdict = sample.verdict.as_str(), found = sample.detail, "measured");
+    }
+    (all_samples, history_ops)
+}
+
+/// Returns the operations that add the measurements of one run to its history.
+fn round_ops(uid: &str, completed: &[CompletedMeasurement<'_>], previous_samples: &Samples) -> Vec<Op> {
+    let Some(round) = build_round(completed) else { return Vec::new() };
     // A check that runs once has only this round, so it decides how long the round is kept.
     let recorded = completed
         .iter()
         .filter_map(CompletedMeasurement::recorded_sample)
         .min_by_key(|(_, sample)| sample.check.is_none());
-    let history_ops = build_round(&completed)
-        .map(|round| history::record_round(uid, &round, &previous_samples, recorded.map_or(&[], std::slice::from_ref)));
-    let history_ops = history_ops
-        .transpose()
-        .inspect_err(|error| tracing::error!(uid, %error, "failed to encode a measurement round"));
-    all_samples.extend(samples.into_iter().flatten());
-    for (key, sample) in &all_samples {
-        tracing::debug!(uid, series = %key, verdict = sample.verdict.as_str(), found = sample.detail, "measured");
-    }
-    (all_samples, history_ops.ok().flatten().unwrap_or_default())
+    history::record_round(uid, &round, previous_samples, recorded.map_or(&[], std::slice::from_ref))
+        .inspect_err(|error| tracing::error!(uid, %error, "failed to encode a measurement round"))
+        .unwrap_or_default()
 }
 
 /// Repeats the queries of failed success rates until their results stop changing, at most twice.

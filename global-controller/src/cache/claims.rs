@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crds::millis_from_time;
 use rollout_core::{
-    ClaimTable, Claims, Contender, Inputs, RetainedStates, Rollout, RolloutState, catch_up_targets, reserved_by_older,
+    ClaimTable, Claims, Contender, Inputs, RetainedStates, Rollout, RolloutState, live_targets, reserved_by_older,
     targets,
 };
 use tokio::time::Instant;
@@ -63,12 +63,12 @@ impl Caches {
 /// that represents the hub.
 pub(crate) fn held_claims(mirror: &Mirror, uid: &str, rollout: Option<&Rollout>, hub: &str) -> ClaimTable {
     let mut targets = rollout.map(targets).unwrap_or_default();
-    targets.extend(mirror.rollout(uid).map(|stored| catch_up_targets(&stored.state)).unwrap_or_default());
+    targets.extend(mirror.rollout(uid).map(|stored| live_targets(&stored.state)).unwrap_or_default());
     mirror.claims().table(uid, &targets, hub)
 }
 
 /// Returns the previous states that deleted rollouts left on a rollout's targets.
 pub(crate) fn retained_states(mirror: &Mirror, state: &RolloutState, rollout: Option<&Rollout>) -> RetainedStates {
     let Some(rollout) = rollout.filter(|_| !mirror.retained.is_empty()) else { return RetainedStates::default() };
-    mirror.retained.for_targets(&[targets(rollout), catch_up_targets(state)].concat())
+    mirror.retained.for_targets(&[targets(rollout), live_targets(state)].concat())
 }

@@ -47,20 +47,20 @@ impl StoredRollout {
     /// Returns the generation at which the accepted revision first ran, or 0 if it is unknown. A return to an earlier
     /// revision therefore does not count as a later one.
     pub fn accepted_generation(&self) -> i64 {
-        let accepted = self.state.header.accepted_revision.as_ref();
+        let accepted = self.state.accepted_revision();
         self.state.history.runs.iter().find(|run| Some(&run.revision) == accepted).map_or(0, |run| run.generation)
+    }
+
+    fn read_by_dependents(&self) -> (Option<Revision>, Vec<Revision>, i64) {
+        (self.state.accepted_revision().cloned(), self.state.header.quarantine.clone(), self.accepted_generation())
     }
 
     /// Changes the state, and returns notifications for the rollout and, if they are affected, for its dependents.
     fn update(&mut self, uid: &str, change: impl FnOnce(&mut RolloutState)) -> Vec<Notification> {
-        let read_by_dependents = |stored: &Self| {
-            let header = &stored.state.header;
-            (header.accepted_revision.clone(), header.quarantine.clone(), stored.accepted_generation())
-        };
-        let before = read_by_dependents(self);
+        let before = self.read_by_dependents();
         change(&mut self.state);
         let mut notifications = rollout_changed(uid);
-        if read_by_dependents(self) != before {
+        if self.read_by_dependents() != before {
             notifications.push(Notification::Dependency { name: self.state.header.name.clone() });
         }
         notifications
@@ -289,12 +289,10 @@ impl Mirror {
             Some(Key::Hub) => self.apply_hub_record(key, value, revision),
             Some(Key::Header { uid }) => self.apply_header(key, uid, value, revision),
             Some(Key::Plan { uid }) => {
-                if let Some(stored) = self.rollouts.get_mut(uid) {
-                    let plan: PlanRecord = value.and_then(|value| decode(key, value)).unwrap_or_default();
-                    plan.write_to(&mut stored.state);
-                    stored.plan_revision = value.map(|_| revision);
-                }
-                rollout_changed(uid)
+                let Some(stored) = self.rollouts.get_mut(uid) else { return rollout_changed(uid) };
+                let plan: PlanRecord = value.and_then(|value| decode(key, value)).unwrap_or_default();
+                stored.plan_revision = value.map(|_| revision);
+                stored.update(uid, |state| plan.write_to(state))
             }
             Some(Key::History { uid }) => self.apply_history(uid, decode_value(key, value).unwrap_or_default()),
             Some(Key::Payload { uid, revision }) => {

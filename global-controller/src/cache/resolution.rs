@@ -1,7 +1,6 @@
 //! Resolves the analysis templates of rollouts beside the reconciler (ADR 73).
 //!
-//! Like validation, resolution parses PromQL and CEL. Unlike validation, it also depends on the store, which has the
-//! templates that a run has pinned.
+//! Like validation, resolution parses PromQL and CEL. Unlike validation, it also depends on other objects on the hub.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +16,7 @@ use super::hub::HubRollout;
 use super::hub::templates::ResolutionInputs;
 use crate::common::fair_pool::FairPool;
 
-/// Resolves each rollout whose spec, templates or pinned templates have changed, forever.
+/// Resolves each rollout whose spec or templates have changed, forever.
 pub(crate) async fn run(caches: Arc<Caches>) {
     let (pool, mut changes) = (FairPool::default(), caches.hub.subscribe());
     let (mut jobs, mut active_uids) = (FuturesUnordered::new(), BTreeSet::new());
@@ -51,10 +50,7 @@ fn find_work(caches: &Caches, uid: &str) -> Option<(Arc<HubRollout>, ResolutionI
     if object.as_ref().is_some_and(|object| object.unvalidated_since().is_some()) {
         return None;
     }
-    let inputs = object.as_ref().and_then(|object| {
-        let mirror = caches.mirror.read();
-        hub.templates.inputs(object.desired_with(&gates), mirror.rollout(uid).map(|stored| &stored.state), &gates)
-    });
+    let inputs = object.as_ref().and_then(|object| hub.templates.inputs(object.desired_with(&gates), &gates));
     if inputs.as_ref().is_some_and(|inputs| hub.templates.result(inputs).is_none()) {
         return object.zip(inputs);
     }

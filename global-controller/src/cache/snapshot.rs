@@ -11,8 +11,8 @@ use std::time::Duration;
 use crds::{ActionKind, ClusterScopeRolloutStatus};
 use rollout_core::{
     ActionInfo, Claims, Dependencies, DependencyInfo, DesiredState, GateSettings, HubInfo, HubMember, HubRestore,
-    Inputs, Map, MemberInfo, Problem, ProblemScope, Reachability, ReceivedAlerts, Recovery, RolloutState, RunPhase,
-    Summary, find_action_mismatch, is_recovering, select_members, summarize, targets_of,
+    Inputs, Map, MemberInfo, Problem, ProblemScope, Reachability, ReceivedAlerts, Recovery, RolloutState, Summary,
+    find_action_mismatch, is_recovering, select_members, summarize, targets_of,
 };
 use tokio::time::Instant;
 
@@ -153,7 +153,7 @@ impl Caches {
     ) -> Option<Instant> {
         let templates = &self.hub.read().templates;
         let mut since = object.and_then(HubRollout::unvalidated_since);
-        if let Some(needed) = templates.inputs(&inputs.desired, Some(state), &inputs.gates) {
+        if let Some(needed) = templates.inputs(&inputs.desired, &inputs.gates) {
             inputs.desired = templates.result(&needed).cloned().unwrap_or_else(|| {
                 since = Some(Instant::now());
                 DesiredState::Invalid {
@@ -181,7 +181,7 @@ impl Caches {
                 generation: desired.generation(),
                 revision: revision.cloned(),
                 is_quarantined: header.zip(revision).is_some_and(|(header, one)| header.quarantine.contains(one)),
-                accepted_revision: header.and_then(|header| header.accepted_revision.clone()),
+                accepted_revision: stored.and_then(|stored| stored.state.accepted_revision().cloned()),
                 accepted_generation: stored.map_or(0, StoredRollout::accepted_generation),
             };
             Some((name.clone(), info))
@@ -290,11 +290,8 @@ impl Caches {
     /// Returns whether a rollout is rolling back, or a user has asked it to.
     pub fn is_rolling_back(&self, uid: &str) -> bool {
         let (hub, mirror) = (self.hub.read(), self.mirror.read());
-        let run = mirror.rollout(uid).and_then(|stored| stored.state.run());
-        run.is_some_and(|run| {
-            matches!(run.phase, RunPhase::RollingBack | RunPhase::Finishing)
-                || run.failure.catch_up_deadline.is_some()
-                || hub.actions().pending(uid).iter().any(starts_rollback)
+        mirror.rollout(uid).is_some_and(|stored| {
+            stored.state.rolling_back_run().is_some() || hub.actions().pending(uid).iter().any(starts_rollback)
         })
     }
 
@@ -313,11 +310,11 @@ impl Caches {
 /// An `Abort` or `Rollback` action never waits. A rollback in progress and failure handling wait for a limited time. They
 /// all proceed as for an invalid spec. Recovery always waits, because it rebuilds the run from the spec.
 fn postpone_for_validation(since: Instant, state: &RolloutState, inputs: &Inputs) -> Option<Instant> {
-    let Some(run) = state.run().filter(|_| !is_recovering(state, inputs)) else {
+    if state.run().is_none() || is_recovering(state, inputs) {
         return Some(Instant::now() + MAX_VALIDATION_WAIT);
-    };
+    }
     let is_urgent = inputs.actions.iter().any(starts_rollback);
-    let wait = if run.phase == RunPhase::RollingBack { ROLLBACK_VALIDATION_WAIT } else { MAX_VALIDATION_WAIT };
+    let wait = if state.rolling_back_run().is_some() { ROLLBACK_VALIDATION_WAIT } else { MAX_VALIDATION_WAIT };
     upcoming(since + wait).filter(|_| !is_urgent)
 }
 

@@ -23,11 +23,9 @@ impl StoreLoss {
         match header {
             None => (status.run > 0).then_some(Self::Everything),
             Some(header) if status.run > header.runs_started => Some(Self::LatestRuns),
-            // `settled_run` is the last run that succeeded or was rolled back. Cap it at the status's own run, because
+            // `settled_run` is the last run that ended without being superseded. Cap it at the status's own run, because
             // recovery only adopts that run and a higher value would report the same loss forever.
-            Some(header) => {
-                (status.settled_run.min(status.run) > header.highest_settled_run()).then_some(Self::LatestEnd)
-            }
+            Some(header) => (status.settled_run.min(status.run) > header.settled_run).then_some(Self::LatestEnd),
         }
     }
 
@@ -70,7 +68,5 @@ mod tests {
         assert_eq!(StoreLoss::detect(&status(3, 3), Some(&header(3, 3))), None);
         assert_eq!(StoreLoss::detect(&status(2, 1), Some(&header(3, 2))), None);
         assert_eq!(StoreLoss::detect(&status(2, 9), Some(&header(2, 2))), None);
-        let rolling_back_after_success = Header { settled_run_peak: 2, ..header(2, 1) };
-        assert_eq!(StoreLoss::detect(&status(2, 2), Some(&rolling_back_after_success)), None);
     }
 }

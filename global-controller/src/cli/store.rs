@@ -22,8 +22,8 @@ use crate::pki::ReplicaCertificate;
 
 /// Environment variables that the chart sets for the configuration path and replica ID, so that `kubectl exec` needs no
 /// flags.
-pub(crate) const CONFIG_ENV: &str = "CONTROLLER_CONFIG";
-pub(crate) const ID_ENV: &str = "CONTROLLER_ID";
+const CONFIG_ENV: &str = "CONTROLLER_CONFIG";
+const ID_ENV: &str = "CONTROLLER_ID";
 /// The file name that means stdin or stdout.
 const STDIO_PATH: &str = "-";
 
@@ -34,7 +34,7 @@ pub enum StoreCommand {
     Backup(backup::Arguments),
     /// Initialize this replica's empty data directory from a backup, to start a new store.
     Restore(restore::Arguments),
-    /// Show the contents of a data directory or a running store, and report corruption.
+    /// Print the value of a key in a running store. Downloads the entire state.
     Inspect(inspect::Arguments),
     /// List or change the replicas of a running store.
     #[command(subcommand)]
@@ -69,7 +69,7 @@ impl ConfigArguments {
 }
 
 /// Reads the configuration file given on the command line.
-pub(crate) fn read_config(path: &std::path::Path, id: Option<&str>) -> Result<Config> {
+fn read_config(path: &std::path::Path, id: Option<&str>) -> Result<Config> {
     Config::read(path, id, None).with_context(|| format!("invalid configuration '{}'", path.display()))
 }
 

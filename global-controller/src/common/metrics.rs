@@ -125,8 +125,6 @@ pub(crate) struct Metrics {
     pub config_reload_failures: Counter,
     /// Events dropped because the queue was full.
     pub events_dropped: Counter,
-    /// Decisions that cannot be replayed because their inputs were too large to record.
-    pub decisions_not_replayable: Counter,
     /// Alerts received from Alertmanagers that were not stored.
     pub alerts_dropped: Counter,
     /// Agent reports written to the store.
@@ -186,7 +184,6 @@ impl Metrics {
             ca_secret_restores: Family::default(),
             config_reload_failures: Counter::default(),
             events_dropped: Counter::default(),
-            decisions_not_replayable: Counter::default(),
             alerts_dropped: Counter::default(),
             reports: Counter::default(),
             recoveries: Counter::default(),
@@ -215,11 +212,6 @@ impl Metrics {
             ("hub_watch_failures", "Failed lists and watches of the hub", &metrics.hub_watch_failures),
             ("config_reload_failures", "Failed configuration reloads", &metrics.config_reload_failures),
             ("events_dropped", "Events dropped because the queue was full", &metrics.events_dropped),
-            (
-                "decisions_not_replayable",
-                "Decisions whose inputs were too large to record",
-                &metrics.decisions_not_replayable,
-            ),
             ("alerts_dropped", "Alerts received from Alertmanagers that were not stored", &metrics.alerts_dropped),
             ("reports", "Agent reports written to the store", &metrics.reports),
             ("store_recoveries", "Epoch changes because the store was new, restored or rewound", &metrics.recoveries),

@@ -7,10 +7,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use crds::{DecisionRecord, Fence, RecordedEvent};
 use mtls::{Peer, Role};
-use rollout_core::replay::RecordedInputs;
 use rollout_core::{
-    Campaign, Claim, ClaimTable, Command, Decision, Event, Header, MemberClaims, Millis, RolloutNotification,
-    RolloutState, Run, Target,
+    Claim, ClaimTable, Command, Decision, Event, Header, MemberClaims, Millis, RolloutNotification, RolloutState, Run,
+    Target,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use store::{Op, Precondition};
@@ -39,30 +38,31 @@ pub(crate) struct HeaderRecord {
     pub run: Option<Run>,
 }
 
-/// The members of a rollout's campaigns: its latest run and its catch-up, if any (see [`Campaign`]). Written when they
-/// change or a new wave starts.
+/// The plan and the earlier runs. Written when they change or a step admits members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct PlanRecord {
-    /// The members of the latest run, in rollout order.
+    /// The planned members, in rollout order.
     pub members: Arc<Vec<String>>,
-    /// The number of members in the waves that have started.
-    pub wave_end: usize,
-    /// The catch-up that runs alongside the latest run.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub catch_up: Option<Campaign>,
+    /// The members that the latest run has admitted.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub admitted: Arc<BTreeSet<String>>,
+    /// The runs before the latest.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier: Vec<Run>,
 }
 
 impl HeaderRecord {
     /// Extracts the record from a state.
     pub fn of(state: &RolloutState) -> Self {
-        Self { header: state.header.clone(), run: state.run().cloned() }
+        let run = state.run().map(|run| Run { admitted: Arc::default(), ..run.clone() });
+        Self { header: state.header.clone(), run }
     }
 
-    /// Applies the record to a state, preserving the plan, which has its own record.
+    /// Applies the record to a state, preserving what the plan record holds.
     pub fn write_to(self, state: &mut RolloutState) {
-        let members = state.latest.take().map(|latest| (latest.members, latest.wave_end)).unwrap_or_default();
-        state.latest = self.run.map(|run| Campaign { run, members: members.0, wave_end: members.1 });
+        let admitted = state.runs.pop().map(|run| run.admitted).unwrap_or_default();
+        state.runs.extend(self.run.map(|run| Run { admitted, ..run }));
         state.header = self.header;
     }
 }
@@ -70,17 +70,17 @@ impl HeaderRecord {
 impl PlanRecord {
     /// Extracts the record from a state.
     pub fn of(state: &RolloutState) -> Self {
-        let (members, wave_end) =
-            state.latest.as_ref().map(|latest| (Arc::clone(&latest.members), latest.wave_end)).unwrap_or_default();
-        Self { members, wave_end, catch_up: state.catch_up.clone() }
+        let members = Arc::clone(&state.plan);
+        let Some((latest, earlier)) = state.runs.split_last() else { return Self { members, ..Self::default() } };
+        Self { members, admitted: Arc::clone(&latest.admitted), earlier: earlier.to_vec() }
     }
 
     /// Applies the record to a state whose latest run is already set.
     pub fn write_to(self, state: &mut RolloutState) {
-        if let Some(latest) = &mut state.latest {
-            (latest.members, latest.wave_end) = (self.members, self.wave_end);
-        }
-        state.catch_up = self.catch_up;
+        let latest = state.runs.pop().map(|run| Run { admitted: self.admitted, ..run });
+        state.runs = self.earlier;
+        state.runs.extend(latest);
+        state.plan = self.members;
     }
 }
 
@@ -295,28 +295,10 @@ pub(crate) struct RewindEvidence {
     pub at: Millis,
 }
 
-/// A decision with the inputs needed to replay it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct ReplayableDecision {
-    /// The user-facing decision record.
-    #[serde(flatten)]
-    pub decision: DecisionRecord,
-    /// The version of the controller that made the decision.
-    #[serde(default)]
-    pub version: String,
-    /// The digest of the decision. See [`rollout_core::replay::digest`].
-    #[serde(default)]
-    pub digest: String,
-    /// The inputs of the decision, or `None` if that version did not record them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub replay: Option<RecordedInputs>,
-}
-
 /// Builds the record of a decision. The tuple holds the ID of the deciding replica and its leader term.
 pub(crate) fn decision_record(decision: &Decision, at: Millis, (replica_id, term): (&str, u64)) -> DecisionRecord {
     let (header, run) = (&decision.state.header, decision.state.run());
-    let paused = run.filter(|run| run.strategy.paused).map(|_| "Paused".to_owned());
+    let paused = header.paused.then(|| "Paused".to_owned());
     DecisionRecord {
         number: header.decisions,
         at,
@@ -343,7 +325,7 @@ pub(crate) fn recorded_event(event: &Event) -> RecordedEvent {
 }
 
 /// Formats the commands of a decision in order, such as "member-1: Apply" or "member-1: Rollback, drift reported".
-pub(crate) fn format_commands(decision: &Decision) -> Vec<String> {
+fn format_commands(decision: &Decision) -> Vec<String> {
     let lines = decision.commands.iter().filter_map(|command| match command {
         Command::Assign { member, spec } => {
             let drift = if spec.on_drift.is_repair() { "" } else { ", drift reported" };
@@ -375,7 +357,7 @@ fn format_names(names: &[impl ToString]) -> String {
 }
 
 /// Returns the Events of a decision.
-pub(crate) fn recorded_events(decision: &Decision) -> Vec<RecordedEvent> {
+fn recorded_events(decision: &Decision) -> Vec<RecordedEvent> {
     let events = decision.commands.iter().filter_map(|command| match command {
         Command::EmitEvent { event } => Some(recorded_event(event)),
         _ => None,
@@ -444,25 +426,4 @@ pub(crate) struct OutboxRecord {
 pub(crate) struct OutboxEntry {
     pub notification: RolloutNotification,
     pub receivers: BTreeSet<String>,
-}
-
-/// A decision and the rollout that it belongs to.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct RolloutDecision {
-    /// `metadata.uid` of the rollout.
-    pub(crate) uid: String,
-    /// The decision and its inputs.
-    #[serde(flatten)]
-    pub(crate) record: ReplayableDecision,
-}
-
-/// One page of a rollout's decisions.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct DecisionPage {
-    /// The decisions, in ascending order.
-    pub(crate) decisions: Vec<RolloutDecision>,
-    /// True if there are later decisions.
-    pub(crate) more: bool,
 }

@@ -2,27 +2,24 @@
 //! transaction carries the leader-term fence ([`TermFence`]), so the store rejects it once another replica leads.
 
 use crds::{DecisionRecord, Fence, Payload, Revision, RolloutAssignmentSpec};
-use rollout_core::replay::{RecordedInputs, RecordingGap, digest};
 use rollout_core::{Command, Decision, History, Millis, RolloutState};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use store::{KeyValue, MAX_TXN_BYTES, Op, Precondition, Store, TermFence, TxnOutcome, WriteError};
 use tracing::Instrument as _;
 
-use super::recorder::{BASE_INTERVAL, max_record_bytes};
 use crate::cache::{SharedHub, SharedMirror};
 use crate::common::bundles;
 use crate::common::metrics::Metrics;
 use crate::common::records::{
-    ClaimsRecord, HeaderRecord, HubRecord, OutboxRecord, PlanRecord, ReplayableDecision, decision_record, decode, put,
-    put_compressed, unchanged,
+    ClaimsRecord, HeaderRecord, HubRecord, OutboxRecord, PlanRecord, decision_record, decode, put, put_compressed,
+    unchanged,
 };
 use crate::common::{fault, keys};
 use crate::status::history;
 
-/// Number of decisions retained per rollout. The last 200 can be replayed, because each only needs the records since
-/// the last one with full inputs, which is at most `BASE_INTERVAL` decisions older.
-pub(crate) const RETAINED_DECISIONS: u64 = 200 + BASE_INTERVAL;
+/// Number of decisions retained per rollout.
+pub(crate) const RETAINED_DECISIONS: u64 = 250;
 /// Number of decisions after which the oldest ones are moved to the journal.
 pub(crate) const ARCHIVE_INTERVAL: u64 = 25;
 /// Number of decisions that are retained whatever their size, so that the next leader finds their Events.
@@ -31,9 +28,6 @@ const MIN_RETAINED_DECISIONS: u64 = 4;
 const ARCHIVE_PAGE_SIZE: usize = 500;
 /// Keys deleted per transaction,  within the limit of every store backend.
 const DELETE_BATCH_SIZE: usize = 90;
-
-/// Transaction bytes reserved for the conditions and the encoding of 1,000 operations.
-const OVERHEAD_BYTES: usize = 32 * 1024;
 
 /// A [`crds::FullPayload`] to write. The manifests stay JSON, so that the decision loop never parses them.
 #[derive(Serialize)]
@@ -68,8 +62,6 @@ pub(super) struct DecisionBasis {
     pub(super) claims_version: Option<u64>,
     /// The stored record and its size in bytes, once the decision is committed.
     pub(super) record: Option<(DecisionRecord, usize)>,
-    /// The inputs needed to replay the decision, or `None` if nothing changed.
-    pub(super) recorded_inputs: Option<RecordedInputs>,
     /// The payload revision that the spec on the hub requested.
     pub(super) desired_revision: Option<Revision>,
     /// The notifications to commit with the decision.
@@ -82,10 +74,7 @@ pub(super) struct DecisionBasis {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CommitOutcome {
     Unchanged,
-    /// The decision was committed at this store revision.
-    Committed {
-        revision: u64,
-    },
+    Committed,
     Fenced,
 }
 
@@ -129,7 +118,7 @@ impl Commit<'_> {
         if let Some(outbox) = &basis.outbox {
             operations.push(put_compressed(keys::outbox(&self.uid, record.number), outbox)?);
         }
-        let record_op = self.decision_record_op(&operations, basis, decision, &record)?;
+        let record_op = put_compressed(keys::decision(&self.uid, record.number), &record)?;
         let record_bytes = op_size(&record_op);
         operations.push(record_op);
         let mut conditions = vec![unchanged(keys::header(&self.uid), basis.header_revision)];
@@ -144,8 +133,13 @@ impl Commit<'_> {
         }
         fault::crash_point(fault::Stage::Decide);
         let outcome = self.write(conditions, operations).await?;
-        if matches!(outcome, CommitOutcome::Committed { .. }) {
+        if outcome == CommitOutcome::Committed {
             history::end_traces(&basis.state, &decision.state);
+            self.metrics.rollouts.record_outcomes(
+                &record.rollout,
+                &basis.state.history.runs,
+                &decision.state.history.runs,
+            );
             for event in &record.events {
                 tracing::info!(
                     rollout = record.rollout,
@@ -205,7 +199,7 @@ impl Commit<'_> {
         match result? {
             TxnOutcome::Committed { revision } => {
                 self.mirror.wait_for(revision).await;
-                Ok(CommitOutcome::Committed { revision })
+                Ok(CommitOutcome::Committed)
             }
             TxnOutcome::Conflict { current } => Err(Error::Conflict { found: current }),
             TxnOutcome::Fenced => Ok(CommitOutcome::Fenced),
@@ -310,32 +304,6 @@ impl Commit<'_> {
         }
     }
 
-    /// Returns the operation that writes the decision record. If the replay inputs do not fit in the transaction, the
-    /// record omits them and is marked as not replayable.
-    fn decision_record_op(
-        &self,
-        other_ops: &[Op],
-        basis: &mut DecisionBasis,
-        decision: &Decision,
-        record: &DecisionRecord,
-    ) -> Result<Op, Error> {
-        let key = keys::decision(&self.uid, record.number);
-        let mut replayable = ReplayableDecision {
-            decision: record.clone(),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            digest: digest(&basis.state, decision),
-            replay: basis.recorded_inputs.take(),
-        };
-        let mut op = put_compressed(key.clone(), &replayable)?;
-        let available = MAX_TXN_BYTES.saturating_sub(other_ops.iter().map(op_size).sum::<usize>() + OVERHEAD_BYTES);
-        if op_size(&op) > available.min(max_record_bytes(self.allowance)) {
-            replayable.replay = Some(RecordedInputs::NotReplayable { reason: RecordingGap::TooLarge });
-            op = put_compressed(key, &replayable)?;
-        }
-        basis.recorded_inputs = replayable.replay;
-        Ok(op)
-    }
-
     fn assign_op(&self, member: &str, spec: &RolloutAssignmentSpec) -> Result<Op, Error> {
         // The generation of the assignment fence is the store revision of this transaction, filled in on read.
         let fence = Fence { epoch: self.epoch, generation: 0 };
@@ -354,7 +322,7 @@ impl Commit<'_> {
         if is_owned { keys.map(|key| Op::Delete { key }).into() } else { Vec::new() }
     }
 
-    /// Moves the decisions beyond the retained number and size to the journal. Their replay inputs are dropped.
+    /// Moves the decisions beyond the retained number and size to the journal.
     pub(super) async fn archive_old_decisions(&self, newest: u64) -> Result<(), Error> {
         let mut items = self.store.range(&keys::decisions_of(&self.uid), None, ARCHIVE_PAGE_SIZE).await?.items;
         let [last_expired, last_optional] = [RETAINED_DECISIONS, MIN_RETAINED_DECISIONS]
@@ -394,7 +362,7 @@ impl Commit<'_> {
         loop {
             let page = self.store.range(&keys::decisions_of(&self.uid), None, ARCHIVE_PAGE_SIZE).await?;
             match self.move_to_journal(page.items).await? {
-                CommitOutcome::Committed { .. } => {}
+                CommitOutcome::Committed => {}
                 CommitOutcome::Unchanged => break,
                 CommitOutcome::Fenced => return Ok(CommitOutcome::Fenced),
             }
@@ -419,7 +387,7 @@ impl Commit<'_> {
             }
             let operations = page.items.into_iter().map(|item| Op::Delete { key: item.key }).collect();
             let outcome = self.write(Vec::new(), operations).await?;
-            if !page.more || !matches!(outcome, CommitOutcome::Committed { .. }) {
+            if !page.more || outcome != CommitOutcome::Committed {
                 return Ok(outcome);
             }
         }

@@ -24,7 +24,6 @@ fn decision_with(replica: &TestReplica, commands: Vec<Command>) -> (DecisionBasi
         header_revision,
         claims_version: snapshot.claims_version,
         record: None,
-        recorded_inputs: None,
         desired_revision: None,
         outbox: None,
         now,
@@ -120,21 +119,6 @@ async fn manifests_edited_during_decision_are_not_stored_under_old_revision() {
     run(&replica, decision).await.unwrap();
     let stored = replica.payloads.get("u", &revision).await.unwrap().unwrap();
     assert_eq!(stored.manifests, [crds::Manifest(config_map("blue"))]);
-    replica.close().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn oversized_inputs_are_omitted_from_record() {
-    let replica = leader_replica(&json!({})).await;
-    let (mut before, decision) = next_decision(&replica);
-    if let Some(RecordedInputs::Base { state, .. }) = &mut before.recorded_inputs {
-        state.header.name = (0..MAX_TXN_BYTES / 32).map(|number| crds::short_sha256(&number.to_string())).collect();
-    }
-    commit(&replica).run(&mut before, &decision).await.unwrap();
-    let stored = replica.store.get(&keys::decision("u", 1)).await.unwrap().unwrap();
-    let gap = Some(RecordedInputs::NotReplayable { reason: RecordingGap::TooLarge });
-    assert_eq!(decode::<ReplayableDecision>("", &stored.value).unwrap().replay, gap);
-    assert_eq!(before.recorded_inputs, gap, "the next record must not build on this one");
     replica.close().await;
 }
 

@@ -145,7 +145,7 @@ async fn rule_63_store_keeps_the_last_two_successful_artifacts_for_use_without_a
         let cached = || hub.read().rollout_by_uid("u").cloned().unwrap();
         assert_eq!(cached().tenant(), format!("namespaces/{namespace}"));
         wait_until("the artifact is loaded", || cached().unvalidated_since().is_none()).await;
-        let desired = json!(cached().desired()).to_string();
+        let desired = format!("{:?}", cached().desired());
         assert!(problem.is_none_or(|problem| desired.contains(problem)), "{desired}");
         assert_eq!(cached().bundle().map(|(_, bundle)| bundle), problem.is_none().then_some(&bundle));
     }

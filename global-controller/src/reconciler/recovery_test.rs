@@ -63,7 +63,7 @@ async fn rule_42_run_is_adopted_and_held_before_new_rollout_claims_members() {
     assert!(with_timeout(Box::pin(driver(&replica).recover())).await.is_none());
     let mirror = replica.caches.mirror.read().clone();
     assert_eq!(mirror.recovery, Some(RecoveryRecord { open: false, ..OPEN }));
-    assert!(mirror.rollout("u").unwrap().state.header.hold.is_some());
+    assert!(mirror.rollout("u").unwrap().state.header.rebuilt_at.is_some());
     assert!(mirror.uploads("u").is_empty());
     assert_eq!((mirror.rollout("a"), &mirror.rewind_evidence), (None, &None));
     replica.close().await;

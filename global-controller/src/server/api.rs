@@ -25,7 +25,7 @@ use axum::{Json, Router, middleware};
 use crds::{DecisionRecord, Leader};
 use mtls::{BodyLimiter, BodyLimits, buffer_body};
 use serde::Deserialize;
-use store::{KeyValue, ReadError, Store};
+use store::{ReadError, Store};
 use tokio::sync::Semaphore;
 
 use super::auth::login::{self, Authenticator, Username};
@@ -34,7 +34,6 @@ use super::auth::visibility::Visibility;
 use super::{ErrorResponse, dashboard, guard, rollout_uid};
 use crate::cache::{SharedHub, SharedMirror};
 use crate::common::keys;
-use crate::common::records::{DecisionPage, RolloutDecision, decode};
 use crate::config::DashboardAccess;
 use crate::config::remote::Secrets;
 use crate::context::Context;
@@ -49,8 +48,6 @@ const DECISION_LIMITS: (usize, usize) = (100, 1_000);
 
 /// Number of decisions per store read.
 const PAGE_SIZE: usize = 500;
-/// Number of replayable decisions per response. Each record is at most 512 KiB.
-const REPLAY_PAGE_SIZE: usize = 50;
 /// Maximum number of concurrent history queries.
 const MAX_CONCURRENT_QUERIES: usize = 2;
 /// Limits for the bodies of authenticated users. Only plans and undo requests are large, so an abort never waits.
@@ -111,7 +108,6 @@ pub(crate) fn router(
         .route("/api/v1/clusters/{cluster}/changes", get(changes::list_changes))
         .route("/api/v1/matrix", get(pages::get_matrix))
         .route("/api/v1/decisions", get(list_decisions))
-        .route("/api/v1/decisions/replay", get(list_replayable_decisions))
         .route("/api/v1/runs", get(runs::list_runs))
         .route("/api/v1/runs/{uid}/{run}", get(runs::get_run))
         .merge(dashboard::router())
@@ -209,28 +205,4 @@ async fn list_decisions(
 #[allow(clippy::needless_pass_by_value)] // `map_err` passes the error by value.
 pub(super) fn read_error_response(error: ReadError) -> ErrorResponse {
     (StatusCode::SERVICE_UNAVAILABLE, error.to_string())
-}
-
-#[derive(Deserialize)]
-struct ReplayableQuery {
-    /// Name of the rollout.
-    rollout: String,
-    /// Only return decisions with a higher number.
-    #[serde(default)]
-    after: u64,
-}
-
-/// Returns up to 50 decisions of a rollout with their inputs, in ascending order.
-async fn list_replayable_decisions(
-    State(RouteState { hub, store, .. }): State<RouteState>,
-    Query(query): Query<ReplayableQuery>,
-) -> Result<Json<DecisionPage>, ErrorResponse> {
-    let ReplayableQuery { rollout, after } = query;
-    let uid = rollout_uid(&hub, &rollout)?;
-    let after = keys::decision(&uid, after);
-    let page =
-        store.range(&keys::decisions_of(&uid), Some(&after), REPLAY_PAGE_SIZE).await.map_err(read_error_response)?;
-    let decode_item =
-        |item: &KeyValue| Some(RolloutDecision { uid: uid.clone(), record: decode(&item.key, &item.value)? });
-    Ok(Json(DecisionPage { decisions: page.items.iter().filter_map(decode_item).collect(), more: page.more }))
 }

@@ -60,7 +60,7 @@ impl Pacer {
         let queue = if self.waiting.is_empty() || is_resync_turn { &mut self.resyncing } else { &mut self.waiting };
         let uid = queue.pop_front_if(|_| self.next_turn.is_none_or(|at| at <= now))?;
         self.turns += 1;
-        let members = caches.mirror.read().rollout(&uid).map_or(0, |stored| stored.state.planned_members().len());
+        let members = caches.mirror.read().rollout(&uid).map_or(0, |stored| stored.state.plan.len());
         self.next_turn = Some(now + INTERVAL + INTERVAL_PER_MEMBER * u32::try_from(members).unwrap_or(u32::MAX));
         Some(uid)
     }
@@ -75,8 +75,10 @@ fn milestone(caches: &Caches, uid: &str) -> Option<u64> {
     hub.templates.resolved.get(uid).map(|(_, desired)| desired.generation()).hash(&mut hasher);
     if let Some(state) = mirror.rollout(uid).map(|stored| &stored.state) {
         let header = Some(&state.header).filter(|header| !header.finalizer_released)?;
-        (header.epoch, header.hold.is_some(), &header.held_for, header.quarantine.len()).hash(&mut hasher);
-        state.run().map(|run| (run.number, run.stage_index, run.step, run.phase.as_str())).hash(&mut hasher);
+        (header.epoch, header.rebuilt_at.is_some(), &header.held_for, header.quarantine.len()).hash(&mut hasher);
+        for run in &state.runs {
+            (run.number, run.stage_index, run.step, run.phase.as_str()).hash(&mut hasher);
+        }
     }
     Some(hasher.finish())
 }

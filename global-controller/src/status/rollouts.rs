@@ -52,9 +52,6 @@ pub(super) async fn publish(
     let mut after = summary.status;
     after.conditions = build_conditions(&before.conditions, &summary.conditions, after.observed_generation);
     let record_metrics = || {
-        if let Some(stored) = caches.mirror.read().rollout(uid) {
-            metrics.record_replaced_run(&object.name_any(), after.run, &stored.state.history.runs);
-        }
         metrics.record_status(&object.name_any(), &before, &after, clock::now_millis());
     };
     if after == before {

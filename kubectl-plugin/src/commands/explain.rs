@@ -6,8 +6,9 @@ use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Phase, Revision};
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 use rollout_client::action::format_step;
+use rollout_client::rollback;
 
-use crate::output::{format_notes, format_stage, format_waiting};
+use crate::output::{format_health, format_notes, format_stage, format_waiting};
 use crate::time::format_relative;
 
 /// Waiting reasons for which a retry helps.
@@ -16,7 +17,7 @@ use crate::time::format_relative;
 /// back from.
 const RETRIABLE_REASONS: [&str; 8] = [
     "Quarantined",
-    "MaxFailuresExceeded",
+    "StageFailed",
     "CatchUpHeld",
     "ProgressDeadlineExceeded",
     "MemberFailed",
@@ -55,7 +56,7 @@ pub(crate) fn format_explanation(rollout: &ClusterScopeRollout, now: Timestamp) 
         write_line("Policy:", &format!("{}: {}", policy.name, crate::output::sanitize_line(&policy.requirements)));
     }
     for stage in &status.stages {
-        write_line("Stage:", &format_stage(stage));
+        write_line("Stage:", &format_stage(stage, status.phase));
     }
     if let Some(gate) = &status.gate {
         write_line("Gate:", &gate.message);
@@ -83,6 +84,9 @@ fn format_summary(status: &ClusterScopeRolloutStatus) -> String {
     let phase = status.phase.map_or("not observed yet", Phase::as_str);
     if status.run == 0 {
         return format!("{phase}, no run has started");
+    }
+    if status.phase == Some(Phase::RolledBack) {
+        return format!("{phase}, run {}, {}", status.run, format_health(status));
     }
     let counts = &status.counts;
     let partial = if counts.partial == 0 { String::new() } else { format!(" ({} partial)", counts.partial) };
@@ -133,12 +137,18 @@ fn next_steps(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutStatus)
         steps.push(("Resume from the current step", format!("kubectl clusterrollout resume {name} --reason REASON")));
         steps.push(("Restart from the first step", retry_command()));
     }
+    if is_waiting_on("EarlierRevisionRejected") {
+        steps.push((
+            "Resume if this revision is not affected",
+            format!("kubectl clusterrollout resume {name} --reason REASON"),
+        ));
+    }
     if rollout.spec.paused {
         steps.push(("Resume the rollout", format!("kubectl clusterrollout resume {name}")));
     } else if in_progress {
         steps.push(("Pause the rollout", format!("kubectl clusterrollout pause {name}")));
     }
-    if in_progress {
+    if in_progress && status.finished_at.is_none() {
         let nothing_updated = status.counts.assigned == 0 && status.counts.rolled_back == 0;
         let description = if nothing_updated {
             "Abort (no cluster has been updated yet)"
@@ -151,8 +161,8 @@ fn next_steps(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutStatus)
         let command = format!("kubectl clusterrollout expedite {name} --revision {revision} --reason REASON");
         steps.push(("Skip the queue, pauses and soaks", command));
     }
-    if let Some(revision) = status.rollback.as_ref().map(|rollback| rollback.revision.short()) {
-        let command = format!("kubectl clusterrollout rollback {name} --revision {revision} --reason REASON");
+    if let Some(accepted) = &status.rollback {
+        let command = rollback::format_command(rollout, &accepted.revision);
         steps.push(("Roll back if the accepted revision is faulty", command));
     }
     steps
@@ -172,6 +182,7 @@ mod tests {
             "spec": {"targetClusters": ["east"], "paused": paused,
                      "rolloutStrategy": {"canary": {"steps": [{"setWeight": 10, "approval": "Required"}]}}},
             "status": {"observedGeneration": 3, "phase": phase, "run": 2, "step": 1, "stepSummary": "1/2", "weight": 10,
+                       "healthySummary": "4/4 at ab12cd3",
                        "counts": {"assigned": 1, "healthy": 1, "total": 4}, "waitingOn": {"reason": reason, "message": "details"}},
         });
         format_explanation(&serde_json::from_value(object).unwrap(), Timestamp::UNIX_EPOCH)
@@ -209,10 +220,16 @@ mod tests {
     fn rolled_back_rollout_suggests_only_retry() {
         assert_eq!(
             explain("RolledBack", "Quarantined", false),
-            "checkout: RolledBack, run 2, step 1/2 (10%), 1 of 4 clusters healthy\n\
+            "checkout: RolledBack, run 2, healthy: 4/4 at ab12cd3\n\
              Waiting:   Quarantined: details\n\
              Next:      Retry after fixing the cause: kubectl clusterrollout retry checkout --reason REASON\n"
         );
+    }
+
+    #[test]
+    fn holds_after_a_rejection_suggest_the_action_that_releases_them() {
+        assert!(explain("Holding", "EarlierRevisionRejected", false).contains("resume checkout --reason REASON"));
+        assert!(explain("Failed", "StageFailed", false).contains("retry checkout --reason REASON"));
     }
 
     #[test]

@@ -233,7 +233,9 @@ mod tests {
             ("Succeeded", "DegradedAfterSuccess", Some(WaitResult::Failed)),
             ("Pending", "PayloadTooLarge", Some(WaitResult::Failed)),
             ("RolledBack", "Quarantined", Some(WaitResult::Failed)),
+            ("Failed", "StageFailed", Some(WaitResult::Failed)),
             ("Holding", "Approval", None),
+            ("Holding", "EarlierRevisionRejected", None),
         ] {
             let mut target = Target { revision: None, stage: None, stage_had_clusters: None };
             let mut rollout = rollout(1, 1, phase, waiting(reason));

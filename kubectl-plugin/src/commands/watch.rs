@@ -151,7 +151,7 @@ fn format_status(rollout: &ClusterScopeRollout) -> String {
     let mut parts = vec![status.phase.map_or("-", Phase::as_str).to_owned()];
     if status.run > 0 {
         let step = format_step(&status.stage, &status.step_summary);
-        parts.push(format!("run {}, {step} ({}%), {} healthy", status.run, status.weight, status.healthy_summary));
+        parts.push(format!("run {}, {step} ({}%), {}", status.run, status.weight, output::format_health(&status)));
     }
     // A relative time would make every line differ from the previous one.
     parts.extend(output::format_notes(&status, |time| format!("at {time}")));

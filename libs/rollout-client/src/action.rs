@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use crds::{
-    ActionKind, ActionOutcome, ActionTarget, ClusterScopeRollout, ClusterScopeRolloutStatus, Payload, Phase, Revision,
+    ActionKind, ActionOutcome, ActionTarget, ClusterScopeRollout, ClusterScopeRolloutStatus, Payload, Revision,
     RolloutAction, RolloutActionSpec, RolloutActionStatus, Scopes,
 };
 use kube::ResourceExt as _;
 use kube::api::PostParams;
 use kube::runtime::wait::await_condition;
 
-use crate::{FIELD_MANAGER, HubClient, RevisionPrefix, with_timeout};
+use crate::{FIELD_MANAGER, HubClient, RevisionPrefix, rollback, with_timeout};
 
 /// An action that a user requests on a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,10 +28,12 @@ pub enum ActionRequest<'a> {
     },
     /// Aborts the run.
     Abort,
-    /// Rolls back a run that has succeeded.
+    /// Rejects a revision, during its run or after it.
     Rollback {
-        /// The revision that the user expects to remove, possibly abbreviated.
+        /// The revision, possibly abbreviated. Defaults to that of the spec.
         revision: Option<&'a str>,
+        /// Whether the user has confirmed that a first installation of manifests is deleted.
+        uninstall: bool,
     },
     /// Takes a revision past the queue, pauses and soaks.
     Expedite {
@@ -43,7 +45,7 @@ pub enum ActionRequest<'a> {
         /// Whether to retry the members that failed to catch up.
         catch_up: bool,
     },
-    /// Resumes a run that is on hold after store loss.
+    /// Resumes a rollout that is on hold after store loss, or after an earlier revision was rejected.
     Resume,
     /// Accepts a hub that was restored from a backup.
     AcceptHub,
@@ -80,7 +82,7 @@ impl ActionRequest<'_> {
                 }
                 Ok(running)
             }
-            Self::Rollback { revision } => rollback_revision(&name, &status, revision),
+            Self::Rollback { revision, uninstall } => rollback::select_revision(rollout, &status, revision, uninstall),
             Self::Expedite { revision } => {
                 let prefix = RevisionPrefix::parse(revision)?;
                 let mut candidates = desired_revision.into_iter().chain(status.revision);
@@ -119,31 +121,6 @@ impl ActionRequest<'_> {
             _ => Ok(()),
         }
     }
-}
-
-/// Returns the revision that a rollback removes. Fails if there is none, or if it is not the `expected` one.
-fn rollback_revision(name: &str, status: &ClusterScopeRolloutStatus, expected: Option<&str>) -> Result<Revision> {
-    let Some(rollback) = &status.rollback else {
-        let run = status.run;
-        let undo = format!("To roll out an earlier revision, run: kubectl clusterrollout undo {name}");
-        match status.phase {
-            Some(Phase::RollingBack) => bail!("run {run} is already rolling back"),
-            Some(Phase::RolledBack) => bail!("run {run} was already rolled back. {undo}"),
-            Some(Phase::Failed) => bail!("run {run} failed, and rollback applies only to a successful run. {undo}"),
-            _ if status.finished_at.is_none() => bail!(
-                "run {run} is in progress, and rollback applies only to a successful run. To stop the run and roll it back, run: kubectl clusterrollout abort {name} --reason REASON"
-            ),
-            _ => bail!("run {run} left no previous state to restore. {undo}"),
-        }
-    };
-    if let Some(prefix) = expected.map(RevisionPrefix::parse).transpose()? {
-        ensure!(
-            prefix.matches(&rollback.revision),
-            "cannot roll back revision {prefix}: only the accepted revision {} can be rolled back",
-            rollback.revision.short()
-        );
-    }
-    Ok(rollback.revision.clone())
 }
 
 /// Returns the plugin's subcommand for an action.
@@ -297,20 +274,6 @@ mod tests {
         let approve = ActionRequest::Approve { stage: None, step: None, revision: None };
         for request in [approve, ActionRequest::Abort, ActionRequest::Retry { catch_up: false }] {
             assert_eq!(request.revision(&rollout).unwrap().as_str(), "running");
-        }
-    }
-
-    #[test]
-    fn rule_57_rollback_names_the_successful_revision_or_an_alternative() {
-        let request = |revision, status| ActionRequest::Rollback { revision }.revision(&rollout(&status));
-        let status = json!({"run": 3, "revision": "bbbbbbbb", "rollback": {"revision": "aaaaaaaa"}});
-        for revision in [None, Some("aaaaaaa")] {
-            assert_eq!(request(revision, status.clone()).unwrap().as_str(), "aaaaaaaa");
-        }
-        assert!(request(Some("bbbbbbb"), status).is_err());
-        for (phase, command) in [("Progressing", "abort checkout"), ("RolledBack", "undo checkout")] {
-            let error = request(None, json!({"run": 3, "phase": phase})).unwrap_err().to_string();
-            assert!(error.contains(command), "{error}");
         }
     }
 

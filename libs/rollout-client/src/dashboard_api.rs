@@ -63,9 +63,12 @@ struct ActionBody {
     /// repeat in each stage.
     #[serde(default)]
     stage: Option<String>,
-    /// The revision that a rollback is expected to remove.
+    /// The revision that a rollback rejects.
     #[serde(default)]
     revision: Option<String>,
+    /// Whether the dialog warned that the rollback deletes a first installation.
+    #[serde(default)]
+    uninstall: bool,
     #[serde(default)]
     reason: String,
     /// The [`FullPayload`] to restore, for an undo. It is parsed only after its size is checked.
@@ -137,7 +140,7 @@ async fn post_action(
 }
 
 async fn perform_action(hub: &HubClient, body: ActionBody) -> Result<String> {
-    let ActionBody { rollout: name, button, run, step, stage, revision, reason, payload } = body;
+    let ActionBody { rollout: name, button, run, step, stage, revision, uninstall, reason, payload } = body;
     let run_and_step = hub.rollout_for_action(&name).await?.status.map_or((0, 0), |status| (status.run, status.step));
     let request = match button {
         Button::Pause => return pause::set_paused(hub, &name, true).await,
@@ -161,7 +164,10 @@ async fn perform_action(hub: &HubClient, body: ActionBody) -> Result<String> {
             step: Some(step),
             revision: None,
         },
-        Button::Rollback => ActionRequest::Rollback { revision: revision.as_deref() },
+        Button::Rollback => ActionRequest::Rollback {
+            revision: Some(revision.as_deref().context("rollback requires a revision")?),
+            uninstall,
+        },
         Button::Abort => ActionRequest::Abort,
         Button::Retry => ActionRequest::Retry { catch_up: false },
         Button::Resume => ActionRequest::Resume,

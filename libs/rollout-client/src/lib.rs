@@ -12,6 +12,7 @@ pub mod dashboard_api;
 mod hub;
 pub mod pause;
 mod revision;
+pub mod rollback;
 pub mod undo;
 
 pub use hub::{HubClient, UnauthenticatedError, with_timeout, write_unless_conflict};

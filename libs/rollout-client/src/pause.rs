@@ -6,12 +6,12 @@ use serde_json::json;
 
 use crate::{HubClient, with_timeout};
 
-/// Resumes a paused rollout. Fails for a run that is on hold after store loss, which requires an action with a reason.
+/// Resumes a paused rollout. Fails during a hold that only an action with a reason releases.
 pub async fn resume(hub: &HubClient, name: &str) -> Result<String> {
     let rollout = hub.rollout(name).await?;
     let waiting = rollout.status.as_ref().and_then(|status| status.waiting_on.as_ref());
-    if waiting.is_some_and(|waiting| waiting.reason == "StoreRebuilt") {
-        bail!("rollout {name} is on hold after store loss (StoreRebuilt); resuming it requires --reason");
+    if let Some(hold @ ("StoreRebuilt" | "EarlierRevisionRejected")) = waiting.map(|waiting| waiting.reason.as_str()) {
+        bail!("rollout {name} is on hold ({hold}); resuming it requires --reason");
     }
     set_paused(hub, name, false).await
 }

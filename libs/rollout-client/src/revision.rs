@@ -7,6 +7,8 @@ use crds::Revision;
 
 /// The length of [`Revision::short`]. A shorter prefix, such as an unset shell variable, could match another revision.
 const MIN_LENGTH: usize = 7;
+/// The number of hexadecimal digits of a revision.
+const FULL_LENGTH: usize = 32;
 
 /// A full or abbreviated revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +27,11 @@ impl<'a> RevisionPrefix<'a> {
     /// Returns whether `revision` starts with this prefix.
     pub fn matches(self, revision: &Revision) -> bool {
         revision.as_str().starts_with(self.0)
+    }
+
+    /// Returns the revision if this is its full hash.
+    pub(crate) fn to_revision(self) -> Option<Revision> {
+        (self.0.len() == FULL_LENGTH).then(|| Revision(self.0.into()))
     }
 }
 

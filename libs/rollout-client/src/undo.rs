@@ -119,10 +119,9 @@ fn last_accepted<'a>(history: &'a RolloutHistory, desired_revision: Option<&Revi
 
 fn nothing_to_undo(rollout: &ClusterScopeRollout) -> anyhow::Error {
     let name = rollout.name_any();
-    let next_step = if rollout.status.as_ref().is_some_and(|status| status.rollback.is_some()) {
-        format!(
-            "To return the clusters to their previous state, run: kubectl clusterrollout rollback {name} --reason REASON"
-        )
+    let next_step = if let Some(accepted) = rollout.status.as_ref().and_then(|status| status.rollback.as_ref()) {
+        let command = crate::rollback::format_command(rollout, &accepted.revision);
+        format!("To return the clusters to their previous state, run: {command}")
     } else {
         format!("Specify one with --to-revision. To list revisions, run: kubectl clusterrollout history {name}")
     };
@@ -332,6 +331,6 @@ mod tests {
         history.runs.retain(|run| run.run == 2);
         rollout.status = serde_json::from_value(json!({"rollback": {"revision": revision_of(2)}})).unwrap();
         let error = select_revision(&rollout, &history, None, false).unwrap_err().to_string();
-        assert!(error.ends_with("rollback checkout --reason REASON"), "{error}");
+        assert!(error.contains("rollback checkout --revision"), "{error}");
     }
 }

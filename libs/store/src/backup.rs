@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 
 pub use file::{Backup, receive};
 pub use offline::{Entries, from_data_dir};
-pub(crate) use offline::{load_state, replay_log};
 pub use remote::fetch;
 
 pub(crate) use crate::disk::snapshot::Origin;

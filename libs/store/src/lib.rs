@@ -5,7 +5,7 @@
 //!
 //! - `embedded` and `etcd` are the backends, and `api` has the types that they share.
 //! - `disk` and `journal` are the files in a replica's data directory.
-//! - [`admin`], [`backup`], [`restore`] and [`inspect`] are the operations behind `global-controller store`.
+//! - [`admin`], [`backup`] and [`restore`] are the operations behind `global-controller store`.
 //!
 //! `docs/development/store.md` describes the read path, the write path and the lifecycle.
 //!
@@ -24,7 +24,6 @@ mod embedded;
 #[cfg(feature = "etcd")]
 mod etcd;
 mod fatal;
-pub mod inspect;
 mod journal;
 mod protocol;
 mod random_id;

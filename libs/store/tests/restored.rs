@@ -10,7 +10,7 @@ use common::cluster::Cluster;
 use common::tls::Role;
 use common::*;
 use store::backup::{self, Backup, Entries};
-use store::{OpenError, SnapshotPolicy, Store, Tuning, WatchEvent, inspect, restore};
+use store::{OpenError, SnapshotPolicy, Store, Tuning, WatchEvent, restore};
 
 const BACKUP_SECONDS: u64 = 1_700_000_000;
 const RESTORE_SECONDS: u64 = 1_700_000_500;
@@ -122,10 +122,11 @@ async fn assert_not_bootstrapped(cluster: &Cluster) {
     // The write fails after its 5s deadline, which covers fifty bootstrap polls.
     let rejected = cluster.store(0).txn(None, vec![], vec![put("b", "1")]).await;
     assert!(rejected.is_err(), "{rejected:?}");
-    let client = cluster.ca.client(Role::Replica, "controller-1");
-    let (found, unreachable) = inspect::live(&client, "test", &urls(cluster)).await.unwrap();
-    assert!(unreachable.is_empty(), "{unreachable:?}");
-    assert!(found.iter().all(|replica| replica.formation.is_none() && replica.state.is_none()), "{found:?}");
+    for index in 0..3 {
+        let identity = std::fs::read(cluster.dir(index).join("identity.json")).unwrap();
+        let identity: serde_json::Value = serde_json::from_slice(&identity).unwrap();
+        assert_eq!(identity.get("formation"), Some(&serde_json::Value::Null), "replica {index}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -204,7 +205,7 @@ async fn missing_or_modified_backup_fails_startup_before_bootstrap() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn offline_backup_and_inspection_do_not_modify_the_data_dir() {
+async fn offline_backup_does_not_modify_the_data_dir() {
     let temporary = tempfile::tempdir().unwrap();
     let dir = temporary.path().join("replica");
     let store = open_single_with(&dir, tuning()).await;
@@ -216,24 +217,12 @@ async fn offline_backup_and_inspection_do_not_modify_the_data_dir() {
     let file = temporary.path().join("backup");
     let summary = backup::from_data_dir(&dir, Entries::All, &file, temporary.path(), BACKUP_SECONDS).unwrap();
     assert_eq!((summary.keys, summary.revision, summary.taken_seconds), (130, 130, BACKUP_SECONDS));
-    let found = inspect::dir(&dir, temporary.path()).unwrap();
-    assert_eq!(found.problems, Vec::<String>::new());
-    assert_eq!((found.cluster.as_str(), found.id.as_str(), found.number), ("test", "controller-1", 1));
-    let (hard_state, log, state) = (found.hard_state.unwrap(), found.log.unwrap(), found.state.unwrap());
-    assert!(hard_state.commit <= log.last && state.index == hard_state.commit, "{hard_state:?} {log:?} {state:?}");
-    assert_eq!(found.snapshots.len(), 2);
-    let contents = inspect::contents(&dir, temporary.path()).unwrap();
+    assert_eq!((summary.cluster.as_str(), summary.replica.as_str()), ("test", "controller-1"));
+    let committed = temporary.path().join("committed");
+    backup::from_data_dir(&dir, Entries::Committed, &committed, temporary.path(), BACKUP_SECONDS).unwrap();
+    let contents = Backup::read(&committed).unwrap();
     assert_eq!(contents.get("k000").unwrap().revision, 1);
     assert_eq!(file_metadata(&dir), before, "reading modified the data directory");
-
-    let newest = newest_snapshot(&dir);
-    let mut bytes = std::fs::read(&newest).unwrap();
-    bytes[30] ^= 1;
-    std::fs::write(&newest, bytes).unwrap();
-    let found = inspect::dir(&dir, temporary.path()).unwrap();
-    let name = newest.file_name().unwrap().to_str().unwrap();
-    assert!(found.problems.iter().any(|problem| problem.contains(name)), "{:?}", found.problems);
-    assert!(found.snapshots[0].problem.is_some() && found.snapshots[1].problem.is_none());
 }
 
 /// Returns the name, size and modification time of every file.
@@ -257,10 +246,8 @@ async fn backup_requires_replica_certificate_and_cluster_name() {
     let unauthorized = [(Role::Member, "controller-1"), (Role::Replica, "controller-9")];
     for (role, name) in unauthorized {
         let client = cluster.ca.client(role, name);
-        for route in ["backup", "inspect"] {
-            let response = client.post(format!("{}/raft/{route}", cluster.replicas[0].url)).send().await.unwrap();
-            assert_eq!(response.status().as_u16(), 403, "{role:?} '{name}' at {route}");
-        }
+        let response = client.post(format!("{}/raft/backup", cluster.replicas[0].url)).send().await.unwrap();
+        assert_eq!(response.status().as_u16(), 403, "{role:?} '{name}'");
     }
     let target = tempfile::tempdir().unwrap();
     let client = cluster.ca.client(Role::Replica, "controller-1");

@@ -79,7 +79,7 @@ metadata:
   labels:
     {{- include "rollout-hub.labels" . | nindent 4 }}
 spec:
-  # Without the annotations, the field manager is shown instead.
+  # Without the annotations, the author is unknown.
   failurePolicy: Ignore
   reinvocationPolicy: IfNeeded
   {{- include "rollout-hub.rolloutWrites" . | nindent 2 }}

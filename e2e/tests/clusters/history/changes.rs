@@ -55,7 +55,7 @@ pub async fn rule_78_changes_outlive_their_rollout(playground: &Playground) {
     assert_contains_all(&changes[0].notes[0], &["success-rate"]);
     assert!(pending.is_empty() && gaps.iter().any(|gap| gap.reason == "StoreReset"), "{pending:?} {gaps:?}");
     let table = plugin(playground, &["changes", "--cluster", MEMBER]).await;
-    assert_contains_all(&table.stdout, &["AUTHOR", "kubectl-client-side-apply (field manager)", GOOD]);
+    assert_contains_all(&table.stdout, &["AUTHOR", "<unknown>", GOOD]);
     assert_contains_all(&table.stderr, &["may be incomplete"]);
     eventually("a short period to be empty and complete", || async {
         let recent = list(playground, MEMBER, "1s").await;
@@ -101,7 +101,7 @@ pub async fn rule_78_authors_cannot_be_forged_or_left_stale(playground: &Playgro
     assert_eq!(change.author, Author::User("ann".to_owned()));
     assert_eq!(change.summary, "ConfigMap settings/b, ConfigMap settings/a (deleted)");
     let change = update_of(3, patch_as("bob", json!({"spec": {"manifests": config_maps("b", "green")}})).await).await;
-    assert_eq!(change.author, Author::FieldManager("kubectl-patch".to_owned()), "Ann's annotation is stale");
+    assert_eq!(change.author, Author::Unknown, "Ann's annotation is stale");
     let change = update_of(4, plugin(playground, &["undo", "settings", "--as=cat", ADMINS]).await).await;
     assert_eq!(change.author, Author::User("cat".to_owned()));
 

@@ -81,7 +81,6 @@ fn agent_routes() -> Vec<Route<4>> {
         post("/raft/members", json!({}), [403, 403, AUTHORIZED, 403]),
         post("/raft/snapshot", json!({}), [403, 403, AUTHORIZED, 403]),
         post("/raft/backup", json!({}), [403, 403, AUTHORIZED, 403]),
-        post("/raft/inspect", json!({}), [403, 403, AUTHORIZED, 403]),
         post("/raft/journal/held", json!({}), [403, 403, AUTHORIZED, 403]),
         post("/raft/journal/file", json!({}), [403, 403, AUTHORIZED, 403]),
         // These routes are disabled with an external issuer. The `certificates` test covers them.
@@ -109,7 +108,6 @@ fn dashboard_routes(rollout: &Value) -> Vec<Route<4>> {
             "/api/v1/clusters/{cluster}",
             "/api/v1/clusters/{cluster}/changes",
             "/api/v1/decisions",
-            "/api/v1/decisions/replay",
             "/api/v1/matrix",
             "/api/v1/runs",
             "/api/v1/runs/{uid}/{run}",
@@ -290,7 +288,7 @@ pub async fn check_dashboard_and_operations_listeners(playground: &Playground) {
     let client = Client::new();
     let build_request = async |route: &Route<4>, caller: usize, url: &str| {
         let path = route.path.replace("{name}", "checkout").replace("{revision}", &revision);
-        let path = path.replace("/replay", "/replay?rollout=checkout").replace("{uid}/{run}", &format!("{uid}/1"));
+        let path = path.replace("{uid}/{run}", &format!("{uid}/1"));
         let path = path.replace("{cluster}", super::NOISY);
         let token = &tokens[caller];
         let body = route.body.as_ref().map(|body| body.to_string().replace("{token}", token));

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use crds::{Check, CheckOperation};
 
-use super::ActiveGate;
+use super::AnalysisRun;
 use super::request::{DueMeasurements, MeasurementRequest, RequestPurpose};
 use crate::{GateId, Inputs, Millis, Query, QueryTarget, Run, SampleKey};
 
@@ -21,7 +21,7 @@ pub(super) fn add_cancellations(
     inputs: &Inputs,
     due: &mut DueMeasurements,
 ) {
-    let pause = ActiveGate::of(run).map(|active| active.id);
+    let pause = AnalysisRun::of_pause(run).map(|active| active.id);
     let active = |key: &SampleKey| measured.get(key).copied().or(pause);
     for (key, sample) in inputs.samples.iter().filter(|(key, _)| awaits_cancellation(key, active(key), inputs)) {
         let Some(progress) = &sample.check else { continue };

@@ -3,21 +3,17 @@
 //! The preflight has no state in the run. Each member has one sample, which counts while it is recent and its hash
 //! matches the member's current queries. A corrected query, label or source therefore ends a hold without an action.
 
-use std::cell::LazyCell;
-use std::sync::Arc;
-
 use crds::{Verdict, short_sha256};
 
 use super::control_group::{MAX_COMPARED, control_group_candidates};
 use super::missing_source_in_run;
 use super::request::{DueMeasurements, MeasurementRequest, PreflightCheck, PreflightMetric, RequestPurpose};
 use crate::model::placeholders::QueryScope;
+use crate::progress::category::Category;
 use crate::progress::reports::current_report;
-use crate::progress::tally::{MemberCategory, Tally};
-use crate::{
-    Campaign, Gate, GateId, Inputs, Map, MemberPhase, MemberRecord, Millis, Query, Rollout, RolloutState, Rule, Run,
-    RunPhase, Sample, SampleKey,
-};
+use crate::progress::tally::Tally;
+use crate::progress::view::{RolloutView, RunView};
+use crate::{Gate, GateId, Inputs, MemberPhase, Millis, Query, RolloutState, Rule, Run, Sample, SampleKey};
 
 /// The metric name in the keys of preflight samples. It is not a DNS label, so no metric has it.
 pub(crate) const SERIES: &str = "_preflight";
@@ -61,54 +57,41 @@ pub(crate) struct Preflight<'a> {
     stage: usize,
     /// The rollout's own gate. A catch-up has only the gates of policies.
     gate: Option<&'a Gate>,
-    records: Map<MemberRecord>,
+    state: &'a RolloutState,
     inputs: &'a Inputs,
 }
 
-/// Returns whether a campaign has members that wait for the revision.
-pub(super) fn has_candidates(campaign: &Campaign, state: &RolloutState) -> bool {
-    let is_observing = |name: &String| campaign.phase_of(&state.members, name) == MemberPhase::Observing;
-    campaign.run.evaluates_members() && campaign.started_members().iter().rev().any(is_observing)
-}
-
-/// Adds the preflights of a campaign that are due.
-pub(super) fn add_due(campaign: &Campaign, state: &RolloutState, inputs: &Inputs, due: &mut DueMeasurements) {
-    let run = &campaign.run;
-    let is_unpaused = |rollout: &&Arc<Rollout>| !rollout.paused || state.catch_up_deadline().is_some();
-    let Some(rollout) = inputs.desired.rollout().filter(is_unpaused) else { return };
-    let tally = LazyCell::new(|| Tally::of(campaign, &state.members, inputs));
-    for preflight in Preflight::of_stages(run, &state.members, inputs).filter(|_| has_candidates(campaign, state)) {
-        if preflight.gate.is_none() || missing_source_in_run(run, rollout, &inputs.gates).is_none() {
-            preflight.add_due(&tally, due);
+/// Adds the preflights that are due.
+pub(super) fn add_due(state: &RolloutState, inputs: &Inputs, due: &mut DueMeasurements) {
+    let Some(rollout) = inputs.desired.rollout() else { return };
+    let mut tally = None;
+    for run in state.live_runs().filter(|run| !(rollout.paused && run.is_progressing())) {
+        for preflight in (0..run.stages.len()).filter_map(|stage| Preflight::of(run, stage, state, inputs)) {
+            if tally.is_none() && !state.has_observed_members() {
+                return;
+            }
+            let tally = tally.get_or_insert_with(|| Tally::of(state, inputs));
+            if preflight.gate.is_none() || missing_source_in_run(run, &inputs.gates).is_none() {
+                preflight.add_due(RolloutView::new(state, inputs, tally).of(run), due);
+            }
         }
     }
 }
 
 impl<'a> Preflight<'a> {
-    /// Returns the preflight of the stage with this index, or `None` if it needs none.
-    pub fn of(run: &'a Run, stage: usize, records: &Map<MemberRecord>, inputs: &'a Inputs) -> Option<Self> {
-        let is_current = run.is_progressing() && stage == run.stage_index && !run.gating.skips_preflight;
-        let has_source =
-            |gate: &&Gate| !gate.metrics.is_empty() || gate.alerts.iter().any(|rule| rule.watchdog.is_some());
-        let gate = run.gating.gate.as_ref().filter(|_| is_current && run.measures_from(run.step)).filter(has_source);
-        let has_policy = (run.is_progressing() || run.phase == RunPhase::Succeeded)
-            && inputs.hub.policies.analyses_for(run).next().is_some();
-        (gate.is_some() || has_policy).then(|| Self { run, stage, gate, records: records.clone(), inputs })
-    }
-
-    /// Returns the preflights of all stages that need one.
-    pub fn of_stages(run: &'a Run, records: &Map<MemberRecord>, inputs: &'a Inputs) -> impl Iterator<Item = Self> {
-        (0..run.stages.len()).filter_map(move |stage| Self::of(run, stage, records, inputs))
-    }
-
-    /// Returns whether the stage has a ready member and the capacity to update it.
-    pub fn can_update(&self, tally: &Tally) -> bool {
-        tally.can_update(self.run, self.stage)
+    /// Returns the preflight of a run's stage with this index, or `None` if it needs none.
+    pub fn of(run: &'a Run, stage: usize, state: &'a RolloutState, inputs: &'a Inputs) -> Option<Self> {
+        let is_measured = run.is_progressing() && stage == run.stage_index && run.measures_from(run.step);
+        let gate = run.gating.gate.as_ref().filter(|gate| {
+            is_measured && (!gate.metrics.is_empty() || gate.alerts.iter().any(|rule| rule.watchdog.is_some()))
+        });
+        let has_policy = inputs.hub.policies.analyses_for(run).next().is_some();
+        (gate.is_some() || has_policy).then_some(Self { run, stage, gate, state, inputs })
     }
 
     /// Returns the gates that will measure a member, each with whether a policy requires it.
     fn gates(&self, member: &str) -> impl Iterator<Item = (&'a Gate, bool)> + use<'a> {
-        let required = self.inputs.required_analyses(self.run, member, self.records.get(member));
+        let required = self.inputs.required_analyses(self.run, member, self.state.members.get(member));
         self.gate
             .map(|gate| (gate, false))
             .into_iter()
@@ -116,29 +99,28 @@ impl<'a> Preflight<'a> {
     }
 
     /// Returns a message if a placeholder has no value for a member of the control group.
-    pub fn find_unresolved_control(&self, state: &RolloutState) -> Option<String> {
+    pub fn find_unresolved_control(&self) -> Option<String> {
         self.gate?.metrics.iter().find(|metric| metric.rule.is_comparison())?;
-        let control = control_group_candidates(state, self.inputs).filter(|name| self.inputs.is_reachable(name));
+        let control =
+            control_group_candidates(self.run, self.state, self.inputs).filter(|name| self.inputs.is_reachable(name));
         control.take(MAX_COMPARED).find_map(|name| self.run.find_unresolved(name, None, self.inputs))
     }
 
-    /// Returns the members that may be updated now, given the `ready_members` that are next.
-    pub fn admit(&self, tally: &Tally, ready_members: Vec<String>) -> Vec<String> {
-        match self.worst_finding(tally) {
-            None => ready_members,
-            // The revision may be what repairs the source.
-            Some((Finding::SourceUnreachable, ..)) => {
-                tally.in_stage(self.stage, MemberCategory::Ready).filter(|name| self.is_down(name)).cloned().collect()
-            }
-            Some(_) => Vec::new(),
-        }
+    /// Returns a predicate for the ready members that may be updated now.
+    pub fn into_filter(self, view: RunView<'_>) -> impl Fn(&&String) -> bool + use<'a> {
+        let finding = match self.find_unresolved_control() {
+            Some(_) => Some(Finding::PlaceholderUnresolved),
+            None => self.worst_finding(view).map(|(finding, ..)| finding),
+        };
+        // The revision may be what repairs the source.
+        move |name| finding.is_none() || (finding == Some(Finding::SourceUnreachable) && self.is_down(name))
     }
 
     /// Returns the finding that keeps the next members from being updated, with its member and sample.
-    pub fn worst_finding<'t>(&self, tally: &'t Tally) -> Option<(Finding, &'t String, Option<&'a Sample>)> {
+    pub fn worst_finding<'t>(&self, view: RunView<'t>) -> Option<(Finding, &'t String, Option<&'a Sample>)> {
         // One decision assigns no more members than this.
-        let count = self.run.stage_at(self.stage).concurrency_limit.min(self.inputs.batch_size + 1);
-        let findings = self.next_members(tally, count).filter_map(|name| {
+        let count = self.run.stage_at(self.stage).concurrency_limit().min(self.inputs.batch_size + 1);
+        let findings = self.next_members(view, count).filter_map(|name| {
             self.gates(name).next()?;
             let sample = self.sample(name);
             let finding = match sample.map(|sample| (Finding::of(sample.verdict), sample.at)) {
@@ -156,25 +138,24 @@ impl<'a> Preflight<'a> {
 
     /// Adds the preflights that are due. They cover twice as many members as can be updated at once, so that a member
     /// usually has its result before its turn.
-    fn add_due(&self, tally: &Tally, due: &mut DueMeasurements) {
+    fn add_due(&self, view: RunView<'_>, due: &mut DueMeasurements) {
         let now = self.inputs.now;
-        let concurrency = self.run.stage_at(self.stage).concurrency_limit;
+        let concurrency = self.run.stage_at(self.stage).concurrency_limit();
         // An observed member needs a new preflight when its window opens, and nothing is written at that time.
-        if let Some(at) =
-            tally.groups.next_due().filter(|at| *at > now && tally.count(MemberCategory::WindowClosed) > 0)
+        if let Some(at) = view.rollout.tally.next_due().filter(|at| *at > now && view.count(Category::WindowClosed) > 0)
         {
             due.wake_at(at);
         }
         // A run that waits for something else does not repeat its preflights.
-        let can_update = self.can_update(tally) && !(self.run.is_progressing() && tally.blocks_progress(self.run));
+        let can_update = view.can_update(self.stage) && !(self.run.is_progressing() && view.has_problems());
         let due_at = |name: &String| {
             self.gates(name).next()?;
             self.sample(name).map_or(Some(now), |sample| can_update.then(|| repeat_at(sample)))
         };
-        let Some(at) = self.next_members(tally, concurrency).filter_map(due_at).min() else { return };
+        let Some(at) = self.next_members(view, concurrency).filter_map(due_at).min() else { return };
         if at <= now {
             let members =
-                self.next_members(tally, 2 * concurrency).filter(|name| due_at(name).is_some_and(|at| at <= now));
+                self.next_members(view, 2 * concurrency).filter(|name| due_at(name).is_some_and(|at| at <= now));
             due.requests.extend(members.filter_map(|name| self.request(name)));
             due.obsolete.retain(|key| key.metric != SERIES);
         }
@@ -184,16 +165,12 @@ impl<'a> Preflight<'a> {
 
     /// Returns the `count` members that are updated next. Before the first change, and if failure domains decide the
     /// order, these are all waiting members.
-    fn next_members<'t>(&self, tally: &'t Tally, count: usize) -> impl Iterator<Item = &'t String> + use<'t> {
-        let (order, counts) = (self.run.pipeline.order.as_ref(), tally.stage(self.stage));
+    fn next_members<'t>(&self, view: RunView<'t>, count: usize) -> impl Iterator<Item = &'t String> + use<'t> {
+        let (order, counts) = (self.run.pipeline.order.as_ref(), view.stage(self.stage));
         let is_first_change = counts.assigned + counts.failed == 0;
         let needs_all = is_first_change || order.is_some_and(|order| order.max_per_domain.is_some());
-        let observing = tally.in_stage(self.stage, MemberCategory::Observing).filter(move |_| is_first_change);
-        tally.in_stage(self.stage, MemberCategory::Ready).chain(observing).take(if needs_all {
-            usize::MAX
-        } else {
-            count
-        })
+        let observing = view.in_stage(self.stage, Category::Observing).filter(move |_| is_first_change);
+        view.in_stage(self.stage, Category::Ready).chain(observing).take(if needs_all { usize::MAX } else { count })
     }
 
     /// Returns whether the member's workload is running and healthy, or `None` before the member has reported.
@@ -233,7 +210,7 @@ impl<'a> Preflight<'a> {
     fn queries(&self, member: &str) -> Option<(Vec<PreflightMetric>, Vec<Query>)> {
         // A comparison repeats the queries of the success rate, and an expedited run has no pause for a Job.
         let is_skipped =
-            |rule: &Rule| rule.is_comparison() || (rule.runs_once() && self.run.skips_pauses_in(self.stage));
+            |rule: &Rule| rule.is_comparison() || (rule.runs_once() && self.run.stage_at(self.stage).is_expedited);
         let metrics = self
             .gates(member)
             .flat_map(|(gate, is_required)| gate.metrics.iter().map(move |metric| (metric, is_required)));

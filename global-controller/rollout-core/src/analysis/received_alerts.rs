@@ -4,11 +4,12 @@
 //! The pipeline is checked with a watchdog ([`WatchdogRule`]), an alert that always fires and must be received
 //! regularly.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crds::{ObjectRef, Verdict};
 
-use super::ActiveGate;
+use super::AnalysisRun;
+use super::run::Subject;
 use crate::common::format;
 use crate::{AlertKind, AlertRule, Inputs, LOST_ALERTS_PREFIX, Millis, ReceivedAlert, RolloutState, Run, WatchdogRule};
 
@@ -54,7 +55,7 @@ impl AlertRule {
         }
         match alert.labels.get(&self.cluster_label) {
             Some(member) => is_managed_on(member),
-            None => state.started_members().iter().any(is_managed_on),
+            None => state.records_in(run).any(|(name, _)| is_managed_on(name)),
         }
     }
 
@@ -115,15 +116,18 @@ fn deploys_to(payload: &crds::Payload, namespace: &str) -> bool {
         || payload.objects().iter().any(is_in_namespace)
 }
 
-/// Returns the message and the affected members if matching alerts fail the run's gate.
+/// Returns the message if matching alerts fail the run's gate.
 ///
 /// An alert for a member counts if it started after that member was assigned the revision. An alert for the rollout
 /// counts if it started after the run. An older alert may be the very problem that the run fixes (rule 29).
-pub(crate) fn alert_failure(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<(String, BTreeSet<String>)> {
-    let gates = run
-        .started_gates(|analysis| analysis.is_some_and(|analysis| analysis.parts().any(|part| part.alerts.is_some())));
-    gates.iter().find_map(|(stage, gate)| {
-        gate.alerts.iter().find_map(|rule| stage_alert_failure(run, *stage, rule, state, inputs))
+pub(crate) fn alert_failure(run: &Run, subject: Subject, state: &RolloutState, inputs: &Inputs) -> Option<String> {
+    let mut stages = (0..run.stages.len()).filter(|index| {
+        let has_alerts =
+            run.pipeline.analysis_of(*index).is_some_and(|one| one.parts().any(|part| part.alerts.is_some()));
+        has_alerts && run.subject_of(*index) == Some(subject)
+    });
+    stages.find_map(|index| {
+        run.gate_of(index)?.alerts.iter().find_map(|rule| stage_alert_failure(run, index, rule, state, inputs))
     })
 }
 
@@ -133,10 +137,10 @@ fn stage_alert_failure(
     rule: &AlertRule,
     state: &RolloutState,
     inputs: &Inputs,
-) -> Option<(String, BTreeSet<String>)> {
+) -> Option<String> {
     let assignment_times: BTreeMap<&str, Millis> = state
         .records_in(run)
-        .filter(|(name, record)| record.phase.is_assigned() && inputs.stage_of(run, name, Some(record)) == stage)
+        .filter(|(name, record)| inputs.stage_of(run, name, Some(record)) == stage)
         .filter(|(name, record)| record.outage != crate::Outage::Withheld && !inputs.is_withheld(run, name, record))
         .map(|(name, record)| (name.as_str(), record.assigned_at))
         .collect();
@@ -151,28 +155,28 @@ pub(super) fn find_firing_alerts(
     run: &Run,
     state: &RolloutState,
     inputs: &Inputs,
-) -> Option<(String, BTreeSet<String>)> {
-    let (mut descriptions, mut members) = (Vec::new(), BTreeSet::new());
+) -> Option<String> {
+    let mut descriptions = Vec::new();
     let is_new = |alert: &&ReceivedAlert| alert.is_firing() && alert.starts_at >= since;
     for alert in inputs.alerts.values().filter(is_new).filter(|alert| rule.matches(alert)) {
         let started_after_assignment = |name: &String| {
             assignment_times.get(name.as_str()).is_some_and(|assigned_at| alert.starts_at >= *assigned_at)
         };
         let member = alert.labels.get(&rule.cluster_label).filter(|name| started_after_assignment(name));
-        let names_rollout = alert.labels.get(ROLLOUT).is_some_and(|name| *name == state.header.name);
+        let names_rollout =
+            !state.is_overtaken(run) && alert.labels.get(ROLLOUT).is_some_and(|name| *name == state.header.name);
         if (member.is_none() && !names_rollout) || !rule.concerns(alert, run, state, inputs) {
             continue;
         }
         let location = member.map(|member| format!(" on cluster {member}")).unwrap_or_default();
         descriptions.push(format!("{}{location}", alert.name()));
-        members.extend(member.cloned());
     }
     let noun = if descriptions.len() == 1 { "alert fired" } else { "alerts fired" };
     let text = format!("{} {noun} ({})", descriptions.len(), format::list(&descriptions));
-    (!descriptions.is_empty()).then_some((text, members))
+    (!descriptions.is_empty()).then_some(text)
 }
 
-impl ActiveGate<'_> {
+impl AnalysisRun<'_> {
     /// Returns a message if the controller dropped a firing alert that could have failed this gate. An alert that
     /// started before the run could not.
     fn lost_alerts(&self, rule: &AlertRule, state: &RolloutState, inputs: &Inputs) -> Option<String> {
@@ -195,7 +199,7 @@ impl ActiveGate<'_> {
                 return Some((Verdict::NoData, gap));
             }
             let from_any_time = members.into_keys().map(|name| (name, Millis::MIN)).collect();
-            let (alerts, _) = find_firing_alerts(rule, &from_any_time, Millis::MIN, self.run, state, inputs)?;
+            let alerts = find_firing_alerts(rule, &from_any_time, Millis::MIN, self.run, state, inputs)?;
             let text = format!("{alerts} before the update and did not resolve, which could hide a failure. Resolve the cause, or expedite the rollout");
             Some((Verdict::Inconclusive, text))
         })

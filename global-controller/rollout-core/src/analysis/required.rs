@@ -1,18 +1,18 @@
 //! Applies the analysis of policies to the members that have a [`Verification`] (rule 76).
 //!
-//! Each member has one [`ActiveGate`] per policy, with its own timer. Nothing here reads the rollout's analysis or steps.
+//! Each member has one [`AnalysisRun`] per policy, with its own timer. Nothing here reads the rollout's analysis or steps.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::rc::Rc;
 
 use crds::{Intent, Verdict};
 
 use super::received_alerts::find_firing_alerts;
-use super::{ActiveGate, GateEvaluation, PolicyScope};
+use super::{AnalysisRun, GateEvaluation, PolicyScope};
 use crate::progress::reports::proves_health;
 use crate::{
-    GateId, Inputs, MemberRecord, Millis, Outage, Payload, Policy, QueryEvidence, RolloutState, Run, RunPhase,
-    Verification, VerificationPhase,
+    GateId, Inputs, MemberRecord, Millis, Outage, Policy, QueryEvidence, RolloutState, Run, RunPhase, Verification,
+    VerificationPhase,
 };
 
 /// How long a member may take to become healthy before it is measured anyway, and how much longer than expected a deleted
@@ -24,8 +24,8 @@ pub(crate) struct VerifiedMember<'a> {
     pub name: &'a String,
     pub record: &'a MemberRecord,
     pub verification: &'a Verification,
-    /// A run that has only the number and the payload of the update. `None` if the history has pruned the payload.
-    pub run: Option<Rc<Run>>,
+    /// The run of the update. `None` if too many later ones have displaced it.
+    pub run: Option<&'a Run>,
     /// The matching policies that have an analysis or cannot be read.
     pub policies: Vec<&'a Policy>,
 }
@@ -43,18 +43,17 @@ pub(crate) enum Health {
 
 /// Returns the members that are measured or have yet to be. This reads all records if `header.verifying` is set.
 pub(crate) fn verified_members<'a>(state: &'a RolloutState, inputs: &'a Inputs) -> Vec<VerifiedMember<'a>> {
-    if !state.header.verifying || state.rolling_back_run().is_some() {
+    if !state.header.verifying {
         return Vec::new();
     }
-    let mut runs = BTreeMap::new();
     let records = state.members.iter().filter(|(name, record)| is_measured(state, record) && inputs.has_agent(name));
     let members = records.filter_map(|(name, record)| {
         let verification = record.verification.as_deref()?;
-        let run = runs.entry(verification.run).or_insert_with(|| run_of(state, verification)).clone();
+        let run = state.find_run(verification.run);
         let applies = |policy: &&Policy| {
             (policy.analysis.is_some() || policy.problem.is_some())
                 && policy.selects(name, inputs.labels_of(name))
-                && run.as_ref().is_none_or(|run| policy.covers_run(run))
+                && run.is_none_or(|run| policy.covers_run(run))
         };
         let policies = inputs.hub.policies.0.iter().map(AsRef::as_ref).filter(applies).collect();
         Some(VerifiedMember { name, record, verification, run, policies })
@@ -62,47 +61,54 @@ pub(crate) fn verified_members<'a>(state: &'a RolloutState, inputs: &'a Inputs) 
     members.collect()
 }
 
-fn run_of(state: &RolloutState, Verification { run, revision, .. }: &Verification) -> Option<Rc<Run>> {
-    let latest = state.run().filter(|latest| latest.revision == *revision).map(|latest| &latest.payload);
-    let content = latest.or_else(|| state.history.payloads.get(revision))?.clone();
-    let campaigns = state.latest.iter().chain(&state.catch_up);
-    let previous_namespaces = campaigns.flat_map(|campaign| campaign.run.previous_namespaces.clone()).collect();
-    Some(Rc::new(Run { previous_namespaces, ..Run::new(*run, Payload { revision: revision.clone(), content }, 0) }))
-}
-
 /// Returns whether a member has yet to pass, or has passed and is in a pause of its stage or in the rollback window.
 pub(crate) fn is_measured(state: &RolloutState, record: &MemberRecord) -> bool {
-    let Some(verification) = &record.verification else { return false };
+    let Some(verification) = record.verification.as_ref().filter(|one| !state.is_rejected(&one.revision)) else {
+        return false;
+    };
     let is_in_pause = |run: &Run| {
         matches!(run.phase, RunPhase::Pausing(_) | RunPhase::Soaking(_))
-            && run.number == verification.run
-            && record.stage.as_ref() == Some(&run.stage().name)
+            && run.id == verification.run
+            && record.stage.as_ref().is_none_or(|name| name == run.stage_name() || run.pipeline.stage(name).is_none())
     };
     // As in rule 58, a late failure does not uninstall manifests.
-    let has_previous = state.header.last_success.as_ref().is_some_and(|success| success.previous_revision.is_some());
+    let has_previous = state.previous_revision().is_some();
     let is_in_window = window_of(state, record).is_some_and(|run| has_previous || run.payload.manifests().is_none());
-    let is_assigned = record.in_run(verification.run).is_some_and(|record| record.phase.is_assigned());
+    let is_assigned =
+        record.revision.as_ref() == Some(&verification.revision) && record.phase != crate::MemberPhase::Withdrawing;
     record.is_unverified()
         || (is_assigned && !state.header.deleting && (is_in_window || state.run().is_some_and(is_in_pause)))
 }
 
 /// Returns the run in its rollback window, if it updated the member before it succeeded.
 pub(crate) fn window_of<'a>(state: &'a RolloutState, record: &MemberRecord) -> Option<&'a Run> {
-    let number = record.verification.as_ref()?.run;
-    state.run_in_window().filter(|run| run.number == number && Some(record.assigned_at) <= run.finished_at)
+    let id = record.verification.as_ref()?.run;
+    state.run_in_window().filter(|run| run.id == id && run.acceptance.is_some_and(|one| record.assigned_at <= one.at))
+}
+
+/// Returns whether the current step of a run waits for the analysis of a reachable member.
+pub(crate) fn holds_step(run: &Run, state: &RolloutState, inputs: &Inputs) -> bool {
+    state.header.verifying
+        && state.members.iter().any(|(name, record)| {
+            record.is_unverified()
+                && record.verification.as_ref().is_some_and(|verification| verification.run == run.id)
+                && !record.phase.is_pending()
+                && inputs.is_reachable(name)
+                && !run.stage_at(inputs.stage_of(run, name, Some(record))).is_expedited
+        })
 }
 
 impl VerifiedMember<'_> {
     /// Returns the gates that are being measured, each with its policy.
-    pub fn gates(&self) -> impl Iterator<Item = (&Policy, ActiveGate<'_>)> {
+    pub fn gates(&self) -> impl Iterator<Item = (&Policy, AnalysisRun<'_>)> {
         let Verification { run, phase, since, .. } = *self.verification;
         let is_due = !matches!(phase, VerificationPhase::Assigned | VerificationPhase::Started);
         self.policies.iter().filter(move |_| is_due).filter_map(move |policy| {
             let analysis = policy.analysis.as_deref()?;
             let ends_at = since + i64::from(analysis.min_duration_seconds) * 1000;
-            let active = ActiveGate {
-                run: self.run.as_deref()?,
-                gate: &analysis.gate,
+            let active = AnalysisRun {
+                run: self.run?,
+                gate: Cow::Borrowed(&analysis.gate),
                 stage: 0,
                 id: GateId { run, step: analysis.version as usize, started_at: since },
                 ends_at: (phase == VerificationPhase::Measuring).then_some(ends_at),
@@ -122,15 +128,13 @@ impl VerifiedMember<'_> {
 
     pub fn health(&self, inputs: &Inputs) -> Health {
         let Some((assignment, report)) = inputs.report(self.name) else { return Health::Unknown };
-        let Some((workload, run)) = report.workload.as_ref().zip(self.run.as_ref()) else { return Health::Unknown };
+        let Some((workload, run)) = report.workload.as_ref().zip(self.run) else { return Health::Unknown };
         match assignment.intent {
             Intent::Apply if !proves_health(assignment, report) => Health::Unhealthy,
             Intent::Apply if workload.desired == 0 || workload.scaled_to_zero => Health::Idle,
             Intent::Apply => Health::Serving,
             // A later run has observed the member, but has not updated it.
-            Intent::Observe if assignment.rollout.run > run.number && workload.is_serving(&run.payload) => {
-                Health::Serving
-            }
+            Intent::Observe if !run.has_issued(assignment) && workload.is_serving(&run.payload) => Health::Serving,
             _ => Health::Unknown,
         }
     }
@@ -145,7 +149,7 @@ impl VerifiedMember<'_> {
     pub fn without_evidence(&self, verdict: Option<Verdict>, text: &str) -> GateEvaluation {
         let policy = self.policies.iter().min_by_key(|policy| policy.problem.is_none());
         let text = format!("policy {}: cluster {} {text}", policy.map_or("", |policy| &policy.name), self.name);
-        GateEvaluation { verdict, ..GateEvaluation::failed(text, [].into(), QueryEvidence::default()) }
+        GateEvaluation { verdict, ..GateEvaluation::failed(text, QueryEvidence::default()) }
     }
 
     /// Returns the worst result among the member's policies. Its text names the policy.
@@ -160,13 +164,12 @@ impl VerifiedMember<'_> {
         let counts_alerts = !is_withheld && inputs.has_received_update(self.name, self.record);
         let alerts = self.policies.iter().filter(|_| counts_alerts).filter_map(|policy| {
             let mut rules = policy.analysis.as_ref()?.gate.alerts.iter();
-            let (text, members) = rules.find_map(|rule| {
-                find_firing_alerts(rule, &assigned, self.assigned_at(), self.run.as_deref()?, state, inputs)
-            })?;
-            Some(with_name(policy, GateEvaluation::failed(text, members, QueryEvidence::default())))
+            let text = rules
+                .find_map(|rule| find_firing_alerts(rule, &assigned, self.assigned_at(), self.run?, state, inputs))?;
+            Some(with_name(policy, GateEvaluation::failed(text, QueryEvidence::default())))
         });
         let gates =
-            self.gates().map(|(policy, gate)| with_name(policy, GateEvaluation::evaluate_active(gate, state, inputs)));
+            self.gates().map(|(policy, gate)| with_name(policy, GateEvaluation::evaluate_active(&gate, state, inputs)));
         let worst = alerts.chain(gates).max_by_key(|result| severity(result, inputs.now));
         let is_unreadable = self.policies.iter().any(|policy| policy.problem.is_some());
         let (verdict, text) = match (worst, self.health(inputs)) {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::gate::sample::CheckPhase;
 use crds::{Check, CheckOperation};
 
-use super::ActiveGate;
+use super::AnalysisRun;
 use super::cancel::{add_cancellations, awaits_cancellation};
 use super::control_group::compared_members;
 use super::preflight;
@@ -15,7 +15,7 @@ use super::series::Series;
 use crate::gate::comparison::GroupMember;
 use crate::gate::ranges::Timing;
 use crate::model::placeholders::QueryScope;
-use crate::{GateId, Inputs, Metric, Millis, Query, QueryRanges, RolloutState, Rule, Run, Sample, SampleKey, Stage};
+use crate::{GateId, Inputs, Metric, Millis, Query, QueryRanges, RolloutState, Rule, Run, Sample, SampleKey};
 
 /// The lowest limit of `{{window}}`. It covers two scrapes at the default interval of Prometheus.
 const MIN_WINDOW_SECONDS: u32 = 120;
@@ -35,29 +35,24 @@ pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurement
     let Some(run) = state.run().filter(|_| !state.header.deleting || state.header.verifying) else {
         return DueMeasurements::default();
     };
-    let inputs = &state.effective_inputs(inputs);
-    let (mut due, mut gates, mut measured) = (DueMeasurements::default(), Vec::new(), BTreeMap::new());
-    for run in
-        state.run_in_window().into_iter().chain(Some(run).filter(|run| run.is_progressing() && !state.header.deleting))
-    {
-        for gate in &run.measured_gates() {
-            add_series(&ActiveGate::of_stage(run, gate), state, inputs, &mut measured, &mut due);
-            gates.push(run.analysis_id());
-        }
+    let inputs = &inputs.not_before(state.header.decided_at);
+    let mut due = DueMeasurements::default();
+    let mut gates = Vec::new();
+    let mut measured = BTreeMap::new();
+    for analysis in state.measured_runs().flat_map(AnalysisRun::of_stages) {
+        add_series(&analysis, state, inputs, &mut measured, &mut due);
+        gates.push(analysis.analysis_id());
     }
     add_policy_measurements(state, inputs, &mut measured, &mut due);
-    let campaigns = || state.latest.iter().chain(&state.catch_up);
     let is_old = |key: &SampleKey, sample: &Sample| match key.metric.as_str() {
         // The status shows the warnings of a preflight until the next run.
-        preflight::SERIES => campaigns().all(|campaign| campaign.run.number != sample.gate.run),
+        preflight::SERIES => state.live_runs().chain([run]).all(|run| run.number != sample.gate.run),
         _ => !gates.contains(&sample.history.analysis) && !measured.contains_key(key),
     };
     let obsolete =
         inputs.samples.iter().filter(|(key, sample)| !(gates.is_empty() && measured.is_empty()) && is_old(key, sample));
     due.obsolete = obsolete.map(|(key, _)| key.clone()).collect();
-    for campaign in campaigns() {
-        preflight::add_due(campaign, state, inputs, &mut due);
-    }
+    preflight::add_due(state, inputs, &mut due);
     add_cancellations(run, &measured, inputs, &mut due);
     due
 }
@@ -87,7 +82,7 @@ fn add_policy_measurements(
 
 /// Adds the series of one gate to `measured`, and their requests to `due`.
 fn add_series(
-    active: &ActiveGate<'_>,
+    active: &AnalysisRun<'_>,
     state: &RolloutState,
     inputs: &Inputs,
     measured: &mut BTreeMap<SampleKey, GateId>,
@@ -96,12 +91,17 @@ fn add_series(
     let (mut ranges, now) = (BTreeMap::new(), inputs.now);
     let all_series = active.series(state, inputs);
     let rates = all_series.iter().filter(|series| matches!(series.metric.rule, Rule::SuccessRate { .. }));
-    let rate_count = u32::try_from(rates.count().max(state.started_members().len())).unwrap_or(u32::MAX);
+    let rate_count =
+        u32::try_from(rates.count().max(active.run.stages.iter().map(|stage| stage.reached).sum())).unwrap_or(u32::MAX);
     for series in all_series {
-        // An extending run and the rollback window can have the same series for a stage.
+        // A run and the rollback window of the one before can have the same series for the rollout as a whole.
         if measured.insert(series.key.clone(), active.id).is_some()
             || awaits_cancellation(&series.key, Some(active.id), inputs)
         {
+            continue;
+        }
+        if let Some(member) = active.find_blocked_job(&series, inputs) {
+            inputs.next_policy_edge(active.run, member).into_iter().for_each(|edge| due.wake_at(edge));
             continue;
         }
         let Some(at) = due_at(active, &series) else { continue };
@@ -111,7 +111,7 @@ fn add_series(
             let scan = || metric.rule.templates().into_iter().map(QueryRanges::of).collect::<Vec<_>>();
             let request = build_request(&series, active, state, inputs);
             let ranges = ranges.entry(&metric.name).or_insert_with(scan);
-            let range_violation = check_ranges(ranges, &request, active, state);
+            let range_violation = check_ranges(ranges, &request, active, state, inputs);
             let blip_seconds = blip_seconds(ranges, active, metric, now);
             due.requests.push(MeasurementRequest { rate_count, blip_seconds, range_violation, ..request });
         }
@@ -119,7 +119,7 @@ fn add_series(
 }
 
 /// Returns for how long one blip stays in the range of a query, if the default `failureLimit` excuses that (rule 23).
-fn blip_seconds(ranges: &[QueryRanges], active: &ActiveGate<'_>, metric: &Metric, now: Millis) -> i64 {
+fn blip_seconds(ranges: &[QueryRanges], active: &AnalysisRun<'_>, metric: &Metric, now: Millis) -> i64 {
     if !active.is_waiting(now) || metric.schedule.failure_limit.is_some() || metric.rule.counts_requests() {
         return 0;
     }
@@ -131,24 +131,25 @@ fn blip_seconds(ranges: &[QueryRanges], active: &ActiveGate<'_>, metric: &Metric
 fn check_ranges(
     ranges: &[QueryRanges],
     request: &MeasurementRequest,
-    active: &ActiveGate<'_>,
+    active: &AnalysisRun<'_>,
     state: &RolloutState,
+    inputs: &Inputs,
 ) -> Option<String> {
     let run = active.run;
     let changed_at = if let Some(member) = &request.key.member {
         state.members.get(member).map(|record| record.assigned_at)
     } else {
-        let stage = Some(&run.stage_at(active.stage).name);
-        let records = state.records_in(run).filter(|(_, record)| record.stage.as_ref() == stage);
+        let records =
+            state.records_in(run).filter(|(name, record)| inputs.stage_of(run, name, Some(record)) == active.stage);
         records.map(|(_, record)| record.assigned_at).min()
     };
-    let changed = (request.at - changed_at.unwrap_or_default().max(run.started_at)) / 1000;
+    let changed = (request.at - changed_at.filter(|at| *at > 0).unwrap_or(run.started_at)) / 1000;
     let timing = Timing { now: request.at / 1000, window: request.window_seconds, changed };
     ranges.iter().find_map(|ranges| ranges.violation(timing)).map(|violation| format!("the query {violation}"))
 }
 
 /// Returns the time at which a series is next measured, or `None` if its check has finished.
-fn due_at(active: &ActiveGate<'_>, series: &Series<'_>) -> Option<Millis> {
+fn due_at(active: &AnalysisRun<'_>, series: &Series<'_>) -> Option<Millis> {
     let Series { metric, sample, since, first_at, .. } = *series;
     let next = match sample {
         Some(sample) if sample.check_phase() == Some(CheckPhase::Finished) => return None,
@@ -166,7 +167,7 @@ fn due_at(active: &ActiveGate<'_>, series: &Series<'_>) -> Option<Millis> {
 
 /// Returns the time of the next measurement or poll. `previous_at` is the time of the previous one, or the start of the
 /// schedule. There is always one at the end of the pause.
-fn next_measurement_at(active: &ActiveGate<'_>, series: &Series<'_>, previous_at: Millis) -> Millis {
+fn next_measurement_at(active: &AnalysisRun<'_>, series: &Series<'_>, previous_at: Millis) -> Millis {
     if active.is_outside_pause {
         // Members become healthy at different times. A common schedule lets them share rounds and batched queries.
         let interval = series.metric.schedule.interval_millis();
@@ -182,7 +183,7 @@ fn next_measurement_at(active: &ActiveGate<'_>, series: &Series<'_>, previous_at
 
 fn build_request(
     series: &Series<'_>,
-    active: &ActiveGate<'_>,
+    active: &AnalysisRun<'_>,
     state: &RolloutState,
     inputs: &Inputs,
 ) -> MeasurementRequest {
@@ -237,15 +238,14 @@ fn build_request(
 
 /// Returns the limit of `{{window}}`. Hours of good data would hide a new failure, so a query reads no more than the
 /// stage's longest pause (rule 25).
-fn max_window_seconds(active: &ActiveGate<'_>, metric: &Metric, now: Millis) -> i64 {
+fn max_window_seconds(active: &AnalysisRun<'_>, metric: &Metric, now: Millis) -> i64 {
     let run = active.run;
     if metric.rule.counts_requests() {
         return metric.schedule.rate_window_seconds();
     }
-    let stage = run.pipeline.stage(run.stage_at(active.stage).measured_as());
     let pause = match active.policy {
         Some(policy) => policy.analysis.expected_seconds(),
-        None => stage.map_or(run.pause_seconds(), Stage::longest_pause).max(metric.schedule.max_pause_seconds),
+        None => run.pipeline.stage_at(active.stage).longest_pause().max(metric.schedule.max_pause_seconds),
     };
     let limit = if active.is_waiting(now) { pause.min(MAX_WAITING_WINDOW_SECONDS) } else { pause };
     limit.max(metric.schedule.interval_seconds).max(MIN_WINDOW_SECONDS).into()

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crds::MeasuredWorkload;
 
-use super::{ActiveGate, control_group};
+use super::{AnalysisRun, control_group};
 use crate::common::format;
 use crate::gate::conventions::shorten_query;
 use crate::{Inputs, MemberPhase, MemberRecord, Metric, Millis, RolloutState, Run, Sample, SampleKey};
@@ -50,9 +50,9 @@ impl Series<'_> {
     }
 }
 
-impl<'a> ActiveGate<'a> {
+impl<'a> AnalysisRun<'a> {
     /// Returns all series of the gate, ordered by metric and then by member.
-    pub(crate) fn series(&self, state: &RolloutState, inputs: &'a Inputs) -> Vec<Series<'a>> {
+    pub(crate) fn series(&'a self, state: &RolloutState, inputs: &'a Inputs) -> Vec<Series<'a>> {
         let updated = self.measurable_members(state, inputs);
         // Without any healthy updated member, even fleet-wide series are not measured (rule 24).
         let Some(last_healthy_at) = updated.values().copied().max() else { return Vec::new() };
@@ -60,12 +60,15 @@ impl<'a> ActiveGate<'a> {
         let mut all_series = Vec::new();
         for metric in self.gate.metrics.iter().filter(|metric| self.measures(metric)) {
             let members: Vec<(Option<&str>, Millis)> = if metric.rule.is_comparison() {
-                control_group::has_control_group(state, inputs)
+                control_group::has_control_group(self.run, state, inputs)
                     .then_some((None, self.id.started_at))
                     .into_iter()
                     .collect()
             } else if metric.is_per_member() || self.policy.is_some() {
-                updated.iter().map(|(name, since)| (Some(*name), *since)).collect()
+                let members = updated.iter().filter(|(name, _)| self.covers(metric, name));
+                members.map(|(name, since)| (Some(*name), *since)).collect()
+            } else if state.is_overtaken(self.run) {
+                Vec::new()
             } else {
                 vec![(None, last_healthy_at)]
             };
@@ -122,7 +125,9 @@ impl<'a> ActiveGate<'a> {
             return member.map(|(name, _)| (name.as_str(), self.id.started_at)).into_iter().collect();
         }
         let healthy_since = |(name, record): (&'s String, &MemberRecord)| {
-            let since = match (record.phase, self.run.finished_at) {
+            let accepted = if self.run.can_undo(record) { None } else { self.run.acceptance };
+            let since = match (record.phase, accepted.map(|acceptance| acceptance.at)) {
+                _ if record.run != self.run.id => record.converged_at?,
                 // Otherwise the window of a member that keeps crashing would restart before it has enough data.
                 (MemberPhase::Healthy { since } | MemberPhase::Unhealthy { since }, Some(end))
                     if record.assigned_at <= end =>

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use crds::{OnNoData, Verdict};
 
 use super::received_alerts::alert_failure;
+use super::run::Subject;
 use super::series::{Series, format_workload};
-use super::{ActiveGate, UNDECIDED_GRACE_MILLIS};
+use super::{AnalysisRun, UNDECIDED_GRACE_MILLIS};
 use crate::gate::comparison::{ComparisonLimits, ControlHealth};
 use crate::gate::sample::CheckPhase;
 use crate::progress::crashes::find_recent_crash;
@@ -29,8 +30,6 @@ pub(crate) struct GateEvaluation {
     /// Whether the control group (the members that are not updated yet) is degraded too. The degradation is then
     /// fleet-wide, and there is no evidence against the revision.
     pub is_fleet_wide: bool,
-    /// The members whose own measurements failed the gate.
-    pub failed_members: BTreeSet<String>,
     /// Whether the timer has expired, so that only the gate is blocking the run.
     pub is_expired: bool,
     /// Whether the gate cannot pass until a user retries, because a check has ended without evidence.
@@ -42,27 +41,31 @@ pub(crate) struct GateEvaluation {
 }
 
 impl GateEvaluation {
-    /// Evaluates the run's gate. Returns `None` if no pause or soak is being measured and no alert or series
+    /// Evaluates the gate of a run in progress. Returns `None` if no pause or soak is being measured and no alert or series
     /// has failed.
-    pub fn of(state: &RolloutState, inputs: &Inputs) -> Option<Self> {
-        let run = state.run().filter(|run| run.is_progressing())?;
-        if let Some((text, members)) = alert_failure(run, state, inputs) {
-            return Some(Self::failed(text, members, QueryEvidence::default()));
+    pub fn of(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<Self> {
+        if let Some(text) = alert_failure(run, Subject::Run, state, inputs) {
+            return Some(Self::failed(text, QueryEvidence::default()));
         }
-        let evaluation = ActiveGate::of(run).map(|active| Self::evaluate_active(active, state, inputs));
+        let evaluation = AnalysisRun::of_pause(run).map(|pause| Self::evaluate_active(&pause, state, inputs));
         // Nothing fails during a fleet-wide degradation.
         if evaluation.as_ref().is_some_and(|evaluation| evaluation.is_fleet_wide || evaluation.failure().is_some()) {
             return evaluation;
         }
-        Self::failure_outside_pause(run, state, inputs)
+        Self::failure_outside_pause(run, Subject::Run, state, inputs)
             .or_else(|| Some(evaluation?.with_earlier_stages(run, state, inputs)))
+    }
+
+    /// Returns the evaluation of a run in progress, if its gate has failed.
+    pub fn find_failure(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<Self> {
+        Self::of(run, state, inputs).filter(|evaluation| evaluation.failure().is_some())
     }
 
     /// Withholds a pass while a series of an earlier stage may be about to fail.
     fn with_earlier_stages(self, run: &Run, state: &RolloutState, inputs: &Inputs) -> Self {
-        let Some(current) = ActiveGate::of(run).filter(|_| self.passes()) else { return self };
-        for gate in run.measured_gates().iter().filter(|(stage, _)| *stage != current.stage) {
-            for series in ActiveGate::of_stage(run, gate).series(state, inputs) {
+        let Some(current) = AnalysisRun::of_pause(run).filter(|_| self.passes()) else { return self };
+        for earlier in AnalysisRun::of_stages(run).iter().filter(|other| other.stage != current.stage) {
+            for series in earlier.series(state, inputs) {
                 if series.is_undecided() && !series.metric.rule.is_comparison() {
                     let verdict = (!series.is_within_grace(&current)).then_some(Verdict::Inconclusive);
                     return Self { verdict, text: series.describe(), evidence: series.query_evidence(), ..self };
@@ -73,13 +76,17 @@ impl GateEvaluation {
     }
 
     /// Returns the failed evaluation if a series of a stage that is in no pause has exceeded its failure limit.
-    pub(super) fn failure_outside_pause(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<Self> {
+    pub(super) fn failure_outside_pause(
+        run: &Run,
+        subject: Subject,
+        state: &RolloutState,
+        inputs: &Inputs,
+    ) -> Option<Self> {
         // Every decision asks, and listing the series is far more work than this.
         let id = run.analysis_id();
         inputs.samples.values().find(|sample| sample.history.has_failed && sample.history.analysis == id)?;
-        let gates = run.measured_gates();
-        let stages = gates.iter().map(|gate| ActiveGate::of_stage(run, gate));
-        stages.filter(|active| active.is_outside_pause).find_map(|active| {
+        let stages = AnalysisRun::of_stages(run);
+        stages.iter().filter(|active| active.is_outside_pause && active.subject() == subject).find_map(|active| {
             let all_series = active.series(state, inputs);
             let controls = ControlGroup::list(&all_series);
             if controls.iter().any(ControlGroup::is_degraded) {
@@ -93,30 +100,26 @@ impl GateEvaluation {
                     && series.exceeds_failure_limit()
                     && controls.iter().all(|control| control.attribution_doubt(series, is_overdue).is_none())
             };
-            let mut failed = all_series.iter().filter(has_failed).peekable();
-            let first = failed.peek()?;
-            let (text, evidence) = (first.describe_failure(), first.query_evidence());
-            Some(Self::failed(text, failed.filter_map(|series| series.key.member.clone()).collect(), evidence))
+            let failed = all_series.iter().find(has_failed)?;
+            Some(Self::failed(failed.describe_failure(), failed.query_evidence()))
         })
     }
 
-    pub(super) fn evaluate_active(active: ActiveGate<'_>, state: &RolloutState, inputs: &Inputs) -> Self {
+    pub(super) fn evaluate_active(active: &AnalysisRun<'_>, state: &RolloutState, inputs: &Inputs) -> Self {
         let now = inputs.now;
         let all_series = active.judged_series(state, inputs);
         let is_expired = active.is_expired(now);
         let SeriesVerdict { verdict, text, is_fleet_wide, evidence } = if active.gate.metrics.is_empty() {
-            evaluate_alerts_only(&active, state, inputs, is_expired)
+            evaluate_alerts_only(active, state, inputs, is_expired)
         } else {
-            evaluate_series(&active, &all_series, (is_expired, now))
+            evaluate_series(active, &all_series, (is_expired, now))
         };
         let alert_hold = (verdict == Some(Verdict::Pass)).then(|| active.alert_hold(state, inputs)).flatten();
         let (verdict, text) = alert_hold.map_or((verdict, text), |(verdict, text)| (Some(verdict), text));
-        let failed_members = failed_members(&active, &all_series, is_expired);
         Self {
             verdict,
             text,
             is_fleet_wide,
-            failed_members,
             is_expired,
             needs_retry: all_series.iter().any(Series::needs_retry),
             grace_ends_at: active.grace_ends_at(),
@@ -125,30 +128,22 @@ impl GateEvaluation {
     }
 
     /// Creates a failed evaluation, which does not depend on the timer.
-    pub(crate) fn failed(text: String, failed_members: BTreeSet<String>, evidence: QueryEvidence) -> Self {
+    pub(crate) fn failed(text: String, evidence: QueryEvidence) -> Self {
         let verdict = Some(Verdict::Fail);
-        Self {
-            verdict,
-            text,
-            is_fleet_wide: false,
-            failed_members,
-            is_expired: false,
-            needs_retry: false,
-            grace_ends_at: 0,
-            evidence,
-        }
+        Self { verdict, text, is_fleet_wide: false, is_expired: false, needs_retry: false, grace_ends_at: 0, evidence }
     }
 
     /// Returns whether a fleet-wide degradation has ended, so that the pause can produce evidence again.
-    pub fn has_recovered(state: &RolloutState, inputs: &Inputs) -> bool {
+    pub fn has_recovered(run: &Run, state: &RolloutState, inputs: &Inputs) -> bool {
         // Avoid building gates and listing series, which can number in the thousands.
-        let compares = |run: &&Run| run.pipeline.analyses().any(|(_, analysis)| analysis.max_drop.is_some());
-        let Some(run) = state.run().filter(compares) else { return false };
+        if run.pipeline.analyses().all(|(_, analysis)| analysis.max_drop.is_none()) {
+            return false;
+        }
         if !inputs.samples.values().flat_map(|sample| &sample.comparison).any(Comparison::is_degraded) {
             return false;
         }
-        run.measured_gates().iter().any(|gate| {
-            let all_series = ActiveGate::of_stage(run, gate).series(state, inputs);
+        AnalysisRun::of_stages(run).iter().any(|analysis| {
+            let all_series = analysis.series(state, inputs);
             let controls = ControlGroup::list(&all_series);
             controls.iter().any(|control| control.comparison().is_some_and(|one| one.has_recovered(control.limits)))
         })
@@ -173,7 +168,7 @@ impl GateEvaluation {
 /// Describes a recent crash or failed measurement that keeps the current step from ending, if it otherwise could.
 pub(crate) fn find_step_delay(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<String> {
     let can_end = match run.phase {
-        _ if run.restoring || run.skips_pauses_in(run.stage_index) => false,
+        _ if run.stage().is_expedited => false,
         RunPhase::Pausing(Clock::Running { ends_at }) | RunPhase::Soaking(Clock::Running { ends_at }) => {
             ends_at <= inputs.now
         }
@@ -189,11 +184,11 @@ pub(crate) fn find_step_delay(run: &Run, state: &RolloutState, inputs: &Inputs) 
 
 /// Describes a failed last measurement in a step without a pause. In a pause, the gate reports it.
 fn find_failed_measurement(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<String> {
-    if ActiveGate::of(run).is_some() || inputs.samples.values().all(|sample| sample.verdict != Verdict::Fail) {
+    if AnalysisRun::of_pause(run).is_some() || inputs.samples.values().all(|sample| sample.verdict != Verdict::Fail) {
         return None;
     }
-    run.measured_gates().iter().find_map(|gate| {
-        let all_series = ActiveGate::of_stage(run, gate).series(state, inputs);
+    AnalysisRun::of_stages(run).iter().find_map(|analysis| {
+        let all_series = analysis.series(state, inputs);
         let mut tolerated = all_series.iter().filter(|series| !series.exceeds_failure_limit());
         tolerated.find(|series| series.verdict() == Some(Verdict::Fail)).map(Series::describe)
     })
@@ -222,7 +217,7 @@ impl SeriesVerdict {
 /// Evaluates all series. Before the timer expires, the only possible verdicts are a failure, a fleet-wide
 /// degradation, and a check that has ended without evidence.
 fn evaluate_series(
-    active: &ActiveGate<'_>,
+    active: &AnalysisRun<'_>,
     all_series: &[Series<'_>],
     (is_expired, now): (bool, Millis),
 ) -> SeriesVerdict {
@@ -252,7 +247,7 @@ fn evaluate_series(
 
 /// Evaluates the series when none has exceeded its failure limit.
 fn evaluate_without_failures(
-    active: &ActiveGate<'_>,
+    active: &AnalysisRun<'_>,
     all_series: &[Series<'_>],
     (is_expired, now): (bool, Millis),
 ) -> SeriesVerdict {
@@ -286,9 +281,9 @@ fn evaluate_without_failures(
     }
 }
 
-impl<'a> ActiveGate<'a> {
+impl<'a> AnalysisRun<'a> {
     /// Returns the series without those of workloads that serve no requests, unless a member has no other (rule 26).
-    pub(super) fn judged_series(&self, state: &RolloutState, inputs: &'a Inputs) -> Vec<Series<'a>> {
+    pub(super) fn judged_series(&'a self, state: &RolloutState, inputs: &'a Inputs) -> Vec<Series<'a>> {
         let mut all_series = self.series(state, inputs);
         let mut ignored = BTreeSet::new();
         for siblings in
@@ -378,7 +373,7 @@ impl<'a> ControlGroup<'a> {
 
 /// Evaluates a gate that checks only alerts. No alert is firing, or the gate would already have failed.
 fn evaluate_alerts_only(
-    active: &ActiveGate<'_>,
+    active: &AnalysisRun<'_>,
     state: &RolloutState,
     inputs: &Inputs,
     is_expired: bool,
@@ -389,14 +384,8 @@ fn evaluate_alerts_only(
     SeriesVerdict::without_series(is_expired.then_some(Verdict::Pass), "no matching alert is firing".to_owned())
 }
 
-/// Returns the members whose own series failed, or had no data when that counts as a failure.
-fn failed_members(active: &ActiveGate<'_>, all_series: &[Series<'_>], is_expired: bool) -> BTreeSet<String> {
-    let fails = |series: &&Series<'_>| series.exceeds_failure_limit() || series.fails_without_data(active, is_expired);
-    all_series.iter().filter(fails).filter_map(|series| series.key.member.clone()).collect()
-}
-
 /// Formats the message for a gate in which all series passed, quoting the first series.
-fn describe_pass(active: &ActiveGate<'_>, all_series: &[Series<'_>]) -> String {
+fn describe_pass(active: &AnalysisRun<'_>, all_series: &[Series<'_>]) -> String {
     let first = all_series.first().map(Series::describe).unwrap_or_default();
     let lacks_control_group = active.has_comparison() && ControlGroup::list(all_series).is_empty();
     let no_comparison_suffix =
@@ -409,7 +398,7 @@ fn describe_pass(active: &ActiveGate<'_>, all_series: &[Series<'_>]) -> String {
 }
 
 /// Names the workloads that were judged on no member, as a suffix for a message.
-fn describe_idle_workloads(active: &ActiveGate<'_>, all_series: &[Series<'_>]) -> String {
+fn describe_idle_workloads(active: &AnalysisRun<'_>, all_series: &[Series<'_>]) -> String {
     let Some(rate) = all_series.iter().find(|series| series.is_optional()) else { return String::new() };
     let mut idle = active.run.workloads_of(rate.metric);
     idle.retain(|workload| all_series.iter().all(|series| series.workload != *workload));
@@ -425,7 +414,7 @@ impl Series<'_> {
 
     /// Returns whether the series ended without data and that counts as a failure. A control group without traffic is
     /// not attributed to the revision.
-    fn fails_without_data(&self, active: &ActiveGate<'_>, is_expired: bool) -> bool {
+    fn fails_without_data(&self, active: &AnalysisRun<'_>, is_expired: bool) -> bool {
         let has_comparison = ComparisonLimits::of(&self.metric.rule).is_some();
         let fails_on_no_data = self.metric.schedule.on_no_data == OnNoData::Rollback && !has_comparison;
         // A source that was down has a gap in its data, which says nothing about the revision.
@@ -461,7 +450,7 @@ impl Series<'_> {
     }
 
     /// Returns whether the series is undecided, but not for long enough to need attention.
-    fn is_within_grace(&self, active: &ActiveGate<'_>) -> bool {
+    fn is_within_grace(&self, active: &AnalysisRun<'_>) -> bool {
         let Some(sample) = self.sample.filter(|_| self.is_undecided()) else { return false };
         let since = sample.history.passed_at.max(active.ends_at.unwrap_or_default());
         sample.at < since + UNDECIDED_GRACE_MILLIS
@@ -486,7 +475,7 @@ impl Series<'_> {
 
     /// Returns whether the latest measurement was taken at or after the end of the pause, or is that of a check that
     /// runs once.
-    fn is_final(&self, active: &ActiveGate<'_>) -> bool {
+    fn is_final(&self, active: &AnalysisRun<'_>) -> bool {
         self.sample.is_some_and(|sample| {
             self.metric.rule.runs_once() || active.ends_at.is_some_and(|ends_at| sample.at >= ends_at)
         })

@@ -22,7 +22,7 @@ pub(crate) fn describe_preflight(members: &[&str], sample: &Sample) -> String {
 
 /// Returns a warning if a default query cannot pass in time (rule 25). A rollout's own query would be invalid instead.
 fn range_warning(run: &Run, gate: &Gate) -> Option<String> {
-    let (pause, total) = Step::pause_bounds(&run.strategy.steps, run.strategy.soak_seconds)?;
+    let (pause, total) = Step::pause_bounds(&run.stage_spec().steps, run.stage_spec().soak_seconds)?;
     let problem = gate.metrics.iter().find_map(|metric| {
         let mut queries = metric.rule.templates().into_iter();
         queries.find_map(|query| QueryRanges::of(query).problem(metric.schedule.longest_range(pause), total))

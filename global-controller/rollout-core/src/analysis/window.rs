@@ -2,8 +2,9 @@
 
 use crds::{RollbackMode, Verdict};
 
-use super::ActiveGate;
+use super::AnalysisRun;
 use super::received_alerts::alert_failure;
+use super::run::Subject;
 use super::verdict::GateEvaluation;
 use crate::progress::crashes::find_crash_loop;
 use crate::{Inputs, QueryEvidence, RolloutState};
@@ -11,27 +12,25 @@ use crate::{Inputs, QueryEvidence, RolloutState};
 /// Returns the failed evaluation if the rollback window is open and a container, an alert or a series has failed in it.
 pub(crate) fn window_failure(state: &RolloutState, inputs: &Inputs) -> Option<GateEvaluation> {
     let run = state.run_in_window()?;
-    if let Some((member, text)) = find_crash_loop(run, state, inputs) {
-        return Some(GateEvaluation::failed(text, [member].into(), QueryEvidence::default()));
+    if let Some(text) = find_crash_loop(run, state, inputs) {
+        return Some(GateEvaluation::failed(text, QueryEvidence::default()));
     }
-    match alert_failure(run, state, inputs) {
-        Some((text, members)) => Some(GateEvaluation::failed(
-            format!("{text} during the rollback window"),
-            members,
-            QueryEvidence::default(),
-        )),
-        None => GateEvaluation::failure_outside_pause(run, state, inputs),
+    match alert_failure(run, Subject::Window, state, inputs) {
+        Some(text) => {
+            Some(GateEvaluation::failed(format!("{text} during the rollback window"), QueryEvidence::default()))
+        }
+        None => GateEvaluation::failure_outside_pause(run, Subject::Window, state, inputs),
     }
 }
 
 /// Returns why a failure in the rollback window is only reported, or `None` if it starts a rollback.
 pub(crate) fn manual_rollback_reason(state: &RolloutState, inputs: &Inputs) -> Option<&'static str> {
     let run = state.successful_run()?;
-    let rules = inputs.desired.rollout().map_or(run.strategy.failure_rules, |rollout| rollout.failures);
+    let rules = inputs.desired.rollout().map_or(run.rules, |rollout| rollout.failures);
     if rules.mode == RollbackMode::Manual {
         return Some("rollback.mode is Manual");
     }
-    let is_first = state.header.last_success.as_ref()?.previous_revision.is_none();
+    let is_first = state.previous_revision().is_none();
     (is_first && run.payload.manifests().is_some())
         .then_some("a rollback would uninstall the first revision of the manifests")
 }
@@ -44,9 +43,8 @@ pub(crate) fn window_result(state: &RolloutState, inputs: &Inputs) -> Option<(Op
     }
     let without_queries = |verdict, text: &str| (Some(verdict), text.to_owned(), QueryEvidence::default());
     let severity = |verdict: Option<Verdict>| verdict.map_or(1, |verdict| if verdict == Verdict::Pass { 0 } else { 2 });
-    let gates = run.measured_gates();
-    let results = gates.iter().filter_map(|gate| {
-        let active = ActiveGate::of_stage(run, gate);
+    let stages = AnalysisRun::of_stages(run);
+    let results = stages.iter().filter(|active| active.subject() == Subject::Window).filter_map(|active| {
         if let Some((verdict, text)) = active.alert_hold(state, inputs) {
             return Some(without_queries(verdict, &text));
         }

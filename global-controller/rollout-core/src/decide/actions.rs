@@ -1,9 +1,6 @@
 //! Processes user actions. Each action is processed once, and is applied or rejected in the same decision that records
 //! its outcome.
-//!
-//! The handlers record their effects in the [`Draft`], the decision under construction.
 
-mod abort;
 mod accept_hub;
 mod approve;
 mod expedite;
@@ -13,13 +10,14 @@ mod rollback;
 
 use crds::{ActionKind, ActionOutcome, Revision};
 
+use super::authors::record_action;
 use super::draft::Draft;
 use crate::common::format::{MAX_MESSAGE_CHARS, truncate_middle};
-use crate::{ActionInfo, DesiredState, HandledAction, Hold, Millis, Run, find_action_mismatch};
+use crate::recovery::is_store_behind;
+use crate::{ActionInfo, DesiredState, HandledAction, Millis, Run, find_action_mismatch};
 
-pub(super) use approve::{approve_step, request_approval};
-pub(super) use expedite::sync_expedite;
-pub(super) use retry::apply_retry;
+pub(super) use approve::approve_step;
+pub(super) use retry::apply_retries;
 
 /// The maximum number of actions processed in one decision. Their Events and outcomes share one record.
 const MAX_ACTIONS_PER_DECISION: usize = 16;
@@ -32,6 +30,8 @@ enum ActionProgress {
     Pending,
     /// The action was applied. The text describes its effect.
     Applied(String),
+    /// What the action asks for has already happened, so its user is not recorded as the author.
+    Repeated(String),
 }
 
 /// The message for a rejected action: the reason, and what to do instead.
@@ -41,9 +41,12 @@ type ActionResult = Result<ActionProgress, Rejection>;
 
 /// Processes all actions except approvals. Runs before the other phases.
 pub(super) fn process_actions(draft: &mut Draft<'_>) {
+    if draft.inputs.hub.restored.is_some() {
+        return process_actions_on_restored_hub(draft);
+    }
     process_each(draft, |draft, action| match action.spec.action {
         ActionKind::Approve => Ok(ActionProgress::Pending),
-        ActionKind::Abort => abort::handle_abort(draft, action),
+        ActionKind::Abort => rollback::handle_abort(draft, action),
         ActionKind::Rollback => rollback::handle_rollback(draft, action),
         ActionKind::Expedite => expedite::handle_expedite(draft, action),
         ActionKind::Retry => retry::handle_retry(draft, action),
@@ -54,9 +57,10 @@ pub(super) fn process_actions(draft: &mut Draft<'_>) {
     });
 }
 
-/// Processes actions while a hub restore has not been accepted. Only `AcceptHub` and, if `can_roll_back` is set, `Abort`
+/// Processes actions while a hub restore has not been accepted. Only `AcceptHub` and, if the store is current, `Abort`
 /// and `Rollback` are applied. Actions from before the hold may be from the backup, and may already have been applied.
-pub(super) fn process_actions_on_restored_hub(draft: &mut Draft<'_>, can_roll_back: bool) {
+fn process_actions_on_restored_hub(draft: &mut Draft<'_>) {
+    let can_roll_back = !is_store_behind(&draft.state, draft.inputs) && !draft.state.header.deleting;
     let since = draft.inputs.hub.restored.as_ref().map_or(Millis::MAX, |restore| restore.since);
     process_each(draft, |draft, action| {
         let rejection = match action.spec.action {
@@ -64,7 +68,7 @@ pub(super) fn process_actions_on_restored_hub(draft: &mut Draft<'_>, can_roll_ba
                 "The action was created before the hub restore was detected, so it may already have been applied. Check the hub and create a new action."
             }
             ActionKind::AcceptHub => return accept_hub::handle_accept_hub(draft, action),
-            ActionKind::Abort if can_roll_back => return abort::handle_abort(draft, action),
+            ActionKind::Abort if can_roll_back => return rollback::handle_abort(draft, action),
             ActionKind::Rollback if can_roll_back => return rollback::handle_rollback(draft, action),
             ActionKind::Abort | ActionKind::Rollback => {
                 "The hub was restored from a backup, and the controller's store does not have the current state of this run. Accept the hub, check the run, and create a new action."
@@ -97,11 +101,16 @@ fn process_each(draft: &mut Draft<'_>, handle: impl Fn(&mut Draft<'_>, &ActionIn
             return;
         }
         let (outcome, message) = match handle(draft, action) {
+            Ok(ActionProgress::Repeated(message)) => (ActionOutcome::Applied, message),
             Ok(ActionProgress::Pending) => continue,
-            Ok(ActionProgress::Applied(message)) => (ActionOutcome::Applied, message),
+            Ok(ActionProgress::Applied(message)) => {
+                record_action(&mut draft.state, &action.spec, draft.inputs.now);
+                (ActionOutcome::Applied, message)
+            }
             Err(Rejection(message)) => (ActionOutcome::Rejected, message),
         };
         processed_count += 1;
+        draft.discard_tally();
         record_outcome(draft, action, outcome, &message);
     }
 }
@@ -121,8 +130,6 @@ fn record_outcome(draft: &mut Draft<'_>, action: &ActionInfo, outcome: ActionOut
     if outcome == ActionOutcome::Rejected {
         let text = format!("{} by {} rejected. {message}", action.spec.action.as_str(), action.spec.user);
         draft.emit_event(crate::EventKind::Normal, "ActionRejected", &text);
-    } else {
-        super::authors::record_action(&mut draft.state, &action.spec, draft.inputs.now);
     }
     let (at, unpublished) = (draft.inputs.now, &draft.inputs.actions);
     draft.state.header.handled.push(HandledAction { uid: action.uid.clone(), outcome, message, at }, unpublished);
@@ -135,12 +142,19 @@ fn check_rollout(draft: &Draft<'_>, action: &ActionInfo) -> Result<(), Rejection
     mismatch.map_or(Ok(()), |message| Err(Rejection(message)))
 }
 
-/// Returns the run that the action targets, if it is the rollout's latest run.
+/// Returns the latest run, if the action targets it or a run that it succeeds.
 fn target_run<'c>(draft: &'c Draft<'_>, action: &ActionInfo) -> Result<&'c Run, Rejection> {
     check_rollout(draft, action)?;
     let spec = &action.spec;
     match draft.state.run() {
         Some(run) if run.number == spec.run => Ok(run),
+        Some(run)
+            if spec.action == ActionKind::Abort
+                && (run.id..run.number).contains(&spec.run)
+                && spec.revision == run.revision =>
+        {
+            Ok(run)
+        }
         Some(run) => Err(Rejection(format!(
             "The action is for run {}, but the latest run is {}. Check that run and create a new action for it.",
             spec.run, run.number
@@ -163,19 +177,18 @@ fn check_revision(action: &ActionInfo, revision: &Revision, owner: &str) -> Resu
     )))
 }
 
-/// Returns the rollout's hold after a store loss, if it has one, so that the caller can release it.
+/// Returns whether the rollout is on hold after a store loss, so that the caller can release it.
 ///
 /// An action created before the hold is rejected, because it may have been applied before the store was lost.
-fn hold_to_release(draft: &Draft<'_>, action: &ActionInfo) -> Result<Option<Hold>, Rejection> {
-    let Some(hold) = draft.state.header.hold else { return Ok(None) };
-    let Hold::StoreRebuilt { since } = hold;
+fn hold_to_release(draft: &Draft<'_>, action: &ActionInfo) -> Result<bool, Rejection> {
+    let Some(since) = draft.state.header.rebuilt_at else { return Ok(false) };
     if was_created_before(action, since) {
         return Err(Rejection(
             "The action was created before the controller's store was lost, so it may already have been applied. Check the run and create a new action."
                 .to_owned(),
         ));
     }
-    Ok(Some(hold))
+    Ok(true)
 }
 
 /// Returns whether the action was created before `since`, compared in whole seconds like hub timestamps.

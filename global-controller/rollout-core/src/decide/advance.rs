@@ -1,257 +1,311 @@
-//! Advances a run as far as member health and the gate allow: through its waves and pauses, and then through the soak
-//! to success. After that, it starts the waves of members that catch up.
-//!
-//! The functions here change the [`Draft`], the decision under construction. A [`crate::Campaign`] is the latest run or
-//! the catch-up, and its [`Tally`] counts its members by progress.
+//! Advances the run in progress as far as the holds allow: through its stages, steps and pauses to success.
 
-use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use crds::GateMode;
+use crds::{IMPLICIT_STAGE, StagePhase};
 
 use super::draft::Draft;
-use super::{actions, stages, timer, verify};
-use crate::analysis::find_step_delay;
-use crate::analysis::{GateEvaluation, missing_source_in_run};
+use super::{actions, start, window};
+use crate::analysis::GateEvaluation;
 use crate::common::format;
-use crate::model::campaign::CampaignKind;
-use crate::model::decision::EventKind;
-use crate::progress::tally::{MemberCategory, Tally};
-use crate::{Clock, LastSuccess, MemberSelection, Rollout, Run, RunPhase};
+use crate::holds::{may_advance, may_end_phase};
+use crate::progress::category::Category;
+use crate::progress::view::RunView;
+use crate::{Acceptance, Clock, Effect, EventKind, MemberPhase, Rollout, Run, RunId, RunPhase, WaitingOn};
 
-/// Advances the run as far as the evidence allows. Each iteration ends a phase, so the number of steps bounds the loop.
-pub(super) fn advance_run(draft: &mut Draft<'_>, rollout: &Rollout, selection: &MemberSelection) {
-    let was_active = draft.active_run().is_some();
-    while may_proceed(draft, rollout) && (try_switch_stage(draft) || try_end_phase(draft)) {}
-    if was_active && draft.active_run().is_none() && has_late_joiners(draft, selection) {
-        // The members that joined late must catch up. That starts in the next decision.
-        draft.has_more = true;
-    }
+/// Each iteration ends a phase, so the number of steps bounds the loop.
+pub(super) fn advance_run(draft: &mut Draft<'_>) {
+    while draft.is_current()
+        && let Some(id) = draft.state.active_run().map(|run| run.id)
+        && try_advance(draft, id)
+    {}
 }
 
-/// Returns whether members joined after the last step started and are therefore not in the plan.
-fn has_late_joiners(draft: &Draft<'_>, selection: &MemberSelection) -> bool {
-    let planned: BTreeSet<&String> = draft.state.planned_members().iter().collect();
-    selection.members.iter().any(|name| !planned.contains(name))
-}
-
-fn may_proceed(draft: &Draft<'_>, rollout: &Rollout) -> bool {
-    let has_metric_source =
-        draft.active_run().is_none_or(|run| missing_source_in_run(run, rollout, &draft.inputs.gates).is_none());
-    let is_held = (rollout.paused || !has_metric_source) && !draft.state.run().is_some_and(Run::is_restoring);
-    let is_blocked = draft.has_more || is_held || !draft.inputs.hub_fresh;
-    let desired_revision = rollout.payload.as_ref().map(|payload| &payload.revision);
-    !is_blocked && draft.active_run().is_some_and(|run| Some(&run.revision) == desired_revision)
-}
-
-/// Leaves a stage that has started no member, if it is empty or a skipped stage before it has gained members.
-fn try_switch_stage(draft: &mut Draft<'_>) -> bool {
-    let is_due = |run: &Run| run.stage().started == 0 && run.next_stage() != Some(run.stage_index);
-    draft.active_run().is_some_and(is_due) && move_to_next_stage(draft)
-}
-
-/// Starts the next stage, if there is one. The next decision adds the members that joined late to the plan.
-fn move_to_next_stage(draft: &mut Draft<'_>) -> bool {
-    let has_moved = stages::start_next_stage(draft);
-    draft.has_more |= has_moved;
-    draft.needs_replan |= has_moved;
-    has_moved
-}
-
-/// Ends the current phase if possible, and returns whether it did.
-///
-/// Every member must be healthy, except for failed members within the budget that are no longer rolling back,
-/// unreachable members within their own budget, cordoned members, and members of earlier stages that a policy blocks.
-fn try_end_phase(draft: &mut Draft<'_>) -> bool {
-    let Some(run) = draft.active_run().filter(|run| run.empty_stage().is_none()).cloned() else { return false };
-    let started = draft.state.started_members().len();
-    let Some(tally) = draft.tally(CampaignKind::Latest) else { return false };
-    let (healthy_count, unreachable) = (tally.evidence(&run), tally.unreachable_count());
-    let deferred = tally.count(MemberCategory::Cordoned) + tally.deferred_by_policy(&run);
-    let accounted_for = tally.count(MemberCategory::Healthy) + tally.rollback_count() + unreachable + deferred;
-    let is_empty = run.stage().members == 0 && !run.restoring;
-    // An `approvalBefore` precedes the evidence, and the revision of an extending run is already accepted.
-    let has_evidence = healthy_count > 0 || if is_empty { run.extending } else { run.step_number() == 0 };
-    if !has_evidence || accounted_for < started || tally.count(MemberCategory::RollingBack) > 0 {
-        return false;
+fn try_advance(draft: &mut Draft<'_>, id: RunId) -> bool {
+    let Some(view) = draft.run_view(id) else { return false };
+    let Ok(rollout) = may_advance(view) else { return false };
+    // The stage has admitted no member, and it is empty or a skipped stage before it has gained members.
+    if view.run.admitted.is_empty() && view.run.next_stage().is_some_and(|next| next != view.run.stage_index) {
+        draft.needs_replan = true;
+        return start_next_stage(draft, id);
     }
-    // A pause starts while the analysis of a policy is running, but nothing ends.
-    if (is_empty || run.phase != RunPhase::Updating || run.pause_seconds() == 0) && verify::holds(draft, &run) {
-        return false;
+    if let Some((canary, replacement)) = find_replacement(view, rollout) {
+        replace_canary(draft, id, &canary, replacement);
+        return true;
     }
-    if find_step_delay(&run, &draft.state, draft.inputs).is_some() {
-        return false;
-    }
-    let settings = &draft.inputs.gates;
-    let Some(run) = draft.active_run_mut().filter(|run| unreachable <= run.limits.unreachable) else { return false };
-    let is_timer_only = settings.mode_without_gate(run) == GateMode::TimerOnly;
-    run.cordoned_peak = run.cordoned_peak.max(deferred);
-    let (is_last_step, pause_seconds, phase) = (run.is_past_steps(), run.pause_seconds(), run.phase.clone());
-    let gate = GateEvaluation::of(&draft.state, draft.inputs);
-    if gate.as_ref().is_some_and(|gate| gate.failure().is_some()) {
-        return false;
-    }
-    match phase {
-        // `try_switch_stage` found no other stage.
-        _ if is_empty => mark_succeeded(draft),
-        RunPhase::Updating if pause_seconds > 0 => {
-            timer::start_timer(draft, is_last_step, pause_seconds, healthy_count);
+    let has_pause = view.run.phase == RunPhase::Updating && view.run.pause_seconds() > 0;
+    let is_empty = view.run.stage().members == 0;
+    match may_end_phase(view) {
+        Ok(()) if is_empty => mark_succeeded(draft, id),
+        Ok(()) if has_pause => start_timer(draft, id),
+        Ok(()) => {
+            record_pass(draft, id);
+            finish_step(draft, id);
         }
-        RunPhase::Updating => end_pause(draft, is_last_step, healthy_count),
-        RunPhase::Pausing(clock) | RunPhase::Soaking(clock) if timer::is_expired(clock, draft.inputs.now) => match gate
-        {
-            Some(gate) if gate.passes() => {
-                draft.emit_event(EventKind::Normal, "GatePassed", &format!("Gate passed: {}", gate.text));
-                if let Some(run) = draft.active_run_mut() {
-                    run.gating.pass_evidence = gate.text;
-                }
-                end_pause(draft, is_last_step, healthy_count);
+        Err(WaitingOn::Approval { .. }) => {
+            record_pass(draft, id);
+            if !actions::approve_step(draft) {
+                request_approval(draft, id);
+                return false;
             }
-            None if is_timer_only => end_pause(draft, is_last_step, healthy_count),
-            _ => return false,
-        },
-        RunPhase::AwaitingApproval if gate.is_none_or(|gate| gate.passes()) && is_approved(draft) => {
-            finish_step(draft, is_last_step, healthy_count);
+            finish_step(draft, id);
         }
-        _ => return false,
+        Err(_) => return false,
     }
     true
 }
 
-/// Ends a pause. If the step needs approval, an approval that was given during the pause counts.
-fn end_pause(draft: &mut Draft<'_>, is_last_step: bool, healthy_count: usize) {
-    if is_approved(draft) {
-        finish_step(draft, is_last_step, healthy_count);
-        return;
+/// Returns an unreachable member that the stage has admitted but not updated, and the next reachable one (rule 24).
+fn find_replacement(view: RunView<'_>, rollout: &Rollout) -> Option<(String, String)> {
+    let run = view.run;
+    let state = view.rollout.state;
+    let inputs = view.rollout.inputs;
+    if run.phase != RunPhase::Updating || view.stage(run.stage_index).assigned > 0 {
+        return None;
     }
-    if let Some(run) = draft.active_run_mut()
-        && let RunPhase::Pausing(Clock::Running { ends_at }) = run.phase
-    {
-        run.gating.ended_at = ends_at;
+    let canary = view.in_stage(run.stage_index, Category::UnreachableUnassigned).next()?;
+    let is_named = rollout.targets.contains(canary) || run.stage_spec().targets.contains_key(canary);
+    let has_priorities = run.pipeline.order.as_ref().is_some_and(|order| order.priority_label.is_some());
+    let was_updated = state.members.get(canary).is_some_and(|record| state.is_updated(record));
+    let is_protected = !run.pending_approvals(run.stage_index).is_empty()
+        && state.plan.iter().any(|one| inputs.is_protected(run, one));
+    if is_named || has_priorities || was_updated || is_protected {
+        return None;
     }
-    actions::request_approval(draft);
+    let unreachable = state.plan.iter().filter(|name| inputs.is_unreachable(name)).count();
+    if unreachable > run.rules.max_unreachable.resolve_floor(state.plan.len()) {
+        return None;
+    }
+    let replacement = state.plan.iter().find(|name| {
+        !run.admitted.contains(*name)
+            && inputs.stage_of(run, name, None) == run.stage_index
+            && inputs.is_reachable(name)
+            && !inputs.is_cordoned(name)
+    })?;
+    Some((canary.clone(), replacement.clone()))
 }
 
-fn is_approved(draft: &mut Draft<'_>) -> bool {
-    let needs_approval = draft.active_run().is_some_and(Run::needs_approval);
-    !needs_approval || actions::approve_step(draft)
+fn replace_canary(draft: &mut Draft<'_>, id: RunId, canary: &str, replacement: String) {
+    let message = format!("Cluster {replacement} replaces unreachable cluster {canary} as a canary");
+    draft.emit_event(EventKind::Normal, "CanaryReplaced", &message);
+    draft.update_run(id, |run, _| {
+        let admitted = Arc::make_mut(&mut run.admitted);
+        admitted.remove(canary);
+        admitted.insert(replacement);
+    });
 }
 
-fn finish_step(draft: &mut Draft<'_>, is_last_step: bool, healthy_count: usize) {
-    if is_last_step {
-        stages::finish_stage(draft, healthy_count);
-        if !move_to_next_stage(draft) {
-            mark_succeeded(draft);
+/// Enters the next stage and starts its first step. Returns `false` if no stage is left.
+pub(super) fn start_next_stage(draft: &mut Draft<'_>, id: RunId) -> bool {
+    let Some(index) = draft.state.find_run(id).and_then(Run::next_stage) else { return false };
+    skip_empty_stages(draft, id, index);
+    let stage = draft.update_run(id, |run, _| {
+        run.enter_stage(index);
+        run.stage().clone()
+    });
+    if let Some(stage) = stage.filter(|stage| !stage.name.is_empty() && stage.members > 0) {
+        let message = format!("Stage {} started with {}", stage.name, format::clusters(stage.members));
+        draft.emit_event(EventKind::Normal, "StageStarted", &message);
+    }
+    start_step(draft, id, 1);
+    true
+}
+
+/// Marks the empty stages before index `end` as skipped.
+fn skip_empty_stages(draft: &mut Draft<'_>, id: RunId, end: usize) {
+    let Some(run) = draft.state.find_run_mut(id) else { return };
+    let mut events = Vec::new();
+    for (stage, spec) in run.stages.iter_mut().zip(&run.pipeline.stages).take(end) {
+        if stage.members > 0 || matches!(stage.phase, StagePhase::Succeeded | StagePhase::Skipped) {
+            continue;
         }
-        return;
+        stage.phase = StagePhase::Skipped;
+        if stage.name != IMPLICIT_STAGE && run.acceptance.is_none() {
+            let message = format!("Stage {} skipped: it has no clusters. It runs when it gains clusters.", stage.name);
+            events.push((if spec.optional { EventKind::Normal } else { EventKind::Warning }, message));
+        }
     }
-    if let Some(run) = draft.active_run_mut() {
-        run.step += 1;
-        run.phase = RunPhase::Updating;
+    for (kind, message) in events {
+        draft.emit_event(kind, "StageSkipped", &message);
     }
-    stages::start_step(draft);
 }
 
-fn mark_succeeded(draft: &mut Draft<'_>) {
-    stages::skip_empty_stages(draft, usize::MAX);
-    let healthy_count = draft.tally(CampaignKind::Latest).map_or(0, |tally| tally.count(MemberCategory::Healthy));
-    let (now, total) = (draft.inputs.now, format::clusters(healthy_count));
-    let skipped = format::skipped_suffix(&draft.state.skipped_members());
-    let Some(latest) = &draft.state.latest else { return };
-    let records = &draft.state.members;
-    let tolerated = format::tolerated_suffix(&latest.failed_members(records));
-    let (mut unreachable, cordoned) = latest.deferred_members(records, draft.inputs);
-    unreachable.retain(|name| draft.inputs.is_unreachable(name));
-    // The catch-up after a restoring run starts in the next decision, which returns to the limits of the spec.
-    draft.has_more |= latest.run.restoring;
-    let deferred = format::deferred_suffix((&unreachable, &cordoned));
-    let partial = format::partial_suffix(&latest.partial_members(records));
-    let Some(run) = draft.active_run_mut() else { return };
-    (run.phase, run.step) = (RunPhase::Succeeded, run.strategy.steps.len());
-    let (passed, coverage) = (run.succeeded_stages(), run.coverage.clone());
-    run.finished_at = Some(now);
-    let (number, revision, changed_any_member) =
-        (run.number, run.revision.clone(), run.changed_members || run.failures() > 0);
-    let short_revision = revision.short();
-    let (reason, message) = if changed_any_member {
-        (
-            "Succeeded",
-            format!(
-                "Run {number} succeeded: {total} healthy at revision {short_revision}{partial}{tolerated}{deferred}{skipped}"
-            ),
-        )
-    } else {
-        (
-            "NothingToDo",
-            format!(
-                "Run {number} changed nothing: {total} already ran revision {short_revision}{partial}{deferred}{skipped}"
-            ),
-        )
-    };
-    let header = &mut draft.state.header;
-    let success = LastSuccess {
-        run: None,
-        accepted_at: now,
-        previous_revision: header.accepted_revision.replace(revision),
-        previous_stages: std::mem::replace(&mut header.accepted_stages, passed),
-        previous_coverage: std::mem::replace(&mut header.accepted_coverage, coverage),
-        previous_settled_run: std::mem::replace(&mut header.settled_run, number),
-    };
-    header.last_success = if success.previous_revision == header.accepted_revision {
-        header.last_success.take().map(|confirmed| LastSuccess { run: None, ..confirmed })
-    } else {
-        Some(success)
-    };
-    header.superseded_runs = 0;
+/// Admits the members of the current step: at least `min_members`, unless the stage is empty or waits for its `approvalBefore`.
+pub(super) fn start_step(draft: &mut Draft<'_>, id: RunId, min_members: usize) {
+    let inputs = draft.inputs;
+    let message = draft.update_run(id, |run, state| {
+        let before = run.admitted.len();
+        let size = Some(run.step_size()).filter(|size| *size > 0)?;
+        let added = run.admit(size.max(min_members), &state.plan, state, inputs);
+        // After an explicit step to 100%, only members that joined during that step are left to update.
+        let is_continued = min_members > 1 || (run.is_past_steps() && !run.stage_spec().has_implicit_step());
+        let is_silent = (is_continued && run.admitted.len() == before) || state.header.rebuilt_at.is_some();
+        (!is_silent).then(|| describe_step(run, added))
+    });
+    if let Some(message) = message.flatten() {
+        draft.emit_event(EventKind::Normal, "StepStarted", &message);
+    }
+}
+
+fn describe_step(run: &Run, added: usize) -> String {
+    let stage = run.stage();
+    let limits = [(stage.failure_limit(), "fail"), (run.unreachable_limit(), "be unreachable")];
+    let tolerated: Vec<String> =
+        limits.iter().filter(|(limit, _)| *limit > 0).map(|(limit, verb)| format!(", {limit} may {verb}")).collect();
+    format!(
+        "Step {} of {} started{}: {}% covers {} of {} ({added} new); at most {} updating at once{}{}",
+        run.step_number(),
+        run.stage_spec().step_count(),
+        format::in_stage(&stage.name),
+        run.weight().percent(),
+        run.admitted.len(),
+        format::clusters(stage.members),
+        stage.concurrency_limit(),
+        tolerated.concat(),
+        if run.needs_approval() { "; requires approval" } else { "" }
+    )
+}
+
+/// Starts the timer and the gate of the current pause or soak.
+pub(super) fn start_timer(draft: &mut Draft<'_>, id: RunId) {
+    let now = draft.inputs.now;
+    let healthy = draft.run_view(id).map_or(0, |view| view.evidence());
+    let Some(run) = draft.state.find_run_mut(id) else { return };
+    let seconds = i64::from(run.pause_seconds());
+    let ends_at = now + seconds * 1000;
+    let clock = Clock::Running { ends_at };
+    run.gating.started_at = now;
+    run.phase = if run.is_past_steps() { RunPhase::Soaking(clock) } else { RunPhase::Pausing(clock) };
+    let (reason, label) = if run.is_past_steps() { ("SoakStarted", "Soak") } else { ("PauseStarted", "Pause") };
+    let message = format!(
+        "{label} started{} with {} healthy: lasts {}, until {}",
+        format::in_stage(run.stage_name()),
+        format::clusters(healthy),
+        format::duration(seconds),
+        format::time(ends_at)
+    );
     draft.emit_event(EventKind::Normal, reason, &message);
 }
 
-/// Returns whether members may catch up in a campaign now. This requires that its run succeeded and is within its
-/// failure budget, the rollout is not paused, the hub watch is up to date, and the decision has no work left over.
-///
-/// The campaign's revision is the accepted one. A newer desired revision that cannot start yet does not block the
-/// catch-up.
-pub(super) fn may_catch_up(draft: &Draft<'_>, kind: CampaignKind, rollout: &Rollout) -> bool {
-    let is_blocked = draft.has_more || rollout.paused || !draft.inputs.hub_fresh;
-    !is_blocked && draft.run(kind).is_some_and(Run::allows_catch_up)
-}
-
-/// Starts the next catch-up wave once no member is in progress. Repeats if every member of that wave is unreachable.
-pub(super) fn advance_catch_up_waves(draft: &mut Draft<'_>, kind: CampaignKind, rollout: &Rollout) {
-    while may_catch_up(draft, kind, rollout) && start_wave(draft, kind) {}
-}
-
-/// Returns whether a member is left for another catch-up wave, and no member is in progress.
-pub(super) fn can_start_wave(draft: &mut Draft<'_>, kind: CampaignKind) -> bool {
-    draft.run(kind).and_then(Run::next_catch_up_stage).is_some()
-        && draft.tally(kind).is_some_and(Tally::is_settled)
-        && draft.run(kind).is_some_and(|run| !verify::holds(draft, run))
-}
-
-/// Starts a wave sized to the concurrency limit. Returns `false` if no member is left or a member is still in progress.
-fn start_wave(draft: &mut Draft<'_>, kind: CampaignKind) -> bool {
-    if !can_start_wave(draft, kind) {
-        return false;
+/// Records the evidence on which a pause or soak has ended.
+fn record_pass(draft: &mut Draft<'_>, id: RunId) {
+    let Some(run) = draft.state.find_run(id).filter(|run| run.phase.clock().is_some()) else { return };
+    let Some(gate) = GateEvaluation::of(run, &draft.state, draft.inputs) else { return };
+    draft.emit_event(EventKind::Normal, "GatePassed", &format!("Gate passed: {}", gate.text));
+    if let Some(run) = draft.state.find_run_mut(id) {
+        run.gating.pass_evidence = gate.text;
     }
-    let inputs = draft.inputs;
-    let Some((campaign, records)) = draft.campaign_mut(kind) else { return false };
-    let Some(index) = campaign.run.next_catch_up_stage() else { return false };
-    let stage = campaign.run.stage_at(index);
-    let limit = stage.concurrency_limit.max(stage.max_concurrency.resolve_ceil(stage.members));
-    let count = campaign.start_members(limit, |_, stage| stage == index, records, inputs);
-    stages::record_catch_up(draft, kind, count);
-    count > 0
 }
 
-/// Clears [`crate::RunFailure::catch_up_deadline`] once it has passed or the catch-up has nothing more to do.
-pub(super) fn end_catch_up_priority(draft: &mut Draft<'_>) {
-    let (Some(deadline), kind) = (draft.state.catch_up_deadline(), CampaignKind::CatchUp) else { return };
-    let is_pending = deadline > draft.inputs.now
-        && draft.run(kind).is_some_and(Run::allows_catch_up)
-        && (draft.has_more
-            || can_start_wave(draft, kind)
-            || draft.tally(kind).is_some_and(|tally| !tally.is_settled()));
-    if let Some(run) = draft.run_mut(CampaignKind::Latest).filter(|_| !is_pending) {
-        run.failure.catch_up_deadline = None;
-        draft.has_more = true;
+fn request_approval(draft: &mut Draft<'_>, id: RunId) {
+    let assigned = draft.run_view(id).map_or(0, |view| view.total().assigned);
+    let name = draft.state.header.name.clone();
+    let Some(run) = draft.state.find_run_mut(id).filter(|run| run.phase != RunPhase::AwaitingApproval) else { return };
+    run.gating.ended_at = run.phase.ends_at().unwrap_or(run.gating.ended_at);
+    run.phase = RunPhase::AwaitingApproval;
+    let message = WaitingOn::approval(run, assigned).message(&name);
+    draft.emit_event(EventKind::Normal, "ApprovalRequired", &message);
+}
+
+fn finish_step(draft: &mut Draft<'_>, id: RunId) {
+    let healthy = draft.run_view(id).map_or(0, |view| view.evidence());
+    let Some(run) = draft.state.find_run_mut(id) else { return };
+    run.phase = RunPhase::Updating;
+    if !run.is_past_steps() {
+        // A successor can inherit a stage in which every member has failed, which is judged once its first step starts.
+        draft.needs_replan |= run.step_number() == 0 && run.stage().failures > 0;
+        run.step += 1;
+        return start_step(draft, id, 1);
     }
+    let name = run.stage_name().to_owned();
+    if let Some(stage) = run.stages.get_mut(run.stage_index) {
+        stage.phase = StagePhase::Succeeded;
+    }
+    draft.needs_replan = true;
+    draft.discard_tally();
+    if !name.is_empty() {
+        let message = format!("Stage {name} succeeded: {} healthy", format::clusters(healthy));
+        draft.emit_event(EventKind::Normal, "StageSucceeded", &message);
+    }
+    if !start_next_stage(draft, id) {
+        mark_succeeded(draft, id);
+    }
+}
+
+/// Ends a run that has no stage left, and accepts its revision.
+pub(super) fn mark_succeeded(draft: &mut Draft<'_>, id: RunId) {
+    let now = draft.inputs.now;
+    skip_empty_stages(draft, id, usize::MAX);
+    let Some((reason, message)) = draft.run_view(id).map(describe_success) else { return };
+    if draft.state.accepted_run().is_none_or(|accepted| accepted.id != id) {
+        accept(draft, id);
+    }
+    draft.update_run(id, |run, _| {
+        run.leave_stage();
+        let last = run.stages.iter().rposition(|stage| stage.has_succeeded() && stage.members > 0);
+        if run.gating.gate.is_none() {
+            run.stage_index = last.unwrap_or(run.stage_index);
+            run.gating.gate = run.build_gate(run.stage_index);
+        }
+        run.step = run.stage_spec().steps.len();
+        run.phase = RunPhase::Succeeded;
+        run.finished_at = Some(now);
+    });
+    let header = &mut draft.state.header;
+    header.settled_run = header.runs_started;
+    header.superseded_runs = 0;
+    draft.needs_replan = true;
+    draft.emit_event(EventKind::Normal, reason, &message);
+    window::sync_window(draft);
+}
+
+fn describe_success(view: RunView<'_>) -> (&'static str, String) {
+    let RunView { run, rollout } = view;
+    let state = rollout.state;
+    let number = run.number;
+    let revision = run.revision.short();
+    if run.is_accepted() && run.gating.gate.is_none() && run.admitted.is_empty() {
+        let reason = if run.effect == Effect::Changed { "Succeeded" } else { "NothingToDo" };
+        return (reason, format!("Run {number} succeeded: accepted revision {revision} has no stage left to pass"));
+    }
+    let total = format::clusters(view.total().healthy);
+    let (cordoned, mut unreachable): (Vec<&str>, Vec<&str>) = view
+        .pending_members()
+        .into_iter()
+        .partition(|name| rollout.inputs.is_blocked_by_cordon(name, state.phase_in(run, name)));
+    unreachable.retain(|name| rollout.inputs.is_unreachable(name));
+    let details = [
+        format::partial_suffix(&state.partial_members(run)),
+        format::tolerated_suffix(&state.members_in(run, MemberPhase::is_rollback_assigned)),
+        format::deferred_suffix((&unreachable, &cordoned)),
+        format::skipped_suffix(&state.skipped_members()),
+    ]
+    .concat();
+    if run.effect == Effect::Changed || run.failures() > 0 {
+        return ("Succeeded", format!("Run {number} succeeded: {total} healthy at revision {revision}{details}"));
+    }
+    ("NothingToDo", format!("Run {number} changed nothing: {total} already ran revision {revision}{details}"))
+}
+
+/// Makes a run the accepted one. Only the one that was accepted before remains to fall back to.
+fn accept(draft: &mut Draft<'_>, id: RunId) {
+    let Some(run) = draft.state.find_run(id) else { return };
+    let revision = run.revision.clone();
+    let acceptance = Acceptance {
+        at: draft.inputs.now,
+        min_window_seconds: window::min_seconds(run, draft.inputs),
+        ..Acceptance::default()
+    };
+    window::close_window(draft, &format!(", because run {} has succeeded", draft.state.header.runs_started));
+    let previous = draft.state.accepted_run().map(|run| run.id);
+    for run in draft.state.runs.iter_mut().filter(|run| Some(run.id) != previous) {
+        run.acceptance = (run.id == id).then_some(acceptance);
+    }
+    let header = &mut draft.state.header;
+    header.unaccepted.retain(|other| *other != revision);
+    let mut departed = std::mem::take(&mut header.departed);
+    departed.retain(|cluster| cluster.revision == revision || header.is_untrusted(&cluster.revision));
+    header.departed = departed;
+    start::prune_runs(&mut draft.state);
+    draft.discard_tally();
 }

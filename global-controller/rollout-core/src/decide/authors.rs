@@ -8,10 +8,12 @@ use crate::{Inputs, MAX_AUTHOR_CHARS, Millis, Provenance, RevisionOrigin, Rollou
 /// Records an applied action with the latest run.
 pub(super) fn record_action(state: &mut RolloutState, action: &RolloutActionSpec, at: Millis) {
     // After a store loss, an abort may only resume a rollback that had another cause.
-    let is_aborter = state.run().is_some_and(|run| run.failure.aborted_by.as_ref() == Some(&action.user));
-    let Some(RunHistoryEntry { authors, .. }) = state.history.runs.last_mut() else { return };
+    let is_aborter = state.run().is_some_and(|run| run.aborted_by() == Some(&action.user));
+    let is_rollback = action.action == ActionKind::Rollback;
+    let entry = state.history.runs.iter_mut().rfind(|entry| !is_rollback || entry.revision == action.revision);
+    let Some(RunHistoryEntry { authors, .. }) = entry else { return };
     let (kind, user) = (action.action, truncate_middle(&action.user, MAX_AUTHOR_CHARS));
-    if kind == ActionKind::Rollback || (kind == ActionKind::Abort && is_aborter) {
+    if is_rollback || (kind == ActionKind::Abort && is_aborter) {
         authors.rolled_back_by = Some(user);
     } else if matches!(kind, ActionKind::Approve | ActionKind::Retry) {
         authors.actions.push(RunAction { kind, user, revision: action.revision.clone(), at });
@@ -22,8 +24,9 @@ pub(super) fn record_action(state: &mut RolloutState, action: &RolloutActionSpec
 /// Records the origin of the spec's revision, and the authors of a run that this decision started or reverted.
 pub(super) fn record_authors(state: &mut RolloutState, before: &RolloutState, inputs: &Inputs) {
     track_origin(state, inputs);
-    let is_reverted = |state: &RolloutState| state.run().is_some_and(|run| run.failure.reverted);
+    let is_reverted = |state: &RolloutState| state.run().is_some_and(crate::Run::is_reverted);
     let starts_revert = is_reverted(state) && !is_reverted(before);
+    let accepted = state.accepted_revision().cloned();
     let RolloutState { header, history, .. } = state;
     let Some((entry, earlier)) = history.runs.split_last_mut().filter(|(last, _)| last.number == header.runs_started)
     else {
@@ -34,7 +37,7 @@ pub(super) fn record_authors(state: &mut RolloutState, before: &RolloutState, in
         origin.map(|origin| origin.provenance.clone()).unwrap_or_default()
     };
     if starts_revert {
-        entry.authors.reverted_by = Some(provenance_of(header.accepted_revision.as_ref()).author);
+        entry.authors.reverted_by = Some(provenance_of(accepted.as_ref()).author);
     }
     if header.runs_started > before.header.runs_started {
         entry.authors.provenance = provenance_of(Some(&entry.revision));
@@ -52,7 +55,7 @@ fn retry_after_end(run: &RunHistoryEntry) -> Option<&RunAction> {
 }
 
 fn track_origin(state: &mut RolloutState, inputs: &Inputs) {
-    let revision = inputs.desired.rollout().and_then(|rollout| rollout.newest_revision());
+    let revision = inputs.desired.rollout().and_then(|rollout| rollout.revision());
     let Some((revision, Provenance { author, change_cause })) = revision.zip(inputs.hub.provenance.as_ref()) else {
         return;
     };

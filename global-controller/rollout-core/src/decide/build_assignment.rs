@@ -1,5 +1,5 @@
 //! Builds assignments and adds them to the [`Draft`], the decision under construction. Most functions also update the
-//! member's record for one [`crate::Campaign`] (the latest run or the catch-up).
+//! member's record.
 //!
 //! The assignments are complete except for the assignment fence ([`Fence`]), which orders a member's assignments and is
 //! set when the decision is committed.
@@ -10,45 +10,132 @@ use crds::{
 };
 
 use super::draft::Draft;
-use crate::model::campaign::CampaignKind;
 use crate::model::content::MemberContent;
 use crate::model::decision::Command;
 use crate::progress::rollback::convert_to_rollback;
-use crate::{AssignmentPolicy, MemberPhase, Outage, Reachability, Run, UpdateStatus};
+use crate::target::rejected_revision;
+use crate::{AssignmentPolicy, MemberPhase, Outage, Reachability, RolloutState, Run, RunId, UpdateStatus};
 
-/// Assigns `Observe`. The state that the agent reports is recorded as the member's previous state (its rollback
-/// target), unless a change was already applied.
-pub(super) fn observe(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, name: &str) {
+/// Assigns `Observe`. The state that the agent reports becomes the member's previous state when it is updated, unless the
+/// member keeps an earlier one.
+pub(super) fn observe(draft: &mut Draft<'_>, run: &Run, name: &str) {
     let policy = run.observe_policy();
-    let accepted_hash = accepted_hash(draft, name);
-    let keeps_previous = draft.state.success_confirmed_by(run).is_some();
-    draft.update_record(kind, name, |record| {
-        if !keeps_previous {
-            record.accepted_hash = accepted_hash;
-        }
-        if (record.phase, record.updated) == (MemberPhase::Observing, UpdateStatus::No) {
-            record.forget_previous();
-        }
+    let accepted_hashes = accepted_hashes(draft, name);
+    let updated = if keeps_previous(draft, run, name) { UpdateStatus::Yes } else { UpdateStatus::No };
+    draft.update_record(run.id, name, |record| {
+        record.accepted_hashes = accepted_hashes.into();
+        record.updated = updated;
         record.phase = MemberPhase::Observing;
+        record.outage = Outage::None;
         record.policy = policy;
-        if record.updated == UpdateStatus::Maybe {
-            record.updated = UpdateStatus::Yes;
-        }
     });
-    let previous = previous_state_of(draft, name);
+    let previous = if updated == UpdateStatus::Yes { previous_state_of(draft, name) } else { None };
     let mut spec = build_spec(draft, run, name, Intent::Observe, previous);
     policy.write_to(&mut spec);
     push_assignment(draft, spec);
 }
 
+/// Returns whether a member keeps its previous state through an update by `run`.
+fn keeps_previous(draft: &Draft<'_>, run: &Run, name: &str) -> bool {
+    let Draft { state, inputs, .. } = draft;
+    let Some(record) = state.members.get(name).filter(|record| record.previous.is_some()) else { return false };
+    if record.run == run.id && !record.phase.is_rollback_assigned() && !run.is_accepted() {
+        return record.updated != UpdateStatus::No;
+    }
+    // Confirming a revision must not end the possibility of rolling it back.
+    if is_confirmation(run, name, record, inputs) {
+        return true;
+    }
+    // The member has not restored its previous state because that would delete objects. Nor may a failed update.
+    let is_fallback =
+        !record.phase.has_pending_rollback() && rejected_revision(name, Some(record), state, inputs).is_some();
+    if run.payload.manifests().is_some() && is_fallback && record.run != run.id {
+        return false;
+    }
+    state.is_updated(record)
+}
+
+/// Returns whether a member already runs the content that it gets from the accepted `run`.
+fn is_confirmation(run: &Run, name: &str, record: &crate::MemberRecord, inputs: &crate::Inputs) -> bool {
+    record.revision.as_ref() == Some(&run.revision)
+        && record.converged_at.is_some()
+        && inputs.has_run_content(run, name, record)
+}
+
+/// Records that a member is updated from the `observed` state to the revision of `run`.
+fn record_update(draft: &mut Draft<'_>, run: &Run, name: &str, observed: &WorkloadObservation) {
+    let Draft { state, inputs, .. } = &*draft;
+    let Some(mut record) = state.members.get(name).cloned() else { return };
+    let is_confirmation = is_confirmation(run, name, &record, inputs);
+    let mut outgoing = state.least_trusted_revision(&record).cloned();
+    if record.updated == UpdateStatus::No {
+        // Of a cluster that has returned, only one of the revisions that it may have is known.
+        outgoing.take_if(|revision| {
+            let mut candidates = state.header.unaccepted.iter().chain([&*revision]);
+            state.header.is_untrusted(revision) && candidates.all(|one| is_replaced_by_hand(state, one, observed))
+        });
+    }
+    record.verification.take_if(|verification| state.is_rejected(&verification.revision));
+    if record.updated == UpdateStatus::No {
+        // With overrides, a new revision may leave a member at the content of the accepted one.
+        let is_applied_by_hand = (observed.matches_payload || inputs.runs_revision(run, name, &observed.images))
+            && !record.accepted_hashes.contains(&inputs.content_for(&run.payload, name).hash());
+        record.forget_previous();
+        record.updated = UpdateStatus::Maybe;
+        record.previous = Some(PreviousState {
+            revision: outgoing.clone(),
+            matched_revision: is_applied_by_hand.then(|| run.revision.clone()),
+            ..PreviousState::from_observation(observed, &run.revision)
+        });
+    }
+    if outgoing.as_ref() != Some(&run.revision) {
+        record.outgoing_revision = outgoing;
+    }
+    if !is_confirmation {
+        record.converged_at = None;
+    }
+    record.revision = Some(run.revision.clone());
+    record.containers.retain(|container| observed.images.contains_key(container));
+    if !run.is_accepted() && !draft.state.header.unaccepted.contains(&run.revision) {
+        draft.state.header.add_unaccepted(&run.revision);
+        draft.discard_tally();
+    }
+    draft.set_record(name, record);
+}
+
+/// Returns whether a member is known to have none of the images of a revision.
+fn is_replaced_by_hand(state: &RolloutState, revision: &crds::Revision, observed: &WorkloadObservation) -> bool {
+    let payload = state.history.payloads.get(revision);
+    let uniform = payload.filter(|payload| payload.overrides.is_empty() && payload.substitute.is_empty());
+    let Some(workload) = uniform.and_then(crds::Payload::workload) else { return false };
+    // An admission webhook may have changed the registry or added a digest.
+    workload.images.iter().all(|(container, image)| {
+        let name = image.rsplit('/').next().unwrap_or(image);
+        observed.images.get(container).is_some_and(|live| !live.contains(name))
+    })
+}
+
+/// Adds the previous image of each container that a revision changed without being accepted and that `spec` omits.
+fn restore_dropped_images(spec: &mut RolloutAssignmentSpec, state: &RolloutState) {
+    let Some((workload, record)) = spec.workload.as_mut().zip(state.members.get(&spec.member)) else { return };
+    if !record.outgoing_revision.as_ref().is_some_and(|revision| state.header.is_untrusted(revision)) {
+        return;
+    }
+    for (container, image) in record.previous.iter().flat_map(|previous| previous.images.iter()) {
+        if record.containers.contains(container) && !workload.images.contains_key(container) {
+            workload.images.insert(container.clone(), image.clone());
+        }
+    }
+}
+
 /// Assigns `Apply`. The agent applies it only if the workload still matches `observed`.
-pub(super) fn apply(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, name: &str, observed: &WorkloadObservation) {
+pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &str, observed: &WorkloadObservation) {
     let since = draft.inputs.now;
-    let policy = run.apply_policy();
     let stage = run.stages.get(draft.inputs.stage_of(run, name, draft.state.members.get(name)));
     let verification = draft.inputs.new_verification(run, name, draft.state.members.get(name));
     draft.state.header.verifying |= verification.is_some();
-    draft.update_record(kind, name, |record| {
+    record_update(draft, run, name, observed);
+    draft.update_record(run.id, name, |record| {
         record.phase = MemberPhase::Applying { since };
         // A payload that has left the policy's namespaces may leave the unverified objects behind.
         if verification.is_some() || !record.is_unverified() {
@@ -56,30 +143,31 @@ pub(super) fn apply(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, name: 
         }
         record.assigned_at = since;
         record.stage = stage.map(|stage| stage.name.clone());
-        record.settled = None;
-        record.policy = policy;
+        record.policy = run.apply_policy(record);
         record.outage = Outage::None;
         record.ready_since = None;
         record.awaits_pod_deletion = false;
-        if record.updated == UpdateStatus::No {
-            record.updated = UpdateStatus::Maybe;
-        }
         let images = run.payload.workload().into_iter().flat_map(|workload| workload.images.keys().cloned());
         record.containers.extend(images);
     });
     let previous = previous_state_of(draft, name);
     let mut spec = build_spec(draft, run, name, Intent::Apply, previous);
+    restore_dropped_images(&mut spec, &draft.state);
     spec.expected_hash = Some(observed.content_hash());
-    policy.write_to(&mut spec);
+    draft.state.members.get(name).map(|record| record.policy).unwrap_or_default().write_to(&mut spec);
     push_assignment(draft, spec);
 }
 
 /// Assigns a rollback to the member's previous state, regardless of what it runs now. An unreachable member receives
 /// the assignment when it reconnects.
-pub(super) fn roll_back(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, name: &str, phase: MemberPhase) {
+pub(super) fn roll_back(draft: &mut Draft<'_>, id: RunId, name: &str) {
+    let since = draft.inputs.now;
+    let phase =
+        if draft.inputs.is_unreachable(name) { MemberPhase::Deferred } else { MemberPhase::RollingBack { since } };
     let is_reachability_unknown = draft.inputs.reachability(name) == Reachability::Unknown;
-    draft.update_record(kind, name, |record| {
+    draft.update_record(id, name, |record| {
         record.phase = phase;
+        record.updated = UpdateStatus::Yes;
         record.verification = None;
         record.policy = AssignmentPolicy::default();
         record.ready_since = None;
@@ -88,36 +176,39 @@ pub(super) fn roll_back(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, na
     });
     let Some(record) = draft.state.members.get(name) else { return };
     let Some(previous) = &record.previous else { return };
+    let Some(run) = draft.state.find_run(id).or(draft.state.run()) else { return };
     let mut spec = build_spec(draft, run, name, Intent::Rollback, Some(previous.clone()));
+    // Of a run that is no longer kept, only the number and the revision are known.
+    if run.id != id {
+        spec.rollout.run = id;
+        spec.revision = record.revision.clone().unwrap_or(spec.revision);
+    }
     convert_to_rollback(&mut spec, record, previous);
     push_assignment(draft, spec);
-}
-
-/// Like [`roll_back`], and defers the rollback's deadline if the member is unreachable.
-pub(super) fn roll_back_or_defer(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, name: &str) {
-    let since = draft.inputs.now;
-    let phase =
-        if draft.inputs.is_unreachable(name) { MemberPhase::Deferred } else { MemberPhase::RollingBack { since } };
-    roll_back(draft, kind, run, name, phase);
 }
 
 /// Assigns `Withdraw`, which makes the member forget the rollout regardless of its current assignment.
 pub(super) fn withdraw(draft: &mut Draft<'_>, current: &RolloutAssignmentSpec, retain_snapshot: bool) {
     let (fence, on_drift) = (Fence::default(), OnDrift::default());
     let spec = RolloutAssignmentSpec { intent: Intent::Withdraw, fence, on_drift, ..current.clone() };
-    push_assignment(draft, RolloutAssignmentSpec { inherited: None, retain_snapshot, ..spec });
+    let running_revision = running_revision(draft, &spec.member, Intent::Withdraw);
+    push_assignment(draft, RolloutAssignmentSpec { inherited: None, running_revision, retain_snapshot, ..spec });
 }
 
 /// Replaces a member's `Apply` with `Observe`. The previous state is kept, because the agent may apply in between.
-pub(super) fn recall(draft: &mut Draft<'_>, run: &Run, name: &str) {
-    let (inputs, policy) = (draft.inputs, run.observe_policy());
+pub(super) fn recall(draft: &mut Draft<'_>, name: &str) {
+    let inputs = draft.inputs;
     let Some((current, record)) = inputs.assignments.get(name).zip(draft.record_mut(name)) else { return };
-    (record.phase, record.updated, record.policy) = (MemberPhase::Observing, UpdateStatus::Yes, policy);
+    let policy = AssignmentPolicy { on_conflict: record.policy.on_conflict, ..AssignmentPolicy::default() };
+    record.phase = MemberPhase::Observing;
+    record.updated = UpdateStatus::Yes;
+    record.policy = policy;
     record.awaits_pod_deletion = false;
     let mut spec = RolloutAssignmentSpec {
         intent: Intent::Observe,
         fence: Fence::default(),
         expected_hash: None,
+        running_revision: running_revision(draft, name, Intent::Observe),
         ..current.clone()
     };
     policy.write_to(&mut spec);
@@ -144,24 +235,28 @@ pub(super) fn reissue(draft: &mut Draft<'_>, name: &str, policy: AssignmentPolic
     push_assignment(draft, spec);
 }
 
-/// Returns whether a member has been healthy with exactly the content that it gets in `run`, a run of the accepted
-/// revision. Labels may have changed since, so that other overrides or values apply.
-pub(super) fn has_run_content(draft: &Draft<'_>, run: &Run, name: &str) -> bool {
-    let is_same = |hash| build_spec(draft, run, name, Intent::Apply, None).content_hash() == Some(hash);
-    // After a store loss, only the previous state is known.
-    let ran_images =
-        |previous: PreviousState| previous.healthy && draft.inputs.runs_revision(run, name, &previous.images);
-    accepted_hash(draft, name).is_some_and(is_same) || previous_state_of(draft, name).is_some_and(ran_images)
+/// Returns a member's [`accepted_hashes`](crate::MemberRecord::accepted_hashes), including that of its assignment.
+fn accepted_hashes(draft: &Draft<'_>, name: &str) -> Vec<String> {
+    let Some(record) = draft.state.members.get(name) else { return Vec::new() };
+    let mut hashes = record.accepted_hashes.to_vec();
+    if matches!(record.phase, MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. })
+        && !record.is_unverified()
+        && let Some(current) = draft.inputs.assignments.get(name)
+        && draft.state.accepted_revision() == Some(&current.revision)
+    {
+        hashes.extend(current.content_hash());
+        hashes.dedup();
+    }
+    hashes.split_off(hashes.len().saturating_sub(2))
 }
 
-/// Returns the content hash with which a member was last healthy at an accepted revision.
-fn accepted_hash(draft: &Draft<'_>, name: &str) -> Option<String> {
+/// Returns [`RolloutAssignmentSpec::running_revision`].
+fn running_revision(draft: &Draft<'_>, name: &str, intent: Intent) -> Option<crds::Revision> {
     let record = draft.state.members.get(name)?;
-    let has_converged = matches!(record.phase, MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. });
-    let accepted = draft.state.header.accepted_revision.as_ref();
-    let current = draft.inputs.assignments.get(name);
-    let current = current.filter(|spec| has_converged && !record.is_unverified() && Some(&spec.revision) == accepted);
-    current.map_or_else(|| record.accepted_hash.clone(), RolloutAssignmentSpec::content_hash)
+    if intent == Intent::Apply {
+        return record.outgoing_revision.clone();
+    }
+    draft.state.least_trusted_revision(record).cloned()
 }
 
 fn previous_state_of(draft: &Draft<'_>, name: &str) -> Option<PreviousState> {
@@ -180,9 +275,14 @@ fn build_spec(
         MemberContent::Workload(workload) => (Some(workload), None),
         MemberContent::Manifests(assigned) => {
             let health_check_exprs = run.payload.health_check_exprs.clone();
-            let skip_hooks = assigned.fields.is_none()
-                && (run.is_restoring() || accepted_hash(draft, member).as_ref() == Some(&assigned.hash));
-            let gate = run.gate_of(draft.inputs.stage_of(run, member, draft.state.members.get(member)));
+            let hashes = accepted_hashes(draft, member);
+            let record = draft.state.members.get(member);
+            let is_fallback =
+                run.is_accepted() && rejected_revision(member, record, &draft.state, draft.inputs).is_some();
+            let is_return =
+                is_fallback || record.is_some_and(|record| draft.inputs.has_run_content(run, member, record));
+            let skip_hooks = assigned.fields.is_none() && (is_return || hashes.last() == Some(&assigned.hash));
+            let gate = run.gate_of(draft.inputs.stage_of(run, member, record));
             let metrics = gate.iter().flat_map(|gate| &gate.metrics);
             let listed = metrics.map(|metric| &metric.workloads).find(|workloads| !workloads.is_empty());
             let workloads = listed.cloned().unwrap_or_default();
@@ -209,12 +309,15 @@ fn build_spec(
         previous,
         inherited: draft.state.members.get(member).and_then(|record| record.inherited.clone()),
         retain_snapshot: false,
-        deadline_seconds: run.strategy.failure_rules.progress_deadline_seconds,
+        running_revision: running_revision(draft, member, intent),
+        deadline_seconds: run.rules.progress_deadline_seconds,
         on_deadline: OnDeadline::Hold,
         on_drift: OnDrift::Repair,
     }
 }
 
 fn push_assignment(draft: &mut Draft<'_>, spec: RolloutAssignmentSpec) {
+    // A transaction writes each key once, and the last assignment is the one that the record refers to.
+    draft.commands.retain(|command| !matches!(command, Command::Assign { member, .. } if *member == spec.member));
     draft.push_command(Command::Assign { member: spec.member.clone(), spec: Box::new(spec) });
 }

@@ -9,83 +9,40 @@ use std::collections::{BTreeMap, BTreeSet};
 use crds::Intent;
 
 use super::draft::Draft;
-use crate::analysis::missing_source;
 use crate::model::claims::{claim_of, targets, targets_of};
 use crate::model::decision::{Command, EventKind};
 use crate::planning::claims::ClaimAvailability;
-use crate::{
-    Claims, MemberPhase, MemberSelection, Rollout, RolloutState, RunPhase, Target, WaitingOn, catch_up_targets,
-};
+use crate::{Claims, MemberPhase, Rollout, RolloutState, RunPhase, Target, WaitingOn};
 
 /// The maximum number of conflicting rollouts that get an Event and are recorded. Others appear only in the status.
 const MAX_REPORTED_CONFLICTS: usize = 16;
 
-/// The selected members on which the rollout holds claims.
-#[derive(Default)]
-pub(super) struct ClaimedMembers {
-    /// The members on which the rollout holds, or already held, all the claims it needs.
-    pub members: Vec<String>,
-    /// The members that belong to the rollout, but on which another rollout holds an object that is new in the payload.
-    pub contested: Vec<String>,
-}
-
-/// Takes the free claims and returns the members that the rollout holds.
-///
-/// A rollout that has not started takes all claims or none. A started rollout excludes the members that another rollout
-/// holds. `is_new_payload` is true if the desired payload needs a new run.
-pub(super) fn acquire_claims(
-    draft: &mut Draft<'_>,
-    rollout: &Rollout,
-    selection: &MemberSelection,
-    is_new_payload: bool,
-) -> ClaimedMembers {
-    let has_started = draft.state.header.runs_started > 0;
-    let mut required_targets = targets(rollout);
-    if !is_new_payload {
-        // Members that catch up to an earlier payload also need claims on its objects.
-        required_targets.extend(catch_up_targets(&draft.state));
-        required_targets.sort();
-        required_targets.dedup();
-    }
-    let availability =
-        ClaimAvailability::for_targets(rollout, &required_targets, &selection.members, &draft.inputs.claims);
-    if has_started {
-        emit_conflict_event(draft, &availability.contested);
-    } else if !may_start(draft, rollout, selection) || !availability.contested.is_empty() {
-        if draft.inputs.hub_fresh {
-            release_claims(draft, |_, _| true, |_| true);
+/// Takes the free claims of the spec and of the live runs. Returns the `selected` members that the newest of those runs cannot
+/// update. A conflict over an object of any other revision removes no member from the plan, because others would move up in it.
+pub(super) fn acquire_claims(draft: &mut Draft<'_>, rollout: &Rollout, selected: &[String]) -> BTreeSet<String> {
+    let state = &draft.state;
+    let newest = state.live_runs().next_back().or(state.run()).map(|run| targets_of(&run.payload)).unwrap_or_default();
+    let desired = targets(rollout);
+    let mut target_sets: Vec<Vec<Target>> = state.live_runs().map(|run| targets_of(&run.payload)).collect();
+    target_sets.extend([newest.clone(), desired.clone()]);
+    target_sets.sort();
+    target_sets.dedup();
+    let mut claims = draft.inputs.claims.clone();
+    let mut contested = BTreeSet::new();
+    for targets in target_sets {
+        let availability = ClaimAvailability::for_targets(rollout, &targets, selected, &claims);
+        if targets == newest {
+            contested = availability.contested.values().flatten().cloned().collect();
         }
-        return ClaimedMembers::default();
-    }
-    for (members, targets) in availability.free.iter().cloned() {
-        draft.push_command(Command::Claim { members, targets, claim: claim_of(rollout) });
-    }
-    let planned: BTreeSet<&String> = draft.state.planned_members().iter().collect();
-    let contested = availability.contested_members();
-    // A conflict over a new object must not remove members from the latest run, because others would move up in its plan.
-    let run_targets = draft.state.run().map(|run| targets_of(&run.payload)).unwrap_or_default();
-    let (claims, mut results) = (&draft.inputs.claims, BTreeMap::new());
-    let mut holds_run_targets = |name: &str| {
-        *results.entry(claims.held.get(name)).or_insert_with(|| claims.holds_all(&rollout.uid, name, &run_targets))
-    };
-    let mut claimed = ClaimedMembers::default();
-    for name in &selection.members {
-        if contested.contains(name.as_str()) {
-            if draft.state.members.contains_key(name) || (planned.contains(name) && holds_run_targets(name)) {
-                claimed.contested.push(name.clone());
-            }
-        } else {
-            claimed.members.push(name.clone());
+        if targets == desired {
+            emit_conflict_event(draft, &availability.contested);
+        }
+        for (members, targets) in availability.free {
+            claims.held.claim(&members, &targets, &claim_of(rollout));
+            draft.push_command(Command::Claim { members, targets, claim: claim_of(rollout) });
         }
     }
-    claimed
-}
-
-/// Returns whether the first run could start if it had its claims.
-fn may_start(draft: &Draft<'_>, rollout: &Rollout, selection: &MemberSelection) -> bool {
-    let has_members = selection.missing.is_empty() && !selection.members.is_empty();
-    let has_metric_source = missing_source(rollout, &draft.inputs.gates).is_none();
-    has_members && has_metric_source && rollout.payload.is_some() && draft.inputs.hub_fresh
+    contested
 }
 
 /// Emits an Event if other rollouts' claims exclude members from this rollout. Each conflicting rollout is reported
@@ -108,9 +65,18 @@ fn emit_conflict_event(draft: &mut Draft<'_>, contested: &BTreeMap<String, Vec<S
 
 /// Releases claims that are no longer needed: on deselected members that have forgotten the rollout, and on objects
 /// that the accepted revision dropped.
-pub(super) fn release_unneeded_claims(draft: &mut Draft<'_>, rollout: &Rollout, selection: &MemberSelection) {
-    let selected: BTreeSet<&String> = selection.members.iter().collect();
-    release_claims(draft, |state, member| !selected.contains(member) && !state.members.contains_key(member), |_| true);
+pub(super) fn release_unneeded_claims(draft: &mut Draft<'_>) {
+    let inputs = draft.inputs;
+    let has_forgotten = draft.commands.iter().any(|command| matches!(command, Command::Forget { .. }));
+    if (draft.is_incremental && !has_forgotten) || draft.needs_replan || inputs.hub.restored.is_some() {
+        return;
+    }
+    if draft.state.header.runs_started == 0 && inputs.hub_fresh {
+        return release_claims(draft, |_, _| true, |_| true);
+    }
+    let Some(rollout) = inputs.desired.rollout() else { return };
+    let is_selected = |member: &String| inputs.members.contains_key(member) && inputs.is_selected(member);
+    release_claims(draft, |state, member| !state.members.contains_key(member) && !is_selected(member), |_| true);
     if let Some(needed) = needed_targets(&draft.state, rollout) {
         release_claims(draft, |state, member| has_converged(state, member), |target| !needed.contains(target));
     }
@@ -135,13 +101,6 @@ fn needed_targets(state: &RolloutState, rollout: &Rollout) -> Option<BTreeSet<Ta
 fn has_converged(state: &RolloutState, member: &str) -> bool {
     let is_healthy = matches!(state.phase_of(member), MemberPhase::Healthy { .. });
     state.members.get(member).is_none_or(|record| is_healthy && !state.is_updated(record))
-}
-
-/// Releases all claims of a rollout that has not started.
-pub(super) fn release_claims_if_unstarted(draft: &mut Draft<'_>) {
-    if draft.state.header.runs_started == 0 {
-        release_claims(draft, |_, _| true, |_| true);
-    }
 }
 
 /// Releases the claims of a deleted rollout on members whose withdrawal is committed or that have nothing to withdraw.

@@ -1,37 +1,32 @@
 //! Deletes a rollout. A rollback in progress and the analysis of policies finish first, and then all assignments are
 //! withdrawn. The withdrawal changes no workload and does not wait for unreachable members.
-//!
-//! The functions here change the [`Draft`], the decision under construction.
 
 use crds::{Intent, RolloutAssignmentSpec};
 
 use super::draft::Draft;
-use super::{claims, inherit, membership, observe, rollback, verify};
+use super::{claims, inherit, release};
 use crate::MemberPhase;
 use crate::analysis::required::verified_members;
 use crate::common::format;
-use crate::model::campaign::CampaignKind;
 use crate::model::decision::{Command, EventKind};
+
+/// Records that the rollout is being deleted.
+pub(super) fn begin_deletion(draft: &mut Draft<'_>) {
+    if !std::mem::replace(&mut draft.state.header.deleting, true) {
+        let message = deletion_message(draft);
+        draft.emit_event(EventKind::Normal, "Deleting", &message);
+    }
+}
 
 /// Withdraws all assignments. Releases the finalizer once the withdrawals are committed, and forgets each member when
 /// it acknowledges.
 pub(super) fn advance_deletion(draft: &mut Draft<'_>) {
-    if !draft.state.header.deleting {
-        draft.state.header.deleting = true;
-        let message = deletion_message(draft);
-        draft.emit_event(EventKind::Normal, "Deleting", &message);
+    if !draft.state.header.deleting || draft.inputs.hub.restored.is_some() {
+        return;
     }
-    if draft.state.rolling_back_run().is_some() {
-        observe::update_members(draft, CampaignKind::Latest);
-        rollback::advance_rollback(draft);
-    } else if !verified_members(&draft.state, draft.inputs).is_empty() {
-        observe::update_members(draft, CampaignKind::Latest);
-        observe::update_members(draft, CampaignKind::CatchUp);
-        verify::check_members(draft);
-        draft.has_more |= verified_members(&draft.state, draft.inputs).is_empty();
-    } else {
-        observe::process_rollback_reports(draft);
-        observe::update_reachability(draft, CampaignKind::Latest);
+    let is_waiting =
+        draft.state.rolling_back_run().is_some() || !verified_members(&draft.state, draft.inputs).is_empty();
+    if !is_waiting && !draft.needs_replan {
         withdraw_all(draft);
     }
     claims::release_claims_after_deletion(draft);
@@ -48,7 +43,7 @@ fn withdraw_all(draft: &mut Draft<'_>) {
         if is_retained && assignment.is_none_or(|assignment| assignment.intent == Intent::Withdraw) {
             draft.has_more = true;
         } else {
-            membership::withdraw_member(draft, &name, is_retained);
+            release::withdraw_member(draft, &name, is_retained);
             // The phase `Withdrawing` no longer shows that the member had settled.
             let is_withdrawn = !is_retained && draft.changed_members.contains(&name);
             if let Some(record) =
@@ -76,10 +71,10 @@ fn withdraw_all(draft: &mut Draft<'_>) {
 fn must_roll_back_first(draft: &Draft<'_>, name: &str) -> bool {
     let (Some(run), Some(record)) = (draft.state.run(), draft.state.members.get(name)) else { return false };
     let (inputs, now) = (draft.inputs, draft.inputs.now);
-    let is_left_over_from_run = record.run != run.number
-        || run.is_failed_or_aborted()
+    let is_left_over_from_run = record.run != run.id
+        || run.is_rolled_back()
         || run.gating.policy_failure.is_some()
-        || draft.state.was_canceled(name);
+        || record.failed_in != run.id;
     let since = match record.phase {
         // An unreachable member gets its full deadline when it reconnects.
         MemberPhase::Deferred => now,
@@ -89,7 +84,7 @@ fn must_roll_back_first(draft: &Draft<'_>, name: &str) -> bool {
     };
     let is_rollback = |assignment: &RolloutAssignmentSpec| assignment.intent == Intent::Rollback;
     let is_assigned = inputs.has_agent(name) && inputs.assignments.get(name).is_some_and(is_rollback);
-    is_left_over_from_run && is_assigned && since + run.strategy.failure_rules.deadline_millis() > now
+    is_left_over_from_run && is_assigned && since + run.rules.deadline_millis() > now
 }
 
 fn deletion_message(draft: &Draft<'_>) -> String {
@@ -105,6 +100,6 @@ fn deletion_message(draft: &Draft<'_>) -> String {
         "Rollout deleted in run {}: revision {} was assigned to {assigned} of {}. Assignments are withdrawn, and workloads are left unchanged.",
         run.number,
         run.revision.short(),
-        format::clusters(draft.state.planned_members().len())
+        format::clusters(draft.state.plan.len())
     )
 }

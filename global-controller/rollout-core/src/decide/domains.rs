@@ -1,22 +1,19 @@
-//! Limits how many members of each failure domain may be updating at once.
-//!
-//! A failure domain is the set of members that have the same value of the `spreadBy` label. The counts cover one
-//! [`crate::Campaign`] (the latest run or the catch-up) in the [`Draft`], the decision under construction.
+//! Limits how many members of each failure domain may be updating at once. A failure domain is the set of members that have the
+//! same value of the `spreadBy` label.
 
 use std::collections::BTreeMap;
 
 use crds::IntOrPercent;
 
-use super::draft::Draft;
-
-use crate::model::campaign::CampaignKind;
+use crate::Inputs;
+use crate::progress::view::RunView;
 
 /// The number of updating members in each domain, and the limit.
-pub(super) struct DomainLimits {
-    label: String,
+pub(super) struct DomainLimits<'a> {
+    label: &'a str,
     limit: IntOrPercent,
-    /// The numbers of planned and updating members, by domain.
-    counts: BTreeMap<String, DomainCount>,
+    counts: BTreeMap<&'a str, DomainCount>,
+    inputs: &'a Inputs,
 }
 
 #[derive(Default)]
@@ -25,37 +22,34 @@ struct DomainCount {
     updating: usize,
 }
 
-impl DomainLimits {
-    /// Counts a campaign's members by domain. Returns `None` if there is no per-domain limit.
+impl<'a> DomainLimits<'a> {
+    /// Counts the planned members by domain. Returns `None` if there is no per-domain limit.
     ///
     /// An unreachable member keeps its slot, because the update may be what took it down.
-    pub(super) fn of(draft: &Draft<'_>, kind: CampaignKind) -> Option<Self> {
-        let order = draft.run(kind)?.pipeline.order.as_ref()?;
-        let (label, limit) = (order.spread_by.clone()?, order.max_per_domain?);
-        let mut domains = Self { label, limit, counts: BTreeMap::new() };
-        let campaign = draft.state.campaign(kind)?;
-        for name in campaign.members.iter() {
-            let domain = domains.domain(draft, name);
-            let count = domains.counts.entry(domain).or_default();
+    pub(super) fn of(RunView { run, rollout }: RunView<'a>) -> Option<Self> {
+        let order = run.pipeline.order.as_ref()?;
+        let label = order.spread_by.as_deref()?;
+        let mut domains = Self { label, limit: order.max_per_domain?, counts: BTreeMap::new(), inputs: rollout.inputs };
+        for name in rollout.state.plan.iter() {
+            let count = domains.count_of(name);
             count.planned += 1;
-            count.updating += usize::from(campaign.phase_of(&draft.state.members, name).is_updating());
+            count.updating += usize::from(rollout.state.phase_in(run, name).is_updating());
         }
         Some(domains)
     }
 
-    pub(super) fn has_capacity(&self, draft: &Draft<'_>, name: &str) -> bool {
-        let count = self.counts.get(&self.domain(draft, name));
-        count.is_none_or(|count| count.updating < self.limit.resolve_ceil(count.planned).max(1))
+    /// Counts one more member as updating, and returns whether its domain had the capacity.
+    pub(super) fn reserve(&mut self, name: &str) -> bool {
+        let limit = self.limit;
+        let count = self.count_of(name);
+        let fits = count.updating < limit.resolve_ceil(count.planned).max(1);
+        count.updating += usize::from(fits);
+        fits
     }
 
-    /// Counts one more member as updating.
-    pub(super) fn reserve(&mut self, draft: &Draft<'_>, name: &str) {
-        self.counts.entry(self.domain(draft, name)).or_default().updating += 1;
-    }
-
-    /// Returns a member's domain. Members without the label form one domain.
-    fn domain(&self, draft: &Draft<'_>, name: &str) -> String {
-        let info = draft.inputs.members.get(name);
-        info.map_or("", |info| info.label(&self.label)).to_owned()
+    /// Members without the label form one domain.
+    fn count_of(&mut self, name: &str) -> &mut DomainCount {
+        let domain = self.inputs.members.get(name).map_or("", |info| info.label(self.label));
+        self.counts.entry(domain).or_default()
     }
 }

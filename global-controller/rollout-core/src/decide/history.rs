@@ -6,7 +6,7 @@ use crds::{Revision, RunOutcome};
 
 use crate::common::format;
 use crate::model::history::MAX_PAYLOADS_PER_DECISION;
-use crate::{Campaign, History, MAX_PAST_RUNS, RolloutState, Run, RunPhase};
+use crate::{Effect, History, MAX_PAST_RUNS, MemberPhase, RolloutState, Run, RunPhase};
 
 /// The maximum length of a run's end reason. A hundred of them stay far below the transaction size limit.
 const MAX_REASON_CHARS: usize = 256;
@@ -15,8 +15,13 @@ const MAX_REASON_CHARS: usize = 256;
 /// in one decision.
 ///
 /// `history_limit` is the number of runs to retain in addition to the latest. `None` retains the maximum.
-pub(super) fn update_history(state: &mut RolloutState, before: &RolloutState, history_limit: Option<usize>) -> bool {
-    if let Some(Campaign { run, .. }) = &state.latest {
+pub(super) fn update_history(
+    state: &mut RolloutState,
+    before: &RolloutState,
+    history_limit: Option<usize>,
+    now: crate::Millis,
+) -> bool {
+    if let Some(run) = state.runs.last() {
         let history = &mut state.history;
         let is_recorded =
             history.runs.last().is_some_and(|entry| (entry.number, &entry.revision) == (run.number, &run.revision));
@@ -25,32 +30,35 @@ pub(super) fn update_history(state: &mut RolloutState, before: &RolloutState, hi
                 history.runs.iter().find(|entry| entry.number == run.number).map_or(0, |entry| entry.generation);
             history.record_start(run, generation);
         }
-        close_superseded_runs(history, before.run(), run);
+        close_superseded_runs(history, before.run(), run, now);
         if let Some(entry) = history.runs.last_mut().filter(|_| run.expedited_by.is_some()) {
             entry.expedited_by.clone_from(&run.expedited_by);
         }
-        let (outcome, finished_at) = (outcome_of(run), run.finished_at);
-        // A run that failed with `rollback.scope: Member` keeps its outcome when a revert rolls it back.
-        let is_final =
-            |recorded| recorded == Some(RunOutcome::Failed) && run.is_rolled_back() && !run.failure.after_success;
-        if history.runs.last().is_some_and(|entry| entry.outcome != outcome && !is_final(entry.outcome)) {
-            let reason = state.latest.as_ref().map(|latest| end_reason(state, latest)).unwrap_or_default();
-            if let Some(entry) = state.history.runs.last_mut() {
-                (entry.outcome, entry.finished_at) = (outcome, finished_at);
-                entry.reason = format::truncate_middle(&reason, MAX_REASON_CHARS);
-            }
+    }
+    for run in
+        state.runs.iter().filter(|run| run.phase != RunPhase::Superseded || run.number == state.header.runs_started)
+    {
+        let outcome = outcome_of(run);
+        let changed =
+            state.history.runs.iter().position(|entry| entry.number == run.number && entry.outcome != outcome);
+        let Some(position) = changed else { continue };
+        let reason = format::truncate_middle(&end_reason(state, run), MAX_REASON_CHARS);
+        if let Some(entry) = state.history.runs.get_mut(position) {
+            entry.outcome = outcome;
+            entry.finished_at = run.finished_at;
+            entry.reason = reason;
         }
     }
     prune_old_runs(state, before, history_limit.unwrap_or(MAX_PAST_RUNS))
 }
 
 /// Closes earlier runs that have no recorded outcome.
-fn close_superseded_runs(history: &mut History, before: Option<&Run>, run: &Run) {
+fn close_superseded_runs(history: &mut History, before: Option<&Run>, run: &Run, now: crate::Millis) {
     let open_entries = history.runs.iter_mut().filter(|entry| entry.number != run.number && entry.outcome.is_none());
     for entry in open_entries {
-        let failed = before.filter(|before| before.number == entry.number && before.is_failed_or_aborted());
+        let failed = before.filter(|before| before.number == entry.number && before.is_rolled_back());
         entry.outcome = Some(failed.map_or(RunOutcome::Superseded, |_| RunOutcome::Failed));
-        entry.finished_at = Some(run.started_at);
+        entry.finished_at = Some(now);
         let prefix = failed.map(|failed| format!("{}; ", failed.describe_failure())).unwrap_or_default();
         let reason = format!("{prefix}superseded by run {} (revision {})", run.number, run.revision.short());
         entry.reason = format::truncate_middle(&reason, MAX_REASON_CHARS);
@@ -59,41 +67,39 @@ fn close_superseded_runs(history: &mut History, before: Option<&Run>, run: &Run)
 
 /// Returns the outcome of a run, or `None` while it is in progress.
 fn outcome_of(run: &Run) -> Option<RunOutcome> {
-    let aborted_or = |otherwise| if run.failure.aborted_by.is_some() { RunOutcome::Aborted } else { otherwise };
+    let aborted_or = |otherwise| if run.aborted_by().is_some() { RunOutcome::Aborted } else { otherwise };
     match run.phase {
         RunPhase::Succeeded => Some(RunOutcome::Succeeded),
-        RunPhase::RolledBack if run.failure.reverted => Some(RunOutcome::Reverted),
+        RunPhase::Superseded => Some(RunOutcome::Superseded),
+        RunPhase::RolledBack if run.is_reverted() => Some(RunOutcome::Reverted),
         RunPhase::RolledBack => Some(aborted_or(RunOutcome::RolledBack)),
         RunPhase::Failed => Some(aborted_or(RunOutcome::Failed)),
-        RunPhase::Halted => Some(RunOutcome::Failed),
         RunPhase::Updating
         | RunPhase::Pausing(_)
         | RunPhase::AwaitingApproval
         | RunPhase::Soaking(_)
-        | RunPhase::Finishing
         | RunPhase::RollingBack => None,
     }
 }
 
 /// Returns the reason for the latest run's outcome, or an empty string while it is in progress.
-fn end_reason(state: &RolloutState, latest: &Campaign) -> String {
-    let run = &latest.run;
+fn end_reason(state: &RolloutState, run: &Run) -> String {
     match run.phase {
         RunPhase::Succeeded => {
-            let on_revision = state.planned_members().iter().filter(|name| state.phase_of(name).is_assigned()).count();
-            let tolerated = format::tolerated_suffix(&latest.failed_members(&state.members));
+            let on_revision = state.members_in(run, MemberPhase::is_assigned).len();
+            let tolerated = format::tolerated_suffix(&state.members_in(run, MemberPhase::is_rollback_assigned));
             let skipped = format::skipped_suffix(&state.skipped_members());
-            let partial = format::partial_suffix(&latest.partial_members(&state.members));
-            let pending = match latest.pending_members(&state.members).len() {
+            let partial = format::partial_suffix(&state.partial_members(run));
+            let pending = match state.members_in(run, MemberPhase::is_pending).len() {
                 0 => String::new(),
                 count => format!("; {count} deferred"),
             };
-            let no_change_prefix = if run.changed_members || run.failures() > 0 { "" } else { "nothing to do: " };
+            let no_change_prefix =
+                if run.effect == Effect::Changed || run.failures() > 0 { "" } else { "nothing to do: " };
             format!("{no_change_prefix}{} healthy{partial}{tolerated}{pending}{skipped}", format::clusters(on_revision))
         }
         RunPhase::RolledBack => run.describe_failure(),
         RunPhase::Failed => format!("{}; not all clusters could be rolled back", run.describe_failure()),
-        RunPhase::Halted => format!("{}; healthy clusters kept the revision", run.describe_failure()),
         _ => String::new(),
     }
 }
@@ -102,21 +108,16 @@ fn end_reason(state: &RolloutState, latest: &Campaign) -> String {
 /// pruned.
 ///
 /// One transaction can add or delete only [`MAX_PAYLOADS_PER_DECISION`] payloads, and each pruned run may delete one.
-/// Two of those operations are reserved for payloads that can become unreferenced without pruning: the previously
-/// accepted one, and that of a replaced history entry.
 ///
 /// The last accepted run is retained regardless of age, because members may still need to catch up to it. So is the one
 /// before it, while a rollback can make it the accepted run again.
 fn prune_old_runs(state: &mut RolloutState, before: &RolloutState, history_limit: usize) -> bool {
-    let RolloutState { history, header, .. } = state;
+    let RolloutState { history, runs, .. } = state;
     let stored_payloads = &before.history.payloads;
     let added_payloads = history.payloads.keys().filter(|revision| !stored_payloads.contains_key(*revision)).count();
-    let capacity = MAX_PAYLOADS_PER_DECISION.saturating_sub(added_payloads + 2);
+    let capacity = MAX_PAYLOADS_PER_DECISION.saturating_sub(added_payloads);
     let surplus = history.runs.len().saturating_sub(history_limit.min(MAX_PAST_RUNS) + 1);
-    let previous_revision = header.last_success.as_ref().and_then(|success| success.previous_revision.as_ref());
-    let accepted = header.accepted_revision.iter().chain(previous_revision);
-    let accepted_runs: Vec<i64> =
-        accepted.filter_map(|revision| Some(history.last_success(revision)?.number)).collect();
+    let accepted_runs: Vec<i64> = runs.iter().filter(|run| run.is_accepted()).map(|run| run.number).collect();
     let old_runs =
         history.runs.iter().take(surplus).map(|entry| entry.number).filter(|number| !accepted_runs.contains(number));
     let old_runs: BTreeSet<i64> = old_runs.collect();
@@ -124,7 +125,11 @@ fn prune_old_runs(state: &mut RolloutState, before: &RolloutState, history_limit
     history.runs.retain(|entry| !pruned_runs.contains(&entry.number));
     let mut referenced_revisions: BTreeSet<Revision> =
         history.runs.iter().map(|entry| entry.revision.clone()).collect();
-    referenced_revisions.extend(header.accepted_revision.clone());
-    history.payloads.retain(|revision, _| referenced_revisions.contains(revision));
-    old_runs.len() > capacity
+    referenced_revisions.extend(runs.iter().map(|run| run.revision.clone()));
+    let unreferenced: Vec<Revision> =
+        history.payloads.keys().filter(|one| !referenced_revisions.contains(one)).cloned().collect();
+    for revision in unreferenced.iter().take(capacity) {
+        history.payloads.remove(revision);
+    }
+    old_runs.len().max(unreferenced.len()) > capacity
 }

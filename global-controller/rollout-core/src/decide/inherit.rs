@@ -12,15 +12,11 @@ use crds::{
 
 use super::draft::Draft;
 use crate::common::format;
-use crate::model::campaign::CampaignKind;
 use crate::model::claims::targets_of;
 use crate::model::decision::{Command, EventKind};
 use crate::progress::reports::rollback_report;
 use crate::progress::rollback::convert_to_rollback;
-use crate::{
-    Campaign, MemberPhase, MemberRecord, PayloadKind, RetainedState, RetainedStates, Run, RunPhase, Target,
-    UpdateStatus,
-};
+use crate::{MemberPhase, MemberRecord, PayloadKind, RetainedState, Run, Target, UpdateStatus};
 
 /// The maximum number of deleted rollouts in [`PreviousStateOrigin::rollouts`], as set by the schema. A rollout is added to an
 /// existing list only if it was deleted before its agent reported.
@@ -53,7 +49,7 @@ fn retained_targets(run: &Run) -> BTreeSet<Target> {
 /// Returns the state to retain for a member, without its targets.
 fn state_to_retain(draft: &Draft<'_>, name: &str) -> Option<RetainedState> {
     let (header, run, record) = (&draft.state.header, draft.state.run()?, draft.state.members.get(name)?);
-    if !draft.state.is_updated(record) || matches!(record.phase, MemberPhase::RolledBack { .. }) {
+    if !draft.state.is_updated(record) {
         return None;
     }
     let mut origin = record.inherited.clone().unwrap_or(
@@ -71,32 +67,21 @@ fn state_to_retain(draft: &Draft<'_>, name: &str) -> Option<RetainedState> {
         binding_serial: draft.inputs.binding(name)?.serial,
         kind: PayloadKind::of(&run.payload.content),
         previous: record.previous.clone()?,
-        accepted_revision: header
-            .accepted_revision
-            .clone()
-            .filter(|accepted| *accepted != run.revision && record.run > header.settled_run),
         origin: origin.into_inner(),
     })
 }
 
-/// Takes over the retained states of a campaign's members, in all waves, so that a rollback includes them.
+/// Takes over the retained states of all planned members, so that a rollback includes them.
 ///
 /// A state that the rollout cannot use is deleted too, because the rollout is about to change the member.
-pub(super) fn inherit_previous_states(draft: &mut Draft<'_>, kind: CampaignKind) {
-    let Some(campaign) = draft.state.campaign(kind).filter(|_| !draft.inputs.claims.retained.is_empty()).cloned()
-    else {
-        return;
-    };
-    if campaign.run.is_finished() && campaign.run.phase != RunPhase::Succeeded {
+pub(super) fn inherit_previous_states(draft: &mut Draft<'_>) {
+    if draft.inputs.claims.retained.is_empty() {
         return;
     }
-    let retained = draft.inputs.claims.retained.for_targets(&targets_of(&campaign.run.payload));
-    let mut planned: BTreeSet<&String> = campaign.members.iter().collect();
-    if returns_to_retained_states(draft, &campaign, &retained)
-        && let Some(run) = draft.run_mut(kind)
-    {
-        run.reverts_inherited = true;
-    }
+    let Some(run) = draft.state.rolling_back_run().or(draft.state.live_runs().next_back()).cloned() else { return };
+    let retained = draft.inputs.claims.retained.for_targets(&targets_of(&run.payload));
+    let plan = std::sync::Arc::clone(&draft.state.plan);
+    let mut planned: BTreeSet<&String> = plan.iter().collect();
     let mut heirs = Vec::new();
     for (uid, members) in retained.newest_first() {
         // A member that is already part of this transaction may have no operation left.
@@ -106,8 +91,8 @@ pub(super) fn inherit_previous_states(draft: &mut Draft<'_>, kind: CampaignKind)
                 continue;
             }
             draft.push_command(Command::SetRetained { uid: uid.clone(), member: name.clone(), state: None });
-            if can_inherit(draft, &campaign.run, name, state) {
-                draft.update_record(kind, name, |record| inherit(record, &campaign.run, state));
+            if can_inherit(draft, &run, name, state) {
+                draft.update_record(run.id, name, |record| inherit(record, &run, state));
                 heirs.push(name.clone());
             }
         }
@@ -119,28 +104,6 @@ pub(super) fn inherit_previous_states(draft: &mut Draft<'_>, kind: CampaignKind)
         );
         draft.emit_event(EventKind::Normal, "PreviousStateInherited", &message);
     }
-}
-
-/// Returns whether a new rollout asks for the previous state of every member that it inherits. That is how a revert
-/// arrives from a tool that recreates objects instead of updating them.
-fn returns_to_retained_states(draft: &Draft<'_>, campaign: &Campaign, retained: &RetainedStates) -> bool {
-    let run = &campaign.run;
-    if !run.is_progressing() || !draft.state.members.is_empty() {
-        return false;
-    }
-    let rollouts = retained.newest_first();
-    let states = campaign.members.iter().filter_map(|name| {
-        let state = rollouts.iter().find_map(|(_, members)| members.get(name))?;
-        can_inherit(draft, run, name, state).then_some((name, state))
-    });
-    let is_previous = |(name, state): (&String, &RetainedState)| {
-        // A payload for other containers says nothing about the unfinished change.
-        let mut containers = run.payload.workload().into_iter().flat_map(|workload| workload.images.keys());
-        let covers_change = containers.any(|container| state.origin.containers.contains(container));
-        state.accepted_revision.as_ref() == Some(&run.revision)
-            || (covers_change && draft.inputs.runs_revision(run, name, &state.previous.images))
-    };
-    states.map(is_previous).reduce(|all, next| all && next).unwrap_or(false)
 }
 
 fn can_inherit(draft: &Draft<'_>, run: &Run, name: &str, state: &RetainedState) -> bool {
@@ -158,7 +121,8 @@ fn inherit(record: &mut MemberRecord, run: &Run, state: &RetainedState) {
     let objects: Vec<_> = manifests.chain(run.payload.fields().map(|fields| &fields.object)).cloned().collect();
     record.inherited =
         Some(PreviousStateOrigin { scopes: Scopes::from_objects(&objects), ..state.origin.clone() }.into());
-    record.previous = Some(state.previous.clone());
+    record.previous = Some(PreviousState { revision: None, ..state.previous.clone() });
+    record.converged_at = None;
     record.containers = state.origin.containers.iter().cloned().collect();
     record.updated = UpdateStatus::Yes;
 }
@@ -177,18 +141,24 @@ pub(super) fn verify_inherited(record: &mut MemberRecord, observed: &WorkloadObs
 
 /// Makes the live images the previous state of a member that refused to roll back to an inherited state, because its
 /// workload was changed in between. The rollback is assigned again and then changes nothing.
-pub(super) fn replace_outdated_previous(draft: &mut Draft<'_>, name: &str) {
-    let Some((assignment, report)) = rollback_report(name, draft.inputs) else { return };
-    let Some(observed) = report.workload.as_ref().filter(|_| report.outcome == ReportOutcome::PreviousChanged) else {
-        return;
+///
+/// Returns `false` if the transaction is full.
+pub(super) fn replace_outdated_previous(draft: &mut Draft<'_>, name: &str) -> bool {
+    let is_inherited =
+        draft.state.members.get(name).is_some_and(|one| one.phase.has_pending_rollback() && one.inherited.is_some());
+    let Some((assignment, report)) = rollback_report(name, draft.inputs)
+        .filter(|(_, report)| is_inherited && report.outcome == ReportOutcome::PreviousChanged)
+    else {
+        return true;
     };
     // The withdrawal must be the member's only assignment in this decision.
-    let is_withdrawing = draft.state.header.deleting && draft.state.rolling_back_run().is_none();
-    if is_withdrawing || !draft.reserve_or_postpone(name) {
-        return;
+    let is_withdrawing = draft.inputs.desired.is_deleted() && draft.state.rolling_back_run().is_none();
+    let Some(observed) = report.workload.as_ref().filter(|_| !is_withdrawing) else { return true };
+    if !draft.reserve_member(name) {
+        return false;
     }
     let since = draft.inputs.now;
-    let Some(record) = draft.record_mut(name) else { return };
+    let Some(record) = draft.record_mut(name) else { return true };
     let previous = PreviousState::from_observation(observed, &assignment.revision);
     (record.previous, record.inherited) = (Some(previous.clone()), None);
     if record.phase != MemberPhase::Deferred {
@@ -202,4 +172,5 @@ pub(super) fn replace_outdated_previous(draft: &mut Draft<'_>, name: &str) {
     };
     convert_to_rollback(&mut spec, record, &previous);
     draft.push_command(Command::Assign { member: name.to_owned(), spec: Box::new(spec) });
+    true
 }

@@ -1,33 +1,52 @@
-//! Recovery checks that run before all other phases: detect a restored hub, adopt runs after store loss, and hold a
-//! rollout that is missing from the hub.
+//! Makes the stored records fit for a decision: after a rebinding, a hub restore, a store loss, or the loss of the rollout's object.
 //!
-//! To adopt a run is to rebuild its records from the status on the hub and from the assignments that agents upload (see
-//! [`Recovery`]). The functions here change the [`Draft`], the decision under construction.
+//! To adopt a run is to rebuild its records from `status.checkpoint` and from the assignments that agents upload (see
+//! [`Recovery`]).
+
+use std::ops::ControlFlow;
 
 use crds::{Fence, RolloutAssignment};
 
 use super::draft::Draft;
-use super::{observe, rollback, verify};
-use crate::model::campaign::CampaignKind;
+use super::{deletion, release};
 use crate::model::decision::{Command, EventKind};
-use crate::planning::catch_up::catch_up_after_failure;
+use crate::recovery::checkpoint::Checkpoint;
 use crate::recovery::hub::missing_hold_end;
-use crate::recovery::{
-    AdoptedMember, add_to_catch_up, adopt_member, adopt_state, belongs_to_run, is_outdated, mark_started,
-    needs_adoption, update_counts,
-};
+use crate::recovery::{AdoptedMember, adopt_member, adopt_state, is_outdated, needs_adoption, recover_payloads};
 use crate::{Claim, Recovery, RunPhase, SeenSpec, Target, detect_hub_restore, is_missing};
+
+/// Returns `Break` if the decision must do nothing else.
+pub(super) fn recover_records(draft: &mut Draft<'_>) -> ControlFlow<()> {
+    if release::forget_rebound_members(draft) {
+        return ControlFlow::Break(());
+    }
+    // Nothing is adopted from a restored hub, and an object that is absent from it was not deleted.
+    if draft.inputs.hub.restored.is_some() {
+        return ControlFlow::Continue(());
+    }
+    if shows_hub_restore(draft) {
+        return ControlFlow::Break(());
+    }
+    record_seen_spec(draft);
+    if adopt_after_store_loss(draft) {
+        return ControlFlow::Break(());
+    }
+    if !hold_missing_rollout(draft) && draft.inputs.desired.is_deleted() {
+        deletion::begin_deletion(draft);
+    }
+    ControlFlow::Continue(())
+}
 
 /// Returns whether this rollout's object shows a restore that the controller has not recorded yet. An object that looks
 /// older proves nothing while the hub watch is stale, because the cache may be behind.
-pub(super) fn shows_hub_restore(draft: &Draft<'_>) -> bool {
+fn shows_hub_restore(draft: &Draft<'_>) -> bool {
     let inputs = draft.inputs;
     inputs.hub_fresh && detect_hub_restore(&draft.state.header, &inputs.desired, &inputs.hub).is_some()
 }
 
 /// Holds a rollout that is missing from the hub, until its hold expires or another rollout replaces it. Returns `true`
-/// if the rollout is on hold, in which case the decision does nothing else. Afterward, the rollout counts as deleted.
-pub(super) fn hold_missing_rollout(draft: &mut Draft<'_>) -> bool {
+/// if the rollout is on hold. Afterward, the rollout counts as deleted.
+fn hold_missing_rollout(draft: &mut Draft<'_>) -> bool {
     let inputs = draft.inputs;
     if !is_missing(&draft.state.header, &inputs.hub) {
         draft.state.header.missing_since = None;
@@ -45,17 +64,11 @@ pub(super) fn hold_missing_rollout(draft: &mut Draft<'_>) -> bool {
         draft.state.header.missing_since = None;
         return false;
     }
-    verify::check_members(draft);
-    // A rollback in progress finishes, as it does when a rollout is deleted.
-    if draft.state.rolling_back_run().is_some() {
-        observe::update_members(draft, CampaignKind::Latest);
-        rollback::advance_rollback(draft);
-    }
     true
 }
 
 /// Records the spec that this decision is based on.
-pub(super) fn record_seen_spec(draft: &mut Draft<'_>) {
+fn record_seen_spec(draft: &mut Draft<'_>) {
     let (hub, desired) = (&draft.inputs.hub, &draft.inputs.desired);
     let Some(spec) = hub.spec.as_ref().filter(|_| draft.inputs.hub_fresh) else { return };
     let seen = SeenSpec { generation: desired.generation(), spec: spec.clone(), accepted: hub.accepted };
@@ -68,12 +81,10 @@ pub(super) fn record_seen_spec(draft: &mut Draft<'_>) {
 /// Undoes a deletion after an operator accepted a restored hub on which the rollout exists again. Members that forgot
 /// the rollout are assigned again: the current step restarts or, after a successful run, they catch up.
 fn undo_deletion(draft: &mut Draft<'_>) {
-    (draft.state.header.deleting, draft.state.header.finalizer_released) = (false, false);
-    let Some(latest) = draft.state.latest.as_mut() else { return };
-    if latest.run.is_progressing() {
-        latest.run.phase = RunPhase::Updating;
-    } else {
-        latest.run.caught_up = latest.run.caught_up.max(latest.wave_end);
+    draft.state.header.deleting = false;
+    draft.state.header.finalizer_released = false;
+    if let Some(run) = draft.state.runs.last_mut().filter(|run| run.is_progressing()) {
+        run.phase = RunPhase::Updating;
     }
 }
 
@@ -81,22 +92,19 @@ fn undo_deletion(draft: &mut Draft<'_>) {
 /// new epoch (rule 42).
 ///
 /// Returns `true` if recovery is in progress, in which case the decision does nothing else and sets `has_more`.
-pub(super) fn adopt_after_store_loss(draft: &mut Draft<'_>) -> bool {
-    // Skip this in an incremental decision. Only reports have changed, which contain nothing to adopt, and the last
-    // full decision left no recovery work.
-    let Some(recovery) = draft.inputs.recovery.as_deref().filter(|_| draft.dirty_members.is_none()) else {
-        return false;
-    };
+fn adopt_after_store_loss(draft: &mut Draft<'_>) -> bool {
+    let Some(recovery) = draft.inputs.recovery.as_deref() else { return false };
     if needs_adoption(&draft.state, recovery) {
         draft.state = adopt_state(&draft.state, recovery, draft.inputs);
         emit_adopted_event(draft);
         draft.has_more = true;
     }
+    let checkpoint = std::cell::LazyCell::new(|| Checkpoint::decode(&recovery.status));
     for (name, assignment) in recovery.assignments.iter() {
         // A member without a `MemberCluster` has no agent to send an assignment to.
         if draft.inputs.has_agent(name) {
             draft.has_more = true;
-            adopt_upload(draft, name, assignment);
+            adopt_upload(draft, name, assignment, &checkpoint);
         }
     }
     for (name, assignment) in draft.inputs.assignments.iter() {
@@ -106,7 +114,18 @@ pub(super) fn adopt_after_store_loss(draft: &mut Draft<'_>) -> bool {
         }
     }
     if draft.has_more {
-        update_counts(&mut draft.state, draft.inputs);
+        // The records may show more failures than the checkpoint did.
+        let inputs = draft.inputs;
+        for id in draft.live_run_ids() {
+            draft.update_run(id, |run, state| {
+                run.count_members(&state.plan, state, inputs);
+                run.count_failures(state, inputs);
+            });
+        }
+    } else if !draft.state.header.unlocated.is_empty()
+        && draft.inputs.members.keys().all(|name| draft.inputs.has_uploaded(name) || !draft.inputs.is_selected(name))
+    {
+        draft.state.header.unlocated.clear();
     }
     draft.has_more
 }
@@ -117,7 +136,7 @@ fn emit_adopted_event(draft: &mut Draft<'_>) {
         || format!("run {}", header.runs_started),
         |run| format!("run {} (revision {})", run.number, run.revision.short()),
     );
-    let next_step = if header.hold.is_some() {
+    let next_step = if header.rebuilt_at.is_some() {
         "The run is on hold. Resume, abort or retry it to continue."
     } else {
         "The run had already finished."
@@ -127,41 +146,32 @@ fn emit_adopted_event(draft: &mut Draft<'_>) {
     draft.emit_event(EventKind::Warning, "Adopted", &message);
 }
 
-fn adopt_upload(draft: &mut Draft<'_>, name: &str, assignment: &RolloutAssignment) {
+fn adopt_upload(draft: &mut Draft<'_>, name: &str, assignment: &RolloutAssignment, checkpoint: &Checkpoint) {
     // Take the claim in the same transaction, or another rollout could take it before the missing claims are acquired.
     if !draft.reserve_member(name) {
         return;
     }
     draft.push_command(Command::DeleteUpload { member: name.to_owned() });
-    let accepted_run = catch_up_after_failure(&draft.state).map(|campaign| campaign.run);
-    let Some(AdoptedMember { mut record, assignment: reissued }) =
-        adopt_member(assignment, &draft.state, accepted_run.as_ref(), draft.inputs.now)
+    draft.take_departed(name);
+    recover_payloads(&mut draft.state, assignment);
+    let Some(AdoptedMember { record, assignment: mut reissued }) =
+        adopt_member(name, assignment, checkpoint, &draft.state, draft.inputs)
     else {
         return;
     };
-    let run = draft.state.run().filter(|run| run.number == record.run && !run.pipeline.stages.is_empty());
-    if let Some(run) = run.filter(|_| record.phase.is_assigned() || record.phase.is_rollback_assigned()) {
-        record.stage = Some(run.stage_at(draft.inputs.stage_of(run, name, None)).name.clone());
+    let spec = &assignment.spec;
+    let is_unaccepted = draft.state.accepted_revision() != Some(&spec.revision);
+    if spec.intent == crds::Intent::Apply && spec.rollout.run > draft.state.header.settled_run && is_unaccepted {
+        draft.state.header.add_unaccepted(&spec.revision);
     }
-    // The results of the analysis were lost with the store.
-    if let Some(run) = run.filter(|run| record.phase.is_assigned() && run.is_progressing()) {
-        record.verification = draft.inputs.new_verification(run, name, None);
-    }
-    let previous_record = draft.state.members.get(name).cloned();
     draft.set_record(name, record);
-    if draft.state.run().is_some_and(|run| belongs_to_run(&assignment.spec, run)) {
-        mark_started(&mut draft.state, name);
-    }
-    add_to_catch_up(&mut draft.state, name, assignment, previous_record.as_ref());
 
     // For manifests the objects are not known yet. Their claims are taken as usual, together with the payload.
     if let Some(workload) = &assignment.spec.workload {
         claim_target(draft, name, &Target::of_assigned(workload));
     }
-    if let Some(mut spec) = reissued {
-        spec.fence = Fence::default();
-        draft.push_command(Command::Assign { member: name.to_owned(), spec: Box::new(spec) });
-    }
+    reissued.fence = Fence::default();
+    draft.push_command(Command::Assign { member: name.to_owned(), spec: Box::new(reissued) });
 }
 
 /// Deletes a member's record and assignment that were restored from a store backup. The member's agent uploads the

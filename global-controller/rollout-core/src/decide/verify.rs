@@ -4,19 +4,16 @@
 use crds::Verdict;
 
 use super::draft::Draft;
-use super::{build_assignment, failures, late_rollback};
+use super::{build_assignment, judge, reject};
 use crate::analysis::GateEvaluation;
 use crate::analysis::required::{GRACE_MILLIS, Health, VerifiedMember, is_measured, verified_members, window_of};
 use crate::common::format;
-use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
+use crate::progress::category::progress_deadline;
 use crate::progress::reports::member_problem;
-use crate::progress::tally::progress_deadline;
-use crate::{
-    FailureCause, Inputs, MemberPhase, Millis, RolloutState, Run, RunFailure, RunPhase, Verification, VerificationPhase,
-};
+use crate::{Cause, Inputs, MemberPhase, Millis, RolloutState, Verification, VerificationPhase};
 
-/// Starts, passes and fails the analysis of each member. A verdict sets `has_more`.
+/// Starts, passes and fails the analysis of each member.
 pub(super) fn check_members(draft: &mut Draft<'_>) {
     sync_verifying(draft);
     if !draft.state.header.verifying || draft.has_more {
@@ -29,16 +26,14 @@ pub(super) fn check_members(draft: &mut Draft<'_>) {
     for member in verified_members(&state, inputs) {
         let result = member.evaluate(&state, inputs);
         let is_pending = member.record.is_unverified();
-        if draft.state.rolling_back_run().is_some() {
+        if draft.state.runs.iter().zip(&state.runs).any(|(run, before)| run.phase != before.phase) {
             break;
         } else if result.failure().is_some() {
             roll_back(draft, &member, result);
         } else if is_pending && may_pass && result.passes() {
             passed.extend(pass(draft, &member, &result).then_some((member.name, result.text)));
-        } else if member.policies.is_empty() || (is_pending && is_covered_by_others(&member, &state, inputs)) {
-            if may_pass && store(draft, member.name, None) {
-                (draft.has_more, draft.needs_replan) = (true, true);
-            }
+        } else if member.policies.is_empty() || (is_pending && is_covered_by_others(&member, inputs)) {
+            draft.needs_replan |= may_pass && store(draft, member.name, None);
         } else if state.header.deleting && inputs.is_undeliverable(&state, member.name, member.record) {
             cancel_update(draft, member.name);
         } else if let Some((_, cause)) = deadline(&member, &state, inputs).filter(|(at, _)| *at <= inputs.now) {
@@ -58,9 +53,11 @@ pub(super) fn check_members(draft: &mut Draft<'_>) {
     }
 }
 
-/// Recomputes `header.verifying`, which spares other rollouts a scan of their members.
+/// Recomputes `header.verifying`, which spares other rollouts a scan of their members. If it gets set, a pause or rollback window
+/// has just started, and the next decision measures members again.
 pub(super) fn sync_verifying(draft: &mut Draft<'_>) {
-    if draft.state.header.verifying || draft.dirty_members.is_none() || draft.has_phase_changed() {
+    let has_policy = draft.inputs.hub.policies.0.iter().any(|policy| policy.analysis.is_some());
+    if draft.state.header.verifying || !draft.is_incremental || has_policy {
         let state = &mut draft.state;
         let verifying = state.members.values().any(|record| is_measured(state, record));
         state.header.verifying = verifying;
@@ -90,24 +87,16 @@ fn next_phase(member: &VerifiedMember<'_>, inputs: &Inputs) -> Option<Verificati
 
 /// Rolls back one member whose update has not arrived, so that it never does. This is not a failure (rule 77).
 pub(super) fn cancel_update(draft: &mut Draft<'_>, name: &str) {
-    let Some(number) = draft.state.members.get(name).map(|record| record.run) else { return };
-    let kind = campaign_of(&draft.state, number);
-    let Some(run) = draft.run(kind).cloned() else { return };
+    let Some(id) = draft.state.members.get(name).map(|record| record.run) else { return };
     if draft.reserve_member(name) {
-        build_assignment::roll_back_or_defer(draft, kind, &run, name);
+        build_assignment::roll_back(draft, id, name);
+        draft.needs_replan = true;
         let message = format!("Canceled the pending update of cluster {name}, which the rollout no longer manages");
         draft.emit_event(EventKind::Normal, "UpdateCanceled", &message);
     }
 }
 
-/// Returns the campaign of the run with this number, or else the latest one.
-fn campaign_of(state: &RolloutState, number: i64) -> CampaignKind {
-    let is_catch_up = state.catch_up.as_ref().is_some_and(|catch_up| catch_up.run.number == number);
-    if is_catch_up { CampaignKind::CatchUp } else { CampaignKind::Latest }
-}
-
 fn pass(draft: &mut Draft<'_>, member: &VerifiedMember<'_>, result: &GateEvaluation) -> bool {
-    let number = member.verification.run;
     if !store(
         draft,
         member.name,
@@ -115,21 +104,18 @@ fn pass(draft: &mut Draft<'_>, member: &VerifiedMember<'_>, result: &GateEvaluat
     ) {
         return false;
     }
-    if let Some(run) = draft.run_mut(campaign_of(&draft.state, number)).filter(|run| run.number == number) {
+    if let Some(run) = draft.state.find_run_mut(member.verification.run) {
         run.gating.pass_evidence.clone_from(&result.text);
         run.gating.passed_policies.extend(member.policies.iter().map(|policy| policy.name.clone()));
     }
     // The step may now end, and a member that has left may be withdrawn.
-    (draft.has_more, draft.needs_replan) = (true, true);
+    draft.needs_replan = true;
     true
 }
 
 /// Returns whether a member has no pods, and others have passed its policies with the same content (rule 19).
-fn is_covered_by_others(member: &VerifiedMember<'_>, state: &RolloutState, inputs: &Inputs) -> bool {
-    let number = member.verification.run;
-    let run = state.campaign(campaign_of(state, number)).map(|campaign| &campaign.run);
-    let run =
-        run.filter(|run| run.number == number && run.payload.overrides.is_empty() && run.payload.substitute.is_empty());
+fn is_covered_by_others(member: &VerifiedMember<'_>, inputs: &Inputs) -> bool {
+    let run = member.run.filter(|run| run.payload.overrides.is_empty() && run.payload.substitute.is_empty());
     member.health(inputs) == Health::Idle
         && run.is_some_and(|run| member.policies.iter().all(|policy| run.gating.passed_policies.contains(&policy.name)))
 }
@@ -137,85 +123,59 @@ fn is_covered_by_others(member: &VerifiedMember<'_>, state: &RolloutState, input
 /// Returns when and why a member that has not passed rolls back without a failed measurement.
 fn deadline(member: &VerifiedMember<'_>, state: &RolloutState, inputs: &Inputs) -> Option<(Millis, &'static str)> {
     let VerifiedMember { name, record, .. } = member;
-    let run = &state.campaign(campaign_of(state, record.run)).filter(|_| record.is_unverified())?.run;
-    if member.run.is_none() {
-        return Some((0, "runs a revision that left the history before it passed"));
+    if !record.is_unverified() {
+        return None;
     }
+    let Some(run) = member.run else {
+        return Some((0, "runs a revision that too many later ones displaced before it passed"));
+    };
     if state.header.deleting {
         // Without the object, another rollout can take the name, and with it the member's assignment and reports.
         let at = if inputs.hub.spec.is_some() { member.deletion_deadline() } else { 0 };
         return Some((at, "has not passed, and the rollout is deleted"));
     }
-    // In automatic mode, a member of the current run fails as usual (rule 28).
+    // In automatic mode, a member of a live run fails as usual (rule 28).
+    let is_judged = record.run == run.id && run.evaluates_members();
     let at = match record.phase {
-        _ if record.run == run.number && run.strategy.failure_rules.mode == crds::RollbackMode::Automatic => {
-            return None;
-        }
+        _ if is_judged && run.rules.mode == crds::RollbackMode::Automatic => return None,
         _ if !inputs.is_reachable(name) || member.health(inputs) != Health::Unhealthy => return None,
-        _ if record.run == run.number => progress_deadline(run, name, record, inputs)?,
+        _ if is_judged => progress_deadline(run, name, record, inputs)?,
         // The record of a superseded run is no longer updated, so only the verification knows when the update started.
         MemberPhase::Applying { .. }
             if !record.awaits_pod_deletion
                 && matches!(member.verification.phase, VerificationPhase::Started | VerificationPhase::Unready) =>
         {
-            member.verification.since + run.strategy.failure_rules.deadline_millis()
+            member.verification.since + run.rules.deadline_millis()
         }
         _ => return None,
     };
     Some((at, "was not healthy by its deadline"))
 }
 
-/// Rolls back the fleet, or only the member if it was catching up to an accepted revision.
+/// Rejects the revision, or fails only the member if it was catching up to an accepted one. `spec.rollback` does not apply.
 fn roll_back(draft: &mut Draft<'_>, member: &VerifiedMember<'_>, result: GateEvaluation) {
     let message = format::truncate_middle(&result.text, format::MAX_MESSAGE_CHARS / 2);
-    let failure =
-        RunFailure { cause: FailureCause::Gate, evidence: Some(result.evidence), message, ..RunFailure::default() };
-    let is_unsettled = |run: &Run| (!run.is_finished() || run.phase == RunPhase::Halted) && !run.restoring;
-    let kind = campaign_of(&draft.state, member.record.run);
+    let cause = Cause::Analysis(result.evidence);
+    let Verification { run: id, revision, .. } = member.verification;
+    draft.needs_replan = true;
     if window_of(&draft.state, member.record).is_some() {
-        late_rollback::roll_back_last_success(draft, &result.text, failure);
-    } else if kind == CampaignKind::Latest && draft.state.run().is_some_and(is_unsettled) {
-        roll_back_latest_run(draft, member.verification, failure);
-    } else if let Some(run) = draft.run(kind).cloned() {
-        let problem = member_problem(member.name, draft.inputs.report(member.name).map(|(_, report)| report));
-        failures::fail_member(draft, kind, &run, &problem, &format!("failed {}", failure.message));
-        if let Some(run) = draft.run_mut(kind) {
-            run.gating.policy_failure = Some(failure.message);
+        reject::reject_accepted(draft, *id, cause, &message);
+        return;
+    }
+    let is_unproven = draft.state.header.is_untrusted(revision);
+    match member.run {
+        Some(run) if is_unproven || run.judges_health(member.record) => {
+            let effect = reject::reject(draft, *id, cause, &message);
+            let headline = format!("Revision {} of run {} failed {message}", revision.short(), run.number);
+            draft.emit_event(EventKind::Warning, "RollbackStarted", &format!("{headline}. {effect}"));
+        }
+        None if is_unproven => reject::quarantine(draft, revision),
+        _ => {
+            let problem = member_problem(member.name, draft.inputs.report(member.name).map(|(_, report)| report));
+            judge::fail_member(draft, *id, &problem, &format!("failed {message}"));
+            draft.update_run(*id, |run, _| run.gating.policy_failure = Some(message));
         }
     }
-    (draft.has_more, draft.needs_replan) = (true, true);
-}
-
-/// Rolls back all updated members. If the failed revision was superseded, the newer one starts again afterward.
-fn roll_back_latest_run(draft: &mut Draft<'_>, failed: &Verification, failure: RunFailure) {
-    let is_own = draft.state.run().is_some_and(|run| run.number == failed.run);
-    if is_own || draft.state.header.accepted_revision.as_ref() != Some(&failed.revision) {
-        failures::quarantine(draft, failed.revision.clone());
-    }
-    let message = format!(
-        "Revision {} of run {} failed {}. All updated clusters are being rolled back, regardless of spec.rollback.",
-        failed.revision.short(),
-        failed.run,
-        failure.message
-    );
-    draft.emit_event(EventKind::Warning, "RollbackStarted", &message);
-    let RolloutState { header, latest: Some(latest), catch_up, .. } = &mut draft.state else { return };
-    let run = &mut latest.run;
-    (run.phase, run.finished_at, run.retry, *catch_up) = (RunPhase::RollingBack, None, false, None);
-    run.failure = RunFailure { reverted: !header.quarantine.contains(&run.revision), ..failure };
-}
-
-/// Returns whether the run's next step or catch-up wave waits for the analysis of a reachable member.
-pub(super) fn holds(draft: &Draft<'_>, run: &Run) -> bool {
-    let Draft { state, inputs, .. } = draft;
-    state.header.verifying
-        && state.members.iter().any(|(name, record)| {
-            record.is_unverified()
-                && record.verification.as_ref().is_some_and(|verification| verification.run == run.number)
-                && !record.phase.is_pending()
-                && inputs.is_reachable(name)
-                && !(run.is_progressing() && run.skips_pauses_in(inputs.stage_of(run, name, Some(record))))
-        })
 }
 
 /// Restarts the analysis of the members whose Job has ended without evidence, and returns their names.

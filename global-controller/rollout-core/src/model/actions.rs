@@ -13,8 +13,7 @@ use crate::common::format::{MAX_MESSAGE_CHARS, truncate_middle};
 const MAX_HANDLED: usize = 64;
 
 /// A `RolloutAction` on the hub.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ActionInfo {
     /// The action's `metadata.uid`.
     pub uid: String,

@@ -14,7 +14,7 @@ pub(crate) const MAX_RUN_ACTIONS: usize = 4;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Provenance {
-    /// The user who set the payload in this generation, or else its field managers.
+    /// The user who set the payload in this generation, if admission verified the name.
     pub author: Author,
     /// The annotation `kubernetes.io/change-cause`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -121,20 +121,6 @@ impl ClaimTable {
             self.0.insert(member.to_owned(), claims.clone());
         }
     }
-
-    /// Returns the members whose claims differ in `next`, with their new claims, which may be empty.
-    pub(crate) fn diff_to(&self, next: &Self) -> Self {
-        let none = std::cell::LazyCell::new(|| std::iter::empty().collect::<MemberClaims>());
-        let changes = next.changes_since(self);
-        changes.map(|(member, _, claims)| (member.clone(), claims.cloned().unwrap_or_else(|| none.clone()))).collect()
-    }
-
-    /// Applies the result of [`Self::diff_to`].
-    pub(crate) fn apply_diff(&mut self, diff: &Self) {
-        for (member, claims) in diff.iter() {
-            self.set(member, claims);
-        }
-    }
 }
 
 impl Deref for ClaimTable {
@@ -154,15 +140,5 @@ impl FromIterator<(String, MemberClaims)> for ClaimTable {
 impl Serialize for ClaimTable {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(self.groups().into_iter().map(|(claims, members)| (&**claims, members)))
-    }
-}
-
-impl<'de> Deserialize<'de> for ClaimTable {
-    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let groups = Vec::<(BTreeMap<Target, Claim>, Vec<String>)>::deserialize(deserializer)?;
-        let entries = groups.into_iter().flat_map(|(claims, members)| {
-            members.into_iter().zip(std::iter::repeat(claims.into_iter().collect::<MemberClaims>()))
-        });
-        Ok(entries.collect())
     }
 }

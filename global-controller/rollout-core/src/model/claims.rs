@@ -5,13 +5,12 @@
 //! that has not started takes all of its claims or none, which prevents deadlock.
 
 use crds::Content;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::{Claim, ClaimTable, RetainedStates, Rollout, Target};
 
 /// The claims that a decision about one rollout depends on.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Claims {
     /// All claims that the rollout holds, and all claims of other rollouts on its targets. A claim that names the same
     /// object on the hub differently is listed under this rollout's member and target.
@@ -19,7 +18,6 @@ pub struct Claims {
     /// The claims that older, unstarted rollouts are about to take. Set only for a rollout that has not started.
     pub reserved: ClaimTable,
     /// The previous states that deleted rollouts left on the rollout's targets. They pass to the holder of the claim.
-    #[serde(default, skip_serializing_if = "RetainedStates::is_empty")]
     pub retained: RetainedStates,
 }
 

@@ -1,13 +1,14 @@
 //! The output of a decision: the next state, the commands that produce it, and Events.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use crds::RolloutAssignmentSpec;
+use crds::{Fence, RolloutAssignmentSpec};
 use serde::Serialize;
 
-use crate::{Claim, ClaimTable, Millis, RetainedState, RolloutState, Target};
+use crate::{Claim, ClaimTable, Inputs, Millis, RetainedState, RolloutState, Target};
 
-/// An [`Inputs::batch_size`](crate::Inputs::batch_size) whose decisions fit in one transaction of any store backend.
+/// An [`Inputs::batch_size`] whose decisions fit in one transaction of any store backend.
 pub const MIN_BATCH_SIZE: usize = 30;
 
 /// The next state and the commands that produce it.
@@ -126,4 +127,33 @@ pub enum EventKind {
     Normal,
     /// The Event needs attention.
     Warning,
+}
+
+impl Inputs {
+    /// Applies the input changes that result from committing `commands`. New assignments get `fence` as their
+    /// assignment fence.
+    pub fn apply_commands(&mut self, commands: &[Command], fence: Fence) {
+        for command in commands {
+            match command {
+                Command::Assign { member, spec } => {
+                    self.assignments.insert(member.clone(), RolloutAssignmentSpec { fence, ..(**spec).clone() });
+                }
+                Command::Forget { member } => {
+                    self.assignments.remove(member);
+                    self.reports.remove(member);
+                }
+                Command::Claim { members, targets, claim } => self.claims.held.claim(members, targets, claim),
+                Command::Release { members, targets } => self.claims.held.release(members, targets),
+                Command::SetRetained { uid, member, state } => {
+                    self.claims.retained.set(uid, member, state.as_deref().cloned());
+                }
+                Command::DeleteUpload { member } => {
+                    if let Some(recovery) = &mut self.recovery {
+                        Arc::make_mut(recovery).assignments.remove(member);
+                    }
+                }
+                Command::EmitEvent { .. } | Command::AcceptHub | Command::ReleaseFinalizer => {}
+            }
+        }
+    }
 }

@@ -8,8 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::Millis;
 
 /// The state of the rollouts in `dependsOn`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Dependencies {
     /// The dependencies that exist on the hub and are not being deleted, by name.
     pub rollouts: BTreeMap<String, DependencyInfo>,
@@ -45,12 +44,6 @@ pub struct Prerequisites {
     pub not_before: Millis,
     /// The dependencies by name. Each has a revision.
     pub rollouts: BTreeMap<String, DependencyInfo>,
-}
-
-impl Dependencies {
-    pub(crate) fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
 }
 
 impl DependencyInfo {

@@ -1,6 +1,6 @@
 //! The failure limits of a rollout or a shared strategy.
 
-use crds::{FailureTolerance, IntOrPercent, RollbackMode, RollbackScope};
+use crds::{IntOrPercent, RollbackMode};
 use serde::{Deserialize, Serialize};
 
 /// What counts as a failure, how many failures are tolerated, and how they are handled.
@@ -17,17 +17,11 @@ pub struct FailureRules {
     /// The seconds for which a member must be continuously healthy to count as healthy. Less than the deadline.
     #[serde(default)]
     pub min_ready_seconds: i64,
-    /// With `Strict`, the number of updating members is limited to the remaining failure budget plus one.
-    #[serde(default)]
-    pub tolerance: FailureTolerance,
     /// The number of members that may be unreachable without putting the run on hold.
     #[serde(default = "zero_members")]
     pub max_unreachable: IntOrPercent,
     /// Whether failed members are rolled back automatically or manually.
     pub mode: RollbackMode,
-    /// Which members roll back when the run fails.
-    #[serde(default)]
-    pub scope: RollbackScope,
     /// The maximum number of members rolling back at once.
     pub rollback_concurrency: IntOrPercent,
 }
@@ -39,10 +33,8 @@ impl Default for FailureRules {
             progress_deadline_seconds: 600,
             unhealthy_grace_period_seconds: default_grace_period(),
             min_ready_seconds: 5,
-            tolerance: FailureTolerance::Soft,
             max_unreachable: zero_members(),
             mode: RollbackMode::Automatic,
-            scope: RollbackScope::Fleet,
             rollback_concurrency: IntOrPercent::Percent(100),
         }
     }
@@ -60,18 +52,12 @@ fn zero_members() -> IntOrPercent {
 impl FailureRules {
     /// Returns these limits of a strategy with the `spec.rollback` of `other`.
     pub(crate) fn with_rollback_of(self, other: Self) -> Self {
-        Self { mode: other.mode, scope: other.scope, rollback_concurrency: other.rollback_concurrency, ..self }
+        Self { mode: other.mode, rollback_concurrency: other.rollback_concurrency, ..self }
     }
 
     /// Returns the progress deadline in milliseconds.
     pub(crate) fn deadline_millis(&self) -> i64 {
         self.progress_deadline_seconds * 1000
-    }
-
-    /// Returns the seconds after which an unhealthy member's agent rolls back on its own, mirroring the controller.
-    /// `None` with manual rollback.
-    pub(crate) fn rollback_after(&self) -> Option<i64> {
-        (self.mode == RollbackMode::Automatic).then_some(self.progress_deadline_seconds)
     }
 
     /// Returns how long a member must be healthy to count as healthy, in milliseconds.

@@ -90,11 +90,4 @@ impl History {
             self.payloads.insert(revision.clone(), payload.with_if_missing(IfMissing::default()));
         }
     }
-
-    /// Returns the last successful run of this revision, if the history has one.
-    pub fn last_success(&self, revision: &Revision) -> Option<&RunHistoryEntry> {
-        let is_success =
-            |entry: &&RunHistoryEntry| entry.outcome == Some(RunOutcome::Succeeded) && entry.revision == *revision;
-        self.runs.iter().rev().find(is_success)
-    }
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use crds::{HookEvent, Manifest};
-use serde::{Deserialize, Serialize};
 
 use crate::common::format;
 
@@ -12,7 +11,7 @@ const MAX_NAME_CHARS: usize = 253;
 const SEMANTICS_NOTE: &str = "upgrade hooks run on clusters where the objects exist, even if no object changes, and install hooks elsewhere; a rollback or a drift repair runs no hook and undoes none";
 
 /// The hooks of a payload by display name, such as "Job shop/migrate".
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HookSummary {
     /// The hooks that members never receive.
     excluded: Vec<String>,
@@ -32,10 +31,6 @@ impl HookSummary {
                 hooks.insert(hooks.partition_point(|(weight, _)| *weight <= hook.weight), (hook.weight, name()));
             }
         }
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.excluded.is_empty() && self.by_event.is_empty()
     }
 
     /// Returns a lowercase sentence that lists up to `max_names` excluded hooks, or `None` if there are none.

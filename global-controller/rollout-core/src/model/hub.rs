@@ -9,43 +9,33 @@ use crate::common::format;
 use crate::{Dependencies, Map, Millis, Policies, Problem, ProblemScope};
 
 /// The state of the hub, other than the rollout object.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HubInfo {
     /// The hash of the rollout's spec, or `None` if the object no longer exists.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spec: Option<SpecHash>,
     /// What the rollout's metadata says about the origin of its payload, or `None` if the object no longer exists.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub provenance: Option<crate::Provenance>,
     /// Whether the removal of the object's finalizer was observed, regardless of who removed it.
     pub finalizer_removed: bool,
     /// Whether the object no longer exists, and another rollout has its name or changes one of its objects.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub replaced: bool,
     /// The number of times that an operator has accepted a restored hub. Each acceptance invalidates earlier
     /// observations.
     pub accepted: u64,
     /// The detected hub restore, until an operator accepts it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<HubRestore>,
     /// The scopes that the rollout changes, according to its spec.
-    #[serde(default)]
     pub scopes: Scopes,
     /// The member that represents the hub, if the rollout's objects are on the hub. Its agent acts for all members.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member: Option<HubMember>,
     /// The state of the rollouts in `dependsOn`.
-    #[serde(default, skip_serializing_if = "Dependencies::is_empty")]
     pub dependencies: Dependencies,
     /// The policies that can apply to the rollout.
-    #[serde(default, skip_serializing_if = "Policies::is_empty")]
     pub policies: Policies,
 }
 
 /// The member that represents the hub itself.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HubMember {
     /// The name of its `MemberCluster`.
     pub name: String,
@@ -54,8 +44,7 @@ pub struct HubMember {
 }
 
 /// A detected restore of the hub from an older backup.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HubRestore {
     /// The time at which the restore was detected.
     pub since: Millis,
@@ -86,18 +75,15 @@ pub struct SeenSpec {
 }
 
 /// The state of one member.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberInfo {
     /// The labels of the `MemberCluster`.
     pub labels: BTreeMap<String, String>,
     /// The annotations of the `MemberCluster` that `spec.substitute` can refer to.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
     /// The state of the connection to the member's agent.
     pub reachable: Reachability,
     /// Whether the member is cordoned, which excludes it from new waves.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cordoned: bool,
     /// Whether the store knows the member's assignments. False only after a store loss or rewind, until the member
     /// uploads them.
@@ -106,19 +92,16 @@ pub struct MemberInfo {
     /// one.
     pub api_level: i32,
     /// The error that blocks the member's agent. It appears in messages and affects no decision.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
     /// The cluster that the member is bound to.
-    #[serde(default, skip_serializing_if = "crds::Binding::is_unset")]
     pub binding: crds::Binding,
     /// The explanation and the next step, if the member's agent reaches another cluster or the cluster of another member
     /// (rule 53). The member is then unreachable.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mismatch: Option<String>,
 }
 
 /// The state of the connection to a member's agent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reachability {
     /// The agent sent a heartbeat recently.
     Reachable,

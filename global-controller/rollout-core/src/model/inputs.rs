@@ -1,10 +1,9 @@
-//! The inputs of a decision other than the rollout's own state, as one recordable value.
+//! The inputs of a decision other than the rollout's own state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crds::{ClusterScopeRolloutStatus, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus};
-use serde::{Deserialize, Serialize};
 
 use super::hub::{MemberInfo, Reachability};
 use crate::{
@@ -17,8 +16,7 @@ use crate::{
 /// Cloning is cheap regardless of fleet size. The driver must build the inputs from complete lists only: an empty
 /// `members` means that the hub has no members, and all assignments are then forgotten. `assignments` must be at least
 /// as recent as the state.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Inputs {
     /// The time of the decision.
     pub now: Millis,
@@ -55,13 +53,11 @@ pub struct Inputs {
     pub hub: HubInfo,
     /// The data from which runs are rebuilt if the store was lost or rewound. Always set for a store that started
     /// empty.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<Arc<Recovery>>,
 }
 
 /// The rollout object on the hub.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", tag = "is")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DesiredState {
     /// The object exists and is valid.
     Present {
@@ -86,8 +82,7 @@ pub enum DesiredState {
 }
 
 /// The data from which runs are rebuilt (adopted) after the store was lost or rewound (rule 42).
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Recovery {
     /// The epoch of the store. Records from an earlier epoch are adopted before anything else is decided.
     pub epoch: i64,
@@ -191,11 +186,17 @@ impl Inputs {
         if run.stages.len() <= 1 {
             return 0;
         }
-        let assigned_in = record.and_then(|record| record.in_run(run.number)?.stage.as_ref());
-        assigned_in.and_then(|name| run.stages.iter().position(|stage| stage.name == *name)).unwrap_or_else(|| {
-            let removed = run.stages.len().saturating_sub(run.pipeline.stages.len().max(1));
-            removed + run.pipeline.position_of(member, self.labels_of(member))
-        })
+        let updated = record.filter(|record| record.run == run.id && !record.phase.is_unassigned());
+        let assigned_in = updated.and_then(|record| record.stage.as_ref());
+        let index = assigned_in.and_then(|name| run.stages.iter().position(|stage| stage.name == *name));
+        index.unwrap_or_else(|| run.pipeline.position_of(member, self.labels_of(member)))
+    }
+
+    /// Returns whether the rollout selects a member. A spec that cannot be read may select any, and a deleted one none.
+    pub(crate) fn is_selected(&self, member: &str) -> bool {
+        let Some(rollout) = self.desired.rollout() else { return !self.desired.is_deleted() };
+        rollout.targets.iter().any(|target| target == member)
+            || rollout.selector.as_ref().is_some_and(|selector| selector.selects(member, self.labels_of(member)))
     }
 
     /// Returns a member's labels, which are empty if it has no `MemberCluster`.

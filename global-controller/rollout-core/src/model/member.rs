@@ -1,6 +1,6 @@
 //! The persisted state of one member in a rollout.
 //!
-//! Starting a run does not rewrite these records. Each record carries the number of the run that it refers to, and a
+//! Starting a run does not rewrite these records. Each record carries the ID of the run that it refers to, and a
 //! record from another run counts as [`MemberPhase::Planned`].
 
 use std::collections::BTreeSet;
@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use crds::{CopyOnWrite, OnDeadline, OnDrift, PreviousState, PreviousStateOrigin, Revision, RolloutAssignmentSpec};
 use serde::{Deserialize, Serialize};
 
-use crate::{Millis, OnConflict, Stability, Verification, VerificationPhase};
+use crate::{Millis, OnConflict, RunId, Stability, Verification, VerificationPhase};
 
 /// The persisted state of one member in a rollout.
 // The flags are independent observations.
@@ -16,26 +16,30 @@ use crate::{Millis, OnConflict, Stability, Verification, VerificationPhase};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MemberRecord {
-    /// The number of the run that `phase` refers to.
-    pub run: i64,
+    /// The run that `phase` refers to.
+    pub run: RunId,
     /// The member's phase in that run.
     pub phase: MemberPhase,
     /// The stage in which the member was assigned that run's revision. Later label changes do not move it (rule 55).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stage: Option<String>,
-    /// The member's record from the last successful run, while a later run has only observed the member. A rollback of
-    /// the successful run needs its previous state (rule 57).
+    /// The revision that the member was last assigned or has rolled back to. `None` if it has none of this rollout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub settled: Option<Box<Self>>,
-    /// The member's state before its first update since the rollout last succeeded or was rolled back. A superseding
-    /// run never overwrites it.
+    pub revision: Option<Revision>,
+    /// The revision that the member may still have until it is healthy at `revision`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outgoing_revision: Option<Revision>,
+    /// The time at which the member first became healthy at `revision`, or finished rolling back to it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub converged_at: Option<Millis>,
+    /// The state that a rollback restores. Only an update replaces it, and only if the one before was final.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<PreviousState>,
     /// Set if `previous` is inherited from a deleted rollout, until the agent has applied this rollout's revision. Until
     /// then, `previous` is valid only while the member still runs what the deleted rollout applied (rule 51).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inherited: Option<CopyOnWrite<PreviousStateOrigin>>,
-    /// Whether anything was applied since `previous` was observed.
+    /// Whether the next update keeps `previous`.
     pub updated: UpdateStatus,
     /// Whether a revision has been healthy on the member since it last ran `previous`, in this run or a superseded one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -52,10 +56,10 @@ pub struct MemberRecord {
     /// The member's disruptions and pod failures since it first became healthy in the run.
     #[serde(default, skip_serializing_if = "Stability::is_empty")]
     pub stability: Stability,
-    /// The number of the run in which the member last failed, or 0. The member does not receive that run's revision
+    /// The run in which the member last failed, or 0. The member does not receive that run's revision
     /// again, even if it leaves and rejoins.
     #[serde(default)]
-    pub failed_in: i64,
+    pub failed_in: RunId,
     /// The policy of the member's assignment.
     #[serde(default)]
     pub policy: AssignmentPolicy,
@@ -70,16 +74,9 @@ pub struct MemberRecord {
     /// evidence (rule 19).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub idle: bool,
-    /// The last revision at which the member was healthy and from which it has not rolled back, regardless of what it
-    /// runs now.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub healthy_revision: Option<Revision>,
-    /// The revision at which the member was healthy before `healthy_revision`. A rollback restores it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub previous_healthy_revision: Option<Revision>,
-    /// The content hash of the accepted revision at which the member was healthy before a later run observed it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub accepted_hash: Option<String>,
+    /// The content hashes of the last two accepted revisions at which the member was healthy, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub accepted_hashes: CopyOnWrite<Vec<String>>,
     /// Whether the agent last reported an unrepaired change by another field manager.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub drifted: bool,
@@ -128,10 +125,10 @@ pub enum Outage {
     },
 }
 
-/// Whether the rollout has changed a member since the rollout last succeeded or was rolled back.
+/// Whether the rollout has changed a member since it last observed it in a final state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UpdateStatus {
-    /// The member is certainly unchanged, so a newer observation replaces `previous`.
+    /// The member is certainly unchanged, so its next update replaces `previous`.
     #[default]
     No,
     /// The first `Apply` was assigned, and the agent may still report that it applied nothing.
@@ -189,14 +186,14 @@ fn is_zero(time: &Millis) -> bool {
 
 impl MemberRecord {
     /// Creates the record of a member that has never had an assignment.
-    pub fn new(run: i64) -> Self {
+    pub fn new(run: RunId) -> Self {
         Self { run, ..Self::default() }
     }
 
     /// Returns whether the member was assigned `Apply` in some run and never reported healthy in it, or has yet to pass
     /// the analysis of a policy.
     pub(crate) fn is_unproven(&self) -> bool {
-        self.updated != UpdateStatus::No && (matches!(self.phase, MemberPhase::Applying { .. }) || self.is_unverified())
+        self.updated != UpdateStatus::No && (self.converged_at.is_none() || self.is_unverified())
     }
 
     /// Returns whether the member has an update that has yet to pass the analysis of a policy.
@@ -204,9 +201,30 @@ impl MemberRecord {
         self.verification.as_ref().is_some_and(|verification| verification.phase != VerificationPhase::Passed)
     }
 
-    /// Returns the member's record for run `number`, if it has one.
-    pub(crate) fn in_run(&self, number: i64) -> Option<&Self> {
-        [Some(self), self.settled.as_deref()].into_iter().flatten().find(|record| record.run == number)
+    /// Returns the revisions that the member may have, the older one first.
+    pub(crate) fn revisions(&self) -> impl Iterator<Item = &Revision> {
+        self.outgoing_revision.iter().chain(&self.revision)
+    }
+
+    /// Returns whether restoring the previous state would leave the member at the revision that it has.
+    pub(crate) fn is_at_previous(&self) -> bool {
+        self.previous.as_ref().is_some_and(|previous| previous.revision == self.revision)
+            && self.outgoing_revision.is_none()
+            && self.inherited.is_none()
+    }
+
+    /// Returns the revision that the member has after its rollback because someone had applied it by hand.
+    pub(crate) fn restored_match(&self) -> Option<&Revision> {
+        if self.is_at_previous() { self.previous.as_ref()?.matched_revision.as_ref() } else { None }
+    }
+
+    /// Records that the member runs its previous state.
+    pub(crate) fn return_to_previous(&mut self, now: Millis) {
+        self.revision = self.previous.as_ref().and_then(|previous| previous.revision.clone());
+        self.outgoing_revision = None;
+        self.converged_at = Some(now);
+        self.replaced_previous = false;
+        self.inherited = None;
     }
 
     /// Discards the previous state, so that the next observation becomes the rollback target.
@@ -217,27 +235,12 @@ impl MemberRecord {
         self.verification.take_if(|verification| verification.phase != VerificationPhase::Passed);
     }
 
-    /// Makes the record refer to run `number`. `settled_run` is the last run that succeeded or was rolled back.
-    ///
-    /// If the record's run is not later than `settled_run`, its previous state is discarded, so that the member's
-    /// current state becomes the new rollback target. The old target is kept if the record's run is later, if the
-    /// member has a pending rollback, or if the member was never healthy after its last `Apply`.
-    pub(crate) fn enter_run(&mut self, number: i64, settled_run: i64) {
-        if self.run == number {
+    /// Makes the record refer to another run.
+    pub(crate) fn enter_run(&mut self, id: RunId) {
+        if self.run == id {
             return;
         }
-        if let Some(settled) = self.settled.take_if(|settled| settled.run > settled_run) {
-            // The successful run is being rolled back.
-            *self = Self { drifted: self.drifted, ..*settled };
-        } else if self.run <= settled_run && !self.phase.has_pending_rollback() && !self.is_unproven() {
-            if self.phase.is_assigned() {
-                self.settled = Some(Box::new(Self { settled: None, ..self.clone() }));
-            }
-            self.forget_previous();
-        } else if self.updated == UpdateStatus::Maybe {
-            self.updated = UpdateStatus::Yes;
-        }
-        self.run = number;
+        self.run = id;
         self.phase = MemberPhase::Planned;
         self.stage = None;
         self.ready_since = None;
@@ -273,6 +276,11 @@ impl MemberPhase {
         }
     }
 
+    /// Returns whether the member was assigned neither the revision nor a rollback.
+    pub(crate) fn is_unassigned(self) -> bool {
+        !self.is_assigned() && !self.is_rollback_assigned()
+    }
+
     /// Returns whether the member was assigned a rollback and has not finished it.
     pub fn has_pending_rollback(self) -> bool {
         matches!(self, Self::RollingBack { .. } | Self::Deferred)
@@ -296,19 +304,5 @@ impl AssignmentPolicy {
             Some(seconds) => (spec.on_deadline, spec.deadline_seconds) = (OnDeadline::Rollback, seconds),
             None => spec.on_deadline = OnDeadline::Hold,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn rule_57_reopened_record_keeps_the_latest_drift_observation() {
-        let mut record = MemberRecord { phase: MemberPhase::Healthy { since: 0 }, ..MemberRecord::new(1) };
-        record.enter_run(2, 1);
-        record.drifted = true;
-        record.enter_run(3, 0);
-        assert!(record.drifted && record.settled.is_none());
     }
 }

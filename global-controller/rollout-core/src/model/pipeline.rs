@@ -11,6 +11,9 @@ use crate::{Analysis, Resolution};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Pipeline {
+    /// The hash of the stages, steps, order and analysis as the rollout states them. It covers neither the limits nor the
+    /// content of what the rollout references. Empty for a run whose pipeline was lost with the store.
+    pub hash: String,
     /// The 1 to 17 stages. The last one has all remaining members: it is `canary`, or the implicit last stage.
     pub stages: Vec<Stage>,
     /// The priority and failure domains that determine the update order within a stage.
@@ -89,9 +92,27 @@ impl Pipeline {
         self.stages.iter().find(|stage| stage.name == name)
     }
 
-    /// Returns the analysis for the members of a stage.
-    pub(crate) fn analysis_of(&self, stage: &str) -> Option<&Analysis> {
-        self.stage(stage).and_then(|stage| stage.analysis.as_ref()).or(self.analysis.as_ref())
+    /// Returns the stage with this index, or an empty one if there is none.
+    pub(crate) fn stage_at(&self, index: usize) -> &Stage {
+        static NONE: Stage = Stage::of_name(String::new());
+        self.stages.get(index).unwrap_or(&NONE)
+    }
+
+    /// Returns the analysis for the members of the stage with this index.
+    pub(crate) fn analysis_of(&self, index: usize) -> Option<&Analysis> {
+        self.stage_at(index).analysis.as_ref().or(self.analysis.as_ref())
+    }
+
+    /// Returns the index of the stage in `other` that asks the same of a revision as the stage with this index, whatever its name.
+    pub(crate) fn find_same_stage(&self, index: usize, other: &Self) -> Option<usize> {
+        let stage = self.stage_at(index);
+        other.stages.iter().enumerate().position(|(other_index, candidate)| {
+            candidate.targets == stage.targets
+                && candidate.selector == stage.selector
+                && candidate.soak_seconds == stage.soak_seconds
+                && candidate.own_steps().eq(stage.own_steps())
+                && other.analysis_of(other_index) == self.analysis_of(index)
+        })
     }
 
     /// Returns every analysis in the spec and each of its templates, with the path of its field.
@@ -105,24 +126,10 @@ impl Pipeline {
         })
     }
 
-    /// Returns a copy that has the analysis of `previous` in place of each unresolved one, and keeps its pinned templates.
-    pub(crate) fn with_analysis_of(&self, previous: &Self) -> Self {
-        let mut pipeline = self.clone();
-        let of_stages =
-            pipeline.stages.iter_mut().map(|stage| (&mut stage.analysis, previous.analysis_of(&stage.name)));
-        for (analysis, previous) in of_stages.chain([(&mut pipeline.analysis, previous.analysis.as_ref())]) {
-            if previous.is_some() && analysis.as_ref().is_some_and(|analysis| analysis.templates.is_some()) {
-                *analysis = previous.cloned();
-            }
-        }
-        pipeline.resolution.pinned.clone_from(&previous.resolution.pinned);
-        pipeline
-    }
-
     /// Returns whether the analysis of any stage queries a configured Prometheus source.
     pub(crate) fn needs_source(&self) -> bool {
         let needs_source = |analysis: &Analysis| analysis.parts().any(Analysis::needs_source);
-        self.stages.iter().any(|stage| self.analysis_of(&stage.name).is_none_or(needs_source))
+        (0..self.stages.len()).any(|index| self.analysis_of(index).is_none_or(needs_source))
     }
 
     /// Returns the longest time by which `initialDelay` and `failureLimit` can postpone a failure, in seconds.
@@ -144,6 +151,50 @@ impl Pipeline {
 }
 
 impl Stage {
+    /// Creates a stage that matches no member and has no steps.
+    pub(crate) const fn of_name(name: String) -> Self {
+        Self {
+            name,
+            targets: BTreeMap::new(),
+            selector: None,
+            optional: true,
+            steps: Vec::new(),
+            soak_seconds: 0,
+            has_default_soak: false,
+            max_concurrency: IntOrPercent::Count(1),
+            max_failures: IntOrPercent::Count(0),
+            analysis: None,
+        }
+    }
+
+    /// Returns the steps that the spec states.
+    fn own_steps(&self) -> impl Iterator<Item = &Step> {
+        self.steps.iter().filter(|step| !step.is_added)
+    }
+
+    /// Returns whether the first step is the stage's `approvalBefore`.
+    pub(crate) fn has_approval_before(&self) -> bool {
+        self.steps.first().is_some_and(|step| step.weight == Weight::ZERO)
+    }
+
+    /// Gives the stage an `approvalBefore`, unless it has one.
+    pub(crate) fn add_approval_before(&mut self) {
+        if !self.has_approval_before() {
+            let approval = Some(Approval::Required);
+            self.steps.insert(0, Step { weight: Weight::ZERO, pause_seconds: 0, approval, is_added: true });
+        }
+    }
+
+    /// Returns whether an implicit final step to 100% follows the explicit steps (rule 10).
+    pub(crate) fn has_implicit_step(&self) -> bool {
+        self.steps.last().is_none_or(|step| step.weight < Weight::FULL)
+    }
+
+    /// Returns the number of steps, including any implicit final step but not `approvalBefore`.
+    pub(crate) fn step_count(&self) -> usize {
+        self.steps.len() + usize::from(self.has_implicit_step()) - usize::from(self.has_approval_before())
+    }
+
     /// Returns the longest pause or the soak, in seconds.
     pub(crate) fn longest_pause(&self) -> u32 {
         self.steps.iter().map(|step| step.pause_seconds).fold(self.soak_seconds, u32::max)
@@ -154,12 +205,9 @@ impl Stage {
         self.steps.iter().filter(|step| step.approval.is_some()).map(|step| step.weight)
     }
 
-    /// Returns whether members may catch up to an accepted revision that has succeeded in the stages `passed`. Every
-    /// accepted revision has passed `canary`, and a stage that sets no steps and soak is the same as a catch-up.
-    pub(crate) fn allows_catch_up(&self, passed: &[String]) -> bool {
-        self.name.is_empty()
-            || passed.contains(&self.name)
-            || (self.steps.is_empty() && (self.soak_seconds == 0 || self.has_default_soak))
+    /// Returns whether the stage sets no steps and no soak, so that it is the same as a catch-up.
+    pub(crate) fn is_trivial(&self) -> bool {
+        self.steps.is_empty() && (self.soak_seconds == 0 || self.has_default_soak)
     }
 }
 
@@ -174,9 +222,9 @@ pub struct Step {
     /// The approval required after the pause. If `None`, the run continues automatically.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approval: Option<Approval>,
-    /// Whether the step exists only in a run, because an edit removed an approval that the run still needed.
+    /// Whether the step is an `approvalBefore` that only the run has, because the spec would evade an approval (rule 9).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub retained: bool,
+    pub is_added: bool,
 }
 
 impl Step {

@@ -1,12 +1,10 @@
 //! Resolves the placeholders of a run's queries. A missing value is an error, never an empty string (rule 25).
 
-use std::borrow::Cow;
-
 use crds::{CLUSTER_PLACEHOLDER, Check, CheckOperation, Content, MeasuredWorkload, ObjectRef, Payload, short_sha256};
 
 use crate::gate::conventions::pod_name_pattern;
 use crate::gate::template::{PlaceholderValues, UnresolvedPlaceholder};
-use crate::{GateId, Inputs, MemberRecord, Metric, Query, Rule, Run, RunPhase, Template, UpdateStatus};
+use crate::{GateId, Inputs, MemberRecord, Metric, Query, Rule, Run, Template};
 
 /// The maximum number of workloads that a success rate measures. Each has a series on every member.
 pub(crate) const MAX_WORKLOADS: usize = 32;
@@ -91,8 +89,9 @@ impl Run {
             }
             let (operation, started_at) =
                 gate.map_or((CheckOperation::DryRun, 0), |gate| (CheckOperation::Start, gate.started_at));
-            let (run, step) = (self.number, gate.map_or(0, |gate| gate.step));
-            let id = short_sha256(&format!("{rollout}/{run}/{step}/{started_at}/{}", metric.name));
+            let run = self.number;
+            let step = gate.map_or(0, |gate| gate.step);
+            let id = short_sha256(&format!("{rollout}/{}/{step}/{started_at}/{}", self.id, metric.name));
             let check = Check { operation, rollout: rollout.to_owned(), run, metric: metric.name.clone(), id, spec };
             return Ok(vec![Query::of_check(metric.target(cluster), check)]);
         }
@@ -109,18 +108,17 @@ impl Run {
         metric.rule.templates().into_iter().map(render).collect()
     }
 
-    /// Returns whether the payloads allow a check (rule 67). A run can follow the analysis of a spec that has another
-    /// payload, and the author of that spec was authorized only for the namespaces of that payload.
+    /// Returns whether the payloads allow a check (rule 67). A run that lost its pipeline with the store has the analysis of the
+    /// spec, whose author was authorized only for the namespaces of the spec's payload.
     fn all_payloads(&self, inputs: &Inputs, allows: impl Fn(&Payload) -> bool) -> bool {
-        let followed = inputs.desired.rollout().filter(|rollout| rollout.pipeline_for(&self.pipeline) == self.pipeline);
-        allows(&self.payload)
-            && followed.is_none_or(|rollout| rollout.payload.as_ref().is_some_and(|payload| allows(&payload.content)))
+        let desired = inputs.desired.rollout().and_then(|rollout| rollout.payload.as_ref());
+        allows(&self.payload) && (!self.pipeline.hash.is_empty() || desired.is_some_and(|one| allows(&one.content)))
     }
 
     /// Returns whether the current stage depends on measurements from the 0-based `step` on.
     pub(crate) fn measures_from(&self, step: usize) -> bool {
-        let has_pause = self.strategy.steps.iter().skip(step).any(|step| step.pause_seconds > 0);
-        has_pause || self.strategy.soak_seconds > 0 || self.expedited_by.is_some()
+        let has_pause = self.stage_spec().steps.iter().skip(step).any(|step| step.pause_seconds > 0);
+        has_pause || self.stage_spec().soak_seconds > 0 || self.expedited_by.is_some()
     }
 
     /// Returns the next step for a user if a placeholder has no value for a member that waits for the revision.
@@ -130,7 +128,7 @@ impl Run {
         record: Option<&MemberRecord>,
         inputs: &Inputs,
     ) -> Option<String> {
-        let required = inputs.required_analyses(self, member, record).into_iter().filter(|_| self.evaluates_members());
+        let required = inputs.required_analyses(self, member, record).into_iter();
         for metric in required.flat_map(|(_, analysis)| &analysis.gate.metrics) {
             let scope = QueryScope { rollout: "", member: Some(member), window_seconds: 1, gate: None };
             if let Err(unresolved) = self.render_metric(metric, scope, inputs) {
@@ -138,18 +136,12 @@ impl Run {
             }
         }
         let index = inputs.stage_of(self, member, record);
-        let gate = match self.phase {
-            // Nothing delays the return of a changed member to the accepted revision.
-            RunPhase::Succeeded if record.is_some_and(|record| record.updated != UpdateStatus::No) => return None,
-            // The gate of a finished run no longer follows the spec, but correcting the spec must end the hold.
-            RunPhase::Succeeded => {
-                Cow::Owned(self.build_gate(&inputs.desired.rollout()?.pipeline_for(&self.pipeline), index)?)
-            }
-            _ if self.is_progressing() && !self.gating.skips_preflight => self.gate_of(index)?,
-            _ => return None,
-        };
-        let has_pause = self.pipeline.stage(&self.stage_at(index).name).is_some_and(|stage| stage.longest_pause() > 0);
-        gate.metrics.iter().filter(|_| has_pause).find_map(|metric| {
+        // Nothing delays the return of a changed member to the accepted revision.
+        let is_return = self.is_accepted() && record.is_some_and(|record| record.revision.is_some());
+        if is_return || self.pipeline.stage_at(index).longest_pause() == 0 {
+            return None;
+        }
+        self.gate_of(index)?.metrics.iter().find_map(|metric| {
             let scope = QueryScope {
                 rollout: "",
                 member: (metric.rule.is_comparison() || metric.is_per_member()).then_some(member),

@@ -4,13 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crds::ClusterSelector;
-use serde::{Deserialize, Serialize};
 
 use crate::{Millis, Problem};
 
 /// A parsed `RolloutPolicy`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Policy {
     /// The policy's `metadata.name`.
     pub name: String,
@@ -21,7 +19,6 @@ pub struct Policy {
     /// The strategies, one of which a run must follow. Empty allows any.
     pub allowed_strategies: Vec<String>,
     /// The analysis that each updated member must pass.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub analysis: Option<Arc<crate::RequiredAnalysis>>,
     /// Whether an expedited run may skip anything.
     pub allow_expedite: bool,
@@ -40,19 +37,18 @@ pub struct Policy {
 }
 
 /// A period in which a policy lets no update start.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClosedPeriod {
     /// The first instant of the period.
     pub start: Millis,
     /// The first instant after the period, or `Millis::MAX` if it never ends.
     pub end: Millis,
     /// The description of the Deny window, if any.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub description: String,
 }
 
 /// Policies in the order of their names. Cloning takes constant time.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Policies(pub Arc<Vec<Arc<Policy>>>);
 
 impl Policy {
@@ -120,19 +116,5 @@ impl Policies {
             policy.next_edge(now).map(|_| Arc::new(Policy { allow_expedite: true, ..Policy::clone(policy) }))
         };
         self.0.iter().filter_map(effective).collect()
-    }
-
-    /// Returns the policies with only the closed period that a decision at `time` reads, for recording. The others only
-    /// tell users when a window opens.
-    #[must_use]
-    pub fn as_of(&self, time: Millis) -> Self {
-        let trim = |policy: &Arc<Policy>| {
-            if policy.closed.len() <= 1 {
-                return Arc::clone(policy);
-            }
-            let closed = policy.period_from(time).into_iter().cloned().collect();
-            Arc::new(Policy { closed, ..Policy::clone(policy) })
-        };
-        self.0.iter().map(trim).collect()
     }
 }

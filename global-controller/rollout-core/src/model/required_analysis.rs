@@ -6,8 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Gate, Metric, Millis};
 
 /// The `spec.analysis` of a policy, with its templates resolved. Created by [`crate::resolve_policy_analysis`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequiredAnalysis {
     /// The metrics and alerts. Each metric is named `policy.POLICY.TEMPLATE.METRIC`, which no rollout's metric can be.
     pub gate: Gate,
@@ -21,8 +20,8 @@ pub struct RequiredAnalysis {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Verification {
-    /// The number of the run that updated the member. A later run may have started.
-    pub run: i64,
+    /// The run that updated the member. A later run may have started.
+    pub run: crate::RunId,
     /// The revision of that run.
     pub revision: Revision,
     /// The progress of the analysis.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crds::{Content, PreviousState, PreviousStateOrigin, Revision};
+use crds::{Content, PreviousState, PreviousStateOrigin};
 use serde::{Deserialize, Serialize};
 
 use crate::{Map, Millis, Target};
@@ -27,9 +27,6 @@ pub struct RetainedState {
     pub kind: PayloadKind,
     /// The previous state.
     pub previous: PreviousState,
-    /// The revision that the deleted rollout had accepted before it updated the member, if any.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub accepted_revision: Option<Revision>,
     /// What the agent needs to verify the state. The inheriting rollout fills in its scopes.
     pub origin: PreviousStateOrigin,
 }
@@ -56,8 +53,7 @@ impl PayloadKind {
 }
 
 /// The retained states, by the UID of the deleted rollout and by member. Cloning is O(1).
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct RetainedStates(pub(crate) Map<Map<RetainedState>>);
 
 impl RetainedStates {

@@ -1,25 +1,20 @@
 //! The persisted state of a rollout.
 //!
 //! It is stored as separate records so that the cost of a write is proportional to the change: the header with the
-//! latest run, the plan, the history, each payload, and one record per member.
-//!
-//! The plan is the ordered member list of a [`Campaign`], which is the latest run or the catch-up to the last accepted
-//! revision.
+//! latest run, the plan with the earlier runs, the history, each payload, and one record per member.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use crds::Revision;
 use serde::{Deserialize, Serialize};
 
 use super::alerts::Alerts;
 use crate::model::actions::ActionLog;
-use crate::model::campaign::CampaignKind;
-use crate::{
-    Campaign, Coverage, History, Inputs, Map, MemberPhase, MemberRecord, Millis, Prerequisites, Run, RunPhase, SeenSpec,
-};
+use crate::{History, Inputs, Map, MemberPhase, MemberRecord, Millis, Prerequisites, Run, RunId, RunPhase, SeenSpec};
 
-/// The maximum number of quarantined revisions. The oldest is evicted first.
-pub(crate) const MAX_QUARANTINED: usize = 64;
+/// The maximum number of quarantined revisions, and of unaccepted ones. The oldest is evicted first.
+const MAX_REVISIONS: usize = 64;
 
 /// The persisted state of one rollout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,12 +22,10 @@ pub(crate) const MAX_QUARANTINED: usize = 64;
 pub struct RolloutState {
     /// The state that outlives runs.
     pub header: Header,
-    /// The latest run, finished or not.
-    pub latest: Option<Campaign>,
-    /// The catch-up to the previously accepted revision after a failed run. `None` if no member needs it or has failed
-    /// in it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub catch_up: Option<Campaign>,
+    /// The runs that members may still run or return to, oldest first. The last one is the latest run.
+    pub runs: Vec<Run>,
+    /// The plan: the members that the runs update, in order.
+    pub plan: Arc<Vec<String>>,
     /// The records of the members that have had an assignment.
     pub members: Map<MemberRecord>,
     /// The runs of the rollout and their payloads.
@@ -50,27 +43,27 @@ pub struct Header {
     pub uid: String,
     /// The number of the latest run, or 0 before the first.
     pub runs_started: i64,
-    /// The number of the last run that succeeded or was rolled back, or 0. Previous states recorded up to that run are
-    /// obsolete, except for members that have yet to roll back to them.
+    /// The number of the last run that has ended other than by being superseded, or 0. It never decreases.
     pub settled_run: i64,
-    /// The highest `settled_run` before a rollback after success lowered it.
-    pub settled_run_peak: i64,
-    /// The revision of the last successful run.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub accepted_revision: Option<Revision>,
-    /// The named stages in which the accepted revision has succeeded.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub accepted_stages: Vec<String>,
-    /// The `RolloutStrategy` that the accepted revision has passed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub accepted_coverage: Option<Coverage>,
+    /// The last seen `spec.paused`, so that a change emits only one Event.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub paused: bool,
     /// Whether the last valid spec referenced a strategy with approvals, so that an invalid spec does not lift their
     /// protection (rule 44).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub strategy_has_approvals: bool,
-    /// The last successful run, until it is rolled back or a later run changes a member.
+    /// The revisions that members may have although no run has accepted them, oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unaccepted: Vec<Revision>,
+    /// The revisions that a member may have if it has not uploaded its assignment since a store loss.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unlocated: Vec<Revision>,
+    /// The clusters that left the rollout with a revision that can still be rejected, oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub departed: Vec<DepartedCluster>,
+    /// The revisions that wait for a user because an earlier one was rejected.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub last_success: Option<LastSuccess>,
+    pub revision_hold: Option<RevisionHold>,
     /// The queued revision, so that it emits only one Event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub queued: Option<Revision>,
@@ -116,10 +109,9 @@ pub struct Header {
     /// The store epoch in which the runs were started or adopted, or 0 if the store was never lost or rewound. In a
     /// later epoch, the runs are adopted before anything else is decided.
     pub epoch: i64,
-    /// The hold after a store loss, which only an operator can release. Other holds are not stored here, but derived in
-    /// each decision.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub hold: Option<Hold>,
+    /// The time at which unfinished runs were recovered after a store loss, until an operator releases the hold (rule 42).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rebuilt_at: Option<Millis>,
     /// The spec that the last decision was based on. An older spec on the hub means that the hub was restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seen: Option<SeenSpec>,
@@ -131,107 +123,201 @@ pub struct Header {
     pub alerts: Alerts,
 }
 
-/// A successful run that can still be rolled back, and the header fields that its success replaced (rule 57).
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// A cluster whose member was deselected, deleted or rebound while it had a revision (rules 36 and 53).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct LastSuccess {
-    /// The run, once a later run has started. Until then it is the latest run.
-    pub run: Option<Box<Run>>,
-    /// The time at which the revision was accepted, from which its rollback window counts.
-    pub accepted_at: Millis,
-    /// The revision that was accepted before.
-    pub previous_revision: Option<Revision>,
-    /// The named stages in which that revision had succeeded.
-    pub previous_stages: Vec<String>,
-    /// The `RolloutStrategy` that that revision had passed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub previous_coverage: Option<Coverage>,
-    /// The run that was settled before.
-    pub previous_settled_run: i64,
+pub struct DepartedCluster {
+    /// The name of its member at the time.
+    pub member: String,
+    /// The cluster ID. Empty if the member was unbound.
+    pub cluster_id: String,
+    /// The revision that it was left with.
+    pub revision: Revision,
+    /// The time at which it was assigned the revision.
+    pub assigned_at: Millis,
 }
 
-/// The reason a rollout is on hold until an operator acts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", tag = "name")]
-pub enum Hold {
-    /// The store was lost or rewound during a run, which was recovered from the hub and the members.
-    StoreRebuilt {
-        /// The time at which the hold started.
-        since: Millis,
-    },
+impl DepartedCluster {
+    /// The maximum number in a header, which then grows by 3 KiB. One is enough to report a rollback as incomplete.
+    pub(crate) const LIMIT: usize = 16;
+
+    /// Describes a member as if it departed now. Returns `None` if it has no revision.
+    pub(crate) fn of(name: &str, state: &RolloutState, inputs: &Inputs) -> Option<Self> {
+        let record = state.members.get(name)?;
+        // What someone applied by hand is no longer the rollout's concern.
+        let untrusted = record.revisions().find(|revision| state.header.is_untrusted(revision));
+        let previous = record.previous.as_ref().and_then(|previous| previous.revision.as_ref());
+        let current = if record.phase.has_pending_rollback() { previous } else { record.revision.as_ref() };
+        let revision = untrusted.or(current)?.clone();
+        let binding = inputs.assignments.get(name).map(|spec| &*spec.binding).or(inputs.binding(name))?;
+        Some(Self {
+            member: name.to_owned(),
+            cluster_id: binding.cluster_id.clone(),
+            revision,
+            assigned_at: record.assigned_at,
+        })
+    }
+
+    /// Returns whether a member is this cluster. Another member with its ID that was bound before the update is a clone.
+    pub(crate) fn is_member(&self, name: &str, inputs: &Inputs) -> bool {
+        let Some(binding) = inputs.binding(name) else { return false };
+        let is_renamed =
+            !self.cluster_id.is_empty() && inputs.hub.member.is_none() && binding.serial > self.assigned_at;
+        binding.cluster_id == self.cluster_id && (name == self.member || is_renamed)
+    }
+}
+
+/// Holds the revisions that were already submitted when an earlier one was rejected, because they probably have the same
+/// defect (rule 57).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RevisionHold {
+    /// The rejected revision.
+    pub rejected: Revision,
+    /// The revision of the run in progress, that of the spec, or both.
+    pub revisions: Vec<Revision>,
 }
 
 impl Header {
-    /// Returns the last run that has ever succeeded or been rolled back. It never decreases in an intact store.
-    pub fn highest_settled_run(&self) -> i64 {
-        self.settled_run.max(self.settled_run_peak)
+    /// Returns whether a revision waits for a user because an earlier one was rejected.
+    pub(crate) fn holds_revision(&self, revision: &Revision) -> bool {
+        self.revision_hold.as_ref().is_some_and(|hold| hold.revisions.contains(revision))
+    }
+
+    /// Records that a member may get a revision that is not accepted.
+    pub(crate) fn add_unaccepted(&mut self, revision: &Revision) {
+        push_revision(&mut self.unaccepted, revision);
+    }
+
+    /// Keeps a revision from being rolled out, and from staying on any member.
+    pub(crate) fn add_to_quarantine(&mut self, revision: &Revision) {
+        push_revision(&mut self.quarantine, revision);
+    }
+
+    /// Returns whether a revision is quarantined or has yet to be accepted.
+    pub(crate) fn is_untrusted(&self, revision: &Revision) -> bool {
+        self.quarantine.contains(revision) || self.unaccepted.contains(revision)
+    }
+}
+
+fn push_revision(list: &mut Vec<Revision>, revision: &Revision) {
+    if !list.contains(revision) {
+        list.push(revision.clone());
+        list.drain(..list.len().saturating_sub(MAX_REVISIONS));
     }
 }
 
 impl RolloutState {
-    /// Returns the artifacts that the store must keep (rule 63): those that members can still be assigned, and that of the
-    /// success before the accepted revision, for a late rollback or an undo.
-    pub fn needed_artifacts(&self) -> impl Iterator<Item = &crds::Artifact> {
-        let accepted = self.header.accepted_revision.as_ref();
-        let before_success = self.header.last_success.as_ref().and_then(|success| success.previous_revision.as_ref());
-        let earlier = self
-            .history
-            .runs
-            .iter()
-            .rfind(|run| run.outcome == Some(crds::RunOutcome::Succeeded) && Some(&run.revision) != accepted);
-        let revisions = [accepted, before_success, earlier.map(|run| &run.revision)].into_iter().flatten();
-        let running = self.latest.iter().chain(&self.catch_up).map(|campaign| &campaign.run.payload);
-        revisions
-            .filter_map(|revision| self.history.payloads.get(revision))
-            .chain(running)
-            .filter_map(crds::Payload::artifact)
-    }
-
     /// Creates the state of a rollout before its first decision.
     pub fn new(name: &str, uid: &str) -> Self {
         let header = Header { name: name.to_owned(), uid: uid.to_owned(), ..Header::default() };
-        Self { header, latest: None, catch_up: None, members: Map::new(), history: History::default() }
-    }
-
-    /// Returns one of the rollout's two campaigns.
-    pub(crate) fn campaign(&self, kind: CampaignKind) -> Option<&Campaign> {
-        match kind {
-            CampaignKind::Latest => self.latest.as_ref(),
-            CampaignKind::CatchUp => self.catch_up.as_ref(),
-        }
-    }
-
-    /// Returns one of the rollout's two campaigns mutably.
-    pub(crate) fn campaign_mut(&mut self, kind: CampaignKind) -> Option<&mut Campaign> {
-        match kind {
-            CampaignKind::Latest => self.latest.as_mut(),
-            CampaignKind::CatchUp => self.catch_up.as_mut(),
-        }
+        Self { header, runs: Vec::new(), plan: Arc::default(), members: Map::new(), history: History::default() }
     }
 
     /// Returns the latest run, finished or not.
     pub fn run(&self) -> Option<&Run> {
-        self.latest.as_ref().map(|latest| &latest.run)
+        self.runs.last()
     }
 
-    /// Returns the members of the latest run, in update order.
-    pub fn planned_members(&self) -> &[String] {
-        self.latest.as_ref().map_or(&[], |latest| &latest.members)
+    /// Returns the run with this ID, if it is kept.
+    pub fn find_run(&self, id: RunId) -> Option<&Run> {
+        self.runs.iter().rfind(|run| run.id == id)
     }
 
-    /// Returns the members in the started waves of the latest run.
-    pub fn started_members(&self) -> &[String] {
-        self.latest.as_ref().map_or(&[], Campaign::started_members)
+    pub(crate) fn find_run_mut(&mut self, id: RunId) -> Option<&mut Run> {
+        self.runs.iter_mut().rfind(|run| run.id == id)
+    }
+
+    /// Returns the runs that can update members, oldest first: the accepted run, and the run in progress.
+    pub fn live_runs(&self) -> impl DoubleEndedIterator<Item = &Run> {
+        let accepted = self.accepted_run().map(|run| run.id);
+        self.runs.iter().filter(move |run| run.is_progressing() || Some(run.id) == accepted)
+    }
+
+    /// Returns the latest run if it is progressing through its steps.
+    pub(crate) fn active_run(&self) -> Option<&Run> {
+        self.run().filter(|run| run.is_progressing())
+    }
+
+    /// Returns the run of the accepted revision (rule 4).
+    pub fn accepted_run(&self) -> Option<&Run> {
+        self.runs.iter().rfind(|run| run.is_accepted())
+    }
+
+    /// Returns the revision of the last successful run that was not rejected (rule 4).
+    pub fn accepted_revision(&self) -> Option<&Revision> {
+        self.accepted_run().map(|run| &run.revision)
+    }
+
+    /// Returns the revision that is accepted again if the accepted one is rejected.
+    pub(crate) fn previous_revision(&self) -> Option<&Revision> {
+        self.runs.iter().filter(|run| run.is_accepted()).nth_back(1).map(|run| &run.revision)
+    }
+
+    /// Returns the accepted run if it can be rolled back (rule 57).
+    pub(crate) fn successful_run(&self) -> Option<&Run> {
+        self.accepted_run().filter(|run| run.acceptance.is_some_and(|acceptance| !acceptance.is_reinstated))
+    }
+
+    /// Returns the accepted run while its rollback window is open (rule 58).
+    pub(crate) fn run_in_window(&self) -> Option<&Run> {
+        self.accepted_run().filter(|run| run.window_ends_at().is_some() && !self.header.deleting)
+    }
+
+    /// Returns the newest run that is rolling back.
+    pub fn rolling_back_run(&self) -> Option<&Run> {
+        self.runs.iter().rfind(|run| run.phase == RunPhase::RollingBack)
+    }
+
+    /// Returns whether a run waits for the rollback of an earlier one, or for a user after that rollback (rule 57).
+    pub(crate) fn is_held(&self, run: &Run) -> bool {
+        run.is_candidate() && (self.rolling_back_run().is_some() || self.header.holds_revision(&run.revision))
+    }
+
+    /// Returns whether a rejected run has ended and its revision may run again, because it was retried or only reverted.
+    pub(crate) fn awaits_rerun(&self, run: &Run) -> bool {
+        run.is_finished() && !run.is_accepted() && !self.header.quarantine.contains(&run.revision)
+    }
+
+    /// Returns whether the payload of a run is known. After a store loss, it may not be.
+    pub(crate) fn has_payload(&self, run: &Run) -> bool {
+        self.history.payloads.contains_key(&run.revision)
+    }
+
+    /// Returns the artifacts that the store must keep (rule 63): those that members can still be assigned, and that of the
+    /// success before the accepted revision, for a late rollback or an undo.
+    pub fn needed_artifacts(&self) -> impl Iterator<Item = &crds::Artifact> {
+        let mut successes = self.history.runs.iter().filter(|run| run.outcome == Some(crds::RunOutcome::Succeeded));
+        let earlier = successes.rfind(|run| Some(&run.revision) != self.accepted_revision());
+        let needed = self.runs.iter().filter(|run| run.phase != RunPhase::Superseded || run.is_accepted());
+        let payloads = earlier.and_then(|run| self.history.payloads.get(&run.revision));
+        payloads.into_iter().chain(needed.map(|run| &run.payload)).filter_map(crds::Payload::artifact)
     }
 
     /// Returns a member's phase in the latest run.
     pub fn phase_of(&self, member: &str) -> MemberPhase {
-        self.latest.as_ref().map_or(MemberPhase::Planned, |latest| latest.phase_of(&self.members, member))
+        self.run().map_or(MemberPhase::Planned, |run| self.phase_in(run, member))
     }
 
-    /// Returns whether the rollout is deleted and all members have forgotten it, so that its records can be removed.
-    pub fn is_fully_deleted(&self) -> bool {
-        self.header.finalizer_released && self.members.is_empty()
+    /// Returns a member's phase in a run.
+    pub(crate) fn phase_in(&self, run: &Run, member: &str) -> MemberPhase {
+        self.members.get(member).map_or(MemberPhase::Planned, |record| run.phase_of(record))
+    }
+
+    /// Returns the planned members whose phase in a run matches `predicate`.
+    pub(crate) fn members_in(&self, run: &Run, predicate: impl Fn(MemberPhase) -> bool) -> Vec<&str> {
+        self.plan.iter().map(String::as_str).filter(|name| predicate(self.phase_in(run, name))).collect()
+    }
+
+    /// Returns the planned members that are healthy in a run but still run pods of an older template.
+    pub(crate) fn partial_members(&self, run: &Run) -> Vec<&str> {
+        let mut healthy = self.members_in(run, |phase| matches!(phase, MemberPhase::Healthy { .. }));
+        healthy.retain(|name| self.members.get(*name).is_some_and(|record| record.partial));
+        healthy
+    }
+
+    /// Returns the members that are excluded from the plan because they lack the workload.
+    pub(crate) fn skipped_members(&self) -> Vec<&str> {
+        self.members.keys().map(String::as_str).filter(|name| self.phase_of(name) == MemberPhase::Skipped).collect()
     }
 
     /// Returns the name of a member's stage in the latest run. Empty for `canary`.
@@ -239,90 +325,82 @@ impl RolloutState {
         self.run().map_or("", |run| &run.stage_at(inputs.stage_of(run, member, self.members.get(member))).name)
     }
 
-    /// Returns the successful run that can still be rolled back (rule 57).
-    pub(crate) fn successful_run(&self) -> Option<&Run> {
-        self.header.last_success.as_ref()?.run.as_deref().or(self.run())
+    /// Returns whether the rollout is deleted and all members have forgotten it, so that its records can be removed.
+    pub fn is_fully_deleted(&self) -> bool {
+        self.header.finalizer_released && self.members.is_empty()
     }
 
-    /// Returns the last success if `run` only confirms its revision. Members then keep the previous state of that
-    /// success, so that it can still be rolled back.
-    pub(crate) fn success_confirmed_by(&self, run: &Run) -> Option<&LastSuccess> {
-        self.header.last_success.as_ref().filter(|_| run.is_restoring() || run.phase == RunPhase::Succeeded)
+    /// Returns whether a later run may have caused what is measured for the rollout as a whole, and not for a member.
+    pub(crate) fn is_overtaken(&self, run: &Run) -> bool {
+        let Some(latest) = self.run().filter(|latest| latest.id != run.id) else { return false };
+        run.is_finished() && (latest.has_assigned() || !self.header.unaccepted.is_empty())
     }
 
-    /// Returns the successful run while its rollback window is open (rule 58).
-    pub(crate) fn run_in_window(&self) -> Option<&Run> {
-        self.successful_run().filter(|run| run.gating.window_ends_at.is_some() && !self.header.deleting)
-    }
-
-    /// Returns the planned members that have a record for `run`, which is the latest run or the successful one.
-    pub(crate) fn records_in<'a>(
+    /// Returns the planned members whose measurements say something about a run, with their records.
+    pub(crate) fn records_in<'a, 'r>(
         &'a self,
-        run: &Run,
-    ) -> impl Iterator<Item = (&'a String, &'a MemberRecord)> + use<'a> {
-        let number = run.number;
-        let names = if run.is_progressing() { self.started_members() } else { self.planned_members() };
-        names.iter().filter_map(move |name| Some((name, self.members.get(name)?.in_run(number)?)))
-    }
-
-    /// Returns whether the latest run is on hold before its first change, and its templates have been edited (rule 70).
-    pub(crate) fn takes_newer_templates(&self, inputs: &Inputs) -> bool {
-        let held = self.run().filter(|run| self.header.held_for.is_some() && run.is_progressing() && !run.has_assigned);
-        let rollout = inputs.desired.rollout().filter(|_| inputs.hub_fresh);
-        held.zip(rollout).is_some_and(|(run, rollout)| rollout.has_newer_templates(&run.pipeline))
+        run: &'r Run,
+    ) -> impl Iterator<Item = (&'a String, &'a MemberRecord)> + use<'a, 'r> {
+        let planned = self.plan.iter().filter_map(|name| self.members.get_key_value(name));
+        planned.filter(move |(_, record)| {
+            if record.run == run.id {
+                return record.phase.is_assigned();
+            }
+            // A later run may have observed the member. If it has updated it, the damage can outlast the rollback.
+            run.is_accepted()
+                && record.revision.as_ref() == Some(&run.revision)
+                && matches!(record.phase, MemberPhase::Planned | MemberPhase::Observing)
+                && !record.is_at_previous()
+        })
     }
 
     /// Returns whether the referenced strategy has approvals, in its current version or in that of the run in progress.
     pub(crate) fn strategy_has_approvals(&self, inputs: &Inputs) -> bool {
-        inputs.desired.rollout().map_or(self.header.strategy_has_approvals, |rollout| {
-            let in_run = self.run().is_some_and(|run| run.is_progressing() && run.pipeline.has_approvals());
-            rollout.pipeline.strategy_name().is_some() && (rollout.pipeline.has_approvals() || in_run)
-        })
+        let Some(rollout) = inputs.desired.rollout().filter(|rollout| !rollout.lacks_strategy()) else {
+            return self.header.strategy_has_approvals;
+        };
+        let in_run = self.active_run().is_some_and(|run| run.pipeline.has_approvals());
+        rollout.pipeline.strategy_name().is_some() && (rollout.pipeline.has_approvals() || in_run)
     }
 
     /// Returns whether received alerts can affect decisions.
     pub fn watches_alerts(&self) -> bool {
-        let has_alert_gate = |run: &Run| run.pipeline.analyses().any(|(_, analysis)| analysis.alerts.is_some());
-        let progressing = self.run().filter(|run| run.is_progressing() && !self.header.deleting);
-        self.header.verifying || progressing.into_iter().chain(self.run_in_window()).any(has_alert_gate)
+        let mut analyses = self.measured_runs().flat_map(|run| run.pipeline.analyses());
+        self.header.verifying || analyses.any(|(_, analysis)| analysis.alerts.is_some())
     }
 
-    /// Returns whether a member's update was canceled: it has a rollback, but neither the member nor the run failed (rule 77).
-    pub(crate) fn was_canceled(&self, name: &str) -> bool {
-        self.run().zip(self.members.get(name)).is_some_and(|(run, record)| {
-            run.phase_of(record).is_rollback_assigned() && record.failed_in != run.number && !run.is_failed_or_aborted()
-        })
+    /// Returns the runs whose own analysis can still reject them.
+    pub(crate) fn measured_runs(&self) -> impl Iterator<Item = &Run> {
+        self.live_runs().filter(|run| !self.header.deleting && (run.is_progressing() || run.window_ends_at().is_some()))
     }
 
-    /// Returns whether the rollout has, or may have, changed a member from its previous state.
+    /// Returns whether a member has, or may have, an update that is not final. Its previous state is then kept through
+    /// later updates.
     pub(crate) fn is_updated(&self, record: &MemberRecord) -> bool {
-        let unsettled =
-            record.run > self.header.settled_run || record.phase.has_pending_rollback() || record.is_unproven();
-        (record.updated != crate::UpdateStatus::No && unsettled)
-            || record.settled.as_ref().is_some_and(|settled| settled.run > self.header.settled_run)
+        if record.updated == crate::UpdateStatus::No || matches!(record.phase, MemberPhase::RolledBack { .. }) {
+            return false;
+        }
+        record.revisions().any(|revision| self.header.is_untrusted(revision))
+            || record.phase.has_pending_rollback()
+            || record.is_unproven()
+    }
+
+    /// Returns whether no member may keep a revision: it is quarantined, or it was never accepted and no run can replace it.
+    pub(crate) fn is_rejected(&self, revision: &Revision) -> bool {
+        self.header.quarantine.contains(revision)
+            || (self.header.unaccepted.contains(revision) && !self.runs.iter().any(Run::is_candidate))
+    }
+
+    /// Returns the revision that matters most among those that a member may have.
+    pub(crate) fn least_trusted_revision<'a>(&self, record: &'a MemberRecord) -> Option<&'a Revision> {
+        let matched = record.restored_match().filter(|revision| self.header.quarantine.contains(revision));
+        let untrusted = record.revisions().find(|revision| self.header.is_untrusted(revision));
+        matched.or(untrusted).or(record.revision.as_ref())
     }
 
     /// Returns whether a spec with this revision returns to the accepted revision from a later run (rule 52).
     pub(crate) fn is_revert(&self, revision: &Revision) -> bool {
-        let is_accepted = self.header.accepted_revision.as_ref() == Some(revision);
-        is_accepted
-            && !self.header.quarantine.contains(revision)
-            && self.run().is_some_and(|run| run.revision != *revision)
-    }
-
-    /// Returns the deadline of the catch-up that completes a rollback after success, while it is in progress (rule 57).
-    pub(crate) fn catch_up_deadline(&self) -> Option<Millis> {
-        self.run()?.failure.catch_up_deadline
-    }
-
-    /// Returns the latest run if it is rolling back.
-    pub(crate) fn rolling_back_run(&self) -> Option<&Run> {
-        self.run().filter(|run| run.phase == RunPhase::RollingBack)
-    }
-
-    /// Returns the members that are excluded from the plan because they lack the workload.
-    pub(crate) fn skipped_members(&self) -> Vec<&str> {
-        let is_skipped = |name: &&str| self.phase_of(name) == MemberPhase::Skipped;
-        self.members.keys().map(String::as_str).filter(is_skipped).collect()
+        let accepted = self.accepted_run().filter(|run| run.revision == *revision);
+        accepted.is_some_and(|run| run.number < self.header.runs_started)
     }
 }

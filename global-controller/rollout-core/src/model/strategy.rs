@@ -3,25 +3,17 @@
 use crds::OnNewRevision;
 use serde::{Deserialize, Serialize};
 
-use crate::FailureRules;
-
 /// Returns the key of a strategy in [`crate::AnalysisTemplates`]. No template can have such a name.
 pub fn strategy_key(name: &str) -> String {
     format!("RolloutStrategy/{name}")
 }
 
-/// The `RolloutStrategy` that a pipeline was built from, and its settings other than the stages.
+/// The `RolloutStrategy` that a pipeline was built from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NamedStrategy {
     /// The strategy's `metadata.name`.
     pub name: String,
-    /// The strategy's `metadata.generation`.
-    pub generation: i64,
-    /// The hash of the spec, which identifies the version.
-    pub hash: String,
-    /// The failure limits. The fields from `spec.rollback` have their defaults.
-    pub failures: FailureRules,
     /// What happens when the payload changes during a run.
     pub on_new_revision: OnNewRevision,
 }

@@ -16,7 +16,7 @@ const TEMPLATE_LIMIT: FieldLimit<'static> =
 pub type AnalysisTemplates = BTreeMap<String, Arc<AnalysisTemplate>>;
 
 /// One version of a `RolloutAnalysisTemplate` or a `RolloutStrategy`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AnalysisTemplate {
     /// The template's `metadata.name`, or the strategy's [`strategy_key`].
     pub name: String,
@@ -27,7 +27,6 @@ pub struct AnalysisTemplate {
     /// The spec as JSON, or the problem if it is too large to parse.
     pub spec: Result<String, Problem>,
     /// The names of the templates that the stages of a strategy reference.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub references: BTreeSet<String>,
 }
 
@@ -36,6 +35,10 @@ impl AnalysisTemplate {
     pub fn new(name: String, generation: i64, json: &str) -> Self {
         let spec = TEMPLATE_LIMIT.check(JsonSize::of(json)).map_or_else(|| Ok(json.to_owned()), Err);
         Self { name, generation, hash: short_sha256(json), spec, references: BTreeSet::new() }
+    }
+
+    pub(crate) fn version(&self) -> TemplateVersion {
+        TemplateVersion { generation: self.generation, hash: self.hash.clone() }
     }
 
     /// Returns whether the object is a strategy.
@@ -53,13 +56,20 @@ impl AnalysisTemplate {
     }
 }
 
+/// Identifies one version of a template or a strategy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TemplateVersion {
+    /// The object's `metadata.generation`.
+    pub generation: i64,
+    /// The hash of its spec.
+    pub hash: String,
+}
+
 /// The outcome of resolving the templates of a pipeline.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resolution {
-    /// The hash of the version that was used for each referenced template. Empty for a missing template.
-    pub hashes: BTreeMap<String, String>,
-    /// The templates that a run with this pipeline keeps using. Templates that cannot be resolved are never pinned.
-    pub pinned: AnalysisTemplates,
+    /// The version that was used of each referenced template and strategy. A missing one has none.
+    pub versions: BTreeMap<String, TemplateVersion>,
     /// Why the templates cannot be resolved. No run starts or advances with such a pipeline.
     pub problem: Option<TemplateProblem>,
     /// Descriptions of arguments and settings that have no effect.
@@ -74,9 +84,9 @@ impl Resolution {
         *self == Self::default()
     }
 
-    /// Returns whether the resolution used the pinned version of each template that has one.
-    pub(crate) fn respects(&self, pinned: &AnalysisTemplates) -> bool {
-        pinned.iter().all(|(name, template)| self.hashes.get(name).is_none_or(|hash| *hash == template.hash))
+    /// Returns whether both resolutions used the same version of a template or strategy.
+    pub(crate) fn has_same_version(&self, name: &str, other: &Self) -> bool {
+        self.versions.get(name).map(|version| &version.hash) == other.versions.get(name).map(|version| &version.hash)
     }
 }
 

@@ -1,71 +1,84 @@
-//! Keeps a run's approvals in force when its steps change or another run supersedes it (rule 9).
+//! Keeps approvals in force when the pipeline is edited or another run supersedes a run (rule 9).
 
-use crds::Approval;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use crate::{Inputs, Rollout, RolloutState, Step, UpdateStatus, Weight};
+use crds::StagePhase;
 
-/// How far a run has progressed, in terms that keep their meaning when the steps change.
-pub(crate) struct Position {
-    /// The 0-based index of the current step. It only distinguishes steps of the same weight.
-    pub index: usize,
-    /// The weight of the current step.
-    pub weight: Weight,
-    /// The weight of each approval that the run still needs. None is below `weight`.
-    pub pending_approvals: Vec<Weight>,
+use crate::{Inputs, Pipeline, Rollout, RolloutState, Run, UpdateStatus, Weight};
+
+/// Returns whether a member counts toward the share that the rollout may update without an approval: the pipeline has
+/// approvals, and the member was updated after the last success or rollback.
+///
+/// A step admits these members first. Otherwise a series of superseding runs could update a different share each, and reach
+/// the whole fleet without an approval.
+pub(crate) fn is_canary(state: &RolloutState, pipeline: &Pipeline, member: &str) -> bool {
+    pipeline.has_approvals()
+        && state.members.get(member).is_some_and(|record| {
+            let is_recent = record.run > state.header.settled_run && record.updated != UpdateStatus::No;
+            is_recent || record.failed_in > state.header.settled_run
+        })
 }
 
-impl Position {
-    /// Returns the steps that the run follows under `spec_steps`, and the index of its current step.
-    ///
-    /// A pending approval that the spec no longer has is retained as an additional step. The run moves to the step with
-    /// the same weight, or else the next higher weight, or else the last step. It never moves past a pending approval.
-    pub(crate) fn map_to(&self, spec_steps: &[Step]) -> (Vec<Step>, usize) {
-        let mut steps = spec_steps.to_vec();
-        for &weight in &self.pending_approvals {
-            if count_approvals(&steps, weight) == 0 {
-                let retained = Step { weight, pause_seconds: 0, approval: Some(Approval::Required), retained: true };
-                steps.insert(steps.partition_point(|step| step.weight <= weight), retained);
-            }
-        }
-        let pending_here = self.pending_approvals.iter().filter(|weight| **weight == self.weight).count();
-        let remaining = steps.get(self.index..).unwrap_or_default();
-        let keeps_index = remaining.first().is_some_and(|step| step.weight == self.weight)
-            && count_approvals(remaining, self.weight) >= pending_here;
-        let next = steps.iter().position(|step| step.weight >= self.weight);
-        // A stage that has started does not return to its `approvalBefore`.
-        let last = steps.iter().rposition(|step| step.weight > Weight::ZERO);
-        let index = if keeps_index { self.index } else { next.or(last).unwrap_or(steps.len()) };
-        (steps, index)
-    }
-}
-
-fn count_approvals(steps: &[Step], weight: Weight) -> usize {
-    steps.iter().filter(|step| step.weight == weight && step.approval.is_some()).count()
-}
-
-/// Returns whether a member counts toward the share that the rollout may update without an approval: the rollout has
-/// approvals, and updated the member after its last success or rollback.
-fn is_canary(state: &RolloutState, rollout: &Rollout, member: &str) -> bool {
-    let is_updated = || {
-        let record = state.members.get(member);
-        let mut records = record.into_iter().chain(record.and_then(|record| record.settled.as_deref()));
-        records.any(|record| record.run > state.header.settled_run && record.updated != UpdateStatus::No)
-    };
-    rollout.pipeline.has_approvals() && is_updated()
-}
-
-/// Moves the [canaries](is_canary) to the front of their stages. Otherwise a series of superseding runs could update
-/// a different share each, and reach the whole fleet without an approval.
+/// Moves the [canaries](is_canary) to the front of their stages.
 pub(crate) fn order_canaries_first(
     state: &RolloutState,
-    rollout: &Rollout,
+    pipeline: &Pipeline,
     mut members: Vec<String>,
     inputs: &Inputs,
 ) -> Vec<String> {
     members.sort_by_cached_key(|name| {
-        (rollout.pipeline.position_of(name, inputs.labels_of(name)), !is_canary(state, rollout, name))
+        (pipeline.position_of(name, inputs.labels_of(name)), !is_canary(state, pipeline, name))
     });
     members
+}
+
+/// Gives a successor an `approvalBefore` wherever its pipeline would update a member that `base` keeps behind an approval.
+pub(crate) fn inherit_approvals(run: &mut Run, base: &Run, state: &RolloutState, inputs: &Inputs) {
+    let is_pending = |index: &usize| {
+        (base.stage_at(*index).members > 0 || base.holds_if_empty(*index)) && !base.pending_approvals(*index).is_empty()
+    };
+    let pending: Vec<usize> = (0..base.stages.len()).filter(is_pending).collect();
+    let Some(first) = pending.first().copied() else { return };
+    // The old and the new stage of each member that is behind an approval.
+    let stages = state.plan.iter().map(|name| {
+        let record = state.members.get(name);
+        (inputs.stage_of(base, name, record), inputs.stage_of(run, name, record))
+    });
+    let mut moves: BTreeSet<(usize, usize)> = stages.filter(|(from, _)| *from >= first).collect();
+    for from in &pending {
+        let name = &base.stage_at(*from).name;
+        let same_name = run.stages.iter().position(|stage| stage.name == *name);
+        let is_empty = base.stage_at(*from).members == 0;
+        moves.extend(same_name.or(run.next_stage().filter(|_| is_empty)).map(|to| (*from, to)));
+    }
+    for (from, to) in moves.iter().copied() {
+        let is_kept = match base.pending_approvals(from).first() {
+            Some(weight) => {
+                let has_same_members = moves.iter().all(|other| other.1 != to || other.0 == from)
+                    && run.stage_at(to).members <= base.stage_at(from).members;
+                let first_approval = run.pipeline.stage_at(to).approvals().next();
+                first_approval.is_some_and(|new| new == Weight::ZERO || (new <= *weight && has_same_members))
+            }
+            // The member is behind the approval of an earlier stage, and must stay behind it.
+            None => moves.iter().any(|other| other.0 == first && other.1 < to),
+        };
+        if !is_kept {
+            run.add_approval_before(to);
+        }
+    }
+}
+
+impl Run {
+    /// Makes a stage of a run that has not started wait for an approval.
+    pub(crate) fn add_approval_before(&mut self, index: usize) {
+        if let Some((stage, spec)) =
+            self.stages.get_mut(index).zip(Arc::make_mut(&mut self.pipeline).stages.get_mut(index))
+        {
+            spec.add_approval_before();
+            stage.phase = StagePhase::Pending;
+        }
+    }
 }
 
 /// Returns whether a new run must wait for a contested member: a [canary](is_canary), or one of the `selected` members
@@ -86,9 +99,9 @@ pub(crate) fn has_irreplaceable_member(
     let earlier = selected.iter().filter(|name| stage_of(name) < last).count();
     // The stage needs a member even for its `approvalBefore`, because an empty optional stage is skipped.
     let count = earlier + weight.max(Weight::MIN).of(selected.iter().filter(|name| stage_of(name) == last).count());
-    let ordered = order_canaries_first(state, rollout, selected.to_vec(), inputs);
+    let ordered = order_canaries_first(state, &rollout.pipeline, selected.to_vec(), inputs);
     ordered
         .iter()
         .enumerate()
-        .any(|(position, name)| (position < count || is_canary(state, rollout, name)) && is_contested(name))
+        .any(|(position, name)| (position < count || is_canary(state, &rollout.pipeline, name)) && is_contested(name))
 }

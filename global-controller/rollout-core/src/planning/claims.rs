@@ -2,12 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::catch_up::catch_up_after_failure;
 use super::selection::select_members;
 use crate::model::claims::targets_of;
-use crate::{
-    Claim, ClaimTable, Claims, Map, MemberInfo, Millis, Rollout, RolloutState, RunPhase, Target, claim_of, targets,
-};
+use crate::{Claim, ClaimTable, Claims, Map, MemberInfo, Millis, Rollout, RolloutState, Target, claim_of, targets};
 
 /// A rollout that could start if it acquired its claims.
 #[derive(Clone, Copy, Debug)]
@@ -41,10 +38,7 @@ impl ClaimAvailability {
         for member in members {
             let key = (claims.held.get(member), claims.reserved.get(member));
             let (conflict, index) = *results.entry(key).or_insert_with(|| {
-                let conflict = targets.iter().find_map(|target| {
-                    let held = claims.holder(member, target).filter(|claim| claim.uid != rollout.uid);
-                    held.or_else(|| claims.reservation(member, target))
-                });
+                let conflict = claims.find_conflict(&rollout.uid, member, targets);
                 let free = targets.iter().filter(|target| claims.holder(member, target).is_none());
                 availability.free.push((Vec::new(), free.cloned().collect()));
                 (conflict, availability.free.len() - 1)
@@ -64,13 +58,19 @@ impl ClaimAvailability {
     }
 }
 
-/// Returns the objects that members may receive whatever the spec is: those of the accepted revision if a catch-up to it
-/// is possible, or those of a run in progress, which continues while a revision is queued.
-pub fn catch_up_targets(state: &RolloutState) -> Vec<Target> {
-    if let Some(run) = state.run().filter(|run| run.phase == RunPhase::Succeeded || run.is_progressing()) {
-        return targets_of(&run.payload);
+/// Returns the objects that members may receive whatever the spec is: those of the accepted run and the run in progress.
+pub fn live_targets(state: &RolloutState) -> Vec<Target> {
+    state.live_runs().flat_map(|run| targets_of(&run.payload)).collect()
+}
+
+impl Claims {
+    /// Returns the claim or reservation of another rollout on one of `targets` in a member.
+    pub(crate) fn find_conflict(&self, uid: &str, member: &str, targets: &[Target]) -> Option<&Claim> {
+        targets.iter().find_map(|target| {
+            let held = self.holder(member, target).filter(|claim| claim.uid != uid);
+            held.or_else(|| self.reservation(member, target))
+        })
     }
-    catch_up_after_failure(state).map_or_else(Vec::new, |campaign| targets_of(&campaign.run.payload))
 }
 
 /// Returns the claims that older, unstarted `contenders` are about to take.

@@ -27,7 +27,7 @@ pub enum DependencyWait {
 
 /// Returns what the spec's revision requires of its dependencies, starting from the record in the header.
 pub(crate) fn prerequisites(state: &RolloutState, rollout: &Rollout, inputs: &Inputs) -> Option<Prerequisites> {
-    let revision = rollout.newest_revision().filter(|_| !rollout.depends_on.is_empty())?;
+    let revision = rollout.revision().filter(|_| !rollout.depends_on.is_empty())?;
     let recorded = state.header.prerequisites.as_ref().filter(|recorded| recorded.revision == *revision);
     let not_before = recorded.map_or(inputs.now + SETTLE_MILLIS, |recorded| recorded.not_before);
     let mut rollouts = BTreeMap::new();
@@ -48,7 +48,7 @@ pub(crate) fn prerequisites(state: &RolloutState, rollout: &Rollout, inputs: &In
 pub(crate) fn dependency_wait(state: &RolloutState, rollout: &Rollout, inputs: &Inputs) -> Option<DependencyWait> {
     let Prerequisites { revision, not_before, rollouts: required } = prerequisites(state, rollout, inputs)?;
     let dependencies = &inputs.hub.dependencies;
-    if state.header.accepted_revision == Some(revision) {
+    if state.accepted_revision() == Some(&revision) {
         return None;
     }
     if !dependencies.cycle.is_empty() {

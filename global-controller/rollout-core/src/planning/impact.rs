@@ -47,20 +47,16 @@ pub fn member_impact(
     };
     // Members that are not selected determine which stages may be skipped, and which members are canaries (rule 75).
     let changes_selection = before.zip(after).is_none_or(|(before, after)| before.labels != after.labels);
-    if impact == Impact::Plan
-        && changes_selection
-        && state.run().is_some_and(|run| run.has_protected_members && run.is_progressing())
-    {
+    let requires_strategy = policies.0.iter().any(|policy| !policy.allowed_strategies.is_empty());
+    let is_protected =
+        requires_strategy && state.active_run().is_some_and(|run| run.pipeline.strategy_name().is_some());
+    if impact == Impact::Plan && changes_selection && is_protected {
         return impact;
     }
     let is_involved = || {
         state.members.contains_key(name)
             || before.into_iter().chain(after).any(|info| concerns_member(state, desired, name, info))
-            || state
-                .latest
-                .iter()
-                .chain(&state.catch_up)
-                .any(|campaign| campaign.members.iter().any(|planned| planned == name))
+            || state.plan.iter().any(|planned| planned == name)
     };
     if impact != Impact::None && is_involved() { impact } else { Impact::None }
 }
@@ -71,7 +67,7 @@ pub fn involves_member(state: &RolloutState, desired: &DesiredState, name: &str,
 }
 
 /// Returns whether the rollout reads a member even if it has neither planned nor assigned it.
-pub(crate) fn concerns_member(state: &RolloutState, desired: &DesiredState, name: &str, info: &MemberInfo) -> bool {
+fn concerns_member(state: &RolloutState, desired: &DesiredState, name: &str, info: &MemberInfo) -> bool {
     let is_selected = match desired {
         DesiredState::Present { rollout } => {
             rollout.selector.as_ref().is_some_and(|selector| selector.matches(&info.labels))
@@ -80,7 +76,12 @@ pub(crate) fn concerns_member(state: &RolloutState, desired: &DesiredState, name
         DesiredState::Invalid { problems, .. } => problems.iter().any(|problem| problem.affects(name, info)),
         DesiredState::Deleted { .. } => false,
     };
-    is_selected || state.run().is_some_and(|run| run.orphaned_clusters.contains_key(&info.binding.cluster_id))
+    is_selected
+        || state
+            .header
+            .departed
+            .iter()
+            .any(|cluster| cluster.member == name || cluster.cluster_id == info.binding.cluster_id)
 }
 
 fn impact_if_involved(state: &RolloutState, desired: &DesiredState, before: &MemberInfo, after: &MemberInfo) -> Impact {
@@ -96,31 +97,24 @@ fn impact_if_involved(state: &RolloutState, desired: &DesiredState, before: &Mem
     {
         return Impact::Plan;
     }
-    if (reachable, problem, mismatch) == (&after.reachable, &after.problem, &after.mismatch) {
-        return Impact::None;
-    }
-    // A member that joined a finished stage enters the started waves once it is reachable.
-    let has_waiting_joiner = state.run().is_some_and(|run| run.is_progressing() && run.next_catch_up_stage().is_some());
-    if has_waiting_joiner { Impact::Plan } else { Impact::Progress }
+    let is_unchanged = (reachable, problem, mismatch) == (&after.reachable, &after.problem, &after.mismatch);
+    if is_unchanged { Impact::None } else { Impact::Progress }
 }
 
 /// Returns the keys of the member annotations that a rollout's decisions and status can depend on.
 pub fn annotations_read(state: &RolloutState, desired: &DesiredState) -> BTreeSet<String> {
-    let runs = state.latest.iter().chain(&state.catch_up).map(|campaign| &campaign.run).chain(state.successful_run());
     let desired = desired.rollout().and_then(|rollout| rollout.payload.as_ref()).map(|payload| &payload.content);
-    let payloads = runs.map(|run| &run.payload).chain(desired).chain(state.history.payloads.values());
+    let payloads = state.runs.iter().map(|run| &run.payload).chain(desired).chain(state.history.payloads.values());
     let key = |part: Part<'_>| if let Part::Annotation(key) = part { Some(key.to_owned()) } else { None };
     payloads.flat_map(template_parts).filter_map(key).collect()
 }
 
 fn reads_label(state: &RolloutState, rollout: &Rollout, key: &str) -> bool {
-    let campaigns = state.latest.iter().chain(&state.catch_up);
-    let mut runs = campaigns.map(|campaign| &campaign.run).chain(state.successful_run());
     let mut payloads = rollout.payload.iter().map(|payload| &payload.content).chain(state.history.payloads.values());
     rollout.selector.iter().any(|selector| selector_reads(selector, key))
         || pipeline_reads(&rollout.pipeline, key)
         || payloads.any(|payload| payload_reads(payload, key))
-        || runs.any(|run| run_reads(run, key))
+        || state.runs.iter().any(|run| run_reads(run, key))
 }
 
 fn run_reads(run: &Run, key: &str) -> bool {
@@ -130,7 +124,7 @@ fn run_reads(run: &Run, key: &str) -> bool {
         || rates.any(|rate| rate.queries.iter().any(|(good, total)| good.reads_label(key) || total.reads_label(key)))
 }
 
-fn pipeline_reads(Pipeline { stages, order, analysis, resolution: _ }: &Pipeline, key: &str) -> bool {
+fn pipeline_reads(Pipeline { stages, order, analysis, hash: _, resolution: _ }: &Pipeline, key: &str) -> bool {
     let mut order_keys = order.iter().flat_map(|order| order.priority_label.iter().chain(&order.spread_by));
     order_keys.any(|order_key| order_key == key)
         || stages.iter().flat_map(|stage| &stage.selector).any(|selector| selector_reads(selector, key))

@@ -79,7 +79,7 @@ impl Inputs {
     pub fn policy_block(&self, run: &Run, member: &str, record: Option<&MemberRecord>) -> Option<PolicyBlock> {
         if self.hub.policies.is_empty()
             || record.is_some_and(|record| {
-                self.only_rolls_back(run, member, record) || self.missed_recall(run, member, record)
+                self.has_run_content(run, member, record) || self.missed_recall(run, member, record)
             })
         {
             return None;
@@ -111,14 +111,20 @@ impl Inputs {
         self.policies_for(run, member).filter_map(|policy| policy.next_edge(self.now)).min()
     }
 
-    /// Returns whether the run can only return a member in its started waves to content that the member ran before.
-    fn only_rolls_back(&self, run: &Run, member: &str, record: &MemberRecord) -> bool {
-        // A member that failed in the run, left and rejoined is assigned its rollback again.
-        let has_failed = record.failed_in == run.number && !record.phase.is_assigned();
-        // The only wave of a restoring run has the members that ran its content.
-        has_failed
-            || run.is_restoring()
-            || (run.completes_rollback && record.accepted_hash == Some(self.content_for(&run.payload, member).hash()))
+    /// Returns whether `run` is accepted, and the member has been healthy with exactly the content that it gets in that run.
+    /// Labels may have changed since, so that other overrides or values apply.
+    pub(crate) fn has_run_content(&self, run: &Run, member: &str, record: &MemberRecord) -> bool {
+        if !run.is_accepted() {
+            return false;
+        }
+        // After a store loss, only the revision and the previous state are known.
+        let is_uniform = run.payload.overrides.is_empty() && run.payload.substitute.is_empty();
+        let has_revision = record.revision.as_ref() == Some(&run.revision) && record.converged_at.is_some();
+        let previous =
+            record.previous.as_ref().filter(|one| one.healthy && one.revision.as_ref() == Some(&run.revision));
+        (is_uniform && has_revision && !record.is_unverified())
+            || previous.is_some_and(|previous| self.runs_revision(run, member, &previous.images))
+            || record.accepted_hashes.contains(&self.content_for(&run.payload, member).hash())
     }
 }
 
@@ -147,27 +153,28 @@ impl Policies {
         if self.0.iter().all(|policy| policy.namespaces.is_empty()) || state.header.verifying {
             return self.clone();
         }
-        let runs =
-            state.latest.iter().chain(&state.catch_up).map(|campaign| &campaign.run).chain(state.successful_run());
         let next = desired.rollout().and_then(|rollout| rollout.payload.as_ref()).map(|payload| &payload.content);
-        let payloads = next.into_iter().chain(state.accepted_payload());
-        let namespaces: BTreeSet<&str> =
-            runs.flat_map(Run::affected_namespaces).chain(payloads.flat_map(namespaces_of)).collect();
+        let namespaces: BTreeSet<&str> = state
+            .runs
+            .iter()
+            .flat_map(Run::affected_namespaces)
+            .chain(next.into_iter().flat_map(namespaces_of))
+            .collect();
         self.0.iter().filter(|policy| policy.covers(namespaces.iter().copied())).cloned().collect()
     }
 }
 
 impl RolloutState {
-    fn accepted_payload(&self) -> Option<&Payload> {
-        self.history.payloads.get(self.header.accepted_revision.as_ref()?)
-    }
-
     /// Returns [`Run::previous_namespaces`] for the next run. They include those that its payload keeps, because that
     /// run may be blocked and never deliver it.
     pub(crate) fn previous_namespaces(&self, inputs: &Inputs) -> BTreeSet<String> {
         let Some(latest) = self.run() else { return BTreeSet::new() };
-        let delivered = Some(&latest.payload).filter(|_| latest.has_assigned && latest.phase != RunPhase::RolledBack);
-        let earlier = delivered.into_iter().chain(self.accepted_payload()).filter(|one| one.manifests().is_some());
+        let delivered = Some(latest).filter(|run| run.has_assigned() && run.phase != RunPhase::RolledBack);
+        let earlier = delivered
+            .into_iter()
+            .chain(self.accepted_run())
+            .map(|run| &run.payload)
+            .filter(|one| one.manifests().is_some());
         // A claim on a dropped object is released once its member has pruned it (rule 7).
         let claimed = inputs.claims.held_by(&self.header.uid).flat_map(|(_, targets)| targets);
         let left =
@@ -177,12 +184,6 @@ impl RolloutState {
 }
 
 impl Run {
-    /// Returns whether observing a member can start the rollback of a deleted rollout's update (rule 51), which no policy
-    /// blocks.
-    pub(crate) fn may_revert(&self, record: Option<&MemberRecord>) -> bool {
-        self.reverts_inherited && record.is_some_and(|record| record.inherited.is_some())
-    }
-
     /// Returns the namespaces in which the run changes or prunes objects, as in [`namespaces_of`].
     pub(crate) fn affected_namespaces(&self) -> impl Iterator<Item = &str> {
         namespaces_of(&self.payload).chain(self.previous_namespaces.iter().map(String::as_str))

@@ -1,6 +1,6 @@
 //! Determines which updates must pass the analysis of a policy (rule 76).
 
-use crate::{Inputs, MemberRecord, Policies, RequiredAnalysis, Run, RunPhase, Verification, VerificationPhase};
+use crate::{Inputs, MemberRecord, Policies, RequiredAnalysis, Run, Verification, VerificationPhase};
 
 impl Policies {
     /// Returns the analyses that a run can require on some member.
@@ -23,9 +23,11 @@ impl Inputs {
             let matches = policy.selects(member, self.labels_of(member)) && policy.covers_run(run);
             matches.then_some((policy.name.as_str(), analysis))
         });
-        let has_run = |hash: &String| *hash == self.content_for(&run.payload, member).hash();
-        let accepted = record.filter(|_| run.phase == RunPhase::Succeeded).and_then(|one| one.accepted_hash.as_ref());
-        required.filter(|_| !run.is_restoring() && !accepted.is_some_and(has_run)).collect()
+        let required: Vec<_> = required.collect();
+        if required.is_empty() || record.is_some_and(|record| self.has_run_content(run, member, record)) {
+            return Vec::new();
+        }
+        required
     }
 
     /// Returns the verification that an update of a member starts, if a policy requires one.
@@ -37,6 +39,6 @@ impl Inputs {
     ) -> Option<Box<Verification>> {
         let (phase, since) = (VerificationPhase::Assigned, self.now);
         let is_required = !self.required_analyses(run, member, record).is_empty();
-        is_required.then(|| Box::new(Verification { run: run.number, revision: run.revision.clone(), phase, since }))
+        is_required.then(|| Box::new(Verification { run: run.id, revision: run.revision.clone(), phase, since }))
     }
 }

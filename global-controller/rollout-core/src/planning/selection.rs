@@ -1,13 +1,10 @@
 //! Selects a rollout's members and determines their update order.
-//!
-//! The ordered member list of a [`Campaign`] (the latest run or the catch-up) is called its plan.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use crds::WaveOrder;
 
-use crate::{Campaign, Map, MemberInfo, Pipeline, Rollout};
+use crate::{Map, MemberInfo, Pipeline, Rollout};
 
 /// The members that a rollout currently selects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,13 +18,18 @@ pub struct MemberSelection {
 
 /// Selects and orders the members of `rollout` from those on the hub.
 pub fn select_members(rollout: &Rollout, members: &Map<MemberInfo>) -> MemberSelection {
+    select_members_for(&rollout.pipeline, rollout, members)
+}
+
+/// Like [`select_members`], in the order of `pipeline`.
+pub(crate) fn select_members_for(pipeline: &Pipeline, rollout: &Rollout, members: &Map<MemberInfo>) -> MemberSelection {
     let missing = rollout.targets.iter().filter(|name| !members.contains_key(*name)).cloned().collect();
     let named: BTreeSet<&String> = rollout.targets.iter().collect();
     let by_label = rollout.selector.iter().flat_map(|selector| {
         members.iter().filter(|(name, info)| !named.contains(name) && selector.matches(&info.labels))
     });
     let selected = rollout.targets.iter().filter_map(|name| members.get_key_value(name)).chain(by_label);
-    MemberSelection { members: order_members(&rollout.pipeline, &named, selected), missing }
+    MemberSelection { members: order_members(pipeline, &named, selected), missing }
 }
 
 /// Returns `members` in update order. The `named` ones keep their order and come first in their stages.
@@ -84,29 +86,4 @@ fn sort_members(members: &mut [(&String, &MemberInfo)], wave_order: &WaveOrder) 
         *index += 1;
     }
     members.sort_by(|(one, _), (other, _)| sort_keys.get(one).cmp(&sort_keys.get(other)));
-}
-
-impl Campaign {
-    /// Changes the plan to the `desired` members. Started waves lose departed members and gain none, and the other
-    /// members follow in the order of `desired`. A new member is added only if it `may_join`.
-    pub(crate) fn replan(&mut self, desired: &[String], may_join: impl Fn(&str) -> bool) {
-        let desired_names: BTreeSet<&String> = desired.iter().collect();
-        let started = self.started_members().iter().filter(|name| desired_names.contains(name));
-        let mut members: Vec<String> = started.cloned().collect();
-        let wave_end = members.len();
-        let positions: BTreeMap<&String, usize> = self.members.iter().zip(0..).collect();
-        let is_waiting =
-            |name: &&String| positions.get(name).map_or_else(|| may_join(name), |position| *position >= self.wave_end);
-        members.extend(desired.iter().filter(is_waiting).cloned());
-        self.set_plan(members, wave_end);
-    }
-
-    /// Replaces the plan. An unchanged member list keeps its `Arc`, because cached member counts are validated by
-    /// pointer comparison.
-    pub(crate) fn set_plan(&mut self, members: Vec<String>, wave_end: usize) {
-        if *self.members != members {
-            self.members = Arc::new(members);
-        }
-        self.wave_end = wave_end;
-    }
 }

@@ -41,9 +41,8 @@ impl Delivery<'_> {
     /// Returns whether a policy blocks the update at `now`. Only the labels and annotations of `member` are read.
     pub fn is_blocked(&self, policies: &Policies, member: MemberInfo, now: Millis) -> bool {
         let name = &self.assignment.member;
-        let mut runs = self.state.latest.iter().chain(&self.state.catch_up).map(|campaign| &campaign.run);
-        let Some(run) = runs.find(|run| run.number == self.assignment.rollout.run) else {
-            // The namespaces and the strategy of a superseded run are not known, and nothing waits for its assignments.
+        let Some(run) = self.state.live_runs().rfind(|run| run.has_issued(self.assignment)) else {
+            // Nothing waits for the assignments of a superseded run, and its selection is no longer checked.
             let mut selecting = policies.0.iter().filter(|policy| policy.selects(name, &member.labels));
             return selecting
                 .any(|policy| policy.problem.is_some() || !policy.allows_strategy(None) || policy.is_closed_at(now));
@@ -94,13 +93,12 @@ impl Inputs {
 
     /// Returns whether an update that a policy must measure has not reached the member, and cannot reach it now.
     pub(crate) fn is_undeliverable(&self, state: &RolloutState, member: &str, record: &MemberRecord) -> bool {
-        let mut runs = state.latest.iter().chain(&state.catch_up).map(|campaign| &campaign.run);
         record.is_unverified()
             && !self.has_received_update(member, record)
             && (is_recalled(record)
                 || record.outage == Outage::Withheld
                 || self.is_unreachable(member)
-                || runs.any(|run| self.is_withheld(run, member, record)))
+                || state.live_runs().any(|run| self.is_withheld(run, member, record)))
     }
 
     /// Returns whether a reachable agent keeps retrying an update that a policy now blocks.
@@ -113,10 +111,10 @@ impl Inputs {
     /// Returns whether the agent applied the run's update just before it was recalled. The member must then be assigned
     /// again, so that it is evaluated.
     pub(crate) fn missed_recall(&self, run: &Run, member: &str, record: &MemberRecord) -> bool {
-        let was_assigned = record.run == run.number && record.stage.is_some();
+        let was_assigned = record.run == run.id && record.stage.is_some();
         was_assigned
             && self.report(member).is_some_and(|(spec, report)| {
-                spec.intent == Intent::Observe && spec.rollout.run == run.number && has_applied(spec, report)
+                spec.intent == Intent::Observe && run.has_issued(spec) && has_applied(spec, report)
             })
     }
 }

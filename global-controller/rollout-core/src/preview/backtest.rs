@@ -7,9 +7,9 @@ use crds::Verdict;
 
 use crate::analysis::{GateEvaluation, MAX_COMPARED};
 use crate::{
-    Campaign, Claims, Clock, DesiredState, DueMeasurements, Gate, HubInfo, Inputs, Map, Measurement,
-    MeasurementRequest, MemberInfo, MemberPhase, MemberRecord, Metric, Millis, Reachability, ReceivedAlerts,
-    RolloutState, Run, RunPhase, Sample, SampleKey, Samples, Template, measurements_due,
+    Claims, Clock, DesiredState, DueMeasurements, Gate, HubInfo, Inputs, Map, Measurement, MeasurementRequest,
+    MemberInfo, MemberPhase, MemberRecord, Metric, Millis, Pipeline, Reachability, ReceivedAlerts, RolloutState, Run,
+    RunPhase, Sample, SampleKey, Samples, StageProgress, Template, measurements_due,
 };
 
 /// The maximum number of members retained beyond the step's wave, which is the maximum size of a control group.
@@ -18,8 +18,10 @@ const MAX_CONTROL_MEMBERS: usize = MAX_COMPARED;
 /// A simulated pause, for previews and backtests.
 #[derive(Clone, Debug)]
 pub struct GateBacktest {
-    /// The run and the simulated members. The run's timer is set for each simulation.
-    campaign: Campaign,
+    /// The run. Its timer is set for each simulation.
+    run: Run,
+    /// The admitted members, followed by the control group.
+    plan: Arc<Vec<String>>,
     /// Inputs in which all members are reachable.
     inputs: Inputs,
     /// The number of members that the step updates, before truncation.
@@ -73,19 +75,21 @@ impl GateBacktest {
         let entry = |name: &String| Some((name.clone(), as_reachable(inputs.members.get(name)?)));
         let inputs = minimal_inputs(members.iter().filter_map(entry).collect(), inputs);
         // Only the pause itself is simulated, so the run has no other stage.
-        (run.stages, run.stage_index, run.pipeline) = (vec![run.stage().clone()], 0, Arc::default());
-        let mut campaign = Campaign { wave_end, ..Campaign::new(run, members) };
-        campaign.count_stages(&Map::new(), &inputs);
+        run.pipeline = Arc::new(Pipeline { stages: vec![run.stage_spec().clone()], ..Pipeline::default() });
+        run.stages = vec![StageProgress { members: members.len(), reached: wave_end, ..run.stage().clone() }];
+        run.stage_index = 0;
+        run.admitted = Arc::new(members.iter().take(wave_end).cloned().collect());
+        let plan = Arc::new(members);
         let backtest =
-            Self { campaign, inputs, updated: end, interval_seconds: 0, has_alerts, skipped_metrics: Vec::new() };
-        (backtest.campaign.run.pause_seconds() > 0).then_some(backtest)
+            Self { run, plan, inputs, updated: end, interval_seconds: 0, has_alerts, skipped_metrics: Vec::new() };
+        (backtest.run.pause_seconds() > 0).then_some(backtest)
     }
 
     /// Keeps only the metrics whose history the hub can query, and widens their intervals so that each has at most
     /// `max_measurements` measurements.
     pub(crate) fn limit_measurements(mut self, max_measurements: u32) -> Self {
         let min_interval = self.pause_seconds().div_ceil(max_measurements.max(1));
-        if let Some(gate) = &mut self.campaign.run.gating.gate {
+        if let Some(gate) = &mut self.run.gating.gate {
             let skipped =
                 gate.metrics.extract_if(.., |metric| metric.source.name.is_none() || metric.rule.check().is_some());
             self.skipped_metrics = skipped.map(|metric| metric.name).collect();
@@ -99,7 +103,7 @@ impl GateBacktest {
     }
 
     fn metrics(&self) -> impl Iterator<Item = &Metric> {
-        self.campaign.run.gating.gate.iter().flat_map(|gate| &gate.metrics)
+        self.run.gating.gate.iter().flat_map(|gate| &gate.metrics)
     }
 
     /// Returns the configured name or the address of each metric's source. Without any, there is nothing to back-test.
@@ -109,13 +113,13 @@ impl GateBacktest {
 
     /// Returns the name of the stage. Empty for `canary`.
     pub fn stage(&self) -> &str {
-        self.campaign.run.stage_name()
+        self.run.stage_name()
     }
 
     /// Returns the length of the pause, including the wait for a metric with a longer warm-up time, in seconds.
     pub fn pause_seconds(&self) -> u32 {
         let first_measurements = self.metrics().map(|metric| metric.first_measurement_seconds(0));
-        first_measurements.fold(self.campaign.run.pause_seconds(), u32::max)
+        first_measurements.fold(self.run.pause_seconds(), u32::max)
     }
 
     /// Returns the shortest time between the measurements of a metric, in seconds.
@@ -145,7 +149,7 @@ impl GateBacktest {
 
     /// Returns `(number of updated members, number of those that are measured)`.
     pub fn member_counts(&self) -> (usize, usize) {
-        (self.updated, self.campaign.wave_end)
+        (self.updated, self.run.admitted.len())
     }
 
     /// Returns the first measurement requests of the pause.
@@ -181,7 +185,8 @@ impl GateBacktest {
                 let measured = measure(request, &samples);
                 samples.extend(measured);
             }
-            let evaluation = GateEvaluation::of(&state, &self.inputs_at(&samples, now));
+            let inputs = self.inputs_at(&samples, now);
+            let evaluation = state.run().and_then(|run| GateEvaluation::of(run, &state, &inputs));
             let next = due.next_at.filter(|next| *next > now);
             match (evaluation, next) {
                 (Some(evaluation), Some(next)) if now < ends_at && evaluation.failure().is_none() => now = next,
@@ -198,14 +203,15 @@ impl GateBacktest {
 
     fn simulated_state(&self, started_at: Millis) -> RolloutState {
         let mut state = RolloutState::new("", "");
-        let mut run = self.campaign.run.clone();
+        let mut run = self.run.clone();
         let clock = Clock::Running { ends_at: started_at + i64::from(run.pause_seconds()) * 1000 };
         run.phase = if run.is_past_steps() { RunPhase::Soaking(clock) } else { RunPhase::Pausing(clock) };
         (run.started_at, run.gating.started_at) = (started_at, started_at);
         let healthy =
             MemberRecord { phase: MemberPhase::Healthy { since: started_at }, ..MemberRecord::new(run.number) };
-        state.members = self.campaign.started_members().iter().map(|name| (name.clone(), healthy.clone())).collect();
-        state.latest = Some(Campaign { run, ..self.campaign.clone() });
+        state.members = run.admitted.iter().map(|name| (name.clone(), healthy.clone())).collect();
+        state.plan = Arc::clone(&self.plan);
+        state.runs.push(run);
         state
     }
 

@@ -9,7 +9,7 @@ use crate::analysis::preflight::SERIES;
 use crate::analysis::warnings::{describe_preflight, gate_warnings};
 use crate::analysis::{Finding, MAX_COMPARED, Preflight, missing_source};
 use crate::common::format;
-use crate::decide::new_run;
+use crate::planning::next_run::{NextRun, build_run};
 use crate::{Inputs, MeasurementRequest, Rollout, RolloutState, Run, Samples, WaitingOn};
 
 /// The maximum number of members that a plan queries. They fit in one batched query.
@@ -37,8 +37,9 @@ impl PlanPreflight {
     /// Returns the preflight for a `plan` from [`super::preview`], or `None` if the rollout could not run one.
     pub fn of(plan: &PlanResponse, state: &RolloutState, rollout: &Rollout, inputs: &Inputs) -> Option<Self> {
         let payload = rollout.payload.as_ref().filter(|_| missing_source(rollout, &inputs.gates).is_none())?;
-        let mut run = new_run(super::RUN, rollout, payload, &inputs.gates, inputs.now);
-        let is_accepted = state.header.accepted_revision.as_ref() == Some(&payload.revision);
+        let mut run =
+            build_run(NextRun::New(payload), rollout, &[], &RolloutState::new(&rollout.name, &rollout.uid), inputs);
+        let is_accepted = state.accepted_revision() == Some(&payload.revision);
         let mut first_step = if is_accepted { 0 } else { plan.steps.iter().find(|step| step.members > 0)?.members };
         let stages: Vec<_> = plan.steps.chunk_by(|step, next| step.stage == next.stage).collect();
         let for_stage = |steps: &&[PlannedStep]| {
@@ -74,7 +75,8 @@ impl PlanPreflight {
 
 impl StagePreflight {
     fn requests(&self) -> Vec<MeasurementRequest> {
-        let Some(preflight) = Preflight::of(&self.run, self.run.stage_index, &crate::Map::new(), &self.inputs) else {
+        let state = crate::RolloutState::new("", "");
+        let Some(preflight) = Preflight::of(&self.run, self.run.stage_index, &state, &self.inputs) else {
             return Vec::new();
         };
         let can_run = |query: &crate::Query| !matches!(&query.target, crate::QueryTarget::Member(name) if !self.inputs.is_reachable(name));

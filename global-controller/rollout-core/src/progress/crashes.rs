@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::reports::current_report;
-use crate::{Inputs, MemberPhase, RolloutState, Run};
+use crate::{Inputs, RolloutState, Run};
 
 /// First crashes on no more than one of this many members are routine. In a large fleet, there is always one.
 const ROUTINE_MEMBERS_PER_CRASH: usize = 20;
@@ -29,20 +29,24 @@ pub(crate) fn find_recent_crash(run: &Run, state: &RolloutState, inputs: &Inputs
     }
 }
 
-/// Returns a member and a description if more members of a successful run keep crashing than `maxFailures` allows.
-pub(crate) fn find_crash_loop(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<(String, String)> {
+/// Returns a description if more members of a successful run keep crashing than `maxFailures` allows.
+pub(crate) fn find_crash_loop(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<String> {
+    // This runs in every decision, and is much cheaper than looking up each member.
+    let mut observed = inputs.reports.values().filter_map(|report| report.workload.as_ref());
+    if observed.all(|workload| workload.recent_crash.is_none()) {
+        return None;
+    }
     let mut by_stage = BTreeMap::new();
-    let mut looping = state.records_in(run).filter(|(_, record)| {
-        record.stability.is_crash_looping && matches!(record.phase, MemberPhase::Unhealthy { .. })
-    });
-    looping.find_map(|(name, record)| {
-        let (_, report) = current_report(run, name, record.phase, inputs)?;
-        let crash = &report.workload.as_ref()?.recent_crash.as_ref()?.message;
+    let mut converged =
+        state.records_in(run).filter(|(_, record)| record.converged_at.is_some() && !run.can_undo(record));
+    converged.find_map(|(name, record)| {
+        let (_, report) = inputs.report(name)?;
+        let looping = report.workload.as_ref().filter(|one| one.pod_state == Some(crds::PodState::CrashLooping))?;
+        let crash = &looping.recent_crash.as_ref()?.message;
         let index = inputs.stage_of(run, name, Some(record));
         let failures = by_stage.entry(index).or_insert(run.stage_at(index).failures);
         *failures += 1;
-        (*failures > run.stage_at(index).failure_limit).then(|| {
-            (name.clone(), format!("cluster {name} was crashing repeatedly during the rollback window ({crash})"))
-        })
+        (*failures > run.stage_at(index).failure_limit())
+            .then(|| format!("cluster {name} was crashing repeatedly during the rollback window ({crash})"))
     })
 }

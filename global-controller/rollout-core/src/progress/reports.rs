@@ -26,9 +26,8 @@ pub(crate) fn current_report<'a>(
     inputs: &'a Inputs,
 ) -> Option<(&'a RolloutAssignmentSpec, &'a RolloutAssignmentStatus)> {
     let (assignment, report) = inputs.report(name)?;
-    let spec = assignment;
     let intent = if phase.is_assigned() { Intent::Apply } else { Intent::Observe };
-    let is_current = spec.intent == intent && spec.rollout.run == run.number && spec.revision == run.revision;
+    let is_current = assignment.intent == intent && run.has_issued(assignment);
     let is_complete = report.outcome != ReportOutcome::Observed || report.workload.is_some();
     (is_current && is_complete).then_some((assignment, report))
 }

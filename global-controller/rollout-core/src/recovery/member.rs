@@ -2,64 +2,77 @@
 
 use crds::{
     DeadlineState, Intent, OnDeadline, OnDrift, ReportOutcome, RolloutAssignment, RolloutAssignmentSpec,
-    RolloutAssignmentStatus, RunOutcome,
+    RolloutAssignmentStatus,
 };
 
-use super::belongs_to_run;
+use super::checkpoint::Checkpoint;
 use crate::progress::reports::proves_health;
 use crate::progress::rollback::convert_to_rollback;
-use crate::{AssignmentPolicy, MemberPhase, MemberRecord, Millis, RolloutState, Run, RunPhase, UpdateStatus};
+use crate::{AssignmentPolicy, Inputs, MemberPhase, MemberRecord, Millis, RolloutState, Run, UpdateStatus};
 
 /// A member as reconstructed from its uploaded assignment.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct AdoptedMember {
     /// The member's record.
     pub record: MemberRecord,
-    /// The assignment to write for the member, if any. The controller fills in its assignment fence at commit time.
-    pub assignment: Option<RolloutAssignmentSpec>,
+    /// The assignment to write for the member. The controller fills in its assignment fence at commit time.
+    pub assignment: RolloutAssignmentSpec,
 }
 
 /// Reconstructs a member from its uploaded assignment.
 ///
-/// `accepted` is the previously accepted run that members are catching up to, if any. Returns `None` for an assignment
-/// that changes the workload but has no previous state, which this controller never writes.
+/// Returns `None` for an assignment that changes the workload but has no previous state, which this controller never writes.
 pub(crate) fn adopt_member(
+    name: &str,
     assignment: &RolloutAssignment,
+    checkpoint: &Checkpoint,
     state: &RolloutState,
-    accepted: Option<&Run>,
-    now: Millis,
+    inputs: &Inputs,
 ) -> Option<AdoptedMember> {
     let spec = &assignment.spec;
-    let modifies_workload = matches!(spec.intent, Intent::Apply | Intent::Rollback);
-    if modifies_workload && spec.previous.is_none() {
+    if matches!(spec.intent, Intent::Apply | Intent::Rollback) && spec.previous.is_none() {
         return None;
     }
-    let mut record = recover_record(assignment, state, now);
-    if missed_rollback(spec, record.phase, state) {
-        return Some(adopt_as_rollback(record, spec, state, now));
+    let run = state.runs.iter().rfind(|run| run.has_issued(spec));
+    let mut adopted =
+        AdoptedMember { record: recover_record(assignment, run, state, inputs.now), assignment: spec.clone() };
+    if spec.intent == Intent::Apply && has_reverted(assignment) {
+        adopt_as_rollback(&mut adopted, state, inputs.now);
     }
-    let is_from_accepted_run = accepted.is_some_and(|run| belongs_to_run(&assignment.spec, run));
-    let rolls_back =
-        spec.intent == Intent::Rollback || (spec.intent == Intent::Apply && must_roll_back(assignment, state));
-    if rolls_back && is_from_accepted_run {
-        // Only a failed member rolls back from an accepted revision.
-        record.failed_in = spec.rollout.run;
+    let record = &mut adopted.record;
+    let Some(run) = run.filter(|_| !record.phase.is_unassigned()) else { return Some(adopted) };
+    // A pipeline that was lost does not say which members a stage has.
+    if !run.pipeline.hash.is_empty() {
+        record.stage = Some(run.stage_at(inputs.stage_of(run, name, None)).name.clone());
     }
-    if spec.intent != Intent::Apply {
-        return Some(AdoptedMember { record, assignment: Some(spec.clone()) });
+    if record.phase.is_rollback_assigned() {
+        // Only a failed member rolls back from a revision that is not rejected.
+        if !run.is_rolled_back() {
+            record.failed_in = run.id;
+        }
+        return Some(adopted);
     }
-    if rolls_back {
-        return Some(adopt_as_rollback(record, spec, state, now));
+    if spec.rollout.run == run.number && run.number != run.id && run.phase != crate::RunPhase::Succeeded {
+        record.assigned_at = run.started_at;
     }
-    // Do not reissue an assignment for a revision that is being rolled back. The member's next assignment is the
-    // rollback.
-    let is_quarantined = state.header.quarantine.contains(&spec.revision) && !keeps_revision(assignment, state);
-    Some(AdoptedMember { record, assignment: (!is_quarantined).then(|| spec.clone()) })
+    // The results of the analysis were lost with the store.
+    if run.is_accepted() && (record.converged_at.is_none() || checkpoint.is_unverified(name)) {
+        record.verification = inputs.new_verification(run, name, None);
+        record.assigned_at = inputs.now;
+    } else if !run.is_accepted() && !run.is_rolled_back() {
+        record.verification = inputs.new_verification(run, name, None);
+    }
+    Some(adopted)
 }
 
-fn recover_record(assignment: &RolloutAssignment, state: &RolloutState, now: Millis) -> MemberRecord {
+fn recover_record(
+    assignment: &RolloutAssignment,
+    run: Option<&Run>,
+    state: &RolloutState,
+    now: Millis,
+) -> MemberRecord {
     let spec = &assignment.spec;
-    let mut record = MemberRecord::new(spec.rollout.run);
+    let mut record = MemberRecord::new(run.map_or(spec.rollout.run, |run| run.id));
     record.previous.clone_from(&spec.previous);
     record.inherited.clone_from(&spec.inherited);
     match spec.intent {
@@ -80,22 +93,20 @@ fn recover_record(assignment: &RolloutAssignment, state: &RolloutState, now: Mil
     // A member that is only observed may have been updated by an earlier run.
     if record.updated != UpdateStatus::No {
         record.containers = spec.images().keys().cloned().collect();
+        let live = assignment.status.as_ref().and_then(|report| report.workload.as_ref());
+        if let Some((live, previous)) = live.zip(spec.previous.as_ref())
+            && matches!(spec.intent, Intent::Observe | Intent::Withdraw)
+        {
+            let changed = previous.images.iter().filter(|(name, image)| live.images.get(*name) != Some(image));
+            record.containers.extend(changed.map(|(name, _)| name.clone()));
+        }
     }
     record.containers.extend(spec.inherited.iter().flat_map(|inherited| inherited.containers.clone()));
     record.phase = recover_phase(assignment, now);
-    if matches!(record.phase, MemberPhase::Healthy { .. }) {
-        record.healthy_revision = Some(spec.revision.clone());
-        record.replaced_previous = true;
-    }
-    let run = state.run();
-    if spec.intent == Intent::Rollback
-        && run.is_some_and(|run| belongs_to_run(&assignment.spec, run) && !run.is_rolled_back())
-    {
-        record.failed_in = spec.rollout.run;
-    }
-    if spec.intent != Intent::Withdraw && is_from_unknown_run(assignment, state) {
+    recover_revisions(&mut record, spec, now);
+    if spec.intent != Intent::Withdraw && run.is_none() && is_from_unknown_run(assignment, state) {
         // The member gets a new assignment and keeps its previous state in case it must roll back.
-        record.run = state.header.runs_started;
+        record.run = state.run().map_or(0, |run| run.id);
         record.phase = MemberPhase::Planned;
         record.updated = if record.updated == UpdateStatus::No { UpdateStatus::No } else { UpdateStatus::Yes };
     }
@@ -138,71 +149,44 @@ fn content_report(assignment: &RolloutAssignment) -> Option<&RolloutAssignmentSt
 /// its number may have been reused.
 fn is_from_unknown_run(assignment: &RolloutAssignment, state: &RolloutState) -> bool {
     let number = assignment.spec.rollout.run;
-    let is_number_reused =
-        state.run().is_some_and(|run| run.number == number && run.revision != assignment.spec.revision);
-    is_number_reused || number > state.header.runs_started
+    state.find_run(number).is_some() || number >= state.header.runs_started
 }
 
-/// Returns whether the member rolls back regardless of how the run is resumed: it already rolled back on its own, or
-/// its run was rolled back and has finished.
-fn must_roll_back(assignment: &RolloutAssignment, state: &RolloutState) -> bool {
-    let report = matching_report(assignment);
-    let deadline_passed = |report: &RolloutAssignmentStatus| {
+/// Returns whether the agent has rolled back on its own, or has started to.
+fn has_reverted(assignment: &RolloutAssignment) -> bool {
+    matching_report(assignment).is_some_and(|report| {
         report.outcome == ReportOutcome::Reverted
             || report.deadline.as_ref().is_some_and(|deadline| deadline.state == DeadlineState::Exceeded)
-    };
-    let is_quarantined =
-        state.header.quarantine.contains(&assignment.spec.revision) && !keeps_revision(assignment, state);
-    let is_finished = state.run().is_some_and(|run| {
-        if belongs_to_run(&assignment.spec, run) { run.is_finished() } else { state.header.hold.is_none() }
-    });
-    report.is_some_and(deadline_passed) || (is_quarantined && is_finished)
-}
-
-/// Returns whether an earlier run updated the member, and a later run was rolled back before the member uploaded its
-/// assignment. If the history of the earlier run is lost, a healthy member may be at an earlier accepted revision.
-fn missed_rollback(spec: &RolloutAssignmentSpec, phase: MemberPhase, state: &RolloutState) -> bool {
-    let runs = state.history.runs.iter().rev().zip((1..=state.header.runs_started).rev());
-    // A run that is missing from the history may have succeeded.
-    let was_superseded = runs
-        .take_while(|(run, number)| run.number == *number && run.outcome != Some(RunOutcome::Succeeded))
-        .any(|(run, number)| number == spec.rollout.run && run.outcome == Some(RunOutcome::Superseded));
-    let is_unsettled = match phase {
-        MemberPhase::Observing => spec.previous.is_some(),
-        MemberPhase::Applying { .. } => true,
-        phase => phase.is_assigned() && was_superseded,
-    };
-    is_unsettled
-        && state.header.hold.is_none()
-        && state.header.accepted_revision.as_ref() != Some(&spec.revision)
-        && state.run().is_some_and(|run| run.is_finished() && run.is_rolled_back())
-}
-
-/// Returns whether the assignment's run failed but lets healthy members keep the revision.
-fn keeps_revision(assignment: &RolloutAssignment, state: &RolloutState) -> bool {
-    state.run().is_some_and(|run| {
-        belongs_to_run(&assignment.spec, run) && matches!(run.phase, RunPhase::Halted | RunPhase::Finishing)
     })
 }
 
-fn adopt_as_rollback(
-    mut record: MemberRecord,
-    spec: &RolloutAssignmentSpec,
-    state: &RolloutState,
-    now: Millis,
-) -> AdoptedMember {
+/// Restores what the member runs.
+fn recover_revisions(record: &mut MemberRecord, spec: &RolloutAssignmentSpec, now: Millis) {
+    record.revision.clone_from(&spec.running_revision);
+    record.replaced_previous = spec.intent != Intent::Rollback
+        && spec.previous.as_ref().is_some_and(|previous| previous.revision != spec.running_revision);
+    match record.phase {
+        MemberPhase::Applying { .. } => record.outgoing_revision = record.revision.replace(spec.revision.clone()),
+        MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. } => {
+            record.revision = Some(spec.revision.clone());
+            record.converged_at = Some(now);
+            record.replaced_previous = true;
+        }
+        MemberPhase::RolledBack { .. } => record.return_to_previous(now),
+        MemberPhase::Withdrawing if spec.manifests.is_some() => record.forget_previous(),
+        _ => record.converged_at = spec.previous.is_none().then_some(now),
+    }
+}
+
+fn adopt_as_rollback(AdoptedMember { record, assignment }: &mut AdoptedMember, state: &RolloutState, now: Millis) {
     record.phase = MemberPhase::RollingBack { since: now };
     record.updated = UpdateStatus::Yes;
     record.policy = AssignmentPolicy::default();
-    if state.run().is_some_and(|run| run.number == record.run && !run.is_rolled_back()) {
-        record.failed_in = record.run;
-    }
-    let mut assignment = spec.clone();
     assignment.intent = Intent::Rollback;
     assignment.expected_hash = None;
-    record.policy.write_to(&mut assignment);
+    assignment.running_revision = state.least_trusted_revision(record).cloned();
+    record.policy.write_to(assignment);
     if let Some(previous) = &record.previous {
-        convert_to_rollback(&mut assignment, &record, previous);
+        convert_to_rollback(assignment, record, previous);
     }
-    AdoptedMember { record, assignment: Some(assignment) }
 }

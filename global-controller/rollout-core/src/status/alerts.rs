@@ -12,13 +12,14 @@ use std::collections::BTreeMap;
 use crds::Verdict;
 
 use crate::common::format;
-use crate::model::campaign::CampaignKind;
-use crate::progress::tally::MemberCategory;
-use crate::status::view::RolloutView;
-use crate::status::waiting::{catch_up_hold, select};
+use crate::holds::members::unreachable_reason;
+use crate::holds::rollback::incomplete_rollback;
+use crate::progress::category::Category;
+use crate::progress::tally::Tally;
+use crate::progress::view::RolloutView;
+use crate::status::reason::{catch_up_hold, degraded_after_success, select_reason};
 use crate::{
-    AlertKey, AlertKind, DesiredState, FailureCause, Inputs, Millis, PayloadDescription, RaisedAlert, RolloutState,
-    Run, RunPhase, WaitingOn,
+    AlertKey, AlertKind, Cause, Inputs, Millis, PayloadDescription, RaisedAlert, RolloutState, Run, RunPhase, WaitingOn,
 };
 
 /// How long a resolved alert continues to be sent, in milliseconds. Alertmanager expires its notification log after
@@ -86,11 +87,12 @@ pub fn alerts(state: &RolloutState, inputs: &Inputs) -> Vec<Alert> {
     if raised.iter().all(|raised| is_expired(raised, now)) {
         return Vec::new();
     }
-    let inputs = state.effective_inputs(inputs);
-    let view = RolloutView::new(state, &inputs);
-    let waiting = select::select_reason(&view);
-    let catch_up = catch_up_hold(&view, waiting.as_ref());
-    let mut texts = firing_alerts(&view, waiting.as_ref(), catch_up.as_ref());
+    let inputs = inputs.not_before(state.header.decided_at);
+    let tally = Tally::of(state, &inputs);
+    let view = RolloutView::new(state, &inputs, &tally);
+    let waiting = select_reason(view);
+    let catch_up = catch_up_hold(view, waiting.as_ref());
+    let mut texts = firing_alerts(view, waiting.as_ref(), catch_up.as_ref());
     let unexpired_alerts = raised.iter().filter(|raised| !is_expired(raised, now));
     let alert = |RaisedAlert { key, since, until }: &RaisedAlert| Alert {
         kind: key.kind,
@@ -118,8 +120,7 @@ fn format_description(text: &str, rollout: &str) -> String {
 
 /// Describes the payload of the alert's run, falling back to the desired payload.
 fn describe_payload(key: &AlertKey, state: &RolloutState, inputs: &Inputs) -> Option<PayloadDescription> {
-    let campaigns = state.latest.iter().chain(&state.catch_up).map(|campaign| &campaign.run);
-    let run = campaigns.into_iter().find(|run| key.run.as_ref().is_some_and(|(number, _)| *number == run.number));
+    let run = state.runs.iter().find(|run| key.run.as_ref().is_some_and(|(number, _)| *number == run.number));
     let desired = || {
         inputs
             .desired
@@ -138,14 +139,14 @@ fn is_expired(raised: &RaisedAlert, now: Millis) -> bool {
 /// Returns all alerts that should fire now, each with its text. `catch_up` is the reason the catch-up is on hold, if it
 /// is.
 pub(crate) fn firing_alerts(
-    view: &RolloutView<'_>,
+    view: RolloutView<'_>,
     waiting: Option<&WaitingOn>,
     catch_up: Option<&WaitingOn>,
 ) -> BTreeMap<AlertKey, String> {
     let (state, inputs) = (view.state, view.inputs);
     let name = &state.header.name;
     let mut firing = run_alerts(state, inputs);
-    let current_run = state.run().filter(|run| is_desired(run, inputs));
+    let current_run = state.run().filter(|run| is_desired(run, state, inputs));
     let mut add = |key: AlertKey, text: String| {
         firing.entry(key).or_insert(text);
     };
@@ -157,20 +158,24 @@ pub(crate) fn firing_alerts(
     }
     // Fire for as long as the step awaits approval, not only while the latest measurements pass, because measurements
     // fluctuate.
-    if let Some(run) = current_run.filter(|run| run.phase == RunPhase::AwaitingApproval && !run.strategy.paused) {
-        let members = view.tally(CampaignKind::Latest).map_or(0, |tally| tally.assigned);
+    if let Some(run) = current_run.filter(|run| run.phase == RunPhase::AwaitingApproval && !state.header.paused) {
+        let members = view.of(run).total().assigned;
         let stage = Some(run.stage_name().to_owned()).filter(|name| !name.is_empty());
         let key =
             AlertKey { stage, step: Some(run.step_number()), ..AlertKey::of(AlertKind::ApprovalWaiting, current_run) };
         add(key, WaitingOn::approval(run, members).message(name));
     }
-    if let Some((campaign, hold)) = state.catch_up.as_ref().zip(catch_up) {
+    if let Some(hold) = catch_up {
         let key =
-            AlertKey { reason: Some(hold.reason().to_owned()), ..AlertKey::of(AlertKind::Held, Some(&campaign.run)) };
+            AlertKey { reason: Some(hold.reason().to_owned()), ..AlertKey::of(AlertKind::Held, state.accepted_run()) };
         add(key, hold.message(name));
     }
-    if let Some(degraded) = select::degraded_after_success(state, inputs) {
+    if let Some(degraded) = degraded_after_success(state, inputs) {
         add(AlertKey::of(AlertKind::GateFailed, state.successful_run()), degraded.message(name));
+    }
+    if let Some(incomplete) = incomplete_rollback(view).filter(WaitingOn::is_hold) {
+        let run = state.runs.iter().rfind(|run| run.is_rolled_back());
+        add(AlertKey::of(AlertKind::RollbackIncomplete, run), incomplete.message(name));
     }
     let Some(waiting) = waiting else { return firing };
     let text = || waiting.message(name);
@@ -178,10 +183,7 @@ pub(crate) fn firing_alerts(
         WaitingOn::Gate { verdict: Some(Verdict::Fail), .. } => {
             add(AlertKey::of(AlertKind::GateFailed, current_run), text());
         }
-        WaitingOn::RollbackIncomplete { .. } | WaitingOn::NoKnownGoodState { .. } => {
-            firing.retain(|key, _| key.kind != AlertKind::RolledBack);
-            firing.insert(AlertKey::of(AlertKind::RollbackIncomplete, current_run), text());
-        }
+        WaitingOn::RollbackIncomplete { .. } => firing.retain(|key, _| key.kind != AlertKind::RolledBack),
         WaitingOn::MemberUnreachable { .. } | WaitingOn::DegradedAfterSuccess { .. } => {}
         // The `RolledBack` alert already covers the quarantine of the latest run.
         WaitingOn::Quarantined { .. } if current_run.is_some_and(Run::is_rolled_back) => {}
@@ -200,52 +202,41 @@ pub(crate) fn firing_alerts(
 /// incomplete.
 pub(crate) fn run_alerts(state: &RolloutState, inputs: &Inputs) -> BTreeMap<AlertKey, String> {
     let is_relevant =
-        |run: &&Run| !run.failure.reverted && (run.phase == RunPhase::RollingBack || is_desired(run, inputs));
-    let Some(run) = state.run().filter(|run| run.is_failed_or_aborted()).filter(is_relevant) else {
+        |run: &&Run| !run.is_reverted() && (run.phase == RunPhase::RollingBack || is_desired(run, state, inputs));
+    let rejected = state.runs.iter().filter(|run| run.is_rolled_back()).filter(is_relevant);
+    let Some(run) = rejected.max_by_key(|run| run.phase == RunPhase::RollingBack) else {
         return BTreeMap::new();
     };
-    let phase_alert = match run.phase {
-        RunPhase::RollingBack => Some(AlertKind::RollingBack),
-        RunPhase::RolledBack | RunPhase::Failed => Some(AlertKind::RolledBack),
-        _ => None,
-    };
+    let is_rolling_back = run.phase == RunPhase::RollingBack;
+    let phase_alert = if is_rolling_back { AlertKind::RollingBack } else { AlertKind::RolledBack };
     // Once the members have rolled back, the gate failure no longer needs to page anyone.
-    let gate_alert = (run.failure.cause == FailureCause::Gate && phase_alert != Some(AlertKind::RolledBack))
-        .then_some(AlertKind::GateFailed);
-    let headline = match run.phase {
-        RunPhase::RollingBack => "Rolling back",
-        RunPhase::RolledBack | RunPhase::Failed => "Rolled back",
-        _ => "Rollout failed",
-    };
+    let gate_alert =
+        (matches!(run.cause(), Some(Cause::Analysis(_))) && is_rolling_back).then_some(AlertKind::GateFailed);
+    let headline = if is_rolling_back { "Rolling back" } else { "Rolled back" };
+    let verdict = if state.header.quarantine.contains(&run.revision) { "is quarantined" } else { "stays accepted" };
     let text = format!(
-        "{headline}: {}. Revision {} is quarantined",
+        "{headline}: {}. Revision {} {verdict}",
         run.describe_failure().trim_end_matches('.'),
         PayloadDescription::of(&run.revision, &run.payload).revision_with_content()
     );
-    phase_alert.into_iter().chain(gate_alert).map(|kind| (AlertKey::of(kind, Some(run)), text.clone())).collect()
+    std::iter::once(phase_alert).chain(gate_alert).map(|kind| (AlertKey::of(kind, Some(run)), text.clone())).collect()
 }
 
-/// Returns whether this run rolls out the desired revision.
-fn is_desired(run: &Run, inputs: &Inputs) -> bool {
-    match &inputs.desired {
-        DesiredState::Present { rollout } => {
-            let is_same_revision = rollout.payload.as_ref().is_some_and(|payload| payload.revision == run.revision);
-            is_same_revision && !run.awaits_rerun()
-        }
-        DesiredState::Invalid { .. } => true,
-        DesiredState::Deleted { .. } => false,
+/// Returns whether this run rolls out the desired revision, or the one that it is queued behind.
+fn is_desired(run: &Run, state: &RolloutState, inputs: &Inputs) -> bool {
+    match inputs.desired.rollout() {
+        Some(rollout) if rollout.revision() == Some(&run.revision) => !state.awaits_rerun(run),
+        Some(_) => state.run_ahead_of_queue(inputs).is_some_and(|ahead| ahead.id == run.id),
+        None => !inputs.desired.is_deleted(),
     }
 }
 
 /// Returns the waiting reason for too many unreachable members, even if another reason takes precedence in the status.
-fn unreachable_members(view: &RolloutView<'_>, run: &Run, waiting: Option<&WaitingOn>) -> Option<WaitingOn> {
+fn unreachable_members(view: RolloutView<'_>, run: &Run, waiting: Option<&WaitingOn>) -> Option<WaitingOn> {
     if let Some(waiting @ WaitingOn::MemberUnreachable { .. }) = waiting {
         return Some(waiting.clone());
     }
-    let allowed = run.limits.unreachable;
-    let exceeded = run.is_progressing() && view.count(MemberCategory::UnreachableAssigned) > allowed;
-    exceeded.then(|| WaitingOn::MemberUnreachable {
-        members: view.names(CampaignKind::Latest, MemberCategory::UnreachableAssigned),
-        allowed,
-    })
+    let view = view.of(run);
+    let exceeded = run.is_progressing() && view.count(Category::UnreachableAssigned) > run.unreachable_limit();
+    exceeded.then(|| unreachable_reason(view, view.names(Category::UnreachableAssigned)))
 }

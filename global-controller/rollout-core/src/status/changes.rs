@@ -6,7 +6,7 @@ use crds::{
     ActionKind, AppliedChange, Author, ChangeKind, ClusterChange, RunOutcome, time_from_millis, truncate_middle,
 };
 
-use crate::{RolloutState, Run, RunHistoryEntry};
+use crate::{Cause, RolloutState, Run, RunHistoryEntry};
 
 /// Adds the author and the context to a change on `member`. `state` is that of the rollout with the change's UID. The
 /// author is unknown if its history no longer has the run.
@@ -31,13 +31,13 @@ pub fn attribute_change(state: &RolloutState, member: &str, applied: AppliedChan
 fn attribute_rollback(state: &RolloutState, member: &str, entry: &RunHistoryEntry) -> (Author, Vec<String>) {
     let requester =
         entry.authors.rolled_back_by.clone().map(Author::User).or_else(|| entry.authors.reverted_by.clone());
-    // The cause of an adopted run's rollback may have been lost with the store.
-    let is_cause_lost = |run: &Run| run.is_rolled_back() && run.failure.message.is_empty() && !run.exceeds_budget();
-    let run = state.run().filter(|run| run.number == entry.number);
-    let author = requester.unwrap_or(if run.map_or(entry.generation == 0, is_cause_lost) {
-        Author::Unknown
-    } else {
-        Author::Controller
+    let run = state.runs.iter().find(|run| run.number == entry.number);
+    // The history of an adopted run was lost with the store.
+    let author = requester.unwrap_or_else(|| match run.and_then(Run::cause) {
+        Some(Cause::User(user)) => Author::User(user.clone()),
+        Some(Cause::Revert) => Author::Unknown,
+        None if run.is_none() && entry.generation == 0 => Author::Unknown,
+        _ => Author::Controller,
     });
     let cause = match run.map(Run::describe_failure) {
         Some(cause) if !cause.is_empty() => cause,

@@ -1,7 +1,4 @@
 //! Builds the list of members that need attention, most severe first.
-//!
-//! The list covers both of a rollout's campaigns (see [`crate::Campaign`]): the latest run, and the catch-up to the
-//! last accepted revision.
 
 use std::collections::BTreeSet;
 
@@ -9,14 +6,19 @@ use crds::{ClusterStatus, ReportOutcome};
 
 use super::StatusView;
 use crate::common::format;
-use crate::model::campaign::CampaignKind;
+use crate::holds::rollback::describe_remaining;
 use crate::planning::claims::ClaimAvailability;
-use crate::progress::rollback::{RollbackCategory, members_without_known_good};
-use crate::progress::tally::MemberCategory;
-use crate::status::waiting::NO_REPORT_YET;
+use crate::progress::category::Category;
+use crate::progress::rollback::RollbackCategory;
+use crate::progress::tally::Group;
+use crate::progress::view::RunView;
+use crate::target::Member;
+use crate::waiting::NO_REPORT_YET;
 use crate::{
-    MAX_CLUSTERS_IN_STATUS, MemberProblem, MemberSelection, Run, RunPhase, ShortList, WaitingOn, select_members,
+    MAX_CLUSTERS_IN_STATUS, MemberPhase, MemberProblem, MemberSelection, Run, ShortList, WaitingOn, select_members,
 };
+
+const NO_HEARTBEAT: &str = "No heartbeat received by the current leader yet";
 
 /// The maximum length of a member's message, as set by the schema.
 const MAX_CLUSTER_MESSAGE_CHARS: usize = 512;
@@ -24,18 +26,22 @@ const MAX_CLUSTER_MESSAGE_CHARS: usize = 512;
 pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterStatus> {
     let (state, inputs) = (view.state(), view.inputs());
     let mut list = ClusterList::default();
-    for (name, text) in state.planned_members().iter().filter_map(|name| Some((name, inputs.mismatch(name)?))) {
+    for (name, text) in state.plan.iter().filter_map(|name| Some((name, inputs.mismatch(name)?))) {
         list.add(name, "ClusterMismatch", text);
     }
     for member in &view.drifted_members {
         list.add_problem(member.outcome.map_or("", ReportOutcome::as_str), member);
     }
     add_blocking_problems(view, &mut list);
-    list.add_all(
-        &members_without_known_good(state, inputs),
-        "Failed",
-        "Not rolled back: no state from before this revision is known",
-    );
+    for (category, name) in view.rollout_view.rollbacks(&RollbackCategory::REMAINING).take(MAX_CLUSTERS_IN_STATUS) {
+        let member_state = match category {
+            RollbackCategory::NoTarget => "Failed",
+            RollbackCategory::Fallback => "RollingBack",
+            _ => continue,
+        };
+        let cause = describe_remaining(view.rollout_view, category, name).cause;
+        list.add(name, member_state, &format!("Not rolled back: {cause}"));
+    }
     if let Some(rollout) = inputs.desired.rollout() {
         let MemberSelection { members, missing } = select_members(rollout, &inputs.members);
         list.add_all(&missing, "TargetMissing", "Listed in spec.targetClusters, but no MemberCluster has this name");
@@ -45,55 +51,61 @@ pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterSt
         }
     }
     list.add_all(
-        &view.rollout_view.rollback_names(RollbackCategory::Deferred).first,
+        &view.rollout_view.names(Group::Rollback(RollbackCategory::Deferred)).first,
         "Unreachable",
         "Agent unreachable; rollback deferred until it reconnects",
     );
     add_unreachable_members(view, &mut list);
     list.add_all(
-        &latest_names(view, MemberCategory::Cordoned),
+        &names_in(view, Category::Cordoned),
         "Cordoned",
         "Cordoned; update deferred until the cluster is uncordoned",
     );
     add_unresolved_members(view, &mut list);
-    add_blocked_by_policy(view, MemberCategory::PolicyHeld, &mut list);
+    add_blocked_by_policy(view, Category::PolicyHeld, &mut list);
     list.add_all(
-        &names_in_both_campaigns(view, MemberCategory::AgentTooOld),
+        &names_in(view, Category::AgentTooOld),
         "AgentTooOld",
         "Agent too old for this revision. Upgrade the agent.",
     );
     for (member_state, category) in
-        [("ManualPodDeletion", MemberCategory::AwaitingPodDeletion), ("Progressing", MemberCategory::Applying)]
+        [("ManualPodDeletion", Category::AwaitingPodDeletion), ("Progressing", Category::Applying)]
     {
-        for kind in [CampaignKind::Latest, CampaignKind::CatchUp] {
-            list.add_problems(member_state, &view.rollout_view.problems(kind, category));
-        }
+        live_runs(view).for_each(|run| list.add_problems(member_state, &run.problems(category)));
     }
     for name in state.skipped_members() {
         list.add(name, "Skipped", &skipped_message(view, name));
     }
-    let (catch_up_failed, catch_up_blocked) = view.catch_up_failures();
-    for name in view.failed_members().into_iter().chain(catch_up_failed) {
+    let failed = names_in(view, Category::RollbackEnded);
+    for name in view.failed_members().into_iter().chain(failed.iter().map(String::as_str)) {
         list.add(name, "RolledBack", &rolled_back_message(view, name));
     }
-    add_members_of_skipped_stages(view, &mut list);
-    list.add_all(&catch_up_blocked, "Deferred", "Update to the accepted revision deferred: the catch-up is on hold");
+    for held in live_runs(view).filter(|view| view.run.is_finished() && view.run.is_catch_up_held()) {
+        list.add_all(
+            &held.pending_members(),
+            "Deferred",
+            "Update to the accepted revision deferred: the catch-up is on hold",
+        );
+    }
     list.add_all(
-        &latest_names(view, MemberCategory::AwaitingHeartbeat),
+        &view.latest().map(|latest| latest.names(Category::AwaitingHeartbeat).first).unwrap_or_default(),
         "Unknown",
-        "No heartbeat received by the current leader yet",
+        NO_HEARTBEAT,
     );
     list.add_all(
-        &view.rollout_view.rollback_names(RollbackCategory::AwaitingHeartbeat).first,
+        &view.rollout_view.names(Group::Rollback(RollbackCategory::AwaitingHeartbeat)).first,
         "Unknown",
-        "No heartbeat received by the current leader yet",
+        NO_HEARTBEAT,
     );
-    add_unobserved_members(view, &mut list);
-    add_blocked_by_policy(view, MemberCategory::WindowClosed, &mut list);
+    for category in [Category::NotRequested, Category::Observing] {
+        list.add_all(&names_in(view, category), "Observing", "Waiting for the agent to report the current state");
+    }
+    add_blocked_by_policy(view, Category::WindowClosed, &mut list);
     for name in view.partial_members() {
         list.add(name, "Partial", &partial_message(view, name));
     }
     add_members_with_retained_objects(view, &mut list);
+    add_members_behind(view, &mut list);
     for cluster in &mut list.clusters {
         if let Some(problem) = inputs.problem(&cluster.name) {
             let message = format!("{}. Blocked: {problem}", cluster.message.trim_end_matches('.'));
@@ -142,69 +154,59 @@ impl ClusterList {
     }
 }
 
-fn latest_names(view: &StatusView<'_>, category: MemberCategory) -> Vec<String> {
-    view.rollout_view.names(CampaignKind::Latest, category).first
+/// Returns the live runs, newest first.
+fn live_runs<'a>(view: &'a StatusView<'_>) -> impl Iterator<Item = RunView<'a>> {
+    view.state().live_runs().rev().map(|run| view.rollout_view.of(run))
 }
 
-fn names_in_both_campaigns(view: &StatusView<'_>, category: MemberCategory) -> Vec<String> {
-    view.rollout_view
-        .names(CampaignKind::Latest, category)
-        .concat(view.rollout_view.names(CampaignKind::CatchUp, category))
-        .first
+fn names_in(view: &StatusView<'_>, category: Category) -> Vec<String> {
+    live_runs(view).flat_map(|run| run.names(category).first).collect()
 }
 
 /// Adds the members whose problems block other members, most severe first.
 fn add_blocking_problems(view: &StatusView<'_>, list: &mut ClusterList) {
-    let rollout_view = &view.rollout_view;
-    let mut add = |state: &str, members: ShortList<MemberProblem>| list.add_problems(state, &members);
-    add("Failed", rollout_view.rollback_problems(RollbackCategory::Overdue));
+    list.add_problems("Failed", &view.rollout_view.rollback_problems(RollbackCategory::Overdue));
     for (state, category) in [
-        ("ProgressDeadlineExceeded", MemberCategory::Overdue),
-        ("MemberFailed", MemberCategory::UnhealthyTooLong),
-        ("WorkloadMissing", MemberCategory::WorkloadMissing),
-        ("Rejected", MemberCategory::Rejected),
-        ("ManagedByGitOps", MemberCategory::ManagedByGitOps),
+        ("ProgressDeadlineExceeded", Category::Overdue),
+        ("MemberFailed", Category::UnhealthyTooLong),
+        ("WorkloadMissing", Category::WorkloadMissing),
+        ("Rejected", Category::Rejected),
+        ("ManagedByGitOps", Category::ManagedByGitOps),
+        ("Unhealthy", Category::Unhealthy),
     ] {
-        add(state, rollout_view.problems(CampaignKind::Latest, category));
+        live_runs(view).for_each(|run| list.add_problems(state, &run.problems(category)));
     }
-    for (state, category) in [
-        ("ProgressDeadlineExceeded", MemberCategory::Overdue),
-        ("WorkloadMissing", MemberCategory::WorkloadMissing),
-        ("Rejected", MemberCategory::Rejected),
-        ("ManagedByGitOps", MemberCategory::ManagedByGitOps),
-    ] {
-        add(state, rollout_view.problems(CampaignKind::CatchUp, category));
-    }
-    add("Unhealthy", rollout_view.problems(CampaignKind::Latest, MemberCategory::Unhealthy));
-    add("RollingBack", rollout_view.rollback_problems(RollbackCategory::RollingBack));
-    add("RollingBack", rollout_view.problems(CampaignKind::Latest, MemberCategory::EarlierRollback));
+    list.add_problems("RollingBack", &view.rollout_view.rollback_problems(RollbackCategory::RollingBack));
+    live_runs(view).for_each(|run| list.add_problems("RollingBack", &run.problems(Category::EarlierRollback)));
 }
 
-/// Adds the members that cannot catch up, because the accepted revision has not passed their stage (rule 55).
-fn add_members_of_skipped_stages(view: &StatusView<'_>, list: &mut ClusterList) {
-    let campaigns = view.state().latest.iter().chain(&view.state().catch_up);
-    for campaign in campaigns.filter(|campaign| campaign.run.phase == RunPhase::Succeeded) {
-        for name in campaign.unstarted_members() {
-            let stage = campaign.run.stage_at(view.inputs().stage_of(&campaign.run, name, None));
-            if !stage.has_succeeded() && !stage.name.is_empty() {
-                let text = format!(
-                    "The accepted revision has not passed stage {}; the next run updates the cluster",
-                    stage.name
-                );
-                list.add(name, "StageNotReached", &text);
-            }
+/// Adds the remaining members that lack the accepted revision after the latest run has ended.
+fn add_members_behind(view: &StatusView<'_>, list: &mut ClusterList) {
+    let state = view.state();
+    let inputs = view.inputs();
+    let Some((accepted, rollout)) = state.accepted_run().zip(inputs.desired.rollout()) else { return };
+    if !state.run().is_some_and(Run::is_finished) {
+        return;
+    }
+    for name in select_members(rollout, &inputs.members).members {
+        let record = state.members.get(&name);
+        if record.is_some_and(|one| one.revision.as_ref() == Some(&accepted.revision) && one.converged_at.is_some()) {
+            continue;
+        }
+        if Member::new(&name, true, state, inputs).run.is_some() {
+            list.add(&name, "Deferred", &format!("Not updated to accepted revision {} yet", accepted.revision.short()));
+        } else {
+            let stage = &rollout.stage_of(&name, inputs).name;
+            let text = format!("The accepted revision has not passed stage {stage}; the next run updates the cluster");
+            list.add(&name, "StageNotReached", &text);
         }
     }
 }
 
-fn add_blocked_by_policy(view: &StatusView<'_>, category: MemberCategory, list: &mut ClusterList) {
-    for kind in [CampaignKind::Latest, CampaignKind::CatchUp] {
-        let Some(campaign) = view.state().campaign(kind).filter(|campaign| !campaign.run.is_failed_or_aborted()) else {
-            continue;
-        };
-        for name in &view.rollout_view.names(kind, category).first {
-            if let Some(waiting) = WaitingOn::for_policies(&campaign.run, [name], &view.state().members, view.inputs())
-            {
+fn add_blocked_by_policy(view: &StatusView<'_>, category: Category, list: &mut ClusterList) {
+    for run in live_runs(view) {
+        for name in &run.names(category).first {
+            if let Some(waiting) = WaitingOn::for_policies(run.run, [name], &view.state().members, view.inputs()) {
                 list.add(name, waiting.reason(), &waiting.message(view.name()));
             }
         }
@@ -213,55 +215,38 @@ fn add_blocked_by_policy(view: &StatusView<'_>, category: MemberCategory, list: 
 
 /// Adds the members that have no value for a variable, or for a placeholder in a query.
 fn add_unresolved_members(view: &StatusView<'_>, list: &mut ClusterList) {
-    for kind in [CampaignKind::Latest, CampaignKind::CatchUp] {
-        let Some(campaign) = view.state().campaign(kind).filter(|campaign| campaign.run.evaluates_members()) else {
-            continue;
-        };
-        for name in view.rollout_view.names(kind, MemberCategory::VariableUnresolved).first {
-            let problem = view.inputs().find_variable_problem(&campaign.run.payload, &name).unwrap_or_default();
+    for run in live_runs(view) {
+        for name in run.names(Category::VariableUnresolved).first {
+            let problem = view.inputs().find_variable_problem(&run.run.payload, &name).unwrap_or_default();
             list.add(&name, "PlaceholderUnresolved", &format!("Not updated: {problem}"));
         }
     }
     list.add_all(
-        &names_in_both_campaigns(view, MemberCategory::PlaceholderUnresolved),
+        &names_in(view, Category::PlaceholderUnresolved),
         "PlaceholderUnresolved",
         "Not updated: a placeholder in a query has no value for this cluster",
     );
 }
 
 fn add_unreachable_members(view: &StatusView<'_>, list: &mut ClusterList) {
-    let Some(tally) = view.rollout_view.tally(CampaignKind::Latest) else { return };
-    let mut unreachable = tally.groups.names(MemberCategory::UnreachableAssigned);
-    unreachable.extend(tally.groups.names(MemberCategory::UnreachableUnassigned));
-    let is_tolerated = |run: &Run| run.phase == RunPhase::Succeeded || unreachable.len() <= run.limits.unreachable;
-    if view.state().run().is_some_and(is_tolerated) {
-        let deferred: BTreeSet<&String> = view.deferred_members().into_iter().collect();
-        let names: Vec<&String> = unreachable.iter().filter(|name| deferred.contains(name)).collect();
-        list.add_all(&names, "Deferred", "Agent unreachable; update deferred until it reconnects");
+    for run in live_runs(view) {
+        let unreachable = run.names(Category::UnreachableAssigned).concat(run.names(Category::UnreachableUnassigned));
+        let is_tolerated = run.run.is_finished() || unreachable.len() <= run.run.unreachable_limit();
+        for name in &unreachable.first {
+            if is_tolerated && !matches!(view.state().phase_in(run.run, name), MemberPhase::Healthy { .. }) {
+                list.add(name, "Deferred", "Agent unreachable; update deferred until it reconnects");
+            } else {
+                list.add(name, "Unreachable", "Agent unreachable");
+            }
+        }
     }
-    list.add_all(&unreachable, "Unreachable", "Agent unreachable");
-}
-
-fn add_unobserved_members(view: &StatusView<'_>, list: &mut ClusterList) {
-    // Members that are catching up to the previously accepted revision no longer belong to the latest run.
-    let catches_up =
-        |name: &String| view.state().catch_up.as_ref().is_some_and(|catch_up| catch_up.members.contains(name));
-    let names_in =
-        |kind, category| view.rollout_view.tally(kind).map(|tally| tally.groups.names(category)).unwrap_or_default();
-    let unobserved_names = |kind| {
-        [MemberCategory::NotRequested, MemberCategory::Observing].map(|category| names_in(kind, category)).concat()
-    };
-    let mut names = unobserved_names(CampaignKind::Latest);
-    names.retain(|name| !catches_up(name));
-    names.extend(unobserved_names(CampaignKind::CatchUp));
-    list.add_all(&names, "Observing", "Waiting for the agent to report the current state");
 }
 
 fn add_members_with_retained_objects(view: &StatusView<'_>, list: &mut ClusterList) {
     let Some(run) = view.state().run().filter(|run| run.payload.manifests().is_some()) else { return };
     // During a run, the status changes too often to read all reports.
     let count = if run.is_finished() { usize::MAX } else { MAX_CLUSTERS_IN_STATUS };
-    for name in view.state().planned_members().iter().take(count) {
+    for name in view.state().plan.iter().take(count) {
         let workload = view.inputs().report(name).and_then(|(_, report)| report.workload.as_ref());
         if let Some(retained) = workload.and_then(|workload| workload.retained.as_ref()) {
             match list.clusters.iter_mut().find(|cluster| cluster.name == *name && cluster.state == "RolledBack") {

@@ -4,13 +4,13 @@
 use super::{ConditionSummary, StatusView};
 use crate::analysis::warnings::readiness_probe_warning;
 use crate::common::format;
-use crate::model::campaign::CampaignKind;
+use crate::holds::rollback::incomplete_rollback;
 use crate::model::stability::Instability;
+use crate::progress::category::Category;
 use crate::progress::crashes::find_recent_crash;
 use crate::progress::reports::member_problem;
-use crate::progress::tally::MemberCategory;
-use crate::status::waiting::select::degraded_after_success;
-use crate::{DesiredState, MemberPhase, MemberProblem, Rollout, Run, RunPhase, WaitingOn};
+use crate::status::reason::degraded_after_success;
+use crate::{DesiredState, Effect, MemberPhase, MemberProblem, Rollout, Run, RunPhase, WaitingOn};
 
 /// The maximum number of excluded hooks that the `Accepted` condition names. Typical names then fit in its message.
 const MAX_LISTED_HOOKS: usize = 12;
@@ -29,6 +29,11 @@ pub(super) fn build_conditions(view: &StatusView<'_>) -> Vec<ConditionSummary> {
 fn accepted_condition(view: &StatusView<'_>) -> ConditionSummary {
     match (&view.inputs().desired, &view.waiting) {
         (DesiredState::Invalid { .. }, Some(waiting)) => waiting_condition("Accepted", false, waiting, view),
+        (DesiredState::Present { rollout }, Some(waiting @ WaitingOn::SourceMissing { .. }))
+            if rollout.lacks_strategy() =>
+        {
+            waiting_condition("Accepted", false, waiting, view)
+        }
         (DesiredState::Present { .. }, Some(waiting @ WaitingOn::NoPayload)) => {
             waiting_condition("Accepted", true, waiting, view)
         }
@@ -41,7 +46,7 @@ fn accepted_condition(view: &StatusView<'_>) -> ConditionSummary {
                 .chain(rollout.pipeline.resolution.warnings.iter().map(|text| format::capitalize(text)))
                 .chain(hooks)
                 .chain(unmeasured)
-                .chain(readiness_probe_warning(view.state().planned_members(), view.inputs()))
+                .chain(readiness_probe_warning(&view.state().plan, view.inputs()))
                 .chain(mutable_tag_warning(rollout));
             condition("Accepted", Some(true), "Valid", &parts.collect::<Vec<_>>().join(". "))
         }
@@ -69,21 +74,16 @@ fn ready_condition(view: &StatusView<'_>) -> ConditionSummary {
     if let Some(waiting) = &view.waiting {
         return waiting_condition("Ready", false, waiting, view);
     }
-    if !view.is_done() {
+    let Some(latest) = view.latest().filter(|_| view.is_done()) else {
         return condition("Ready", Some(false), "Deleted", "Assignments withdrawn from all clusters");
-    }
-    let names = |categories: &[MemberCategory]| -> Vec<String> {
-        let tally = view.rollout_view.tally(CampaignKind::Latest).into_iter();
-        tally.flat_map(|tally| categories.iter().flat_map(|category| tally.groups.names(*category))).collect()
+    };
+    let names = |categories: &[Category]| -> Vec<String> {
+        categories.iter().flat_map(|category| latest.members(*category)).cloned().collect()
     };
     let failed = view.failed_members();
-    let healthy = view.state().planned_members().len() - failed.len();
-    let unhealthy = names(&[
-        MemberCategory::UnhealthyTooLong,
-        MemberCategory::Unhealthy,
-        MemberCategory::WorkloadMissing,
-        MemberCategory::Rejected,
-    ]);
+    let healthy = view.state().plan.len() - failed.len();
+    let unhealthy =
+        names(&[Category::UnhealthyTooLong, Category::Unhealthy, Category::WorkloadMissing, Category::Rejected]);
     if !unhealthy.is_empty() {
         let text = format!(
             "Workload no longer healthy on {}. The run has already finished. Check the workload's pods and Events there.",
@@ -91,7 +91,7 @@ fn ready_condition(view: &StatusView<'_>) -> ConditionSummary {
         );
         return condition("Ready", Some(false), "MemberUnhealthy", &text);
     }
-    let unreachable = names(&[MemberCategory::UnreachableAssigned, MemberCategory::AwaitingHeartbeat]);
+    let unreachable = names(&[Category::UnreachableAssigned, Category::AwaitingHeartbeat]);
     if !unreachable.is_empty() {
         let text = format!(
             "Health unknown on {}: no recent heartbeat. Check the agent's logs and its connection to the hub.",
@@ -99,7 +99,7 @@ fn ready_condition(view: &StatusView<'_>) -> ConditionSummary {
         );
         return condition("Ready", None, "MemberUnreachable", &text);
     }
-    let awaiting = view.rollout_view.problems(CampaignKind::Latest, MemberCategory::AwaitingPodDeletion);
+    let awaiting = latest.problems(Category::AwaitingPodDeletion);
     if !awaiting.is_empty() {
         let waiting = &WaitingOn::ManualPodDeletion { members: awaiting };
         return waiting_condition("Ready", false, waiting, view);
@@ -152,7 +152,13 @@ fn degraded_condition(view: &StatusView<'_>) -> ConditionSummary {
 }
 
 fn run_degraded_condition(view: &StatusView<'_>) -> ConditionSummary {
-    let Some(run) = view.state().run() else {
+    if let Some(incomplete) = incomplete_rollback(view.rollout_view).filter(WaitingOn::is_hold) {
+        return waiting_condition("Degraded", true, &incomplete, view);
+    }
+    let state = view.state();
+    let rejected =
+        state.runs.iter().rfind(|run| run.is_rolled_back() && state.run().is_some_and(|latest| state.is_held(latest)));
+    let Some(run) = state.rolling_back_run().or(rejected).or(state.run()) else {
         return condition("Degraded", Some(false), "NotDegraded", "No run has started");
     };
     if let Some(degraded) = degraded_after_success(view.state(), view.inputs()) {
@@ -162,7 +168,7 @@ fn run_degraded_condition(view: &StatusView<'_>) -> ConditionSummary {
     let unhealthy = describe_failing_members(view, run);
     let (number, revision) = (run.number, run.revision.short());
     match run.phase {
-        RunPhase::RollingBack | RunPhase::RolledBack if run.failure.reverted => {
+        RunPhase::RollingBack | RunPhase::RolledBack if run.is_reverted() => {
             condition("Degraded", Some(false), "NotDegraded", &format!("Run {number} was reverted and has not failed"))
         }
         RunPhase::RollingBack => {
@@ -180,16 +186,16 @@ fn run_degraded_condition(view: &StatusView<'_>) -> ConditionSummary {
             );
             condition("Degraded", Some(true), "RollbackIncomplete", &text)
         }
-        RunPhase::Finishing | RunPhase::Halted => {
-            let text = format!("Run {number} (revision {revision}) failed: {}", run.describe_failure());
-            condition("Degraded", Some(true), "MaxFailuresExceeded", &text)
-        }
         _ if run.failures() > 0 => {
             let names = if failed.is_empty() { String::new() } else { format!(" ({})", format::list(&failed)) };
             let text = format!(
                 "Update failed on {}{names}, {} allowed by maxFailures",
                 format::clusters(run.failures()),
-                run.stages.iter().filter(|stage| stage.failures > 0).map(|stage| stage.failure_limit).sum::<usize>()
+                run.stages
+                    .iter()
+                    .filter(|stage| stage.failures > 0)
+                    .map(crate::StageProgress::failure_limit)
+                    .sum::<usize>()
             );
             condition("Degraded", Some(true), "MembersFailed", &text)
         }
@@ -203,14 +209,14 @@ fn run_degraded_condition(view: &StatusView<'_>) -> ConditionSummary {
             condition("Degraded", Some(true), "MembersDrifted", &text)
         }
         _ if !unhealthy.is_empty() => {
-            let is_first = view.state().header.last_success.iter().all(|success| success.previous_revision.is_none());
+            let is_first = view.state().previous_revision().is_none();
             let effect = if is_first && run.payload.manifests().is_some() {
                 "delete what this first revision created on all clusters"
             } else {
                 "return to the previous revision"
             };
             let text = format!(
-                "Workload unhealthy after run {number} succeeded: {}. To {effect}, run: kubectl clusterrollout rollback {} --reason REASON",
+                "Workload unhealthy after run {number} succeeded: {}. To {effect}, run: kubectl clusterrollout rollback {} --revision {revision} --reason REASON",
                 format::list_bounded(&unhealthy, format::MAX_PROBLEMS),
                 view.name()
             );
@@ -231,7 +237,7 @@ fn describe_failing_members(view: &StatusView<'_>, run: &Run) -> Vec<String> {
     let descriptions = reachable.filter_map(|(name, record)| {
         let (_, report) = inputs.report(name)?;
         let MemberPhase::Unhealthy { since } = record.phase else { return None };
-        let is_overdue = since + run.strategy.failure_rules.deadline_millis() <= inputs.now;
+        let is_overdue = since + run.rules.deadline_millis() <= inputs.now;
         let is_failing = is_overdue || record.stability.instability() != Instability::Disrupted;
         (is_failing && record.ready_since.is_none()).then(|| member_problem(name, Some(report)).format_with_report())
     });
@@ -244,14 +250,6 @@ fn complete_condition(view: &StatusView<'_>) -> ConditionSummary {
     };
     if !run.is_finished() {
         return condition("Complete", Some(false), "Running", &format!("Run {} is in progress", run.number));
-    }
-    if run.phase == RunPhase::Halted {
-        return condition(
-            "Complete",
-            Some(false),
-            "MaxFailuresExceeded",
-            &format!("Run {} ended with too many failures", run.number),
-        );
     }
     if run.is_rolled_back() {
         let (reason, extent) = if run.phase == RunPhase::Failed {
@@ -267,9 +265,9 @@ fn complete_condition(view: &StatusView<'_>) -> ConditionSummary {
         );
     }
     let failed = view.failed_members();
-    let pending = view.find_planned_members(|latest| latest.pending_members(&view.state().members));
+    let pending = view.members_in(MemberPhase::is_pending);
     let partial = format::partial_suffix(&view.partial_members());
-    let total = format::clusters(view.state().planned_members().len() - failed.len() - pending.len());
+    let total = format::clusters(view.state().plan.len() - failed.len() - pending.len());
     let (number, revision) = (run.number, run.revision.short());
     if !pending.is_empty() {
         let text = format!(
@@ -290,7 +288,7 @@ fn complete_condition(view: &StatusView<'_>) -> ConditionSummary {
         return waiting_condition("Complete", false, waiting, view);
     }
     let skipped = format::skipped_suffix(&view.state().skipped_members());
-    if run.changed_members {
+    if run.effect == Effect::Changed {
         let text = format!("Run {number} updated {total} to revision {revision}{partial}{skipped}");
         return condition("Complete", Some(true), "Succeeded", &text);
     }
@@ -300,12 +298,12 @@ fn complete_condition(view: &StatusView<'_>) -> ConditionSummary {
 
 /// Returns the condition reason for a run that was rolled back.
 fn rolled_back_reason(run: &Run) -> &'static str {
-    if run.failure.aborted_by.is_some() { "Aborted" } else { "RolledBack" }
+    if run.aborted_by().is_some() { "Aborted" } else { "RolledBack" }
 }
 
 /// Returns the suffix " (aborted by alice)", or an empty string if the run was not aborted.
 fn aborted_suffix(run: &Run) -> String {
-    run.failure.aborted_by.as_ref().map(|user| format!(" (aborted by {user})")).unwrap_or_default()
+    run.aborted_by().map(|user| format!(" (aborted by {user})")).unwrap_or_default()
 }
 
 fn waiting_condition(kind: &'static str, status: bool, waiting: &WaitingOn, view: &StatusView<'_>) -> ConditionSummary {

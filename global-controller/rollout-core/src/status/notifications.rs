@@ -1,7 +1,6 @@
 //! The notifications that a decision causes (rule 71).
 //!
-//! They follow from the decision's Events and alerts and are not part of it, so receivers affect neither decisions nor
-//! their replay.
+//! They follow from the decision's Events and alerts and are not part of it, so receivers do not affect decisions.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::common::format;
 use crate::{
-    AlertKind, Command, Decision, Event, Millis, PayloadDescription, RaisedAlert, RolloutState, Run, RunPhase,
-    targets_of,
+    AlertKind, Cause, Command, Decision, Event, Failure, Millis, PayloadDescription, RaisedAlert, RolloutState, Run,
+    RunPhase, targets_of,
 };
 
 /// A hold that returns within this time after it ended is flapping, and is not reported again.
@@ -98,13 +97,11 @@ impl NotifiedRun {
 /// depend on the number of members.
 pub fn notifications(before: &RolloutState, decision: &Decision) -> Vec<RolloutNotification> {
     let mut found = Vec::new();
-    if let Some(run) = decision.state.run() {
-        let replaced = before.run().filter(|old| old.number != run.number && old.phase == RunPhase::Finishing);
-        found.extend(replaced.map(|old| {
-            let message = format!("Run {} failed and was superseded: {}", old.number, old.describe_failure());
-            RolloutNotification::new(NotificationEvent::Failed, "MaxFailuresExceeded", &message, Some(old))
-        }));
-        found.extend(report_progress(before.run().filter(|old| old.number == run.number), run, decision));
+    // A decision that ends the rollback of an earlier run reports nothing else.
+    let mut ended = decision.state.runs.iter().filter(|run| run.is_rolled_back() && run.is_finished());
+    let just_ended = ended.find(|run| before.runs.iter().any(|old| old.number == run.number && old.phase != run.phase));
+    if let Some(run) = just_ended.or(decision.state.run()) {
+        found.extend(report_progress(before.runs.iter().find(|old| old.number == run.number), run, decision));
     }
     let raised = decision.state.header.alerts.0.iter().filter(|alert| is_new(alert, before));
     found.extend(raised.filter_map(|alert| report_hold(alert, decision)));
@@ -141,9 +138,10 @@ fn report_progress(before: Option<&Run>, run: &Run, decision: &Decision) -> Vec<
             }
             "Succeeded" | "NothingToDo" => progressed(NotificationEvent::Succeeded, None),
             "RolledBack" | "RevertCompleted" => failed(NotificationEvent::RolledBack, rollback_reason(run)),
-            "Failed" => failed(NotificationEvent::Failed, "MaxFailuresExceeded"),
             // The Event is repeated whenever another waiting reason stops hiding it.
-            "RollbackIncomplete" if before.is_none_or(|old| old.phase != RunPhase::Failed) => {
+            "RollbackIncomplete"
+                if run.phase == RunPhase::Failed && before.is_none_or(|old| old.phase != RunPhase::Failed) =>
+            {
                 failed(NotificationEvent::Failed, reason)
             }
             _ => return None,
@@ -155,18 +153,21 @@ fn report_progress(before: Option<&Run>, run: &Run, decision: &Decision) -> Vec<
 }
 
 fn rollback_reason(run: &Run) -> &'static str {
-    match run.failure.cause {
-        _ if run.failure.reverted => "Reverted",
-        _ if run.failure.after_success => "RolledBackAfterSuccess",
-        _ if run.failure.aborted_by.is_some() => "Aborted",
-        crate::FailureCause::Gate => "GateFailed",
-        crate::FailureCause::Members => "MembersFailed",
+    match &run.failure {
+        Some(Failure { cause: Cause::Revert, .. }) => "Reverted",
+        Some(Failure { after_success: true, .. }) => "RolledBackAfterSuccess",
+        Some(Failure { cause: Cause::User(_), .. }) => "Aborted",
+        Some(Failure { cause: Cause::Analysis(_), .. }) => "GateFailed",
+        Some(Failure { cause: Cause::Members, .. }) | None => "MembersFailed",
     }
 }
 
 /// Returns whether the decision raised `alert`, and the alert is not flapping.
 fn is_new(alert: &RaisedAlert, before: &RolloutState) -> bool {
-    let attempt_started_at = before.run().map_or(0, |run| run.started_at.max(run.retry_since));
+    let retries = before.history.runs.last().into_iter().flat_map(|entry| &entry.authors.actions);
+    let retried_at = retries.filter(|action| action.kind == crds::ActionKind::Retry).map(|action| action.at).max();
+    let attempt_started_at =
+        before.history.runs.last().map_or(0, |entry| entry.started_at).max(retried_at.unwrap_or(0));
     let is_recent = |old: &RaisedAlert| {
         old.until.is_none_or(|until| alert.since - until < FLAPPING_MILLIS && old.since >= attempt_started_at)
     };
@@ -176,14 +177,12 @@ fn is_new(alert: &RaisedAlert, before: &RolloutState) -> bool {
 /// Returns the notification for a new alert, if it means that the rollout is on hold.
 fn report_hold(RaisedAlert { key, .. }: &RaisedAlert, decision: &Decision) -> Option<RolloutNotification> {
     let state = &decision.state;
-    let catch_up = state.catch_up.as_ref().map(|campaign| &campaign.run);
-    let mut runs = [state.run(), state.successful_run(), catch_up].into_iter().flatten();
+    let mut runs = state.runs.iter();
     let run = key.run.as_ref().and_then(|(number, _)| runs.find(|run| run.number == *number));
     let reason = match key.kind {
-        // `Failed` has already reported the end of that run.
-        AlertKind::Held => key.reason.as_deref().filter(|reason| *reason != "MaxFailuresExceeded")?,
+        AlertKind::Held => key.reason.as_deref()?,
         AlertKind::MembersUnreachable => "MemberUnreachable",
-        AlertKind::GateFailed if run?.phase == RunPhase::Succeeded => "DegradedAfterSuccess",
+        AlertKind::GateFailed if run?.is_accepted() && run?.is_finished() => "DegradedAfterSuccess",
         AlertKind::GateFailed if run?.is_progressing() => "GateFailed",
         _ => return None,
     };

@@ -81,7 +81,16 @@ pub(super) fn check_pipeline(
             stage.has_default_soak = true;
         }
     }
-    (Pipeline { stages, order: strategy.order.clone(), analysis, resolution: references.unresolved() }, references)
+    (
+        Pipeline {
+            hash: String::new(),
+            stages,
+            order: strategy.order.clone(),
+            analysis,
+            resolution: references.unresolved(),
+        },
+        references,
+    )
 }
 
 /// Returns the stages with the arguments of their analysis substituted, or `None` as soon as they are too large.
@@ -123,7 +132,7 @@ fn check_stage(path: &str, spec: &crds::Stage, defaults: &Stage, problems: &mut 
     if spec.approval_before.is_some() {
         steps.insert(
             0,
-            Step { weight: Weight::ZERO, pause_seconds: 0, approval: spec.approval_before, retained: false },
+            Step { weight: Weight::ZERO, pause_seconds: 0, approval: spec.approval_before, is_added: false },
         );
     }
     let stage = Stage {
@@ -161,7 +170,7 @@ fn check_steps(field: &str, steps: &[crds::Step], problems: &mut Problems) -> Ve
         previous_weight = step.set_weight;
         let pause_seconds =
             problems.check_seconds(&format!("{field}[{index}].pause"), step.pause.unwrap_or_default().0);
-        parsed.extend(weight.map(|weight| Step { weight, pause_seconds, approval: step.approval, retained: false }));
+        parsed.extend(weight.map(|weight| Step { weight, pause_seconds, approval: step.approval, is_added: false }));
     }
     parsed
 }

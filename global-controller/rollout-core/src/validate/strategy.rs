@@ -1,6 +1,6 @@
 //! Validates a strategy, and resolves `strategyRef` (rule 72).
 //!
-//! A referenced strategy is validated as if the rollout had written it inline, and is pinned together with the templates.
+//! A referenced strategy is validated as if the rollout had written it inline.
 
 use std::sync::Arc;
 
@@ -36,10 +36,11 @@ pub(super) fn check_spec(spec: &ClusterScopeRolloutSpec, problems: &mut Problems
     let has_one_form = spec.rollout_strategy.is_some() != spec.strategy_ref.is_some();
     problems.require(has_one_form, "spec", "", "must set exactly one of rolloutStrategy and strategyRef");
     let analysis = spec.analysis.as_ref();
-    if let Some(inline) = &spec.rollout_strategy {
-        return check_strategy(inline, analysis, StrategySource::Inline, problems);
-    }
-    let mut parsed = check_strategy(&RolloutStrategySpec::default(), analysis, StrategySource::Unresolved, problems);
+    let mut parsed = match &spec.rollout_strategy {
+        Some(inline) => check_strategy(inline, analysis, StrategySource::Inline, problems),
+        None => check_strategy(&RolloutStrategySpec::default(), analysis, StrategySource::Unresolved, problems),
+    };
+    parsed.pipeline.hash = pipeline_hash(spec);
     if let Some(crds::StrategyReference { name }) = &spec.strategy_ref {
         problems.check_dns_label("spec.strategyRef.name", name);
         parsed.pipeline.resolution.problem = Some(TemplateProblem::Strategy(not_found(name)));
@@ -49,38 +50,27 @@ pub(super) fn check_spec(spec: &ClusterScopeRolloutSpec, problems: &mut Problems
     parsed
 }
 
-/// Resolves the strategy and the templates of a validated rollout: with the `current` objects for its next run, and with
-/// the `pinned` ones for its latest run.
-///
-/// # Errors
-///
-/// Returns one problem if the strategy is missing or invalid, and no version of it is pinned. The rollout then has no
-/// stages. Any other failure is recorded in [`crate::Resolution::problem`].
-pub fn resolve_references(
-    rollout: &Rollout,
-    current: &AnalysisTemplates,
-    pinned: &AnalysisTemplates,
-    check_syntax: SyntaxCheck<'_>,
-) -> Result<Rollout, Vec<Problem>> {
-    let Some(reference) = rollout.references.as_ref().and_then(|references| references.strategy.as_ref()) else {
-        return Ok(resolve_templates(rollout, current, pinned, check_syntax));
-    };
-    let resolve_pinned = || {
-        let objects = current.clone().into_iter().chain(pinned.clone()).collect();
-        resolve_strategy(rollout, reference, &objects, check_syntax).ok()
-    };
-    match resolve_strategy(rollout, reference, current, check_syntax) {
-        Ok(next) if next.pipeline.resolution.respects(pinned) => Ok(next),
-        Ok(next) => Ok(Rollout { pinned_pipeline: resolve_pinned().map(|latest| latest.pipeline), ..next }),
-        Err(problem) => {
-            let Some(mut latest) = resolve_pinned() else { return Err(vec![*problem]) };
-            latest.pinned_pipeline = Some(Arc::clone(&latest.pipeline));
-            let resolution = &mut Arc::make_mut(&mut latest.pipeline).resolution;
-            resolution.problem = Some(TemplateProblem::Strategy(*problem));
-            resolution.hashes.insert(reference.key.clone(), String::new());
-            Ok(latest)
-        }
+/// Returns [`Pipeline::hash`].
+fn pipeline_hash(spec: &ClusterScopeRolloutSpec) -> String {
+    let RolloutStrategySpec { canary, mut stages, order, .. } = spec.rollout_strategy.clone().unwrap_or_default();
+    for stage in &mut stages {
+        stage.max_concurrency = None;
+        stage.max_failures = None;
     }
+    crds::short_sha256(&serde_json::json!([canary, stages, order, spec.strategy_ref, spec.analysis]).to_string())
+}
+
+/// Resolves the strategy and the templates of a validated rollout. A failure is recorded in [`crate::Resolution::problem`]. It
+/// keeps the next run from starting, and does not affect a run in progress.
+pub fn resolve_references(rollout: &Rollout, objects: &AnalysisTemplates, check_syntax: SyntaxCheck<'_>) -> Rollout {
+    let Some(reference) = rollout.references.as_ref().and_then(|references| references.strategy.as_ref()) else {
+        return resolve_templates(rollout, objects, check_syntax);
+    };
+    resolve_strategy(rollout, reference, objects, check_syntax).unwrap_or_else(|problem| {
+        let mut unresolved = Rollout { references: None, ..rollout.clone() };
+        Arc::make_mut(&mut unresolved.pipeline).resolution.problem = Some(TemplateProblem::Strategy(*problem));
+        unresolved
+    })
 }
 
 /// Resolves a rollout with one version of its strategy and of each template.
@@ -108,18 +98,16 @@ fn resolve_strategy(
         return Err(invalid(&problem));
     }
     let inlined = Rollout {
-        pipeline: pipeline.into(),
+        pipeline: Arc::new(Pipeline { hash: rollout.pipeline.hash.clone(), ..pipeline }),
         references: (!references.analyses.is_empty()).then(|| references.into()),
         failures: failures.with_rollback_of(rollout.failures),
         on_new_revision,
         ..rollout.clone()
     };
-    let mut resolved = resolve_templates(&inlined, objects, &AnalysisTemplates::new(), check_syntax);
+    let mut resolved = resolve_templates(&inlined, objects, check_syntax);
     let resolution = &mut Arc::make_mut(&mut resolved.pipeline).resolution;
-    let (generation, hash) = (object.generation, object.hash.clone());
-    resolution.hashes.insert(key.clone(), hash.clone());
-    resolution.pinned.insert(key.clone(), Arc::clone(object));
-    resolution.strategy = Some(NamedStrategy { name: name.clone(), generation, hash, failures, on_new_revision });
+    resolution.versions.insert(key.clone(), object.version());
+    resolution.strategy = Some(NamedStrategy { name: name.clone(), on_new_revision });
     for warning in &mut resolution.warnings {
         *warning = rename_path(warning, key);
     }
@@ -176,7 +164,6 @@ fn check_strategy(
         progress_deadline_seconds: strategy.progress_deadline_seconds,
         unhealthy_grace_period_seconds: strategy.unhealthy_grace_period_seconds,
         min_ready_seconds: strategy.min_ready_seconds,
-        tolerance: strategy.failure_tolerance,
         max_unreachable: strategy.max_unreachable,
         ..FailureRules::default()
     };

@@ -27,8 +27,7 @@ const MAX_TEMPLATES: usize = 8;
 const MAX_ARGUMENTS: usize = 32;
 /// The maximum number of warnings. They share the message of one condition.
 const MAX_WARNINGS: usize = 4;
-/// The limit on a pipeline with its templates. One transaction of 1 MiB can have three copies in the state, and two in the
-/// recorded inputs.
+/// The limit on a pipeline with its templates. One transaction of 1 MiB can have three copies in the state.
 pub(super) const RESOLVED_LIMIT: FieldLimit<'static> = FieldLimit {
     field: "stages and templates",
     size: JsonSize::kibibytes(112, 4096),
@@ -37,7 +36,7 @@ pub(super) const RESOLVED_LIMIT: FieldLimit<'static> = FieldLimit {
 
 /// The default `minDuration` of a policy. It gives ten measurements at the default interval.
 const DEFAULT_MIN_DURATION_SECONDS: i64 = 300;
-/// The limit on the resolved analysis of a policy, which is recorded with the decisions of every rollout that it covers.
+/// The limit on the resolved analysis of a policy, which is an input to the decisions of every rollout that it covers.
 const POLICY_LIMIT: FieldLimit<'static> = FieldLimit {
     field: "spec.analysis.templates",
     size: JsonSize::kibibytes(64, 2048),
@@ -47,29 +46,21 @@ const POLICY_LIMIT: FieldLimit<'static> = FieldLimit {
 /// Returns the problems that the caller finds in the analysis at a path, such as errors in PromQL or CEL.
 pub(super) type SyntaxCheck<'a> = &'a dyn Fn(&str, &Analysis) -> Vec<Problem>;
 
-/// Resolves the templates of a validated rollout: with the `current` templates for its next run, and with the `pinned`
-/// ones for its latest run. A failure is recorded in [`Resolution::problem`], and does not make the rollout invalid.
-pub fn resolve_templates(
+/// Resolves the templates of a validated rollout. A failure is recorded in [`Resolution::problem`], and does not make the
+/// rollout invalid.
+pub(super) fn resolve_templates(
     rollout: &Rollout,
-    current: &AnalysisTemplates,
-    pinned: &AnalysisTemplates,
+    templates: &AnalysisTemplates,
     check_syntax: SyntaxCheck<'_>,
 ) -> Rollout {
     let Some(references) = &rollout.references else { return rollout.clone() };
-    let resolve = |templates: &AnalysisTemplates| {
-        let resolver = Resolver {
-            references: TemplateReferences::clone(references),
-            templates,
-            problems: Problems::default(),
-            warnings: Vec::new(),
-        };
-        Arc::new(resolver.resolve(rollout, check_syntax))
+    let resolver = Resolver {
+        references: TemplateReferences::clone(references),
+        templates: &references.select(templates),
+        problems: Problems::default(),
+        warnings: Vec::new(),
     };
-    let mut templates = references.select(current);
-    let pipeline = resolve(&templates);
-    templates.extend(references.select(pinned));
-    let pinned_pipeline = (!pipeline.resolution.respects(pinned)).then(|| resolve(&templates));
-    Rollout { pipeline, pinned_pipeline, references: None, ..rollout.clone() }
+    Rollout { pipeline: Arc::new(resolver.resolve(rollout, check_syntax)), references: None, ..rollout.clone() }
 }
 
 /// Resolves the analysis of the policy named `policy`, with the policy's arguments and nothing of any rollout (rule 76).
@@ -240,13 +231,12 @@ struct Resolver<'a> {
 
 impl Resolver<'_> {
     fn resolve(mut self, rollout: &Rollout, check_syntax: SyntaxCheck<'_>) -> Pipeline {
-        let hash = |name: &String| self.templates.get(name).map(|template| template.hash.clone()).unwrap_or_default();
-        let hashes = self.references.names().map(|name| (name.clone(), hash(name))).collect();
         let mut pipeline = self.build_pipeline(rollout, check_syntax).unwrap_or_else(|problem| Pipeline {
             resolution: Resolution { problem: Some(*problem), ..Resolution::default() },
             ..Pipeline::clone(&rollout.pipeline)
         });
-        pipeline.resolution.hashes = hashes;
+        pipeline.resolution.versions =
+            self.templates.iter().map(|(name, template)| (name.clone(), template.version())).collect();
         pipeline
     }
 
@@ -255,8 +245,7 @@ impl Resolver<'_> {
         rollout: &Rollout,
         check_syntax: SyntaxCheck<'_>,
     ) -> Result<Pipeline, Box<TemplateProblem>> {
-        let resolution = Resolution { pinned: self.templates.clone(), ..Resolution::default() };
-        let mut pipeline = Pipeline { resolution, ..Pipeline::clone(&rollout.pipeline) };
+        let mut pipeline = Pipeline { resolution: Resolution::default(), ..Pipeline::clone(&rollout.pipeline) };
         for (stage, settings) in std::mem::take(&mut self.references.analyses) {
             let own = stage.and_then(|index| pipeline.stages.get_mut(index)?.analysis.as_mut());
             if let Some(analysis) = own.or(pipeline.analysis.as_mut()) {
@@ -268,7 +257,7 @@ impl Resolver<'_> {
         }
         for (index, stage) in pipeline.stages.iter().enumerate() {
             let path = analysis_path(stage.analysis.as_ref().map(|_| index));
-            for (name, part) in pipeline.analysis_of(&stage.name).into_iter().flat_map(Analysis::templates) {
+            for (name, part) in pipeline.analysis_of(index).into_iter().flat_map(Analysis::templates) {
                 check_ranges(&template_path(&path, name), part, stage, &mut self.problems);
             }
         }

@@ -47,11 +47,10 @@ pub const DEFERS_ROLLBACK: &str = "the rollback of an unreachable member is defe
 pub const REQUESTS_QUARANTINED: &str = "a quarantined revision is requested again";
 pub const PASSES_STAGES: &str = "a run succeeds in both stages";
 pub const CATCHES_UP_IN_RUN: &str = "a relabeled member catches up while the next stage awaits approval";
-pub const LEAVES_WAVE: &str = "an observed member is relabeled and leaves the started waves";
+pub const LEAVES_WAVE: &str = "an observed member is relabeled and leaves its step";
 pub const QUEUES: &str = "a revision is queued";
 pub const ROLLS_BACK_LATE: &str = "a successful run is rolled back";
 pub const ROLLS_BACK_OBSERVED: &str = "a successful run is rolling back after the next run has observed a member";
-pub const REJECTS_ACTION: &str = "an action comes too late and is rejected";
 
 pub fn properties() -> Vec<Property<Fleet>> {
     vec![
@@ -80,21 +79,22 @@ pub fn properties() -> Vec<Property<Fleet>> {
             quarantined && state.requested > 0
         }),
         Property::sometimes(PASSES_STAGES, |_, state: &State| {
-            state.committed.state.header.accepted_stages == ["staging", "prod"]
+            state.committed.state.accepted_run().is_some_and(|run| {
+                run.stages.iter().filter(|stage| stage.phase == crds::StagePhase::Succeeded).count() == 2
+            })
         }),
         Property::sometimes(CATCHES_UP_IN_RUN, |_, state: &State| {
             phase(state) == Some(&RunPhase::AwaitingApproval)
                 && state.committed.state.members.values().any(|record| record.phase.is_updating())
         }),
         Property::sometimes(LEAVES_WAVE, |_, state: &State| {
-            is_observing(state) && state.committed.state.started_members().is_empty()
+            is_observing(state) && state.committed.state.run().is_some_and(|run| run.admitted.is_empty())
         }),
         Property::sometimes(QUEUES, |_, state: &State| state.committed.state.header.queued.is_some()),
         Property::sometimes(ROLLS_BACK_LATE, |_, state| {
             late_rollback(state).is_some_and(|run| run.phase == RunPhase::RolledBack)
         }),
         Property::sometimes(ROLLS_BACK_OBSERVED, |_, state| late_rollback(state).is_some() && is_observing(state)),
-        Property::sometimes(REJECTS_ACTION, |_, state| action_outcome(state) == Some(ActionOutcome::Rejected)),
     ]
 }
 
@@ -104,9 +104,9 @@ fn is_observing(state: &State) -> bool {
     locals.any(|local| local.assignment.intent == Intent::Observe)
 }
 
-/// Returns the latest run if it is a rollback after success.
+/// Returns the run that was rejected after its success.
 fn late_rollback(state: &State) -> Option<&Run> {
-    state.committed.state.run().filter(|run| run.failure.after_success)
+    state.committed.state.runs.iter().find(|run| run.failure.as_ref().is_some_and(|failure| failure.after_success))
 }
 
 fn phase(state: &State) -> Option<&RunPhase> {
@@ -131,13 +131,14 @@ fn outcome_is_true(fleet: &Fleet, state: &State) -> bool {
             return image == tag || !matches!(rollout.phase_of(name), MemberPhase::Healthy { .. });
         }
         let known_good = [Some(initial_tag(number)), fleet.accepted_tag(rollout), state.accepted_earlier];
-        let is_pending = rollout.members.get(name).is_some_and(|record| record.phase.has_pending_rollback());
-        is_pending || (known_good.contains(&Some(image)) && image != tag)
+        image != tag
+            && (known_good.contains(&Some(image))
+                || late_rollback(state).is_some_and(|late| late.phase != RunPhase::RolledBack))
     })
 }
 
-/// Checks an applied rollback of the second image. Until the next run starts, the first image is accepted, and every
-/// member really runs it once the rollback has ended.
+/// Checks an applied rollback of the second image. Until the next run starts, the first image is accepted, and no
+/// member runs the second once the rollback has ended.
 fn late_rollback_is_true(fleet: &Fleet, state: &State) -> bool {
     if fleet.setup.scenario != Scenario::LateRollback || action_outcome(state) != Some(ActionOutcome::Applied) {
         return true;
@@ -148,7 +149,7 @@ fn late_rollback_is_true(fleet: &Fleet, state: &State) -> bool {
     match late_rollback(state) {
         Some(run) => {
             accepted == Some(earlier)
-                && (!run.is_finished() || agents.all(|agent| agent.image == earlier && agent.ready))
+                && (run.phase != RunPhase::RolledBack || agents.all(|agent| agent.image != rejected))
         }
         None => accepted != Some(rejected) && agents.all(|agent| agent.image != rejected),
     }
@@ -168,13 +169,11 @@ fn holds(state: &State, guarantee: Guarantee) -> bool {
 
 /// Checks the number of members that have ever run an image that never becomes ready.
 ///
-/// Strict tolerance allows `max_failures` plus the one that fails the run. Soft tolerance allows `max_failures` plus
-/// those that were updating concurrently.
+/// The limit is `max_failures` plus the members that were updating concurrently.
 fn within_budget(fleet: &Fleet, state: &State) -> bool {
     let setup = &fleet.setup;
     let affected = state.members.iter().filter(|member| member.agent.ran_bad).count();
-    let allowance = if setup.strict { 1 } else { setup.max_concurrency };
-    affected <= usize::from(setup.max_failures + allowance)
+    affected <= usize::from(setup.max_failures + setup.max_concurrency)
 }
 
 /// Returns the guarantee that a commit violates, based on the true state when it was decided.
@@ -210,13 +209,13 @@ fn find_assignment_violation(
         return Some(Guarantee::Stages);
     }
     let overtakes = before.run().is_some_and(|run| !run.is_finished() && run.revision != spec.revision)
-        && before.header.accepted_revision.as_ref() != Some(&spec.revision);
+        && before.accepted_revision() != Some(&spec.revision);
     (fleet.setup.scenario == Scenario::Queue && overtakes).then_some(Guarantee::Queue)
 }
 
 /// Checks a step transition.
 ///
-/// A pause may start, or a step may end, only when every member of the started waves has been healthy under its current
+/// A pause may start, or a step may end, only when every admitted member has been healthy under its current
 /// assignment, has failed or is unreachable, within the budgets. A pause must last its full duration.
 fn find_step_violation(
     fleet: &Fleet,
@@ -231,18 +230,18 @@ fn find_step_violation(
     if old.number != new.number || !(advanced || step_ended) {
         return None;
     }
-    let paused = matches!(old.phase, RunPhase::Pausing(_)) && old.strategy.steps.get(old.step).is_some();
+    let paused = matches!(old.phase, RunPhase::Pausing(_)) && old.stage_spec().steps.get(old.step).is_some();
     if paused && proposal.phase_age < PAUSE_UNITS {
         return Some(format!("a pause of {} units ended after {}", PAUSE_UNITS, proposal.phase_age));
     }
-    if !paused && step_ended && old.strategy.steps.get(old.step).is_some_and(|step| step.pause_seconds > 0) {
+    if !paused && step_ended && old.stage_spec().steps.get(old.step).is_some_and(|step| step.pause_seconds > 0) {
         return Some("a step ended without its pause".to_owned());
     }
     let (mut healthy, mut failed, mut unreachable) = (0, 0, 0);
-    for name in before.started_members() {
+    for name in old.admitted.iter() {
         let member = fleet.names.iter().position(|candidate| candidate == name)?;
         let facts = proposal.facts[member];
-        let has_failed = after.members.get(name).is_some_and(|record| record.failed_in == new.number);
+        let has_failed = after.members.get(name).is_some_and(|record| record.failed_in == new.id);
         match (has_failed, facts.unreachable, facts.was_healthy) {
             (true, ..) => failed += 1,
             (false, true, _) => unreachable += 1,

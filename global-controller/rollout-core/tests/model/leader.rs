@@ -8,7 +8,7 @@ use std::sync::{Arc, PoisonError};
 use crds::{Fence, GateMode, Intent, RolloutAssignment, RolloutAssignmentSpec};
 use rollout_core::{
     Command, Decision, DesiredState, GateSettings, HubInfo, Inputs, MemberInfo, Millis, Reachability, ReceivedAlerts,
-    RolloutState, Samples, decide, lint, lint_approvals, lint_assignments,
+    RolloutState, Samples, decide, lint_decision,
 };
 
 use super::check::{Guarantee, find_violation, is_stage_open};
@@ -107,9 +107,7 @@ fn compute(fleet: &Fleet, state: &State) -> Evaluation {
     if decision.commands.is_empty() && decision.state == *before {
         return Evaluation { decision: None, lint_findings: Vec::new(), committed: None };
     }
-    let mut lint_findings = lint(&decision.state, &inputs);
-    lint_findings.extend(lint_assignments(&decision, &inputs));
-    lint_findings.extend(lint_approvals(before, &decision.state, &inputs));
+    let lint_findings = lint_decision(before, &decision, &inputs);
     let committed = Some(store_after(fleet, &state.committed, &decision));
     Evaluation { decision: Some(decision), lint_findings, committed }
 }
@@ -215,15 +213,19 @@ fn recreate(fleet: &Fleet, state: &mut State) {
 fn store_after(fleet: &Fleet, before: &StoreContents, decision: &Decision) -> Shared<StoreContents> {
     let mut after = before.clone();
     after.state = decision.state.clone();
-    if let Some(run) = after.state.latest.as_mut().map(|latest| &mut latest.run)
+    if let Some(run) = after.state.runs.last_mut()
         && fleet.has_bug(Bug::FailureCountLost)
     {
         for stage in &mut run.stages {
             stage.failures = 0;
         }
     }
-    if fleet.has_bug(Bug::SettledRecordLost) {
-        update_members(&mut after.state.members, |record| record.settled = None);
+    if fleet.has_bug(Bug::RevisionLost) {
+        update_members(&mut after.state.members, |record| {
+            if record.phase == rollout_core::MemberPhase::Observing {
+                record.revision = None;
+            }
+        });
     }
     if fleet.has_bug(Bug::QuarantineLost) {
         after.state.header.quarantine.clear();

@@ -41,8 +41,8 @@ use stateright::{Checker as _, HasDiscoveries, Model as _};
 
 use check::{
     BUDGETS, CATCHES_UP_IN_RUN, COMMITTED, DEFERS_ROLLBACK, FENCES, Guarantee, LATE_ROLLBACK, LEAVES_WAVE, ONE_LEADER,
-    OUTCOME, PASSES_STAGES, QUARANTINE, QUEUE, QUEUES, REJECTS_ACTION, REQUESTS_QUARANTINED, ROLLS_BACK,
-    ROLLS_BACK_LATE, ROLLS_BACK_OBSERVED, SELF_REVERTS, SOUND, STAGES, STEPS, SUCCEEDS, TERMINATES,
+    OUTCOME, PASSES_STAGES, QUARANTINE, QUEUE, QUEUES, REQUESTS_QUARANTINED, ROLLS_BACK, ROLLS_BACK_LATE,
+    ROLLS_BACK_OBSERVED, SELF_REVERTS, SOUND, STAGES, STEPS, SUCCEEDS, TERMINATES,
 };
 use setup::{Bug, Faults, Fleet, Scenario, Setup};
 
@@ -87,7 +87,6 @@ const GOOD: Setup = Setup {
     max_concurrency: 2,
     max_failures: 0,
     max_unreachable: 0,
-    strict: false,
     faults: Faults { crashes: 1, stalls: 1, delays: 2, partitions: 0, restarts: 1 },
 };
 
@@ -179,21 +178,22 @@ fn rule_57_rollback_after_success_races_with_the_next_run() {
         faults: ONE_CRASH,
         ..GOOD
     };
-    explore(setup, &[ROLLS_BACK_LATE, ROLLS_BACK_OBSERVED, REJECTS_ACTION]);
-    assert_detected(Setup { faults: Faults::default(), ..setup }, Bug::SettledRecordLost, LATE_ROLLBACK);
+    explore(setup, &[ROLLS_BACK_LATE, ROLLS_BACK_OBSERVED]);
+    assert_detected(Setup { faults: Faults::default(), ..setup }, Bug::RevisionLost, LATE_ROLLBACK);
 }
 
 #[test]
-fn strict_tolerance_on_three_members() {
+fn failure_budget_with_one_update_at_a_time() {
     let faults = Faults { crashes: 0, stalls: 0, delays: 1, partitions: 1, restarts: 0 };
-    let setup = Setup { name: "three members, strict", members: 3, max_failures: 1, strict: true, faults, ..BAD };
+    let setup =
+        Setup { name: "three members, one at a time", members: 3, max_failures: 1, max_concurrency: 1, faults, ..BAD };
     explore(setup, &[ROLLS_BACK, DEFERS_ROLLBACK]);
 }
 
 #[test]
-fn soft_tolerance_on_three_members() {
+fn failure_budget_with_concurrent_updates() {
     let faults = Faults { crashes: 1, stalls: 0, delays: 0, partitions: 0, restarts: 0 };
-    let setup = Setup { name: "three members, soft", members: 3, max_failures: 1, faults, ..BAD };
+    let setup = Setup { name: "three members, two at a time", members: 3, max_failures: 1, faults, ..BAD };
     explore(setup, &[ROLLS_BACK]);
 }
 

@@ -64,7 +64,6 @@ pub struct Setup {
     pub max_concurrency: u8,
     pub max_failures: u8,
     pub max_unreachable: u8,
-    pub strict: bool,
     pub faults: Faults,
 }
 
@@ -98,8 +97,8 @@ pub enum Bug {
     RelabelMissed,
     /// The leader does not see `onNewRevision: Queue`.
     QueueIgnored,
-    /// Commits lose the record that an observed member keeps from the last successful run.
-    SettledRecordLost,
+    /// Commits lose the revision of an observed member.
+    RevisionLost,
 }
 
 /// The model.
@@ -143,7 +142,7 @@ impl Fleet {
 
     /// Returns the image of the rollout's accepted revision.
     pub fn accepted_tag(&self, state: &RolloutState) -> Option<Tag> {
-        let accepted = state.header.accepted_revision.as_ref()?;
+        let accepted = state.accepted_revision()?;
         let is_accepted = |rollout: &Arc<Rollout>| rollout.payload.iter().any(|payload| payload.revision == *accepted);
         self.rollouts.iter().position(is_accepted).map(|index| self.setup.images[index])
     }
@@ -192,7 +191,6 @@ fn rollout(setup: &Setup, bug: Option<Bug>, names: &[String], index: usize) -> R
     spec.max_concurrency = Some(setup.max_concurrency.to_string());
     spec.max_failures = Some(setup.max_failures.to_string());
     spec.max_unreachable = Some(setup.max_unreachable.to_string());
-    spec.tolerance = setup.strict.then(|| "Strict".to_owned());
     spec.deadline_seconds = Some(i64::from(DEADLINE_UNITS) * UNIT / 1000);
     spec.generation = i64::try_from(index).unwrap() + 1;
     spec.recreations = u32::from(setup.recreates && index > 0);

@@ -275,25 +275,22 @@ impl Shared<Proposal> {
 fn normalize(state: &mut RolloutState) {
     state.header.decisions = 0;
     state.header.superseded_runs = 0;
-    if let Some(run) = state.header.last_success.as_mut().and_then(|success| success.run.as_deref_mut()) {
-        (run.gating.started_at, run.gating.ended_at) = (0, 0);
-    }
-    for campaign in state.latest.iter_mut().chain(&mut state.catch_up) {
-        campaign.run.started_at = NOW;
-        campaign.run.finished_at = campaign.run.finished_at.map(|_| NOW);
+    for run in &mut state.runs {
+        if run.is_finished() {
+            (run.gating.started_at, run.gating.ended_at) = (0, 0);
+        }
+        run.started_at = NOW;
+        run.failure.iter_mut().for_each(|failure| failure.at = NOW);
+        run.acceptance.iter_mut().for_each(|acceptance| acceptance.at = NOW);
+        run.finished_at = run.finished_at.map(|_| NOW);
     }
     update_members(&mut state.members, |record| {
         record.assigned_at = 0;
-        if let Some(settled) = record.settled.as_deref_mut() {
-            settled.outage = Outage::None;
-            update_timestamps(settled, |_| 0);
-        }
     });
-    let RolloutState { history, header, .. } = state;
+    let RolloutState { history, runs, .. } = state;
     let latest = history.runs.last().map(|run_record| run_record.number);
-    let previous = header.last_success.as_ref().and_then(|success| success.previous_revision.as_ref());
-    let is_kept =
-        |revision: &Revision| header.accepted_revision.as_ref() == Some(revision) || previous == Some(revision);
+
+    let is_kept = |revision: &Revision| runs.iter().any(|run| run.revision == *revision);
     let accepted = |run_record: &RunHistoryEntry| {
         run_record.outcome == Some(RunOutcome::Succeeded) && is_kept(&run_record.revision)
     };
@@ -384,7 +381,7 @@ fn shift_back(at: Millis) -> Millis {
 
 fn shift_state(state: &mut RolloutState, shift_timers: bool) {
     state.header.decided_at = shift_back(state.header.decided_at);
-    if let Some(run) = state.latest.as_mut().map(|latest| &mut latest.run) {
+    if let Some(run) = state.runs.last_mut() {
         run.gating.started_at = shift_back(run.gating.started_at);
         run.gating.ended_at = shift_back(run.gating.ended_at);
         match &mut run.phase {

@@ -39,7 +39,7 @@ pub fn possible_action(fleet: &Fleet, state: &State) -> Option<(i64, Revision)> 
     let revision = match fleet.setup.scenario {
         Scenario::Stages if run.is_progressing() && run.needs_approval() => &run.revision,
         Scenario::LateRollback if fleet.accepted_tag(rollout) == Some(fleet.setup.images[1]) => {
-            rollout.header.accepted_revision.as_ref()?
+            rollout.accepted_revision()?
         }
         _ => return None,
     };

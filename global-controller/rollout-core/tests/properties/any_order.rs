@@ -64,7 +64,6 @@ enum Event {
     MaxFailures(Option<String>),
     Rollback(Option<String>),
     Enforce(bool),
-    Tolerance(Option<String>),
     MaxUnreachable(Option<String>),
     MinReady(Option<i64>),
     Targets(Vec<usize>),
@@ -120,15 +119,10 @@ fn rollback() -> impl Strategy<Value = Option<String>> {
         Some("{mode: Manual}"),
         Some("{maxConcurrency: 1}"),
         Some("{maxConcurrency: '50%'}"),
-        Some("{scope: Member}"),
         Some("{window: 2m}"),
         Some("{window: 2m}"),
         Some("{window: 90, mode: Manual}"),
     ])
-}
-
-fn tolerance() -> impl Strategy<Value = Option<String>> {
-    one_of(vec![None, None, Some("Strict")])
 }
 
 /// Generates an `analysis`: the default gate, other intervals, an additional fleet-wide metric, or a missing source.
@@ -176,12 +170,12 @@ fn spec(count: usize) -> impl Strategy<Value = Spec> {
         soak(),
         concurrency(),
         select(vec![None, Some(45)]),
-        (max_failures(), rollback(), tolerance(), max_failures(), select(vec![None, None, Some(3)])),
+        (max_failures(), rollback(), max_failures(), select(vec![None, None, Some(3)])),
         proptest::bool::weighted(0.1),
     )
         .prop_map(
             |(targets, selects, steps, soak_seconds, max_concurrency, deadline_seconds, failures, paused)| {
-                let (max_failures, rollback, tolerance, max_unreachable, min_ready_seconds) = failures;
+                let (max_failures, rollback, max_unreachable, min_ready_seconds) = failures;
                 let selects = selects || targets.is_empty();
                 let selector = selects.then(|| "{matchLabels: {env: prod}}".to_owned());
                 Spec {
@@ -191,7 +185,6 @@ fn spec(count: usize) -> impl Strategy<Value = Spec> {
                     max_concurrency,
                     deadline_seconds,
                     max_failures,
-                    tolerance,
                     max_unreachable,
                     min_ready_seconds,
                     rollback,
@@ -257,7 +250,6 @@ fn event(count: usize) -> impl Strategy<Value = Event> {
         1 => max_failures().prop_map(MaxFailures),
         1 => rollback().prop_map(Rollback),
         1 => any::<bool>().prop_map(Enforce),
-        1 => tolerance().prop_map(Tolerance),
         1 => max_failures().prop_map(MaxUnreachable),
         1 => select(vec![None, Some(3)]).prop_map(MinReady),
         1 => proptest::collection::btree_set(member, 0..4).prop_map(|subset| Targets(subset.into_iter().collect())),
@@ -385,7 +377,6 @@ impl Scenario {
             Event::MaxFailures(limit) => sim.edit(|spec| spec.max_failures = limit),
             Event::Rollback(rollback) => sim.edit(|spec| spec.rollback = rollback),
             Event::Enforce(enabled) => sim.edit(|spec| spec.enforce = enabled),
-            Event::Tolerance(tolerance) => sim.edit(|spec| spec.tolerance = tolerance),
             Event::MaxUnreachable(limit) => sim.edit(|spec| spec.max_unreachable = limit),
             Event::MinReady(seconds) => sim.edit(|spec| spec.min_ready_seconds = seconds),
             Event::Targets(targets) => sim.edit(|spec| spec.targets = targets.into_iter().map(name).collect()),
@@ -442,8 +433,7 @@ impl Scenario {
 
     fn revert(&mut self) {
         let state = &self.sim.state;
-        let accepted =
-            state.header.accepted_revision.as_ref().and_then(|revision| state.history.payloads.get(revision));
+        let accepted = state.accepted_revision().and_then(|revision| state.history.payloads.get(revision));
         if let Some(workload) = accepted.and_then(crds::Payload::workload) {
             let tag = workload.images["app"].trim_start_matches("shop:").to_owned();
             self.sim.edit(|spec| spec.image = Some(tag));
@@ -514,7 +504,7 @@ impl Scenario {
     }
 
     fn decide(&mut self) {
-        let (settled, accepted) = (self.sim.state.header.settled_run, self.sim.state.header.accepted_revision.clone());
+        let (settled, accepted) = (self.sim.state.header.settled_run, self.sim.state.accepted_revision().cloned());
         for line in self.sim.decide() {
             let (word, rest) = line.split_once(' ').unwrap_or((&line, ""));
             if matches!(word, "Forget" | "Withdraw") {
@@ -522,18 +512,28 @@ impl Scenario {
                 self.exempt.insert(member.to_owned());
                 self.before_success.remove(member);
             }
+            if word == "Apply" {
+                let member = rest.split(':').next().unwrap();
+                if Some(&self.sim.assignments[member].spec.revision) != self.sim.state.accepted_revision() {
+                    self.before_success.remove(member);
+                }
+            }
         }
         self.check_rollbacks();
         self.check_actions();
         let header = &self.sim.state.header;
-        let is_rollback_after_success = header.settled_run < settled;
+        let is_rollback_after_success = accepted.as_ref().is_some_and(|revision| header.quarantine.contains(revision));
         if is_rollback_after_success {
             // A member that has caught up since has another previous state.
             self.before_success.retain(|member, _| !self.original.contains_key(member));
             self.exempt.retain(|member| !self.before_success.contains_key(member));
             self.original.append(&mut self.before_success);
         } else if header.settled_run == settled {
-            assert_eq!(header.accepted_revision, accepted, "the accepted revision changed without a successful run");
+            assert_eq!(
+                self.sim.state.accepted_revision(),
+                accepted.as_ref(),
+                "the accepted revision changed without a successful run"
+            );
         } else {
             // A member that has not rolled back yet, or was never healthy since its assignment, keeps its rollback
             // target.
@@ -543,7 +543,7 @@ impl Scenario {
                     record.phase.has_pending_rollback() || matches!(record.phase, MemberPhase::Applying { .. })
                 })
             };
-            if header.accepted_revision != accepted {
+            if self.sim.state.accepted_revision() != accepted.as_ref() {
                 self.before_success.clone_from(&self.original);
                 self.before_success.retain(|member, _| {
                     !self.exempt.contains(member)
@@ -564,11 +564,10 @@ impl Scenario {
         let records = &self.sim.state.members;
         self.original.retain(|member, _| {
             let caught_up = records.get(member).is_some_and(|record| {
-                record.run <= header.settled_run
-                    && matches!(
-                        record.phase,
-                        MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. } | MemberPhase::RolledBack { .. }
-                    )
+                let is_settled =
+                    record.run <= header.settled_run && record.revision.as_ref() == self.sim.state.accepted_revision();
+                (is_settled && matches!(record.phase, MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. }))
+                    || matches!(record.phase, MemberPhase::RolledBack { .. })
             });
             !caught_up
         });
@@ -596,12 +595,11 @@ impl Scenario {
     /// Checks that a rollback targets the member's original images, and that a completed rollback has assigned Rollback
     /// to every updated member.
     fn check_rollbacks(&self) {
-        let rolled_back = self.sim.state.run().is_some_and(|run| run.phase == RunPhase::RolledBack);
+        let rolled_back = self.sim.status.phase == Some(crds::Phase::RolledBack);
         for (member, original) in self.original.iter().filter(|(member, _)| !self.exempt.contains(*member)) {
             let Some(assignment) = self.sim.assignments.get(member) else { continue };
             let spec = &assignment.spec;
-            let catching_up =
-                self.sim.state.catch_up.as_ref().is_some_and(|catching_up| catching_up.run.revision == spec.revision);
+            let catching_up = self.sim.state.members[member].revision == self.sim.status.accepted_revision;
             assert!(
                 !rolled_back || catching_up || spec.intent == Intent::Rollback,
                 "{member} was updated but not rolled back"
@@ -707,7 +705,7 @@ fn assert_ended(sim: &Simulation) {
 fn assert_succeeded(sim: &Simulation) {
     assert_eq!(sim.reason(), "done", "waiting for {:?}", sim.waiting_on());
     let expected = images(sim.spec.image.as_ref().unwrap());
-    for member in sim.state.planned_members() {
+    for member in sim.state.plan.iter() {
         assert_eq!(sim.agents[member].live_images.as_ref(), Some(&expected), "{member} runs the wrong image");
     }
     let status = sim.summary().status;
@@ -727,12 +725,12 @@ proptest! {
     }
 
     #[test]
-    fn failures_stay_within_soft_tolerance_or_the_fleet_rolls_back(
+    fn guarantee_6_failures_stay_within_the_budget_or_the_fleet_rolls_back(
         spec in spec(12),
         bad in proptest::collection::btree_set(0..12_usize, 0..6),
         all_bad in proptest::bool::weighted(0.2),
     ) {
-        let automatic = |rollback: &String| !rollback.contains("Manual") && !rollback.contains("scope");
+        let automatic = |rollback: &String| !rollback.contains("Manual");
         let spec = Spec { rollback: spec.rollback.filter(automatic), ..spec };
         let mut sim = unattended(12, spec, |member| all_bad || bad.contains(&member));
         for member in 0..12 {
@@ -744,9 +742,9 @@ proptest! {
         let never_healthy = |member: &String| sim.agents[member].never_healthy;
         let updated: Vec<String> = sim.agents.keys().filter(|member| assigned("Apply", member)).cloned().collect();
         let failed = updated.iter().filter(|member| never_healthy(member)).count();
-        prop_assert!(failed <= run.stage().failure_limit + run.stage().concurrency_limit, "{failed} bad members updated by {run:?}");
+        prop_assert!(failed <= run.stage().failure_limit() + run.stage().concurrency_limit(), "{failed} bad members updated by {run:?}");
         prop_assert!(matches!(run.phase, RunPhase::Succeeded | RunPhase::RolledBack), "{:?}", sim.waiting_on());
-        prop_assert!(run.phase == RunPhase::RolledBack || failed <= run.stage().failure_limit);
+        prop_assert!(run.phase == RunPhase::RolledBack || failed <= run.stage().failure_limit());
         for member in sim.agents.keys() {
             let rolled_back = updated.contains(member) && (run.phase == RunPhase::RolledBack || never_healthy(member));
             prop_assert_eq!(assigned("Rollback", member), rolled_back, "{}", member);
@@ -755,38 +753,6 @@ proptest! {
             let expected = if unchanged { before } else { images("v2") };
             prop_assert_eq!(sim.agents[member].live_images.as_ref(), Some(&expected), "{}", member);
         }
-    }
-
-    #[test]
-    fn guarantee_6_strict_tolerance_exceeds_the_failure_budget_by_at_most_one(
-        spec in spec(12),
-        bad in proptest::collection::btree_set(0..12_usize, 0..9),
-        partitions in proptest::collection::vec((0..12_usize, any::<bool>(), 0..60_i64), 0..30),
-        member_scope in any::<bool>(),
-    ) {
-        let rollback = member_scope.then(|| "{scope: Member}".to_owned());
-        let spec = Spec { tolerance: Some("Strict".to_owned()), rollback, ..spec };
-        let mut sim = unattended(12, spec, |member| bad.contains(&member));
-        let within_budget = |sim: &Simulation| {
-            let run = sim.state.run().unwrap();
-            run.failures() <= run.stage().failure_limit + 1
-        };
-        let bad_updates = |sim: &Simulation| sim.agents.iter().filter(|(_, agent)| agent.never_healthy && agent.has_applied()).count();
-        for (member, unreachable, seconds) in partitions {
-            let reach = if unreachable { Reachability::Unreachable } else { Reachability::Reachable };
-            sim.set_reachability(&name(member), reach);
-            sim.settle();
-            sim.advance(seconds);
-            sim.settle();
-            prop_assert!(within_budget(&sim), "{:?}", sim.state.run());
-        }
-        for member in 0..12 {
-            sim.set_reachability(&name(member), Reachability::Reachable);
-        }
-        sim.run_to_completion();
-        prop_assert!(within_budget(&sim), "{:?}", sim.state.run());
-        let limit = sim.state.run().unwrap().stage().failure_limit;
-        prop_assert!(bad_updates(&sim) <= limit + 1, "{} bad members were updated, {limit} may fail", bad_updates(&sim));
     }
 
     #[test]
@@ -803,7 +769,7 @@ proptest! {
                 sim.now = sim.wake_at.filter(|_| sim.reason() == "Pause").unwrap_or(sim.now);
                 sim.decide();
             }
-            if sim.state.header.accepted_revision.is_some() {
+            if sim.state.accepted_revision().cloned().is_some() {
                 known_good = sim.running_images();
             }
             prop_assert!(sim.recreate());
@@ -811,22 +777,6 @@ proptest! {
         sim.edit(|spec| spec.image = Some("bad".to_owned()));
         sim.run_to_completion();
         prop_assert_eq!((sim.phase(), sim.running_images()), (crds::Phase::RolledBack, known_good));
-    }
-
-    #[test]
-    fn member_scope_rolls_back_only_failed_members(
-        spec in spec(12),
-        bad in proptest::collection::btree_set(0..12_usize, 0..6),
-    ) {
-        let spec = Spec { rollback: Some("{scope: Member}".to_owned()), ..spec };
-        let mut sim = unattended(12, spec, |member| bad.contains(&member));
-        let lines = sim.run_to_completion();
-        let assigned = |intent: &str, member: &str| lines.iter().any(|line| line.starts_with(&format!("{intent} {member}:")));
-        let run = sim.state.run().cloned().unwrap();
-        prop_assert!(matches!(run.phase, RunPhase::Succeeded | RunPhase::Halted), "{:?}", sim.waiting_on());
-        for (member, agent) in &sim.agents {
-            prop_assert_eq!(assigned("Rollback", member), assigned("Apply", member) && agent.never_healthy, "{}", member);
-        }
     }
 
     #[test]
@@ -900,7 +850,7 @@ proptest! {
             scenario.decide();
         }
         let rolling_back = |sim: &Simulation| {
-            sim.state.run().is_some_and(|run| run.phase == RunPhase::RollingBack)
+            sim.state.rolling_back_run().is_some()
         };
         scenario.sim.deleted = true;
         if rolling_back(&scenario.sim) {
@@ -973,8 +923,8 @@ proptest! {
     ) {
         let mut scenario = Scenario::new(Simulation::with_fleet(0, spec.with(|spec| {
             spec.selector = Some("{matchLabels: {env: prod}}".to_owned());
-            // The smaller fleets cover updating one member at a time. Here it would only be slow.
-            (spec.tolerance, spec.min_ready_seconds) = (None, None);
+            // The smaller fleets cover `minReadySeconds`. Here it would only be slow.
+            spec.min_ready_seconds = None;
         })));
         for member in 0..90 {
             join(&mut scenario.sim, member);
@@ -1032,10 +982,10 @@ proptest! {
         scenario.sim.run_to_completion();
         let midway = [Payload(Some(3)), ReconcileAll, ReconcileAll];
         for event in midway.into_iter().chain(before).chain([Revert]).chain(after) {
-            let restored = scenario.sim.state.run().filter(|run| run.restoring).map(|run| run.revision.clone());
+            let restored = scenario.sim.state.accepted_revision().cloned();
             scenario.apply_event(event);
             scenario.decide_all();
-            let restored = restored.filter(|_| scenario.sim.state.run().is_none_or(|run| !run.failure.after_success));
+            let restored = restored.filter(|_| scenario.sim.state.runs.iter().flat_map(|run| &run.failure).all(|failure| !failure.after_success));
             prop_assert!(restored.is_none_or(|revision| !scenario.sim.state.header.quarantine.contains(&revision)));
             prop_assert_ne!(scenario.sim.waiting_on(), Some(WaitingOn::Decision));
         }

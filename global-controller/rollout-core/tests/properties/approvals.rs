@@ -75,7 +75,7 @@ proptest! {
             }
             let updated = sim.agents.values().filter(|agent| agent.live_images == Some(images("v2"))).count();
             prop_assert!(updated <= weight.of(sim.members.len()), "{updated} members updated: {:?}", sim.state.run());
-            prop_assert_eq!(&sim.state.header.accepted_revision, &None);
+            prop_assert_eq!(&sim.state.accepted_revision().cloned(), &None);
         }
     }
 }

@@ -52,8 +52,7 @@ fn event() -> impl Strategy<Value = Event> {
 
 fn spec() -> impl Strategy<Value = Spec> {
     let limit = || one_of(vec![None, None, Some("1"), Some("'40%'")]);
-    let rollback =
-        one_of(vec![None, None, Some("{maxConcurrency: 1}"), Some("{scope: Member}"), Some("{mode: Manual}")]);
+    let rollback = one_of(vec![None, None, Some("{maxConcurrency: 1}"), Some("{mode: Manual}")]);
     let steps =
         select(vec!["[{setWeight: 20, pause: 30}, {setWeight: 60}]", "[{setWeight: 100}]", "[{setWeight: 40}]"]);
     (steps, limit(), limit(), rollback, stages(), any::<bool>()).prop_map(
@@ -142,7 +141,7 @@ impl Scenario {
             assert!(!forward || !quarantined || repeated, "{member} gets {}, which was rolled back", spec.revision);
             let uploaded = self.sim.members[member].uploaded;
             assert!(!forward || uploaded, "{member} is assigned before it has uploaded its assignment");
-            if decision.state.header.hold.is_some() && forward {
+            if decision.state.header.rebuilt_at.is_some() && forward {
                 assert!(repeated, "{member} gets a new assignment while the rollout is on hold");
             }
         }

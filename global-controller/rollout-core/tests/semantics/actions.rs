@@ -1,6 +1,6 @@
 //! Rules 29, 32, 33 and 44: abort and retry, and exactly-once processing of actions.
 
-use crds::{ActionKind, ActionOutcome, Phase, ReportOutcome};
+use crds::{ActionKind, ActionOutcome, Phase};
 use rollout_core::RunPhase;
 
 use crate::simulation::{Simulation, Spec, images};
@@ -51,7 +51,7 @@ fn rule_44_abort_rolls_back_the_fleet_and_quarantines_the_revision() {
     assert_eq!(
         sim.decide(),
         [
-            "Warning Aborted: Run 1 aborted by alice (testing). All updated clusters are being rolled back. Revision v2 is quarantined until it is retried.",
+            "Warning Aborted: Run 1 aborted by alice (testing). All updated clusters are being rolled back. Revision v2 is quarantined.",
             "Rollback m01: run 1 v1, previous v1",
         ]
     );
@@ -98,12 +98,10 @@ fn rule_44_action_with_mismatched_name_and_uid_is_rejected() {
 }
 
 #[test]
-fn rule_44_abort_works_with_any_mode_or_scope_invalid_spec_or_no_updates() {
-    for rollback in ["{mode: Manual}", "{scope: Member}"] {
-        let mut sim = one_updated(Some(rollback));
-        sim.submit_action(ActionKind::Abort);
-        assert!(sim.decide().contains(&"Rollback m01: run 1 v1, previous v1".to_owned()), "{rollback}");
-    }
+fn rule_44_abort_works_with_manual_mode_invalid_spec_or_no_updates() {
+    let mut sim = one_updated(Some("{mode: Manual}"));
+    sim.submit_action(ActionKind::Abort);
+    assert!(sim.decide().contains(&"Rollback m01: run 1 v1, previous v1".to_owned()));
     let mut sim = one_updated(None);
     sim.edit(|spec| "[{setWeight: 101}]".clone_into(&mut spec.steps));
     sim.submit_action(ActionKind::Abort);
@@ -114,26 +112,6 @@ fn rule_44_abort_works_with_any_mode_or_scope_invalid_spec_or_no_updates() {
     sim.submit_action(ActionKind::Abort);
     sim.settle();
     assert_eq!(sim.phase(), Phase::RolledBack);
-}
-
-#[test]
-fn rule_44_abort_of_finishing_run_also_rolls_back_healthy_members() {
-    let spec = Spec::selecting("[{setWeight: 100}]").with(|spec| {
-        spec.rollback = Some("{scope: Member}".to_owned());
-        spec.deadline_seconds = Some(30);
-        spec.max_concurrency = Some("3".to_owned());
-    });
-    let mut sim = Simulation::with_fleet(3, spec);
-    sim.observe_and_assign(&["m01", "m02", "m03"]);
-    sim.send_report("m01", ReportOutcome::Healthy);
-    sim.decide();
-    sim.advance(20);
-    sim.send_report("m02", ReportOutcome::Reverted);
-    sim.decide();
-    assert_eq!(sim.reason(), "Finishing");
-    sim.submit_action(ActionKind::Abort);
-    let assignments = sim.decide_commands();
-    assert!(assignments.contains(&"Rollback m01: run 1 v1, previous v1".to_owned()), "{assignments:?}");
 }
 
 #[test]
@@ -292,9 +270,10 @@ fn rule_33_retry_reassigns_revision_to_tolerated_failures() {
     sim.agents.get_mut("m02").unwrap().never_healthy = false;
     let retry = sim.submit_action(ActionKind::Retry);
     assert_eq!(
-        sim.decide()[..2],
+        sim.decide(),
         [
             "Normal Retried: Run 1 retried by alice (testing). Revision v2 is applied again to cluster m02.",
+            "Observe m02: run 1 v2",
             "Normal CatchUpStarted: Catch-up started on cluster m02: applying accepted revision v2 from run 1",
         ]
     );

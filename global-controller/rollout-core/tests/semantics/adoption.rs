@@ -207,10 +207,10 @@ fn rule_42_member_that_missed_its_rollback_gets_it_after_the_loss() {
     sim.run_to_completion();
     assert_eq!(
         (sim.phase(), sim.running_images()),
-        (Phase::RolledBack, vec!["shop:v1".to_owned(), "shop:bad5".to_owned()])
+        (Phase::Failed, vec!["shop:v1".to_owned(), "shop:bad5".to_owned()])
     );
     sim.lose_and_adopt();
-    assert_eq!(sim.phase(), Phase::RolledBack);
+    assert_eq!(sim.phase(), Phase::Failed);
     sim.set_reachability("m2", Reachability::Reachable);
     sim.upload("m2");
     let lines = sim.run_to_completion();

@@ -98,18 +98,6 @@ fn alert_matches_by_rollout_label_or_custom_cluster_label() {
 }
 
 #[test]
-fn rule_29_member_scope_rolls_back_the_member_named_by_the_alert() {
-    let mut sim = fixture("{match: {severity: critical}}");
-    sim.edit(|spec| spec.rollback = Some("{scope: Member}".to_owned()));
-    sim.run_for(10);
-    sim.fire_alert("1", &[("alertname", "Errors"), CRITICAL, ("cluster", "m1")], 0);
-    sim.settle();
-    assert!(matches!(sim.state.phase_of("m1"), MemberPhase::RolledBack { .. }));
-    assert!(matches!(sim.state.phase_of("m2"), MemberPhase::Healthy { .. }));
-    assert_eq!(sim.phase(), Phase::Failed);
-}
-
-#[test]
 fn rule_32_manual_mode_holds_while_the_alert_fires() {
     let mut sim = fixture("{match: {severity: critical}}");
     sim.edit(|spec| {

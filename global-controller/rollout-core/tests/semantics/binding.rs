@@ -73,7 +73,7 @@ fn rule_53_cluster_that_is_renamed_after_its_update_is_not_reported_as_rolled_ba
         sim.submit_action(crds::ActionKind::Abort);
         sim.run_to_completion();
         assert_eq!((sim.phase(), sim.summary().status.counts.rolled_back), (phase, 1));
-        assert_eq!(sim.message().contains("still runs on cluster m3"), is_renamed, "{}", sim.message());
+        assert_eq!(sim.message().contains("incomplete on cluster m3"), is_renamed, "{}", sim.message());
     }
 }
 
@@ -89,6 +89,7 @@ fn rule_53_renamed_cluster_that_a_superseded_run_updated_is_not_reported_as_roll
         }
         sim.delete_member("m1");
         sim.add_member("m3", "prod");
+        sim.agents.get_mut("m3").unwrap().live_images = sim.agents["m1"].live_images.clone();
         sim.members.get_mut("m3").unwrap().binding = Binding { serial: sim.now + 1, cluster_id: "old".to_owned() };
         sim.edit(|spec| spec.targets = targets.map(str::to_owned).into());
         sim.settle();

@@ -18,50 +18,9 @@ fn fleet(count: usize, edit: impl FnOnce(&mut Spec)) -> Simulation {
 }
 
 #[test]
-fn rule_12_strict_limits_updating_members_to_remaining_failures_plus_one() {
-    let strict = |spec: &mut Spec| {
-        spec.tolerance = Some("Strict".to_owned());
-        spec.max_failures = Some("1".to_owned());
-    };
-    let mut sim = fleet(6, strict);
-    assert_eq!(sim.applied_members().len(), 2, "1 may fail, and none has failed");
-    sim.send_report("m01", ReportOutcome::Healthy);
-    assert_eq!(sim.decide_commands(), ["Apply m03: run 1 v2 over v1, previous v1"]);
-    sim.send_report("m03", ReportOutcome::Healthy);
-    sim.decide();
-    sim.advance(30);
-    sim.send_report("m04", ReportOutcome::Healthy);
-    assert_eq!(
-        sim.decide_commands(),
-        ["Rollback m02: run 1 v1, previous v1", "Apply m05: run 1 v2 over v1, previous v1"]
-    );
-    assert_eq!(sim.summary().status.counts.updating, 1, "1 has failed");
-    assert_eq!(
-        fleet(6, |spec| spec.max_failures = Some("1".to_owned())).applied_members().len(),
-        4,
-        "Soft is the default"
-    );
-}
-
-#[test]
-fn rule_12_strict_counts_unreachable_updating_member_as_possibly_failed() {
-    let mut sim = fleet(4, |spec| {
-        spec.tolerance = Some("Strict".to_owned());
-        spec.max_unreachable = Some("1".to_owned());
-    });
-    assert_eq!(sim.applied_members().len(), 1);
-    sim.set_unreachable("m01");
-    sim.decide();
-    assert_eq!(
-        (sim.reason(), sim.message().as_str()),
-        (
-            "StrictTolerance",
-            "Cannot reach cluster m01, where the update may have failed. The rollout is on hold until the connection recovers (failureTolerance is Strict). Check the agent's logs and its connection to the hub."
-        )
-    );
-    sim.set_reachability("m01", Reachability::Reachable);
-    sim.send_report("m01", ReportOutcome::Healthy);
-    assert_eq!(sim.decide_commands(), ["Apply m02: run 1 v2 over v1, previous v1"]);
+fn rule_12_failure_budget_does_not_limit_concurrency() {
+    let sim = fleet(6, |spec| spec.max_failures = Some("1".to_owned()));
+    assert_eq!(sim.applied_members().len(), 4);
 }
 
 #[test]

@@ -46,7 +46,7 @@ fn rule_78_queued_revision_keeps_its_author_and_inherits_no_change_cause() {
     sim.edit(|spec| spec.queue = true);
     release(&mut sim, "v3", user("eve"));
     release(&mut sim, "v4", user("fay"));
-    release(&mut sim, "v4", Author::FieldManager("kubectl".to_owned()));
+    release(&mut sim, "v4", Author::Unknown);
     assert_eq!(assert_change(&sim, "m01", ChangeKind::Update, &user("eve")), "");
     sim.run_to_completion();
     let change = change_on(&sim, "m01");

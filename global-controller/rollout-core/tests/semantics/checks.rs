@@ -8,6 +8,8 @@ use rollout_core::{QueryTarget, Reachability};
 
 use crate::simulation::Simulation;
 use crate::simulation::metrics::{canaries, single_value, unconfigured};
+use crate::simulation::policies::freeze;
+use crate::simulation::stages::staged;
 
 const JOB: &str =
     "{name: smoke, job: {spec: {template: {spec: {containers: [{name: test, args: ['$A {{cluster}}']}]}}}}}";
@@ -95,7 +97,7 @@ fn rule_67_failed_job_rolls_back_and_other_jobs_are_canceled_when_reachable() {
     sim.set_unreachable("m1");
     respond(&mut sim, &["m2"], &finished(Verdict::Fail));
     assert_eq!(operations(&mut sim, 10), []);
-    assert_eq!(sim.phase(), Phase::RolledBack);
+    assert_eq!(sim.phase(), Phase::Failed);
     sim.set_reachability("m1", Reachability::Reachable);
     respond(&mut sim, &["m1"], &QueryResult::Unavailable("no response".to_owned()));
     assert_eq!(operations(&mut sim, 15), [Cancel, Cancel]);
@@ -123,7 +125,11 @@ fn rule_67_job_runs_in_each_pause_and_the_soak_but_not_in_the_rollback_window() 
     let mut sim = with_job("");
     sim.edit(|spec| (spec.soak_seconds, spec.rollback) = (Some(10), Some("{window: 1h}".to_owned())));
     respond(&mut sim, &["m1", "m2", "m3", "m4"], &finished(Verdict::Pass));
-    assert_eq!(operations(&mut sim, 120), [Start, Cancel, Start, Cancel]);
+    assert_eq!(
+        operations(&mut sim, 120),
+        [Start, Cancel, Start, Cancel, Start, Cancel],
+        "the edit repeats the first pause"
+    );
     assert_eq!(sim.phase(), Phase::Succeeded);
 }
 
@@ -133,9 +139,10 @@ fn rule_67_job_is_canceled_when_the_analysis_drops_it() {
     sim.run_for(3);
     sim.edit(|spec| spec.analysis = Some("{alerts: {match: {severity: critical}}}".to_owned()));
     sim.settle();
-    assert_eq!(sim.due_measurements().obsolete, []);
+    let is_obsolete = |sim: &Simulation| sim.due_measurements().obsolete.iter().any(|key| key.metric == "smoke");
+    assert!(!is_obsolete(&sim));
     assert_eq!(operations(&mut sim, 5), [Cancel]);
-    assert_eq!(sim.due_measurements().obsolete.len(), 2);
+    assert!(is_obsolete(&sim));
 }
 
 #[test]
@@ -157,10 +164,12 @@ fn rule_67_job_cannot_leave_the_namespaces_of_the_payload() {
     assert_eq!(operations(&mut sim, 10), []);
     assert_eq!((sim.reason(), sim.applied_members()), ("PlaceholderUnresolved", BTreeSet::new()));
 
-    // The run continues with the analysis of a spec whose author needs no permission in its namespace.
+    // The author of a spec without a payload needs no permission in the run's namespace, so the run ignores its analysis.
     let mut sim = with_job("initialDelay: 5");
-    sim.edit(|spec| spec.image = None);
-    assert_eq!(operations(&mut sim, 10), []);
+    let pipeline = sim.state.run().unwrap().pipeline.clone();
+    sim.edit(|spec| (spec.image, spec.analysis) = (None, Some(in_namespace("shop"))));
+    sim.settle();
+    assert_eq!(sim.state.run().unwrap().pipeline, pipeline);
 }
 
 #[test]
@@ -251,4 +260,19 @@ fn rule_59_rollback_window_of_an_expedited_run_outlasts_the_initial_delay() {
     sim.submit_action(ActionKind::Expedite);
     sim.run_for(170);
     assert_eq!(sim.phase(), Phase::RolledBack);
+}
+
+#[test]
+fn rule_67_added_job_needs_the_approvals_and_windows_of_a_new_run() {
+    let mut sim = staged("m1", &[("m", "approvalBefore: Required, soak: 600")]);
+    sim.settle();
+    sim.apply_action(ActionKind::Approve, "v2");
+    sim.set_policies([freeze()]);
+    sim.set_analysis(&format!("{{metrics: [{JOB}]}}"));
+    for is_approved in [false, true] {
+        assert!(calls(&mut sim, 30).iter().all(|call| call.operation != Start));
+        assert_eq!(sim.approve_if_waiting(), !is_approved);
+    }
+    sim.set_policies([]);
+    assert!(calls(&mut sim, 30).iter().any(|call| call.operation == Start));
 }

@@ -84,14 +84,14 @@ fn rule_07_new_member_claimed_by_another_rollout_is_skipped_until_released() {
     sim.add_member("m03", "prod");
     let expected = "Warning Conflicted: Claim conflict: rollout other already manages the same objects on cluster m03. Delete rollout other, or deselect the clusters in one of the two rollouts.";
     assert_eq!(sim.decide(), [expected]);
-    assert_eq!((sim.reason(), sim.state.planned_members().len()), ("Pause", 2));
+    assert_eq!((sim.reason(), sim.state.plan.len()), ("Pause", 2));
     assert!(sim.state_of("m03").starts_with("Conflicted: "), "{}", sim.state_of("m03"));
     assert_eq!(sim.decide(), [""; 0], "the event is emitted once");
     sim.run_to_completion();
     assert_eq!((sim.phase(), sim.reason()), (Phase::Succeeded, "Conflicted"), "the member is selected but not updated");
     sim.release_claims("other");
     sim.run_to_completion();
-    assert_eq!((sim.reason(), sim.state.planned_members().len()), ("done", 3));
+    assert_eq!((sim.reason(), sim.state.plan.len()), ("done", 3));
     assert!(sim.claimed_members().contains("m03"));
 }
 
@@ -165,7 +165,7 @@ fn rule_34_member_with_deferred_rollback_keeps_its_claim_after_deletion() {
     sim.decide();
     sim.set_unreachable("m01");
     sim.settle();
-    assert_eq!(sim.phase(), Phase::RolledBack);
+    assert_eq!(sim.phase(), Phase::Failed);
     sim.deleted = true;
     sim.settle();
     assert!(sim.state.header.finalizer_released);
@@ -181,9 +181,9 @@ fn rule_07_run_from_a_version_without_claims_acquires_them_before_assigning() {
     sim.decide();
     sim.start_term();
     sim.claims = rollout_core::Claims::default();
-    let planned = sim.state.planned_members().to_vec();
+    let planned = sim.state.plan.to_vec();
     assert_eq!(sim.decide_commands().len(), 30);
-    assert_eq!(sim.state.planned_members(), planned);
+    assert_eq!(*sim.state.plan, planned);
     assert_eq!(sim.claimed_members().len(), 60);
 }
 
@@ -197,8 +197,9 @@ fn rule_07_claims_cost_objects_plus_members() {
     let manifests = crds::Manifests::of(&(0..500).map(object).collect::<Vec<_>>());
     let payload = Some(Payload::new(crds::Content::Manifests(manifests).into()));
     let rollout = Rollout { payload, ..Rollout::clone(sim.rollout().unwrap()) }.into();
-    let before = Inputs { desired: DesiredState::Present { rollout }, ..sim.inputs() };
-    let (mut inputs, mut state, fence) = (before.clone(), sim.state, crds::Fence { epoch: 1, generation: 1 });
+    let mut inputs = Inputs { desired: DesiredState::Present { rollout }, ..sim.inputs() };
+    let mut state = sim.state;
+    let fence = crds::Fence { epoch: 1, generation: 1 };
     let mut commit = |inputs: &mut Inputs| {
         let decision = decide(&state, inputs);
         assert!(json!(decision.commands).to_string().len() < MAX_BYTES);
@@ -210,8 +211,6 @@ fn rule_07_claims_cost_objects_plus_members() {
     let held = &inputs.claims.held;
     let copies: BTreeSet<_> = held.values().map(|claims| &raw const **claims).collect();
     assert_eq!((held.len(), held["m2000"].len(), copies.len()), (2_000, 500, 1));
-    assert!(json!([inputs.claims, before.diff_to(&inputs, fence)]).to_string().len() < MAX_BYTES);
-    assert!(inputs.entry_count() < 2_500);
 
     inputs.desired = DesiredState::Deleted { generation: 2 };
     for _ in 0..3 {

@@ -285,7 +285,7 @@ fn rule_01_changed_max_drop_restarts_the_comparison() {
         spec.analysis = Some("{interval: 10, compare: {with: NotYetUpdated, maxDrop: '0.1%'}}".to_owned());
     });
     let lines = sim.run_for(60);
-    assert_eq!(events(&lines, "GateChanged").len(), 1);
+    assert_eq!(events(&lines, "RunStarted").len(), 1);
     assert_eq!(sim.phase(), Phase::RolledBack, "{}", sim.message());
 }
 

@@ -9,7 +9,7 @@ fn fleet(count: usize, limit: Option<&str>, steps: &str) -> Simulation {
 }
 
 fn concurrency_limit(sim: &Simulation) -> usize {
-    sim.state.run().map_or(0, |run| run.stage().concurrency_limit)
+    sim.state.run().map_or(0, |run| run.stage().concurrency_limit())
 }
 
 #[test]
@@ -27,7 +27,7 @@ fn rule_12_percentage_resolves_at_wave_start_against_the_started_members() {
     let mut limits = Vec::new();
     for _ in 0..3 {
         sim.settle();
-        limits.push((sim.state.started_members().len(), concurrency_limit(&sim)));
+        limits.push((sim.started_members().len(), concurrency_limit(&sim)));
         sim.advance(60);
     }
     assert_eq!(limits, [(2, 1), (10, 2), (20, 4)]);
@@ -44,7 +44,7 @@ fn rule_12_limit_never_decreases_within_a_run() {
     sim.settle();
     sim.advance(60);
     sim.settle();
-    assert_eq!((sim.state.planned_members().len(), concurrency_limit(&sim)), (2, 5));
+    assert_eq!((sim.state.plan.len(), concurrency_limit(&sim)), (2, 5));
 }
 
 #[test]

@@ -11,11 +11,7 @@ fn rule_37_cordoned_member_is_deferred_without_using_a_budget() {
     let mut sim = Simulation::with_targets(&["m1", "m2", "m3", "m4"], STEPS);
     sim.cordon("m2", true);
     sim.settle();
-    assert_eq!(
-        sim.state.started_members().len(),
-        2,
-        "the cordoned member counts toward the weight and is not replaced"
-    );
+    assert_eq!(sim.started_members().len(), 2, "the cordoned member counts toward the weight and is not replaced");
     assert_eq!(sim.reason(), "Pause");
     assert_eq!(sim.state_of("m2"), "Cordoned: Cordoned; update deferred until the cluster is uncordoned");
     let lines = sim.run_to_completion();

@@ -121,7 +121,7 @@ fn rule_60_dependencies_delay_no_catch_up_rollback_or_revert() {
     sim.run_for(5);
     sim.assert_fleet("DependencyMissing", "v3 v3");
     sim.apply_action(Rollback, "v3");
-    sim.assert_fleet("DependencyMissing", "v2 v2");
+    sim.assert_fleet("EarlierRevisionRejected", "v2 v2");
     sim.release_image("v2");
     sim.assert_fleet("done", "v2 v2");
 }

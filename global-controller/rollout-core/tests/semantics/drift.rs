@@ -180,11 +180,14 @@ fn rule_22_drift_is_repaired_until_a_deferred_rollback_completes() {
     sim.settle();
     sim.set_unreachable("m2");
     sim.run_to_completion();
-    assert_eq!((sim.phase(), phase(&sim, "m2")), (Phase::RolledBack, MemberPhase::Deferred));
+    assert_eq!((sim.phase(), phase(&sim, "m2")), (Phase::Failed, MemberPhase::Deferred));
     assert_eq!(report_only_members(&sim), ["m1"]);
     sim.set_reachability("m2", Reachability::Reachable);
     let lines = sim.settle();
-    assert_eq!(lines, ["Rollback m2: run 1 v1, previous v1, drift reported"]);
+    assert_eq!(
+        lines[..2],
+        ["Rollback m2: run 1 v1, previous v1, drift reported", "Warning RolledBack: Run 1 rolled back"]
+    );
     assert!(matches!(phase(&sim, "m2"), MemberPhase::RolledBack { .. }));
     assert_eq!(sim.agents["m2"].live_images, Some(images("v1")));
 }
@@ -215,7 +218,7 @@ fn rule_22_no_drift_is_repaired_after_a_failed_run_and_the_next_run_observes_it(
     cause_drift(&mut sim, "m3");
     sim.settle();
     assert!(sim.state_of("m3").starts_with("Drifted: "));
-    assert_eq!(sim.state.members["m3"], MemberRecord { drifted: true, ..before });
+    assert_eq!(sim.state.members["m3"], MemberRecord { drifted: true, phase: phase(&sim, "m3"), ..before });
     sim.edit(|spec| spec.image = Some("v3".to_owned()));
     sim.settle();
     assert_eq!((sim.reason(), report_only_members(&sim)), ("Pause", vec!["m3"]));
@@ -229,17 +232,15 @@ fn rule_22_no_drift_is_repaired_after_a_failed_run_and_the_next_run_observes_it(
 
 #[test]
 fn rule_22_rollback_repairs_drift_even_if_it_was_only_reported_before() {
-    let mut sim = fixture(|spec| spec.rollback = Some("{scope: Member}".to_owned()));
-    sim.agents.get_mut("m2").unwrap().never_healthy = true;
-    sim.run_to_completion();
-    assert_eq!((sim.phase(), report_only_members(&sim)), (Phase::Failed, vec!["m1", "m2"]));
-    sim.edit(|spec| spec.image = Some("v3".to_owned()));
+    let mut sim = unenforced();
+    assert_eq!(report_only_members(&sim), ["m1", "m2", "m3"]);
+    sim.submit_action(ActionKind::Rollback);
+    // The first decision applies the action, and the second assigns the rollbacks.
     sim.decide();
-    assert_eq!(phase(&sim, "m1"), MemberPhase::Observing);
-    sim.submit_action(ActionKind::Abort);
-    assert_eq!(sim.decide_commands(), ["Rollback m1: run 2 v1, previous v1", "Rollback m2: run 2 v1, previous v1"]);
+    sim.decide();
+    assert_eq!((sim.phase(), report_only_members(&sim)), (Phase::RollingBack, vec![]));
     sim.run_to_completion();
-    assert_eq!((sim.phase(), report_only_members(&sim)), (Phase::RolledBack, vec!["m1", "m2"]));
+    assert_eq!((sim.phase(), report_only_members(&sim)), (Phase::RolledBack, vec!["m1", "m2", "m3"]));
 }
 
 #[test]
@@ -449,7 +450,7 @@ fn rule_22_records_without_on_drift_default_to_repair() {
     record["policy"].as_object_mut().unwrap().remove("onDrift");
     let (run, record): (Run, MemberRecord) =
         (serde_json::from_value(run).unwrap(), serde_json::from_value(record).unwrap());
-    assert_eq!((run.strategy.on_drift, record.policy.on_drift), (OnDrift::Repair, OnDrift::Repair));
+    assert_eq!((run.on_drift, record.policy.on_drift), (OnDrift::Repair, OnDrift::Repair));
 }
 
 const GITOPS_MESSAGE: &str = "Deployment checkout is managed by Flux Kustomization apps/shop; set spec.ignore";

@@ -45,7 +45,7 @@ fn event() -> impl Strategy<Value = Event> {
         5 => member.clone().prop_map(Drift),
         3 => any::<bool>().prop_map(Enforce),
         2 => select(vec!["v2", "v3", "bad1", "bad2"]).prop_map(Payload),
-        1 => select(vec![None, None, Some("{scope: Member}"), Some("{mode: Manual}")]).prop_map(Rollback),
+        1 => select(vec![None, None, Some("{mode: Manual}")]).prop_map(Rollback),
         2 => (member.clone(), reach).prop_map(|(member, reach)| SetReachability(member, reach)),
         2 => (member, any::<bool>()).prop_map(|(member, prod)| Relabel(member, prod)),
         1 => select(vec![ActionKind::Abort, ActionKind::Retry, ActionKind::Resume]).prop_map(Act),
@@ -90,7 +90,7 @@ fn apply_event(sim: &mut Simulation, event: Event) {
 
 /// Checks that every assignment has the correct drift policy.
 fn check_drift_policy(sim: &Simulation) {
-    let Some(run) = sim.state.run().filter(|_| sim.state.header.hold.is_none()) else { return };
+    let Some(run) = sim.state.run().filter(|_| sim.state.header.rebuilt_at.is_none()) else { return };
     for (member, record) in sim.state.members.iter() {
         let Some(assignment) = sim.assignments.get(member) else { continue };
         let completed = match record.phase {
@@ -99,7 +99,7 @@ fn check_drift_policy(sim: &Simulation) {
             _ => false,
         };
         let expected = match run.phase {
-            RunPhase::RolledBack | RunPhase::Failed | RunPhase::Halted => OnDrift::Report,
+            RunPhase::RolledBack | RunPhase::Failed => OnDrift::Report,
             _ if record.run != run.number => continue,
             RunPhase::Succeeded if !sim.spec.enforce => OnDrift::Report,
             _ => OnDrift::Repair,

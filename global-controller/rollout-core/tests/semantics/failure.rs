@@ -17,7 +17,7 @@ fn fleet(count: usize, max_failures: &str) -> Simulation {
 }
 
 fn failure_limit(sim: &Simulation) -> usize {
-    sim.state.run().map_or(0, |run| run.stage().failure_limit)
+    sim.state.run().map_or(0, |run| run.stage().failure_limit())
 }
 
 #[test]
@@ -105,6 +105,7 @@ fn rule_28_rollback_carries_previous_images_of_the_changed_containers() {
         "fence": {"epoch": 1, "generation": 3},
         "workload": {"kind": "Deployment", "namespace": "shop", "name": "checkout", "images": {"app": "shop:v1"}},
         "previous": {"uid": "w1", "images": {"app": "shop:v1", "proxy": "proxy:v7"}, "healthy": true},
+        "runningRevision": sim.status.revision,
         "deadlineSeconds": 30,
     });
     assert_eq!(spec, expected);
@@ -196,7 +197,7 @@ fn rule_33_success_lists_tolerated_failures_and_is_not_complete() {
     assert_eq!(sim.decide(), [""; 0]);
     assert_eq!(
         sim.message(),
-        "Rolling back cluster m01 after a failure within maxFailures: assignment sent, no report yet. Only failed clusters roll back, and the rollout continues."
+        "Waiting for cluster m01 to roll back: assignment sent, no report yet. The rollout then continues."
     );
     sim.reconcile_agent("m01");
     let [started] = sim.decide().try_into().unwrap();

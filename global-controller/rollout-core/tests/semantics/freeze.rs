@@ -133,12 +133,12 @@ fn rule_77_member_that_applied_just_before_the_recall_is_evaluated_and_rolls_bac
 #[test]
 fn rule_77_withheld_update_of_a_failed_run_is_never_delivered() {
     let mut sim = Simulation::with_fleet(2, Spec::selecting("[{setWeight: 100}]"));
-    sim.edit(|spec| (spec.max_concurrency, spec.rollback) = (Some("2".into()), Some("{scope: Member}".into())));
+    sim.edit(|spec| spec.max_concurrency = Some("2".into()));
     sim.observe_and_assign(&["m01", "m02"]);
     sim.agents.get_mut("m02").unwrap().never_healthy = true;
     sim.set_policies([on_label(crds::MEMBER_LABEL, "m01", freeze())]);
     sim.run_to_completion();
-    assert_eq!((sim.phase(), sim.assignments["m01"].spec.intent), (Phase::Failed, Intent::Rollback));
+    assert_eq!((sim.phase(), sim.assignments["m01"].spec.intent), (Phase::RolledBack, Intent::Rollback));
 }
 
 #[test]

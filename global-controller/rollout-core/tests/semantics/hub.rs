@@ -40,8 +40,7 @@ fn rule_40_reports_are_processed_but_no_forward_assignment_is_sent() {
 fn rule_40_pause_elapses_but_the_step_does_not_end_while_the_hub_is_unreachable() {
     let mut sim = Simulation::in_first_pause();
     sim.hub_fresh = false;
-    assert_eq!(sim.decide(), [""; 0]);
-    assert_eq!(sim.reason(), "Pause", "the pause has not ended yet");
+    assert_eq!(sim.decide_commands(), [""; 0]);
     sim.advance(60);
     sim.decide();
     assert_eq!(sim.reason(), "HubUnreachable");

@@ -64,7 +64,7 @@ fn rule_57_joiners_and_unreachable_members_end_at_the_revision_accepted_before()
     sim.settle();
     sim.set_unreachable("eu1");
     sim.apply_action(Rollback, "v3");
-    sim.assert_fleet("Quarantined", "v2 v2 v3");
+    sim.assert_fleet("RollbackIncomplete", "v2 v2 v3");
     sim.join("dev3");
     sim.set_reachability("eu1", Reachability::Reachable);
     sim.settle();
@@ -83,16 +83,17 @@ fn rule_57_member_that_joined_with_the_revision_is_rolled_back_by_the_catch_up()
 }
 
 #[test]
-fn rule_57_rollback_supersedes_runs_that_have_only_observed() {
+fn rule_57_rollback_holds_runs_that_have_only_observed() {
     let mut sim = succeeded("{}");
     start_observing(&mut sim, "v4");
     start_observing(&mut sim, "v5");
     sim.apply_action(Rollback, "v3");
-    sim.assert_fleet("StageEmpty", "v2 v2");
-    assert_eq!(sim.run_outcomes(), [Succeeded, Succeeded, Superseded, Superseded, RolledBack]);
+    sim.assert_fleet("EarlierRevisionRejected", "v2 v2");
+    assert_eq!(sim.run_outcomes(), [Succeeded, RolledBack, Superseded]);
+    sim.apply_action(crds::ActionKind::Resume, "v5");
     sim.join("us1");
     sim.settle();
-    sim.assert_fleet("Soak", "v5 v2 v1");
+    sim.assert_fleet("Soak", "v5 v2 v2");
     sim.apply_action(Abort, "v5");
     sim.assert_fleet("Quarantined", "v2 v2 v2");
 }
@@ -124,18 +125,19 @@ fn rule_57_rollback_and_window_survive_runs_that_only_confirm_the_revision() {
 }
 
 #[test]
-fn rule_57_first_change_of_the_next_run_ends_the_rollback_and_the_window() {
-    let mut sim = succeeded(WINDOW);
-    assert_eq!(events(&sim.release_image("v4"), "RollbackWindowEnded").len(), 1);
-    sim.assert_rejected(Rollback, "v3");
-    sim.degrade("eu1");
-    sim.run_for(20);
-    sim.assert_fleet("Soak", "v4 v3");
+fn rule_58_window_judges_only_the_members_that_still_run_its_revision() {
+    for (member, reason, tags) in [("eu1", "EarlierRevisionRejected", "v4 v2"), ("dev1", "Quarantined", "v3 v3")] {
+        let mut sim = succeeded(WINDOW);
+        assert_eq!(events(&sim.release_image("v4"), "RollbackWindowEnded").len(), 0);
+        sim.degrade(member);
+        sim.run_for(40);
+        sim.assert_fleet(reason, tags);
+    }
 }
 
 #[test]
-fn rule_58_failed_series_or_alert_rolls_back_the_fleet_regardless_of_scope() {
-    let mut sim = succeeded("{window: 1m, scope: Member}");
+fn rule_58_failed_series_or_alert_rolls_back_the_fleet() {
+    let mut sim = succeeded("{window: 1m}");
     sim.run_for(20);
     assert_eq!((sim.phase(), sim.condition("Ready").status), (Phase::Succeeded, Some(true)));
     let mut alerted = sim.clone();
@@ -249,7 +251,11 @@ fn rule_57_rolled_back_joiner_catches_up_despite_a_pause_or_the_next_run() {
         }
         sim.join("eu3");
         sim.apply_action(Rollback, "v3");
-        sim.assert_fleet(if paused { "Quarantined" } else { "StageEmpty" }, "v2 v2 v2 v1");
+        if paused {
+            sim.assert_fleet("Quarantined", "v2 v2 v2 v1");
+        } else {
+            sim.assert_fleet("EarlierRevisionRejected", "v2 v2 v2 v2");
+        }
     }
 }
 
@@ -261,7 +267,8 @@ fn rule_57_stuck_joiner_delays_the_next_run_only_until_the_deadline() {
     start_observing(&mut sim, "v4");
     sim.agents.get_mut("eu2").unwrap().never_healthy = true;
     sim.apply_action(Rollback, "v3");
-    assert_eq!(sim.reason(), "RollbackBeforeUpdate");
+    sim.release_image("v5");
+    assert_eq!(sim.reason(), "Rollback");
     sim.run_for(1300);
     assert_eq!(sim.reason(), "StageEmpty");
 }

@@ -85,5 +85,5 @@ fn rule_36_many_deleted_members_are_forgotten_in_batches() {
         forgotten.extend(sim.decide_commands());
     }
     assert_eq!(forgotten.len(), 70);
-    assert_eq!((sim.state.members.len(), sim.state.planned_members().len()), (0, 0));
+    assert_eq!((sim.state.members.len(), sim.state.plan.len()), (0, 0));
 }

@@ -454,7 +454,7 @@ fn rule_09_conflict_does_not_choose_the_members_before_an_approval() {
         assert_eq!((sim.reason(), sim.state.header.runs_started), expected, "{contested:?}");
         sim.release_claims("decoy");
         sim.run_to_completion();
-        assert_eq!((sim.reason(), sim.state.planned_members()[0].as_str()), ("Approval", "m01"));
+        assert_eq!((sim.reason(), sim.state.plan[0].as_str()), ("Approval", "m01"));
     }
 }
 
@@ -465,7 +465,7 @@ fn rule_09_conflict_over_a_new_object_removes_no_member_from_the_run_in_progress
     sim.settle();
     add_decoy(&mut sim, &["m01", "m02", "m03"]);
     sim.run_to_completion();
-    assert_eq!(sim.state.planned_members(), ["m01", "m02", "m03", "m04"]);
+    assert_eq!(*sim.state.plan, ["m01", "m02", "m03", "m04"]);
     assert!(!sim.assignments.contains_key("m04"));
 }
 

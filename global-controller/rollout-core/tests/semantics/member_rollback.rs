@@ -1,88 +1,10 @@
-//! Rules 29, 30, 33 and 34: member rollbacks that outlast their run, failed members that rejoin, and `scope: Member`.
+//! Rules 30, 33 and 34: member rollbacks that outlast their run, and failed members that rejoin.
 
-use crds::{Phase, ReportOutcome};
+use crds::Phase;
 use rollout_core::{Clock, Reachability, RunPhase};
 
 use crate::rollback::two_of_three_failed;
 use crate::simulation::{Simulation, Spec, images};
-
-#[test]
-fn rule_29_member_scope_finishes_updating_members_rolls_back_failed_ones_and_fails_the_run() {
-    let mut sim = two_of_three_failed();
-    sim.set_reachability("m04", Reachability::Reachable);
-    sim.edit(|spec| spec.rollback = Some("{scope: Member}".to_owned()));
-    // m03 is still within its deadline.
-    let record = sim.state.members.get_mut("m03").unwrap();
-    record.phase = rollout_core::MemberPhase::Applying { since: sim.now };
-    assert_eq!(
-        sim.decide(),
-        [
-            "Warning FailedMember: Cluster m02 did not become healthy within 30s (Progressing). Rolling it back to its previous state.",
-            "Rollback m02: run 1 v1-hotfix, previous v1-hotfix",
-            "Warning MaxFailuresExceeded: Run 1 failed: cluster m02 did not become healthy within 30s. Updates in progress finish, and failed clusters roll back. Revision bad is quarantined.",
-        ]
-    );
-    assert_eq!((sim.phase(), sim.reason()), (Phase::Progressing, "Finishing"));
-    sim.reconcile_agent("m02");
-    assert_eq!(sim.decide(), [""; 0], "the run waits for m03");
-    sim.send_report("m03", ReportOutcome::Healthy);
-    assert_eq!(
-        sim.decide(),
-        [
-            "Warning Failed: Run 1 ended: 1 cluster failed, 0 allowed. Revision bad is quarantined but still runs on 2 clusters.",
-            "Apply m01: run 1 bad over v1, previous v1, drift reported",
-            "Rollback m02: run 1 v1-hotfix, previous v1-hotfix, drift reported",
-            "Apply m03: run 1 bad over v0, previous v0, drift reported",
-            "Warning MaxFailuresExceeded: Rollout failed: cluster m02 did not become healthy within 30s. Revision bad (app=shop:bad) is quarantined but still runs on 2 clusters. To retry, run: kubectl clusterrollout retry checkout --reason REASON",
-        ]
-    );
-    assert_eq!((sim.phase(), sim.decide()), (Phase::Failed, vec![]));
-    assert_eq!(sim.agents["m04"].live_images, Some(images("v1")), "no further member was updated");
-    let status = sim.summary().status;
-    assert_eq!(status.quarantined_revisions, [status.revision.unwrap()]);
-    assert_eq!(sim.condition("Complete").reason, "MaxFailuresExceeded");
-}
-
-#[test]
-fn rule_29_member_scope_rolls_back_an_unreachable_updating_member() {
-    let mut sim = two_of_three_failed();
-    sim.edit(|spec| {
-        spec.rollback = Some("{scope: Member}".to_owned());
-        spec.max_unreachable = Some("1".to_owned());
-    });
-    sim.set_unreachable("m03");
-    let assignments = sim.decide_commands();
-    assert_eq!(
-        assignments,
-        ["Rollback m02: run 1 v1-hotfix, previous v1-hotfix", "Rollback m03: run 1 v0, previous v0"]
-    );
-    sim.reconcile_agent("m02");
-    sim.decide();
-    assert_eq!(sim.phase(), Phase::Failed);
-    sim.set_reachability("m03", Reachability::Reachable);
-    sim.decide();
-    sim.reconcile_agent("m03");
-    assert_eq!(sim.agents["m03"].live_images, Some(images("v0")));
-}
-
-#[test]
-fn rule_29_next_rollback_includes_members_that_kept_the_failed_revision() {
-    let mut sim = two_of_three_failed();
-    sim.set_reachability("m04", Reachability::Reachable);
-    sim.edit(|spec| spec.rollback = Some("{scope: Member}".to_owned()));
-    sim.decide();
-    sim.reconcile_agent("m02");
-    sim.reconcile_agent("m03");
-    sim.decide();
-    assert_eq!((sim.phase(), sim.agents["m01"].live_images.clone()), (Phase::Failed, Some(images("bad"))));
-    sim.edit(|spec| {
-        spec.rollback = None;
-        spec.image = Some("bad-again".to_owned());
-    });
-    sim.run_to_completion();
-    assert_eq!(sim.phase(), Phase::RolledBack);
-    assert_eq!(sim.agents["m01"].live_images, Some(images("v1")));
-}
 
 #[test]
 fn rule_30_pending_rollback_precedes_the_observation_of_the_next_run() {
@@ -91,7 +13,7 @@ fn rule_30_pending_rollback_precedes_the_observation_of_the_next_run() {
     sim.decide();
     sim.set_reachability("m04", Reachability::Reachable);
     sim.settle();
-    assert_eq!(sim.phase(), Phase::RolledBack);
+    assert_eq!(sim.phase(), Phase::Failed);
     sim.edit(|spec| {
         spec.image = Some("v3".to_owned());
         spec.max_concurrency = Some("'100%'".to_owned());
@@ -100,7 +22,7 @@ fn rule_30_pending_rollback_precedes_the_observation_of_the_next_run() {
     assert_eq!(sim.assignments["m01"].spec.intent, crds::Intent::Rollback, "the rollback is still assigned");
     sim.set_reachability("m01", Reachability::Reachable);
     sim.decide();
-    assert_eq!(sim.reason(), "EarlierRollback");
+    assert_eq!(sim.reason(), "MemberRollback");
     sim.reconcile_agent("m01");
     assert_eq!(sim.agents["m01"].live_images, Some(images("v1")));
     assert_eq!(sim.decide_commands(), ["Observe m01: run 2 v3"]);
@@ -169,7 +91,7 @@ fn rule_11_pause_clock_stops_while_the_spec_is_invalid() {
     sim.decide();
     sim.advance(86_400);
     sim.decide();
-    let phase = sim.state.run().map(|run| run.phase.clone());
+    let phase = sim.state.run().map(|run| run.phase);
     assert_eq!(phase, Some(RunPhase::Pausing(Clock::Stopped { remaining_millis: 200_000 })));
     sim.edit(|spec| spec.steps = "[{setWeight: 50, pause: 300}]".to_owned());
     assert_eq!(sim.decide_commands(), [""; 0]);

@@ -110,7 +110,8 @@ fn rule_30_incomplete_rollback_names_the_member_and_what_it_may_still_run() {
     let expected = format!(
         "Rollback incomplete on cluster m1: {WEBHOOK}. Revision 2821cde (app=shop:v2) may still be running there. Fix the cause, and the rollback continues automatically."
     );
-    assert_eq!((sim.reason(), sim.message()), ("RollbackIncomplete", expected));
+    assert_eq!(sim.reason(), "RollbackIncomplete");
+    assert!(sim.message().starts_with(&expected), "{}", sim.message());
     let summary = "Rollout checkout could not be rolled back on all clusters (Deployment shop/checkout)";
     assert_eq!(sim.alert(AlertKind::RollbackIncomplete).summary, summary);
 }

@@ -1,10 +1,10 @@
 //! Metric gates: the measurement schedule and the resulting verdicts.
 
 use crds::{Phase, QueryResult, Verdict};
-use rollout_core::{MemberPhase, QueryTarget, RunPhase};
+use rollout_core::{MemberPhase, QueryTarget};
 
+use crate::simulation::events;
 use crate::simulation::metrics::{canaries, configured, key, no_series, of_thousand, single_value};
-use crate::simulation::{Simulation, events};
 use crate::validation::invalid_fields;
 
 #[test]
@@ -29,10 +29,7 @@ fn configured_success_rate_is_the_default_analysis() {
     let mut sim = canaries(60, "");
     sim.stub_metric("success-rate", Some("m2"), of_thousand(940.0));
     let lines = sim.run_for(31);
-    let [started] = events(&lines, "GateFailed").try_into().unwrap_or_else(|_| {
-        let [started] = events(&lines, "RollbackStarted").try_into().unwrap();
-        [started]
-    });
+    let [started] = events(&lines, "RollbackStarted").try_into().unwrap();
     assert!(started.contains("success-rate failed on cluster m2 (94%, minimum 99.5%, 1000 requests)"), "{started}");
 }
 
@@ -231,7 +228,7 @@ fn rule_01_changed_analysis_restarts_the_pause() {
     sim.run_for(50);
     sim.edit(|spec| spec.analysis = Some("{interval: 5}".to_owned()));
     let lines = sim.settle();
-    assert_eq!(events(&lines, "GateChanged").len(), 1);
+    assert_eq!(events(&lines, "RunStarted").len(), 1);
     sim.run_for(59);
     assert_eq!(sim.reason(), "Pause");
     assert_eq!(sim.samples[&key("success-rate", Some("m1"))].passed, 11, "earlier measurements are discarded");
@@ -337,51 +334,6 @@ fn rule_25_only_promql_is_batched() {
         sim.advance(10);
         assert_eq!(sim.due_measurements().requests[0].queries[0].member_pattern.is_some(), is_batched, "{analysis}");
     }
-}
-
-#[test]
-fn rule_29_member_scope_rolls_back_members_with_failed_measurements() {
-    let mut sim = canaries(60, "{interval: 10}");
-    sim.edit(|spec| spec.rollback = Some("{scope: Member}".to_owned()));
-    sim.stub_metric("success-rate", Some("m2"), of_thousand(0.0));
-    let lines = sim.run_for(15);
-    assert_eq!(events(&lines, "GateFailed").len(), 1, "{lines:?}");
-    assert!(matches!(sim.state.phase_of("m1"), MemberPhase::Healthy { .. }));
-    assert!(matches!(sim.state.phase_of("m2"), MemberPhase::RolledBack { .. }));
-    assert_eq!(sim.phase(), Phase::Failed);
-    assert_eq!(sim.state.run().unwrap().phase, RunPhase::Halted);
-}
-
-#[test]
-fn rule_29_member_scope_rolls_back_members_without_data_if_configured() {
-    let mut sim = canaries(60, "{interval: 10, onNoData: Rollback}");
-    sim.edit(|spec| spec.rollback = Some("{scope: Member}".to_owned()));
-    sim.stub_metric("success-rate", Some("m2"), no_series());
-    sim.run_for(65);
-    assert!(matches!(sim.state.phase_of("m1"), MemberPhase::Healthy { .. }));
-    assert!(matches!(sim.state.phase_of("m2"), MemberPhase::RolledBack { .. }));
-    assert_eq!(sim.phase(), Phase::Failed);
-}
-
-#[test]
-fn rule_29_member_scope_ends_the_run_when_rollbacks_span_several_decisions() {
-    let names: Vec<String> = (0..80).map(|number| format!("m{number:02}")).collect();
-    let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let mut sim = Simulation::with_targets(&names, "[{setWeight: 99, pause: 60}]");
-    sim.edit(|spec| {
-        spec.max_concurrency = Some("80".to_owned());
-        spec.max_failures = Some("80".to_owned());
-        spec.rollback = Some("{scope: Member}".to_owned());
-        spec.analysis = Some("{interval: 10}".to_owned());
-    });
-    sim.gates = configured();
-    for name in names.iter().skip(10) {
-        sim.stub_metric("success-rate", Some(name), of_thousand(0.0));
-    }
-    sim.run_for(15);
-    let rolled_back = |name: &&&str| matches!(sim.state.phase_of(name), MemberPhase::RolledBack { .. });
-    assert_eq!(names.iter().filter(rolled_back).count(), 70);
-    assert_eq!(sim.state.run().unwrap().phase, RunPhase::Halted);
 }
 
 #[test]
@@ -521,7 +473,7 @@ fn rule_34_deleted_rollout_is_not_measured() {
 fn rule_46_address_must_have_an_allowed_origin() {
     let mut sim = canaries(60, "{interval: 10, prometheus: {address: 'https://prometheus.example.com/base'}}");
     sim.settle();
-    assert_eq!((sim.reason(), sim.phase()), ("AddressNotAllowed", Phase::Pending));
+    assert_eq!((sim.reason(), sim.phase()), ("SourceNotAllowed", Phase::Pending));
     let message = "Prometheus address \"https://prometheus.example.com/base\" (analysis.prometheus.address) is not allowed: the controller configuration allows no addresses. Add https://prometheus.example.com to gates.allowedPrometheusOrigins";
     assert!(sim.message().starts_with(message), "{}", sim.message());
     sim.gates.allowed_origins = vec!["https://prometheus.example.com".parse().unwrap()];
@@ -533,7 +485,7 @@ fn rule_46_address_must_have_an_allowed_origin() {
     // The allowlist also applies in the middle of a run.
     sim.gates.allowed_origins = vec!["http://prometheus.example.com".parse().unwrap()];
     sim.run_for(60);
-    assert_eq!((sim.reason(), sim.phase()), ("AddressNotAllowed", Phase::Holding));
+    assert_eq!((sim.reason(), sim.phase()), ("SourceNotAllowed", Phase::Holding));
     sim.gates.allowed_origins = vec!["https://prometheus.example.com:443".parse().unwrap()];
     sim.run_for(10);
     assert_eq!(sim.reason(), "done", "{}", sim.message());

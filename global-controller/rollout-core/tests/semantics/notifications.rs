@@ -51,11 +51,7 @@ fn rule_71_abort_and_revert_are_rollbacks_and_not_holds() {
 
 #[test]
 fn rule_71_failed_gate_is_reported_by_its_effect() {
-    for (rollback, expected) in [
-        ("{}", "RolledBack GateFailed 2"),
-        ("{mode: Manual}", "OnHold GateFailed 2"),
-        ("{scope: Member}", "Failed MaxFailuresExceeded 2"),
-    ] {
+    for (rollback, expected) in [("{}", "RolledBack GateFailed 2"), ("{mode: Manual}", "OnHold GateFailed 2")] {
         let mut sim = soaking(rollback);
         sim.degrade("dev1");
         sim.run_for(60);

@@ -186,7 +186,7 @@ fn rule_18_ready_condition_names_members_awaiting_pod_deletion_after_success() {
 }
 
 #[test]
-fn rule_35_new_member_awaiting_pod_deletion_blocks_the_next_catch_up_wave() {
+fn rule_35_new_member_awaiting_pod_deletion_blocks_the_next_catch_up() {
     let spec = Spec::selecting("[{setWeight: 100}]").with(|spec| spec.deadline_seconds = Some(30));
     let mut sim = Simulation::with_fleet(1, spec);
     sim.run_to_completion();
@@ -274,27 +274,4 @@ fn rule_30_member_unhealthy_before_the_run_is_rolled_back_while_awaiting_pod_del
     sim.decide();
     let counts = sim.summary().status.counts;
     assert_eq!((counts.rolled_back, counts.rolling_back), (1, 1));
-}
-
-#[test]
-fn rule_29_member_scope_waits_for_pod_deletion_until_the_payload_changes() {
-    let mut sim = fixture(|spec| spec.rollback = Some("{scope: Member}".to_owned()));
-    sim.send_report_with_message("m1", AWAITS_DELETION, OLD_PODS);
-    sim.send_report("m2", ReportOutcome::Progressing);
-    sim.decide();
-    sim.advance(30);
-    sim.decide();
-    sim.reconcile_agent("m2");
-    sim.decide();
-    sim.advance(86_400);
-    sim.decide();
-    assert_eq!(sim.reason(), "Finishing");
-    assert!(
-        sim.message().contains("cluster m1 to finish updating or roll back: ManualPodDeletion"),
-        "{}",
-        sim.message()
-    );
-    sim.edit(|spec| spec.image = Some("v3".to_owned()));
-    sim.run_to_completion();
-    assert_eq!((sim.phase(), sim.reason()), (Phase::Succeeded, "done"));
 }

@@ -35,7 +35,7 @@ fn rule_02_members_get_their_overrides_under_one_revision() {
     assert_eq!(sim.phase(), Phase::Succeeded);
     assert_eq!(running_tags(&sim), ["v2-east", "v2-east", "v2-west", "v2"]);
     assert_eq!(sim.state.history.payloads.len(), 1, "the payload is stored once");
-    let revision = sim.state.header.accepted_revision.clone();
+    let revision = sim.state.accepted_revision().cloned();
     assert!(sim.assignments.values().all(|assignment| Some(&assignment.spec.revision) == revision.as_ref()));
 }
 
@@ -82,7 +82,7 @@ fn rule_05_run_has_nothing_to_do_if_all_members_match_their_overrides() {
         sim.agents.get_mut(member).unwrap().live_images = Some(images(tag));
     }
     sim.run_to_completion();
-    assert_eq!((sim.phase(), sim.state.run().unwrap().changed_members), (Phase::Succeeded, false));
+    assert_eq!((sim.phase(), sim.state.run().unwrap().effect), (Phase::Succeeded, rollout_core::Effect::Confirmed));
 }
 
 #[test]

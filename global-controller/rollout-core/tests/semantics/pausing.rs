@@ -29,25 +29,23 @@ fn rule_11_step_pause_that_had_elapsed_has_no_remaining_time() {
     sim.advance(90);
     sim.edit(|spec| spec.paused = true);
     sim.decide();
-    let phase = sim.state.run().map(|run| run.phase.clone());
+    let phase = sim.state.run().map(|run| run.phase);
     assert_eq!(phase, Some(RunPhase::Pausing(Clock::Stopped { remaining_millis: 0 })));
     sim.edit(|spec| spec.paused = false);
     assert_eq!(sim.decide_commands(), ["Observe m2: run 1 v2"]);
 }
 
 #[test]
-fn rule_11_changed_step_pause_adjusts_a_stopped_clock() {
+fn rule_11_edit_of_a_paused_rollout_repeats_the_pause_after_it_is_resumed() {
     let mut sim = Simulation::with_targets(&["m1", "m2"], "[{setWeight: 50, pause: 300}]");
     sim.settle();
     sim.advance(100);
-    sim.edit(|spec| spec.paused = true);
-    sim.decide();
-    for (pause, remaining) in [(400, 300), (50, 0)] {
-        sim.edit(|spec| spec.steps = format!("[{{setWeight: 50, pause: {pause}}}]"));
-        sim.decide();
-        let phase = sim.state.run().map(|run| run.phase.clone());
-        assert_eq!(phase, Some(RunPhase::Pausing(Clock::Stopped { remaining_millis: remaining * 1000 })));
-    }
+    sim.edit(|spec| (spec.paused, spec.steps) = (true, "[{setWeight: 50, pause: 50}]".to_owned()));
+    assert_eq!(sim.decide_commands(), [""; 0]);
+    sim.advance(100);
+    sim.edit(|spec| spec.paused = false);
+    assert_eq!(sim.decide_commands(), [""; 0]);
+    assert_eq!(sim.state.run().unwrap().phase, RunPhase::Pausing(Clock::Running { ends_at: sim.now + 50_000 }));
 }
 
 #[test]
@@ -96,6 +94,7 @@ fn rule_11_rollout_created_paused_only_plans_and_observes() {
         [
             "Normal RunStarted: Run 1 started: updating 2 clusters to revision v2",
             "Normal StepStarted: Step 1 of 2 started: 50% covers 1 of 2 clusters (1 new); at most 1 updating at once",
+            "Normal Paused: Rollout paused. No more clusters are updated until it is resumed.",
             "Observe m1: run 1 v2",
         ]
     );
@@ -114,7 +113,7 @@ fn rule_11_paused_new_run_keeps_old_assignments_of_updated_members() {
         spec.paused = true;
     });
     // Assigning Observe to m1 would stop its drift repair.
-    assert_eq!(sim.decide_commands(), ["Observe m2: run 2 v3, previous v1"]);
+    assert_eq!(sim.decide_commands(), ["Observe m2: run 2 v3"]);
     sim.edit(|spec| spec.paused = false);
     assert_eq!(sim.decide_commands(), ["Observe m1: run 2 v3, previous v1"]);
 }

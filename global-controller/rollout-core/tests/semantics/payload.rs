@@ -1,7 +1,6 @@
 //! Rules 1 to 5: which changes start a new run, and which modify the current one.
 
 use crds::{ReportOutcome, Revision};
-use rollout_core::RunPhase;
 
 use crate::simulation::{Simulation, Spec, images};
 
@@ -51,8 +50,6 @@ fn rule_01_changes_to_other_fields_start_no_run() {
     sim.edit(|spec| {
         spec.targets.reverse();
         spec.selector = Some("{matchLabels: {env: prod}}".to_owned());
-        spec.steps = "[{setWeight: 50, pause: 90}, {setWeight: 60}]".to_owned();
-        spec.soak_seconds = Some(5);
         spec.max_concurrency = Some("2".to_owned());
         spec.deadline_seconds = Some(30);
     });
@@ -63,85 +60,34 @@ fn rule_01_changes_to_other_fields_start_no_run() {
 }
 
 #[test]
-fn rule_01_changed_pause_moves_the_end_of_the_running_pause() {
-    let mut sim = Simulation::in_first_pause();
-    sim.advance(10);
-    for (pause, remaining) in [(300, 290), (20, 10)] {
-        sim.edit(|spec| spec.steps = format!("[{{setWeight: 50, pause: {pause}}}]"));
+fn rule_01_edit_of_the_pipeline_starts_a_successor_that_touches_no_updated_member() {
+    type Edit = fn(&mut Spec);
+    let rows: [(Edit, i64); 4] = [
+        (|spec| spec.steps = "[{setWeight: 50, pause: 300}]".to_owned(), 300),
+        (|spec| spec.steps = "[{setWeight: 25, pause: 20}, {setWeight: 75}]".to_owned(), 20),
+        (|spec| spec.steps = "[{setWeight: 20}, {setWeight: 50, pause: 45}]".to_owned(), 45),
+        (|spec| spec.soak_seconds = Some(30), 60),
+    ];
+    for (edit, pause) in rows {
+        let mut sim = Simulation::with_targets(&["m1", "m2", "m3", "m4"], "[{setWeight: 50, pause: 60}]");
         sim.settle();
-        let until = sim.waiting_on().and_then(|waiting| waiting.until()).unwrap();
-        assert_eq!((until - sim.now) / 1000, remaining, "with a pause of {pause}s");
+        sim.advance(10);
+        sim.edit(edit);
+        assert_eq!(sim.decide_commands(), [""; 0]);
+        assert_eq!((sim.status.run, sim.running_tags().as_str()), (2, "v2 v2 v1 v1"));
+        assert_eq!(sim.waiting_on().and_then(|waiting| waiting.until()), Some(sim.now + pause * 1000));
+        sim.run_to_completion();
+        sim.assert_fleet("done", "v2 v2 v2 v2");
     }
-    sim.edit(|spec| spec.steps = "[{setWeight: 50, pause: 5}]".to_owned());
-    assert_eq!(sim.decide_commands(), ["Observe m2: run 1 v2"], "the pause had already elapsed");
 }
 
 #[test]
-fn rule_01_changed_soak_moves_the_end_of_the_running_soak() {
-    let mut sim =
-        Simulation::new(Spec::new(&["m1"], "[{setWeight: 100}]").with(|spec| spec.soak_seconds = Some(60)), &["m1"]);
-    sim.settle();
-    sim.advance(10);
-    assert_eq!(sim.reason(), "Soak");
-    sim.edit(|spec| spec.soak_seconds = Some(30));
-    assert_eq!(sim.decide(), [""; 0]);
-    sim.advance(19);
-    assert_eq!(sim.decide(), [""; 0]);
-    sim.advance(1);
-    assert_eq!(sim.decide(), ["Normal Succeeded: Run 1 succeeded: 1 cluster healthy at revision v2"]);
-}
-
-#[test]
-fn rule_01_run_keeps_its_weight_when_steps_change() {
+fn rule_01_rejecting_a_successor_rolls_back_the_members_of_the_run_before_it() {
     let mut sim = Simulation::in_first_pause();
-    sim.edit(|spec| spec.steps = "[{setWeight: 20}, {setWeight: 50, pause: 60}, {setWeight: 80}]".to_owned());
-    assert_eq!(sim.decide(), [""; 0]);
-    let run = sim.state.run().unwrap();
-    assert_eq!(run.step, 1);
-    assert!(matches!(run.phase, RunPhase::Pausing(_)), "{run:?}");
-}
-
-#[test]
-fn rule_01_removed_step_is_replaced_by_the_next_higher_step() {
-    let mut sim =
-        Simulation::with_targets(&["m1", "m2", "m3", "m4"], "[{setWeight: 25, pause: 60}, {setWeight: 75, pause: 60}]");
+    sim.edit(|spec| spec.soak_seconds = Some(30));
     sim.settle();
-    sim.edit(|spec| spec.steps = "[{setWeight: 10, pause: 60}, {setWeight: 50, pause: 60}]".to_owned());
-    assert_eq!(
-        sim.decide(),
-        [
-            "Normal StepStarted: Step 2 of 3 started: 50% covers 2 of 4 clusters (1 new); at most 1 updating at once",
-            "Observe m2: run 1 v2",
-        ]
-    );
-}
-
-#[test]
-fn rule_01_completed_waves_are_kept_when_all_weights_decrease() {
-    let mut sim = Simulation::with_targets(&["m1", "m2", "m3", "m4"], "[{setWeight: 50, pause: 60}]");
-    sim.settle();
-    assert_eq!(sim.applied_members().len(), 2);
-    sim.edit(|spec| spec.steps = "[{setWeight: 25, pause: 30}]".to_owned());
-    assert_eq!(
-        sim.decide(),
-        [
-            "Normal StepStarted: Step 1 of 2 started: 25% covers 2 of 4 clusters (0 new); at most 1 updating at once",
-            "Normal PauseStarted: Pause started with 2 clusters healthy: lasts 30s, until 2026-01-01T00:00:30Z",
-        ]
-    );
-}
-
-#[test]
-fn rule_01_changed_steps_have_no_effect_in_the_last_step() {
-    let mut sim = Simulation::with_targets(&["m1", "m2"], "[{setWeight: 50}]");
-    sim.edit(|spec| spec.soak_seconds = Some(60));
-    sim.settle();
-    assert_eq!(sim.reason(), "Soak");
-    sim.edit(|spec| spec.steps = "[{setWeight: 10, pause: 60}, {setWeight: 20, pause: 60}]".to_owned());
-    assert_eq!(sim.decide(), [""; 0]);
-    assert_eq!(sim.summary().status.step_summary, "3/3");
-    sim.advance(60);
-    assert_eq!(sim.decide(), ["Normal Succeeded: Run 1 succeeded: 2 clusters healthy at revision v2"]);
+    sim.apply_action(crds::ActionKind::Abort, "v2");
+    sim.assert_fleet("Quarantined", "v1 v1");
 }
 
 #[test]

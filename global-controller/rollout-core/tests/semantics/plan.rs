@@ -11,8 +11,8 @@ fn rule_07_named_targets_come_in_list_order_then_selected_members_by_name() {
     let mut sim = Simulation::new(spec, &["m4", "m1", "m3", "z-last"]);
     sim.add_member("m2", "test");
     sim.decide();
-    assert_eq!(sim.state.planned_members(), ["z-last", "m3", "m1", "m4"]);
-    assert_eq!(sim.state.started_members().len(), 1);
+    assert_eq!(*sim.state.plan, ["z-last", "m3", "m1", "m4"]);
+    assert_eq!(sim.started_members().len(), 1);
 }
 
 #[test]
@@ -29,8 +29,8 @@ fn rule_07_started_waves_keep_their_order_when_targets_are_reordered() {
     sim.settle();
     sim.edit(|spec| spec.targets = ["m3", "m2", "m1"].map(str::to_owned).to_vec());
     assert_eq!(sim.decide(), [""; 0]);
-    assert_eq!(sim.state.planned_members(), ["m1", "m3", "m2"], "only members that have not started are reordered");
-    assert_eq!(sim.state.started_members().len(), 1);
+    assert_eq!(*sim.state.plan, ["m3", "m2", "m1"]);
+    assert_eq!(sim.started_members(), ["m1"], "an admitted member stays admitted");
 }
 
 #[test]

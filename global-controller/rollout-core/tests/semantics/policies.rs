@@ -134,7 +134,11 @@ fn rule_73_rollbacks_proceed_but_deliver_nothing_that_a_member_never_ran() {
             Some(action) => sim.apply_action(action, "v3"),
             None => sim.release_image("v2"),
         };
-        sim.assert_fleet(if action.is_some() { "Quarantined" } else { "Frozen" }, "v2 v1");
+        match action {
+            Some(Rollback) => sim.assert_fleet("RollbackIncomplete", "v2 v3"),
+            Some(_) => sim.assert_fleet("Quarantined", "v2 v1"),
+            None => sim.assert_fleet("Frozen", "v2 v1"),
+        }
         sim.set_policies([]);
         sim.settle();
         assert_eq!(sim.count_running("v2"), 2, "{action:?}");
@@ -145,13 +149,12 @@ fn rule_73_rollbacks_proceed_but_deliver_nothing_that_a_member_never_ran() {
 fn rule_73_catch_up_completes_a_late_rollback_on_a_member_that_ran_the_content() {
     let mut sim = one_wave("eu1");
     sim.settle();
-    sim.agents.get_mut("eu1").unwrap().live_images = Some(crate::simulation::images("manual"));
-    sim.edit(|spec| spec.soak_seconds = Some(60));
     sim.release_image("v3");
+    sim.edit(|spec| spec.soak_seconds = Some(60));
     sim.release_image("v4");
-    sim.run_to_completion();
+    sim.apply_action(crds::ActionKind::Abort, "v4");
     sim.set_policies([freeze()]);
-    sim.apply_action(Rollback, "v4");
+    sim.apply_action(Rollback, "v3");
     sim.assert_fleet("Quarantined", "v2");
     assert_eq!(sim.assignments["eu1"].spec.intent, Intent::Apply);
 }
@@ -196,7 +199,7 @@ fn rule_73_lint_rejects_an_apply_that_a_policy_blocks() {
     let decision = sim.propose();
     sim.set_policies([freeze()]);
     assert_eq!(
-        rollout_core::lint_assignments(&decision, &sim.inputs()),
+        rollout_core::lint_decision(&sim.state, &decision, &sim.inputs()),
         ["eu1 is assigned Apply despite a policy (Frozen)"]
     );
 }
@@ -271,6 +274,8 @@ fn rule_74_new_leader_at_an_edge_follows_the_window() {
         sim.decide();
         sim.reconcile_agents();
         sim.now = START + millis;
+        // Only a decision that changes something records its time.
+        sim.edit(|_| ());
         sim.start_term();
         sim.set_reachability("eu1", Reachability::Unknown);
         sim.settle();
@@ -343,17 +348,4 @@ fn rule_73_blocked_revision_in_between_does_not_hide_a_pruned_namespace() {
     assert_eq!(sim.reason(), "Frozen");
     release_in(&mut sim, &["shop"]);
     assert_eq!((sim.reason(), sim.applied_members().len()), ("Frozen", 0), "eu1 prunes its object in pay");
-}
-
-#[test]
-fn rule_73_freeze_does_not_block_a_revert_by_recreation() {
-    for is_frozen in [false, true] {
-        let mut sim = Simulation::with_targets(&["m1", "m2", "m3"], "[{setWeight: 30}, {setWeight: 60, pause: 60}]");
-        sim.settle();
-        assert_eq!(sim.running_tags(), "v2 v2 v1");
-        sim.set_policies(is_frozen.then(freeze));
-        assert!(sim.recreate());
-        sim.release_image("v1");
-        assert_eq!(sim.running_tags(), "v1 v1 v1", "frozen: {is_frozen}");
-    }
 }

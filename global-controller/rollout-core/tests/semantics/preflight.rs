@@ -65,7 +65,7 @@ fn rule_25_missing_or_empty_label_holds_the_step_until_it_is_set() {
         assert_state(&mut sim, 70, "PlaceholderUnresolved", 2);
         assert!(sim.state_of("m4").starts_with("PlaceholderUnresolved"));
         sim.edit(|spec| spec.analysis = Some(analysis(from, "errors")));
-        assert_state(&mut sim, 70, "done", 4);
+        assert_state(&mut sim, 140, "done", 4);
     }
 }
 

@@ -81,7 +81,7 @@ fn rule_56_revert_is_never_queued_and_nothing_waits_for_it() {
     sim.release_image("v4");
     sim.agents.get_mut("eu1").unwrap().never_healthy = true;
     sim.release_image("v2");
-    assert_eq!((sim.count_running("v2"), sim.state.run().unwrap().is_progressing()), (2, true));
+    assert_eq!(sim.count_running("v2"), 2);
     sim.release_image("v4");
     sim.assert_fleet("Soak", "v4 v2");
 }

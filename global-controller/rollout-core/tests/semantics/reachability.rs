@@ -119,7 +119,7 @@ fn rule_38_new_leader_waits_for_heartbeats_without_marking_members_unreachable()
     sim.set_reachability("m1", Reachability::Unknown);
     sim.advance(60);
     assert_eq!(sim.decide(), [""; 0]);
-    assert_eq!(sim.message(), "Waiting for cluster m1 to send a heartbeat and assignments to the new leader");
+    assert_eq!(sim.message(), "Waiting for cluster m1 to report the current state");
     let status = sim.summary().status;
     assert_eq!((status.phase, status.counts.unreachable), (Some(Phase::Verifying), 0));
     sim.set_reachability("m1", Reachability::Reachable);
@@ -133,7 +133,7 @@ fn rule_38_member_with_unknown_reachability_is_not_assigned_apply() {
     sim.send_report("m1", ReportOutcome::Observed);
     sim.set_reachability("m1", Reachability::Unknown);
     assert_eq!(sim.decide(), [""; 0]);
-    assert_eq!(sim.reason(), "Heartbeat");
+    assert_eq!(sim.reason(), "Observation");
 }
 
 #[test]

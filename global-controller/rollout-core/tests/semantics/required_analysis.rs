@@ -48,7 +48,7 @@ fn evasive() -> Simulation {
     let mut sim = staged("dev1 prod1 prod2", &[]);
     sim.edit(|spec| {
         (spec.stages, spec.soak_seconds) = (None, Some(0));
-        spec.rollback = Some("{mode: Manual, scope: Member}".to_owned());
+        spec.rollback = Some("{mode: Manual}".to_owned());
         spec.max_failures = Some("'100%'".to_owned());
     });
     sim.gates = configured();
@@ -191,8 +191,7 @@ fn rule_76_reselecting_a_member_with_manifests_does_not_stop_decisions() {
 
 #[test]
 fn rule_76_superseded_revision_is_still_measured() {
-    for (paused, envs, reason, tags) in
-        [(true, "dev, prod", "Paused", "v1 v1 v1"), (false, "dev", "PolicyAnalysisFailed", "v3 v1 v2")]
+    for (paused, envs, reason, tags) in [(true, "dev, prod", "Paused", "v1 v1 v1"), (false, "dev", "done", "v3 v1 v1")]
     {
         let mut sim = halfway();
         sim.edit(|spec| {
@@ -206,23 +205,13 @@ fn rule_76_superseded_revision_is_still_measured() {
 }
 
 #[test]
-fn rule_76_pruning_the_history_rolls_back() {
+fn rule_76_later_runs_do_not_displace_an_unverified_one() {
     let mut sim = halfway();
     sim.edit(|spec| (spec.paused, spec.history_limit) = (true, Some(1)));
-    sim.release_image("v3");
-    sim.release_image("v4");
-    sim.assert_fleet("Paused", "v1 v1 v1");
-}
-
-#[test]
-fn rule_76_halted_run_is_still_measured() {
-    let mut sim = evasive();
-    sim.edit(|spec| spec.rollback = Some("{scope: Member}".to_owned()));
-    sim.set_analysis("{interval: 5}");
-    sim.degrade("dev1");
-    after(&mut sim, 15, "MaxFailuresExceeded", "v1 v2 v2");
-    fail(&mut sim);
-    after(&mut sim, 5, "Quarantined", "v1 v1 v1");
+    for tag in 3..12 {
+        sim.release_image(&format!("v{tag}"));
+    }
+    assert!(sim.state.runs.iter().any(|run| run.number == 1), "the run is kept while its members are measured");
 }
 
 #[test]
@@ -546,7 +535,7 @@ fn rule_76_deselecting_an_unreachable_member_unblocks_the_run() {
     sim.settle();
     sim.select_only("prod1");
     sim.run_to_completion();
-    assert!(sim.state.header.accepted_revision.is_some(), "{}", sim.message());
+    assert!(sim.state.accepted_revision().cloned().is_some(), "{}", sim.message());
 }
 
 #[test]

@@ -136,7 +136,7 @@ fn rule_75_widening_with_a_revert_runs_the_strategy_again() {
     sim.release_image("v2");
     sim.assert_fleet("Pause", "v2 v1");
     sim.apply_action(Abort, "v2");
-    sim.assert_ends("Quarantined", "v2 v1");
+    sim.assert_ends("StageFailed", "v2 v1");
 }
 
 #[test]

@@ -207,12 +207,8 @@ fn rule_31_new_payload_waits_for_the_rollback_and_the_latest_wins() {
     for image in ["v3", "v4"] {
         sim.edit(|spec| spec.image = Some(image.to_owned()));
         assert_eq!(sim.decide(), [""; 0]);
-        assert_eq!((sim.phase(), sim.reason()), (Phase::RollingBack, "RollbackBeforeUpdate"));
+        assert_eq!((sim.phase(), sim.reason()), (Phase::RollingBack, "Rollback"));
     }
-    assert_eq!(
-        sim.message(),
-        "Waiting for the rollback to finish before the new revision starts: 0 of 3 clusters rolled back"
-    );
     sim.reconcile_agents();
     let decision = sim.propose();
     assert!(decision.has_more);

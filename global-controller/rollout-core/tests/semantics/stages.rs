@@ -297,7 +297,7 @@ fn rule_55_approval_of_a_removed_stage_is_not_lost_in_a_skipped_stage() {
 }
 
 #[test]
-fn rule_55_renamed_stage_finishes_with_the_members_that_it_has_updated() {
+fn rule_55_renaming_a_stage_keeps_its_pending_approval() {
     let mut sim = settled("eu1 eu2", &[("eu", "steps: [{setWeight: 50, approval: Required}]")]);
     sim.set_stages(&[("eu-new", "")]);
     sim.run_to_completion();
@@ -358,4 +358,14 @@ fn rule_55_claims_of_another_rollout_do_not_skip_an_optional_stage_with_an_appro
     sim.claim_for("other", "eu1");
     sim.release_image("v3");
     sim.assert_fleet("Conflicted", "v2 v1 v2");
+}
+
+#[test]
+fn rule_28_renaming_a_stage_keeps_its_failures() {
+    let mut sim = staged("eu1 eu2 eu3", &[("eu", "maxFailures: 1, soak: 3600")]);
+    sim.agents.get_mut("eu1").unwrap().never_healthy = true;
+    sim.run_for(700);
+    sim.set_stages(&[("eu-new", "maxFailures: 1, soak: 3600")]);
+    sim.settle();
+    assert_eq!((sim.status.run, sim.state.run().unwrap().failures()), (2, 1));
 }

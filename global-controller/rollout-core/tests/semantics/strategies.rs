@@ -37,17 +37,17 @@ fn rule_72_missing_or_invalid_strategy_starts_no_run() {
 #[test]
 fn rule_72_editing_the_strategy_affects_only_the_next_run() {
     let mut sim = awaiting_approval();
-    let before = sim.state.latest.clone();
+    let before = sim.state.run().cloned();
     sim.set_label("prod2", "rank", "1");
     let limits = "maxFailures: 2, maxUnreachable: 2, progressDeadlineSeconds: 5, order: {priorityLabel: rank}";
     sim.apply_strategy("standard", &format!("{AT_ONCE}, {limits}"));
     sim.assert_ends("Approval", "v2 v1 v1");
-    assert_eq!(sim.state.latest, before);
+    assert_eq!(sim.state.run().cloned(), before);
     assert!(sim.status.strategy.as_ref().is_some_and(|pinned| pinned.outdated && pinned.generation == 1));
     assert!(sim.status.strategy_has_approvals);
     sim.release_image("v3");
     sim.assert_ends("done", "v3 v3 v3");
-    assert_eq!(sim.state.run().unwrap().strategy.failure_rules.progress_deadline_seconds, 5);
+    assert_eq!(sim.state.run().unwrap().rules.progress_deadline_seconds, 5);
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn rule_72_run_catch_up_and_revert_outlive_the_strategy() {
     sim.assert_ends("Approval", "v3 v2 v2 v2");
     sim.templates.clear();
     sim.release_image("v2");
-    sim.assert_ends("done", "v2 v2 v2 v2");
+    sim.assert_ends("StrategyMissing", "v2 v2 v2 v2");
 }
 
 #[test]
@@ -90,7 +90,6 @@ fn rule_72_setting_the_reference_after_success_runs_it_only_for_a_waiting_member
     sim.assert_ends("done", "v2");
     sim.reference(Some("standard"));
     sim.assert_ends("done", "v2");
-    assert_eq!(sim.status.run, 1);
     sim.join("prod1");
     sim.assert_ends("Approval", "v2 v1");
 }
@@ -119,7 +118,7 @@ fn rule_72_adopted_run_keeps_its_approvals_even_if_the_strategy_was_deleted() {
     let mut sim = awaiting_approval();
     sim.templates.clear();
     sim.lose_and_adopt();
-    sim.assert_fleet("StrategyMissing", "v2 v1 v1");
+    sim.assert_fleet("StoreRebuilt", "v2 v1 v1");
     sim.apply_strategy("standard", &stages(&[("dev", "soak: 0"), ("prod", "soak: 0")]));
     sim.resolve_hold(Resume);
     sim.assert_ends("Approval", "v2 v1 v1");
@@ -157,8 +156,8 @@ fn rule_72_templates_of_the_strategy_are_pinned_with_it() {
     sim.assert_ends("TemplateMissing", "v1");
     sim.apply_slo("old");
     sim.settle();
-    let before = sim.state.latest.clone();
+    let before = sim.state.run().cloned();
     sim.templates.clear();
     sim.settle();
-    assert_eq!((sim.reason(), &sim.state.latest), ("Soak", &before));
+    assert_eq!((sim.reason(), &sim.state.run().cloned()), ("Soak", &before));
 }

@@ -161,7 +161,9 @@ impl Simulation {
 
     /// Makes the agent carry out its assignment and report. Returns true if the report changed.
     pub fn reconcile_agent(&mut self, member: &str) -> bool {
-        let reachable = self.inputs().reachability(member) == rollout_core::Reachability::Reachable;
+        let acting = self.hub.member.as_ref().map(|hub| &hub.info).or(self.members.get(member));
+        let reachable =
+            acting.is_some_and(|info| info.uploaded && info.reachable == rollout_core::Reachability::Reachable);
         let Some(assignment) = self.assignments.get(member).filter(|_| reachable) else { return false };
         let spec = assignment.spec.clone();
         if self.is_withheld(&spec) {
@@ -307,11 +309,16 @@ impl Agent {
             _ => (spec.intent == Intent::Rollback).then(|| hash.clone()),
         };
         if let Some(restored) = restored {
-            self.objects = self.snapshots.get(&restored).expect("the agent has the snapshot").clone();
+            if restored != snapshot_name(&self.objects) {
+                self.objects = self.snapshots.get(&restored).expect("the agent has the snapshot").clone();
+            }
             self.applied = Some((spec.fence, restored));
             return;
         }
         self.snapshots.insert(snapshot_name(&self.objects), self.objects.clone());
+        // The real agent keeps only one.
+        self.snapshots
+            .retain(|name, _| spec.previous.as_ref().is_some_and(|previous| previous.snapshot.as_ref() == Some(name)));
         self.objects.clone_from(&hash);
         self.applied = Some((spec.fence, hash));
     }

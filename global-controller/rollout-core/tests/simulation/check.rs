@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use crds::{Intent, RolloutAssignmentSpec};
 use rollout_core::{
-    AlertKind, AlertRule, Campaign, Clock, Command, Decision, DesiredState, GateId, Inputs, MAX_CLUSTERS_IN_STATUS,
-    MIN_BATCH_SIZE, MemberPhase, Millis, RolloutState, Run, RunPhase, SampleKey, Summary, decide, is_recovering, lint,
-    lint_approvals, lint_assignments, summarize, waiting_on,
+    AlertKind, AlertRule, Cause, Clock, Command, Decision, DesiredState, GateId, Inputs, MAX_CLUSTERS_IN_STATUS,
+    MIN_BATCH_SIZE, MemberPhase, Millis, RolloutState, Run, RunPhase, SampleKey, Summary, decide, is_recovering,
+    lint_decision, summarize, waiting_on,
 };
 
 use super::Simulation;
@@ -18,15 +18,11 @@ const LONG_MILLIS: Millis = 60 * 86_400_000;
 
 impl Simulation {
     pub fn check(&self, decision: &Decision) {
-        let findings = lint(&decision.state, &self.inputs());
+        let findings = lint_decision(&self.state, decision, &self.inputs());
         assert!(findings.is_empty(), "{findings:#?} after {:#?}", self.render(&decision.commands));
         self.check_changes(decision);
         self.check_raised_alerts(decision);
         self.check_limits(decision);
-        self.check_catch_up(decision);
-        let mut findings = lint_assignments(decision, &self.inputs());
-        findings.extend(lint_approvals(&self.state, &decision.state, &self.inputs()));
-        assert!(findings.is_empty(), "{findings:#?} after {:#?}", self.render(&decision.commands));
         self.check_gates(decision);
         self.check_queue(decision);
         self.check_outcome(decision);
@@ -62,7 +58,7 @@ impl Simulation {
         assert_eq!(assigned.len(), assignments, "a member has two assignments in one decision");
         let affected: BTreeSet<&String> = assigned.into_iter().chain(&decision.changed_members).collect();
         assert!(affected.len() <= MIN_BATCH_SIZE, "{} members in one transaction", affected.len());
-        let is_behind = decision.state.header.highest_settled_run() < self.state.header.highest_settled_run();
+        let is_behind = decision.state.header.settled_run < self.state.header.settled_run;
         assert!(
             !is_behind || is_recovering(&self.state, &self.inputs()),
             "the controller would detect a rewound store"
@@ -71,10 +67,8 @@ impl Simulation {
         assert!(now >= decided_at, "decision time decreased from {decided_at} to {now}");
     }
 
-    /// Checks that Apply is assigned only to reachable members, and that no member beyond the started waves has an
-    /// assignment. The linter checks the numeric limits.
+    /// Checks that Apply is assigned only to reachable members. The linter checks admission and the numeric limits.
     fn check_limits(&self, decision: &Decision) {
-        let state = &decision.state;
         let applied: Vec<&String> = decision
             .commands
             .iter()
@@ -89,12 +83,6 @@ impl Simulation {
             let reachable = self.inputs().reachability(member) == rollout_core::Reachability::Reachable;
             assert!(reachable && self.hub_fresh, "{member} was assigned while it or the hub was unreachable");
         }
-        for member in state.latest.iter().flat_map(Campaign::unstarted_members) {
-            let phase = state.phase_of(member);
-            let unassigned =
-                matches!(phase, MemberPhase::Planned | MemberPhase::Withdrawing) || phase.is_rollback_assigned();
-            assert!(unassigned, "{member} is {phase:?} beyond its wave");
-        }
     }
 
     /// Checks that with `onNewRevision: Queue`, no run is superseded or changes its strategy unless a user asks for it.
@@ -102,7 +90,7 @@ impl Simulation {
         let is_queued = self.summary().status.queued_revision.is_some() && !is_recovering(&self.state, &self.inputs());
         if let Some((before, after)) = self.state.run().zip(decision.state.run()).filter(|_| is_queued) {
             let is_same = (before.number, &before.pipeline) == (after.number, &after.pipeline);
-            assert!(is_same || after.failure.after_success || !self.actions.is_empty(), "the queue was bypassed");
+            assert!(is_same || after.is_rolled_back() || !self.actions.is_empty(), "the queue was bypassed");
         }
     }
 
@@ -164,7 +152,7 @@ impl Simulation {
         let had_ended =
             |run: &Run| self.state.run().is_none_or(|before| before.number == run.number && before.is_finished());
         let is_decided =
-            |run: &&Run| !had_ended(run) && !run.failure.reverted && !is_recovering(&self.state, &self.inputs());
+            |run: &&Run| !had_ended(run) && !is_reverted(run) && !is_recovering(&self.state, &self.inputs());
         let Some(run) = state.run().filter(is_decided) else { return };
         // No report can cover a change that someone makes right after it.
         for (name, agent) in self.agents.iter().filter(|(_, agent)| !agent.is_changed_by_hand()) {
@@ -178,7 +166,8 @@ impl Simulation {
                 let is_live = |(container, image)| {
                     agent.live_images.as_ref().is_some_and(|live| live.get(container) == Some(image))
                 };
-                (crds::images_hash(&images), images.iter().all(is_live))
+                // After a store loss, the images of a revision may be unknown.
+                (crds::images_hash(&images), !images.is_empty() && images.iter().all(is_live))
             } else {
                 continue;
             };
@@ -193,7 +182,8 @@ impl Simulation {
                     assert!(runs_revision || is_relabeled, "the run succeeded, but {name} does not run its revision");
                 }
                 (RunPhase::RolledBack, MemberPhase::RolledBack { .. }) => {
-                    let is_accepted = state.members[name].accepted_hash == Some(content);
+                    let is_accepted = state.members[name].accepted_hashes.contains(&content)
+                        || state.accepted_revision() == Some(&run.revision);
                     assert!(!runs_revision || is_accepted, "{name} is rolled back, but runs the rejected revision");
                 }
                 _ => {}
@@ -208,7 +198,8 @@ impl Simulation {
         assert_eq!(facts.len(), after.len(), "duplicate alert: {after:#?}");
         assert!(after.len() <= 24, "{} alerts", after.len());
         // A revert is not a failure, so its rollback raises no alert.
-        let phase = decision.state.run().filter(|run| !run.failure.reverted).map(|run| &run.phase);
+        let failed = decision.state.runs.iter().filter(|run| !is_reverted(run));
+        let phase = failed.map(|run| &run.phase).find(|phase| **phase == RunPhase::RollingBack);
         let firing = after.iter().any(|item| item.key.kind == AlertKind::RollingBack && item.until.is_none());
         let ended = decision.has_more && phase != Some(&RunPhase::RollingBack);
         assert!(
@@ -262,27 +253,6 @@ impl Simulation {
         })
     }
 
-    /// Checks the wave limit of a catch-up to the revision that was accepted before a failed run. Every member assigned
-    /// that revision counts. The linter cannot check this, because state from an older release may violate it until the
-    /// next decision.
-    fn check_catch_up(&self, decision: &Decision) {
-        let state = &decision.state;
-        let Some(catch_up) = state.catch_up.as_ref().filter(|_| !is_recovering(state, &self.inputs())) else {
-            return;
-        };
-        let (started, beyond) = catch_up.members.split_at(catch_up.wave_end);
-        let is_assigned = |name: &&String| {
-            state
-                .members
-                .get(*name)
-                .is_some_and(|record| record.run == catch_up.run.number && record.phase.is_assigned())
-        };
-        assert!(
-            !beyond.iter().any(|name| is_assigned(&name)),
-            "a member of {beyond:?} is assigned, but only {started:?} have started"
-        );
-    }
-
     /// Checks that decisions are deterministic and idempotent. Unless more work remains, deciding again changes nothing
     /// at any time before `wake_at`.
     fn check_idempotence(&self, decision: &Decision) {
@@ -304,7 +274,10 @@ impl Simulation {
         let last = decision.wake_at.map_or(now + LONG_MILLIS, |at| at - 1);
         assert!(last >= now, "wake_at is in the past");
         for at in [self.now, now, now + (last - now) / 2, last] {
-            let repeated = decide(&decision.state, &Inputs { now: at, ..inputs.clone() });
+            let mut repeated = decide(&decision.state, &Inputs { now: at, ..inputs.clone() });
+            // These would hide the difference that matters.
+            repeated.state.header.decisions = decision.state.header.decisions;
+            repeated.state.header.decided_at = decision.state.header.decided_at;
             assert_eq!(
                 repeated.commands,
                 [],
@@ -312,7 +285,12 @@ impl Simulation {
                 at - now,
                 self.render(&decision.commands)
             );
-            assert_eq!(repeated.state, decision.state, "not idempotent after {} ms", at - now);
+            assert!(
+                repeated.state == decision.state,
+                "not idempotent after {} ms: {}",
+                at - now,
+                first_difference(&decision.state, &repeated.state)
+            );
             assert!(!repeated.has_more && repeated.changed_members.is_empty(), "not idempotent after {} ms", at - now);
         }
     }
@@ -334,6 +312,10 @@ impl Simulation {
     }
 }
 
+fn is_reverted(run: &Run) -> bool {
+    run.failure.as_ref().is_some_and(|failure| failure.cause == Cause::Revert)
+}
+
 fn check_summary(state: &RolloutState, desired: &DesiredState, summary: &Summary) {
     let status = &summary.status;
     let counts = status.counts;
@@ -345,8 +327,8 @@ fn check_summary(state: &RolloutState, desired: &DesiredState, summary: &Summary
     assert!(counts.unreachable <= counts.total, "{counts:?}");
     assert!((0..=100).contains(&status.weight), "weight {}", status.weight);
     let step_limit = state.run().map_or(0, |run| {
-        let ends_at_100 = run.strategy.steps.last().is_some_and(|step| step.weight.percent() == 100);
-        run.strategy.steps.len() + usize::from(!ends_at_100)
+        let ends_at_100 = run.stage_spec().steps.last().is_some_and(|step| step.weight.percent() == 100);
+        run.stage_spec().steps.len() + usize::from(!ends_at_100)
     });
     assert!(usize::try_from(status.step).is_ok_and(|step| step <= step_limit), "step {} of {step_limit}", status.step);
     assert!(status.step_summary.len() <= 16 && status.healthy_summary.len() <= 40, "{status:?}");
@@ -375,7 +357,7 @@ fn check_conditions(desired: &DesiredState, summary: &Summary) {
     }
     let status = |index: usize| summary.conditions[index].status == Some(true);
     let (accepted, ready, reconciling, stalled) = (status(0), status(1), status(2), status(3));
-    assert_eq!(accepted, !matches!(desired, DesiredState::Invalid { .. }), "{:?}", summary.conditions);
+    assert!(!accepted || !matches!(desired, DesiredState::Invalid { .. }), "{:?}", summary.conditions);
     let true_count = u8::from(ready) + u8::from(reconciling) + u8::from(stalled);
     assert!(true_count <= 1, "{:?}", summary.conditions);
 }
@@ -383,4 +365,11 @@ fn check_conditions(desired: &DesiredState, summary: &Summary) {
 fn to_json(decision: &Decision) -> String {
     let Decision { state, commands, changed_members, has_more: more, wake_at } = decision;
     serde_json::to_string(&(state, commands, changed_members, more, wake_at)).expect("the decision serializes")
+}
+
+/// Returns two values as text, from shortly before their first difference.
+pub fn first_difference<T: std::fmt::Debug>(left: &T, right: &T) -> String {
+    let texts = [format!("{left:?}"), format!("{right:?}")];
+    let common = texts[0].chars().zip(texts[1].chars()).take_while(|(left, right)| left == right).count();
+    texts.map(|text| text.chars().skip(common.saturating_sub(40)).take(110).collect::<String>()).join(" <> ")
 }

@@ -158,10 +158,12 @@ impl Simulation {
     /// Advances time second by second, measuring and deciding whenever due.
     pub fn run_for(&mut self, seconds: i64) -> Vec<String> {
         let mut lines = self.settle();
-        for _ in 0..seconds {
+        for second in 1..=seconds {
             self.advance(1);
-            self.measure();
-            lines.extend(self.settle());
+            // `check_idempotence` shows that any other decision would change nothing.
+            if !self.measure().is_empty() || self.wake_at.is_some_and(|at| at <= self.now) || second == seconds {
+                lines.extend(self.settle());
+            }
         }
         lines
     }

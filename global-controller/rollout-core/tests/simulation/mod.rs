@@ -11,11 +11,11 @@ mod agent;
 mod check;
 pub mod claims;
 pub mod hub;
+mod incremental;
 pub mod metrics;
 pub mod policies;
 mod recovery;
 mod render;
-mod replay;
 pub mod scenarios;
 mod spec;
 pub mod stages;
@@ -28,7 +28,7 @@ use crds::{ClusterScopeRolloutStatus, Fence, GateMode, QueryResult, RolloutAssig
 use rollout_core::{
     ActionInfo, Alert, AlertKind, Claims, Command, ConditionSummary, Decision, DesiredState, GateSettings, Inputs, Map,
     MemberInfo, Millis, Problem, Reachability, ReceivedAlerts, Rollout, RolloutState, SampleKey, Samples, Summary,
-    WaitingOn, alerts, decide, summarize, waiting_on,
+    WaitingOn, alerts, summarize, waiting_on,
 };
 
 pub use agent::{Agent, images};
@@ -47,6 +47,8 @@ const MAX_DECISIONS_TO_SETTLE: usize = 200;
 #[derive(Clone)]
 pub struct Simulation {
     pub spec: Spec,
+    /// Whether every decision gets all checks, and not only the lint that the controller runs.
+    pub is_thorough: bool,
     pub deleted: bool,
     pub members: Map<MemberInfo>,
     pub agents: BTreeMap<String, Agent>,
@@ -90,7 +92,7 @@ pub struct Simulation {
     pub templates: rollout_core::AnalysisTemplates,
     validated: Result<Arc<Rollout>, Vec<Problem>>,
     generation: i64,
-    replays: replay::ReplayChecker,
+    last_decision: Option<incremental::LastDecision>,
     hash_names: BTreeMap<String, String>,
 }
 
@@ -99,6 +101,7 @@ impl Simulation {
     pub fn new(spec: Spec, members: &[&str]) -> Self {
         let validated = spec.validate().map(Arc::new);
         let mut sim = Self {
+            is_thorough: true,
             deleted: false,
             members: Map::new(),
             agents: BTreeMap::new(),
@@ -128,7 +131,7 @@ impl Simulation {
             templates: BTreeMap::new(),
             validated,
             generation: 0,
-            replays: replay::ReplayChecker::default(),
+            last_decision: None,
             hash_names: BTreeMap::new(),
             spec,
         };
@@ -176,7 +179,7 @@ impl Simulation {
     pub fn recreate(&mut self) -> bool {
         let mut next = self.clone();
         next.deleted = true;
-        if next.state.run().is_some_and(|run| run.phase == rollout_core::RunPhase::RollingBack) {
+        if next.state.rolling_back_run().is_some() {
             next.run_to_completion();
         }
         for _ in 0..MAX_DECISIONS_TO_SETTLE {
@@ -198,7 +201,7 @@ impl Simulation {
             reports: Map::new(),
             samples: Samples::new(),
             actions: Vec::new(),
-            replays: replay::ReplayChecker::default(),
+            last_decision: None,
             ..next
         };
         true
@@ -260,11 +263,8 @@ impl Simulation {
         match &self.validated {
             _ if self.deleted => DesiredState::Deleted { generation },
             Ok(rollout) if rollout.references.is_some() => {
-                let pinned = self.state.run().map(|run| run.pipeline.resolution.pinned.clone()).unwrap_or_default();
-                match rollout_core::resolve_references(rollout, &self.templates, &pinned, &|_, _| Vec::new()) {
-                    Ok(resolved) => DesiredState::Present { rollout: Arc::new(resolved) },
-                    Err(problems) => DesiredState::Invalid { problems: problems.into(), generation },
-                }
+                let resolved = rollout_core::resolve_references(rollout, &self.templates, &|_, _| Vec::new());
+                DesiredState::Present { rollout: Arc::new(resolved) }
             }
             Ok(rollout) => DesiredState::Present { rollout: Arc::clone(rollout) },
             Err(problems) => DesiredState::Invalid { problems: problems.clone().into(), generation },
@@ -334,8 +334,14 @@ impl Simulation {
 
     /// Makes and checks a decision without committing it.
     pub fn propose(&self) -> Decision {
-        let decision = decide(&self.state, &self.inputs());
-        self.check(&decision);
+        let inputs = self.inputs();
+        let mut decider = rollout_core::Decider::default();
+        let decision = decider.decide(&self.state, &inputs);
+        if self.is_thorough {
+            self.check(&decision);
+        } else {
+            assert_eq!(decider.lint(&self.state, &decision, &inputs), [""; 0], "lint");
+        }
         decision
     }
 
@@ -343,14 +349,16 @@ impl Simulation {
     pub fn commit(&mut self, decision: Decision) {
         self.generation += 1;
         let fence = Fence { epoch: self.epoch, generation: self.generation };
-        self.check_decider(&decision);
-        self.check_replay(&decision, fence);
+
         self.notifications.extend(rollout_core::notifications(&self.state, &decision));
         self.wake_at = decision.wake_at;
         self.more = decision.has_more;
-        let stored = serde_json::to_string(&decision.state).expect("the state serializes");
-        let stored: RolloutState = serde_json::from_str(&stored).expect("the stored state deserializes");
-        assert_eq!(stored, decision.state, "the state changed in a JSON round trip");
+        if self.is_thorough {
+            self.check_decider(&decision);
+            let stored = serde_json::to_string(&decision.state).expect("the state serializes");
+            let stored: RolloutState = serde_json::from_str(&stored).expect("the stored state deserializes");
+            assert_eq!(stored, decision.state, "the state changed in a JSON round trip");
+        }
         // Keep the original instead of the deserialized copy. As in the mirror, the plan must be the same instance that
         // the decider's tallies refer to.
         self.state = decision.state.clone();
@@ -401,6 +409,10 @@ impl Simulation {
         for _ in 0..MAX_DECISIONS_TO_SETTLE {
             lines.extend(self.settle());
             let next = self.wake_at.into_iter().chain(self.due_measurements().next_at).min();
+            // A run that waits for a user is measured forever.
+            if self.wake_at.is_none() && self.state.header.revision_hold.is_some() {
+                return lines;
+            }
             // A failed preflight is repeated forever.
             let Some(at) = next.filter(|_| self.wake_at.is_some() || idle_preflights < 3) else { return lines };
             self.now = self.now.max(at);
@@ -412,6 +424,13 @@ impl Simulation {
     }
 
     // Results.
+
+    /// Returns the planned members that the latest run has admitted in its current stage, in order.
+    pub fn started_members(&self) -> Vec<String> {
+        let Some(run) = self.state.run() else { return Vec::new() };
+        let is_complete = run.phase == rollout_core::RunPhase::Succeeded;
+        self.state.plan.iter().filter(|name| is_complete || run.admitted.contains(*name)).cloned().collect()
+    }
 
     pub fn waiting_on(&self) -> Option<WaitingOn> {
         waiting_on(&self.state, &self.inputs())

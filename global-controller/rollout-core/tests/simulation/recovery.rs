@@ -56,7 +56,7 @@ impl Simulation {
         let Backup { state, assignments, reports, claims } = backup;
         (self.state, self.assignments, self.reports, self.claims) = (state, assignments, reports, claims);
         self.epoch += 1;
-        self.replays = super::replay::ReplayChecker::default();
+        self.last_decision = None;
         self.uploads.clear();
         for name in self.members.clone().keys() {
             let facts = self.members.get_mut(name).unwrap();

@@ -45,8 +45,6 @@ pub struct Spec {
     pub deadline_seconds: Option<i64>,
     /// The field `maxFailures` as YAML, for example `"20%"` with its quotes, or `3`.
     pub max_failures: Option<String>,
-    /// The field `failureTolerance`: `Soft` or `Strict`.
-    pub tolerance: Option<String>,
     /// The field `maxUnreachable` as YAML, for example `"20%"` with its quotes, or `3`.
     pub max_unreachable: Option<String>,
     /// Defaults to 0, unlike the API, because simulated time passes only when a scenario says so.
@@ -145,7 +143,6 @@ spec:
         line("    order", self.order.clone());
         line("    progressDeadlineSeconds", self.deadline_seconds.map(|seconds| seconds.to_string()));
         line("    maxFailures", self.max_failures.clone());
-        line("    failureTolerance", self.tolerance.clone());
         line("    maxUnreachable", self.max_unreachable.clone());
         line("    minReadySeconds", Some(self.min_ready_seconds.unwrap_or(0).to_string()));
         line("    unhealthyGracePeriodSeconds", self.grace_period_seconds.map(|seconds| seconds.to_string()));

@@ -42,9 +42,13 @@ fn rule_60_dependent_is_notified_only_of_what_it_reads() {
 
     let (mut state, revision) = (RolloutState::new("db", "db"), read()["db"].revision.clone().unwrap());
     assert!(store(&state).is_empty(), "a decision that accepts nothing");
-    state.header.accepted_revision = Some(revision.clone());
+    let inputs = caches.snapshot("db", &caches.member_facts()).inputs;
+    let rollout = inputs.desired.rollout().unwrap();
+    let mut run = rollout_core::Run::new(1, rollout.payload.clone().unwrap(), rollout.pipeline.clone(), 0);
+    run.acceptance = Some(rollout_core::Acceptance::default());
+    state.runs.push(run);
     assert_eq!(store(&state), ["app"]);
-    assert_eq!(read()["db"].accepted_revision, state.header.accepted_revision);
+    assert_eq!(read()["db"].accepted_revision.as_ref(), Some(&revision));
     state.header.quarantine.push(revision);
     assert_eq!(store(&state), ["app"]);
     assert!(read()["db"].is_quarantined);

@@ -16,7 +16,7 @@ use super::windows::{Calendar, DAY, describe_windows};
 use crate::cache::bus::Notification;
 use crate::common::clock;
 
-/// Maximum size of a spec, which is recorded with decisions. The most namespaces and windows take half of it.
+/// Maximum size of a spec, which every replica keeps in memory. The most namespaces and windows take half of it.
 const SPEC_LIMIT: FieldLimit<'static> =
     FieldLimit { field: "spec", size: JsonSize::kibibytes(64, 1024), fix: "split the policy" };
 /// How far back closed periods are computed. It covers a clock that steps back until the next check.

@@ -85,7 +85,7 @@ struct Parts<'a> {
     status: Option<&'a RawValue>,
 }
 
-/// The metadata that the API server writes or validates. `managedFields` stays raw because users can nest it
+/// The metadata that the API server writes or validates. `managedFields` is skipped because users can nest it
 /// arbitrarily deep.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -101,8 +101,6 @@ struct Metadata<'a> {
     #[serde(borrow)]
     labels: Option<&'a RawValue>,
     annotations: Option<Annotations>,
-    #[serde(borrow)]
-    managed_fields: Option<&'a RawValue>,
 }
 
 /// The fields of a rollout's spec that can be large.
@@ -133,7 +131,6 @@ impl RawObject {
         let finalizers = metadata.finalizers.map(Finalizers::from_json).transpose()?.unwrap_or_default();
         let labels_limit = FieldLimit { field: "metadata.labels", size: MAX_METADATA_SIZE, fix: "remove labels" };
         let labels_problem = metadata.labels.and_then(|labels| labels_limit.check(JsonSize::of(labels.get())));
-        let managed_fields = within(metadata.managed_fields, MAX_SMALL_SIZE);
         let metadata = ObjectMeta {
             annotations: metadata.annotations.map(|annotations| annotations.kept).filter(|kept| !kept.is_empty()),
             name: Some(metadata.name),
@@ -153,7 +150,7 @@ impl RawObject {
         };
         let spec = parts.spec.map_or("null", RawValue::get).into();
         let status = within(parts.status, MAX_STATUS_SIZE).map(Box::from);
-        let provenance = super::provenance::read(&metadata, managed_fields);
+        let provenance = super::provenance::read(&metadata);
         Ok(Self { metadata, labels_problem, finalizers, size, provenance, spec, status })
     }
 

@@ -194,9 +194,9 @@ impl HubRollout {
     }
 
     /// Returns a copy whose templates are resolved. This parses their queries, so it must not run on the async runtime.
-    pub fn resolved(&self, ResolutionInputs { rollout, gates, current, pinned }: &ResolutionInputs) -> Self {
+    pub fn resolved(&self, ResolutionInputs { rollout, gates, current }: &ResolutionInputs) -> Self {
         let check_syntax = |field: &str, analysis: &Analysis| syntax_problems(field, analysis, gates);
-        let desired = desired(&self.metadata, || resolve_references(rollout, current, pinned, &check_syntax));
+        let desired = desired(&self.metadata, || Ok(resolve_references(rollout, current, &check_syntax)));
         self.with_content(desired, self.spec.content.clone())
     }
 

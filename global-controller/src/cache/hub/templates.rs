@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use rollout_core::{AnalysisTemplate, AnalysisTemplates, DesiredState, GateSettings, Rollout, RolloutState};
+use rollout_core::{AnalysisTemplate, AnalysisTemplates, DesiredState, GateSettings, Rollout};
 use tokio::time::Instant;
 
 use crate::cache::bus::Notification;
@@ -25,8 +25,6 @@ pub(crate) struct ResolutionInputs {
     pub gates: Arc<GateSettings>,
     /// The referenced templates that exist.
     pub current: AnalysisTemplates,
-    /// The referenced templates of which the latest run has pinned another version.
-    pub pinned: AnalysisTemplates,
 }
 
 impl TemplateIndex {
@@ -36,25 +34,17 @@ impl TemplateIndex {
     }
 
     /// Returns the inputs of a resolution, or `None` unless the spec is valid and references templates.
-    pub fn inputs(
-        &self,
-        desired: &DesiredState,
-        state: Option<&RolloutState>,
-        gates: &Arc<GateSettings>,
-    ) -> Option<ResolutionInputs> {
+    pub fn inputs(&self, desired: &DesiredState, gates: &Arc<GateSettings>) -> Option<ResolutionInputs> {
         let rollout = desired.rollout()?;
-        let references = rollout.references.as_ref()?;
-        let (current, run) = (references.select(&self.current), state.and_then(RolloutState::run));
-        let mut pinned = run.map(|run| references.select(&run.pipeline.resolution.pinned)).unwrap_or_default();
-        pinned.retain(|name, template| current.get(name).is_none_or(|current| current.hash != template.hash));
-        Some(ResolutionInputs { rollout: Arc::clone(rollout), gates: Arc::clone(gates), current, pinned })
+        let current = rollout.references.as_ref()?.select(&self.current);
+        Some(ResolutionInputs { rollout: Arc::clone(rollout), gates: Arc::clone(gates), current })
     }
 
     /// Returns the result for these inputs, if it is known.
     pub fn result(&self, inputs: &ResolutionInputs) -> Option<&DesiredState> {
         let (used, desired) = self.resolved.get(&inputs.rollout.uid)?;
-        let is_current = Arc::ptr_eq(&used.rollout, &inputs.rollout)
-            && (&used.gates, &used.current, &used.pinned) == (&inputs.gates, &inputs.current, &inputs.pinned);
+        let is_current =
+            Arc::ptr_eq(&used.rollout, &inputs.rollout) && used.gates == inputs.gates && used.current == inputs.current;
         is_current.then_some(desired)
     }
 

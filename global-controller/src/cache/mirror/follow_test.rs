@@ -46,11 +46,11 @@ async fn run_started_between_header_and_plan_pages_has_its_members() {
     caches.hub.update(|hub| hub.populate(vec![checkout(&json!({}))], &[]));
     let snapshot = caches.snapshot("u", &caches.member_facts());
     let started = rollout_core::decide(&snapshot.state, &snapshot.inputs).state;
-    assert_eq!(started.planned_members().len(), 2);
+    assert_eq!(started.plan.len(), 2);
     let records = |state: &RolloutState| {
         let header = put(keys::header("u"), &HeaderRecord::of(state)).unwrap();
         vec![header, put(keys::plan("u"), &PlanRecord::of(state)).unwrap()]
     };
     let mirror = load_across_pages(&keys::header("u"), [records(&snapshot.state), records(&started)]).await;
-    assert_eq!(mirror.rollout("u").unwrap().state.planned_members(), started.planned_members());
+    assert_eq!(mirror.rollout("u").unwrap().state.plan, started.plan);
 }

@@ -54,6 +54,7 @@ pub(super) struct RecordInterner {
     manifests: Interner<AssignedManifests>,
     images: Interner<BTreeMap<String, String>>,
     containers: Interner<BTreeSet<String>>,
+    hashes: Interner<Vec<String>>,
     targets: Interner<BTreeSet<Target>>,
 }
 
@@ -61,7 +62,10 @@ impl RecordInterner {
     pub fn intern_assignment(&mut self, spec: &mut RolloutAssignmentSpec) {
         self.rollouts.intern(Some(&mut spec.rollout));
         self.bindings.intern(Some(&mut spec.binding));
-        self.revisions.intern(Some(&mut spec.revision.0));
+        let previous = spec.previous.as_mut().and_then(|previous| previous.revision.as_mut());
+        for revision in [Some(&mut spec.revision), spec.running_revision.as_mut(), previous] {
+            self.revisions.intern(revision.map(|revision| &mut revision.0));
+        }
         self.workloads.intern(spec.workload.as_mut());
         self.manifests.intern(spec.manifests.as_mut());
         self.images.intern(spec.previous.as_mut().map(|previous| &mut previous.images));
@@ -80,11 +84,10 @@ impl RecordInterner {
     pub fn intern_record(&mut self, record: &mut MemberRecord) {
         self.containers.intern(Some(&mut record.containers));
         self.images.intern(record.previous.as_mut().map(|previous| &mut previous.images));
-        for revision in [&mut record.healthy_revision, &mut record.previous_healthy_revision] {
-            self.revisions.intern(revision.as_mut().map(|revision| &mut revision.0));
-        }
-        if let Some(settled) = &mut record.settled {
-            self.intern_record(settled);
+        self.hashes.intern(Some(&mut record.accepted_hashes));
+        let previous = record.previous.as_mut().and_then(|previous| previous.revision.as_mut());
+        for revision in [record.revision.as_mut(), record.outgoing_revision.as_mut(), previous] {
+            self.revisions.intern(revision.map(|revision| &mut revision.0));
         }
     }
 }

@@ -26,8 +26,8 @@ pub struct Arguments {
     /// Include log entries that are not known to be committed (requires --from-dir).
     ///
     /// Use this when quorum is lost. Among the data directories of a majority of replicas, the one whose log ends with
-    /// the highest term, and then the highest index, contains every acknowledged write. 'store inspect --dir' shows
-    /// where each log ends. Ignore the term in the hard state.
+    /// the highest term, and then the highest index, contains every acknowledged write. The summary of each backup
+    /// shows its term and index.
     #[arg(long, requires = "from_dir", conflicts_with = "config")]
     all_entries: bool,
     /// Output file, which must not exist. Use "-" to write the backup to stdout and the summary to stderr.

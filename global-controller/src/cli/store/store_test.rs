@@ -22,10 +22,7 @@ fn ambiguous_command_lines_are_rejected() {
         "backup --config c --to f",
         "backup --from-dir d --to f --all-entries",
         "restore --config c --from f --id controller-2 --renamed-from old -o json",
-        "inspect --dir d",
-        "inspect --config c --keys",
-        "inspect --dir d --keys rollouts/ -o json",
-        "inspect --dir d --get meta/epoch",
+        "inspect --config c --get meta/epoch",
     ];
     for line in valid {
         assert!(parse(line).is_ok(), "{line}: {:?}", parse(line).err());
@@ -36,9 +33,7 @@ fn ambiguous_command_lines_are_rejected() {
         "backup --config c --from-dir d --to f",
         "backup --config c --to f --all-entries",
         "restore --config c",
-        "inspect",
-        "inspect --config c --dir d",
-        "inspect --dir d --keys --get k",
+        "inspect --config c",
     ];
     for line in invalid {
         assert!(parse(line).is_err(), "{line}");
@@ -98,10 +93,6 @@ async fn offline_backup_restores_with_an_epoch_above_the_stored_one() {
     assert_eq!(store.get(keys::EPOCH).await.unwrap().unwrap().value, future_epoch.to_string());
     assert_eq!(store.embedded().unwrap().epoch(), future_epoch + 1);
     store.close().await;
-    for flags in ["", "--keys", "--get meta/epoch", "-o json"] {
-        let line = format!("inspect --dir {} {flags}", display(&dir.path().join("new")));
-        run(parse(&line).unwrap()).await.unwrap();
-    }
 }
 
 #[tokio::test]

@@ -30,6 +30,19 @@ fn populated_metrics() -> Metrics {
     });
     let status = serde_json::from_value(status).unwrap();
     metrics.rollouts.record_status("checkout", &ClusterScopeRolloutStatus::default(), &status, 60_000);
+    let run = |outcome| rollout_core::RunHistoryEntry {
+        number: 1,
+        revision: crds::Revision("7a".into()),
+        generation: 1,
+        started_at: 0,
+        finished_at: Some(60_000),
+        outcome,
+        reason: String::new(),
+        expedited_by: None,
+        authors: rollout_core::RunAuthors::default(),
+        strategy: None,
+    };
+    metrics.rollouts.record_outcomes("checkout", &[run(None)], &[run(Some(crds::RunOutcome::Succeeded))]);
     metrics
 }
 

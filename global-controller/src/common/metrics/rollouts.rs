@@ -155,15 +155,11 @@ impl RolloutMetrics {
             if new.is_last_wave_updated() && (is_new_run || !old.has_last_wave_updated) {
                 self.time_to_last_member.get_or_create(&labels()).observe(seconds_since(started));
             }
-            // A rollback after success ends the run again, and may be too short to appear in a status.
-            let is_undone = old.phase == Some(Phase::Succeeded) && new.phase == Some(Phase::RolledBack);
-            if let Some(phase) = new.phase.filter(|_| new.has_ended && (is_new_run || !old.has_ended || is_undone)) {
-                if let Some(since) = new.step_started_at.filter(|_| phase == Phase::Succeeded) {
-                    self.wave_durations.get_or_create(&labels()).observe(seconds_since(since));
-                }
-                let outcome_labels = OutcomeLabels { rollout: name.to_owned(), outcome: phase.as_str() };
-                self.run_durations.get_or_create(&outcome_labels).observe(seconds_since(started));
-            }
+        }
+        if let Some(since) =
+            new.step_started_at.filter(|_| new.phase == Some(Phase::Succeeded) && (is_new_run || !old.has_ended))
+        {
+            self.wave_durations.get_or_create(&labels()).observe(seconds_since(since));
         }
         if let Some(verdict) = new.verdict.filter(|_| is_new_run || old.verdict != new.verdict) {
             self.gate_verdicts
@@ -174,20 +170,27 @@ impl RolloutMetrics {
         statuses.insert(name.to_owned(), new);
     }
 
-    /// Records the end of the tracked run if `current_run` has replaced it. A queued revision starts at once, so no
-    /// status may show that end. Call this before [`Self::record_status`].
-    pub fn record_replaced_run(&self, name: &str, current_run: i64, history: &[RunHistoryEntry]) {
-        let replaced = self.lock().get(name).filter(|old| old.run < current_run && !old.has_ended).map(|old| old.run);
-        let Some(run) = history.iter().find(|run| Some(run.number) == replaced) else { return };
-        let phase = match run.outcome {
-            Some(RunOutcome::Succeeded) => Phase::Succeeded,
-            Some(RunOutcome::RolledBack | RunOutcome::Aborted) => Phase::RolledBack,
-            Some(RunOutcome::Failed) => Phase::Failed,
-            _ => return,
-        };
-        let labels = OutcomeLabels { rollout: name.to_owned(), outcome: phase.as_str() };
-        let duration = run.finished_at.map_or(0, |at| at - run.started_at);
-        self.run_durations.get_or_create(&labels).observe(whole_seconds(duration));
+    /// Records the runs that a decision ended, given the history before and after it. The status cannot tell, because it
+    /// shows only the latest run. A rollback after success ends a run again.
+    pub fn record_outcomes(&self, name: &str, before: &[RunHistoryEntry], after: &[RunHistoryEntry]) {
+        let statuses = self.lock();
+        if !statuses.contains_key(name) && statuses.len() >= MAX_ROLLOUTS {
+            return;
+        }
+        for old in before.iter().filter(|old| matches!(old.outcome, None | Some(RunOutcome::Succeeded))) {
+            let Some(run) = after.iter().find(|run| run.number == old.number && run.outcome != old.outcome) else {
+                continue;
+            };
+            let phase = match run.outcome {
+                Some(RunOutcome::Succeeded) => Phase::Succeeded,
+                Some(RunOutcome::RolledBack | RunOutcome::Aborted) => Phase::RolledBack,
+                Some(RunOutcome::Failed) => Phase::Failed,
+                _ => continue,
+            };
+            let labels = OutcomeLabels { rollout: name.to_owned(), outcome: phase.as_str() };
+            let duration = run.finished_at.map_or(0, |at| at - run.started_at);
+            self.run_durations.get_or_create(&labels).observe(whole_seconds(duration));
+        }
     }
 
     /// Removes the metrics of all rollouts not in `names`.
@@ -404,8 +407,6 @@ mod tests {
         }
         let all = encode_metrics(&metrics);
         for line in [
-            r#"clusterrollout_run_duration_seconds_sum{rollout="checkout",outcome="Succeeded"} 120.0"#,
-            r#"clusterrollout_run_duration_seconds_count{rollout="checkout",outcome="Succeeded"} 1"#,
             r#"clusterrollout_first_member_seconds_sum{rollout="checkout"} 20.0"#,
             r#"clusterrollout_wave_duration_seconds_sum{rollout="checkout"} 120.0"#,
             r#"clusterrollout_wave_duration_seconds_count{rollout="checkout"} 2"#,
@@ -434,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn stages_and_rollback_after_success_are_counted() {
+    fn waves_of_all_stages_are_counted() {
         let (metrics, end) = (RolloutMetrics::default(), "2026-01-01T00:01:00Z");
         let pending = json!([{"name": "prod", "phase": "Pending", "total": 1}]);
         for (seconds, overrides) in [
@@ -447,36 +448,35 @@ mod tests {
             metrics.record_status("r", &before, &status(&overrides), START + seconds * 1000);
         }
         let all = encode_metrics(&metrics);
-        for line in [
-            r#"wave_duration_seconds_count{rollout="r"} 2"#,
-            r#"last_member_seconds_sum{rollout="r"} 60.0"#,
-            r#"run_duration_seconds_count{rollout="r",outcome="RolledBack"} 1"#,
-        ] {
+        for line in [r#"wave_duration_seconds_count{rollout="r"} 2"#, r#"last_member_seconds_sum{rollout="r"} 60.0"#] {
             assert!(all.contains(line), "{line} not found in\n{all}");
         }
     }
 
     #[test]
-    fn run_is_counted_when_a_queued_revision_hides_its_end() {
+    fn each_end_of_an_earlier_run_is_counted_once() {
         let metrics = RolloutMetrics::default();
-        let history = [RunHistoryEntry {
-            number: 1,
+        let run = |number, outcome| RunHistoryEntry {
+            number,
             revision: Revision("7a".into()),
             generation: 1,
             started_at: START,
             finished_at: Some(START + 60_000),
-            outcome: Some(RunOutcome::Succeeded),
+            outcome,
             reason: String::new(),
             expedited_by: None,
             authors: rollout_core::RunAuthors::default(),
             strategy: None,
-        }];
-        for run in [1, 1, 2, 2] {
-            let status = status(&json!({"run": run}));
-            metrics.record_replaced_run("r", run, &history);
-            metrics.record_status("r", &status, &status, START);
+        };
+        let mut before = None;
+        for after in [Some(RunOutcome::Succeeded), Some(RunOutcome::Succeeded), None, Some(RunOutcome::RolledBack)] {
+            metrics.record_outcomes("r", &[run(1, before), run(2, None)], &[run(1, after), run(2, None)]);
+            before = after;
         }
-        assert!(encode_metrics(&metrics).contains(r#"seconds_sum{rollout="r",outcome="Succeeded"} 60.0"#));
+        let all = encode_metrics(&metrics);
+        for outcome in ["Succeeded", "RolledBack"] {
+            assert!(all.contains(&format!(r#"seconds_sum{{rollout="r",outcome="{outcome}"}} 60.0"#)), "{all}");
+        }
     }
 
     #[test]

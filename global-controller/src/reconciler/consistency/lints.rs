@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use rollout_core::{DesiredState, Inputs, Map, MemberInfo, RolloutState, decide, lint, lint_assignments};
+use rollout_core::{DesiredState, Inputs, Map, MemberInfo, RolloutState, decide, lint, lint_decision};
 
 use super::Violation;
 use crate::cache::Caches;
@@ -33,8 +33,7 @@ fn lint_rollout(caches: &Caches, uid: &str, members: &Map<MemberInfo>) -> Vec<Vi
 fn lint_state_and_decision(state: &RolloutState, inputs: &Inputs) -> Vec<String> {
     let mut messages = lint(state, inputs);
     let decision = decide(state, inputs);
-    let mut new_messages = lint(&decision.state, inputs);
-    new_messages.extend(lint_assignments(&decision, inputs));
+    let mut new_messages = lint_decision(state, &decision, inputs);
     // A violation that the stored state already has is not reported again for the next decision.
     new_messages.retain(|message| !messages.contains(message));
     messages.extend(

@@ -33,7 +33,8 @@ pub(super) struct StoreIndex {
     pub revision: u64,
     epoch: Option<i64>,
     headers: BTreeMap<String, HeaderFacts>,
-    plans: BTreeSet<String>,
+    /// The revisions of the earlier runs in each plan, by UID. After a store loss, the history lacks these runs.
+    plans: BTreeMap<String, BTreeSet<Revision>>,
     /// The revisions in each rollout's run history, by UID.
     run_revisions: BTreeMap<String, BTreeSet<Revision>>,
     /// The hash of each payload, by (UID, revision in its key).
@@ -56,7 +57,7 @@ pub(super) struct StoreIndex {
 #[derive(Debug)]
 struct HeaderFacts {
     name: String,
-    accepted_revision: Option<Revision>,
+    revision: Option<Revision>,
     decisions: u64,
     finalizer_released: bool,
 }
@@ -98,15 +99,13 @@ impl StoreIndex {
             Key::Ahead { .. } => drop(decode::<AheadRecord>(value)?),
             Key::UploadedAssignment { .. } => drop(decode::<RolloutAssignment>(value)?),
             Key::Header { uid } => {
-                let HeaderRecord {
-                    header: Header { name, decisions, accepted_revision, finalizer_released, .. }, ..
-                } = decode(value)?;
-                self.headers
-                    .insert(uid.to_owned(), HeaderFacts { name, accepted_revision, decisions, finalizer_released });
+                let HeaderRecord { header: Header { name, decisions, finalizer_released, .. }, run } = decode(value)?;
+                let revision = run.map(|run| run.revision);
+                self.headers.insert(uid.to_owned(), HeaderFacts { name, revision, decisions, finalizer_released });
             }
             Key::Plan { uid } => {
-                decode::<PlanRecord>(value)?;
-                self.plans.insert(uid.to_owned());
+                let PlanRecord { earlier, .. } = decode(value)?;
+                self.plans.insert(uid.to_owned(), earlier.into_iter().map(|run| run.revision).collect());
             }
             Key::History { uid } => {
                 let runs: Vec<RunHistoryEntry> = decode(value)?;
@@ -171,10 +170,10 @@ impl StoreIndex {
     /// Checks that every header has a plan, and that no plan or sample exists without a header. Every decision is
     /// committed on condition that the header is unchanged.
     fn check_rollouts(&self, violations: &mut Vec<Violation>) {
-        for uid in self.headers.keys().filter(|uid| !self.plans.contains(*uid)) {
+        for uid in self.headers.keys().filter(|uid| !self.plans.contains_key(*uid)) {
             violations.push(Violation::new(keys::header(uid), "the rollout has no plan"));
         }
-        for uid in self.plans.iter().filter(|uid| !self.headers.contains_key(*uid)) {
+        for uid in self.plans.keys().filter(|uid| !self.headers.contains_key(*uid)) {
             violations.push(Violation::new(keys::plan(uid), "orphaned: the rollout has no header"));
         }
         for uid in self.uids_with_samples.iter().filter(|uid| !self.headers.contains_key(*uid)) {
@@ -189,10 +188,11 @@ impl StoreIndex {
         }
         for ((uid, revision), hash) in &self.payloads {
             let subject = || keys::payload(uid, revision);
-            let accepted_revision = self.headers.get(uid).and_then(|header| header.accepted_revision.as_ref());
+            let latest = self.headers.get(uid).and_then(|header| header.revision.as_ref());
             let is_referenced =
                 self.run_revisions.get(uid).is_some_and(|run_revisions| run_revisions.contains(revision))
-                    || accepted_revision == Some(revision);
+                    || self.plans.get(uid).is_some_and(|earlier| earlier.contains(revision))
+                    || latest == Some(revision);
             if hash != revision {
                 violations.push(Violation::new(subject(), format!("key does not match the payload hash {hash}")));
             }

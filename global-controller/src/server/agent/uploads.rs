@@ -119,8 +119,15 @@ pub(crate) fn validate(assignment: &RolloutAssignment) -> Result<(), ApiError> {
         && [&spec.rollout.uid, &spec.revision.0].iter().all(|value| value.len() <= reports::MAX_HASH_BYTES)
         && spec.expected_hash.as_ref().is_none_or(|hash| hash.len() <= reports::MAX_HASH_BYTES)
         && spec.previous.as_ref().is_none_or(|previous| {
-            previous.snapshot.iter().chain([&previous.uid]).all(|value| value.len() <= reports::MAX_HASH_BYTES)
+            let revisions = previous.revision.iter().chain(&previous.matched_revision).map(|revision| &*revision.0);
+            previous
+                .snapshot
+                .iter()
+                .chain([&previous.uid])
+                .chain(revisions)
+                .all(|value| value.len() <= reports::MAX_HASH_BYTES)
         })
+        && spec.running_revision.as_ref().is_none_or(|revision| revision.0.len() <= reports::MAX_HASH_BYTES)
         && images.into_iter().flatten().all(reports::images_within_limits)
         && status.as_ref().is_none_or(reports::status_within_limits);
     if valid {

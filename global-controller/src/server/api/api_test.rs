@@ -21,8 +21,7 @@ use crate::testing::requests::{TestRequest, rollout};
 use crate::testing::users::FakeUsers;
 
 /// Paths that read directly from the store.
-const STORE_PATHS: [&str; 5] =
-    ["decisions", "decisions/replay?rollout=r", "runs", "runs/u/1", "rollouts/r/payloads/7a"];
+const STORE_PATHS: [&str; 4] = ["decisions", "runs", "runs/u/1", "rollouts/r/payloads/7a"];
 
 /// How users reach the dashboard.
 #[derive(Clone, Copy, PartialEq)]
@@ -254,7 +253,7 @@ async fn user_sees_only_the_history_of_permitted_rollouts() {
     assert_eq!(get_as("una", "runs?rollout=theirs").await.json()["runs"], json!([]));
     assert_eq!(get_as("una", "runs/mine/1").await.status, 200);
     get_as("una", "runs/theirs/2").await.assert_contains(404, "run 2 of rollout theirs not found");
-    for path in ["decisions", "decisions/replay?rollout=r", "rollouts/r/history", "rollouts/r/payloads/7a"] {
+    for path in ["decisions", "rollouts/r/history", "rollouts/r/payloads/7a"] {
         get_as("una", path).await.assert_contains(403, "cannot view the requested rollouts");
     }
     TestRequest::stalled_post("/api/v1/plan")
@@ -262,18 +261,6 @@ async fn user_sees_only_the_history_of_permitted_rollouts() {
         .send(&routes)
         .await
         .assert_contains(403, "cannot view the requested rollouts");
-    replica.close().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn replay_pages_have_no_gaps_or_duplicates() {
-    let records = (1..=60).map(|number| decision("u", number, 0)).chain([decision("u2", 61, 0)]);
-    let (replica, routes) = setup(AccessMode::PortForward, records.collect()).await;
-    for (query, numbers, more) in [("", 1..=50, true), ("&after=50", 51..=60, false)] {
-        let body = api_request(&format!("decisions/replay?rollout=r{query}")).send(&routes).await.json();
-        assert_eq!(field_values(&body["decisions"], "number"), numbers.collect::<Vec<u64>>());
-        assert_eq!(body["more"], more);
-    }
     replica.close().await;
 }
 

@@ -68,9 +68,9 @@ pub(super) async fn list_changes(
 fn may_see(mirror: &Mirror, visibility: &Visibility, cluster: &str) -> bool {
     let states = mirror.rollout_uids().filter_map(|uid| Some(&mirror.rollout(uid)?.state));
     *visibility == Visibility::All
-        || states.filter(|state| visibility.includes(&state.header.name)).any(|state| {
-            state.members.contains_key(cluster) || state.planned_members().iter().any(|member| member == cluster)
-        })
+        || states
+            .filter(|state| visibility.includes(&state.header.name))
+            .any(|state| state.members.contains_key(cluster) || state.plan.iter().any(|member| member == cluster))
 }
 
 /// Describes an update or rollback that the agent has not reported as applied.

@@ -36,11 +36,11 @@ pub(super) async fn get_payload(
 }
 
 fn to_api_history(state: &RolloutState) -> RolloutHistory {
-    let RolloutState { header, history, latest: _, catch_up: _, members: _ } = state;
+    let RolloutState { header, history, .. } = state;
     RolloutHistory {
         rollout: header.name.clone(),
         uid: header.uid.clone(),
-        accepted_revision: header.accepted_revision.clone(),
+        accepted_revision: state.accepted_revision().cloned(),
         quarantined_revisions: header.quarantine.clone(),
         runs: history.runs.iter().map(to_api_run).collect(),
         payloads: history.payloads.clone(),

@@ -379,7 +379,7 @@ fn resolve_with(
     strategies: &[crds::RolloutStrategy],
 ) -> HubRollout {
     let gates = &caches.settings.get().gates;
-    let inputs = caches.hub.read().templates.inputs(object.desired_with(gates), None, gates);
+    let inputs = caches.hub.read().templates.inputs(object.desired_with(gates), gates);
     let Some(mut inputs) = inputs else { return object };
     // An applied strategy can reference any template.
     inputs.current.clone_from(&caches.hub.read().templates.current);

@@ -56,9 +56,7 @@ mod tests {
         for path in ["rollouts", "rollouts/mine/history", "rollouts/mine/payloads/7a", "runs/u/1", "matrix"] {
             assert!(visibility.allows_path(&format!("/api/v1/{path}")), "{path}");
         }
-        for path in
-            ["rollouts/theirs/history", "rollouts/%6dine/history", "decisions", "decisions/replay", "plan", "new"]
-        {
+        for path in ["rollouts/theirs/history", "rollouts/%6dine/history", "decisions", "plan", "new"] {
             let path = format!("/api/v1/{path}");
             assert!(!visibility.allows_path(&path) && Visibility::All.allows_path(&path), "{path}");
         }

@@ -5,21 +5,30 @@ import { isDegraded } from "./states.js";
 
 const FINISHED = new Set(["Succeeded", "RolledBack", "Failed"]);
 
+// The holds that the Resume action releases, each with its description in the dialog.
+const RESUME_TEXTS = {
+  StoreRebuilt: "Resumes the run that was recovered after the controller's store was lost.",
+  EarlierRevisionRejected: "Resumes the revisions that were submitted before an earlier one was rejected. They may have the same defect.",
+};
+const resumeText = ({ waitingOn }) => RESUME_TEXTS[waitingOn?.reason];
+
 // `button` is the value sent to the API, `verb` is the RBAC verb required, and `when` selects the states that offer the action.
-// `text` is the description in the dialog, or a function that builds it from the rollout.
+// `text` is the description in the dialog. `label` and `text` can be functions of the rollout.
 const ACTIONS = [
   { button: "Approve", verb: "approve", label: "Approve", text: approvalText,
     when: ({ waitingOn }) => waitingOn?.reason === "Approval" },
   { button: "Pause", verb: "deploy", label: "Pause", text: "Pauses the rollout. No more clusters are updated, and the step timer stops until the rollout is resumed.",
     when: ({ paused, phase }) => !paused && !FINISHED.has(phase) },
-  { button: "Continue", verb: "deploy", label: "Resume", text: "Resumes the paused rollout.", when: ({ paused }) => paused },
-  { button: "Abort", verb: "abort", label: "Abort", needsReason: true, text: "Aborts the run. Every updated cluster is rolled back to its previous state.",
-    when: ({ phase, run }) => run > 0 && !FINISHED.has(phase) && phase !== "RollingBack" },
-  { button: "Rollback", verb: "abort", label: "Roll back", needsReason: true, text: rollbackText, when: ({ rollback }) => Boolean(rollback) },
+  { button: "Continue", verb: "deploy", label: "Resume", text: "Resumes the paused rollout.", when: (data) => data.paused && !resumeText(data) },
+  { button: "Abort", verb: "abort", label: "Abort", needsReason: true,
+    text: ({ revision }) => `Aborts the run of revision ${shortRevision(revision)}. Every updated cluster is rolled back to its previous state.`,
+    when: ({ phase, run, finishedAt }) => run > 0 && !finishedAt && phase !== "RollingBack" },
+  { button: "Rollback", verb: "abort", label: ({ rollback }) => `Roll back ${shortRevision(rollback.revision)}`, needsReason: true, text: rollbackText,
+    when: ({ rollback }) => Boolean(rollback) },
   { button: "Retry", verb: "retry", label: "Retry", needsReason: true, text: "Retries the failed update, even if the revision is quarantined.",
-    when: (data) => ["RolledBack", "Failed", "Holding"].includes(data.phase) || data.counts?.failed > 0 || isDegraded(data) },
-  { button: "Resume", verb: "resume", label: "Resume recovered run", needsReason: true, text: "Resumes the run that was recovered after the controller's store was lost.",
-    when: ({ waitingOn }) => waitingOn?.reason === "StoreRebuilt" },
+    when: (data) => data.waitingOn?.reason !== "EarlierRevisionRejected"
+      && (["RolledBack", "Failed", "Holding"].includes(data.phase) || data.counts?.failed > 0 || isDegraded(data)) },
+  { button: "Resume", verb: "resume", label: "Resume", needsReason: true, text: resumeText, when: resumeText },
 ];
 export const UNDO = { button: "Undo", verb: "deploy", label: "Restore revision", text: "Restores this revision in the spec and starts a new run that rolls it out step by step:" };
 
@@ -28,11 +37,18 @@ function approvalText({ stage, step }) {
   return step === 0 ? `Approves stage ${stage}, so that its clusters are updated.` : `Approves step ${step} of stage ${stage}, so that the rollout continues.`;
 }
 
-function rollbackText({ rollback: { revision, previousRevision } }) {
-  const target = previousRevision ? `its previous state, and revision ${shortRevision(previousRevision)} is accepted again`
-    : "its state before this rollout, and objects that the rollout created are deleted";
-  return `Rolls back revision ${shortRevision(revision)} without steps or pauses, and quarantines it. Every cluster returns to ${target}. The spec is not changed.`;
+function rollbackText({ revision: latest, workload, rollback: { revision, previousRevision } }) {
+  const sentences = [
+    `Rolls back revision ${shortRevision(revision)} without steps or pauses, and quarantines it.`,
+    latest !== revision && `This is the accepted revision, not that of the latest run (${shortRevision(latest)}).`,
+    previousRevision ? `Revision ${shortRevision(previousRevision)} is accepted again.` : "Every cluster returns to its state before this rollout.",
+    !previousRevision && !workload && "This is the first installation: any objects that it created are deleted from all clusters.",
+    "The spec is not changed.",
+  ];
+  return sentences.filter(Boolean).join(" ");
 }
+
+const resolveText = (text, data) => (typeof text === "function" ? text(data) : text);
 
 let user = null;
 // The rollout on the page, and the user's verbs on it. `verbs` is null until they are requested.
@@ -73,7 +89,7 @@ export function fillButtons(line, data) {
   current.data = data;
   if (user && !current.verbs) loadPermissions(line, current);
   const shown = ACTIONS.filter((action) => action.when(data) && can(action.verb));
-  const key = shown.map((action) => action.button).join(",");
+  const key = shown.map((action) => `${action.button} ${resolveText(action.label, data)}`).join(",");
   if (line.dataset.shown === key) return;
   line.dataset.shown = key;
   line.hidden = shown.length === 0;
@@ -88,7 +104,7 @@ async function loadPermissions(line, target) {
 }
 
 export function actionButton(action) {
-  const node = button(action.label, () => confirmAction(action), action.button === "Approve" ? "primary" : "");
+  const node = button(resolveText(action.label, current.data), () => confirmAction(action), action.button === "Approve" ? "primary" : "");
   node.dataset.action = action.button;
   return node;
 }
@@ -98,11 +114,12 @@ function confirmAction(action) {
   const { data } = current;
   if (action.when && !action.when(data)) return;
   const { name, run = 0, stage = "", step = 0 } = data;
-  const revision = action.button === "Rollback" ? data.rollback.revision : undefined;
+  const rollback = action.button === "Rollback" ? { revision: data.rollback.revision, uninstall: !data.rollback.previousRevision } : {};
+  const label = resolveText(action.label, data);
   const dialog = byId("action-dialog");
-  setText(byId("action-title"), `${action.label}: ${name}`);
-  setText(byId("action-text"), typeof action.text === "function" ? action.text(data) : action.text);
-  setText(byId("action-confirm"), action.label);
+  setText(byId("action-title"), `${label}: ${name}`);
+  setText(byId("action-text"), resolveText(action.text, data));
+  setText(byId("action-confirm"), label);
   setText(byId("action-note"), "");
   byId("action-reason").value = "";
   byId("action-reason").required = action.needsReason === true;
@@ -111,7 +128,7 @@ function confirmAction(action) {
     event.preventDefault();
     if (!byId("action-reason").reportValidity()) return;
     byId("action-confirm").disabled = true;
-    const result = await postAction({ rollout: name, button: action.button, run, stage, step, revision, reason: byId("action-reason").value }, action.revision);
+    const result = await postAction({ rollout: name, button: action.button, run, stage, step, ...rollback, reason: byId("action-reason").value }, action.revision);
     byId("action-confirm").disabled = false;
     if (result.ok) dialog.close();
     else setText(byId("action-note"), result.message);

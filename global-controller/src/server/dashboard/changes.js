@@ -47,7 +47,7 @@ function show({ changes = [], pending = [], gaps = [] }, note) {
 }
 
 function authorText({ type, name }) {
-  return { User: name, FieldManager: `${name} (field manager)` }[type] ?? `<${type.toLowerCase()}>`;
+  return type === "User" ? name : `<${type.toLowerCase()}>`;
 }
 
 function changeRow({ time, rollout, uid, run, revision, kind, summary, outcome, message, author, notes = [] }) {

@@ -129,8 +129,9 @@ function rolloutColumns() {
   ];
 }
 
-function progressCell({ counts: { total = 0, healthy = 0, updating = 0, rollingBack = 0, rolledBack = 0 } }) {
-  return [bar({ updated: healthy, updating: updating + rollingBack, rolledBack }, total), line(`${healthy} of ${total} updated`, "message nowrap")];
+function progressCell({ phase, healthySummary, counts: { total = 0, healthy = 0, updating = 0, rollingBack = 0, rolledBack = 0 } }) {
+  const text = phase === "RolledBack" ? `Healthy: ${healthySummary}` : `${healthy} of ${total} updated`;
+  return [bar({ updated: healthy, updating: updating + rollingBack, rolledBack }, total), line(text, "message nowrap")];
 }
 
 function statusCell({ waitingOn, degraded, phase, stage, step, steps }) {

@@ -110,7 +110,7 @@ function fillCard(card, data) {
   setText(card.detail, `Run ${data.run}: timeline and analysis`);
   patch(card.phase, phaseBadge(data));
   patch(card.payload, ...payloadLines(data), ...releaseLines(data));
-  fillBar(card, counts);
+  fillBar(card, counts, data);
   fillStages(card.stages, data);
   fillSteps(card.steps, data);
   const waiting = data.waitingOn;
@@ -151,7 +151,7 @@ function releaseLines({ queuedRevision, expeditedBy, rollback, strategy, analysi
   return lines.filter(Boolean).map((line) => element("p", "", line));
 }
 
-function fillBar(card, counts) {
+function fillBar(card, counts, { phase, healthySummary }) {
   const { total = 0, assigned = 0, healthy = 0, updating = 0, notStarted = 0, unreachable = 0 } = counts;
   const { rollingBack = 0, rolledBack = 0, failed = 0, deferred = 0, skipped = 0, partial = 0 } = counts;
   const widths = [healthy, updating + rollingBack, notStarted + rolledBack + deferred];
@@ -159,7 +159,11 @@ function fillBar(card, counts) {
   card.bar.setAttribute("aria-valuenow", String(healthy));
   card.bar.setAttribute("aria-valuemax", String(Math.max(total, 1)));
   card.bar.setAttribute("aria-valuetext", `${healthy} of ${plural(total, "cluster")} healthy, ${updating} updating`);
-  const items = [countItem(`${healthy} of ${total}`, "healthy"), countItem(assigned, "assigned")];
+  // The bar measures the revision of the run, which no cluster has after a rollback.
+  const isRolledBack = phase === "RolledBack";
+  card.bar.hidden = isRolledBack;
+  const items = isRolledBack ? [group("li", "", "Healthy: ", element("b", "", healthySummary))]
+    : [countItem(`${healthy} of ${total}`, "healthy"), countItem(assigned, "assigned")];
   if (partial > 0) items.push(countItem(partial, "partially updated"));
   if (updating > 0) items.push(countItem(updating, "updating", "tone-busy"));
   if (deferred > 0) items.push(countItem(deferred, "deferred", "tone-bad"));
@@ -176,10 +180,11 @@ function countItem(count, label, className = "") {
   return group("li", className, element("b", "", String(count)), ` ${label}`);
 }
 
-function fillStages(list, { stages = [] }) {
+function fillStages(list, { stages = [], phase: rolloutPhase }) {
   list.hidden = stages.length === 0;
   list.replaceChildren(...stages.map(({ name, phase, healthy, total, failed }) => {
-    const item = element("li", "", `${name} · ${phase.toLowerCase()} · ${healthy} of ${total} healthy${failed ? `, ${failed} failed` : ""}`);
+    const clusters = rolloutPhase === "RolledBack" ? plural(total, "cluster") : `${healthy} of ${total} healthy`;
+    const item = element("li", "", `${name} · ${phase.toLowerCase()} · ${clusters}${failed ? `, ${failed} failed` : ""}`);
     setData(item, { stage: name, state: STAGE_STATES[phase] ?? "next" });
     if (phase === "Progressing") item.setAttribute("aria-current", "step");
     return item;

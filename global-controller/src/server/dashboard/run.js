@@ -15,7 +15,6 @@ const PHASES = {
   Pausing: { tone: "neutral", text: "pause" },
   AwaitingApproval: { tone: "busy", text: "waiting for approval" },
   Soaking: { tone: "neutral", text: "soak" },
-  Finishing: { tone: "bad", text: "finishing" },
   RollingBack: { tone: "bad", text: "rolling back" },
 };
 // Hold reasons that are not errors.

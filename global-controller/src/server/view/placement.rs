@@ -21,12 +21,12 @@ const MAX_IMAGES: usize = 4;
 
 /// Returns the members that a rollout's latest run includes or that have an assignment.
 pub(super) fn members_of(snapshot: &Snapshot) -> BTreeSet<&String> {
-    snapshot.state.planned_members().iter().chain(snapshot.inputs.assignments.keys()).collect()
+    snapshot.state.plan.iter().chain(snapshot.inputs.assignments.keys()).collect()
 }
 
 /// Returns true if [`members_of`] includes the member.
 pub(super) fn has_member(snapshot: &Snapshot, member: &str) -> bool {
-    snapshot.inputs.assignments.contains_key(member) || snapshot.state.planned_members().iter().any(|one| one == member)
+    snapshot.inputs.assignments.contains_key(member) || snapshot.state.plan.iter().any(|one| one == member)
 }
 
 /// Returns a rollout's placements, named by member.
@@ -100,7 +100,14 @@ impl<'a> Placement<'a> {
                 Intent::Apply,
                 Some(ReportOutcome::Healthy | ReportOutcome::Progressing | ReportOutcome::ManualPodDeletion),
             ) => &spec.revision,
-            _ => self.snapshot.state.members.get(self.member)?.healthy_revision.as_ref()?,
+            _ => {
+                let record = self.snapshot.state.members.get(self.member)?;
+                if record.converged_at.is_some() {
+                    record.revision.as_ref()?
+                } else {
+                    record.outgoing_revision.as_ref()?
+                }
+            }
         };
         Some(revision.short().to_owned())
     }

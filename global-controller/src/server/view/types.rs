@@ -51,6 +51,7 @@ pub(super) struct RolloutView {
     pub steps: Vec<i32>,
     pub weight: i32,
     pub counts: Counts,
+    pub healthy_summary: String,
     pub workload: Option<WorkloadPayload>,
     /// For a manifest payload, its objects, such as "Deployment shop/checkout". For a fields payload, the object and
     /// its fields.
@@ -85,7 +86,8 @@ impl RolloutView {
     ) -> Self {
         let rollout = object.desired().rollout();
         let run = run.filter(|run| status.revision.as_ref() == Some(&run.revision));
-        let explicit = run.map(|run| &run.strategy.steps).or_else(|| Some(&rollout?.pipeline.stages.first()?.steps));
+        let explicit =
+            run.map(|run| &run.stage_spec().steps).or_else(|| Some(&rollout?.pipeline.stages.first()?.steps));
         let weights = explicit.into_iter().flatten().map(|step| i32::from(step.weight.percent()));
         let mut steps: Vec<i32> = weights.filter(|weight| *weight > 0).collect();
         if explicit.is_some() && steps.last() != Some(&100) {
@@ -117,6 +119,7 @@ impl RolloutView {
             steps,
             weight: status.weight,
             counts: status.counts,
+            healthy_summary: status.healthy_summary,
             workload,
             objects,
             revision: status.revision,
@@ -149,6 +152,7 @@ impl RolloutView {
             "step": self.step,
             "steps": self.steps,
             "counts": self.counts,
+            "healthySummary": self.healthy_summary,
             "waitingOn": self.waiting_on.as_ref().map(|one| json!({"reason": one.reason, "message": shorten(&one.message)})),
             "degraded": self.degraded.as_deref().map(shorten),
             "startedAt": self.started_at,

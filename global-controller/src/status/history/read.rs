@@ -37,7 +37,7 @@ pub(crate) fn run_record(state: &RolloutState, run: &RunHistoryEntry) -> RunReco
         uid: header.uid.clone(),
         run: to_api_run(run),
         payload: history.payloads.get(&run.revision).map(payload_lines).unwrap_or_default(),
-        members: if is_latest { state.planned_members().len() } else { 0 },
+        members: if is_latest { state.plan.len() } else { 0 },
     }
 }
 

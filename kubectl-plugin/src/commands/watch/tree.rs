@@ -7,7 +7,7 @@ use crds::{
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 
-use crate::output::{format_notes, format_stage, format_waiting, sanitize_line};
+use crate::output::{format_health, format_notes, format_stage, format_waiting, sanitize_line};
 use crate::time::{format_age, format_relative};
 
 /// Maximum number of members listed under a step.
@@ -76,7 +76,7 @@ pub(crate) fn render(rollout: &ClusterScopeRollout, now: Timestamp, style: Style
             StagePhase::Succeeded => NodeStatus::Done,
             StagePhase::Failed => NodeStatus::Failed,
         };
-        lines.push((Some(node_status), branch(is_last).to_owned(), format_stage(stage)));
+        lines.push((Some(node_status), branch(is_last).to_owned(), format_stage(stage, status.phase)));
         if stage.name == status.stage {
             lines.extend(step_lines(rollout, status, indent(is_last), now));
         }
@@ -102,7 +102,7 @@ fn format_header(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutStat
     let elapsed =
         from.map_or_else(String::new, |from| format!(", {}", format_age(until.as_second() - from.0.as_second())));
     let failed = if status.counts.failed == 0 { String::new() } else { format!(", {} failed", status.counts.failed) };
-    format!("{name}  {phase}  run {}, {} healthy{failed}{elapsed}", status.run, status.healthy_summary)
+    format!("{name}  {phase}  run {}, {}{failed}{elapsed}", status.run, format_health(status))
 }
 
 /// Returns the steps of the current stage, with the details below the current step.

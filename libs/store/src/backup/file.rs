@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Write as _};
 use std::path::{Path, PathBuf};
 
-use store_node::{KeyValue, Position, Table, VersionedValue};
+use store_node::{Position, Table, VersionedValue};
 
 use super::{Error, Origin, Summary};
 use crate::disk::snapshot::BackupExtras;
@@ -38,12 +38,6 @@ impl Backup {
         Ok(Self { path: path.to_owned(), summary, table })
     }
 
-    /// Wraps state that was read from a replica's data directory.
-    pub(crate) fn from_state(dir: &Path, cluster: String, replica: String, table: Table) -> Self {
-        let summary = summarize(&table, Origin { cluster, replica, taken_seconds: 0 }, 0, 0);
-        Self { path: dir.to_owned(), summary, table }
-    }
-
     /// Returns the path that the backup was read from.
     pub fn path(&self) -> &Path {
         &self.path
@@ -57,11 +51,6 @@ impl Backup {
     /// Returns the value of a key.
     pub fn get(&self, key: &str) -> Option<&VersionedValue> {
         self.table.get(key)
-    }
-
-    /// Returns up to `limit` keys with `prefix` that sort after `after`, and whether more follow.
-    pub fn page(&self, prefix: &str, after: Option<&str>, limit: usize) -> (Vec<KeyValue>, bool) {
-        self.table.page(prefix, after, limit)
     }
 
     pub(crate) fn table(&self) -> &Table {

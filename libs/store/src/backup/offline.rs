@@ -43,7 +43,7 @@ pub fn from_data_dir(
 
 /// Loads a stopped replica's state from its newest valid snapshot and its WAL. Fails if the directory is known to be
 /// incomplete.
-pub(crate) fn load_state(dir: &Path, entries: Entries, scratch_dir: &Path) -> Result<(Identity, Table), Error> {
+fn load_state(dir: &Path, entries: Entries, scratch_dir: &Path) -> Result<(Identity, Table), Error> {
     let (path, layout) = (|| dir.to_owned(), Layout::at(dir));
     let identity = Identity::read(&layout).map_err(|source| Error::Identity { path: path(), source })?;
     if identity.formation.is_none() {
@@ -66,7 +66,7 @@ pub(crate) fn load_state(dir: &Path, entries: Entries, scratch_dir: &Path) -> Re
 }
 
 /// Applies the selected log entries to the recovered snapshot.
-pub(crate) fn replay_log(recovered: RecoveredState, selection: Entries) -> Result<Table, Error> {
+fn replay_log(recovered: RecoveredState, selection: Entries) -> Result<Table, Error> {
     let RecoveredState { hard_state, entries, mut table, .. } = recovered;
     let last = match selection {
         Entries::Committed => hard_state.commit,
@@ -77,3 +77,7 @@ pub(crate) fn replay_log(recovered: RecoveredState, selection: Entries) -> Resul
     }
     Ok(table)
 }
+
+#[cfg(test)]
+#[path = "offline_test.rs"]
+mod tests;

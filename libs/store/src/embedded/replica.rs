@@ -54,7 +54,7 @@ pub(crate) struct ReplicaState {
     pub(crate) operation_permits: Semaphore,
     pub(crate) snapshot_reception_permit: Semaphore,
     pub(crate) received_snapshots: ReceivedSnapshots,
-    /// Allows only one backup or inspection at a time.
+    /// Allows only one backup at a time.
     pub(crate) backup_permit: Arc<Semaphore>,
     /// Canceled when the store closes. No new work starts afterwards.
     pub(crate) closed: CancellationToken,

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::embedded::replica::ReplicaState;
 use crate::embedded::transport::admission::{self, Rejection};
-use crate::embedded::transport::{backups, hello, inspection, journal, snapshots, streams, transactions};
+use crate::embedded::transport::{backups, hello, journal, snapshots, streams, transactions};
 use crate::protocol::{CHANGE_DEADLINE, LeaderResponse, MembershipRequest, MembershipResponse, ReplicaStatus};
 
 /// Maximum size of a membership request, which holds only a name, a URL and a Raft ID.
@@ -27,7 +27,6 @@ pub(crate) fn router(shared: Arc<ReplicaState>) -> Router {
         .route("/raft/backup", post(backups::send))
         .route("/raft/journal/held", post(journal::handle_list))
         .route("/raft/journal/file", post(journal::send))
-        .route("/raft/inspect", post(inspection::handle))
         .with_state(shared)
 }
 

@@ -7,7 +7,6 @@ pub(crate) mod admission;
 pub(crate) mod backups;
 pub(crate) mod frames;
 pub(crate) mod hello;
-pub(crate) mod inspection;
 pub(crate) mod journal;
 pub(crate) mod leader;
 pub(crate) mod links;

@@ -1,6 +1,4 @@
 //! The `Approve` action lets a step continue after its pause.
-//!
-//! The functions here change the [`Draft`], the decision under construction.
 
 use crds::{ActionKind, ActionOutcome};
 
@@ -8,11 +6,11 @@ use super::{
     ActionProgress, ActionResult, MAX_ACTIONS_PER_DECISION, Rejection, check_not_deleted, check_revision,
     format_author, is_handled, record_outcome, remaining_capacity, target_run,
 };
+use crate::ActionInfo;
 use crate::common::format;
+use crate::decide::authors::record_action;
 use crate::decide::draft::Draft;
-use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
-use crate::{ActionInfo, RunPhase, WaitingOn};
 
 /// Checks that an approval can still apply. A valid approval stays pending while the step waits for anything else, so
 /// it is neither lost nor applied early.
@@ -39,19 +37,10 @@ pub(in crate::decide) fn approve_step(draft: &mut Draft<'_>) -> bool {
             "Approved",
             &format!("{step} of run {run} approved {}", format_author(action)),
         );
+        record_action(&mut draft.state, &action.spec, draft.inputs.now);
         record_outcome(draft, action, ActionOutcome::Applied, &format!("{step} is approved, and the run continues"));
     }
     !approvals.is_empty()
-}
-
-/// Moves the step to `AwaitingApproval` and emits an Event.
-pub(in crate::decide) fn request_approval(draft: &mut Draft<'_>) {
-    let assigned_count = draft.tally(CampaignKind::Latest).map_or(0, |tally| tally.assigned);
-    let rollout_name = draft.state.header.name.clone();
-    let Some(run) = draft.active_run_mut() else { return };
-    run.phase = RunPhase::AwaitingApproval;
-    let waiting_reason = WaitingOn::approval(run, assigned_count);
-    draft.emit_event(EventKind::Normal, "ApprovalRequired", &waiting_reason.message(&rollout_name));
 }
 
 fn check_applicable(draft: &Draft<'_>, action: &ActionInfo) -> Result<(), Rejection> {
@@ -72,7 +61,7 @@ fn check_applicable(draft: &Draft<'_>, action: &ActionInfo) -> Result<(), Reject
     if run.needs_approval() {
         return Ok(());
     }
-    if run.is_past_steps() && !run.strategy.has_implicit_step() {
+    if run.is_past_steps() && !run.stage_spec().has_implicit_step() {
         return Err(Rejection(format!(
             "Only the soak of run {number} remains{}, so there is nothing to approve",
             format::in_stage(run.stage_name())

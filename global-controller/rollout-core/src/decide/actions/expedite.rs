@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::{ActionProgress, ActionResult, Rejection, check_not_deleted, check_revision, check_rollout, format_reason};
+use crate::analysis::GateEvaluation;
 use crate::common::format;
 use crate::decide::draft::Draft;
-use crate::decide::gate;
 use crate::model::decision::EventKind;
 use crate::{ActionInfo, RunPhase, select_members};
 
@@ -20,31 +20,12 @@ pub(super) fn handle_expedite(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
         "Expedited",
         &format!("Revision {} expedited by {user}. {effect}", revision.short()),
     );
-    if let Some(run) = draft.active_run_mut().filter(|run| run.revision == *revision) {
+    if let Some(run) = draft.state.runs.last_mut().filter(|run| run.is_progressing() && run.revision == *revision) {
         run.expedited_by = Some(user);
-        sync_expedite(draft);
     } else {
         draft.state.header.expedited = Some((revision.clone(), user));
-        // The current run must not advance any further.
-        draft.has_more = true;
     }
     Ok(ActionProgress::Applied(format!("Revision {} is expedited. {effect}", revision.short())))
-}
-
-/// Determines the stages that an expedited run may not shorten, and ends the current pause if it may (rule 76).
-pub(in crate::decide) fn sync_expedite(draft: &mut Draft<'_>) {
-    let Draft { state, inputs, dirty_members, .. } = &*draft;
-    // Neither the plan nor a policy changes in an incremental decision.
-    let Some(run) = draft.active_run().filter(|run| run.expedited_by.is_some() && dirty_members.is_none()) else {
-        return;
-    };
-    let protected = state.planned_members().iter().filter(|name| !inputs.is_expedited(run, name));
-    let stages = protected.map(|name| state.stage_of(name, inputs).to_owned()).collect();
-    let Some(run) = draft.active_run_mut() else { return };
-    run.gating.unexpedited_stages = stages;
-    if run.skips_pauses_in(run.stage_index) && matches!(run.phase, RunPhase::Pausing(_) | RunPhase::Soaking(_)) {
-        run.phase = RunPhase::Updating;
-    }
 }
 
 fn describe_effect(draft: &Draft<'_>) -> String {
@@ -54,7 +35,7 @@ fn describe_effect(draft: &Draft<'_>) -> String {
     {
         let run = crate::Run {
             previous_namespaces: draft.state.previous_namespaces(inputs),
-            ..crate::Run::new(0, payload.clone(), 0)
+            ..crate::Run::new(0, payload.clone(), std::sync::Arc::default(), 0)
         };
         for name in select_members(rollout, &inputs.members).members {
             for policy in inputs.policies_for(&run, &name).filter(|policy| !policy.allow_expedite) {
@@ -76,22 +57,22 @@ fn describe_effect(draft: &Draft<'_>) -> String {
 
 fn check_can_expedite(draft: &Draft<'_>, action: &ActionInfo) -> Result<(), Rejection> {
     let (state, revision) = (&draft.state, &action.spec.revision);
-    let rollout = draft.inputs.desired.rollout();
-    let Some((payload, newest)) = rollout.and_then(|rollout| rollout.payload.as_ref().zip(rollout.newest_revision()))
-    else {
+    let Some(desired) = draft.inputs.desired.rollout().and_then(|rollout| rollout.revision()) else {
         return Err(Rejection("The spec is invalid or has no payload. Fix it before expediting.".to_owned()));
     };
-    if payload.revision != *revision {
-        check_revision(action, newest, "the spec")?;
+    if state.run_ahead_of_queue(draft.inputs).is_none_or(|run| run.revision != *revision) {
+        check_revision(action, desired, "the spec")?;
     }
     let run = state.run().filter(|run| run.revision == *revision);
-    let problem = if state.header.hold.is_some() {
+    let problem = if state.header.rebuilt_at.is_some() {
         "the rollout is on hold after a store loss. Resume it first."
     } else if state.header.quarantine.contains(revision) {
         "it is quarantined. Retry it first."
     } else if run.is_some_and(|run| run.phase == RunPhase::Succeeded) {
         "it has already succeeded."
-    } else if run.is_some() && gate::has_failed(draft) {
+    } else if run
+        .is_some_and(|run| run.is_progressing() && GateEvaluation::find_failure(run, state, draft.inputs).is_some())
+    {
         "its gate has failed. Abort or retry the run."
     } else {
         return Ok(());

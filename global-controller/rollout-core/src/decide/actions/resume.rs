@@ -1,14 +1,11 @@
-//! The `Resume` action continues a run that is on hold, either after a store loss or because a member reported that it
-//! would be unable to roll back.
-//!
-//! The handler changes the [`Draft`], the decision under construction.
+//! The `Resume` action continues a run that is on hold, after a store loss, after an earlier revision was rejected, or
+//! because a member reported that it would be unable to roll back.
 
 use super::{
     ActionProgress, ActionResult, Rejection, check_not_deleted, check_revision, check_rollout, format_author,
     hold_to_release, target_run,
 };
 use crate::decide::draft::Draft;
-use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
 use crate::{ActionInfo, RollbackCheck};
 
@@ -22,10 +19,18 @@ pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> Actio
         let run = target_run(draft, action)?;
         check_revision(action, &run.revision, "the run")?;
     }
-    if hold_to_release(draft, action)?.is_none() {
-        if let Some(run) = draft
-            .run_mut(CampaignKind::Latest)
-            .filter(|run| matches!(run.rollback_check, RollbackCheck::Rejected { .. }))
+    if !hold_to_release(draft, action)? {
+        if let Some(hold) = draft.state.header.revision_hold.take() {
+            let effect = format!("The revisions that were submitted after {} continue.", hold.rejected.short());
+            draft.emit_event(
+                EventKind::Normal,
+                "Resumed",
+                &format!("Rollout resumed {}. {effect}", format_author(action)),
+            );
+            return Ok(ActionProgress::Applied(effect));
+        }
+        if let Some(run) =
+            draft.state.runs.last_mut().filter(|run| matches!(run.rollback_check, RollbackCheck::Rejected { .. }))
         {
             run.rollback_check = RollbackCheck::Waived;
             let effect = "The run continues. A rollback will leave behind any changes that cannot be reverted.";
@@ -40,7 +45,7 @@ pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> Actio
             "Run {number} is not waiting for an operator's decision, so there is nothing to resume. To end a manual pause, set spec.paused to false."
         )));
     }
-    draft.state.header.hold = None;
+    draft.state.header.rebuilt_at = None;
     let effect = "The run continues by restarting its current step or finishing its rollback.";
     draft.emit_event(
         EventKind::Normal,

@@ -1,0 +1,166 @@
+//! An analysis run is one gate that is being measured on some members.
+//!
+//! A pause, the time between pauses, the rollback window and the analysis of a policy differ only in which members they measure,
+//! whether a timer lets them pass, and what a failure rejects. A stage has the same series in and outside of its pauses, so their
+//! evidence carries over (rule 23).
+
+use std::borrow::Cow;
+
+use super::series::Series;
+use crate::{Gate, GateId, Inputs, Metric, Millis, RequiredAnalysis, RolloutState, Run, RunPhase};
+
+/// The time after which a pause, or its hold, is likely to contain a blip that the revision did not cause.
+const LONG_PAUSE_MILLIS: Millis = 3_600_000;
+
+/// A gate that is being measured.
+#[derive(Clone, Debug)]
+pub(crate) struct AnalysisRun<'a> {
+    pub run: &'a Run,
+    pub gate: Cow<'a, Gate>,
+    /// The index of the stage whose members are measured.
+    pub stage: usize,
+    pub id: GateId,
+    /// The time from which the gate can pass. `None` while the rollout is paused, and outside of pauses.
+    pub ends_at: Option<Millis>,
+    /// Whether the stage is in no pause or soak. The gate can then fail the run, but never advances it.
+    pub is_outside_pause: bool,
+    /// Set for the gate of a policy, which measures one member instead of a stage.
+    pub policy: Option<PolicyScope<'a>>,
+}
+
+/// What the gate of a policy measures.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PolicyScope<'a> {
+    pub member: &'a str,
+    pub assigned_at: Millis,
+    pub analysis: &'a RequiredAnalysis,
+}
+
+/// What the measurements of a stage can reject.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Subject {
+    /// The run in progress.
+    Run,
+    /// The accepted revision, in its rollback window (rule 58).
+    Window,
+}
+
+impl Run {
+    /// Identifies the run's analysis since it last restarted.
+    pub(super) fn analysis_id(&self) -> GateId {
+        GateId { run: self.number, step: 0, started_at: self.gating.measured_since }
+    }
+
+    /// Returns what the measurements of the stage with this index can reject, if anything.
+    pub(super) fn subject_of(&self, index: usize) -> Option<Subject> {
+        let stage = self.stage_at(index);
+        if stage.reached == 0 {
+            return None;
+        }
+        if self.is_accepted() && stage.has_succeeded() {
+            return self.window_ends_at().map(|_| Subject::Window);
+        }
+        self.is_progressing().then_some(Subject::Run)
+    }
+}
+
+impl<'a> AnalysisRun<'a> {
+    /// Returns the analysis of the current pause or soak, or `None` between pauses and for runs without a gate.
+    pub fn of_pause(run: &'a Run) -> Option<Self> {
+        let ends_at = match run.phase {
+            RunPhase::Pausing(_) | RunPhase::Soaking(_) => run.phase.ends_at(),
+            // Measuring continues, because an approval applies only while the gate passes. A step without a pause has
+            // no gate.
+            RunPhase::AwaitingApproval if run.pause_seconds() > 0 => Some(run.gating.ended_at),
+            _ => return None,
+        };
+        let gate = Cow::Borrowed(run.gating.gate.as_ref()?);
+        let id = GateId { run: run.number, step: run.step, started_at: run.gating.started_at };
+        Some(Self { run, gate, stage: run.stage_index, id, ends_at, is_outside_pause: false, policy: None })
+    }
+
+    /// Returns the analysis of each stage that is measured. A run without any pause or soak checks only health.
+    pub fn of_stages(run: &'a Run) -> Vec<Self> {
+        let has_pause = run.pipeline.longest_pause() > 0;
+        let stages = (0..run.stages.len()).filter(|index| match run.subject_of(*index) {
+            Some(Subject::Run) => has_pause,
+            Some(Subject::Window) => true,
+            None => false,
+        });
+        stages.filter_map(|stage| Self::of_stage(run, stage)).collect()
+    }
+
+    fn of_stage(run: &'a Run, stage: usize) -> Option<Self> {
+        if let Some(pause) = Self::of_pause(run).filter(|pause| pause.stage == stage) {
+            return Some(pause);
+        }
+        let gate = run.gate_of(stage)?;
+        Some(Self { run, gate, stage, id: run.analysis_id(), ends_at: None, is_outside_pause: true, policy: None })
+    }
+
+    pub(super) fn subject(&self) -> Subject {
+        self.run.subject_of(self.stage).unwrap_or(Subject::Run)
+    }
+
+    /// Identifies the analysis that this gate is a part of.
+    pub fn analysis_id(&self) -> GateId {
+        if self.policy.is_some() { self.id } else { self.run.analysis_id() }
+    }
+
+    /// Returns whether this gate measures `metric`. A Job needs a pause, and a comparison a control group.
+    pub(super) fn measures(&self, metric: &Metric) -> bool {
+        if self.policy.is_some() {
+            return self.ends_at.is_some() || !metric.rule.runs_once();
+        }
+        if metric.rule.is_comparison() {
+            return self.subject() == Subject::Run && !self.run.stage_at(self.stage).is_expedited;
+        }
+        !(self.is_outside_pause && metric.rule.runs_once())
+    }
+
+    /// Returns whether `metric` is measured on a member. A successor may have Jobs that no approval has covered yet, so a Job runs
+    /// only on the members that the steps have reached (rule 67).
+    pub(super) fn covers(&self, metric: &Metric, member: &str) -> bool {
+        self.policy.is_some() || !metric.rule.runs_once() || self.run.admitted.contains(member)
+    }
+
+    /// Returns the member of a Job that must not start yet. A successor may have Jobs that were not part of the member's update, so
+    /// they wait for its policies like an update (rule 67).
+    pub(super) fn find_blocked_job<'s>(&self, series: &'s Series<'_>, inputs: &Inputs) -> Option<&'s String> {
+        let is_successor = self.policy.is_none() && self.run.number != self.run.id;
+        if !is_successor || !series.metric.rule.runs_once() || series.sample.is_some() {
+            return None;
+        }
+        series.key.member.as_ref().filter(|member| inputs.policy_block(self.run, member, None).is_some())
+    }
+
+    /// Returns whether the run is in a wait that can take days: for something other than this gate, or in a long pause.
+    pub fn is_waiting(&self, now: Millis) -> bool {
+        let is_long = now > self.id.started_at + LONG_PAUSE_MILLIS;
+        is_long || self.ends_at.is_none() || (self.policy.is_none() && self.run.phase == RunPhase::AwaitingApproval)
+    }
+
+    /// Returns whether the gate's timer has expired.
+    pub fn is_expired(&self, now: Millis) -> bool {
+        self.ends_at.is_some_and(|ends_at| ends_at <= now)
+    }
+
+    /// Returns the end of the gate's grace period (`maxPause`). Until then, insufficient evidence is not reported as a
+    /// hold.
+    pub fn grace_ends_at(&self) -> Millis {
+        self.id.started_at + i64::from(self.gate.max_pause_seconds) * 1000
+    }
+}
+
+/// Returns the members on which a policy keeps a Job of the current pause from starting.
+pub(crate) fn find_blocked_jobs(run: &Run, state: &RolloutState, inputs: &Inputs) -> Vec<String> {
+    let Some(pause) = AnalysisRun::of_pause(run).filter(|pause| pause.run.number != pause.run.id) else {
+        return Vec::new();
+    };
+    let all_series = pause.series(state, inputs);
+    let mut members: Vec<String> =
+        all_series.iter().filter_map(|series| pause.find_blocked_job(series, inputs)).cloned().collect();
+    members.sort();
+    members.dedup();
+    members
+}

@@ -1,0 +1,121 @@
+//! Judges the members and the gate of each live run. A failed member rolls back, and too many of them or a failed gate reject the
+//! run (rules 28 and 29).
+
+use crds::{ReportOutcome, RollbackMode};
+
+use super::draft::Draft;
+use super::{build_assignment, reject};
+use crate::analysis::GateEvaluation;
+use crate::common::format;
+use crate::progress::category::{Category, describe_unhealthy};
+use crate::progress::view::RunView;
+use crate::{Cause, EventKind, MemberProblem, RunId};
+
+/// The maximum length of the stored cause of the first member failure.
+const MAX_CAUSE_CHARS: usize = 360;
+
+pub(super) fn judge_runs(draft: &mut Draft<'_>) {
+    for id in draft.live_run_ids() {
+        for (problem, failure_text) in draft.run_view(id).map(failed_members).unwrap_or_default() {
+            fail_member(draft, id, &problem, &failure_text);
+        }
+        let has_more = draft.has_more;
+        let Some(view) = draft.run_view(id).filter(|view| view.run.is_progressing()) else { continue };
+        let Some((cause, message)) = find_failure(view, has_more) else { continue };
+        let headline = format!("Run {} failed{}: {message}", view.run.number, format::in_stage(view.run.stage_name()));
+        let effect = reject::reject(draft, id, cause, &message);
+        draft.emit_event(EventKind::Warning, "RollbackStarted", &format!("{headline}. {effect}"));
+    }
+}
+
+/// Returns the members that roll back now, each with the text that follows its name.
+fn failed_members(view: RunView<'_>) -> Vec<(MemberProblem, String)> {
+    let RunView { run, rollout } = view;
+    let mut failed = Vec::new();
+    for category in [Category::Overdue, Category::UnhealthyTooLong] {
+        let records = view.members(category).filter_map(|name| rollout.state.members.get_key_value(name));
+        for (name, record) in records.filter(|(_, record)| run.rolls_back(record)).take(rollout.inputs.batch_size + 1) {
+            let problem = view.problem_of(name);
+            let timed_out =
+                format!("did not become healthy within {}", format::duration(run.rules.progress_deadline_seconds));
+            let text = match problem.outcome {
+                _ if category == Category::UnhealthyTooLong => {
+                    format!("was {}", describe_unhealthy(Some(record), &run.rules))
+                }
+                Some(ReportOutcome::Contended) => {
+                    "did not become healthy because another field manager keeps changing the workload".to_owned()
+                }
+                Some(ReportOutcome::Reverted) => format!("{timed_out} and was reverted by its agent"),
+                Some(ReportOutcome::HookFailed) => "has a failed hook".to_owned(),
+                _ if record.stability.is_crash_looping => "was crashing repeatedly".to_owned(),
+                _ => timed_out,
+            };
+            failed.push((problem, text));
+        }
+    }
+    failed
+}
+
+/// Rolls back one member and counts its failure. `failure_text` follows the name of the member.
+pub(super) fn fail_member(draft: &mut Draft<'_>, id: RunId, problem: &MemberProblem, failure_text: &str) {
+    let name = &problem.name;
+    if !draft.reserve_member(name) {
+        return;
+    }
+    let message =
+        format!("Cluster {name} {failure_text} ({}). Rolling it back to its previous state.", problem.format_report());
+    draft.emit_event(EventKind::Warning, "FailedMember", &message);
+    build_assignment::roll_back(draft, id, name);
+    draft.update_record(id, name, |record| record.failed_in = id);
+    let Some(index) =
+        draft.state.find_run(id).map(|run| draft.inputs.stage_of(run, name, draft.state.members.get(name)))
+    else {
+        return;
+    };
+    let Some(run) = draft.state.find_run_mut(id) else { return };
+    let worst_before = run.worst_stage().name.clone();
+    if let Some(stage) = run.stages.get_mut(index) {
+        stage.failures += 1;
+    }
+    if run.first_failure.is_empty() || run.worst_stage().name != worst_before {
+        run.first_failure = format_failure(problem, failure_text);
+    }
+}
+
+/// Formats a member failure: "cluster m1 did not become healthy within 45s (exceeded quota)".
+fn format_failure(problem: &MemberProblem, failure_text: &str) -> String {
+    match problem.cause() {
+        "" => format!("cluster {} {failure_text}", problem.name),
+        cause => format!(
+            "cluster {} {failure_text} ({})",
+            problem.name,
+            crds::shorten_message(&crds::strip_log_hints(cause), MAX_CAUSE_CHARS)
+        ),
+    }
+}
+
+/// Returns why a run in progress must be rejected, if it must.
+fn find_failure(view: RunView<'_>, has_more: bool) -> Option<(Cause, String)> {
+    let RunView { run, rollout } = view;
+    // A retry first resets the failures.
+    if run.rules.mode == RollbackMode::Manual || (run.is_accepted() && run.retry_requested_at.is_some()) {
+        return None;
+    }
+    // Failures in the catch-up of an accepted revision only hold that catch-up.
+    if run.stages.iter().any(|stage| stage.exceeds_budget() && !(run.is_accepted() && stage.has_succeeded())) {
+        return Some((Cause::Members, run.describe_member_failures()));
+    }
+    let counts = view.stage(run.stage_index);
+    if counts.failed > 0 && counts.failed == counts.total && run.step_number() > 0 {
+        let location = format::in_stage(run.stage_name());
+        return Some((
+            Cause::Members,
+            format!("{} failed and no other cluster{location} was updated", format::clusters(counts.failed)),
+        ));
+    }
+    if has_more {
+        return None;
+    }
+    let gate = GateEvaluation::find_failure(run, rollout.state, rollout.inputs)?;
+    Some((Cause::Analysis(gate.evidence), gate.text))
+}

@@ -1,0 +1,189 @@
+//! Syncs the plan and the live runs with the spec and the fleet (rules 7, 21, 24 and 55).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crds::{IfMissing, ReportOutcome};
+
+use super::draft::Draft;
+use super::{advance, claims, inherit};
+use crate::common::format;
+use crate::planning::selection::select_members_for;
+use crate::planning::strategy::{coverage_after, protect_stages};
+use crate::progress::reports::{current_report, member_problem};
+use crate::{EventKind, Inputs, MemberPhase, MemberProblem, Rollout, RolloutState, Run, RunPhase, UpdateStatus};
+
+/// Syncs the plan, which was `before` at the start of the decision. Returns whether it stays current until the spec, a policy,
+/// a claim or a member's labels change.
+pub(super) fn sync_plan(draft: &mut Draft<'_>, rollout: &Rollout, before: &Arc<Vec<String>>) -> bool {
+    let inputs = draft.inputs;
+    let Some(latest) = draft.state.run() else { return false };
+    let selected = select_members_for(&latest.pipeline, rollout, &inputs.members).members;
+    let contested = claims::acquire_claims(draft, rollout, &selected);
+    let skips_members = rollout.payload.as_ref().is_some_and(|one| one.content.if_missing() == IfMissing::Skip);
+    let skipped = sync_skips(draft, skips_members);
+    let state = &draft.state;
+    let mut plan = selected.clone();
+    plan.retain(|name| !contested.contains(name) && state.phase_of(name) != MemberPhase::Skipped);
+    let retained = unverified_leavers(before, &plan, state, inputs);
+    let is_stable = retained.is_empty() && !skips_members && state.header.contested_with.is_empty();
+    plan.extend(retained);
+    draft.state.plan = if plan == **before { Arc::clone(before) } else { Arc::new(plan) };
+    draft.discard_tally();
+
+    restore_payload(draft, rollout);
+    let admitted = draft.state.active_run().map_or(0, |run| run.admitted.len());
+    let mut ids = draft.live_run_ids();
+    ids.extend(draft.state.run().map(|run| run.id).filter(|id| !ids.contains(id)));
+    for id in ids {
+        draft.update_run(id, |run, state| {
+            run.follow_settings(rollout);
+            run.count_members(&state.plan, state, inputs);
+            if run.evaluates_members() {
+                sync_policies(run, state, inputs);
+                run.coverage = coverage_after(run, before, &selected, rollout, state, inputs);
+            }
+        });
+    }
+    refill_step(draft, admitted, &skipped);
+    inherit::inherit_previous_states(draft);
+    let has_dropped_objects = claims::holds_claim_on_dropped_object(draft, rollout);
+    is_stable && !has_dropped_objects
+}
+
+/// Returns the members that stay in the plan although they have left, until the analysis of a policy has ended (rule 76).
+fn unverified_leavers(before: &[String], plan: &[String], state: &RolloutState, inputs: &Inputs) -> Vec<String> {
+    if !state.header.verifying {
+        return Vec::new();
+    }
+    let planned: BTreeSet<&String> = plan.iter().collect();
+    let leavers = before.iter().filter(|name| !planned.contains(name) && inputs.has_agent(name));
+    leavers.filter(|name| must_stay_in_plan(name, state, inputs)).cloned().collect()
+}
+
+pub(super) fn must_stay_in_plan(name: &str, state: &RolloutState, inputs: &Inputs) -> bool {
+    state.members.get(name).is_some_and(|record| {
+        record.is_unverified()
+            && state.live_runs().any(|run| run.phase_of(record).is_assigned())
+            && !inputs.is_undeliverable(state, name, record)
+    })
+}
+
+/// Applies what the policies demand of a run's stages.
+fn sync_policies(run: &mut Run, state: &RolloutState, inputs: &Inputs) {
+    // A fallback prunes the objects of the runs that it undoes.
+    if let Some(latest) = state.run().filter(|latest| latest.id != run.id && run.is_finished()) {
+        let rejected = state.runs.iter().filter(|other| other.is_rolled_back() && other.has_assigned());
+        run.previous_namespaces = rejected.flat_map(Run::affected_namespaces).map(str::to_owned).collect();
+        run.previous_namespaces.extend(latest.previous_namespaces.iter().cloned());
+    }
+    // A pipeline cannot gain an approval, so a successor must take over.
+    if !protect_stages(run, &state.plan, state, inputs).is_empty() {
+        run.coverage = None;
+    }
+    if run.expedited_by.is_some() && run.is_progressing() {
+        let protected = state.plan.iter().filter(|name| !inputs.is_expedited(run, name));
+        let stages: BTreeSet<usize> =
+            protected.map(|name| inputs.stage_of(run, name, state.members.get(name))).collect();
+        for (index, stage) in run.stages.iter_mut().enumerate() {
+            stage.is_expedited = !stages.contains(&index);
+        }
+        if run.stage().is_expedited && run.phase.clock().is_some() {
+            run.phase = RunPhase::Updating;
+        }
+    }
+}
+
+/// Fills in the payload of a run that was recovered after a store loss.
+fn restore_payload(draft: &mut Draft<'_>, rollout: &Rollout) {
+    if let Some(payload) = &rollout.payload {
+        crate::recovery::restore_payload(&mut draft.state, payload);
+    }
+}
+
+/// Skips the members that were observed to lack the workload, and returns them. Plans again those that now have it.
+fn sync_skips(draft: &mut Draft<'_>, skips_members: bool) -> Vec<MemberProblem> {
+    let inputs = draft.inputs;
+    let mut changes = Vec::new();
+    for (name, record) in draft.state.members.iter() {
+        let run = draft.state.live_runs().find(|run| run.id == record.run);
+        if record.phase == MemberPhase::Skipped {
+            let has_workload = inputs.report(name).is_some_and(|(_, report)| report.outcome == ReportOutcome::Observed);
+            if has_workload || !skips_members {
+                changes.push((name.clone(), if run.is_some() { MemberPhase::Observing } else { MemberPhase::Planned }));
+            }
+        } else if let Some(run) = run
+            && skips_members
+            && record.phase == MemberPhase::Observing
+            // A member that was already updated may need a rollback, so the run waits for it instead.
+            && (record.updated == UpdateStatus::No || record.inherited.is_some())
+            && current_report(run, name, record.phase, inputs).is_some_and(|(_, one)| one.outcome == ReportOutcome::WorkloadMissing)
+        {
+            changes.push((name.clone(), MemberPhase::Skipped));
+        }
+    }
+    let mut skipped = Vec::new();
+    for (name, phase) in changes {
+        if !draft.reserve_member(&name) {
+            break;
+        }
+        let Some(record) = draft.record_mut(&name) else { continue };
+        record.phase = phase;
+        if phase == MemberPhase::Skipped {
+            record.revision = None;
+            record.forget_previous();
+            skipped.push(member_problem(&name, inputs.report(&name).map(|(_, report)| report)));
+        }
+    }
+    skipped
+}
+
+/// Replaces the members that the current step has lost. It had `admitted` members before.
+fn refill_step(draft: &mut Draft<'_>, admitted: usize, skipped: &[MemberProblem]) {
+    let inputs = draft.inputs;
+    if let Some(id) = draft.state.active_run().filter(|run| run.step_number() > 0).map(|run| run.id) {
+        draft.update_run(id, |run, state| {
+            if !skipped.is_empty() && run.phase == RunPhase::Updating {
+                run.admit(run.step_size().min(admitted), &state.plan, state, inputs);
+            }
+        });
+        replace_lost_evidence(draft, id);
+    }
+    if !skipped.is_empty() {
+        let reports: Vec<String> = skipped.iter().map(MemberProblem::format_with_report).collect();
+        let message = format!(
+            "Skipped {} because the workload is missing (ifMissing is Skip): {}. The plan now has {}.",
+            format::clusters(skipped.len()),
+            format::list_bounded(&reports, format::MAX_PROBLEMS),
+            format::clusters(draft.state.plan.len())
+        );
+        draft.emit_event(EventKind::Normal, "MemberSkipped", &message);
+    }
+}
+
+/// Repeats the step with the next members if all its members have left or failed, because their evidence says nothing about the
+/// others. A recovered run has forgotten its members, and admits them again.
+fn replace_lost_evidence(draft: &mut Draft<'_>, id: crate::RunId) {
+    let inputs = draft.inputs;
+    let state = &draft.state;
+    let Some(run) = state.find_run(id) else { return };
+    let has_failed = run.admitted.iter().all(|name| state.members.get(name).is_some_and(|one| one.failed_in == id));
+    // The failures of a recovered run are judged once its hold ends.
+    let is_unjudged = state.header.rebuilt_at.is_some() && !run.admitted.is_empty();
+    if !has_failed || is_unjudged || run.retry_requested_at.is_some() || draft.has_more {
+        return;
+    }
+    let in_stage =
+        state.plan.iter().filter(|name| inputs.stage_of(run, name, state.members.get(*name)) == run.stage_index);
+    let has_evidence =
+        in_stage.into_iter().any(|name| state.phase_in(run, name).is_assigned() || !inputs.has_uploaded(name));
+    let min_members = run.admitted.len() + 1;
+    draft.update_run(id, |run, _| {
+        run.phase = RunPhase::Updating;
+        // The last step would update all members at once, so the stage repeats its steps instead.
+        if run.is_past_steps() && !has_evidence {
+            run.step = usize::from(run.stage_spec().has_approval_before());
+        }
+    });
+    advance::start_step(draft, id, min_members);
+}

@@ -1,0 +1,117 @@
+//! Rejects a run. A failure, an abort, a rollback and a revert all end here (rules 29, 52 and 57).
+//!
+//! This only records the verdict. [`crate::target`] derives from it what each member should run.
+
+use crds::Revision;
+
+use super::draft::Draft;
+use crate::common::format;
+use crate::{Cause, EventKind, Failure, RevisionHold, RunId, RunPhase, StageProgress};
+
+/// Rejects a run, and returns a description of the effect. `message` is a lowercase fragment that describes the cause.
+///
+/// If the run's revision is accepted, only the updates of its current stage are undone (rule 55).
+pub(super) fn reject(draft: &mut Draft<'_>, id: RunId, cause: Cause, message: &str) -> String {
+    let message = format::truncate_middle(message, format::MAX_MESSAGE_CHARS / 2);
+    let Some(run) = draft.state.find_run_mut(id) else { return String::new() };
+    let is_quarantined = cause != Cause::Revert && !run.is_accepted();
+    run.failure = Some(Failure { cause, message, at: draft.inputs.now, after_success: false });
+    run.phase = RunPhase::RollingBack;
+    run.finished_at = None;
+    run.retry_requested_at = None;
+    let number = run.number;
+    let revision = run.revision.clone();
+    let has_passed_stage = run.stages.iter().any(StageProgress::has_succeeded);
+    draft.needs_replan = true;
+    draft.discard_tally();
+    if !is_quarantined {
+        return format!("The clusters that run {number} updated are being rolled back.");
+    }
+    quarantine(draft, &revision);
+    if has_passed_stage {
+        hold_later_revisions(draft, id, &revision);
+    }
+    format!("All updated clusters are being rolled back. Revision {} is quarantined.", revision.short())
+}
+
+/// Ends the acceptance of a run's revision, rejects it and emits the Event. Returns a description of the effect.
+pub(super) fn reject_accepted(draft: &mut Draft<'_>, id: RunId, cause: Cause, message: &str) -> String {
+    let was_newest = draft.state.accepted_run().is_some_and(|run| run.id == id);
+    let Some(run) = draft.state.find_run_mut(id) else { return String::new() };
+    run.acceptance = None;
+    let number = run.number;
+    let mut effect = reject(draft, id, cause, message);
+    if let Some(failure) = draft.state.find_run_mut(id).and_then(|run| run.failure.as_mut()) {
+        failure.after_success = true;
+    }
+    if was_newest && let Some(revision) = reinstate_previous(draft) {
+        effect = format!("{}, and revision {} is accepted again.", effect.trim_end_matches('.'), revision.short());
+    }
+    draft.emit_event(
+        EventKind::Warning,
+        "RollbackStarted",
+        &format!("Rolling back successful run {number}: {message}. {effect}"),
+    );
+    effect
+}
+
+/// Keeps a revision from being rolled out, and from being returned to.
+pub(super) fn quarantine(draft: &mut Draft<'_>, revision: &Revision) {
+    draft.state.header.add_to_quarantine(revision);
+    for run in draft.state.runs.iter_mut().filter(|run| run.revision == *revision) {
+        run.acceptance = None;
+        if run.is_progressing() {
+            run.supersede(draft.inputs.now);
+        }
+    }
+    draft.discard_tally();
+}
+
+/// Makes the run that is accepted again ready for members to fall back to, and returns its revision.
+fn reinstate_previous(draft: &mut Draft<'_>) -> Option<Revision> {
+    let state = &mut draft.state;
+    let run = state.runs.iter_mut().rfind(|run| run.is_accepted())?;
+    run.acceptance.as_mut()?.is_reinstated = true;
+    run.gating.policy_failure = None;
+    run.stages.iter_mut().for_each(|stage| stage.failures = 0);
+    let revision = run.revision.clone();
+    state.header.unaccepted.retain(|other| *other != revision);
+    state.header.revision_hold.iter_mut().for_each(|hold| hold.revisions.retain(|other| *other != revision));
+    // A second run of the revision has nothing left to prove.
+    for run in state.runs.iter_mut().filter(|run| run.is_progressing() && run.revision == revision) {
+        run.supersede(draft.inputs.now);
+    }
+    Some(revision)
+}
+
+/// Holds the revisions that were submitted after a rejected one, because they probably have the same defect.
+fn hold_later_revisions(draft: &mut Draft<'_>, id: RunId, rejected: &Revision) {
+    let state = &draft.state;
+    let submitted = match draft.inputs.desired.rollout() {
+        Some(rollout) => rollout.revision(),
+        None => state.header.origin.as_ref().map(|origin| &origin.revision),
+    };
+    let in_progress = state.runs.iter().filter(|run| run.is_progressing() && run.id > id).map(|run| &run.revision);
+    let revisions: Vec<Revision> = in_progress
+        .chain(submitted)
+        .filter(|later| !state.header.quarantine.contains(later) && state.accepted_revision() != Some(later))
+        .cloned()
+        .collect();
+    if !revisions.is_empty() {
+        draft.state.header.revision_hold = Some(RevisionHold { rejected: rejected.clone(), revisions });
+    }
+}
+
+/// Ends the hold of a revision that is quarantined, or is neither in the spec nor in progress.
+pub(super) fn release_replaced_revisions(draft: &mut Draft<'_>) {
+    let Some(rollout) = draft.inputs.desired.rollout() else { return };
+    if !draft.inputs.hub_fresh || draft.inputs.hub.restored.is_some() {
+        return;
+    }
+    let in_progress = draft.state.active_run().map(|run| run.revision.clone());
+    let header = &mut draft.state.header;
+    let Some(hold) = &mut header.revision_hold else { return };
+    let current = [in_progress.as_ref(), rollout.revision()];
+    hold.revisions.retain(|held| current.contains(&Some(held)) && !header.quarantine.contains(held));
+    header.revision_hold.take_if(|hold| hold.revisions.is_empty());
+}

@@ -1,0 +1,70 @@
+//! Opens, checks and closes the rollback window of the accepted run (rule 58).
+
+use super::draft::Draft;
+use super::reject;
+use crate::analysis::window::{manual_rollback_reason, window_failure, window_result};
+use crate::common::format;
+use crate::{Cause, EventKind, Inputs, Run};
+
+/// The time for the last measurement of a policy's analysis to arrive. It covers two query timeouts.
+const VERDICT_SECONDS: u32 = 60;
+
+/// Returns the shortest rollback window of a run in seconds. An expedited run can succeed before its first measurement.
+pub(super) fn min_seconds(run: &Run, inputs: &Inputs) -> u32 {
+    if run.expedited_by.is_none() {
+        return 0;
+    }
+    let required = inputs.hub.policies.analyses_for(run).map(|analysis| analysis.expected_seconds() + VERDICT_SECONDS);
+    required.fold(run.pipeline.longest_pause() + run.pipeline.longest_warm_up(), u32::max)
+}
+
+/// Opens the rollback window, or adapts its length to the spec of the same revision.
+pub(super) fn sync_window(draft: &mut Draft<'_>) {
+    let now = draft.inputs.now;
+    let Some(rollout) = draft.inputs.desired.rollout().filter(|_| draft.inputs.hub.restored.is_none()) else { return };
+    let Some(run) = draft.state.successful_run() else { return };
+    // A queued revision comes with the spec under which this one has just succeeded.
+    let has_just_succeeded = run.number == draft.state.header.runs_started && run.finished_at == Some(now);
+    if rollout.revision() != Some(&run.revision) && !(has_just_succeeded && run.window_ends_at().is_none()) {
+        return;
+    }
+    let Some(run) = draft.state.find_run_mut(run.id) else { return };
+    let Some(acceptance) = &mut run.acceptance else { return };
+    let ends_at = acceptance.at + i64::from(rollout.window_seconds.max(acceptance.min_window_seconds)) * 1000;
+    if let Some(open) = &mut acceptance.window_ends_at {
+        *open = ends_at;
+    } else if ends_at > now {
+        acceptance.window_ends_at = Some(ends_at);
+        run.gating.measured_since = now;
+        let message =
+            format!("Rollback window of revision {} is open until {}", run.revision.short(), format::time(ends_at));
+        draft.emit_event(EventKind::Normal, "RollbackWindowStarted", &message);
+    }
+}
+
+/// Rejects the accepted revision if its analysis has failed in the rollback window, and otherwise closes an expired window.
+pub(super) fn check_window(draft: &mut Draft<'_>) {
+    let Draft { state, inputs, .. } = &*draft;
+    let Some(run) = state.run_in_window() else { return };
+    if draft.has_more {
+        return;
+    }
+    if manual_rollback_reason(state, inputs).is_none()
+        && let Some(failed) = window_failure(state, inputs)
+    {
+        reject::reject_accepted(draft, run.id, Cause::Analysis(failed.evidence), &failed.text);
+    } else if run.window_ends_at().is_some_and(|ends_at| ends_at <= inputs.now) {
+        let result = window_result(state, inputs).map(|(_, text, _)| text).unwrap_or_default();
+        close_window(draft, &format!(". Last result: {result}"));
+        draft.needs_replan = true;
+    }
+}
+
+/// Closes the rollback window, if it is open. `detail` ends the message of the Event.
+pub(super) fn close_window(draft: &mut Draft<'_>, detail: &str) {
+    let Some(run) = draft.state.runs.iter_mut().rfind(|run| run.is_accepted()) else { return };
+    if run.acceptance.as_mut().and_then(|acceptance| acceptance.window_ends_at.take()).is_some() {
+        let message = format!("Rollback window of revision {} ended{detail}", run.revision.short());
+        draft.emit_event(EventKind::Normal, "RollbackWindowEnded", &message);
+    }
+}

@@ -1,0 +1,267 @@
+//! Decides whether a run may start, update a member or end a step.
+//!
+//! Each function returns the reason if it may not. Decisions act on the result and the status prints it, so they cannot
+//! disagree. No hold delays a rollback, except as [`may_roll_back`] says.
+
+// A hold is returned a few times per decision, not per member, so boxing it would gain nothing.
+#![allow(clippy::result_large_err)]
+
+pub(crate) mod members;
+pub(crate) mod rollback;
+
+use crds::GateMode;
+
+use crate::analysis::required::{holds_step, pending_result};
+use crate::analysis::{GateEvaluation, find_blocked_jobs, find_step_delay, missing_source, missing_source_in_run};
+use crate::planning::approvals::has_irreplaceable_member;
+use crate::planning::claims::ClaimAvailability;
+use crate::planning::dependencies::dependency_wait;
+use crate::planning::next_run::{NextRun, next_run};
+use crate::progress::category::Category;
+use crate::progress::view::{RolloutView, RunView};
+use crate::recovery::hub::missing_hold_end;
+use crate::recovery::is_store_behind;
+use crate::{
+    DesiredState, Inputs, MemberPhase, Millis, PayloadDescription, RollbackCheck, Rollout, RolloutState, RunPhase,
+    ShortList, WaitingOn, detect_hub_restore, is_missing, select_members,
+};
+
+/// The time without a response after which a watch is stale.
+const STALE_MILLIS: Millis = 30_000;
+
+/// Returns whether the stored records can be trusted to judge members and to roll them back (rules 42 and 43).
+pub(crate) fn may_roll_back(state: &RolloutState, inputs: &Inputs) -> bool {
+    let header = &state.header;
+    if inputs.hub.restored.is_some() {
+        return header.rebuilt_at.is_none() && !header.deleting && !is_store_behind(state, inputs);
+    }
+    header.rebuilt_at.is_none() || inputs.desired.is_deleted()
+}
+
+/// Returns the spec, if decisions may follow it.
+pub(crate) fn may_follow_spec<'a>(state: &RolloutState, inputs: &'a Inputs) -> Result<&'a Rollout, WaitingOn> {
+    if let Some(restore) = &inputs.hub.restored {
+        return Err(WaitingOn::HubRestored { evidence: restore.evidence.clone() });
+    }
+    if inputs.hub_fresh
+        && let Some(evidence) = detect_hub_restore(&state.header, &inputs.desired, &inputs.hub)
+    {
+        return Err(WaitingOn::HubRestored { evidence });
+    }
+    if is_missing(&state.header, &inputs.hub)
+        && let Some(until) = missing_hold_end(&state.header)
+    {
+        return Err(WaitingOn::RolloutMissing { until });
+    }
+    match &inputs.desired {
+        DesiredState::Deleted { .. } => Err(WaitingOn::Withdrawal { members: state.members.keys().cloned().collect() }),
+        DesiredState::Invalid { problems, .. } => Err(WaitingOn::Invalid {
+            problems: problems.iter().map(|problem| problem.with_member_names(&inputs.members)).collect(),
+        }),
+        DesiredState::Present { .. } if state.header.rebuilt_at.is_some() => Err(WaitingOn::StoreRebuilt {
+            run: state.run().map(|run| (run.number, run.revision.clone())),
+            unknown: state.plan.iter().filter(|name| !inputs.has_uploaded(name)).cloned().collect(),
+        }),
+        DesiredState::Present { rollout } => Ok(rollout),
+    }
+}
+
+/// Returns the members that the next run would update, if it may start.
+pub(crate) fn may_start(
+    next: NextRun<'_>,
+    rollout: &Rollout,
+    state: &RolloutState,
+    inputs: &Inputs,
+) -> Result<Vec<String>, WaitingOn> {
+    if let NextRun::New(payload) = next
+        && state.header.quarantine.contains(&payload.revision)
+    {
+        let run = state.runs.iter().rfind(|run| run.revision == payload.revision);
+        return Err(WaitingOn::Quarantined {
+            payload: PayloadDescription::of(&payload.revision, &payload.content),
+            cause: run.map(crate::Run::describe_failure).unwrap_or_default(),
+        });
+    }
+    check_rejections(next.revision(), state)?;
+    let mut selection = select_members(rollout, &inputs.members);
+    let is_new = matches!(next, NextRun::New(_));
+    if is_new && !selection.missing.is_empty() {
+        return Err(WaitingOn::TargetMissing { names: selection.missing.into_iter().collect() });
+    }
+    if selection.members.is_empty() {
+        return Err(WaitingOn::NoMembersSelected);
+    }
+    // Only the first run waits for all claims. A later one continues as long as no approval depends on a contested member.
+    let availability = ClaimAvailability::of(rollout, &selection.members, &inputs.claims);
+    let contested = availability.contested_members();
+    let needs_all = state.header.runs_started == 0 || contested.len() == selection.members.len();
+    let is_accepted = state.accepted_revision() == Some(next.revision());
+    let is_irreplaceable = !is_accepted
+        && has_irreplaceable_member(state, rollout, &selection.members, inputs, |name| {
+            contested.contains(name.as_str())
+        });
+    if !contested.is_empty() && (needs_all || is_irreplaceable) {
+        return Err(WaitingOn::Conflicted { holders: availability.contested });
+    }
+    if let Some(source) = missing_source(rollout, &inputs.gates) {
+        return Err(WaitingOn::SourceMissing { source });
+    }
+    check_hub(inputs)?;
+    if is_new && let Some(wait) = dependency_wait(state, rollout, inputs) {
+        return Err(WaitingOn::Dependency(wait));
+    }
+    selection.members.retain(|name| !contested.contains(name.as_str()));
+    if !is_new {
+        selection.members.retain(|name| state.phase_of(name) != MemberPhase::Skipped);
+    }
+    Ok(selection.members)
+}
+
+/// Checks whether a run may write new `Observe` assignments, and returns the spec.
+pub(crate) fn may_observe(view: RunView<'_>) -> Result<&Rollout, WaitingOn> {
+    let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
+    let rollout = may_follow_spec(state, inputs)?;
+    if run.is_progressing() {
+        check_rejections(&run.revision, state)?;
+        if rollout.payload.is_none() || next_run(state, rollout, inputs).is_some() {
+            return Err(WaitingOn::Decision);
+        }
+    } else if run.is_catch_up_held() {
+        return Err(members::catch_up_held(view));
+    }
+    check_hub(inputs)?;
+    Ok(rollout)
+}
+
+/// Checks whether a run in progress may move on in any way, and returns the spec.
+pub(crate) fn may_advance(view: RunView<'_>) -> Result<&Rollout, WaitingOn> {
+    let RunView { run, rollout: RolloutView { inputs, .. } } = view;
+    let rollout = may_observe(view)?;
+    if rollout.paused {
+        let remaining_millis = run.phase.clock().map(|clock| clock.remaining_millis(inputs.now));
+        return Err(WaitingOn::Paused { remaining_millis });
+    }
+    if view.rollout.state.plan.is_empty() {
+        return Err(members::no_members(view, rollout));
+    }
+    match missing_source_in_run(run, &inputs.gates) {
+        Some(source) => Err(WaitingOn::SourceMissing { source }),
+        None => Ok(rollout),
+    }
+}
+
+/// Checks whether a run may write new `Apply` assignments. What holds only one member is part of its [`Category`].
+pub(crate) fn may_update(view: RunView<'_>) -> Result<(), WaitingOn> {
+    let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
+    if !run.is_progressing() {
+        return may_observe(view).map(drop);
+    }
+    may_advance(view)?;
+    if let Some(stage) = run.empty_stage() {
+        return Err(WaitingOn::StageEmpty { stage: stage.name.clone(), policy: stage.required_by.clone() });
+    }
+    members::check_health(view)?;
+    if let RollbackCheck::Rejected { member, reason } = &run.rollback_check
+        && view.total().assigned < state.plan.len()
+    {
+        return Err(WaitingOn::RollbackBlocked { member: member.clone(), reason: reason.clone() });
+    }
+    match GateEvaluation::find_failure(run, state, inputs) {
+        Some(failed) => Err(gate_reason(&failed, inputs.now)),
+        None => Ok(()),
+    }
+}
+
+/// Checks whether a run in progress may end its current phase: the updates of a step, its pause, or the soak. If only an
+/// approval is missing, the reason is [`WaitingOn::Approval`].
+pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
+    let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
+    may_update(view)?;
+    members::check_preflights(view)?;
+    let gate = GateEvaluation::of(run, state, inputs);
+    match &gate {
+        Some(gate) if gate.is_fleet_wide => return Err(WaitingOn::ControlGroupDegraded { text: gate.text.clone() }),
+        Some(gate) if gate.needs_retry => return Err(WaitingOn::CheckInconclusive { text: gate.text.clone() }),
+        Some(gate) if gate.failure().is_some() => return Err(gate_reason(gate, inputs.now)),
+        _ => {}
+    }
+    check_timer(view)?;
+    members::check_updates(view)?;
+    members::check_evidence(view)?;
+    // A pause starts while the analysis of a policy is running, but nothing ends.
+    if run.phase == RunPhase::Updating && run.pause_seconds() > 0 && run.stage().members > 0 {
+        return Ok(());
+    }
+    if let Some(text) = find_step_delay(run, state, inputs) {
+        return Err(WaitingOn::Gate { verdict: None, text, is_hold: false });
+    }
+    match gate {
+        Some(gate) if !gate.passes() => {
+            let blocked = WaitingOn::for_policies(run, &find_blocked_jobs(run, state, inputs), &state.members, inputs);
+            return Err(blocked.unwrap_or_else(|| gate_reason(&gate, inputs.now)));
+        }
+        None if run.phase.clock().is_some() && inputs.gates.mode_without_gate(run) == GateMode::Hold => {
+            return Err(WaitingOn::GateUnconfigured);
+        }
+        _ => {}
+    }
+    if holds_step(run, state, inputs) {
+        let pending = pending_result(state, inputs, |verification| verification.run == run.id);
+        return Err(
+            pending.map_or(WaitingOn::Decision, |(result, until)| WaitingOn::of_policy(result, until, inputs.now))
+        );
+    }
+    if run.needs_approval() && run.stage().members > 0 {
+        return Err(WaitingOn::approval(run, view.total().assigned));
+    }
+    Ok(())
+}
+
+/// Holds a revision during a rollback, and afterward if it was submitted before an earlier one was rejected (rules 31 and 57).
+fn check_rejections(revision: &crds::Revision, state: &RolloutState) -> Result<(), WaitingOn> {
+    if let Some(run) = state.rolling_back_run() {
+        let cause = run.describe_failure();
+        return Err(WaitingOn::Rollback {
+            members: ShortList::default(),
+            cause,
+            rolled_back: 0,
+            updated: 0,
+            has_next_revision: true,
+        });
+    }
+    match &state.header.revision_hold {
+        Some(hold) if hold.revisions.contains(revision) => {
+            Err(WaitingOn::EarlierRevisionRejected { revision: revision.clone(), rejected: hold.rejected.clone() })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The hub may have a change that forbids the next step (rule 40).
+fn check_hub(inputs: &Inputs) -> Result<(), WaitingOn> {
+    if inputs.hub_fresh {
+        return Ok(());
+    }
+    Err(WaitingOn::HubUnreachable { is_new_leader: inputs.now < inputs.leading_since + STALE_MILLIS })
+}
+
+fn check_timer(view: RunView<'_>) -> Result<(), WaitingOn> {
+    let run = view.run;
+    let Some(clock) = run.phase.clock() else { return Ok(()) };
+    let Some(until) = run.phase.ends_at() else { return Err(WaitingOn::Decision) };
+    if clock.remaining_millis(view.rollout.inputs.now) == 0 {
+        return Ok(());
+    }
+    // A user who must delete pods should learn that now, and not at the end of the pause.
+    if view.count(Category::AwaitingPodDeletion) > 0 {
+        members::check_updates(view)?;
+    }
+    let members = view.total().assigned;
+    Err(if run.is_past_steps() { WaitingOn::Soak { until, members } } else { WaitingOn::Pause { until, members } })
+}
+
+/// Returns the waiting reason for a gate that has failed or whose timer has expired.
+fn gate_reason(gate: &GateEvaluation, now: Millis) -> WaitingOn {
+    let is_hold = gate.failure().is_some() || gate.is_hold(now);
+    WaitingOn::Gate { verdict: gate.verdict, text: gate.text.clone(), is_hold }
+}

@@ -1,0 +1,222 @@
+//! The holds that members cause.
+
+use crds::{RollbackMode, Verdict};
+
+use crate::analysis::warnings::describe_preflight;
+use crate::analysis::{Finding, Preflight};
+use crate::common::format;
+use crate::model::stability::Instability;
+use crate::planning::claims::ClaimAvailability;
+use crate::progress::category::{Category, describe_unhealthy, progress_deadline};
+use crate::progress::reports::member_problem;
+use crate::progress::view::{RolloutView, RunView};
+use crate::{Inputs, MemberPhase, MemberProblem, Millis, Rollout, ShortList, WaitingOn, select_members};
+
+/// Fails with `reason` if the list has any member.
+fn require_none<T>(members: ShortList<T>, reason: impl FnOnce(ShortList<T>) -> WaitingOn) -> Result<(), WaitingOn> {
+    if members.is_empty() { Ok(()) } else { Err(reason(members)) }
+}
+
+/// Checks for a member problem that blocks all further updates of a run in progress.
+pub(super) fn check_health(view: RunView<'_>) -> Result<(), WaitingOn> {
+    let RunView { run, rollout: RolloutView { state, .. } } = view;
+    check_deadlines(view)?;
+    require_none(view.problems(Category::UnhealthyTooLong), |members| {
+        let first = members.first.first().and_then(|member| state.members.get(&member.name));
+        match run.rules.mode {
+            RollbackMode::Automatic => WaitingOn::Decision,
+            RollbackMode::Manual => WaitingOn::MemberFailed { reason: describe_unhealthy(first, &run.rules), members },
+        }
+    })?;
+    check_obstacles(view)?;
+    require_none(view.problems(Category::Unhealthy), |members| no_longer_healthy(view, members))?;
+    if view.count(Category::UnreachableAssigned) > run.unreachable_limit() {
+        return Err(unreachable_reason(view, view.names(Category::UnreachableAssigned)));
+    }
+    Ok(())
+}
+
+/// Checks for members that have missed their progress deadline and are not rolled back.
+pub(crate) fn check_deadlines(view: RunView<'_>) -> Result<(), WaitingOn> {
+    let RunView { run, rollout: RolloutView { state, .. } } = view;
+    require_none(view.problems(Category::Overdue), |members| {
+        // The status can be written before the decision that rolls a failed member back. It must not report a hold then,
+        // because Helm and Flux give up on a stalled object.
+        if members.first.iter().filter_map(|member| state.members.get(&member.name)).any(|one| run.rolls_back(one)) {
+            return WaitingOn::Decision;
+        }
+        WaitingOn::ProgressDeadlineExceeded { members, deadline_seconds: run.rules.progress_deadline_seconds }
+    })
+}
+
+/// Checks for what keeps members from applying the revision.
+pub(crate) fn check_obstacles(view: RunView<'_>) -> Result<(), WaitingOn> {
+    let RunView { run, rollout: RolloutView { inputs, .. } } = view;
+    require_none(view.problems(Category::WorkloadMissing), |members| WaitingOn::WorkloadMissing {
+        members,
+        workload: format::workload(&run.payload),
+    })?;
+    require_none(view.problems(Category::ManagedByGitOps), |members| WaitingOn::ManagedByGitOps { members })?;
+    require_none(view.problems(Category::Rejected), |members| WaitingOn::Rejected { members })?;
+    require_none(view.names(Category::PlaceholderUnresolved), |members| {
+        unresolved(&members, |name| run.find_unresolved(name, None, inputs))
+    })
+}
+
+fn unresolved(members: &ShortList<String>, describe: impl Fn(&str) -> Option<String>) -> WaitingOn {
+    let problem = members.first.first().and_then(|name| describe(name)).unwrap_or_default();
+    let text = format!("on {}: {problem}", format::named_clusters_of(&members.first, members.len()));
+    WaitingOn::Preflight { finding: Finding::PlaceholderUnresolved, text }
+}
+
+/// Checks the preflight of the members that could otherwise be updated now (rule 26).
+pub(crate) fn check_preflights(view: RunView<'_>) -> Result<(), WaitingOn> {
+    let RolloutView { state, inputs, .. } = view.rollout;
+    let stages = (0..view.run.stages.len()).filter(|index| view.can_update(*index));
+    for preflight in stages.filter_map(|index| Preflight::of(view.run, index, state, inputs)) {
+        if let Some(problem) = preflight.find_unresolved_control() {
+            let text = format!("in the control group: {problem}");
+            return Err(WaitingOn::Preflight { finding: Finding::PlaceholderUnresolved, text });
+        }
+        if let Some((finding, member, sample)) = preflight.worst_finding(view) {
+            let text = match sample {
+                Some(sample) if finding != Finding::Pending => describe_preflight(&[member], sample),
+                _ => format!("on cluster {member}"),
+            };
+            return Err(WaitingOn::Preflight { finding, text });
+        }
+    }
+    Ok(())
+}
+
+/// Checks that every reachable member has finished its update or its rollback. Cordoned members are deferred, and so are those
+/// of earlier stages that a policy blocks.
+pub(crate) fn check_updates(view: RunView<'_>) -> Result<(), WaitingOn> {
+    let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
+    let applying =
+        view.rollout.list_unless_deciding(view.count(Category::Applying), || view.problems(Category::Applying));
+    require_none(applying, |members| WaitingOn::MemberHealth {
+        until: earliest_deadline(view, &members),
+        members,
+        auto_rollback: run.rules.mode == RollbackMode::Automatic,
+    })?;
+    let rolling_back = view.problems(Category::RollingBack).concat(view.problems(Category::EarlierRollback));
+    require_none(rolling_back, |members| WaitingOn::MemberRollback { members })?;
+    // After the run, a member that has been healthy delays nothing.
+    let mut awaiting = view.problems(Category::AwaitingPodDeletion);
+    if !run.is_progressing() {
+        let members = awaiting.first.into_iter();
+        awaiting =
+            members.filter(|one| matches!(state.phase_in(run, &one.name), MemberPhase::Applying { .. })).collect();
+    }
+    require_none(awaiting, |members| WaitingOn::ManualPodDeletion { members })?;
+    if view.count(Category::Ready) > 0 && !(0..run.stages.len()).any(|index| view.can_update(index)) {
+        require_none(view.problems(Category::Unhealthy), |members| no_longer_healthy(view, members))?;
+    }
+    for category in [Category::Observing, Category::NotRequested, Category::AwaitingHeartbeat] {
+        let members = view.rollout.list_unless_deciding(view.count(category), || view.names(category));
+        require_none(members, |members| WaitingOn::Observation { members })?;
+    }
+    require_none(view.names(Category::AgentTooOld), |members| WaitingOn::AgentTooOld {
+        members,
+        required_level: run.payload.api_level(),
+    })?;
+    require_none(view.names(Category::VariableUnresolved), |members| {
+        unresolved(&members, |name| inputs.find_variable_problem(&run.payload, name))
+    })?;
+    check_policies(view, Category::PolicyHeld)?;
+    check_policies(view, Category::WindowClosed)?;
+    require_none(view.names(Category::Ready), |_| WaitingOn::Decision)
+}
+
+/// Checks for members in a category that a policy blocks, unless the run proceeds without them.
+pub(crate) fn check_policies(view: RunView<'_>, category: Category) -> Result<(), WaitingOn> {
+    let RunView { run, rollout: RolloutView { state, inputs, is_for_decision, .. } } = view;
+    // A decision emits no Event about a closed window, so it needs no complete list.
+    let limit = if is_for_decision && category == Category::WindowClosed { 1 } else { usize::MAX };
+    let names: Vec<&String> = if run.is_progressing() {
+        view.in_stage(run.stage_index, category).take(limit).collect()
+    } else {
+        view.members(category).take(limit).collect()
+    };
+    WaitingOn::for_policies(run, names, &state.members, inputs).map_or(Ok(()), Err)
+}
+
+/// Checks that a step has a healthy member, and that `maxUnreachable` covers those that it leaves behind (rule 24).
+pub(super) fn check_evidence(view: RunView<'_>) -> Result<(), WaitingOn> {
+    let run = view.run;
+    // An `approvalBefore` precedes the evidence, and an accepted revision needs none for an empty stage.
+    let needs_evidence = if run.stage().members == 0 { !run.is_accepted() } else { run.step_number() > 0 };
+    let lacks_evidence = needs_evidence && view.evidence() == 0;
+    let unreachable = view.count(Category::UnreachableAssigned) + view.count(Category::UnreachableUnassigned);
+    if unreachable > 0 && (lacks_evidence || unreachable > run.unreachable_limit()) {
+        let members = view.names(Category::UnreachableAssigned).concat(view.names(Category::UnreachableUnassigned));
+        return Err(unreachable_reason(view, members));
+    }
+    if !lacks_evidence {
+        return Ok(());
+    }
+    require_none(view.names(Category::Cordoned), |members| WaitingOn::Cordoned { members })?;
+    Err(WaitingOn::Decision)
+}
+
+/// Returns the waiting reason for unreachable members. If their objects are on the hub, names the hub's own agent
+/// instead.
+pub(crate) fn unreachable_reason(view: RunView<'_>, members: ShortList<String>) -> WaitingOn {
+    match &view.rollout.inputs.hub.member {
+        Some(hub) => WaitingOn::MemberUnreachable { members: [hub.name.clone()].into_iter().collect(), allowed: 0 },
+        None => WaitingOn::MemberUnreachable { members, allowed: view.run.unreachable_limit() },
+    }
+}
+
+/// Returns the waiting reason for members that were healthy at the revision and have not failed yet.
+fn no_longer_healthy(view: RunView<'_>, members: ShortList<MemberProblem>) -> WaitingOn {
+    let rules = &view.run.rules;
+    let mut records = members.first.iter().filter_map(|member| view.rollout.state.members.get(&member.name));
+    if records.all(|record| record.stability.instability() == Instability::Disrupted) {
+        let auto_rollback = rules.mode == RollbackMode::Automatic;
+        return WaitingOn::MemberDisrupted { until: earliest_deadline(view, &members), members, auto_rollback };
+    }
+    WaitingOn::MemberUnhealthy { members, grace_period_seconds: rules.unhealthy_grace_period_seconds }
+}
+
+fn earliest_deadline(view: RunView<'_>, members: &ShortList<MemberProblem>) -> Option<Millis> {
+    let RolloutView { state, inputs, .. } = view.rollout;
+    let records = members.first.iter().filter_map(|member| state.members.get_key_value(&member.name));
+    let deadlines = records.filter_map(|(name, record)| progress_deadline(view.run, name, record, inputs));
+    deadlines.filter(|at| *at > inputs.now).min()
+}
+
+/// Returns the waiting reason for an accepted run whose failures keep members from catching up (rule 35).
+pub(super) fn catch_up_held(view: RunView<'_>) -> WaitingOn {
+    let run = view.run;
+    if let Some(text) = run.gating.policy_failure.clone() {
+        return WaitingOn::PolicyAnalysis { verdict: Some(Verdict::Fail), text, until: None };
+    }
+    WaitingOn::CatchUpHeld {
+        failures: run.worst_stage().failures,
+        allowed: run.worst_stage().failure_limit(),
+        members: view.names(Category::RollingBack).concat(view.names(Category::RollbackEnded)),
+        pending: view.pending_members().len(),
+        is_latest_run: run.number == view.rollout.state.header.runs_started,
+    }
+}
+
+/// Returns the waiting reason for an empty plan.
+pub(crate) fn no_members(view: RunView<'_>, rollout: &Rollout) -> WaitingOn {
+    let RolloutView { state, inputs, .. } = view.rollout;
+    let skipped = state.skipped_members().into_iter();
+    let members: ShortList<MemberProblem> =
+        skipped.map(|name| member_problem(name, inputs.report(name).map(|(_, report)| report))).collect();
+    if !members.is_empty() {
+        return WaitingOn::WorkloadMissingEverywhere { members, workload: format::workload(&view.run.payload) };
+    }
+    check_claims(rollout, inputs).err().unwrap_or(WaitingOn::NoMembersSelected)
+}
+
+/// Checks for selected members that other rollouts have claimed.
+pub(crate) fn check_claims(rollout: &Rollout, inputs: &Inputs) -> Result<(), WaitingOn> {
+    let members = select_members(rollout, &inputs.members).members;
+    let holders = ClaimAvailability::of(rollout, &members, &inputs.claims).contested;
+    if holders.is_empty() { Ok(()) } else { Err(WaitingOn::Conflicted { holders }) }
+}

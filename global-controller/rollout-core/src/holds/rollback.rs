@@ -1,0 +1,87 @@
+//! Explains why members still have a rejected revision (rule 30).
+
+use crate::progress::reports::{member_problem, rollback_problems};
+use crate::progress::rollback::RollbackCategory;
+use crate::progress::view::RolloutView;
+use crate::target::rejected_revision;
+use crate::{MemberProblem, PayloadDescription, Run, RunPhase, ShortList, WaitingOn};
+
+/// Returns the waiting reason for a run that is rolling back, if there is one.
+pub(crate) fn rollback_in_progress(view: RolloutView<'_>) -> Option<WaitingOn> {
+    let run = view.state.rolling_back_run()?;
+    let count = view.count_rollbacks(&[RollbackCategory::RollingBack, RollbackCategory::Overdue]);
+    let members = view.list_unless_deciding(count, || {
+        view.rollback_problems(RollbackCategory::RollingBack).concat(view.rollback_problems(RollbackCategory::Overdue))
+    });
+    let rolled_back = view.count_rollbacks(&[RollbackCategory::RolledBack]);
+    let header = &view.state.header;
+    let has_next_revision =
+        view.inputs.desired.rollout().and_then(|rollout| rollout.revision()).is_some_and(|revision| {
+            !header.quarantine.contains(revision)
+                && !header.holds_revision(revision)
+                && view.state.accepted_revision() != Some(revision)
+        });
+    Some(WaitingOn::Rollback {
+        members,
+        cause: run.describe_failure(),
+        rolled_back,
+        updated: view.rollback_total(),
+        has_next_revision,
+    })
+}
+
+/// Returns the waiting reason for the members that may have a rejected revision although no run is rolling back.
+pub(crate) fn incomplete_rollback(view: RolloutView<'_>) -> Option<WaitingOn> {
+    let RolloutView { state, inputs, .. } = view;
+    if state.rolling_back_run().is_some() || state.header.rebuilt_at.is_some() {
+        return None;
+    }
+    let failed = state.runs.iter().rfind(|run| run.phase == RunPhase::Failed);
+    // A member that failed on its own rolls back from a revision that is not rejected.
+    let found: ShortList<_> = view
+        .rollbacks(&RollbackCategory::REMAINING)
+        .chain(view.rollbacks(&RollbackCategory::IN_PROGRESS))
+        .filter(|(_, name)| {
+            failed.is_some() || rejected_revision(name, state.members.get(*name), state, inputs).is_some()
+        })
+        .collect();
+    let (category, name) = found.first.first()?;
+    let first = found.first.iter().map(|(category, name)| describe_remaining(view, *category, name)).collect();
+    let members = ShortList { first, total: found.total };
+    if RollbackCategory::IN_PROGRESS.contains(category) && !state.runs.iter().any(Run::is_rolled_back) {
+        return Some(WaitingOn::MemberRollback { members });
+    }
+    let rejected = rejected_revision(name, state.members.get(*name), state, inputs);
+    let revision = rejected.or(failed.map(|run| &run.revision))?;
+    let revision = match state.history.payloads.get(revision) {
+        Some(payload) => PayloadDescription::of(revision, payload).revision_with_content(),
+        None => revision.short().to_owned(),
+    };
+    let run = state.runs.iter().rfind(|run| run.is_rolled_back());
+    Some(WaitingOn::RollbackIncomplete { members, revision, cause: run.map(Run::describe_failure).unwrap_or_default() })
+}
+
+/// Returns a member with what keeps it from rolling back.
+pub(crate) fn describe_remaining(view: RolloutView<'_>, category: RollbackCategory, name: &String) -> MemberProblem {
+    let RolloutView { state, inputs, .. } = view;
+    let block = state.accepted_run().and_then(|run| inputs.policy_block(run, name, state.members.get(name)));
+    let cause = match (category, block) {
+        (RollbackCategory::NoTarget, _) if !inputs.is_selected(name) => {
+            "it left the rollout with this revision; select it again, or delete its MemberCluster".to_owned()
+        }
+        (RollbackCategory::NoTarget, _) => {
+            "it has no earlier state to restore, and cannot get an accepted revision; set the spec to a working revision"
+                .to_owned()
+        }
+        _ if !inputs.is_reachable(name) => "its agent is unreachable".to_owned(),
+        (RollbackCategory::Fallback, _) if inputs.is_cordoned(name) => {
+            "it needs an update to the accepted revision, but is cordoned".to_owned()
+        }
+        (RollbackCategory::Fallback, Some(block)) => {
+            format!("it has never run the accepted revision, and a policy blocks that update ({})", block.reason())
+        }
+        (RollbackCategory::Fallback, None) => "its update to another revision has not finished".to_owned(),
+        _ => return rollback_problems([name], inputs).remove(0),
+    };
+    MemberProblem { cause, ..member_problem(name, None) }
+}

@@ -1,0 +1,261 @@
+//! Determines which run the spec calls for, and builds it (rules 1, 52, 55 and 56).
+
+use std::sync::Arc;
+
+use crds::{OnNewRevision, Revision, StagePhase};
+
+use super::approvals::inherit_approvals;
+use super::dependencies::dependency_wait;
+use super::strategy::{needs_restart, protect_stages};
+use crate::{Coverage, Effect, Inputs, Payload, Rollout, RolloutState, Run, RunPhase, Stage};
+
+/// The number of consecutive superseded runs from which a rollout warns. Two are common while a user fixes a mistake.
+const SUPERSEDED_RUNS_WARNING: u32 = 3;
+
+/// A run that has yet to start.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum NextRun<'a> {
+    /// The first run of the spec's revision.
+    New(&'a Payload),
+    /// The successor of this run, with the pipeline of the spec.
+    Successor(&'a Run),
+}
+
+impl NextRun<'_> {
+    pub fn revision(&self) -> &Revision {
+        match self {
+            Self::New(payload) => &payload.revision,
+            Self::Successor(run) => &run.revision,
+        }
+    }
+}
+
+/// Returns the run that the spec calls for, unless that is the latest run or is queued behind it.
+pub(crate) fn next_run<'a>(state: &'a RolloutState, rollout: &'a Rollout, inputs: &Inputs) -> Option<NextRun<'a>> {
+    let payload = rollout.payload.as_ref()?;
+    if state.run_ahead_of_queue(inputs).is_some() {
+        return None;
+    }
+    match state.live_runs().find(|run| run.revision == payload.revision) {
+        Some(run) => needs_successor(run, rollout, state, inputs).then_some(NextRun::Successor(run)),
+        None => Some(NextRun::New(payload)),
+    }
+}
+
+fn needs_successor(run: &Run, rollout: &Rollout, state: &RolloutState, inputs: &Inputs) -> bool {
+    let is_retried = run.retry_requested_at.is_some();
+    if state.is_revert(&run.revision) || run.pipeline.hash != rollout.pipeline.hash {
+        return true;
+    }
+    if run.is_rolled_back() {
+        return is_retried;
+    }
+    if needs_restart(run, rollout, &state.plan, state, inputs) {
+        return true;
+    }
+    // Editing a template affects no run, unless a user asks for that or the template keeps the run from its first change.
+    let is_stuck = run.is_progressing() && !run.has_assigned() && state.header.held_for.is_some();
+    let has_newer_templates = rollout.has_newer_templates(&run.pipeline);
+    if has_newer_templates && (is_retried || is_stuck) {
+        return true;
+    }
+    if run.is_progressing() || run.is_catch_up_held() {
+        return false;
+    }
+    // The accepted revision must go through a stage that it has not passed.
+    run.next_stage().is_some()
+        || (has_newer_templates
+            && state
+                .plan
+                .iter()
+                .any(|name| state.phase_in(run, name).is_unassigned() && !run.is_open(rollout.stage_of(name, inputs))))
+}
+
+impl Rollout {
+    /// Returns a member's stage in the spec.
+    pub(crate) fn stage_of(&self, member: &str, inputs: &Inputs) -> &Stage {
+        self.pipeline.stage_at(self.pipeline.position_of(member, inputs.labels_of(member)))
+    }
+}
+
+impl Run {
+    /// Returns whether members may catch up to this accepted run in a stage of another pipeline. Every accepted revision has passed
+    /// `canary`.
+    pub(crate) fn is_open(&self, stage: &Stage) -> bool {
+        stage.name.is_empty() || stage.is_trivial() || self.has_passed(&stage.name)
+    }
+
+    /// Gives a run that has not started the approvals that a required strategy implies (rule 75).
+    pub(crate) fn protect(&mut self, plan: &[String], state: &RolloutState, inputs: &Inputs) {
+        for index in protect_stages(self, plan, state, inputs) {
+            self.add_approval_before(index);
+        }
+    }
+
+    /// Takes the settings that follow the spec while a run is in progress (rule 1).
+    pub(crate) fn follow_settings(&mut self, rollout: &Rollout) {
+        self.on_drift = rollout.on_drift;
+        self.on_conflict = rollout.on_conflict;
+        self.rules = self.rules.with_rollback_of(rollout.failures);
+        // The limits of a referenced strategy are pinned, and those that come with a queued revision are meant for it.
+        let is_inline = self.pipeline.strategy_name().is_none() && rollout.pipeline.strategy_name().is_none();
+        let is_ahead_of_spec = self.is_progressing() && rollout.revision() != Some(&self.revision);
+        if !is_inline || rollout.lacks_strategy() || is_ahead_of_spec {
+            return;
+        }
+        self.rules = rollout.failures;
+        for stage in &mut self.stages {
+            if let Some(spec) = rollout.pipeline.stage(&stage.name) {
+                stage.set_limits(spec);
+            }
+        }
+    }
+}
+
+/// Builds the next run for the members in `plan`. It has not entered a stage.
+pub(crate) fn build_run(
+    next: NextRun<'_>,
+    rollout: &Rollout,
+    plan: &[String],
+    state: &RolloutState,
+    inputs: &Inputs,
+) -> Run {
+    let payload = match next {
+        NextRun::New(payload) => payload.clone(),
+        NextRun::Successor(base) => Payload { revision: base.revision.clone(), content: base.payload.clone() },
+    };
+    let mut run = Run::new(state.header.runs_started + 1, payload, Arc::clone(&rollout.pipeline), inputs.now);
+    run.rules = rollout.failures;
+    run.follow_settings(rollout);
+    run.gating.defaults = Some(inputs.gates.defaults(None, rollout.pipeline.needs_source()));
+    run.coverage = Coverage::of(rollout);
+    run.previous_namespaces = state.previous_namespaces(inputs);
+    if let NextRun::Successor(base) = next {
+        continue_from(base, &mut run);
+        let is_restart = if base.is_accepted() {
+            needs_restart(base, rollout, plan, state, inputs)
+        } else {
+            run.coverage.is_some() && run.followed_strategy() != base.followed_strategy()
+        };
+        if !is_restart {
+            keep_passed_stages(base, &mut run, plan, state, inputs);
+        }
+        run.count_members(plan, state, inputs);
+        run.count_failures(state, inputs);
+        inherit_approvals(&mut run, base, state, inputs);
+    }
+    run.count_members(plan, state, inputs);
+    run.protect(plan, state, inputs);
+    run
+}
+
+/// Copies what an edit must not reset.
+fn continue_from(base: &Run, run: &mut Run) {
+    run.id = base.id;
+    run.acceptance = base.acceptance;
+    run.rollback_check = base.rollback_check.clone();
+    run.retry_requested_at = base.retry_requested_at;
+    run.first_failure.clone_from(&base.first_failure);
+    run.gating.passed_policies.clone_from(&base.gating.passed_policies);
+    run.gating.policy_failure.clone_from(&base.gating.policy_failure);
+    if base.is_progressing() {
+        run.started_at = base.started_at;
+        run.effect = base.effect;
+        run.expedited_by.clone_from(&base.expedited_by);
+    } else {
+        run.effect = Effect::Confirmed;
+    }
+    if base.is_rolled_back() {
+        run.retry_requested_at = Some(run.started_at);
+    }
+    for stage in &mut run.stages {
+        if let Some(old) = base.stages.iter().find(|old| old.name == stage.name) {
+            stage.failures = old.failures;
+            stage.reached = if old.has_succeeded() || old.failures > 0 { old.reached } else { 0 };
+        }
+    }
+}
+
+/// Marks the stages as succeeded that a successor need not repeat.
+fn keep_passed_stages(base: &Run, run: &mut Run, plan: &[String], state: &RolloutState, inputs: &Inputs) {
+    run.coverage =
+        base.coverage.clone().filter(|coverage| Some(coverage.strategy.as_str()) == run.pipeline.strategy_name());
+    // For each stage that has members, whether all of them have been healthy with the revision.
+    let mut is_complete = vec![None; run.stages.len()];
+    for name in plan {
+        let record = state.members.get(name);
+        let has_revision = record
+            .is_some_and(|record| record.revision.as_ref() == Some(&run.revision) && record.converged_at.is_some());
+        if let Some(slot) = is_complete.get_mut(inputs.stage_of(run, name, record)) {
+            *slot = Some(slot.unwrap_or(true) && has_revision);
+        }
+    }
+    let is_released = base.is_accepted() && base.phase == RunPhase::Succeeded;
+    for (index, stage) in run.stages.iter_mut().enumerate() {
+        let spec = run.pipeline.stage_at(index);
+        let has_passed = match is_complete[index] {
+            _ if !base.is_accepted() => run
+                .pipeline
+                .find_same_stage(index, &base.pipeline)
+                .is_some_and(|old| base.stage_at(old).has_succeeded()),
+            None => base.has_passed(&spec.name),
+            // A stage that was renamed or split has nothing left to update.
+            Some(is_complete) => base.is_open(spec) || (is_released && is_complete),
+        };
+        if has_passed {
+            stage.phase = StagePhase::Succeeded;
+        }
+    }
+}
+
+impl RolloutState {
+    /// Returns the run that the spec's revision is queued behind, if any (rule 56).
+    pub(crate) fn run_ahead_of_queue(&self, inputs: &Inputs) -> Option<&Run> {
+        let rollout = inputs.desired.rollout()?;
+        let revision = rollout.revision()?;
+        let run = self.active_run().filter(|run| run.revision != *revision)?;
+        let pinned = run.pipeline.resolution.strategy.as_ref().map(|strategy| strategy.on_new_revision);
+        if pinned.unwrap_or(rollout.on_new_revision) != OnNewRevision::Queue || self.is_revert(revision) {
+            return None;
+        }
+        (self.can_finish(run, rollout, inputs) && !self.skips_queue(run, rollout, inputs)).then_some(run)
+    }
+
+    /// Returns whether it is worth waiting for a run. What would let it continue usually arrives together with a new payload.
+    fn can_finish(&self, run: &Run, rollout: &Rollout, inputs: &Inputs) -> bool {
+        let is_replaced = self.header.holds_revision(&run.revision)
+            && rollout.revision().is_some_and(|revision| !self.header.holds_revision(revision));
+        let is_lost = run.pipeline.hash.is_empty() || !self.has_payload(run);
+        let cannot_start = !run.has_assigned() && run.empty_stage().is_some();
+        !is_replaced && !is_lost && !cannot_start && !needs_restart(run, rollout, &self.plan, self, inputs)
+    }
+
+    fn skips_queue(&self, run: &Run, rollout: &Rollout, inputs: &Inputs) -> bool {
+        self.header.expedited.as_ref().is_some_and(|(revision, _)| Some(revision) == rollout.revision())
+            && dependency_wait(self, rollout, inputs).is_none()
+            && self.plan.iter().all(|name| inputs.policies_for(run, name).all(|policy| policy.allow_expedite))
+    }
+
+    /// Returns the spec's revision while it is queued.
+    pub(crate) fn queued_revision<'a>(&self, inputs: &'a Inputs) -> Option<&'a Revision> {
+        self.run_ahead_of_queue(inputs)?;
+        inputs.desired.rollout()?.revision()
+    }
+
+    /// Returns the latest run, unless it is about to be replaced by a run of another revision or a second attempt.
+    pub(crate) fn current_run(&self, inputs: &Inputs) -> Option<&Run> {
+        let run = self.run().filter(|run| !self.awaits_rerun(run))?;
+        let Some(rollout) = inputs.desired.rollout() else { return Some(run) };
+        (rollout.revision() == Some(&run.revision) || self.run_ahead_of_queue(inputs).is_some()).then_some(run)
+    }
+
+    /// Returns a warning if several runs in a row were superseded before they reached all members.
+    pub(crate) fn starvation_warning(&self) -> Option<String> {
+        let count = self.header.superseded_runs;
+        (count >= SUPERSEDED_RUNS_WARNING).then(|| {
+            format!(
+                "The last {count} runs were superseded before they reached all clusters. To let each run finish, set spec.rolloutStrategy.onNewRevision to Queue"
+            )
+        })
+    }
+}

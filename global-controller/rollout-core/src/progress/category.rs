@@ -1,0 +1,292 @@
+//! Determines how far a member is from the revision of the run that is responsible for it.
+
+use crds::ReportOutcome;
+
+use super::reports::current_report;
+use crate::common::format;
+use crate::model::stability::{Instability, MAX_POD_FAILURES};
+use crate::target::{Member, MemberTarget};
+use crate::{FailureRules, Inputs, MemberPhase, MemberRecord, Millis, Outage, Reachability, Run, RunId};
+
+/// How long a member's report may take to arrive after its first heartbeat. Equal to the unreachable timeout.
+const REPORT_GRACE_MILLIS: Millis = 15_000;
+
+/// The progress of a member that a run has admitted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Category {
+    /// The member is healthy and reachable. Only these members count as evidence for advancing a step.
+    Healthy,
+    /// The member is reachable and has been observed, but has not been assigned the revision yet.
+    Ready,
+    /// The member has no `Observe` assignment yet, or one with outdated values.
+    NotRequested,
+    /// The member has an `Observe` assignment and has not reported yet.
+    Observing,
+    /// The member lacks the workload or one of its containers.
+    WorkloadMissing,
+    /// The member was not assigned the revision, and a placeholder in a query has no value for it.
+    PlaceholderUnresolved,
+    /// The member's API server rejected the change.
+    Rejected,
+    /// Argo CD or Flux reverts the workload to the state in Git. No deadline applies.
+    ManagedByGitOps,
+    /// The member was healthy and has become unhealthy.
+    Unhealthy,
+    /// The member exceeded its progress deadline, by the controller's clock or its agent's, or another field manager
+    /// keeps changing its workload. With automatic rollback, this category and `UnhealthyTooLong` count as failures.
+    Overdue,
+    /// The member has been unhealthy for too long.
+    UnhealthyTooLong,
+    /// The member failed and is rolling back, within its deadline.
+    RollingBack,
+    /// The member failed and was assigned a rollback. It has rolled back, is unreachable, or exceeded its deadline.
+    RollbackEnded,
+    /// The member is rolling back from an earlier run, within its deadline. That rollback must finish first.
+    EarlierRollback,
+    /// The member is applying the revision, within its deadline.
+    Applying,
+    /// The member was assigned the revision, but old pods must be deleted manually first. No deadline applies.
+    AwaitingPodDeletion,
+    /// The member was assigned the revision and is unreachable.
+    UnreachableAssigned,
+    /// The member was not assigned the revision and is unreachable.
+    UnreachableUnassigned,
+    /// The member is cordoned and was not assigned the revision. It counts against no budget and blocks no step.
+    Cordoned,
+    /// The member is reachable but was not assigned the revision because its agent is too old.
+    AgentTooOld,
+    /// The member is reachable but was not assigned the revision because a variable has no usable value for it.
+    VariableUnresolved,
+    /// The member is reachable, and waits for a deployment window or the end of a freeze. No deadline applies.
+    WindowClosed,
+    /// The member is reachable, and a policy blocks its update until the policy or the rollout is corrected.
+    PolicyHeld,
+    /// The member would catch up, but the rollout is paused.
+    Paused,
+    /// A new leader has not received a heartbeat from the member yet.
+    AwaitingHeartbeat,
+}
+
+/// A member's progress in the run that is responsible for it.
+#[allow(clippy::struct_excessive_bools)] // The flags are independent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Progress {
+    pub run: RunId,
+    /// The index of the member's stage.
+    pub stage: usize,
+    pub category: Category,
+    pub is_assigned: bool,
+    /// Whether the member counts against `maxConcurrency`: it was assigned the revision, and is reachable but not healthy.
+    pub is_updating: bool,
+    /// Whether the member is healthy and has yet to pass the analysis of a policy.
+    pub is_unverified: bool,
+    /// Whether the member needs an `Observe` assignment, and nothing about the member itself forbids one.
+    pub needs_observe: bool,
+}
+
+/// Returns a member's progress, and the time at which it changes without new input. Returns `None` if no run is responsible.
+pub(super) fn assess_progress(member: &Member<'_>, target: MemberTarget<'_>) -> Option<(Progress, Option<Millis>)> {
+    let Member { name, record, state, inputs, .. } = *member;
+    let run = member.run?;
+    let is_rolling_back = member.rollback_deadline().is_some_and(|deadline| deadline > inputs.now);
+    let (category, due) = match (target, inputs.reachability(name)) {
+        (MemberTarget::Advance(_), _) => categorize(member, run),
+        (MemberTarget::Restore, Reachability::Unknown) => (Category::AwaitingHeartbeat, None),
+        _ if member.has_failed_in(run) && is_rolling_back => (Category::RollingBack, None),
+        _ if member.has_failed_in(run) => (Category::RollbackEnded, None),
+        (MemberTarget::Restore, _) if run.number < state.header.runs_started => return None,
+        (MemberTarget::Restore, Reachability::Unreachable) => (Category::UnreachableUnassigned, None),
+        (MemberTarget::Restore, Reachability::Reachable) => (Category::EarlierRollback, None),
+        (MemberTarget::Keep | MemberTarget::Release, _) => return None,
+    };
+    let phase = state.phase_in(run, name);
+    let is_advancing = matches!(target, MemberTarget::Advance(_));
+    // After its run, a member with unrepaired drift or with pods to delete has no update in progress.
+    let is_idle = record.is_some_and(|record| {
+        matches!(phase, MemberPhase::Unhealthy { .. })
+            && !run.judges_health(record)
+            && (record.drifted || record.awaits_pod_deletion)
+    });
+    let progress = Progress {
+        run: run.id,
+        stage: inputs.stage_of(run, name, record),
+        category,
+        is_assigned: phase.is_assigned(),
+        is_updating: phase.is_updating() && !inputs.is_unreachable(name) && !is_idle,
+        is_unverified: category == Category::Healthy && record.is_some_and(|one| one.is_unverified() && !one.idle),
+        needs_observe: is_advancing && category != Category::Paused && needs_observe(member, run, phase),
+    };
+    Some((progress, due))
+}
+
+fn needs_observe(member: &Member<'_>, run: &Run, phase: MemberPhase) -> bool {
+    let Member { name, record, inputs, .. } = *member;
+    if phase.is_assigned() || (phase == MemberPhase::Observing && !inputs.has_outdated_observation(run, name)) {
+        return false;
+    }
+    // After a store loss, assigning before the agent's upload would overwrite what it holds. A policy can block a member for days,
+    // in which `Observe` would stop drift repair.
+    inputs.has_uploaded(name)
+        && !inputs.is_cordoned(name)
+        && !inputs.is_agent_too_old(run, name)
+        && inputs.find_variable_problem(&run.payload, name).is_none()
+        && inputs.policy_block(run, name, record).is_none()
+}
+
+/// Returns the category of a member whose target is the revision of `run`, and the time at which it changes.
+fn categorize(member: &Member<'_>, run: &Run) -> (Category, Option<Millis>) {
+    let Member { name, record, state, inputs, .. } = *member;
+    let phase = state.phase_in(run, name);
+    let assigned = record.filter(|record| run.phase_of(record).is_assigned());
+    let (category, due) = match (inputs.reachability(name), assigned) {
+        (_, None) if inputs.is_cordoned(name) => (Category::Cordoned, None),
+        // A member that has not uploaded its assignments may also have been assigned the revision.
+        (Reachability::Unreachable, None) if inputs.has_uploaded(name) => (Category::UnreachableUnassigned, None),
+        (Reachability::Unreachable, _) => (Category::UnreachableAssigned, None),
+        (Reachability::Unknown, _) => (Category::AwaitingHeartbeat, None),
+        (Reachability::Reachable, None) => (categorize_unassigned(member, run, phase), None),
+        (Reachability::Reachable, Some(record)) => categorize_assigned(name, record, run, inputs),
+    };
+    // A pause stops no return to the accepted revision.
+    let is_paused = !run.is_progressing() && inputs.desired.rollout().is_some_and(|rollout| rollout.paused);
+    let is_waiting = matches!(category, Category::Ready | Category::NotRequested | Category::UnreachableUnassigned);
+    if is_paused
+        && is_waiting
+        && member.rejected.is_none()
+        && !record.is_some_and(|record| inputs.has_run_content(run, name, record))
+    {
+        return (Category::Paused, None);
+    }
+    if inputs.hub.policies.is_empty() || matches!(phase, MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. }) {
+        return (category, due);
+    }
+    let is_next = matches!(category, Category::Ready | Category::NotRequested | Category::Observing)
+        || (inputs.is_reachable(name) && record.is_some_and(|record| inputs.is_withheld(run, name, record)));
+    let category = match inputs.policy_block(run, name, record) {
+        Some(block) if is_next && block.is_hold() => Category::PolicyHeld,
+        Some(_) if is_next => Category::WindowClosed,
+        _ => category,
+    };
+    (category, due.into_iter().chain(inputs.next_policy_edge(run, name)).min())
+}
+
+fn categorize_unassigned(member: &Member<'_>, run: &Run, phase: MemberPhase) -> Category {
+    let Member { name, record, inputs, .. } = *member;
+    if inputs.is_agent_too_old(run, name) {
+        return Category::AgentTooOld;
+    }
+    if inputs.find_variable_problem(&run.payload, name).is_some() {
+        return Category::VariableUnresolved;
+    }
+    if phase != MemberPhase::Observing || inputs.has_outdated_observation(run, name) {
+        return Category::NotRequested;
+    }
+    match current_report(run, name, phase, inputs).map(|(_, report)| report.outcome) {
+        Some(ReportOutcome::WorkloadMissing) => Category::WorkloadMissing,
+        Some(ReportOutcome::Rejected) => Category::Rejected,
+        Some(ReportOutcome::ManagedByGitOps) => Category::ManagedByGitOps,
+        _ if run.find_unresolved(name, record, inputs).is_some() => Category::PlaceholderUnresolved,
+        Some(ReportOutcome::Observed) => Category::Ready,
+        _ => Category::Observing,
+    }
+}
+
+fn categorize_assigned(name: &str, record: &MemberRecord, run: &Run, inputs: &Inputs) -> (Category, Option<Millis>) {
+    if matches!(record.phase, MemberPhase::Healthy { .. }) {
+        return (Category::Healthy, None);
+    }
+    let outcome = current_report(run, name, record.phase, inputs).map(|(_, report)| report.outcome);
+    let fails_at = fails_at(run, record, outcome, inputs.leading_since);
+    let has_failed = fails_at.is_some_and(|at| at <= inputs.now);
+    let was_healthy = matches!(record.phase, MemberPhase::Unhealthy { .. });
+    let category = match outcome {
+        // A member without the workload has nothing that could fail or roll back.
+        Some(ReportOutcome::WorkloadMissing) => return (Category::WorkloadMissing, None),
+        _ if has_failed && was_healthy => Category::UnhealthyTooLong,
+        _ if has_failed => Category::Overdue,
+        Some(ReportOutcome::Rejected) => Category::Rejected,
+        Some(ReportOutcome::ManagedByGitOps) => Category::ManagedByGitOps,
+        Some(ReportOutcome::ManualPodDeletion) => Category::AwaitingPodDeletion,
+        _ if was_healthy && record.ready_since.is_none() => Category::Unhealthy,
+        _ => Category::Applying,
+    };
+    (category, fails_at)
+}
+
+/// Returns the time at which the record of an updating member changes without a new report: when `minReadySeconds` ends, or when
+/// a window opens or closes.
+pub(super) fn next_observation(member: &Member<'_>) -> Option<Millis> {
+    let record = member.record.filter(|record| record.phase.is_updating())?;
+    let run = member.state.find_run(record.run).filter(|run| run.evaluates_members())?;
+    let ready_at = record.ready_since.map(|since| since + run.rules.min_ready_millis());
+    let is_applying = matches!(record.phase, MemberPhase::Applying { .. });
+    let edge = if is_applying { member.inputs.next_policy_edge(run, member.name) } else { None };
+    ready_at.filter(|at| *at > member.inputs.now).into_iter().chain(edge).min()
+}
+
+/// Returns the time at which a member fails unless it becomes healthy first.
+///
+/// A member that was unreachable, or whose report an earlier leader may have missed, gets extra time for its report to
+/// arrive. A member that has never reported gets its full deadline. A member fails immediately if its agent rolled back
+/// on its own or another field manager keeps changing its workload. A member that needs manual pod deletion never times
+/// out.
+fn fails_at(run: &Run, record: &MemberRecord, outcome: Option<ReportOutcome>, leading_since: Millis) -> Option<Millis> {
+    let at = match run.phase_of(record) {
+        // After the run ends, only members that were never healthy in it can fail.
+        MemberPhase::Unhealthy { .. } if !run.judges_health(record) || record.ready_since.is_some() => return None,
+        MemberPhase::Applying { .. } if !run.evaluates_members() => return None,
+        MemberPhase::Applying { since } if outcome.is_some_and(is_terminal_failure) => return Some(since),
+        MemberPhase::Applying { since } | MemberPhase::Unhealthy { since } if record.stability.is_crash_looping => {
+            since
+        }
+        _ if matches!(outcome, Some(ReportOutcome::ManualPodDeletion | ReportOutcome::ManagedByGitOps)) => return None,
+        // The report that ends the wait for manual pod deletion has not been recorded yet.
+        _ if record.awaits_pod_deletion && outcome.is_some() => return None,
+        MemberPhase::Applying { since } => {
+            let started_at = if outcome.is_some() { since } else { since.max(leading_since) };
+            started_at + run.rules.deadline_millis()
+        }
+        MemberPhase::Unhealthy { since } => unhealthy_until(since, record, &run.rules),
+        _ => return None,
+    };
+    match record.outage {
+        Outage::None => Some(at.max(leading_since + REPORT_GRACE_MILLIS)),
+        Outage::Ongoing | Outage::Withheld => None,
+        Outage::Ended { at: reconnected_at } => Some(at.max(reconnected_at.max(leading_since) + REPORT_GRACE_MILLIS)),
+    }
+}
+
+/// Returns the time at which a member that has been unhealthy since `since` fails (rule 28).
+fn unhealthy_until(since: Millis, record: &MemberRecord, rules: &FailureRules) -> Millis {
+    let (deadline, grace_period) = (rules.deadline_millis(), rules.unhealthy_grace_period_seconds * 1000);
+    match record.stability.instability() {
+        Instability::Flapping => since,
+        Instability::Disrupted => since + deadline,
+        // Pods that alternate between failing and starting must not extend the wait without end.
+        Instability::Failing(failing_since) => {
+            (failing_since.unwrap_or(since).max(since) + grace_period).min(since + deadline.max(grace_period))
+        }
+    }
+}
+
+/// Describes why a member that was healthy has failed, as a phrase that follows "was": "unhealthy for 60s".
+pub(crate) fn describe_unhealthy(record: Option<&MemberRecord>, rules: &FailureRules) -> String {
+    match record.map(|record| record.stability.instability()) {
+        _ if record.is_some_and(|record| record.stability.is_crash_looping) => "crashing repeatedly".to_owned(),
+        Some(Instability::Flapping) => format!("unstable, with {MAX_POD_FAILURES} recent pod failures"),
+        Some(Instability::Disrupted) => format!("disrupted for {}", format::duration(rules.progress_deadline_seconds)),
+        _ => format!("unhealthy for {}", format::duration(rules.unhealthy_grace_period_seconds)),
+    }
+}
+
+/// Returns the time at which a member fails unless it becomes healthy first, based on its current report.
+pub(crate) fn progress_deadline(run: &Run, name: &str, record: &MemberRecord, inputs: &Inputs) -> Option<Millis> {
+    let phase = run.phase_of(record);
+    let outcome = current_report(run, name, phase, inputs).map(|(_, report)| report.outcome);
+    fails_at(run, record, outcome, inputs.leading_since)
+}
+
+/// Returns whether the outcome means that the agent has stopped trying to make the member healthy.
+fn is_terminal_failure(outcome: ReportOutcome) -> bool {
+    matches!(outcome, ReportOutcome::Reverted | ReportOutcome::Contended | ReportOutcome::HookFailed)
+}

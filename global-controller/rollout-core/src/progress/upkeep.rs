@@ -1,0 +1,90 @@
+//! Compares a member's assignment with what it should be, apart from updates and rollbacks.
+
+use crds::{Intent, OnDrift};
+
+use crate::target::{Member, MemberTarget};
+use crate::{AssignmentPolicy, Inputs, MemberPhase, MemberRecord, RolloutState, Run, RunPhase};
+
+/// How a member's assignment is out of date.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Upkeep {
+    /// The member has left, and gets `Withdraw` until it is forgotten.
+    Release,
+    /// The member has left before an update that a policy must measure has arrived, so it gets `Rollback` (rule 77).
+    Cancel,
+    /// The member must not apply its update, so it gets `Observe` (rule 77).
+    Recall,
+    /// The assignment needs another [`AssignmentPolicy`].
+    Reissue,
+}
+
+pub(super) fn assess_upkeep(member: &Member<'_>, target: MemberTarget<'_>) -> Option<Upkeep> {
+    let Member { name, state, inputs, .. } = *member;
+    let record = member.record?;
+    match target {
+        MemberTarget::Release => return Some(Upkeep::Release),
+        MemberTarget::Restore => return None,
+        MemberTarget::Keep if member.has_left() && inputs.is_undeliverable(state, name, record) => {
+            return Some(Upkeep::Cancel);
+        }
+        MemberTarget::Keep | MemberTarget::Advance(_) => {}
+    }
+    if matches!(record.phase, MemberPhase::Applying { .. }) && inputs.assignments.contains_key(name) {
+        let is_rejected = record.revision.as_ref().is_some_and(|revision| state.is_rejected(revision));
+        if is_rejected || state.live_runs().any(|run| inputs.needs_recall(run, name, record)) {
+            return Some(Upkeep::Recall);
+        }
+    }
+    changed_policy(name, record, state, inputs).map(|_| Upkeep::Reissue)
+}
+
+/// Returns the policy that a member's assignment should have, if it differs from the current one. It changes with the spec,
+/// when the member converges, and when the run ends.
+pub(crate) fn changed_policy(
+    name: &str,
+    record: &MemberRecord,
+    state: &RolloutState,
+    inputs: &Inputs,
+) -> Option<AssignmentPolicy> {
+    let (intent, policy) = match record.phase {
+        MemberPhase::Applying { .. } => {
+            let run = updating_run(name, record, state, inputs)?;
+            // A new fence makes the agent start over, even if it has rejected or reverted the update.
+            if inputs.policy_block(run, name, Some(record)).is_some() {
+                return None;
+            }
+            (Intent::Apply, run.apply_policy(record))
+        }
+        MemberPhase::Observing => (Intent::Observe, updating_run(name, record, state, inputs)?.observe_policy()),
+        MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. } => {
+            (Intent::Apply, converged_policy(record, state)?)
+        }
+        MemberPhase::RolledBack { .. } => (Intent::Rollback, converged_policy(record, state)?),
+        // Drift is always repaired while a member is in transition.
+        _ => return None,
+    };
+    if policy == record.policy {
+        return None;
+    }
+    inputs.assignments.get(name).is_some_and(|assignment| assignment.intent == intent).then_some(policy)
+}
+
+/// It is unknown which assignment an unreachable member has received, so its policy is left unchanged.
+fn updating_run<'a>(name: &str, record: &MemberRecord, state: &'a RolloutState, inputs: &Inputs) -> Option<&'a Run> {
+    state.live_runs().find(|run| run.id == record.run && inputs.is_reachable(name))
+}
+
+/// Returns the policy of a member that has finished updating or rolling back (rule 22).
+///
+/// Members that the latest run has not reached keep their policy, so that the run observes what they run at that point (rule 13).
+fn converged_policy(record: &MemberRecord, state: &RolloutState) -> Option<AssignmentPolicy> {
+    let latest = state.run()?;
+    let on_drift = match latest.phase {
+        RunPhase::RolledBack | RunPhase::Failed if !latest.is_accepted() => OnDrift::Report,
+        _ if record.run != latest.id => return None,
+        _ if latest.is_accepted() && !latest.can_undo(record) => latest.on_drift,
+        _ => OnDrift::Repair,
+    };
+    // A reissued assignment has no deadline, so that the agent cannot roll back on its own.
+    (on_drift != record.policy.on_drift).then_some(AssignmentPolicy { rollback_after: None, on_drift, ..record.policy })
+}

@@ -1,0 +1,248 @@
+//! The state that `status.checkpoint` carries through a store loss (rule 42).
+//!
+//! A checkpoint names revisions and stages, but has no payloads, steps or queries. It stays small, and cannot make the controller
+//! deliver or run anything that no user has submitted.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crds::{ClusterScopeRolloutStatus, Revision, StagePhase};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    Acceptance, Cause, Coverage, DepartedCluster, Effect, Failure, Inputs, Millis, Payload, Pipeline, QueryEvidence,
+    RevisionHold, RolloutState, Run, RunId, RunPhase, Stage,
+};
+
+/// The maximum number of unverified members that are listed. A full list stands for all members.
+const MAX_UNVERIFIED: usize = 64;
+
+/// The fields are those of [`crate::Header`], unless they are described.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct Checkpoint {
+    /// The runs, oldest first.
+    pub runs: Vec<SavedRun>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unaccepted: Vec<Revision>,
+    /// Includes the members that are about to depart or have just returned.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub departed: Vec<DepartedCluster>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub revision_hold: Option<RevisionHold>,
+    /// The members that have yet to pass the analysis of a policy with the accepted revision.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    unverified: BTreeSet<String>,
+}
+
+/// What remains of a run. The fields are those of [`Run`], unless they are described.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct SavedRun {
+    pub number: i64,
+    pub id: RunId,
+    pub revision: Revision,
+    /// See [`pipeline_version`].
+    pipeline: String,
+    phase: RunPhase,
+    stages: Vec<SavedStage>,
+    stage_index: usize,
+    step: usize,
+    effect: Effect,
+    started_at: Millis,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    finished_at: Option<Millis>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    coverage: Option<Coverage>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expedited_by: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    acceptance: Option<Acceptance>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failure: Option<Failure>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    policy_failure: Option<String>,
+}
+
+/// The name, the phase and the failures of a stage, whether it has an `approvalBefore`, and whether any approval is pending.
+#[derive(Debug, Serialize, Deserialize)]
+struct SavedStage(String, StagePhase, usize, bool, bool);
+
+/// Identifies the stages and steps of a pipeline. Those of a referenced strategy can change under the same hash.
+fn pipeline_version(pipeline: &Pipeline) -> String {
+    let strategy =
+        pipeline.strategy_name().and_then(|name| pipeline.resolution.versions.get(&crate::strategy_key(name)));
+    format!("{}{}", pipeline.hash, strategy.map_or("", |version| &version.hash))
+}
+
+impl Checkpoint {
+    /// Returns the value of `status.checkpoint`. It is empty before the first run.
+    pub fn encode(state: &RolloutState, inputs: &Inputs) -> String {
+        let header = &state.header;
+        if header.runs_started == 0 {
+            return String::new();
+        }
+        // The agent of a cluster that has just returned may have no assignment to upload.
+        let at_risk = state.members.iter().filter(|(name, record)| {
+            let has_returned = record.previous.is_none() && record.converged_at.is_none();
+            !header.deleting && (has_returned || !inputs.is_selected(name))
+        });
+        let departing = at_risk.filter_map(|(name, _)| DepartedCluster::of(name, state, inputs));
+        let checkpoint = Self {
+            runs: state.runs.iter().map(SavedRun::of).collect(),
+            unaccepted: header.unaccepted.clone(),
+            departed: departing.chain(header.departed.iter().cloned()).take(DepartedCluster::LIMIT).collect(),
+            revision_hold: header.revision_hold.clone(),
+            unverified: unverified_members(state, inputs),
+        };
+        serde_json::to_string(&checkpoint).unwrap_or_default()
+    }
+
+    /// Reads the checkpoint of a status. An unreadable one is empty, so that no run counts as finished.
+    pub fn decode(status: &ClusterScopeRolloutStatus) -> Self {
+        serde_json::from_str(&status.checkpoint).unwrap_or_default()
+    }
+
+    /// Returns whether a member may have yet to pass the analysis of a policy with the accepted revision.
+    pub fn is_unverified(&self, name: &str) -> bool {
+        self.unverified.len() >= MAX_UNVERIFIED || self.unverified.contains(name)
+    }
+}
+
+/// The status lags, so a member is listed from before it is assigned the revision.
+fn unverified_members(state: &RolloutState, inputs: &Inputs) -> BTreeSet<String> {
+    let Some(accepted) = state.accepted_run() else { return BTreeSet::new() };
+    if inputs.hub.policies.0.iter().all(|policy| policy.analysis.is_none()) {
+        return BTreeSet::new();
+    }
+    let recovery = inputs.recovery.as_deref();
+    let published = recovery.map(|recovery| Checkpoint::decode(&recovery.status)).unwrap_or_default();
+    let unverified = state.plan.iter().filter(|name| match state.members.get(*name) {
+        Some(record) if record.revision.as_ref() == Some(&accepted.revision) => record.is_unverified(),
+        Some(record) => record.run == accepted.id,
+        None if !inputs.has_uploaded(name) || recovery.is_some_and(|one| one.assignments.contains_key(*name)) => {
+            published.is_unverified(name)
+        }
+        None => false,
+    });
+    unverified.collect::<BTreeSet<_>>().into_iter().take(MAX_UNVERIFIED).cloned().collect()
+}
+
+impl SavedRun {
+    pub fn of(run: &Run) -> Self {
+        // The pattern has no `..`, so a new field needs a decision on whether it survives.
+        let Run {
+            number,
+            id,
+            revision,
+            pipeline,
+            started_at,
+            finished_at,
+            phase,
+            stages,
+            stage_index,
+            step,
+            coverage,
+            expedited_by,
+            effect,
+            failure,
+            acceptance,
+            gating,
+            // These come from the spec or from the members, or are lost on purpose.
+            payload: _,
+            admitted: _,
+            rules: _,
+            on_drift: _,
+            on_conflict: _,
+            previous_namespaces: _,
+            rollback_check: _,
+            first_failure: _,
+            retry_requested_at: _,
+        } = run;
+        let mut failure = failure.clone();
+        if let Some(Failure { cause: Cause::Analysis(evidence), .. }) = &mut failure {
+            *evidence = QueryEvidence::default();
+        }
+        let stages = stages.iter().enumerate().map(|(index, stage)| {
+            let has_approval_before = pipeline.stage_at(index).has_approval_before();
+            let is_pending =
+                !run.pending_approvals(index).is_empty() && (stage.members > 0 || run.holds_if_empty(index));
+            SavedStage(stage.name.clone(), stage.phase, stage.failures, has_approval_before, is_pending)
+        });
+        Self {
+            number: *number,
+            id: *id,
+            revision: revision.clone(),
+            pipeline: pipeline_version(pipeline),
+            // The step restarts, because its measurements are lost.
+            phase: if run.is_progressing() { RunPhase::Updating } else { *phase },
+            stages: stages.collect(),
+            stage_index: *stage_index,
+            step: *step,
+            effect: *effect,
+            started_at: *started_at,
+            finished_at: *finished_at,
+            coverage: coverage.clone(),
+            expedited_by: expedited_by.clone(),
+            acceptance: *acceptance,
+            failure,
+            policy_failure: gating.policy_failure.clone(),
+        }
+    }
+
+    /// Rebuilds the run with one of the `pipelines`, of which the first is that of the spec.
+    pub fn restore(&self, content: crds::Payload, pipelines: &[&Arc<Pipeline>], inputs: &Inputs) -> Run {
+        let mut usable =
+            pipelines.iter().filter(|pipeline| pipeline.resolution.problem.is_none() && !pipeline.hash.is_empty());
+        let own = usable.clone().find(|pipeline| pipeline_version(pipeline) == self.pipeline);
+        // An accepted run with the wrong pipeline is still measured. No other run can continue until a successor replaces it.
+        let pipeline = match (own, usable.next()) {
+            (Some(own), _) => Arc::clone(own),
+            (None, Some(spec)) if self.phase == RunPhase::Succeeded => {
+                Arc::new(Pipeline { hash: String::new(), ..Pipeline::clone(spec) })
+            }
+            (None, _) => Arc::new(self.placeholder_pipeline()),
+        };
+        let mut run =
+            Run::new(self.number, Payload { revision: self.revision.clone(), content }, pipeline, self.started_at);
+        for SavedStage(name, phase, failures, has_approval_before, _) in &self.stages {
+            let Some(index) = run.stages.iter().position(|stage| stage.name == *name) else { continue };
+            if own.is_some() && *has_approval_before {
+                run.add_approval_before(index);
+            }
+            run.stages[index].phase = *phase;
+            run.stages[index].failures = *failures;
+        }
+        run.id = self.id;
+        run.phase = self.phase;
+        run.stage_index = self.stage_index.min(run.stages.len().saturating_sub(1));
+        run.step = if own.is_some() { self.step } else { 0 };
+        if self.phase == RunPhase::Succeeded {
+            run.step = run.stage_spec().steps.len();
+        }
+        run.effect = self.effect;
+        run.finished_at = self.finished_at;
+        run.coverage.clone_from(&self.coverage);
+        run.expedited_by.clone_from(&self.expedited_by);
+        run.acceptance = self.acceptance;
+        run.failure.clone_from(&self.failure);
+        run.gating.policy_failure.clone_from(&self.policy_failure);
+        run.gating.measured_since = inputs.now;
+        run.gating.defaults = Some(inputs.gates.defaults(None, run.pipeline.needs_source()));
+        run.gating.gate = run.build_gate(run.stage_index);
+        run
+    }
+
+    /// Returns a pipeline with only the names of the stages and their pending approvals.
+    fn placeholder_pipeline(&self) -> Pipeline {
+        let stages = self.stages.iter().map(|SavedStage(name, .., is_pending)| {
+            let mut stage = Stage::of_name(name.clone());
+            if *is_pending {
+                stage.optional = false;
+                stage.add_approval_before();
+            }
+            stage
+        });
+        Pipeline { stages: stages.collect(), ..Pipeline::default() }
+    }
+}

@@ -1,0 +1,175 @@
+//! Selects the [hold](crate::holds) that the status shows. What blocks everything takes precedence over normal progress.
+
+// A hold is returned a few times per decision, not per member, so boxing it would gain nothing.
+#![allow(clippy::result_large_err)]
+
+use std::collections::BTreeSet;
+
+use crate::analysis::required::pending_result;
+use crate::analysis::window::{manual_rollback_reason, window_failure};
+use crate::holds::members::{
+    check_claims, check_deadlines, check_obstacles, check_policies, check_preflights, check_updates, no_members,
+};
+use crate::holds::rollback::{incomplete_rollback, rollback_in_progress};
+use crate::holds::{may_end_phase, may_follow_spec, may_observe, may_start};
+use crate::planning::next_run::next_run;
+use crate::progress::category::Category;
+use crate::progress::tally::Tally;
+use crate::progress::view::{RolloutView, RunView};
+use crate::{Inputs, MemberPhase, Rollout, RolloutState, ShortList, WaitingOn, select_members};
+
+/// Returns the reason the rollout is waiting, or `None` if it is done.
+pub fn waiting_on(state: &RolloutState, inputs: &Inputs) -> Option<WaitingOn> {
+    let inputs = inputs.not_before(state.header.decided_at);
+    select_reason(RolloutView::new(state, &inputs, &Tally::of(state, &inputs)))
+}
+
+/// Returns the reason the rollout in `view` is waiting, or `None` if it is done.
+pub(crate) fn select_reason(view: RolloutView<'_>) -> Option<WaitingOn> {
+    let reason = check_done(view).err();
+    match policy_analysis_reason(view, reason.as_ref()).or(reason) {
+        reason @ (None | Some(WaitingOn::MemberUnreachable { .. } | WaitingOn::Deferred { .. })) => {
+            cluster_mismatch(view).or(reason)
+        }
+        reason => reason,
+    }
+}
+
+fn check_done(view: RolloutView<'_>) -> Result<(), WaitingOn> {
+    let RolloutView { state, inputs, .. } = view;
+    let rollout = match may_follow_spec(state, inputs) {
+        Err(WaitingOn::Withdrawal { members }) => return check_withdrawn(view, members),
+        result => result?,
+    };
+    rollback_in_progress(view).map_or(Ok(()), Err)?;
+    if let Some(next) = next_run(state, rollout, inputs) {
+        return Err(match may_start(next, rollout, state, inputs) {
+            Err(quarantined @ WaitingOn::Quarantined { .. }) => incomplete_rollback(view).unwrap_or(quarantined),
+            result => result.err().unwrap_or(WaitingOn::Decision),
+        });
+    }
+    let (Some(run), Some(_)) = (state.run(), &rollout.payload) else { return Err(WaitingOn::NoPayload) };
+    if run.is_progressing() {
+        may_end_phase(view.of(run))?;
+        return Err(WaitingOn::Decision);
+    }
+    degraded_after_success(state, inputs).or_else(|| incomplete_rollback(view)).map_or(Ok(()), Err)?;
+    if run.is_rolled_back() {
+        return Err(WaitingOn::StageFailed { revision: run.revision.clone(), cause: run.describe_failure() });
+    }
+    check_caught_up(view.of(run), rollout)
+}
+
+fn check_withdrawn(view: RolloutView<'_>, members: ShortList<String>) -> Result<(), WaitingOn> {
+    rollback_in_progress(view).map_or(Ok(()), Err)?;
+    match (members.is_empty(), view.state.header.finalizer_released) {
+        (true, true) => Ok(()),
+        (true, false) => Err(WaitingOn::Decision),
+        (false, _) => Err(WaitingOn::Withdrawal { members }),
+    }
+}
+
+/// Checks that every selected member has the revision of a successful run.
+fn check_caught_up(view: RunView<'_>, rollout: &Rollout) -> Result<(), WaitingOn> {
+    let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
+    let pending = view.pending_members();
+    if pending.is_empty() && !run.is_catch_up_held() {
+        return check_selection(view, rollout);
+    }
+    let (cordoned, deferred): (Vec<_>, Vec<_>) =
+        pending.into_iter().partition(|name| inputs.is_blocked_by_cordon(name, state.phase_in(run, name)));
+    if !run.is_catch_up_held() && deferred.iter().all(|name| inputs.is_unreachable(name)) {
+        return Err(WaitingOn::Deferred {
+            members: deferred.into_iter().map(str::to_owned).collect(),
+            cordoned: cordoned.into_iter().map(str::to_owned).collect(),
+            revision: run.revision.clone(),
+        });
+    }
+    if may_observe(view)?.paused {
+        return Err(WaitingOn::Paused { remaining_millis: None });
+    }
+    check_catch_up(view)?;
+    Err(WaitingOn::Decision)
+}
+
+/// Unreachable members and members that became unhealthy later do not hold a catch-up.
+fn check_catch_up(view: RunView<'_>) -> Result<(), WaitingOn> {
+    check_deadlines(view)?;
+    check_obstacles(view)?;
+    check_preflights(view)?;
+    check_updates(view)
+}
+
+/// Checks that a successful run covers the current selection. The status can be written between a change and the decision on it.
+fn check_selection(view: RunView<'_>, rollout: &Rollout) -> Result<(), WaitingOn> {
+    let RolloutView { state, inputs, is_for_decision, .. } = view.rollout;
+    if is_for_decision && !state.plan.is_empty() && state.header.contested_with.is_empty() {
+        return Ok(());
+    }
+    check_claims(rollout, inputs)?;
+    let selected = select_members(rollout, &inputs.members).members;
+    let planned: BTreeSet<&String> = state.plan.iter().collect();
+    let has_joiner =
+        selected.iter().any(|name| !planned.contains(name) && state.phase_of(name) != MemberPhase::Skipped);
+    if has_joiner || view.total().total < planned.len() {
+        return Err(WaitingOn::Decision);
+    }
+    if selected.is_empty() || planned.is_empty() {
+        return Err(no_members(view, rollout));
+    }
+    Ok(())
+}
+
+/// Returns the hold of the catch-up to the accepted revision, if `waiting` describes something else.
+pub(crate) fn catch_up_hold(view: RolloutView<'_>, waiting: Option<&WaitingOn>) -> Option<WaitingOn> {
+    let RolloutView { state, inputs, .. } = view;
+    let run = state.accepted_run().filter(|run| run.number < state.header.runs_started || run.is_rolled_back())?;
+    let is_suspended = matches!(waiting, Some(WaitingOn::HubRestored { .. } | WaitingOn::StoreRebuilt { .. }));
+    if is_suspended || inputs.desired.is_deleted() {
+        return None;
+    }
+    let view = view.of(run);
+    let has_failed = view.total().failed > 0 && state.active_run().is_none();
+    if run.is_catch_up_held() && (has_failed || !view.pending_members().is_empty()) {
+        return may_observe(view).err().filter(|reason| !matches!(reason, WaitingOn::Invalid { .. }));
+    }
+    let reasons =
+        [check_catch_up(view), check_policies(view, Category::PolicyHeld)].into_iter().filter_map(Result::err);
+    let is_own = |verification: &crate::Verification| verification.run == run.id;
+    let analysis =
+        pending_result(state, inputs, is_own).map(|(result, until)| WaitingOn::of_policy(result, until, inputs.now));
+    reasons.chain(analysis).find(WaitingOn::is_hold)
+}
+
+/// Returns the waiting reason for the analysis of a policy, if it says more than the `other` reason.
+fn policy_analysis_reason(view: RolloutView<'_>, other: Option<&WaitingOn>) -> Option<WaitingOn> {
+    let RolloutView { state, inputs, .. } = view;
+    if other.is_some_and(|other| other.is_hold() || matches!(other, WaitingOn::Approval { .. })) {
+        return None;
+    }
+    // A newer revision that is on its way may be the fix.
+    let is_advancing = other.is_some() && inputs.desired.rollout().is_some_and(|rollout| !rollout.paused);
+    let current = state.current_run(inputs).map(|run| run.id);
+    let (result, until) = pending_result(state, inputs, |one| !is_advancing || Some(one.run) == current)?;
+    let reason = WaitingOn::of_policy(result, until, inputs.now);
+    let is_only_wait =
+        matches!(other, None | Some(WaitingOn::Decision | WaitingOn::Deferred { .. } | WaitingOn::Withdrawal { .. }));
+    (reason.is_hold() || is_only_wait).then_some(reason)
+}
+
+/// Returns the waiting reason for members that count as unreachable because their agents reach the wrong cluster.
+fn cluster_mismatch(view: RolloutView<'_>) -> Option<WaitingOn> {
+    let latest = view.of(view.state.run()?);
+    let names = latest.members(Category::UnreachableAssigned).chain(latest.members(Category::UnreachableUnassigned));
+    let members: ShortList<String> = names.filter(|name| view.inputs.mismatch(name).is_some()).cloned().collect();
+    let text = view.inputs.mismatch(members.first.first()?)?.to_owned();
+    Some(WaitingOn::ClusterMismatch { members, text })
+}
+
+/// Returns the waiting reason for a failure in the rollback window that does not start a rollback.
+pub(crate) fn degraded_after_success(state: &RolloutState, inputs: &Inputs) -> Option<WaitingOn> {
+    let run = state.run_in_window()?;
+    let reason = manual_rollback_reason(state, inputs)?;
+    let cause = window_failure(state, inputs)?.text;
+    Some(WaitingOn::DegradedAfterSuccess { revision: run.revision.clone(), cause, reason })
+}

@@ -1,0 +1,534 @@
+//! The reason a rollout is waiting, as a typed value.
+//!
+//! Conditions, Events, the API and the dashboard all use the same [`WaitingOn`] value, and [`WaitingOn::message`] is
+//! the only place that formats it.
+
+mod messages;
+mod policy;
+mod problems;
+
+use std::collections::BTreeMap;
+
+use crds::{Revision, Verdict, WaitingOnStatus, time_from_millis};
+
+use crate::analysis::GateEvaluation;
+use crate::{
+    DependencyWait, Finding, Inputs, MemberProblem, Millis, MissingSource, Opening, PolicyBlock, Problem, Run,
+    ShortList, TemplateProblem,
+};
+
+/// The text shown for a member whose agent has not reported on its assignment.
+pub(crate) const NO_REPORT_YET: &str = "assignment sent, no report yet";
+
+/// The reason a rollout is waiting.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum WaitingOn {
+    /// The rollout is being deleted, and some members have not acknowledged the withdrawal.
+    Withdrawal {
+        /// The names of the members.
+        members: ShortList<String>,
+    },
+    /// The spec is invalid.
+    Invalid {
+        /// All validation problems.
+        problems: Vec<Problem>,
+    },
+    /// The hub was restored from an older backup, and an operator must accept it.
+    HubRestored {
+        /// A description of how the restore was detected.
+        evidence: String,
+    },
+    /// The rollout disappeared from the hub, and the controller did not observe its deletion.
+    RolloutMissing {
+        /// The time from which the rollout counts as deleted.
+        until: Millis,
+    },
+    /// The store was lost or rewound during a run, and an operator must decide how to continue.
+    StoreRebuilt {
+        /// The number and revision of the run, if known.
+        run: Option<(i64, Revision)>,
+        /// Members that have not uploaded their assignments yet.
+        unknown: ShortList<String>,
+    },
+    /// The spec has no payload.
+    NoPayload,
+    /// The run cannot start because some target clusters have no `MemberCluster`.
+    TargetMissing {
+        /// The names of the targets.
+        names: ShortList<String>,
+    },
+    /// No member is selected.
+    NoMembersSelected,
+    /// A stage that is not optional has no members.
+    StageEmpty {
+        /// The name of the stage.
+        stage: String,
+        /// The policy that forbids skipping the stage, if any.
+        policy: Option<String>,
+    },
+    /// The run cannot start because of `dependsOn`.
+    Dependency(DependencyWait),
+    /// The analysis failed in the rollback window, and the rollback is not automatic.
+    DegradedAfterSuccess {
+        /// The accepted revision.
+        revision: Revision,
+        /// A description of the evidence.
+        cause: String,
+        /// Why the rollback is not automatic.
+        reason: &'static str,
+    },
+    /// Other rollouts hold claims on members that this rollout selects.
+    Conflicted {
+        /// The contested members, keyed by the name of the rollout that holds the claim.
+        holders: BTreeMap<String, Vec<String>>,
+    },
+    /// The revision was rolled back and is not rolled out again unless it is retried.
+    Quarantined {
+        /// The quarantined payload.
+        payload: PayloadDescription,
+        /// The cause of the rollback. Empty if the rollback happened in an earlier run.
+        cause: String,
+    },
+    /// Members may still have a rejected revision, and the rollback makes no progress on them.
+    RollbackIncomplete {
+        /// The members, each with what keeps it from rolling back.
+        members: ShortList<MemberProblem>,
+        /// The revision that the first member may still be running, with its content if that is known.
+        revision: String,
+        /// The cause of the rejection. Empty if it is no longer known.
+        cause: String,
+    },
+    /// A revision was submitted before an earlier one was rejected, so it waits for a user.
+    EarlierRevisionRejected {
+        /// The revision that waits.
+        revision: Revision,
+        /// The rejected revision.
+        rejected: Revision,
+    },
+    /// A further run of the accepted revision has failed. The revision stays on the members that already had it.
+    StageFailed {
+        /// The accepted revision.
+        revision: Revision,
+        /// The cause of the failure.
+        cause: String,
+    },
+    /// The run is rolling back.
+    Rollback {
+        /// The members that are still rolling back, and their latest reports.
+        members: ShortList<MemberProblem>,
+        /// The cause of the rollback.
+        cause: String,
+        /// The number of updated members that have rolled back.
+        rolled_back: usize,
+        /// The total number of updated members.
+        updated: usize,
+        /// Whether the spec has a revision that can start after the rollback.
+        has_next_revision: bool,
+    },
+    /// Members are rolling back, because they failed within the failure budget or have the revision of an earlier run.
+    MemberRollback {
+        /// The members and their latest reports.
+        members: ShortList<MemberProblem>,
+    },
+    /// A user paused the rollout.
+    Paused {
+        /// The time remaining in the interrupted pause or soak, in milliseconds.
+        remaining_millis: Option<i64>,
+    },
+    /// The watch on the hub API server is stale.
+    HubUnreachable {
+        /// Whether the leader was elected too recently to blame the API server.
+        is_new_leader: bool,
+    },
+    /// Members exceeded their progress deadline or another field manager keeps changing their workload, and automatic
+    /// rollback is off. The run is on hold until they are healthy, the payload changes, or a user aborts or retries.
+    ProgressDeadlineExceeded {
+        /// The members and their latest reports.
+        members: ShortList<MemberProblem>,
+        /// The progress deadline of a member, in seconds.
+        deadline_seconds: i64,
+    },
+    /// The workload, or one of its containers, does not exist on some members.
+    WorkloadMissing {
+        /// The members and their latest reports.
+        members: ShortList<MemberProblem>,
+        /// The display name of the workload, such as "Deployment shop/checkout".
+        workload: String,
+    },
+    /// Every member was skipped because it lacks the workload and `ifMissing` is `Skip`.
+    WorkloadMissingEverywhere {
+        /// The members and their latest reports.
+        members: ShortList<MemberProblem>,
+        /// The display name of the workload, such as "Deployment shop/checkout".
+        workload: String,
+    },
+    /// The API servers of some members rejected the change.
+    Rejected {
+        /// The members and their latest reports.
+        members: ShortList<MemberProblem>,
+    },
+    /// Argo CD or Flux reverts the workload on some members to the state in Git.
+    ManagedByGitOps {
+        /// The members and their latest reports.
+        members: ShortList<MemberProblem>,
+    },
+    /// An updated member would be unable to roll back, and an operator must accept that risk.
+    RollbackBlocked {
+        /// The member.
+        member: String,
+        /// The object, field and reason, as reported by the member's API server.
+        reason: String,
+    },
+    /// Members that were healthy at the revision have been unhealthy for too long, and automatic rollback is off.
+    MemberFailed {
+        /// The members and their latest reports.
+        members: ShortList<MemberProblem>,
+        /// The reason that the first member failed, such as "unhealthy for 60s".
+        reason: String,
+    },
+    /// Members that were healthy at the revision have become unhealthy.
+    MemberUnhealthy {
+        /// The members and their latest reports.
+        members: ShortList<MemberProblem>,
+        /// `unhealthyGracePeriodSeconds`.
+        grace_period_seconds: i64,
+    },
+    /// Members that were healthy at the revision lack ready pods, but none of their pods is failing.
+    MemberDisrupted {
+        /// The members and their latest reports.
+        members: ShortList<MemberProblem>,
+        /// The earliest time at which one of the members fails.
+        until: Option<Millis>,
+        /// Whether a member that fails is rolled back.
+        auto_rollback: bool,
+    },
+    /// More admitted members are unreachable than allowed, or no reachable member is left to provide
+    /// evidence.
+    MemberUnreachable {
+        /// The names of the members.
+        members: ShortList<String>,
+        /// `maxUnreachable`, as a number of members.
+        allowed: usize,
+    },
+    /// The run succeeded, but later failures exceeded the budget, so the catch-up is on hold.
+    CatchUpHeld {
+        /// The number of failures in the run and its catch-up.
+        failures: usize,
+        /// `maxFailures`, as a number of members.
+        allowed: usize,
+        /// The names of the failed members.
+        members: ShortList<String>,
+        /// The number of members that have not received the revision.
+        pending: usize,
+        /// Whether the accepted run is the latest one.
+        is_latest_run: bool,
+    },
+    /// All admitted members that could be updated are cordoned.
+    Cordoned {
+        /// The names of the members.
+        members: ShortList<String>,
+    },
+    /// The agents of some members reach another cluster, or the cluster of another member.
+    ClusterMismatch {
+        /// The names of the members.
+        members: ShortList<String>,
+        /// The explanation and the next step for the first member.
+        text: String,
+    },
+    /// A policy keeps the next members from being updated.
+    Policy {
+        /// The names of the members that wait for the same reason and until the same time.
+        members: ShortList<String>,
+        /// The reason.
+        block: PolicyBlock,
+        /// The description of the active Deny window. May be empty.
+        description: String,
+        /// When the windows of all policies of these members are open.
+        opening: Opening,
+    },
+    /// Some agents are too old for the payload.
+    AgentTooOld {
+        /// The names of the members.
+        members: ShortList<String>,
+        /// The agent API level that the payload requires.
+        required_level: i32,
+    },
+    /// The run succeeded, but the update is deferred for unreachable or cordoned members.
+    Deferred {
+        /// The names of the unreachable members.
+        members: ShortList<String>,
+        /// The names of the cordoned members.
+        cordoned: ShortList<String>,
+        /// The revision.
+        revision: Revision,
+    },
+    /// Some members have not reported their current state yet.
+    Observation {
+        /// The names of the members.
+        members: ShortList<String>,
+    },
+    /// Old pods must be deleted manually because the workload's update strategy is `OnDelete`.
+    ManualPodDeletion {
+        /// The members and their latest reports.
+        members: ShortList<MemberProblem>,
+    },
+    /// Some members were assigned the revision and are not healthy yet.
+    MemberHealth {
+        /// The members and their latest reports.
+        members: ShortList<MemberProblem>,
+        /// The earliest progress deadline among the members, or `None` if no deadline is running.
+        until: Option<Millis>,
+        /// Whether a failed member is rolled back automatically.
+        auto_rollback: bool,
+    },
+    /// A step is in its pause.
+    Pause {
+        /// The time at which the pause ends.
+        until: Millis,
+        /// The number of members updated so far.
+        members: usize,
+    },
+    /// The pause of a step has ended, and the step needs approval.
+    Approval {
+        /// The name of the stage. Empty for `canary`.
+        stage: String,
+        /// The 1-based step number, or 0 for the stage's `approvalBefore`.
+        step: usize,
+        /// The total number of steps, including any implicit final step.
+        steps: usize,
+        /// The number of members updated so far.
+        members: usize,
+        /// The revision of the run.
+        revision: Revision,
+    },
+    /// The run is in the soak of a stage.
+    Soak {
+        /// The time at which the soak ends.
+        until: Millis,
+        /// The number of members, all of which are updated.
+        members: usize,
+    },
+    /// The analysis uses a metric source that the controller configuration does not provide or allow.
+    SourceMissing {
+        /// The requested source and the available alternatives.
+        source: MissingSource,
+    },
+    /// The gate failed and automatic rollback is off, or a pause or soak has ended and the gate has not passed yet.
+    Gate {
+        /// The verdict of the gate, or `None` while there are too few measurements.
+        verdict: Option<Verdict>,
+        /// A description of the evidence for the verdict.
+        text: String,
+        /// Whether the run is on hold because the gate failed or has been undecided for too long.
+        is_hold: bool,
+    },
+    /// The preflight is running or has failed, so the next members are not updated yet.
+    Preflight {
+        /// What the preflight found.
+        finding: Finding,
+        /// The members and the evidence.
+        text: String,
+    },
+    /// Updated members have yet to pass the analysis of a policy, or one has failed it while catching up.
+    PolicyAnalysis {
+        /// The worst verdict, or `None` unless the rollout is on hold for it.
+        verdict: Option<Verdict>,
+        /// The evidence, which names the policy.
+        text: String,
+        /// The time at which `minDuration` ends on all members that are being measured.
+        until: Option<Millis>,
+    },
+    /// A Job has ended without evidence, and does not run again until a user retries.
+    CheckInconclusive {
+        /// A description of the result.
+        text: String,
+    },
+    /// The success rate is too low on both the updated members and the control group, so there is no evidence against
+    /// the revision.
+    ControlGroupDegraded {
+        /// A description of the measurements.
+        text: String,
+    },
+    /// A pause or soak has ended, no metric source is configured, and `gates.whenUnconfigured` is `Hold`.
+    GateUnconfigured,
+    /// The rollout is waiting only for the controller's next decision.
+    Decision,
+}
+
+/// A description of a run's payload, for use in messages.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PayloadDescription {
+    /// The workload or the objects, such as "Deployment shop/checkout" or "5 objects".
+    pub workload: String,
+    /// The short revision, such as "ccaf0e5".
+    pub revision: String,
+    /// The images or fields, such as "app=shop:v3". Empty for manifests and if the images are unknown.
+    pub content: String,
+}
+
+impl WaitingOn {
+    /// Returns the waiting reason for a step that needs only an approval to continue.
+    pub(crate) fn approval(run: &Run, members: usize) -> Self {
+        let step = run.step_number();
+        let steps = run.stage_spec().step_count();
+        Self::Approval { stage: run.stage_name().to_owned(), step, steps, members, revision: run.revision.clone() }
+    }
+
+    /// Returns the waiting reason for the worst `result` of the members that have yet to pass the analysis of a policy.
+    pub(crate) fn of_policy(result: GateEvaluation, until: Option<Millis>, now: Millis) -> Self {
+        if result.failure().is_none() && (result.needs_retry || result.is_hold(now)) {
+            return Self::PolicyAnalysis { verdict: result.verdict, text: result.text, until: None };
+        }
+        Self::PolicyAnalysis { verdict: None, text: result.text, until }
+    }
+
+    /// Returns the machine-readable reason, as used in conditions and Events.
+    pub fn reason(&self) -> &'static str {
+        match self {
+            Self::Withdrawal { .. } => "Withdrawal",
+            Self::Invalid { problems } => problems.iter().find_map(|one| one.scope.reason()).unwrap_or("Invalid"),
+            Self::HubRestored { .. } => "HubRestored",
+            Self::RolloutMissing { .. } => "RolloutMissing",
+            Self::StoreRebuilt { .. } => "StoreRebuilt",
+            Self::NoPayload => "NoPayload",
+            Self::TargetMissing { .. } => "TargetMissing",
+            Self::NoMembersSelected => "NoMembersSelected",
+            Self::StageEmpty { .. } => "StageEmpty",
+            Self::Dependency(DependencyWait::Cycle(_)) => "DependencyCycle",
+            Self::Dependency(DependencyWait::Missing(_)) => "DependencyMissing",
+            Self::Dependency(DependencyWait::Failed(..)) => "DependencyFailed",
+            Self::Dependency(DependencyWait::NotReady(..) | DependencyWait::Settling) => "DependencyNotReady",
+            Self::DegradedAfterSuccess { .. } => "DegradedAfterSuccess",
+            Self::Conflicted { .. } => "Conflicted",
+            Self::Quarantined { .. } => "Quarantined",
+            Self::RollbackIncomplete { .. } => "RollbackIncomplete",
+            Self::EarlierRevisionRejected { .. } => "EarlierRevisionRejected",
+            Self::StageFailed { .. } => "StageFailed",
+            Self::Rollback { .. } => "Rollback",
+            Self::MemberRollback { .. } => "MemberRollback",
+            Self::MemberFailed { .. } => "MemberFailed",
+            Self::Paused { .. } => "Paused",
+            Self::HubUnreachable { .. } => "HubUnreachable",
+            Self::ProgressDeadlineExceeded { .. } => "ProgressDeadlineExceeded",
+            Self::WorkloadMissing { .. } | Self::WorkloadMissingEverywhere { .. } => "WorkloadMissing",
+            Self::Rejected { .. } => "Rejected",
+            Self::ManagedByGitOps { .. } => "ManagedByGitOps",
+            Self::RollbackBlocked { .. } => "RollbackBlocked",
+            Self::MemberUnhealthy { .. } => "MemberUnhealthy",
+            Self::MemberDisrupted { .. } => "MemberDisrupted",
+            Self::MemberUnreachable { .. } => "MemberUnreachable",
+            Self::CatchUpHeld { .. } => "CatchUpHeld",
+            Self::Cordoned { .. } => "Cordoned",
+            Self::ClusterMismatch { .. } => "ClusterMismatch",
+            Self::Policy { block, .. } => block.reason(),
+            Self::AgentTooOld { .. } => "AgentTooOld",
+            Self::Deferred { .. } => "Deferred",
+            Self::Observation { .. } => "Observation",
+            Self::ManualPodDeletion { .. } => "ManualPodDeletion",
+            Self::MemberHealth { .. } => "MemberHealth",
+            Self::Pause { .. } => "Pause",
+            Self::Approval { .. } => "Approval",
+            Self::Soak { .. } => "Soak",
+            Self::SourceMissing { source: MissingSource::Unknown { .. } } => "SourceMissing",
+            Self::SourceMissing {
+                source: MissingSource::NotForNamespace { .. } | MissingSource::NotAllowed { .. },
+            } => "SourceNotAllowed",
+            Self::SourceMissing { source: MissingSource::Template(problem) } => match problem {
+                TemplateProblem::Missing { .. } => "TemplateMissing",
+                TemplateProblem::ArgumentMissing { .. } => "ArgumentMissing",
+                TemplateProblem::Invalid(_) => "TemplateInvalid",
+                TemplateProblem::Strategy(problem) => problem.scope.reason().unwrap_or("Invalid"),
+            },
+            Self::Preflight { finding: Finding::Pending, .. }
+            | Self::Gate { verdict: None | Some(Verdict::Pass), .. } => "Measurement",
+            Self::Gate { verdict: Some(Verdict::Fail), .. } => "GateFailed",
+            Self::Gate { verdict: Some(Verdict::Inconclusive), .. } | Self::CheckInconclusive { .. } => {
+                "GateInconclusive"
+            }
+            Self::Gate { verdict: Some(Verdict::NoData), .. } => "GateNoData",
+            Self::Preflight { finding: Finding::SourceUnreachable, .. } => "SourceUnreachable",
+            Self::Preflight { finding: Finding::QueryRejected, .. } => "QueryRejected",
+            Self::Preflight { finding: Finding::PlaceholderUnresolved, .. } => "PlaceholderUnresolved",
+            Self::ControlGroupDegraded { .. } => "ControlGroupDegraded",
+            Self::GateUnconfigured => "GateUnconfigured",
+            Self::PolicyAnalysis { verdict: None, .. } => "PolicyAnalysis",
+            Self::PolicyAnalysis { verdict: Some(Verdict::Fail), .. } => "PolicyAnalysisFailed",
+            Self::PolicyAnalysis { .. } => "PolicyAnalysisInconclusive",
+            Self::Decision => "Decision",
+        }
+    }
+
+    /// Returns the waiting reason in the form used by the status and by plans.
+    pub(crate) fn status(&self, rollout: &str, inputs: &Inputs) -> WaitingOnStatus {
+        let until = self.until().map(time_from_millis);
+        WaitingOnStatus { reason: self.reason().to_owned(), message: self.message_with_problem(rollout, inputs), until }
+    }
+
+    /// Returns the time at which the wait ends without intervention, if any.
+    pub fn until(&self) -> Option<Millis> {
+        match self {
+            Self::Pause { until, .. } | Self::Soak { until, .. } => Some(*until),
+            Self::PolicyAnalysis { until, .. }
+            | Self::MemberHealth { until, .. }
+            | Self::MemberDisrupted { until, .. } => *until,
+            Self::Policy { opening, .. } => opening.time(),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the run is on hold, that is, cannot continue without an operator or a fix.
+    pub fn is_hold(&self) -> bool {
+        match self {
+            Self::Invalid { .. }
+            | Self::HubRestored { .. }
+            | Self::RolloutMissing { .. }
+            | Self::StoreRebuilt { .. }
+            | Self::TargetMissing { .. }
+            | Self::Conflicted { .. }
+            | Self::Quarantined { .. }
+            | Self::RollbackIncomplete { .. }
+            | Self::EarlierRevisionRejected { .. }
+            | Self::StageFailed { .. }
+            | Self::MemberFailed { .. }
+            | Self::HubUnreachable { .. }
+            | Self::ProgressDeadlineExceeded { .. }
+            | Self::WorkloadMissing { .. }
+            | Self::WorkloadMissingEverywhere { .. }
+            | Self::Rejected { .. }
+            | Self::ManagedByGitOps { .. }
+            | Self::RollbackBlocked { .. }
+            | Self::ManualPodDeletion { .. }
+            | Self::MemberUnreachable { .. }
+            | Self::Cordoned { .. }
+            | Self::ClusterMismatch { .. }
+            | Self::AgentTooOld { .. }
+            | Self::CatchUpHeld { .. }
+            | Self::SourceMissing { .. }
+            | Self::ControlGroupDegraded { .. }
+            | Self::CheckInconclusive { .. }
+            | Self::StageEmpty { .. }
+            | Self::DegradedAfterSuccess { .. }
+            | Self::GateUnconfigured => true,
+            Self::Dependency(wait) => wait.is_hold(),
+            Self::Policy { block, .. } => block.is_hold(),
+            Self::Gate { is_hold, .. } => *is_hold,
+            Self::PolicyAnalysis { verdict, .. } => verdict.is_some(),
+            Self::Preflight { finding, .. } => *finding != Finding::Pending,
+            Self::Withdrawal { .. }
+            | Self::NoPayload
+            | Self::NoMembersSelected
+            | Self::Rollback { .. }
+            | Self::MemberRollback { .. }
+            | Self::Deferred { .. }
+            | Self::Paused { .. }
+            | Self::MemberUnhealthy { .. }
+            | Self::MemberDisrupted { .. }
+            | Self::Observation { .. }
+            | Self::MemberHealth { .. }
+            | Self::Pause { .. }
+            | Self::Approval { .. }
+            | Self::Soak { .. }
+            | Self::Decision => false,
+        }
+    }
+}

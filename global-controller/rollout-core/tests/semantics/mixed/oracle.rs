@@ -1,0 +1,164 @@
+//! Judges a scenario by the public status and by what all members really run. It never reads the controller's state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crds::{ClusterScopeRolloutStatus, Phase, Revision};
+
+use super::event::{UNREADY, Version};
+
+/// What a user can see of one member, selected or not.
+#[derive(Clone, Debug)]
+pub struct Member {
+    pub name: String,
+    pub cluster: String,
+    /// The version of the workload, or `None` if it is absent.
+    pub version: Option<Version>,
+    /// The version of the second container, if a release has changed it.
+    pub sidecar: Option<Version>,
+    pub is_selected: bool,
+    pub stage: String,
+}
+
+/// What restricts the updates of prod members.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Restrictions {
+    pub is_frozen: bool,
+    pub needs_analysis: bool,
+    /// Whether every plan so far has had an approval before prod, and no member has changed its stage.
+    pub needs_approval: bool,
+}
+
+#[derive(Default)]
+pub struct Oracle {
+    pub versions: BTreeMap<Revision, Version>,
+    pub approved: BTreeSet<Version>,
+    /// The versions that fail their metrics.
+    pub degraded: BTreeSet<Version>,
+    /// The degraded versions that each cluster got while a policy required an analysis.
+    pub failing: BTreeSet<(String, Version)>,
+    /// The versions that each cluster ran while they were accepted, since its workload was last absent.
+    served: BTreeSet<(String, Version)>,
+    /// The deselected clusters whose version was replaced by a later success. The rollout has no duty to them.
+    abandoned: BTreeSet<(String, Version)>,
+    ever_accepted: BTreeSet<Version>,
+    /// The versions that each cluster has run.
+    history: BTreeSet<(String, Version)>,
+}
+
+impl Oracle {
+    pub fn version_of(&self, revision: Option<&Revision>) -> Option<Version> {
+        self.versions.get(revision?).copied()
+    }
+
+    /// Checks the claims of a status.
+    pub fn check_status(&mut self, status: &ClusterScopeRolloutStatus, members: &[Member]) {
+        let accepted = self.version_of(status.accepted_revision.as_ref());
+        self.ever_accepted.extend(accepted);
+        assert!(!self.is_quarantined(status, accepted), "the accepted revision is quarantined");
+        let revision = self.version_of(status.revision.as_ref());
+        for member in members {
+            let key = (member.cluster.clone(), member.version.unwrap_or_default());
+            if member.is_selected {
+                if accepted.is_some() && member.version == accepted && !is_named(status, member) {
+                    self.served.insert(key.clone());
+                }
+                self.abandoned.remove(&key);
+            } else if self.abandoned.contains(&key) {
+                continue;
+            } else if member.version != accepted
+                && !self.is_quarantined(status, member.version)
+                && self.ever_accepted.contains(&key.1)
+            {
+                self.abandoned.insert(key);
+            }
+            match status.phase {
+                Some(Phase::RolledBack) => {
+                    assert!(member.version != revision, "RolledBack, but a member has the revision: {member:?}");
+                }
+                Some(Phase::Succeeded) => {
+                    let is_behind = member.is_selected && member.version != revision;
+                    assert!(!is_behind || is_named(status, member), "a member is behind and not named: {member:?}");
+                }
+                _ => continue,
+            }
+            for version in member.version.into_iter().chain(member.sidecar) {
+                let was_accepted = version == 1 || self.ever_accepted.contains(&version);
+                assert!(was_accepted, "a member keeps a revision that was never accepted: {member:?}");
+            }
+            // A member that was released with it, and is selected again after a success, is only behind.
+            let is_rejected =
+                member.is_selected && !is_named(status, member) && self.is_quarantined(status, member.version);
+            assert!(!is_rejected, "a member keeps a quarantined revision: {member:?}");
+        }
+    }
+
+    /// Checks a change that an agent has made.
+    pub fn check_change(
+        &mut self,
+        status: &ClusterScopeRolloutStatus,
+        before: Option<Version>,
+        member: &Member,
+        restrictions: Restrictions,
+    ) {
+        let Some(version) = member.version else {
+            // A first installation on a member may be undone, unless it has succeeded and has a predecessor.
+            let has_served = before.is_some_and(|version| self.served.contains(&(member.cluster.clone(), version)));
+            let has_predecessor = status.accepted_revision.is_some() && self.is_quarantined(status, before);
+            assert!(!(has_served && has_predecessor), "a rollback removed the workload: {member:?}");
+            let served: Vec<_> = self.served.extract_if(.., |(cluster, _)| *cluster == member.cluster).collect();
+            let is_good = |(_, version): &(String, Version)| {
+                Some(*version) != before && !self.is_quarantined(status, Some(*version))
+            };
+            assert!(!served.iter().any(is_good), "a rollback removed a workload that had a good revision: {member:?}");
+            return;
+        };
+        if version == 1 || !self.history.insert((member.cluster.clone(), version)) {
+            return;
+        }
+        assert!(!self.is_quarantined(status, Some(version)), "a quarantined revision was delivered: {member:?}");
+        if member.stage == "prod" {
+            assert!(!restrictions.is_frozen, "a frozen member was updated: {member:?}");
+            let is_approved = !restrictions.needs_approval || self.approved.contains(&version);
+            assert!(is_approved, "a member was updated without an approval: {member:?}");
+            if restrictions.needs_analysis && self.degraded.contains(&version) {
+                self.failing.insert((member.cluster.clone(), version));
+            }
+        }
+    }
+
+    /// Checks the start of an analysis Job on a member.
+    pub fn check_job(&self, member: &Member, restrictions: Restrictions) {
+        if member.stage == "prod" {
+            assert!(!restrictions.is_frozen, "a Job started on a frozen member: {member:?}");
+            assert!(
+                !restrictions.needs_approval || !self.approved.is_empty(),
+                "a Job started without an approval: {member:?}"
+            );
+        }
+    }
+
+    /// Checks that, without faults, each member runs the accepted revision or the status asks for a person.
+    pub fn check_convergence(&self, status: &ClusterScopeRolloutStatus, members: &[Member]) {
+        let is_stable = !matches!(status.phase, Some(Phase::Progressing | Phase::Verifying | Phase::RollingBack));
+        let is_deciding = status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == "Decision");
+        assert!(is_stable && !is_deciding, "the rollout neither ends nor holds");
+        let accepted = self.version_of(status.accepted_revision.as_ref());
+        let has_ended = matches!(status.phase, Some(Phase::Succeeded | Phase::RolledBack | Phase::Failed));
+        for member in members.iter().filter(|member| member.is_selected && !is_named(status, member)) {
+            let is_behind = has_ended && accepted.is_some() && member.version != accepted;
+            let is_bad = self.is_quarantined(status, member.version) || (has_ended && member.version == Some(UNREADY));
+            assert!(!is_behind && !is_bad, "a member has not converged and is not named: {member:?}");
+            let has_failed =
+                member.version.is_some_and(|version| self.failing.contains(&(member.cluster.clone(), version)));
+            assert!(!has_failed, "a member keeps a revision that fails the required analysis: {member:?}");
+        }
+    }
+
+    fn is_quarantined(&self, status: &ClusterScopeRolloutStatus, version: Option<Version>) -> bool {
+        version.is_some() && status.quarantined_revisions.iter().any(|one| self.version_of(Some(one)) == version)
+    }
+}
+
+fn is_named(status: &ClusterScopeRolloutStatus, member: &Member) -> bool {
+    status.clusters.iter().any(|cluster| cluster.name == member.name)
+}

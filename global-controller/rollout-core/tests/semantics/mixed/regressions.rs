@@ -1,0 +1,212 @@
+//! Scenarios that once ended wrongly. Versions are listed in the order of the member names.
+
+use crds::Phase;
+
+use super::event::Event::*;
+use super::event::PayloadKind::{Images, Manifests};
+use super::event::{Plan, WITH_SIDECAR};
+use super::fleet::Fleet;
+
+#[track_caller]
+fn assert_fleet(fleet: &Fleet, phase: Phase, versions: &str) {
+    assert_eq!((fleet.sim.phase(), fleet.versions().as_str()), (phase, versions), "{}", fleet.sim.message());
+}
+
+#[test]
+fn rule_57_runs_that_changed_nothing_keep_the_previous_state() {
+    let fleet = Fleet::run(Images, &[Release(2), Finish, Release(4), Revert, Release(5), Rollback, Finish]);
+    assert_eq!(fleet.versions(), "111");
+}
+
+#[test]
+fn rule_58_next_release_does_not_close_the_rollback_window() {
+    for kind in [Images, Manifests] {
+        for cause in [Degrade(3), Rollback] {
+            let mut fleet = Fleet::run(kind, &[SetPlan(Plan::ApprovedStages), Queue(true), RollbackWindow(true)]);
+            fleet.then(&[Release(2), Finish, Release(3), Finish, Release(4), Wait(35), cause, Wait(70)]);
+            assert_fleet(&fleet, Phase::Holding, "422");
+            fleet.then(&[Abort, Finish]);
+            assert_fleet(&fleet, Phase::RolledBack, "222");
+        }
+    }
+}
+
+#[test]
+fn rule_57_later_revision_holds_until_it_is_resumed_or_replaced() {
+    for (event, versions) in [(Resume, "444"), (Release(5), "555")] {
+        let mut fleet = Fleet::run(Images, &[Queue(true), Release(2), Finish, Release(3), Finish]);
+        fleet.then(&[Release(4), Wait(5), Rollback, Finish]);
+        assert_eq!(fleet.sim.reason(), "EarlierRevisionRejected");
+        fleet.then(&[event, Finish]);
+        assert_fleet(&fleet, Phase::Succeeded, versions);
+    }
+}
+
+#[test]
+fn rule_57_accepted_revision_rolls_back_after_the_next_one_was_aborted() {
+    for kind in [Images, Manifests] {
+        let mut fleet = Fleet::run(kind, &[Release(2), Finish, Release(3), Finish, Release(4), Wait(35), Abort]);
+        fleet.then(&[Finish, Freeze(true), Pause(true), Rollback, Finish]);
+        assert_fleet(&fleet, Phase::RolledBack, "222");
+    }
+}
+
+#[test]
+fn rule_57_rollback_rejects_a_run_in_progress_and_can_be_repeated() {
+    let mut fleet = Fleet::run(Images, &[Release(2), Finish, Release(3), Wait(5)]);
+    for _ in 0..2 {
+        fleet.then(&[RollbackVersion(3), Finish]);
+        assert_fleet(&fleet, Phase::RolledBack, "222");
+    }
+}
+
+#[test]
+fn rule_76_store_loss_during_a_catch_up_keeps_the_required_analysis() {
+    let mut fleet = Fleet::run(Images, &[RequireAnalysis(true), Release(2), Finish, Degrade(2)]);
+    fleet.then(&[Join("prod3"), Wait(5), LoseStore, Finish]);
+    assert_eq!(fleet.versions(), "2221");
+    assert_eq!(fleet.sim.condition("Ready").status, Some(false));
+}
+
+#[test]
+fn rule_55_failure_in_a_skipped_stage_affects_only_its_members() {
+    let mut fleet = Fleet::run(Images, &[SetPlan(Plan::Stages), Release(2), Finish, Degrade(2), Join("edge1"), Finish]);
+    assert_fleet(&fleet, Phase::Failed, "2122");
+    fleet.then(&[Join("prod3"), Finish]);
+    assert_fleet(&fleet, Phase::Failed, "21222");
+}
+
+#[test]
+fn rule_42_abort_keeps_its_cause_and_the_catch_up_after_a_store_loss() {
+    let mut fleet = Fleet::run(Images, &[Release(2), Finish, Release(3), Wait(35), Abort, Finish]);
+    fleet.then(&[LoseStore, Join("prod3"), Finish]);
+    assert_fleet(&fleet, Phase::RolledBack, "2222");
+    assert!(fleet.sim.message().contains("aborted by alice"), "{}", fleet.sim.message());
+}
+
+#[test]
+fn rule_30_member_that_joined_keeps_its_workload_in_a_rollback_under_a_freeze() {
+    let mut fleet = Fleet::run(Manifests, &[Release(2), Finish, Release(3), Finish, Join("prod3"), Finish]);
+    fleet.then(&[Freeze(true), Rollback, Finish]);
+    assert_fleet(&fleet, Phase::Failed, "2223");
+    assert!(fleet.sim.message().contains("prod3"), "{}", fleet.sim.message());
+    fleet.then(&[Freeze(false), Finish]);
+    assert!(fleet.sim.assignments["prod3"].spec.manifests.as_ref().unwrap().skip_hooks);
+    assert_fleet(&fleet, Phase::RolledBack, "2222");
+}
+
+#[test]
+fn rule_30_rollback_is_incomplete_until_an_unreachable_member_confirms() {
+    let events = [Tolerate(true), Release(2), Wait(35), Disconnect("prod2"), Abort, Finish];
+    let mut fleet = Fleet::run(Images, &events);
+    assert_fleet(&fleet, Phase::Failed, "112");
+    assert!(fleet.sim.condition("Stalled").message.contains("prod2"));
+    fleet.then(&[Reconnect, Finish]);
+    assert_fleet(&fleet, Phase::RolledBack, "111");
+
+    let mut fleet = Fleet::run(Images, &events);
+    fleet.then(&[Release(3), Finish]);
+    assert_fleet(&fleet, Phase::Holding, "332");
+    fleet.then(&[Reconnect, Finish]);
+    assert_fleet(&fleet, Phase::Succeeded, "333");
+}
+
+#[test]
+fn rule_33_image_that_left_the_spec_before_a_success_is_restored() {
+    let fleet = Fleet::run(Images, &[Release(WITH_SIDECAR), Wait(5), Release(2), Finish]);
+    assert_fleet(&fleet, Phase::Succeeded, "222");
+}
+
+#[test]
+fn rule_33_deselected_member_does_not_keep_a_superseded_revision() {
+    let fleet = Fleet::run(Images, &[Release(2), Wait(5), Select("dev1", false), Release(3), Finish, Wait(5)]);
+    assert_fleet(&fleet, Phase::Succeeded, "133");
+}
+
+#[test]
+fn rule_24_reachable_member_replaces_a_canary_that_was_never_sent_the_revision() {
+    let mut fleet = Fleet::run(Images, &[Disconnect("dev1"), Release(2), Finish]);
+    assert_fleet(&fleet, Phase::Holding, "111");
+    fleet.then(&[Tolerate(true), Wait(5)]);
+    assert_fleet(&fleet, Phase::Verifying, "121");
+    fleet.then(&[Finish]);
+    assert_fleet(&fleet, Phase::Succeeded, "122");
+}
+
+/// Each scenario starts after version 2 has succeeded and version 3 was released.
+#[test]
+fn rule_30_mixed_scenarios_end_as_the_architecture_page_predicts() {
+    let approved: &[_] = &[SetPlan(Plan::ApprovedStages)];
+    let queued: &[_] = &[SetPlan(Plan::Stages), Queue(true), RollbackWindow(true)];
+    let rows: &[(&[_], &[_], _, _)] = &[
+        (&[], &[Wait(5), Release(4), Wait(5), Abort, Finish], Phase::RolledBack, "222"),
+        (&[], &[Wait(5), Revert, Finish], Phase::Succeeded, "222"),
+        (approved, &[Wait(35), Join("prod3"), Wait(5)], Phase::Paused, "3222"),
+        (queued, &[Finish, Release(4), Wait(5), Degrade(3), Finish], Phase::Holding, "422"),
+        (&[], &[Finish, Freeze(true), Pause(true), Rollback, Finish], Phase::RolledBack, "222"),
+        (&[], &[Wait(5), Select("dev1", false), Abort, Finish], Phase::RolledBack, "222"),
+        (&[], &[Wait(5), Disconnect("dev1"), Abort, Finish], Phase::Failed, "322"),
+        (approved, &[Wait(35), SetPlan(Plan::Stages), Wait(70)], Phase::Paused, "322"),
+        (&[], &[Wait(5), LoseStore, Wait(70)], Phase::Holding, "322"),
+        (&[], &[Wait(5), LoseStore, Resume, Finish], Phase::Succeeded, "333"),
+    ];
+    for (settings, events, phase, versions) in rows {
+        let fleet = Fleet::run(Images, &[settings, &[Release(2), Finish, Release(3)][..], events].concat());
+        assert_eq!((fleet.sim.phase(), fleet.versions().as_str()), (*phase, *versions), "{events:?}");
+    }
+}
+
+/// Shrunk failures of the random search.
+#[test]
+fn shrunk_scenarios_satisfy_the_oracle() {
+    let scenarios: &[(_, &[_])] = &[
+        (Images, &[Release(2), Finish, Rename("dev1"), LoseStore, Rollback]),
+        (Images, &[Release(2), Finish, Release(3), Finish, Release(4), Rename("prod2"), Rollback, LoseStore]),
+        (Images, &[Release(2), Finish, SetPlan(Plan::Shared), Rename("prod1"), Rollback, LoseStore]),
+        (Images, &[RequireStrategy(true), Release(2), Finish, Release(6), Abort, Release(5), LoseStore]),
+        (Manifests, &[Release(2), Wait(70), Rollback, LoseStore, Rename("prod2")]),
+        (
+            Images,
+            &[Release(2), Finish, Select("prod2", false), Wait(5), Rollback, Degrade(5), Release(5), Wait(5), Expedite],
+        ),
+        (Manifests, &[Release(2), Finish, Rollback, Step, Release(3), LoseStore]),
+        (Images, &[Release(2), Finish, Release(3), Wait(5), Rename("dev1"), Revert, Finish, Rollback]),
+        (Images, &[Release(2), Finish, Release(3), Finish, Release(7), Step, Rollback, Step, Abort, Rename("dev1")]),
+        (
+            Manifests,
+            &[
+                Queue(true),
+                Release(2),
+                Release(3),
+                Finish,
+                Join("edge1"),
+                Rollback,
+                Step,
+                Retry,
+                Wait(5),
+                RollbackVersion(5),
+                LoseStore,
+            ],
+        ),
+        (
+            Manifests,
+            &[
+                Release(2),
+                Finish,
+                Release(3),
+                Wait(5),
+                Cordon("dev1", true),
+                Revert,
+                Finish,
+                LoseStore,
+                Release(3),
+                Rename("dev1"),
+                Rollback,
+                Abort,
+            ],
+        ),
+    ];
+    for (kind, events) in scenarios {
+        Fleet::run(*kind, &[&[CheckDecisions, Log], *events].concat()).check_recovery();
+    }
+}

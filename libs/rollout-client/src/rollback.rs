@@ -1,0 +1,159 @@
+//! Selects the revision that a rollback rejects (rule 57).
+
+use anyhow::{Result, bail, ensure};
+use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Payload, Revision};
+use kube::ResourceExt as _;
+
+use crate::RevisionPrefix;
+
+/// Returns the revision that starts with `prefix`, or else that of the spec. `uninstall` confirms the rollback of a
+/// first installation.
+pub(crate) fn select_revision(
+    rollout: &ClusterScopeRollout,
+    status: &ClusterScopeRolloutStatus,
+    prefix: Option<&str>,
+    uninstall: bool,
+) -> Result<Revision> {
+    let revision = match prefix {
+        Some(prefix) => expand_prefix(rollout, status, RevisionPrefix::parse(prefix)?)?,
+        None => spec_revision(rollout, status)?,
+    };
+    ensure!(
+        uninstall || !is_first_installation(rollout, &revision),
+        "revision {} is the first installation, so its rollback deletes the objects that it created on all clusters. To confirm, run: {}",
+        revision.short(),
+        format_command(rollout, &revision)
+    );
+    Ok(revision)
+}
+
+fn expand_prefix(
+    rollout: &ClusterScopeRollout,
+    status: &ClusterScopeRolloutStatus,
+    prefix: RevisionPrefix<'_>,
+) -> Result<Revision> {
+    let previous = status.rollback.iter().filter_map(|rollback| rollback.previous_revision.as_ref());
+    let current = status.revision.iter().chain(&status.accepted_revision);
+    let mut known = current.chain(previous).chain(&status.quarantined_revisions);
+    // The status does not list superseded revisions, so only the controller can check a full hash.
+    let Some(revision) = known.find(|revision| prefix.matches(revision)).cloned().or_else(|| prefix.to_revision())
+    else {
+        bail!(
+            "revision {prefix} is neither in progress nor accepted. A superseded revision needs its full hash. {}",
+            format_choices(rollout, status)
+        );
+    };
+    Ok(revision)
+}
+
+/// Returns the revision of the spec, unless the user may mean another one.
+fn spec_revision(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutStatus) -> Result<Revision> {
+    if let Some(desired) = Payload::from_spec(&rollout.spec).as_ref().map(Revision::of) {
+        let is_repeated = status.quarantined_revisions.contains(&desired) && revision_in_progress(status).is_none();
+        if is_repeated || status.revision.as_ref() == Some(&desired) {
+            return Ok(desired);
+        }
+    }
+    let state = if status.queued_revision.is_some() { "is queued" } else { "has not started" };
+    bail!("the revision in the spec {state}, so nothing was rolled back. {}", format_choices(rollout, status))
+}
+
+fn revision_in_progress(status: &ClusterScopeRolloutStatus) -> Option<&Revision> {
+    let revision = status.revision.as_ref()?;
+    (status.finished_at.is_none() && !status.quarantined_revisions.contains(revision)).then_some(revision)
+}
+
+/// Lists the commands that can take a revision back, one per line.
+fn format_choices(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutStatus) -> String {
+    let accepted = status.rollback.as_ref().map(|rollback| &rollback.revision);
+    let mut lines = vec!["Choose one:".to_owned()];
+    if let Some(revision) = revision_in_progress(status).filter(|revision| Some(*revision) != accepted) {
+        lines.push(format!("Reject the revision in progress: {}", format_command(rollout, revision)));
+    }
+    if let Some(revision) = accepted {
+        lines.push(format!("Reject the accepted revision: {}", format_command(rollout, revision)));
+    }
+    lines.push(format!("Restore an earlier spec: kubectl clusterrollout undo {}", rollout.name_any()));
+    lines.join("\n  ")
+}
+
+/// Returns whether a revision of manifests has succeeded without a predecessor. The spec tells the kind of payload,
+/// because a rollout cannot switch between a workload and manifests.
+fn is_first_installation(rollout: &ClusterScopeRollout, revision: &Revision) -> bool {
+    let accepted = rollout.status.as_ref().and_then(|status| status.rollback.as_ref());
+    rollout.spec.workload.is_none()
+        && accepted.is_some_and(|accepted| accepted.revision == *revision && accepted.previous_revision.is_none())
+}
+
+/// Returns the command that rejects a revision.
+pub fn format_command(rollout: &ClusterScopeRollout, revision: &Revision) -> String {
+    let name = rollout.name_any();
+    let uninstall = if is_first_installation(rollout, revision) { " --uninstall" } else { "" };
+    format!("kubectl clusterrollout rollback {name} --revision {}{uninstall} --reason REASON", revision.short())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn rollout(status: &Value) -> ClusterScopeRollout {
+        let manifest = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}});
+        let spec = json!({"manifests": [manifest], "rolloutStrategy": {}});
+        serde_json::from_value(json!({"metadata": {"name": "r"}, "spec": spec, "status": status})).unwrap()
+    }
+
+    fn desired() -> Revision {
+        Revision::of(&Payload::from_spec(&rollout(&json!({})).spec).unwrap())
+    }
+
+    fn select(status: &Value, prefix: Option<&str>, uninstall: bool) -> Result<Revision> {
+        let rollout = rollout(status);
+        select_revision(&rollout, rollout.status.as_ref().unwrap(), prefix, uninstall)
+    }
+
+    #[test]
+    fn rule_57_superseded_revision_needs_its_full_hash() {
+        let status = json!({"revision": desired()});
+        let superseded = "ab".repeat(16);
+        assert_eq!(select(&status, Some(&superseded), false).unwrap().as_str(), superseded);
+        assert!(select(&status, Some(&superseded[..7]), false).is_err());
+    }
+
+    #[test]
+    fn rule_57_rollback_means_the_revision_of_the_spec_even_when_repeated() {
+        for status in [
+            json!({"revision": desired(), "rollback": {"revision": "aaaaaaaa"}}),
+            json!({"revision": desired(), "rollback": {"revision": desired(), "previousRevision": "aaaaaaaa"}}),
+            json!({"revision": "aaaaaaaa", "finishedAt": "2026-01-01T00:00:00Z", "quarantinedRevisions": [desired()]}),
+        ] {
+            assert_eq!(select(&status, None, false).unwrap(), desired(), "{status}");
+        }
+    }
+
+    #[test]
+    fn rule_57_queued_revision_requires_a_choice() {
+        let status = json!({
+            "revision": "bbbbbbbb", "queuedRevision": desired(), "quarantinedRevisions": ["cccccccc"],
+            "acceptedRevision": "aaaaaaaa", "rollback": {"revision": "aaaaaaaa", "previousRevision": "dddddddd"},
+        });
+        let error = select(&status, None, false).unwrap_err().to_string();
+        for command in ["rollback r --revision bbbbbbb ", "rollback r --revision aaaaaaa ", "undo r"] {
+            assert!(error.contains(command), "{error}");
+        }
+        for prefix in ["aaaaaaa", "bbbbbbb", "ccccccc"] {
+            assert_eq!(select(&status, Some(prefix), false).unwrap().short(), prefix);
+        }
+        for prefix in ["", "ddddddd", desired().short()] {
+            assert!(select(&status, Some(prefix), false).is_err(), "{prefix}");
+        }
+    }
+
+    #[test]
+    fn rule_57_first_installation_needs_confirmation_after_success() {
+        let status = json!({"revision": desired(), "rollback": {"revision": desired()}});
+        assert!(select(&status, None, false).unwrap_err().to_string().contains("--uninstall"));
+        assert_eq!(select(&status, None, true).unwrap(), desired());
+    }
+}
