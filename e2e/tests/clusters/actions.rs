@@ -227,22 +227,23 @@ spec: {{rollout: {{name: {ROLLOUT}, uid: {uid}}}, run: 1, step: 1, revision: '{r
     )
 }
 
+/// Each of the three edits has started a run.
 async fn authorized_user_approves(playground: &Playground) {
     let other = playground.plugin().run(&["--as", "alice", "approve", ROLLOUT, "--step", "2"]).await.unwrap();
-    assert_fails(&other, &["cannot approve step 2: run 1 is at step 1"]);
+    assert_fails(&other, &["cannot approve step 2: run 4 is at step 1"]);
     let other = playground.plugin().run(&["--as", "alice", "approve", ROLLOUT, "--revision", "0000000"]).await.unwrap();
-    assert_fails(&other, &["cannot approve revision 0000000: run 1 has revision"]);
+    assert_fails(&other, &["cannot approve revision 0000000: run 4 has revision"]);
     let message = wait_for_reason(playground, ROLLOUT, "Approval").await.waiting_on.unwrap().message;
     let (_, suggested) = message.rsplit_once("kubectl clusterrollout ").unwrap();
     assert!(suggested.starts_with("approve checkout --step 1 --revision "), "{message}");
     let arguments: Vec<_> = ["--as", "alice"].into_iter().chain(suggested.split(' ')).collect();
     let stdout = playground.plugin().ok(&arguments).await.unwrap();
-    assert_eq!(stdout, "approve checkout (run 1, step 1): applied: Step 1 is approved, and the run continues\n");
+    assert_eq!(stdout, "approve checkout (run 4, step 1): applied: Step 1 is approved, and the run continues\n");
     wait_for_reason(playground, ROLLOUT, "Soak").await;
     assert_eq!(members_with(playground, V2).await, [EAST, WEST]);
     let late = playground.plugin().run(&["--as", "alice", "approve", ROLLOUT]).await.unwrap();
-    assert_fails(&late, &["rejected", "Step 2 of run 1 does not set approval: Required"]);
-    wait_for_describe(playground, ROLLOUT, &["Approved", "Step 1 of run 1 approved by alice"]).await;
+    assert_fails(&late, &["rejected", "Step 2 of run 4 does not set approval: Required"]);
+    wait_for_describe(playground, ROLLOUT, &["Approved", "Step 1 of run 4 approved by alice"]).await;
 }
 
 async fn abort_restores_each_previous_image(playground: &Playground) {
@@ -270,15 +271,15 @@ async fn retry_succeeds_after_fix(playground: &Playground) {
     let nodes: Vec<&str> = nodes.lines().collect();
     member.ok(&[&["cordon"], nodes.as_slice()].concat()).await.unwrap();
     retry(playground, "the database is larger").await;
-    wait_for_run(playground, ROLLOUT, 2, Phase::RolledBack).await;
+    wait_for_run(playground, ROLLOUT, 5, Phase::RolledBack).await;
     member.ok(&[&["uncordon"], nodes.as_slice()].concat()).await.unwrap();
     retry(playground, "the nodes are back").await;
     wait_for_reason(playground, ROLLOUT, "Approval").await;
     playground.plugin().ok(&["--as", "alice", "approve", ROLLOUT]).await.unwrap();
     let waited = playground.plugin().ok(&["wait", ROLLOUT]).await.unwrap();
-    assert!(waited.trim_end().lines().last().unwrap().starts_with("checkout: Succeeded, run 3"), "{waited}");
+    assert!(waited.trim_end().lines().last().unwrap().starts_with("checkout: Succeeded, run 6"), "{waited}");
     let done = wait_for_phase(playground, ROLLOUT, Phase::Succeeded).await;
-    assert_eq!((done.run, done.counts.healthy), (3, 2));
+    assert_eq!((done.run, done.counts.healthy), (6, 2));
     assert_eq!(done.quarantined_revisions, []);
     assert_eq!(members_with(playground, V2).await, [EAST, WEST]);
 }
@@ -286,7 +287,7 @@ async fn retry_succeeds_after_fix(playground: &Playground) {
 /// Undoes a payload that awaits approval: first to the accepted revision by default, then to an explicit revision.
 async fn rule_06_and_48_undo_restores_revision_from_history(playground: &Playground) {
     apply(playground, &manifest(V3, 1)).await;
-    wait_for_run(playground, ROLLOUT, 4, Phase::Holding).await;
+    wait_for_run(playground, ROLLOUT, 7, Phase::Holding).await;
     let url = controllers::dashboard_url(playground);
     let plugin_args = |arguments: &[&str]| -> Vec<String> {
         let mut all = vec!["--as", "alice"];
@@ -300,19 +301,20 @@ async fn rule_06_and_48_undo_restores_revision_from_history(playground: &Playgro
     assert!(stdout.starts_with("clusterscoperollout/checkout spec restored to revision "), "{stdout}");
     let again = playground.plugin().run(&plugin_args(&["undo", ROLLOUT])).await.unwrap();
     assert_fails(&again, &["nothing to undo: rollout checkout has no other accepted revision"]);
-    wait_for_run(playground, ROLLOUT, 5, Phase::Succeeded).await;
+    wait_for_run(playground, ROLLOUT, 8, Phase::Succeeded).await;
     let json = playground.plugin().ok(&plugin_args(&["history", ROLLOUT, "-o", "json"])).await.unwrap();
     let history: RolloutHistory = serde_json::from_str(&json).unwrap();
-    let outcomes: Vec<_> = history.runs.iter().map(|run| run.outcome).collect();
+    let runs = history.runs.last_chunk::<5>().unwrap();
+    let outcomes: Vec<_> = runs.iter().map(|run| run.outcome).collect();
     let ended = [RunOutcome::Aborted, RunOutcome::RolledBack, RunOutcome::Succeeded, RunOutcome::Reverted];
     assert_eq!(outcomes, ended.into_iter().chain([RunOutcome::Succeeded]).map(Some).collect::<Vec<_>>());
-    assert_eq!(history.accepted_revision.as_ref(), Some(&history.runs[4].revision));
-    assert_eq!(history.payloads[&history.runs[3].revision].workload().unwrap().images["app"], V3);
+    assert_eq!(history.accepted_revision.as_ref(), Some(&runs[4].revision));
+    assert_eq!(history.payloads[&runs[3].revision].workload().unwrap().images["app"], V3);
     let table = playground.plugin().ok(&plugin_args(&["history", ROLLOUT])).await.unwrap();
     assert!(table.contains("aborted by alice") && table.contains("Reverted"), "{table}");
-    let reverted = history.runs[3].revision.to_string();
+    let reverted = runs[3].revision.to_string();
     playground.plugin().ok(&plugin_args(&["undo", ROLLOUT, "--to-revision", &reverted[..8]])).await.unwrap();
-    wait_for_run(playground, ROLLOUT, 6, Phase::Holding).await;
+    wait_for_run(playground, ROLLOUT, 9, Phase::Holding).await;
 }
 
 async fn retry(playground: &Playground, reason: &str) {

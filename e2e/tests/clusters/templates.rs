@@ -6,7 +6,7 @@ use e2e::repository;
 
 use crate::common::{
     V2, apply, assert_contains_all, assert_fails, checkout_states, controllers, eventually, members_with, rollout,
-    shared, wait_for_reason, wait_for_run, wait_for_status,
+    shared, wait_for_phase, wait_for_reason, wait_for_status,
 };
 
 const NAME: &str = "templated";
@@ -111,20 +111,22 @@ async fn run_keeps_its_pinned_template(playground: &Playground) {
     playground.plugin().ok(&["retry", NAME, "--reason", "corrected template"]).await.unwrap();
     wait_for_pinned(4, false).await;
 
-    // This version would fail. A new leader must resolve the edited rollout with the version in the store.
+    // This version would fail. An edit to the rollout starts a run that pins the current version, also under a new leader.
     apply(playground, &template_with_query("vector(100)")).await;
     wait_for_pinned(4, true).await;
     let leader = controllers::leader(playground).await;
     playground.kill_part(&leader).await.unwrap();
+    apply(playground, &template_with_query("vector(3)")).await;
+    wait_for_reason(playground, NAME, "Approval").await;
     apply(playground, &checkout("{name: max, value: '9'}")).await;
     wait_for_status(playground, NAME, "to measure with the new argument", |status| {
-        status.gate.as_ref().is_some_and(|gate| gate.message.contains("(2, expected value < 9)"))
+        status.gate.as_ref().is_some_and(|gate| gate.message.contains("(3, expected value < 9)"))
     })
     .await;
     playground.kubectl().ok(&["delete", "roat", "slo"]).await.unwrap();
     playground.start_part(&leader).await.unwrap();
     wait_for_reason(playground, NAME, "Approval").await;
     playground.plugin().ok(&["approve", NAME, "--step", "1"]).await.unwrap();
-    wait_for_run(playground, NAME, 1, Phase::Succeeded).await;
+    wait_for_phase(playground, NAME, Phase::Succeeded).await;
     assert_eq!(members_with(playground, V2).await.len(), 3);
 }

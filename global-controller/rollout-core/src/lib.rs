@@ -92,7 +92,7 @@ pub use model::problem::{Problem, ProblemScope};
 pub use model::required_analysis::{RequiredAnalysis, Verification, VerificationPhase};
 pub use model::retained::{PayloadKind, RetainedState, RetainedStates};
 pub use model::rollout::{OnConflict, Payload, Rollout};
-pub use model::run::{Acceptance, Cause, Clock, Effect, Failure, GateProgress, RollbackCheck, Run, RunId, RunPhase};
+pub use model::run::{Acceptance, Cause, Clock, Effect, Failure, GateProgress, RollbackCheck, Run, RunPhase};
 pub use model::size::{FIELDS_LIMIT, FieldLimit, JsonSize, MANIFESTS_LIMIT, OVERRIDES_LIMIT, STAGES_LIMIT};
 pub use model::stability::Stability;
 pub use model::stage_progress::StageProgress;
@@ -126,3 +126,6 @@ pub use waiting::{PayloadDescription, WaitingOn};
 
 /// Milliseconds since the Unix epoch.
 pub type Millis = i64;
+
+/// Identifies a run together with its successors. It is the number of the first of them.
+pub type RunId = i64;

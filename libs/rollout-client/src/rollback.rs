@@ -142,10 +142,10 @@ mod tests {
         for command in ["rollback r --revision bbbbbbb ", "rollback r --revision aaaaaaa ", "undo r"] {
             assert!(error.contains(command), "{error}");
         }
-        for prefix in ["aaaaaaa", "bbbbbbb", "ccccccc"] {
+        for prefix in ["aaaaaaa", "bbbbbbb", "ccccccc", "ddddddd"] {
             assert_eq!(select(&status, Some(prefix), false).unwrap().short(), prefix);
         }
-        for prefix in ["", "ddddddd", desired().short()] {
+        for prefix in ["", desired().short()] {
             assert!(select(&status, Some(prefix), false).is_err(), "{prefix}");
         }
     }

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use super::AnalysisRun;
 use crate::gate::comparison::{Group, GroupMember};
 use crate::{Inputs, Millis, RolloutState, Run};
 
@@ -32,20 +31,18 @@ pub(crate) fn has_control_group(run: &Run, state: &RolloutState, inputs: &Inputs
 }
 
 /// Returns the members to compare, control group first. `updated` maps the healthy updated members to the time they
-/// became healthy.
+/// became healthy, and `started_at` is the start of the gate.
 pub(crate) fn compared_members(
-    gate: &AnalysisRun<'_>,
+    run: &Run,
+    started_at: Millis,
     updated: &BTreeMap<&str, Millis>,
     state: &RolloutState,
     inputs: &Inputs,
 ) -> Vec<GroupMember> {
     let is_reachable = |name: &&String| inputs.is_reachable(name);
-    let group_member = |name: &str, group, since: Millis| GroupMember {
-        name: name.to_owned(),
-        group,
-        since: since.max(gate.id.started_at),
-    };
-    let control = control_group_candidates(gate.run, state, inputs)
+    let group_member =
+        |name: &str, group, since: Millis| GroupMember { name: name.to_owned(), group, since: since.max(started_at) };
+    let control = control_group_candidates(run, state, inputs)
         .filter(is_reachable)
         .take(MAX_COMPARED)
         .map(|name| group_member(name, Group::Control, 0));

@@ -206,7 +206,8 @@ fn build_request(
         let poll = Check { operation: CheckOperation::Poll, ..started.handle.clone() };
         Ok(vec![Query::of_check(metric.target(member.unwrap_or_default()), poll)])
     } else if metric.rule.is_comparison() {
-        compared = compared_members(active, &active.measurable_members(state, inputs), state, inputs);
+        compared =
+            compared_members(run, active.id.started_at, &active.measurable_members(state, inputs), state, inputs);
         // Cumulative counts must use the same start time in every measurement, so the window is not rounded.
         let of_member = |member: &GroupMember| render(Some(&member.name), window_since(member.since));
         compared.iter().map(of_member).collect::<Result<Vec<_>, _>>().map(|queries| queries.concat())

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use crds::{IMPLICIT_STAGE, StagePhase};
 
 use super::draft::Draft;
-use super::{actions, start, window};
+use super::{actions, gate, window};
 use crate::analysis::GateEvaluation;
 use crate::common::format;
 use crate::holds::{may_advance, may_end_phase};
 use crate::progress::category::Category;
 use crate::progress::view::RunView;
-use crate::{Acceptance, Clock, Effect, EventKind, MemberPhase, Rollout, Run, RunId, RunPhase, WaitingOn};
+use crate::{Acceptance, Effect, EventKind, MemberPhase, Rollout, Run, RunId, RunPhase, WaitingOn};
 
 /// Each iteration ends a phase, so the number of steps bounds the loop.
 pub(super) fn advance_run(draft: &mut Draft<'_>) {
@@ -37,7 +37,7 @@ fn try_advance(draft: &mut Draft<'_>, id: RunId) -> bool {
     let is_empty = view.run.stage().members == 0;
     match may_end_phase(view) {
         Ok(()) if is_empty => mark_succeeded(draft, id),
-        Ok(()) if has_pause => start_timer(draft, id),
+        Ok(()) if has_pause => gate::start_timer(draft, id),
         Ok(()) => {
             record_pass(draft, id);
             finish_step(draft, id);
@@ -166,27 +166,6 @@ fn describe_step(run: &Run, added: usize) -> String {
     )
 }
 
-/// Starts the timer and the gate of the current pause or soak.
-pub(super) fn start_timer(draft: &mut Draft<'_>, id: RunId) {
-    let now = draft.inputs.now;
-    let healthy = draft.run_view(id).map_or(0, |view| view.evidence());
-    let Some(run) = draft.state.find_run_mut(id) else { return };
-    let seconds = i64::from(run.pause_seconds());
-    let ends_at = now + seconds * 1000;
-    let clock = Clock::Running { ends_at };
-    run.gating.started_at = now;
-    run.phase = if run.is_past_steps() { RunPhase::Soaking(clock) } else { RunPhase::Pausing(clock) };
-    let (reason, label) = if run.is_past_steps() { ("SoakStarted", "Soak") } else { ("PauseStarted", "Pause") };
-    let message = format!(
-        "{label} started{} with {} healthy: lasts {}, until {}",
-        format::in_stage(run.stage_name()),
-        format::clusters(healthy),
-        format::duration(seconds),
-        format::time(ends_at)
-    );
-    draft.emit_event(EventKind::Normal, reason, &message);
-}
-
 /// Records the evidence on which a pause or soak has ended.
 fn record_pass(draft: &mut Draft<'_>, id: RunId) {
     let Some(run) = draft.state.find_run(id).filter(|run| run.phase.clock().is_some()) else { return };
@@ -306,6 +285,6 @@ fn accept(draft: &mut Draft<'_>, id: RunId) {
     let mut departed = std::mem::take(&mut header.departed);
     departed.retain(|cluster| cluster.revision == revision || header.is_untrusted(&cluster.revision));
     header.departed = departed;
-    start::prune_runs(&mut draft.state);
+    draft.state.prune_runs();
     draft.discard_tally();
 }

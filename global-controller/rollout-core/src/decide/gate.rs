@@ -1,8 +1,8 @@
 //! Keeps the timer and the gate of the run in progress up to date.
 
-use super::advance;
 use super::draft::Draft;
 use crate::analysis::GateEvaluation;
+use crate::common::format;
 use crate::{Clock, EventKind, RunId, RunPhase};
 
 /// Stops the timer while the rollout is paused or its spec is unusable, and restarts the pause if its evidence no longer counts.
@@ -75,6 +75,27 @@ pub(super) fn restart_gate(draft: &mut Draft<'_>, id: RunId, reason: &'static st
     run.gating.measured_since = draft.inputs.now;
     if run.is_progressing() && run.phase != RunPhase::Updating && run.pause_seconds() > 0 {
         draft.emit_event(EventKind::Normal, reason, message);
-        advance::start_timer(draft, id);
+        start_timer(draft, id);
     }
+}
+
+/// Starts the timer and the gate of the current pause or soak.
+pub(super) fn start_timer(draft: &mut Draft<'_>, id: RunId) {
+    let now = draft.inputs.now;
+    let healthy = draft.run_view(id).map_or(0, |view| view.evidence());
+    let Some(run) = draft.state.find_run_mut(id) else { return };
+    let seconds = i64::from(run.pause_seconds());
+    let ends_at = now + seconds * 1000;
+    let clock = Clock::Running { ends_at };
+    run.gating.started_at = now;
+    run.phase = if run.is_past_steps() { RunPhase::Soaking(clock) } else { RunPhase::Pausing(clock) };
+    let (reason, label) = if run.is_past_steps() { ("SoakStarted", "Soak") } else { ("PauseStarted", "Pause") };
+    let message = format!(
+        "{label} started{} with {} healthy: lasts {}, until {}",
+        format::in_stage(run.stage_name()),
+        format::clusters(healthy),
+        format::duration(seconds),
+        format::time(ends_at)
+    );
+    draft.emit_event(EventKind::Normal, reason, &message);
 }

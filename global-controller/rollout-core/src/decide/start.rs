@@ -1,6 +1,5 @@
 //! Starts the run that the spec calls for, and keeps track of a revision that waits for its run.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::draft::Draft;
@@ -9,10 +8,7 @@ use crate::common::format;
 use crate::holds::{may_follow_spec, may_start};
 use crate::planning::dependencies::prerequisites;
 use crate::planning::next_run::{build_run, next_run};
-use crate::{Cause, Effect, EventKind, Inputs, MemberPhase, Rollout, RolloutState, Run, RunId, RunPhase};
-
-/// The maximum number of superseded runs that are kept. Each has a copy of its payload and its pipeline.
-const MAX_SUPERSEDED_RUNS: usize = 4;
+use crate::{Cause, Effect, EventKind, Inputs, MemberPhase, Rollout, RolloutState, Run};
 
 /// Returns whether the next decision would start a run.
 pub(super) fn is_start_due(state: &RolloutState, inputs: &Inputs) -> bool {
@@ -86,7 +82,7 @@ fn start_run(draft: &mut Draft<'_>, mut run: Run, generation: i64) {
     state.history.record_start(&run, generation);
     state.runs.retain(|other| other.id != id);
     state.runs.push(run);
-    prune_runs(state);
+    state.prune_runs();
     draft.discard_tally();
     if !advance::start_next_stage(draft, id) && draft.state.accepted_run().is_some_and(|run| run.id == id) {
         advance::mark_succeeded(draft, id);
@@ -135,24 +131,4 @@ fn supersede_active_run(draft: &mut Draft<'_>, next: &Run) {
     if let Some(warning) = draft.state.starvation_warning() {
         draft.emit_event(EventKind::Warning, "ClustersLeftBehind", &format!("No update reached {names}. {warning}."));
     }
-}
-
-/// Drops the earlier runs that can no longer update a member, be rejected, or be returned to.
-pub(super) fn prune_runs(state: &mut RolloutState) {
-    let unverified = state.members.values().filter(|record| record.is_unverified());
-    let measured: BTreeSet<RunId> = unverified.filter_map(|record| Some(record.verification.as_ref()?.run)).collect();
-    let RolloutState { header, runs, .. } = state;
-    runs.retain(|run| {
-        let may_be_running = run.phase == RunPhase::Superseded && header.unaccepted.contains(&run.revision);
-        let is_current = run.number == header.runs_started || run.is_accepted() || !run.is_finished();
-        is_current || (!run.is_rolled_back() && (may_be_running || measured.contains(&run.id)))
-    });
-    let mut spare: Vec<RunId> = runs
-        .iter()
-        .filter(|run| run.number < header.runs_started && run.is_finished() && !run.is_accepted())
-        .map(|run| run.id)
-        .collect();
-    spare.sort_by_key(|id| measured.contains(id));
-    spare.truncate(spare.len().saturating_sub(MAX_SUPERSEDED_RUNS));
-    runs.retain(|run| !spare.contains(&run.id));
 }

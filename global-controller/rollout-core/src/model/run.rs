@@ -10,11 +10,8 @@ use serde::{Deserialize, Serialize};
 use crate::common::format;
 use crate::{
     Analysis, AssignmentPolicy, Coverage, FailureRules, Gate, GateDefaults, MemberPhase, MemberRecord, Millis,
-    OnConflict, Payload, Pipeline, QueryEvidence, Stage, StageProgress, Step, Weight,
+    OnConflict, Payload, Pipeline, QueryEvidence, RunId, Stage, StageProgress, Step, Weight,
 };
-
-/// Identifies a run together with its successors. It is the number of the first of them.
-pub type RunId = i64;
 
 /// One attempt to bring the fleet to a revision.
 ///

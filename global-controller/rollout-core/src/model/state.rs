@@ -15,6 +15,8 @@ use crate::{History, Inputs, Map, MemberPhase, MemberRecord, Millis, Prerequisit
 
 /// The maximum number of quarantined revisions, and of unaccepted ones. The oldest is evicted first.
 const MAX_REVISIONS: usize = 64;
+/// The maximum number of superseded runs that are kept. Each has a copy of its payload and its pipeline.
+const MAX_SUPERSEDED_RUNS: usize = 4;
 
 /// The persisted state of one rollout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -266,6 +268,27 @@ impl RolloutState {
     /// Returns the newest run that is rolling back.
     pub fn rolling_back_run(&self) -> Option<&Run> {
         self.runs.iter().rfind(|run| run.phase == RunPhase::RollingBack)
+    }
+
+    /// Drops the earlier runs that can no longer update a member, be rejected, or be returned to.
+    pub(crate) fn prune_runs(&mut self) {
+        let unverified = self.members.values().filter(|record| record.is_unverified());
+        let measured: BTreeSet<RunId> =
+            unverified.filter_map(|record| Some(record.verification.as_ref()?.run)).collect();
+        let RolloutState { header, runs, .. } = self;
+        runs.retain(|run| {
+            let may_be_running = run.phase == RunPhase::Superseded && header.unaccepted.contains(&run.revision);
+            let is_current = run.number == header.runs_started || run.is_accepted() || !run.is_finished();
+            is_current || (!run.is_rolled_back() && (may_be_running || measured.contains(&run.id)))
+        });
+        let mut spare: Vec<RunId> = runs
+            .iter()
+            .filter(|run| run.number < header.runs_started && run.is_finished() && !run.is_accepted())
+            .map(|run| run.id)
+            .collect();
+        spare.sort_by_key(|id| measured.contains(id));
+        spare.truncate(spare.len().saturating_sub(MAX_SUPERSEDED_RUNS));
+        runs.retain(|run| !spare.contains(&run.id));
     }
 
     /// Returns whether a run waits for the rollback of an earlier one, or for a user after that rollback (rule 57).

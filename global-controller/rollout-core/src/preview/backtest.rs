@@ -75,7 +75,7 @@ impl GateBacktest {
         let entry = |name: &String| Some((name.clone(), as_reachable(inputs.members.get(name)?)));
         let inputs = minimal_inputs(members.iter().filter_map(entry).collect(), inputs);
         // Only the pause itself is simulated, so the run has no other stage.
-        run.pipeline = Arc::new(Pipeline { stages: vec![run.stage_spec().clone()], ..Pipeline::default() });
+        run.pipeline = Arc::new(Pipeline { stages: vec![run.stage_spec().clone()], ..Pipeline::clone(&run.pipeline) });
         run.stages = vec![StageProgress { members: members.len(), reached: wave_end, ..run.stage().clone() }];
         run.stage_index = 0;
         run.admitted = Arc::new(members.iter().take(wave_end).cloned().collect());

@@ -55,3 +55,10 @@ fn rule_69_source_is_checked_before_any_change_and_before_each_request() {
     restrict(&mut sim, "bank");
     assert_eq!((sim.reason(), due_checks(&sim)), ("SourceNotAllowed", Vec::new()));
 }
+
+#[test]
+fn plan_shows_the_request_of_a_check() {
+    let sim = canaries(20, &analysis("url: 'http://app/health'"));
+    let plan = rollout_core::preview(&sim.state, sim.rollout().unwrap(), &sim.inputs());
+    assert_eq!(plan.steps[0].gate.as_ref().unwrap().metrics[0].queries, ["GET http://app/health"]);
+}

@@ -141,12 +141,12 @@ fn rule_30_mixed_scenarios_end_as_the_architecture_page_predicts() {
     let rows: &[(&[_], &[_], _, _)] = &[
         (&[], &[Wait(5), Release(4), Wait(5), Abort, Finish], Phase::RolledBack, "222"),
         (&[], &[Wait(5), Revert, Finish], Phase::Succeeded, "222"),
-        (approved, &[Wait(35), Join("prod3"), Wait(5)], Phase::Paused, "3222"),
+        (approved, &[Wait(35), Join("prod3"), Wait(5)], Phase::Holding, "3222"),
         (queued, &[Finish, Release(4), Wait(5), Degrade(3), Finish], Phase::Holding, "422"),
         (&[], &[Finish, Freeze(true), Pause(true), Rollback, Finish], Phase::RolledBack, "222"),
         (&[], &[Wait(5), Select("dev1", false), Abort, Finish], Phase::RolledBack, "222"),
         (&[], &[Wait(5), Disconnect("dev1"), Abort, Finish], Phase::Failed, "322"),
-        (approved, &[Wait(35), SetPlan(Plan::Stages), Wait(70)], Phase::Paused, "322"),
+        (approved, &[Wait(35), SetPlan(Plan::Stages), Wait(70)], Phase::Holding, "322"),
         (&[], &[Wait(5), LoseStore, Wait(70)], Phase::Holding, "322"),
         (&[], &[Wait(5), LoseStore, Resume, Finish], Phase::Succeeded, "333"),
     ];
