@@ -291,9 +291,9 @@ async fn write_samples(
     operations: Vec<Op>,
 ) -> WriteOutcome {
     for chunk in operations.chunks(WRITE_BATCH_SIZE) {
-        let Some(revision) = mirror.read().rollout(uid).map(|stored| stored.plan_revision) else {
-            return WriteOutcome::Written;
-        };
+        let revision =
+            mirror.read().rollout(uid).filter(|stored| !stored.state.is_fully_deleted()).map(|one| one.plan_revision);
+        let Some(revision) = revision else { return WriteOutcome::Written };
         let unchanged = records::unchanged(keys::plan(uid), revision);
         match store.txn(Some(term_fence), vec![unchanged], chunk.to_vec()).await {
             Ok(TxnOutcome::Committed { revision }) => mirror.wait_for(revision).await,

@@ -367,6 +367,11 @@ impl Commit<'_> {
                 CommitOutcome::Fenced => return Ok(CommitOutcome::Fenced),
             }
         }
+        // A write of samples that is in flight requires the plan to be unchanged, and no later one starts.
+        let plan = put_compressed(keys::plan(&self.uid), &PlanRecord::of(state))?;
+        if self.write(Vec::new(), vec![plan]).await? == CommitOutcome::Fenced {
+            return Ok(CommitOutcome::Fenced);
+        }
         for prefix in [keys::samples_of(&self.uid), keys::payloads_of(&self.uid), keys::artifacts_of(&self.uid)] {
             let outcome = self.delete_prefix(&prefix).await?;
             if outcome == CommitOutcome::Fenced {

@@ -77,8 +77,9 @@ fn record_update(draft: &mut Draft<'_>, run: &Run, name: &str, observed: &Worklo
     }
     record.verification.take_if(|verification| state.is_rejected(&verification.revision));
     if record.updated == UpdateStatus::No {
-        // With overrides, a new revision may leave a member at the content of the accepted one.
+        // With overrides, a new revision may leave a member at the content of the accepted one, or at what it ran before.
         let is_applied_by_hand = (observed.matches_payload || inputs.runs_revision(run, name, &observed.images))
+            && run.payload.overrides_for(name, inputs.labels_of(name)).is_empty()
             && !record.accepted_hashes.contains(&inputs.content_for(&run.payload, name).hash());
         record.forget_previous();
         record.updated = UpdateStatus::Maybe;

@@ -64,17 +64,13 @@ fn withdraw_all(draft: &mut Draft<'_>) {
     }
 }
 
-/// Returns whether a member must first finish a rollback left over from a run.
+/// Returns whether a member must first finish its rollback.
 ///
 /// The rollback assignment is already in the store. It is withdrawn once the member has rolled back, or has exceeded
 /// its deadline since it reconnected.
 fn must_roll_back_first(draft: &Draft<'_>, name: &str) -> bool {
     let (Some(run), Some(record)) = (draft.state.run(), draft.state.members.get(name)) else { return false };
     let (inputs, now) = (draft.inputs, draft.inputs.now);
-    let is_left_over_from_run = record.run != run.id
-        || run.is_rolled_back()
-        || run.gating.policy_failure.is_some()
-        || record.failed_in != run.id;
     let since = match record.phase {
         // An unreachable member gets its full deadline when it reconnects.
         MemberPhase::Deferred => now,
@@ -84,7 +80,7 @@ fn must_roll_back_first(draft: &Draft<'_>, name: &str) -> bool {
     };
     let is_rollback = |assignment: &RolloutAssignmentSpec| assignment.intent == Intent::Rollback;
     let is_assigned = inputs.has_agent(name) && inputs.assignments.get(name).is_some_and(is_rollback);
-    is_left_over_from_run && is_assigned && since + run.rules.deadline_millis() > now
+    is_assigned && since + run.rules.deadline_millis() > now
 }
 
 fn deletion_message(draft: &Draft<'_>) -> String {

@@ -129,11 +129,16 @@ fn sync_skips(draft: &mut Draft<'_>, skips_members: bool) -> Vec<MemberProblem> 
         }
         let Some(record) = draft.record_mut(&name) else { continue };
         record.phase = phase;
-        if phase == MemberPhase::Skipped {
+        if phase != MemberPhase::Skipped {
+            continue;
+        }
+        let report = inputs.report(&name).map(|(_, report)| report);
+        // A workload that only lacks a container still runs its revision, which can be rejected.
+        if report.is_none_or(|report| report.workload.is_none()) {
             record.revision = None;
             record.forget_previous();
-            skipped.push(member_problem(&name, inputs.report(&name).map(|(_, report)| report)));
         }
+        skipped.push(member_problem(&name, report));
     }
     skipped
 }

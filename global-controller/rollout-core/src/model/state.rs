@@ -356,7 +356,8 @@ impl RolloutState {
     /// Returns whether a later run may have caused what is measured for the rollout as a whole, and not for a member.
     pub(crate) fn is_overtaken(&self, run: &Run) -> bool {
         let Some(latest) = self.run().filter(|latest| latest.id != run.id) else { return false };
-        run.is_finished() && (latest.has_assigned() || !self.header.unaccepted.is_empty())
+        // The damage of a run in between can outlast its rollback.
+        run.is_finished() && (latest.has_assigned() || latest.id > run.number + 1 || !self.header.unaccepted.is_empty())
     }
 
     /// Returns the planned members whose measurements say something about a run, with their records.

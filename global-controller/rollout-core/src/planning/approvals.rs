@@ -53,12 +53,14 @@ pub(crate) fn inherit_approvals(run: &mut Run, base: &Run, state: &RolloutState,
         moves.extend(same_name.or(run.next_stage().filter(|_| is_empty)).map(|to| (*from, to)));
     }
     for (from, to) in moves.iter().copied() {
-        let is_kept = match base.pending_approvals(from).first() {
-            Some(weight) => {
+        let weights = base.pending_approvals(from);
+        let is_kept = match weights.first() {
+            Some(_) => {
                 let has_same_members = moves.iter().all(|other| other.1 != to || other.0 == from)
                     && run.stage_at(to).members <= base.stage_at(from).members;
-                let first_approval = run.pipeline.stage_at(to).approvals().next();
-                first_approval.is_some_and(|new| new == Weight::ZERO || (new <= *weight && has_same_members))
+                let new: Vec<Weight> = run.pipeline.stage_at(to).approvals().collect();
+                let keeps_all = new.len() >= weights.len() && new.iter().zip(&weights).all(|(new, old)| new <= old);
+                new.first() == Some(&Weight::ZERO) || (keeps_all && has_same_members)
             }
             // The member is behind the approval of an earlier stage, and must stay behind it.
             None => moves.iter().any(|other| other.0 == first && other.1 < to),

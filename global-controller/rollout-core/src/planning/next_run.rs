@@ -7,6 +7,7 @@ use crds::{OnNewRevision, Revision, StagePhase};
 use super::approvals::inherit_approvals;
 use super::dependencies::dependency_wait;
 use super::strategy::{needs_restart, protect_stages};
+use crate::analysis::GateEvaluation;
 use crate::{Coverage, Effect, Inputs, Payload, Rollout, RolloutState, Run, RunPhase, Stage};
 
 /// The number of consecutive superseded runs from which a rollout warns. Two are common while a user fixes a mistake.
@@ -135,7 +136,9 @@ pub(crate) fn build_run(
         let is_restart = if base.is_accepted() {
             needs_restart(base, rollout, plan, state, inputs)
         } else {
-            run.coverage.is_some() && run.followed_strategy() != base.followed_strategy()
+            // A successor measures anew, so it must not get past a gate that has failed (rule 32).
+            GateEvaluation::find_failure(base, state, inputs).is_some()
+                || (run.coverage.is_some() && run.followed_strategy() != base.followed_strategy())
         };
         if !is_restart {
             keep_passed_stages(base, &mut run, plan, state, inputs);
@@ -168,8 +171,9 @@ fn continue_from(base: &Run, run: &mut Run) {
     if base.is_rolled_back() {
         run.retry_requested_at = Some(run.started_at);
     }
-    for stage in &mut run.stages {
-        if let Some(old) = base.stages.iter().find(|old| old.name == stage.name) {
+    for (index, stage) in run.stages.iter_mut().enumerate() {
+        let renamed = || Some(base.stage_at(run.pipeline.find_same_stage(index, &base.pipeline)?));
+        if let Some(old) = base.stages.iter().find(|old| old.name == stage.name).or_else(renamed) {
             stage.failures = old.failures;
             stage.reached = if old.has_succeeded() || old.failures > 0 { old.reached } else { 0 };
         }
@@ -193,13 +197,12 @@ fn keep_passed_stages(base: &Run, run: &mut Run, plan: &[String], state: &Rollou
     let is_released = base.is_accepted() && base.phase == RunPhase::Succeeded;
     for (index, stage) in run.stages.iter_mut().enumerate() {
         let spec = run.pipeline.stage_at(index);
+        let same = run.pipeline.find_same_stage(index, &base.pipeline);
         let has_passed = match is_complete[index] {
-            _ if !base.is_accepted() => run
-                .pipeline
-                .find_same_stage(index, &base.pipeline)
-                .is_some_and(|old| base.stage_at(old).has_succeeded()),
+            _ if same.is_some_and(|old| base.stage_at(old).has_succeeded()) => true,
+            _ if !base.is_accepted() => false,
             None => base.has_passed(&spec.name),
-            // A stage that was renamed or split has nothing left to update.
+            // A stage that was split has nothing left to update.
             Some(is_complete) => base.is_open(spec) || (is_released && is_complete),
         };
         if has_passed {

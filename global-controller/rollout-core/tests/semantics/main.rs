@@ -19,6 +19,7 @@ mod catch_up_after_failure;
 mod change_authors;
 mod checks;
 mod claims;
+mod combinations;
 mod compare;
 mod concurrency;
 mod continuous;
