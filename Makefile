@@ -69,10 +69,11 @@ fix: ## Format the code, and regenerate deploy/crds and docs/reference
 docs: ## Build the documentation site in target/book, and check links and anchors
 	scripts/docs
 
-screenshots: ## Regenerate docs/images/run.png (all pages, themes and screen sizes go to target/screenshots)
+screenshots: ## Regenerate run.png and pipeline.png in docs/images (all pages, themes and screen sizes go to target/screenshots)
 	@mkdir -p target/screenshots
-	SCREENSHOTS='$(CURDIR)/target/screenshots' $(CARGO) test --workspace --locked --test clusters -- dashboard:: history::
+	SCREENSHOTS='$(CURDIR)/target/screenshots' $(CARGO) test --workspace --locked --test clusters -- dashboard:: history:: pipeline::rule_79_each
 	cp target/screenshots/run.png docs/images
+	cp target/screenshots/pipeline-light-wide.png docs/images/pipeline.png
 
 images: ## Build the controller and agent images in target/images, for docker load or crane push
 	$(CARGO) build --quiet --locked --workspace --bin release

@@ -31,7 +31,7 @@ spec:
     name: checkout
     images: {app: "registry.example.com/checkout:v2"}
   rolloutStrategy:
-    onNewRevision: Queue  # a run takes days, so a new release must not restart it
+    onNewRevision: Pipeline  # a run takes days, so each wave can have another release
     stages:
     - name: wave-1  # one small region
       clusterSelector:

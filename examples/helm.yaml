@@ -2,14 +2,12 @@ apiVersion: rollout.example.com/v1alpha1
 kind: ClusterScopeRollout
 metadata:
   name: greeter
+  annotations:
+    rollout.example.com/render: |
+      chart: "./chart"
+      namespace: shop
+    org.opencontainers.image.version: "1.0.0"
 spec:
-  clusterSelector:
-    matchExpressions:
-    - key: env
-      operator: In
-      values:
-      - staging
-      - prod
   rolloutStrategy:
     stages:
     - clusterSelector:

@@ -18,14 +18,13 @@ kind: ClusterScopeRollout
 metadata:
   name: checkout
 spec:
-  targetClusters: [staging, prod-ap, prod-eu, prod-us]
   workload:
     kind: Deployment
     namespace: shop
     name: checkout
     images: {app: "registry.example.com/checkout:v2"}
   rolloutStrategy:
-    onNewRevision: Queue  # a run takes six days, so a new release must not restart it
+    onNewRevision: Pipeline  # a run takes six days, but ring-0 gets a new release every day
     stages:
     - {name: ring-0, targetClusters: [staging], soak: 24h}
     - {name: ring-1, targetClusters: [prod-ap], soak: 48h}

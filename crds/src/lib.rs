@@ -28,12 +28,12 @@ pub use api::plan::{
     PlannedObject, PlannedStep, PlannedVariables,
 };
 pub use api::runs::{
-    CheckResult, DecisionRecord, HistoryGaps, MeasurementRound, MetricRound, RecordedEvent, RunDetails, RunList,
-    RunRecord,
+    CheckResult, DecisionRecord, EarlierRun, HistoryGaps, MeasurementRound, MetricRound, RecordedEvent, RunDetails,
+    RunList, RunRecord,
 };
 pub use common::api_level::{
     AGENT_API_LEVEL, CHANGE_LOG_API_LEVEL, CHECKS_API_LEVEL, FIELDS_API_LEVEL, FIRST_API_LEVEL, HUB_API_LEVEL,
-    PACKAGES_API_LEVEL,
+    PACKAGES_API_LEVEL, VARIANTS_API_LEVEL,
 };
 pub use common::copy_on_write::CopyOnWrite;
 pub use common::hash::{short_sha256, trace_id};
@@ -90,6 +90,10 @@ pub use v1alpha1::payload::secret::SecretError;
 pub use v1alpha1::payload::substitution::{
     MAX_VARIABLES, MAX_VARIABLES_BYTES, Substitution, SubstitutionError, has_variable, is_variable_name,
 };
+pub use v1alpha1::payload::variant::{VARIANTS_ANNOTATION, Variant};
+pub use v1alpha1::payload::version::{
+    COMMIT_ANNOTATION, RevisionInfo, SOURCE_ANNOTATION, VERSION_ANNOTATION, version_of_images,
+};
 pub use v1alpha1::payload::{Content, FullPayload, OnNewRevision, Payload, Revision};
 pub use v1alpha1::policy::*;
 pub use v1alpha1::rollout::{
@@ -101,5 +105,6 @@ pub use v1alpha1::selector::{ClusterSelector, SelectorOperator, SelectorRequirem
 pub use v1alpha1::stage::{IMPLICIT_STAGE, Stage};
 pub use v1alpha1::status::{
     ClusterScopeRolloutStatus, ClusterStatus, Counts, GateMode, GateStatus, Phase, PinnedStrategy, PinnedTemplate,
-    RollbackStatus, StagePhase, StageStatus, Verdict, WaitingOn as WaitingOnStatus,
+    RevisionStatus, RollbackStatus, RunStatus, RunningRevision, StagePhase, StageStatus, Verdict,
+    WaitingOn as WaitingOnStatus,
 };

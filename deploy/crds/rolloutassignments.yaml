@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+66e8e37a
+    rollout.example.com/release: 0.1.0+42cee8c8
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -246,7 +246,7 @@ spec:
                   hash:
                     description: |-
                       The identifier of the content: a hash (32 hexadecimal digits) of the rollout's manifests and this cluster's
-                      overrides and variables. For Rollback, the name of the snapshot in previous, which the agent stores.
+                      variant, overrides and variables. For Rollback, the name of the snapshot in previous, which the agent stores.
                     maxLength: 64
                     type: string
                   healthCheckExprs:
@@ -323,6 +323,10 @@ spec:
                       objects. At most 32.
                     maxProperties: 32
                     type: object
+                  variant:
+                    description: The name of this cluster's variant. Unset if the rollout has no variants.
+                    maxLength: 63
+                    type: string
                   workloads:
                     description: |-
                       The rollout's successRate.workloads. The agent follows the restarts of those in the namespaces that Argo CD or

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+997456ce
+    rollout.example.com/release: 0.1.0+3c0d23c1
   name: rolloutstrategies.rollout.example.com
 spec:
   group: rollout.example.com
@@ -145,11 +145,13 @@ spec:
                 description: |-
                   What happens when the payload changes during a run. Supersede: a new run replaces the current one and starts
                   from the first stage. Queue: the current run finishes with the strategy and analysis that it had when the payload
-                  changed, and then the newest payload starts. Use Queue if releases are more frequent than a run is long. A return
-                  to the accepted revision is never queued. Defaults to Supersede.
+                  changed, and then the newest payload starts. Pipeline: each stage runs one revision at a time, and then takes
+                  the newest one that has passed all earlier stages. Use Queue or Pipeline if releases are more frequent than a run
+                  is long. A return to the accepted revision is never queued. Defaults to Supersede.
                 enum:
                 - Supersede
                 - Queue
+                - Pipeline
                 type: string
               order:
                 description: |-
@@ -975,8 +977,8 @@ spec:
                         rule: self.map(step, step.setWeight).isSorted()
                     targetClusters:
                       description: |-
-                        The names of the clusters in the stage, in update order. A stage only groups the clusters that
-                        spec.targetClusters and spec.clusterSelector select, so any other name is ignored. At most 512.
+                        The names of the clusters in the stage, in update order. If spec.targetClusters or spec.clusterSelector is set,
+                        a stage only groups the clusters that they select, so any other name is ignored. At most 512.
                       items:
                         maxLength: 63
                         minLength: 1

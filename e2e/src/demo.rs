@@ -32,7 +32,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 const TRAFFIC_QUERY: &str = "sum by (cluster) (increase(http_requests_total[15s])) > 0";
 const TRAFFIC_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Applies the scenario's rollout, displays progress until it finishes or times out, and prints a summary.
+/// Applies the scenario's rollout, displays progress until it finishes, awaits approval or times out, and
+/// prints a summary.
 ///
 /// Returns true if it ended as expected according to both the hub and every member's API server.
 pub async fn run_scenario(playground: &Playground, scenario: &Scenario, screen: &Screen) -> Result<bool> {
@@ -74,7 +75,7 @@ async fn watch_rollout(observer: &Observer, screen: &Screen, started: Instant) -
             &view::render_table(&snapshot, screen.color_mode()),
             &view::render_changes(previous.as_ref(), &snapshot),
         );
-        if snapshot.is_finished || started.elapsed() > DEADLINE {
+        if snapshot.is_finished || snapshot.awaits_approval() || started.elapsed() > DEADLINE {
             return snapshot;
         }
         previous = Some(snapshot);
@@ -102,6 +103,13 @@ async fn print_summary(
 ) -> Result<()> {
     let verdict = if last.matches_expected(scenario) { "as expected" } else { "with an UNEXPECTED result" };
     screen.line("");
+    if last.awaits_approval() {
+        screen.line(&format!("Rollout {NAME} awaits approval {verdict} after {}", format_duration(elapsed)));
+        screen.line("");
+        screen.line(&format!("$ kubectl clusterrollout get {NAME}"));
+        screen.line(&playground.plugin().ok(&["get", NAME]).await?);
+        return Ok(());
+    }
     screen.line(&format!(
         "Rollout {NAME} finished {verdict}: {} after {} at step {}",
         last.phase,
@@ -144,17 +152,17 @@ pub async fn print_next_steps(playground: &Playground, dashboard: &str, screen: 
     // Use the binary next to this one, which avoids another build.
     let binary = std::env::current_exe().map(|demo| demo.with_file_name("playground")).unwrap_or_default();
     let (binary, dir) = (display_path(&binary), display_path(playground.dir()));
-    let image = samples::image("checkout", "v4");
+    let image = samples::image("checkout", "v5");
     let patch = json!({"spec": {"workload": {"images": {"app": image}}}});
     screen.line(&format!("Dashboard: {dashboard}"));
-    screen.line("Open the dashboard, then try these commands in another terminal:");
+    screen.line("Review and approve v4 in the dashboard, or first try these commands in another terminal:");
     for (description, command) in [
-        ("Roll out the next image", format!("{kubectl} patch csro checkout --type merge --patch '{patch}'")),
+        ("Roll out the next image to staging", format!("{kubectl} patch csro checkout --type merge --patch '{patch}'")),
         (
             "Stop the leader controller and watch another replica take over",
             format!("{binary} stop {leader} --dir {dir}"),
         ),
-        ("Show the rollout's status and events", format!("{kubectl} describe csro checkout")),
+        ("Show the version in each stage", format!("{kubectl} clusterrollout get checkout")),
     ] {
         screen.line("");
         screen.line(&format!("  # {description}"));

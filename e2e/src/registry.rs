@@ -55,7 +55,7 @@ impl Registry {
     /// Publishes any bytes as a layer, and returns a `spec.artifact` without scopes.
     pub async fn push_layer(&self, repository: &str, layer: Vec<u8>) -> Result<Artifact> {
         let client = oci_artifact::Registry { plain_http: true, ..Default::default() };
-        let (url, digest) = client.push(&format!("{}/{repository}", self.url()), layer).await?;
+        let (url, digest) = client.push(&format!("{}/{repository}", self.url()), layer, None).await?;
         Ok(Artifact { url, digest, ..Artifact::default() })
     }
 }

@@ -10,6 +10,7 @@
 //! takes. A result is plain data. Every failure has a reason and is never represented as a number.
 
 pub(crate) mod backtest;
+mod baseline;
 pub(crate) mod member_queries;
 mod members;
 mod permits;

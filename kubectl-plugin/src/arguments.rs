@@ -8,6 +8,7 @@ use clap::{ArgGroup, Args, Parser, Subcommand, ValueEnum};
 use clap_complete::CompletionCandidate;
 use clap_complete::engine::ArgValueCandidates;
 use crds::ClusterSelector;
+use serde::{Deserialize, Serialize};
 
 use crate::selector::parse_selector;
 use crate::time::parse_duration;
@@ -18,7 +19,7 @@ const MAX_WAIT_SECONDS: u64 = 3600;
 /// Compares the three commands that take a change back. It is part of the help of each.
 const ROLLBACK_COMPARISON: &str = "Choosing a command:
   rollback   Rejects a revision, during its run or after it. Rolls back at once and does not edit the spec.
-  abort      Like rollback, but only for the run in progress.
+  abort      Like rollback, but only for a run in progress.
   undo       Only edits the spec. After a success, repeats all steps, pauses and approvals.";
 
 /// Manage progressive rollouts across a fleet of Kubernetes clusters
@@ -121,6 +122,9 @@ pub(crate) enum Command {
   # List all rollouts
   kubectl clusterrollout get
 
+  # Show the version in each stage of the rollout checkout, and the revisions that wait
+  kubectl clusterrollout get checkout
+
   # List all rollouts with what each is waiting for
   kubectl clusterrollout get -o wide")]
     Get {
@@ -156,11 +160,11 @@ pub(crate) enum Command {
         /// Name of the rollout
         #[arg(add = ArgValueCandidates::new(rollout_names))]
         name: String,
-        /// The revision to wait for, or at least its first 7 characters. It must have been applied already. By default,
-        /// follows the newest revision in the spec
+        /// The revision to wait for: its version, or at least 7 characters of its hash. It must have been applied already.
+        /// Defaults to the revision that is in the spec when the command starts
         #[arg(long)]
         revision: Option<String>,
-        /// Wait only until this stage has succeeded
+        /// Wait only until the revision has passed this stage
         #[arg(long)]
         stage: Option<String>,
         /// The length of time to wait before giving up, such as 90s, 30m or 2h
@@ -170,7 +174,7 @@ pub(crate) enum Command {
     /// Print a rollout for a Helm chart, a Kustomize overlay or a directory of manifests
     ///
     /// Runs helm or kubectl from your PATH, and does not connect to the hub. The rollout has no pauses, so it checks the
-    /// health of the objects and needs no metrics.
+    /// health of the objects and needs no metrics. It records its source in an annotation, except for the values of --set.
     #[command(after_help = "Examples:
   # Roll out an overlay to the production clusters
   kubectl clusterrollout render checkout -k overlays/prod -l env=prod | kubectl apply -f -
@@ -179,8 +183,15 @@ pub(crate) enum Command {
   kubectl clusterrollout render kyverno --chart kyverno/kyverno -n kyverno --stages env=staging,prod \\
     --push oci://registry.example.com/platform/kyverno
 
-  # Replace the payload in an existing file
-  kubectl clusterrollout render checkout --chart ./chart -n shop --set image.tag=v3 --update rollout.yaml")]
+  # Use other values in production than on all other clusters
+  kubectl clusterrollout render checkout --chart ./chart -n shop --stages env=staging,prod \\
+    --variant prod:env=prod:values-prod.yaml --variant default --output-file rollout.yaml
+
+  # Upgrade the chart of an existing file
+  kubectl clusterrollout render --update rollout.yaml --version 3.5.0
+
+  # Fail in CI if the file is out of date
+  kubectl clusterrollout render --check rollout.yaml")]
     Render(Box<RenderArguments>),
     /// Preview a rollout without applying it, and optionally back-test its gates
     #[command(after_help = "Examples:
@@ -229,9 +240,9 @@ pub(crate) enum Command {
     /// Restore an earlier revision in the spec
     ///
     /// Writes the payload of that revision back into the spec of the rollout: its images, manifests or fields, along with
-    /// its overrides and health checks. The change is then rolled out like any other.
+    /// its variants, overrides, health checks and version. The change is then rolled out like any other.
     ///
-    /// If a revision is queued, the default is to drop only that revision. The current run continues.
+    /// In a queue or a pipeline, the default is to revert only the newest revision. The earlier runs continue.
     #[command(after_help = format!("{ROLLBACK_COMPARISON}
 
 Examples:
@@ -327,14 +338,14 @@ Examples:
         /// before a stage
         #[arg(long, value_parser = clap::value_parser!(i32).range(0..=33))]
         step: Option<i32>,
-        /// Only approve if the run has this revision, given by at least its first 7 characters. Without it, a revision that
-        /// has replaced the reviewed one is approved
+        /// The revision to approve: its version, or at least 7 characters of its hash. Required if several await approval.
+        /// Only the hash guarantees that no other payload has replaced the reviewed one
         #[arg(long)]
         revision: Option<String>,
         #[command(flatten)]
         options: OptionalReason,
     },
-    /// Abort the current run and roll back all updated clusters
+    /// Abort a run and roll back the clusters that it updated
     #[command(after_help = format!("{ROLLBACK_COMPARISON}
 
 Examples:
@@ -344,6 +355,10 @@ Examples:
         /// Name of the rollout
         #[arg(add = ArgValueCandidates::new(rollout_names))]
         name: String,
+        /// The revision of the run: its version, or at least 7 characters of its hash. Required while an earlier run is in
+        /// progress
+        #[arg(long)]
+        revision: Option<String>,
         #[command(flatten)]
         options: RequiredReason,
     },
@@ -363,8 +378,8 @@ Examples:
         /// Name of the rollout
         #[arg(add = ArgValueCandidates::new(rollout_names))]
         name: String,
-        /// The revision to reject, or at least its first 7 characters. Defaults to the revision in the spec. Required if
-        /// that revision is queued or has not started
+        /// The revision to reject: its version, or at least 7 characters of its hash. Defaults to the revision in the spec.
+        /// Required if that revision is queued or has not started, or if several are in progress
         #[arg(long)]
         revision: Option<String>,
         /// Confirm the rollback of a successful first installation of manifests, which deletes the objects that it created
@@ -385,7 +400,7 @@ Examples:
         /// Name of the rollout
         #[arg(add = ArgValueCandidates::new(rollout_names))]
         name: String,
-        /// The revision of the spec or of the current run, or at least its first 7 characters
+        /// The revision of the spec or of a run in progress: its version, or at least 7 characters of its hash
         #[arg(long)]
         revision: String,
         #[command(flatten)]
@@ -402,6 +417,10 @@ Examples:
         /// Retry the clusters that failed to catch up to the accepted revision, instead of the revision in the spec
         #[arg(long)]
         catch_up: bool,
+        /// The revision of the spec or of a run in progress: its version, or at least 7 characters of its hash. Required if
+        /// several runs need a retry
+        #[arg(long, conflicts_with = "catch_up")]
+        revision: Option<String>,
         #[command(flatten)]
         options: RequiredReason,
     },
@@ -459,7 +478,7 @@ Examples:
     /// Resume a paused or held rollout
     ///
     /// Without --reason, sets spec.paused to false. With --reason, resumes a rollout that is on hold after store loss,
-    /// or because an earlier revision was rejected.
+    /// or because an earlier revision was rejected. These holds end for all runs at once.
     Resume {
         /// Name of the rollout
         #[arg(add = ArgValueCandidates::new(rollout_names))]
@@ -467,6 +486,11 @@ Examples:
         /// Reason for resuming a rollout that is on hold (1 to 1024 characters)
         #[arg(long)]
         reason: Option<String>,
+        /// The revision of the run: its version, or at least 7 characters of its hash. Required if several runs are on hold
+        /// with RollbackBlocked
+        #[allow(clippy::doc_markdown)] // This is help text, not Markdown.
+        #[arg(long, requires = "reason")]
+        revision: Option<String>,
         #[command(flatten)]
         wait: WaitOptions,
     },
@@ -649,49 +673,36 @@ pub(crate) struct EnrollArguments {
 
 /// Arguments of `render`.
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("source").required(true).args(["chart", "kustomize", "path"])))]
-#[command(group(ArgGroup::new("target").required(true).multiple(true).args(["selector", "clusters", "stages", "update"])))]
+#[command(group(ArgGroup::new("existing").args(["update", "check"]).conflicts_with_all(["TargetOptions", "force_conflicts", "output_file"])))]
+#[command(group(ArgGroup::new("target").required(true).multiple(true).args(["selector", "clusters", "stages", "update", "check"])))]
 pub(crate) struct RenderArguments {
-    /// Name of the rollout
-    #[arg(value_parser = parse_dns_label)]
-    pub name: String,
-    /// Helm chart to render: a path, REPOSITORY/NAME or a URL, as for helm template
-    #[arg(long, requires = "namespace")]
-    pub chart: Option<String>,
-    /// Kustomization directory or URL to render with kubectl kustomize
-    #[arg(short, long, value_name = "DIR")]
-    pub kustomize: Option<String>,
-    /// Manifest file, or a directory whose .yaml, .yml and .json files are read recursively
-    #[arg(long)]
-    pub path: Option<PathBuf>,
-    /// Namespace of the Helm release, and of namespaced objects that have none
-    #[arg(short, long, value_parser = parse_dns_label)]
-    pub namespace: Option<String>,
-    /// Add that Namespace to the payload
-    #[arg(long, requires = "namespace")]
-    pub create_namespace: bool,
-    /// Comma-separated cluster-scoped kinds whose CRDs are not in the payload
-    #[arg(long, value_name = "KIND[.GROUP]", value_delimiter = ',')]
-    pub cluster_scoped: Vec<String>,
-    /// Replace the payload of the rollout in this file instead of printing a new rollout. Keeps the rest of the file
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["selector", "clusters", "stages", "approval_before"])]
+    /// Name of the rollout. Optional with --update and --check, if the file has only one
+    #[arg(value_parser = parse_dns_label, required_unless_present = "existing")]
+    pub name: Option<String>,
+    /// Write a new rollout to this file instead of printing it, and record paths relative to the file
+    #[arg(long, value_name = "FILE")]
+    pub output_file: Option<PathBuf>,
+    /// Render the rollout in this file again from its recorded source, and keep the rest of the file. Other flags
+    /// replace what is recorded
+    #[arg(long, value_name = "FILE")]
     pub update: Option<PathBuf>,
+    /// Exit with code 1 if --update would change the payload or version in this file. Writes and pushes nothing
+    #[arg(long, value_name = "FILE")]
+    pub check: Option<PathBuf>,
+    /// Commit to show with the revision. It stays in the file until the payload changes
+    #[arg(long, value_name = "SHA")]
+    pub commit: Option<String>,
     /// Set spec.forceConflicts, which takes over the fields that other field managers own on the clusters
-    #[arg(long, conflicts_with = "update")]
+    #[arg(long)]
     pub force_conflicts: bool,
-    /// Additional arguments for helm template or kubectl kustomize
-    #[arg(last = true, value_name = "ARGS", conflicts_with = "path")]
-    pub passthrough: Vec<String>,
+    #[command(flatten)]
+    pub source: RenderSource,
     #[command(flatten, next_help_heading = "Cluster options")]
     pub targets: TargetOptions,
-    #[command(flatten, next_help_heading = "Helm options")]
-    pub helm: HelmOptions,
-    #[command(flatten, next_help_heading = "Artifact options")]
-    pub registry: RegistryOptions,
 }
 
 /// The clusters and stages of a rendered rollout.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct TargetOptions {
     /// Select clusters by label. Supports KEY=VALUE, KEY!=VALUE, KEY in (A,B), KEY notin (A,B), KEY and !KEY, separated by commas
     #[arg(short = 'l', long, value_delimiter = ',')]
@@ -706,54 +717,117 @@ pub(crate) struct TargetOptions {
     /// Comma-separated stages that wait for a manual approval
     #[arg(long, value_name = "STAGES", value_delimiter = ',')]
     pub approval_before: Vec<String>,
+    /// What happens when the payload changes during a run. With Pipeline, each stage can run another revision. Defaults
+    /// to Supersede
+    #[arg(long, value_name = "MODE", value_parser = ["Supersede", "Queue", "Pipeline"])]
+    pub on_new_revision: Option<String>,
     /// Name of a shared strategy on the hub to reference, instead of writing steps or stages
-    #[arg(long, value_name = "NAME", value_parser = parse_dns_label, conflicts_with_all = ["stages", "approval_before", "update"])]
+    #[arg(long, value_name = "NAME", value_parser = parse_dns_label, conflicts_with_all = ["stages", "approval_before", "on_new_revision"])]
     pub strategy: Option<String>,
 }
 
-/// Options that `render` passes to `helm template`.
-#[derive(Debug, Args)]
-#[group(conflicts_with_all = ["kustomize", "path"])]
-pub(crate) struct HelmOptions {
+/// The flags of `render` that determine the payload. A rollout file records them in this form.
+#[derive(Clone, Debug, Default, PartialEq, Args, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+#[command(group(ArgGroup::new("input").args(["chart", "kustomize", "path"])))]
+#[command(group(ArgGroup::new("helm").multiple(true).conflicts_with_all(["kustomize", "path"])))]
+pub(crate) struct RenderSource {
+    /// Helm chart to render: a path, REPOSITORY/NAME or a URL, as for helm template. Requires --namespace
+    #[arg(long)]
+    pub chart: Option<String>,
+    /// Kustomization directory or URL to render with kubectl kustomize
+    #[arg(short, long, value_name = "DIR")]
+    pub kustomize: Option<String>,
+    /// Manifest file, or a directory whose .yaml, .yml and .json files are read recursively
+    #[arg(long)]
+    pub path: Option<String>,
+    /// A separate render for the clusters that match SELECTOR, such as prod:env=prod:values-prod.yaml. With --chart, PATHS
+    /// are additional values files, separated by commas. Otherwise it is an overlay, or a replacement for --path. Can be
+    /// repeated. A cluster gets the first variant that matches, and the last one may have no selector
+    #[arg(long = "variant", value_name = "NAME[:SELECTOR[:PATHS]]", value_parser = parse_variant)]
+    pub variants: Vec<VariantSource>,
+    /// Namespace of the Helm release, and of namespaced objects that have none
+    #[arg(short, long, value_parser = parse_dns_label)]
+    pub namespace: Option<String>,
+    /// Add that Namespace to the payload
+    #[arg(long)]
+    pub create_namespace: bool,
+    /// Comma-separated cluster-scoped kinds whose CRDs are not in the payload
+    #[arg(long, value_name = "KIND[.GROUP]", value_delimiter = ',')]
+    pub cluster_scoped: Vec<String>,
+    /// Link to show with the revision. Defaults to the first entry in the chart's sources
+    #[arg(long, value_name = "URL")]
+    pub source_url: Option<String>,
+    /// Additional arguments for helm template or kubectl kustomize
+    #[arg(last = true, value_name = "ARGS", conflicts_with = "path")]
+    pub args: Vec<String>,
     /// Name of the release. Defaults to the name of the rollout
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", group = "helm", help_heading = HELM_HEADING)]
     pub release_name: Option<String>,
     /// URL of the chart repository
-    #[arg(long, value_name = "URL")]
+    #[arg(long, value_name = "URL", group = "helm", help_heading = HELM_HEADING)]
     pub repo: Option<String>,
-    /// Version of the chart. Defaults to the latest
-    #[arg(long)]
+    /// Version of the chart. Defaults to the recorded version, or else the latest
+    #[arg(long, group = "helm", help_heading = HELM_HEADING)]
     pub version: Option<String>,
     /// Values file or URL. Can be repeated
-    #[arg(short = 'f', long, value_name = "FILE")]
+    #[arg(short = 'f', long, value_name = "FILE", value_delimiter = ',', group = "helm", help_heading = HELM_HEADING)]
     pub values: Vec<String>,
-    /// Set a value. Can be repeated
-    #[arg(long, value_name = "KEY=VALUE")]
+    /// Set a value. Can be repeated. Only the key is recorded, so --update and --check need the flag again
+    #[arg(long, value_name = "KEY=VALUE", group = "helm", help_heading = HELM_HEADING)]
+    #[serde(skip)]
     pub set: Vec<String>,
     /// Kubernetes version that the chart sees. Defaults to the version that Helm was built for
-    #[arg(long, value_name = "VERSION")]
+    #[arg(long, value_name = "VERSION", group = "helm", help_heading = HELM_HEADING)]
     pub kube_version: Option<String>,
     /// Additional API versions that the chart sees, such as monitoring.coreos.com/v1. Can be repeated
-    #[arg(long, value_name = "VERSIONS")]
+    #[arg(long, value_name = "VERSIONS", group = "helm", help_heading = HELM_HEADING)]
     pub api_versions: Vec<String>,
     /// Omit the chart's crds directory
-    #[arg(long)]
+    #[arg(long, group = "helm", help_heading = HELM_HEADING)]
     pub skip_crds: bool,
-}
-
-/// Where and how `render` publishes an artifact.
-#[derive(Debug, Args)]
-pub(crate) struct RegistryOptions {
     /// Publish the objects as an OCI artifact, which the rollout references by digest. Uses the credentials in the
     /// Docker configuration
-    #[arg(long, value_name = "oci://HOST/REPOSITORY[:TAG]")]
+    #[arg(long, value_name = "oci://HOST/REPOSITORY[:TAG]", help_heading = ARTIFACT_HEADING)]
     pub push: Option<String>,
     /// Push over HTTP instead of HTTPS
-    #[arg(long, requires = "push")]
+    #[arg(long, help_heading = ARTIFACT_HEADING)]
     pub plain_http: bool,
     /// PEM file with additional CA certificates for the registry
-    #[arg(long, value_name = "FILE", requires = "push", conflicts_with = "plain_http")]
-    pub ca_file: Option<PathBuf>,
+    #[arg(long, value_name = "FILE", conflicts_with = "plain_http", help_heading = ARTIFACT_HEADING)]
+    pub ca_file: Option<String>,
+    /// The flags whose values are not recorded, such as `--set image.tag`.
+    #[arg(skip)]
+    pub required_flags: Vec<String>,
+}
+
+const HELM_HEADING: &str = "Helm options";
+const ARTIFACT_HEADING: &str = "Artifact options";
+
+/// The value of one `--variant` flag.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct VariantSource {
+    pub name: String,
+    /// A label selector in the syntax of kubectl. Empty for the default variant.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub selector: String,
+    /// Values files, or one overlay or directory.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub paths: Vec<String>,
+}
+
+fn parse_variant(text: &str) -> Result<VariantSource, String> {
+    // Only the paths, which may be URLs, can contain a colon.
+    let mut parts = text.splitn(3, ':');
+    let name = parse_dns_label(parts.next().unwrap_or_default()).map_err(|error| format!("the name {error}"))?;
+    let selector = parts.next().unwrap_or_default().to_owned();
+    let paths = parts.next().unwrap_or_default().split_terminator(',').map(str::to_owned).collect();
+    // A file name is also a valid label key, and would silently select nothing.
+    if text.matches(':').count() == 1 && std::path::Path::new(&selector).exists() {
+        return Err(format!("{selector} is a path, not a selector; for a default variant, use {name}::{selector}"));
+    }
+    Ok(VariantSource { name, selector, paths })
 }
 
 fn parse_dns_label(text: &str) -> Result<String, String> {
@@ -775,9 +849,8 @@ fn parse_label(text: &str) -> Result<(String, String), String> {
 /// Arguments of `undo`.
 #[derive(Debug, Args)]
 pub(crate) struct UndoArguments {
-    /// The revision to roll back to, or a unique prefix of it such as the short revision that history prints.
-    /// Defaults to the last accepted revision that differs from the current spec, or to the running revision if
-    /// another is queued
+    /// The revision to roll back to: its version, or at least 7 characters of its hash. Defaults to the revision that is in
+    /// progress ahead of the spec's, or else to the last accepted one that differs from the spec
     #[arg(long, value_name = "REVISION")]
     pub to_revision: Option<String>,
     /// Allow a quarantined revision. It is rolled out only after a retry
@@ -950,6 +1023,27 @@ mod tests {
         for line in ["enroll Prod_EU", "enroll prod-eu -l env", "enroll prod-eu -l =prod"] {
             assert!(parse(&format!("kubectl-clusterrollout {line}")).is_err(), "{line}");
         }
+    }
+
+    #[test]
+    fn render_needs_a_target_or_an_existing_file() {
+        let is_valid = |flags: &str| parse(&format!("kubectl-clusterrollout render {flags}")).is_ok();
+        for flags in ["--update a", "web --check a --version 1 --set a=b", "web -k a -l env --output-file a"] {
+            assert!(is_valid(flags), "{flags}");
+        }
+        for flags in ["web -k a", "-k a -l env", "--update a --check a", "--check a -l env", "web -k a -l env -f a"] {
+            assert!(!is_valid(flags), "{flags}");
+        }
+    }
+
+    #[test]
+    fn rule_80_variant_has_a_name_a_selector_and_paths() {
+        let variant = parse_variant("prod:env in (a,b),!edge:a.yaml,https://example.com/b.yaml").unwrap();
+        assert_eq!([variant.name, variant.selector], ["prod", "env in (a,b),!edge"]);
+        assert_eq!(variant.paths, ["a.yaml", "https://example.com/b.yaml"]);
+        assert_eq!(parse_variant("base"), Ok(VariantSource { name: "base".into(), ..VariantSource::default() }));
+        assert!(parse_variant("env=prod:a.yaml").is_err());
+        assert!(parse_variant("base:Cargo.toml").is_err());
     }
 
     #[test]

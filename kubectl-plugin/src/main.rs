@@ -100,21 +100,24 @@ async fn run(arguments: Arguments) -> Result<ExitCode> {
             let request = ActionRequest::Expedite { revision: &revision };
             return action::run(&hub, &name, request, &options.reason, options.wait).await;
         }
-        Command::Abort { name, options } => {
-            return action::run(&hub, &name, ActionRequest::Abort, &options.reason, options.wait).await;
+        Command::Abort { name, revision, options } => {
+            let request = ActionRequest::Abort { revision: revision.as_deref() };
+            return action::run(&hub, &name, request, &options.reason, options.wait).await;
         }
-        Command::Retry { name, catch_up, options } => {
-            return action::run(&hub, &name, ActionRequest::Retry { catch_up }, &options.reason, options.wait).await;
+        Command::Retry { name, catch_up, revision, options } => {
+            let request = ActionRequest::Retry { catch_up, revision: revision.as_deref() };
+            return action::run(&hub, &name, request, &options.reason, options.wait).await;
         }
         Command::AcceptHub { name, options } => {
             return action::run(&hub, &name, ActionRequest::AcceptHub, &options.reason, options.wait).await;
         }
         Command::Pause { name } => println!("{}", pause::set_paused(&hub, &name, true).await?),
-        Command::Resume { name, reason: Some(reason), wait } => {
-            return action::run(&hub, &name, ActionRequest::Resume, &reason, wait).await;
+        Command::Resume { name, reason: Some(reason), revision, wait } => {
+            let request = ActionRequest::Resume { revision: revision.as_deref() };
+            return action::run(&hub, &name, request, &reason, wait).await;
         }
         Command::Completion | Command::Complete { .. } | Command::Permissions(_) | Command::Render(_) => {}
-        Command::Resume { name, reason: None, wait: _ } => println!("{}", pause::resume(&hub, &name).await?),
+        Command::Resume { name, reason: None, .. } => println!("{}", pause::resume(&hub, &name).await?),
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
-use crds::{ClusterScopeRolloutStatus, Content, Payload, Phase, StageStatus, WaitingOnStatus};
+use crds::{ClusterScopeRolloutStatus, Content, Payload, Phase, RunStatus, StageStatus, WaitingOnStatus};
 use jiff::Timestamp;
+use rollout_client::revision::format_revision;
+use rollout_client::run::format_run;
 use serde::Serialize;
 
 use crate::arguments::Format;
@@ -27,6 +29,24 @@ pub(crate) fn format_waiting(WaitingOnStatus { reason, message, until }: &Waitin
         Some(until) => format!("{reason} (ends {}): {message}", format_relative(until.0, now)),
         None => format!("{reason}: {message}"),
     }
+}
+
+/// Names a rollout and the revision of its latest run, for example "checkout v2 (ccaf0e5)".
+pub(crate) fn format_title(name: &str, status: &ClusterScopeRolloutStatus) -> String {
+    match &status.revision {
+        Some(revision) => format!("{name} {}", revision.with_version(&status.version)),
+        None => name.to_owned(),
+    }
+}
+
+/// Returns the runs in progress that `status.waitingOn` does not describe, oldest first.
+pub(crate) fn other_runs(status: &ClusterScopeRolloutStatus) -> impl Iterator<Item = &RunStatus> {
+    status.runs.iter().filter(|run| run.run != status.run || status.waiting_on.as_ref() != Some(&run.waiting_on))
+}
+
+/// Describes a run and what it waits for.
+pub(crate) fn format_waiting_run(run: &RunStatus, now: Timestamp) -> String {
+    format!("{}: {}", format_run(run), format_waiting(&run.waiting_on, now))
 }
 
 /// Formats the health of the clusters: "1/4 healthy" or, after a rollback, "healthy: 4/4 at ab12cd3".
@@ -52,7 +72,13 @@ pub(crate) fn format_notes(
             let suffix = if strategy.outdated { " has changed since it was pinned" } else { "" };
             format!("strategy {}{suffix}", sanitize_line(&strategy.name))
         }),
-        queued.map(|(queued, running)| format!("revision {} is queued behind {}", queued.short(), running.short())),
+        queued.map(|(queued, running)| {
+            format!(
+                "revision {} is queued behind {}",
+                format_revision(status, queued),
+                format_revision(status, running)
+            )
+        }),
         status.expedited_by.as_ref().map(|author| format!("expedited by {}", sanitize_line(author))),
         outdated.map(|template| format!("template {} has changed since it was pinned", sanitize_line(&template.name))),
         rollback_window_end(status).map(|end| format!("rollback window ends {}", format_time(end))),
@@ -61,14 +87,17 @@ pub(crate) fn format_notes(
 }
 
 /// Formats the progress of a stage, for example "prod: Pending, 0/4 healthy, approval required". After a rollback,
-/// no cluster has the revision, so the health is omitted.
-pub(crate) fn format_stage(stage: &StageStatus, rollout_phase: Option<Phase>) -> String {
-    let StageStatus { name, phase, total, healthy, failed, pending_approvals } = stage;
+/// no cluster has the revision, so the health is omitted. An earlier revision that the stage runs comes last.
+pub(crate) fn format_stage(stage: &StageStatus, status: &ClusterScopeRolloutStatus) -> String {
+    let StageStatus { name, phase, total, healthy, failed, pending_approvals, running } = stage;
     let failed = if *failed == 0 { String::new() } else { format!(", {failed} failed") };
     let approval = if pending_approvals.is_empty() { "" } else { ", approval required" };
     let health =
-        if rollout_phase == Some(Phase::RolledBack) { String::new() } else { format!(", {healthy}/{total} healthy") };
-    format!("{name}: {}{health}{failed}{approval}", phase.as_str())
+        if status.phase == Some(Phase::RolledBack) { String::new() } else { format!(", {healthy}/{total} healthy") };
+    let earlier = running.as_ref().filter(|running| Some(&running.revision) != status.revision.as_ref());
+    let earlier = earlier
+        .map(|one| format!("; runs {}, {}/{total} healthy", one.revision.with_version(&one.version), one.healthy));
+    format!("{name}: {}{health}{failed}{approval}{}", phase.as_str(), earlier.unwrap_or_default())
 }
 
 /// Summarizes a payload, for example "app=shop:v2,proxy=envoy:1" or "5 objects".

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+d642ee23
+    rollout.example.com/release: 0.1.0+af1e011d
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -18,6 +18,10 @@ spec:
   scope: Cluster
   versions:
   - additionalPrinterColumns:
+    - description: Display name of the latest run's revision
+      jsonPath: .status.version
+      name: Version
+      type: string
     - description: Current phase of the rollout
       jsonPath: .status.phase
       name: Phase
@@ -736,7 +740,9 @@ spec:
                   reason: FieldValueRequired
                   rule: (has(self.namespaces) && size(self.namespaces) > 0) || (has(self.kinds) && size(self.kinds) > 0)
               clusterSelector:
-                description: Selects clusters by the labels of their `MemberCluster`, in addition to those in targetClusters.
+                description: |-
+                  Selects clusters by the labels of their `MemberCluster`, in addition to those in targetClusters. If neither field
+                  is set, the rollout selects the clusters of the stages in rolloutStrategy.
                 nullable: true
                 properties:
                   matchExpressions:
@@ -789,7 +795,8 @@ spec:
               dependsOn:
                 description: |-
                   The rollouts that must succeed first. A run starts only when each of them has succeeded with the revision that it
-                  had when this payload was set, or with a later one. A dependency never delays a rollback or a return to the
+                  had when this payload was set, or with a later one. With onNewRevision: Pipeline, each stage instead waits until that
+                  revision has passed the dependency's stage of the same name, or has succeeded. A dependency never delays a rollback or a return to the
                   accepted revision. At most 16.
                 items:
                   description: A reference to a rollout that must succeed first.
@@ -1272,11 +1279,13 @@ spec:
                     description: |-
                       What happens when the payload changes during a run. Supersede: a new run replaces the current one and starts
                       from the first stage. Queue: the current run finishes with the strategy and analysis that it had when the payload
-                      changed, and then the newest payload starts. Use Queue if releases are more frequent than a run is long. A return
-                      to the accepted revision is never queued. Defaults to Supersede.
+                      changed, and then the newest payload starts. Pipeline: each stage runs one revision at a time, and then takes
+                      the newest one that has passed all earlier stages. Use Queue or Pipeline if releases are more frequent than a run
+                      is long. A return to the accepted revision is never queued. Defaults to Supersede.
                     enum:
                     - Supersede
                     - Queue
+                    - Pipeline
                     type: string
                   order:
                     description: |-
@@ -2102,8 +2111,8 @@ spec:
                             rule: self.map(step, step.setWeight).isSorted()
                         targetClusters:
                           description: |-
-                            The names of the clusters in the stage, in update order. A stage only groups the clusters that
-                            spec.targetClusters and spec.clusterSelector select, so any other name is ignored. At most 512.
+                            The names of the clusters in the stage, in update order. If spec.targetClusters or spec.clusterSelector is set,
+                            a stage only groups the clusters that they select, so any other name is ignored. At most 512.
                           items:
                             maxLength: 63
                             minLength: 1
@@ -2200,6 +2209,83 @@ spec:
                 - message: cluster names must be unique
                   reason: FieldValueDuplicate
                   rule: self.all(a, self.exists_one(b, a == b))
+              variants:
+                description: |-
+                  Different renders of the manifests or the artifact for different clusters, such as one per values file or overlay.
+                  A cluster gets the first variant that matches it: the objects that list its name in their annotation
+                  rollout.example.com/variants, and those without that annotation. kubectl clusterrollout render --variant writes
+                  both. No run starts while a selected cluster matches no variant (reason VariantMissing). A relabeled cluster changes
+                  its variant once its new stage admits the revision. Variants are part of the payload. At most 16.
+                items:
+                  description: One render of the manifests, and the clusters that receive it.
+                  properties:
+                    clusterSelector:
+                      description: Selects the clusters of the variant by label. By default, the variant has all clusters that match no earlier one.
+                      nullable: true
+                      properties:
+                        matchExpressions:
+                          description: Label selector requirements, all of which must match. At most 32.
+                          items:
+                            description: A requirement that relates a label key to a set of values.
+                            properties:
+                              key:
+                                description: The label key that the requirement applies to.
+                                maxLength: 317
+                                minLength: 1
+                                type: string
+                              operator:
+                                description: 'The relationship between the label and the values: In, NotIn, Exists or DoesNotExist.'
+                                enum:
+                                - In
+                                - NotIn
+                                - Exists
+                                - DoesNotExist
+                                type: string
+                              values:
+                                description: The values for `In` and `NotIn`. Must be empty for the other operators. At most 64.
+                                items:
+                                  maxLength: 63
+                                  type: string
+                                maxItems: 64
+                                type: array
+                            required:
+                            - key
+                            - operator
+                            type: object
+                            x-kubernetes-validations:
+                            - message: values must be non-empty when operator is In or NotIn, and empty when operator is Exists or DoesNotExist
+                              reason: FieldValueInvalid
+                              rule: 'self.operator in [''In'', ''NotIn''] ? (has(self.values) && size(self.values) > 0) : (!has(self.values) || size(self.values) == 0)'
+                          maxItems: 32
+                          type: array
+                        matchLabels:
+                          additionalProperties:
+                            maxLength: 63
+                            type: string
+                          description: The labels that a cluster must have, with exact values. At most 32.
+                          maxProperties: 32
+                          type: object
+                      type: object
+                      x-kubernetes-validations:
+                      - message: 'clusterSelector must not be empty; to select all clusters, use matchExpressions: [{key: rollout.example.com/member, operator: Exists}]'
+                        reason: FieldValueInvalid
+                        rule: (has(self.matchLabels) && size(self.matchLabels) > 0) || (has(self.matchExpressions) && size(self.matchExpressions) > 0)
+                    name:
+                      description: The name that manifests list in their rollout.example.com/variants annotation. A DNS label.
+                      maxLength: 63
+                      minLength: 1
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                  required:
+                  - name
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-type: atomic
+                x-kubernetes-validations:
+                - message: variant names must be unique
+                  reason: FieldValueInvalid
+                  rule: self.all(a, self.exists_one(b, a.name == b.name))
               workload:
                 description: |-
                   The images or other fields to change in one existing object in each cluster. Changing it starts a new run.
@@ -2360,9 +2446,9 @@ spec:
             type: object
             x-kubernetes-validations:
             - fieldPath: .targetClusters
-              message: at least one of targetClusters or clusterSelector is required
+              message: at least one of targetClusters or clusterSelector is required, unless rolloutStrategy has stages
               reason: FieldValueRequired
-              rule: (has(self.targetClusters) && size(self.targetClusters) > 0) || has(self.clusterSelector)
+              rule: (has(self.targetClusters) && size(self.targetClusters) > 0) || has(self.clusterSelector) || (has(self.rolloutStrategy) && has(self.rolloutStrategy.stages))
             - fieldPath: .workload
               message: workload cannot be removed once set; delete the rollout instead
               reason: FieldValueRequired
@@ -2395,6 +2481,10 @@ spec:
               message: artifact cannot be removed once set; delete the rollout instead
               reason: FieldValueRequired
               rule: '!has(oldSelf.artifact) || has(self.artifact) || (has(self.manifests) && size(self.manifests) > 0)'
+            - fieldPath: .variants
+              message: variants require manifests or artifact; to vary images, use overrides
+              reason: FieldValueInvalid
+              rule: '!has(self.variants) || size(self.variants) == 0 || has(self.artifact) || (has(self.manifests) && size(self.manifests) > 0)'
             - fieldPath: .rolloutStrategy
               message: exactly one of rolloutStrategy and strategyRef is required
               reason: FieldValueInvalid
@@ -2739,6 +2829,35 @@ spec:
                 maxLength: 64
                 nullable: true
                 type: string
+              revisions:
+                description: The revisions that clusters may run or return to, and that of the spec, oldest first. At most 32.
+                items:
+                  description: A revision and its description.
+                  properties:
+                    commit:
+                      description: The commit, from the rollout's org.opencontainers.image.revision annotation.
+                      maxLength: 64
+                      type: string
+                    revision:
+                      description: The hash of the payload.
+                      maxLength: 64
+                      type: string
+                    source:
+                      description: An HTTP or HTTPS link to the source, from the rollout's org.opencontainers.image.source annotation.
+                      maxLength: 256
+                      type: string
+                    version:
+                      description: |-
+                        The display name: the image tag or, for manifests and fields, the rollout's org.opencontainers.image.version annotation.
+                        Without that annotation, it is the image tag of the first workload. Unset if unknown.
+                      maxLength: 64
+                      type: string
+                  required:
+                  - revision
+                  type: object
+                maxItems: 32
+                type: array
+                x-kubernetes-list-type: atomic
               rollback:
                 description: |-
                   The accepted revision, if kubectl clusterrollout rollback can reject it. It stays set while later runs progress
@@ -2769,6 +2888,76 @@ spec:
                 description: The number of the current run, starting at 1. A run is one attempt to bring the fleet to a revision.
                 format: int64
                 type: integer
+              runs:
+                description: |-
+                  The runs in progress, oldest first. With onNewRevision: Pipeline there can be up to 8, and the other fields
+                  describe the latest run.
+                items:
+                  description: A run in progress.
+                  properties:
+                    approval:
+                      description: Whether a step needs manual approval.
+                      enum:
+                      - Required
+                      nullable: true
+                      type: string
+                    passedStages:
+                      description: The stages that the run has passed, without those that it skipped. At most 17.
+                      items:
+                        maxLength: 63
+                        type: string
+                      maxItems: 17
+                      type: array
+                      x-kubernetes-list-type: atomic
+                    revision:
+                      description: The revision of the run.
+                      maxLength: 64
+                      type: string
+                    run:
+                      description: The number of the run.
+                      format: int64
+                      type: integer
+                    stage:
+                      description: The stage that the run is in or waits for. Unset for a rollout without stages.
+                      maxLength: 63
+                      type: string
+                    step:
+                      default: 0
+                      description: The current step of the stage, starting at 1. It is 0 until the stage's approvalBefore is given.
+                      format: int32
+                      type: integer
+                    version:
+                      description: The display name of the revision. Unset if it has none.
+                      maxLength: 64
+                      type: string
+                    waitingOn:
+                      description: What the run waits for.
+                      properties:
+                        message:
+                          description: A human-readable message with details and the next step.
+                          maxLength: 1024
+                          type: string
+                        reason:
+                          description: A machine-readable reason in CamelCase, for example Pause, MemberHealth, TargetMissing or NoPayload.
+                          maxLength: 64
+                          type: string
+                        until:
+                          description: The time at which the wait ends automatically, if any.
+                          format: date-time
+                          nullable: true
+                          type: string
+                      required:
+                      - message
+                      - reason
+                      type: object
+                  required:
+                  - revision
+                  - run
+                  - waitingOn
+                  type: object
+                maxItems: 8
+                type: array
+                x-kubernetes-list-type: atomic
               settledRun:
                 default: 0
                 description: The number of the last run that has ended other than by being superseded, or 0 if there is none.
@@ -2818,6 +3007,26 @@ spec:
                       - Skipped
                       - Failed
                       type: string
+                    running:
+                      description: The revision that the stage runs, which may be that of an earlier run. Unset until a run has reached the stage.
+                      nullable: true
+                      properties:
+                        healthy:
+                          default: 0
+                          description: The number of the stage's clusters that are healthy at the revision.
+                          format: int32
+                          type: integer
+                        revision:
+                          description: The hash of the payload.
+                          maxLength: 64
+                          type: string
+                        version:
+                          description: The display name of the revision. Unset if it has none.
+                          maxLength: 64
+                          type: string
+                      required:
+                      - revision
+                      type: object
                     total:
                       default: 0
                       description: The number of clusters in the stage.
@@ -2864,6 +3073,7 @@ spec:
                     enum:
                     - Supersede
                     - Queue
+                    - Pipeline
                     type: string
                   outdated:
                     description: Whether the strategy has been edited or deleted since it was pinned.
@@ -2878,6 +3088,10 @@ spec:
                   Whether the strategy in strategyRef has approvals. Changing the reference or the clusters, and deleting the
                   rollout, then require the approve verb.
                 type: boolean
+              version:
+                description: The display name of that revision, such as an image tag or a chart version. Unset if it has none.
+                maxLength: 64
+                type: string
               waitingOn:
                 description: The reason that the rollout is waiting. Unset when the rollout has finished.
                 nullable: true

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+5bcfc200
+    rollout.example.com/release: 0.1.0+bb421f49
   name: rolloutactions.rollout.example.com
 spec:
   group: rollout.example.com
@@ -123,7 +123,8 @@ spec:
                 type: object
               run:
                 description: |-
-                  The rollout's status.run as the user saw it, starting at 1. An action for a different run is rejected, except
+                  The rollout's status.run, or a run in status.runs, as the user saw it, starting at 1. The stage, step and revision
+                  are those of that run. An action for a different run is rejected, except
                   for Expedite, AcceptHub, and Rollback of a revision that has not started over since.
                 format: int64
                 minimum: 1.0

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde::{Deserialize, Serialize};
 
-use crate::{Payload, Revision};
+use crate::{Payload, Revision, RevisionInfo};
 
 /// The response of `GET /api/v1/rollouts/{name}/history`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +38,9 @@ pub struct RunSummary {
     pub run: i64,
     /// The hash of the run's payload.
     pub revision: Revision,
+    /// The version, commit and source of the revision.
+    #[serde(flatten)]
+    pub info: RevisionInfo,
     /// The rollout's metadata.generation when the run started, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub generation: Option<i64>,

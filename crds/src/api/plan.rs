@@ -88,6 +88,9 @@ pub struct PlanResponse {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PlannedContent {
+    /// The name of the variant. Empty if the payload has none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub variant: String,
     /// The images by container, with overrides applied.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub images: BTreeMap<String, String>,

@@ -23,7 +23,7 @@ pub struct DecisionRecord {
     pub term: u64,
     /// The name of the rollout.
     pub rollout: String,
-    /// The run number.
+    /// The number of the latest run, which the next four fields describe.
     pub run: i64,
     /// The name of the stage. Empty for a rollout without stages.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -38,10 +38,43 @@ pub struct DecisionRecord {
     /// progressing.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub hold_reason: String,
-    /// The assignments to members, in order, formatted as "member-1: Apply".
+    /// The earlier runs that the decision moved or emitted an event for.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier_runs: Vec<EarlierRun>,
+    /// The assignments to members in all runs, in order, formatted as "member-1: Apply".
     pub commands: Vec<String>,
     /// The events that were emitted.
     pub events: Vec<RecordedEvent>,
+}
+
+impl DecisionRecord {
+    /// Returns the decision with the position and the events of one run, or `None` if it does not concern that run.
+    pub fn for_run(&self, number: i64) -> Option<Self> {
+        let mut record = Self { run: number, earlier_runs: Vec::new(), ..self.clone() };
+        if number != self.run {
+            let earlier = self.earlier_runs.iter().find(|earlier| earlier.run == number)?;
+            let EarlierRun { run: _, stage, step, phase, hold_reason } = earlier.clone();
+            record = Self { stage, step, phase, hold_reason, ..record };
+        }
+        record.events.retain(|event| event.run.unwrap_or(self.run) == number);
+        Some(record)
+    }
+}
+
+/// The position of a run other than the latest after a decision. The fields are those of [`DecisionRecord`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct EarlierRun {
+    /// The run number.
+    pub run: i64,
+    /// The name of the stage.
+    pub stage: String,
+    /// The step.
+    pub step: i64,
+    /// The phase within the step. Empty if the run is no longer kept.
+    pub phase: String,
+    /// "Paused", or empty.
+    pub hold_reason: String,
 }
 
 /// An event that a decision emitted.
@@ -54,6 +87,9 @@ pub struct RecordedEvent {
     pub reason: String,
     /// A human-readable message.
     pub message: String,
+    /// The run that the event is about. Unset for the latest run, or the rollout as a whole.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<i64>,
 }
 
 /// A run and the rollout that it belongs to.
@@ -118,7 +154,8 @@ pub struct RunDetails {
     pub trace_id: String,
     /// The decisions, in order. If there are very many, only the latest are included.
     pub decisions: Vec<DecisionRecord>,
-    /// The gate measurements, in order. If there are very many, only a sample and the failed ones are included.
+    /// The gate measurements, in order, after any [baseline](MeasurementRound::is_baseline). If there are very many, only a
+    /// sample and the failed ones are included.
     pub rounds: Vec<MeasurementRound>,
     /// The history that is missing from this response.
     #[serde(flatten)]
@@ -141,6 +178,12 @@ pub struct MeasurementRound {
 }
 
 impl MeasurementRound {
+    /// Returns true if the round has values from before the run's first update. It has no verdicts.
+    pub fn is_baseline(&self) -> bool {
+        let mut metrics = self.metrics.values();
+        metrics.any(|metric| metric.spread.is_some() && metric.passed + metric.failed + metric.unknown == 0)
+    }
+
     /// Returns true if any measurement in the round failed.
     pub fn has_failure(&self) -> bool {
         self.metrics.values().any(|metric| metric.failed > 0)

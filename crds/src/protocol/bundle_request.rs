@@ -15,6 +15,9 @@ pub struct BundleRequest {
     pub rollout: String,
     /// The assigned revision.
     pub revision: Revision,
+    /// The member's variant. Empty if the payload has none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub variant: String,
     /// The indexes of the overrides that apply to the member.
     pub overrides: Vec<i32>,
 }
@@ -27,12 +30,13 @@ impl BundleRequest {
             member: spec.member.clone(),
             rollout: spec.rollout.name.clone(),
             revision: spec.revision.clone(),
+            variant: manifests.variant.clone(),
             overrides: manifests.overrides.clone(),
         })
     }
 
     /// Returns an identifier of the bundle's content, which is the same for every run and intent.
     pub fn content_id(&self) -> String {
-        format!("{} {:?}", self.revision.as_str(), self.overrides)
+        format!("{} {:?}{}", self.revision.as_str(), self.overrides, self.variant)
     }
 }

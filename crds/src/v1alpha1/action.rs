@@ -69,7 +69,8 @@ use crate::{Revision, Scopes};
 pub struct RolloutActionSpec {
     /// The rollout that the action applies to.
     pub rollout: ActionTarget,
-    /// The rollout's status.run as the user saw it, starting at 1. An action for a different run is rejected, except
+    /// The rollout's status.run, or a run in status.runs, as the user saw it, starting at 1. The stage, step and revision
+    /// are those of that run. An action for a different run is rejected, except
     /// for Expedite, AcceptHub, and Rollback of a revision that has not started over since.
     #[schemars(range(min = 1))]
     pub run: i64,

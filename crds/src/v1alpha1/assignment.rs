@@ -227,6 +227,7 @@ impl RolloutAssignmentSpec {
         match &self.manifests {
             _ if self.on_behalf_of.is_some() => crate::HUB_API_LEVEL,
             None => crate::FIRST_API_LEVEL,
+            Some(manifests) if !manifests.variant.is_empty() => crate::VARIANTS_API_LEVEL,
             Some(manifests) if manifests.fields.is_none() => crate::PACKAGES_API_LEVEL,
             Some(_) => crate::FIELDS_API_LEVEL,
         }

@@ -10,6 +10,8 @@ pub(crate) mod manifest;
 pub(crate) mod overrides;
 pub(crate) mod secret;
 pub(crate) mod substitution;
+pub(crate) mod variant;
+pub(crate) mod version;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,8 +22,8 @@ use serde::{Deserialize, Serialize};
 use self::fields::is_apps_v1;
 use self::images::push_images;
 use crate::{
-    FieldValue, FieldsPayload, HealthCheckExpr, IfMissing, Manifest, Manifests, ObjectRef, Override, Workload,
-    WorkloadKind, WorkloadPayload, short_sha256,
+    FieldValue, FieldsPayload, HealthCheckExpr, IfMissing, Manifest, Manifests, ObjectRef, Override, RevisionInfo,
+    Variant, Workload, WorkloadKind, WorkloadPayload, short_sha256,
 };
 
 /// The payload of a rollout: the content that it delivers, and its per-cluster overrides.
@@ -40,6 +42,12 @@ pub struct Payload {
     /// The variables, and the templates of their per-member values.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub substitute: BTreeMap<String, String>,
+    /// The variants of the manifests. The first one that matches a member applies.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub variants: Vec<Variant>,
+    /// The version, commit and source. They do not change the revision.
+    #[serde(default, skip_serializing_if = "RevisionInfo::is_empty")]
+    pub info: RevisionInfo,
 }
 
 /// The content of a payload.
@@ -149,7 +157,8 @@ impl Payload {
     pub fn api_level(&self) -> i32 {
         match &self.content {
             Content::Images(_) => crate::FIRST_API_LEVEL,
-            Content::Manifests(_) => crate::PACKAGES_API_LEVEL,
+            Content::Manifests(_) if self.variants.is_empty() => crate::PACKAGES_API_LEVEL,
+            Content::Manifests(_) => crate::VARIANTS_API_LEVEL,
             Content::Fields(fields) if fields.location.is_member() => crate::FIELDS_API_LEVEL,
             Content::Fields(_) => crate::HUB_API_LEVEL,
         }
@@ -159,7 +168,14 @@ impl Payload {
 /// Creates a payload without overrides.
 impl From<Content> for Payload {
     fn from(content: Content) -> Self {
-        Self { content, overrides: Vec::new(), health_check_exprs: Vec::new(), substitute: BTreeMap::new() }
+        Self {
+            content,
+            overrides: Vec::new(),
+            health_check_exprs: Vec::new(),
+            substitute: BTreeMap::new(),
+            variants: Vec::new(),
+            info: RevisionInfo::default(),
+        }
     }
 }
 
@@ -184,7 +200,7 @@ impl Revision {
 
     /// Computes the revision of a payload.
     pub fn of(payload: &Payload) -> Self {
-        let Payload { content, overrides, health_check_exprs, substitute } = payload;
+        let Payload { content, overrides, health_check_exprs, substitute, variants, info: _ } = payload;
         let mut text = match content {
             // `if_missing` is excluded because it has no effect on members that have the workload.
             Content::Images(WorkloadPayload { kind, namespace, name, images, if_missing: _ }) => {
@@ -193,7 +209,9 @@ impl Revision {
                 text
             }
             // The hash covers the digest of an artifact.
-            Content::Manifests(Manifests { objects: _, hash, artifact: _ }) => format!("manifests\n{hash}\n"),
+            Content::Manifests(Manifests { objects: _, omitted: _, hash, artifact: _ }) => {
+                format!("manifests\n{hash}\n")
+            }
             // `location` is excluded because the placeholder in the name already distinguishes objects on the hub.
             // Serializing plain data cannot fail.
             Content::Fields(FieldsPayload { object, location: _, set, if_missing: _ }) => {
@@ -210,7 +228,15 @@ impl Revision {
         if !substitute.is_empty() {
             text.push_str(&serde_json::to_string(substitute).unwrap_or_default());
         }
+        if !variants.is_empty() {
+            text.push_str(&serde_json::to_string(variants).unwrap_or_default());
+        }
         Self(short_sha256(&text).into())
+    }
+
+    /// Names the revision for users, such as "v2 (ccaf0e5)", or "ccaf0e5" if `version` is empty.
+    pub fn with_version(&self, version: &str) -> String {
+        if version.is_empty() { self.short().to_owned() } else { format!("{version} ({})", self.short()) }
     }
 
     /// Returns the revision as a string.
@@ -269,6 +295,8 @@ pub enum OnNewRevision {
     Supersede,
     /// The current run finishes first.
     Queue,
+    /// The new run follows the current ones through the stages, each of which runs one revision at a time.
+    Pipeline,
 }
 
 #[cfg(test)]

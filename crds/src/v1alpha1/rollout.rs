@@ -12,7 +12,7 @@ use super::payload::substitution::variables_schema;
 use super::payload::{Content, OnNewRevision, Payload};
 use crate::{
     Analysis, Artifact, ClusterScopeRolloutStatus, ClusterSelector, HealthCheckExpr, IntOrPercent, Manifest, Manifests,
-    Override, Seconds, Stage, Workload, short_sha256,
+    Override, RevisionInfo, Seconds, Stage, Variant, Workload, short_sha256,
 };
 
 /// The desired state of a rollout: the change, the target clusters and the rollout strategy.
@@ -29,6 +29,7 @@ use crate::{
     doc = "A ClusterScopeRollout delivers one change to a fleet of clusters in steps. It updates a few clusters first and continues only while they stay healthy.",
     validation = Rule::new("size(self.metadata.name) <= 63").message("metadata.name must be at most 63 characters").reason(Reason::FieldValueInvalid),
     validation = Rule::new("!has(self.spec.dependsOn) || self.spec.dependsOn.all(one, one.name != self.metadata.name)").message("a rollout cannot depend on itself").reason(Reason::FieldValueInvalid).field_path(".spec.dependsOn"),
+    printcolumn(name = "Version", type_ = "string", json_path = ".status.version", description = "Display name of the latest run's revision"),
     printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase", description = "Current phase of the rollout"),
     printcolumn(name = "Stage", type_ = "string", json_path = ".status.stage", description = "Name of the current stage"),
     printcolumn(name = "Step", type_ = "string", json_path = ".status.stepSummary", description = "Current step and total number of steps, including any implicit final step"),
@@ -41,7 +42,7 @@ use crate::{
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("(has(self.targetClusters) && size(self.targetClusters) > 0) || has(self.clusterSelector)").message("at least one of targetClusters or clusterSelector is required").reason(Reason::FieldValueRequired).field_path(".targetClusters"))]
+#[x_kube(validation = Rule::new("(has(self.targetClusters) && size(self.targetClusters) > 0) || has(self.clusterSelector) || (has(self.rolloutStrategy) && has(self.rolloutStrategy.stages))").message("at least one of targetClusters or clusterSelector is required, unless rolloutStrategy has stages").reason(Reason::FieldValueRequired).field_path(".targetClusters"))]
 #[x_kube(validation = Rule::new("!has(oldSelf.workload) || has(self.workload)").message("workload cannot be removed once set; delete the rollout instead").reason(Reason::FieldValueRequired).field_path(".workload"))]
 #[x_kube(validation = Rule::new("!has(self.workload) || !has(self.manifests) || size(self.manifests) == 0").message("workload and manifests are mutually exclusive").reason(Reason::FieldValueInvalid).field_path(".manifests"))]
 #[x_kube(validation = Rule::new("!has(oldSelf.manifests) || size(oldSelf.manifests) == 0 || has(self.artifact) || (has(self.manifests) && size(self.manifests) > 0)").message("manifests cannot be removed once set; delete the rollout instead").reason(Reason::FieldValueRequired).field_path(".manifests"))]
@@ -50,6 +51,7 @@ use crate::{
 #[x_kube(validation = Rule::new("!has(self.overrides) || !has(self.workload) || self.overrides.all(one, !has(one.images) || (has(self.workload.images) && one.images.all(container, container in self.workload.images)))").message("overrides may only set images for containers that are listed in workload.images").reason(Reason::FieldValueInvalid).field_path(".overrides"))]
 #[x_kube(validation = Rule::new("!has(self.artifact) || (!has(self.workload) && (!has(self.manifests) || size(self.manifests) == 0))").message("artifact is mutually exclusive with workload and manifests; if undo set the other field, use kubectl replace").reason(Reason::FieldValueInvalid).field_path(".artifact"))]
 #[x_kube(validation = Rule::new("!has(oldSelf.artifact) || has(self.artifact) || (has(self.manifests) && size(self.manifests) > 0)").message("artifact cannot be removed once set; delete the rollout instead").reason(Reason::FieldValueRequired).field_path(".artifact"))]
+#[x_kube(validation = Rule::new("!has(self.variants) || size(self.variants) == 0 || has(self.artifact) || (has(self.manifests) && size(self.manifests) > 0)").message("variants require manifests or artifact; to vary images, use overrides").reason(Reason::FieldValueInvalid).field_path(".variants"))]
 #[x_kube(validation = Rule::new("has(self.rolloutStrategy) != has(self.strategyRef)").message("exactly one of rolloutStrategy and strategyRef is required").reason(Reason::FieldValueInvalid).field_path(".rolloutStrategy"))]
 pub struct ClusterScopeRolloutSpec {
     /// The names of the `MemberCluster` objects to update, in order, so the first ones are the canaries. Clusters
@@ -59,7 +61,8 @@ pub struct ClusterScopeRolloutSpec {
     #[schemars(length(max = 512), inner(length(min = 1, max = 63), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$")), extend("x-kubernetes-list-type" = "atomic"))]
     #[x_kube(validation = Rule::new("self.all(a, self.exists_one(b, a == b))").message("cluster names must be unique").reason(Reason::FieldValueDuplicate))]
     pub target_clusters: Vec<String>,
-    /// Selects clusters by the labels of their `MemberCluster`, in addition to those in targetClusters.
+    /// Selects clusters by the labels of their `MemberCluster`, in addition to those in targetClusters. If neither field
+    /// is set, the rollout selects the clusters of the stages in rolloutStrategy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_selector: Option<ClusterSelector>,
     /// The images or other fields to change in one existing object in each cluster. Changing it starts a new run.
@@ -84,6 +87,15 @@ pub struct ClusterScopeRolloutSpec {
     /// exclusive with workload and manifests. 1 to 1000 objects, at most 8 MiB as JSON and 4 MiB compressed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub artifact: Option<Artifact>,
+    /// Different renders of the manifests or the artifact for different clusters, such as one per values file or overlay.
+    /// A cluster gets the first variant that matches it: the objects that list its name in their annotation
+    /// rollout.example.com/variants, and those without that annotation. kubectl clusterrollout render --variant writes
+    /// both. No run starts while a selected cluster matches no variant (reason VariantMissing). A relabeled cluster changes
+    /// its variant once its new stage admits the revision. Variants are part of the payload. At most 16.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "atomic"))]
+    #[x_kube(validation = Rule::new("self.all(a, self.exists_one(b, a.name == b.name))").message("variant names must be unique").reason(Reason::FieldValueInvalid))]
+    pub variants: Vec<Variant>,
     /// Whether to take ownership of conflicting fields from other field managers, as kubectl apply --server-side
     /// --force-conflicts does. If false, a cluster with a conflict is left unchanged and fails with a message that
     /// names the field and manager. Applies only to manifests. This field is not part of the payload, so changing it
@@ -132,7 +144,8 @@ pub struct ClusterScopeRolloutSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub analysis: Option<Analysis>,
     /// The rollouts that must succeed first. A run starts only when each of them has succeeded with the revision that it
-    /// had when this payload was set, or with a later one. A dependency never delays a rollback or a return to the
+    /// had when this payload was set, or with a later one. With onNewRevision: Pipeline, each stage instead waits until that
+    /// revision has passed the dependency's stage of the same name, or has succeeded. A dependency never delays a rollback or a return to the
     /// accepted revision. At most 16.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
@@ -236,8 +249,9 @@ pub struct RolloutStrategySpec {
     pub stages: Vec<Stage>,
     /// What happens when the payload changes during a run. Supersede: a new run replaces the current one and starts
     /// from the first stage. Queue: the current run finishes with the strategy and analysis that it had when the payload
-    /// changed, and then the newest payload starts. Use Queue if releases are more frequent than a run is long. A return
-    /// to the accepted revision is never queued. Defaults to Supersede.
+    /// changed, and then the newest payload starts. Pipeline: each stage runs one revision at a time, and then takes
+    /// the newest one that has passed all earlier stages. Use Queue or Pipeline if releases are more frequent than a run
+    /// is long. A return to the accepted revision is never queued. Defaults to Supersede.
     #[serde(default)]
     pub on_new_revision: OnNewRevision,
     /// The order in which clusters are updated, and how updates are spread across failure domains such as regions. By
@@ -417,6 +431,8 @@ impl Payload {
             overrides: spec.overrides.clone(),
             health_check_exprs,
             substitute: spec.substitute.clone(),
+            variants: spec.variants.clone(),
+            info: RevisionInfo::default(),
         })
     }
 }

@@ -18,8 +18,8 @@ pub struct Stage {
     /// The name of the stage, as shown in the status, Events and metrics. A DNS label that is unique in the rollout.
     #[schemars(length(min = 1, max = 63), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
     pub name: String,
-    /// The names of the clusters in the stage, in update order. A stage only groups the clusters that
-    /// spec.targetClusters and spec.clusterSelector select, so any other name is ignored. At most 512.
+    /// The names of the clusters in the stage, in update order. If spec.targetClusters or spec.clusterSelector is set,
+    /// a stage only groups the clusters that they select, so any other name is ignored. At most 512.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 512), inner(length(min = 1, max = 63), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$")), extend("x-kubernetes-list-type" = "atomic"))]
     pub target_clusters: Vec<String>,

@@ -4,7 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, MicroTime, Time}
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Approval, OnNewRevision, Revision};
+use crate::{Approval, OnNewRevision, Revision, RevisionInfo};
 
 /// The most recently observed state of the rollout. Its size is bounded; the controller serves the state of every
 /// cluster over HTTP.
@@ -65,6 +65,19 @@ pub struct ClusterScopeRolloutStatus {
     /// The revision (payload hash) of the current run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Revision>,
+    /// The display name of that revision, such as an image tag or a chart version. Unset if it has none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[schemars(length(max = 64))]
+    pub version: String,
+    /// The runs in progress, oldest first. With onNewRevision: Pipeline there can be up to 8, and the other fields
+    /// describe the latest run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 8), extend("x-kubernetes-list-type" = "atomic"))]
+    pub runs: Vec<RunStatus>,
+    /// The revisions that clusters may run or return to, and that of the spec, oldest first. At most 32.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
+    pub revisions: Vec<RevisionStatus>,
     /// The revision of the spec, while it waits for the current run to finish (onNewRevision: Queue).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queued_revision: Option<Revision>,
@@ -124,6 +137,60 @@ pub struct ClusterScopeRolloutStatus {
     pub clusters: Vec<ClusterStatus>,
 }
 
+/// A run in progress.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RunStatus {
+    /// The number of the run.
+    pub run: i64,
+    /// The revision of the run.
+    pub revision: Revision,
+    /// The display name of the revision. Unset if it has none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[schemars(length(max = 64))]
+    pub version: String,
+    /// The stage that the run is in or waits for. Unset for a rollout without stages.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[schemars(length(max = 63))]
+    pub stage: String,
+    /// The stages that the run has passed, without those that it skipped. At most 17.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 17), inner(length(max = 63)), extend("x-kubernetes-list-type" = "atomic"))]
+    pub passed_stages: Vec<String>,
+    /// The current step of the stage, starting at 1. It is 0 until the stage's approvalBefore is given.
+    #[serde(default)]
+    pub step: i32,
+    /// Required if the current step continues only after a user approves it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub approval: Option<Approval>,
+    /// What the run waits for.
+    pub waiting_on: WaitingOn,
+}
+
+/// A revision and its description.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RevisionStatus {
+    /// The hash of the payload.
+    pub revision: Revision,
+    /// The version, commit and source.
+    #[serde(flatten)]
+    pub info: RevisionInfo,
+}
+
+/// The newest revision that has entered a stage and was not rejected.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RunningRevision {
+    /// The hash of the payload.
+    pub revision: Revision,
+    /// The display name of the revision. Unset if it has none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[schemars(length(max = 64))]
+    pub version: String,
+    /// The number of the stage's clusters that are healthy at the revision.
+    #[serde(default)]
+    pub healthy: i32,
+}
+
 /// The progress of one stage in the current run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -140,6 +207,9 @@ pub struct StageStatus {
     /// The number of the stage's clusters that are healthy at the revision.
     #[serde(default)]
     pub healthy: i32,
+    /// The revision that the stage runs, which may be that of an earlier run. Unset until a run has reached the stage.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub running: Option<RunningRevision>,
     /// The number of the stage's clusters that failed in this run.
     #[serde(default)]
     pub failed: i32,

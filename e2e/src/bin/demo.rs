@@ -1,23 +1,24 @@
-//! Starts a local fleet, rolls out one good and two bad images with live progress, and prints a summary.
+//! Starts a local fleet, rolls out one good and two bad images with live progress, and ends with a pipeline that awaits
+//! approval.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Parser;
-use clap::builder::FalseyValueParser;
+use clap::builder::{FalseyValueParser, RangedU64ValueParser};
 use e2e::demo::{Scenario, Screen, print_next_steps, run_scenario, serve_dashboard};
 use e2e::playground::{Options, Playground};
 use e2e::progress::Progress;
 use e2e::repository;
 use e2e::signals::Signals;
 
-/// Run three rollouts across real local clusters. The first succeeds. The other two are rolled back automatically: one
-/// never becomes ready, and one fails Prometheus analysis.
+/// Run four rollouts across real local clusters. The first succeeds. The next two are rolled back automatically: one
+/// never becomes ready, and one fails Prometheus analysis. The last passes staging and awaits your approval.
 #[derive(Parser)]
 struct Arguments {
-    /// Number of member clusters.
-    #[arg(long, default_value_t = 4)]
+    /// Number of member clusters, at least 2.
+    #[arg(long, default_value_t = 4, value_parser = RangedU64ValueParser::<usize>::new().range(2..))]
     members: usize,
     /// Number of controller replicas: 1, 3 or 5.
     #[arg(long, default_value_t = 3)]
@@ -73,7 +74,7 @@ async fn run() -> Result<ExitCode> {
 /// Runs the scenarios in order, each starting from the previous one's state. Returns true if all ended as expected.
 async fn run_scenarios(playground: &Playground, screen: &Screen) -> Result<bool> {
     let mut as_expected = true;
-    for scenario in [Scenario::good(), Scenario::never_ready(), Scenario::failing_requests()] {
+    for scenario in [Scenario::good(), Scenario::never_ready(), Scenario::failing_requests(), Scenario::pipeline()] {
         as_expected &= run_scenario(playground, &scenario, screen).await?;
     }
     Ok(as_expected)

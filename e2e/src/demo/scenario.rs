@@ -6,6 +6,8 @@ use crate::playground::samples;
 
 /// Name of the rollout and of its target Deployment in all scenarios.
 pub(super) const NAME: &str = "checkout";
+/// The member in the first stage of the pipeline.
+const STAGING_MEMBER: &str = "member-1";
 
 /// A rollout and its expected result.
 #[derive(Clone, Debug)]
@@ -18,8 +20,8 @@ pub struct Scenario {
     pub phase: Phase,
     /// Image that the rollout deploys.
     pub new_image: String,
-    /// Image that every member is expected to run at the end.
-    pub expected_image: String,
+    /// Image of the last rollout that is expected to succeed.
+    accepted_image: String,
 }
 
 impl Scenario {
@@ -27,12 +29,12 @@ impl Scenario {
     pub fn good() -> Self {
         let image = samples::image("checkout", "v2");
         Self {
-            explanation: "Scenario 1 of 3: a successful rollout. Update all clusters from checkout:v1 to checkout:v2 \
+            explanation: "Scenario 1 of 4: a successful rollout. Update all clusters from checkout:v1 to checkout:v2 \
                           in canary steps.",
-            manifest: manifest(&image, ""),
+            manifest: canary_manifest(&image, ""),
             phase: Phase::Succeeded,
             new_image: image.clone(),
-            expected_image: image,
+            accepted_image: image,
         }
     }
 
@@ -41,10 +43,10 @@ impl Scenario {
         let image = samples::image("checkout", "never-ready-3");
         let deadline = "    progressDeadlineSeconds: 15   # roll back if a cluster is not healthy within 15s\n";
         Self {
-            explanation: "Scenario 2 of 3: pods never become ready. The canary cluster misses its progress deadline \
+            explanation: "Scenario 2 of 4: pods never become ready. The canary cluster misses its progress deadline \
                           with checkout:never-ready-3 and is automatically rolled back to checkout:v2. No other \
                           cluster is updated.",
-            manifest: manifest(&image, deadline),
+            manifest: canary_manifest(&image, deadline),
             phase: Phase::RolledBack,
             new_image: image,
             ..Self::good()
@@ -55,18 +57,65 @@ impl Scenario {
     pub fn failing_requests() -> Self {
         let image = samples::image("checkout", "v3-e20");
         Self {
-            explanation: "Scenario 3 of 3: pods are ready, but 2% of requests fail. Prometheus analysis of \
+            explanation: "Scenario 3 of 4: pods are ready, but 2% of requests fail. Prometheus analysis of \
                           checkout:v3-e20 fails in the first step, and the canary cluster is \
                           automatically rolled back to checkout:v2.",
-            manifest: manifest(&image, ""),
+            manifest: canary_manifest(&image, ""),
             phase: Phase::RolledBack,
             new_image: image,
             ..Self::good()
         }
     }
+
+    /// Returns the scenario that ends with a pipeline that awaits approval. Runs after [`Self::good`].
+    pub fn pipeline() -> Self {
+        let image = samples::image("checkout", "v4");
+        let strategy = format!(
+            "  rolloutStrategy:
+    onNewRevision: Pipeline   # each stage can run another version
+    stages:
+    - name: staging
+      targetClusters: [{STAGING_MEMBER}]
+      soak: 15s
+    - name: prod
+      clusterSelector:
+        matchLabels: {{env: prod}}
+      approvalBefore: Required
+"
+        );
+        Self {
+            explanation: "Scenario 4 of 4: a release pipeline. checkout:v4 passes the staging stage. The other \
+                          clusters keep checkout:v2 until you approve.",
+            manifest: manifest(&image, &strategy),
+            phase: Phase::Holding,
+            new_image: image,
+            ..Self::good()
+        }
+    }
+
+    /// Returns the image that a member is expected to run at the end.
+    pub(super) fn expected_image(&self, member: &str) -> &str {
+        if self.phase == Phase::Holding && member == STAGING_MEMBER { &self.new_image } else { &self.accepted_image }
+    }
 }
 
-/// Returns the rollout manifest for an image. `strategy` holds extra YAML lines for `rolloutStrategy`.
+/// Returns a rollout with canary steps. `settings` holds extra YAML lines for `rolloutStrategy`.
+fn canary_manifest(image: &str, settings: &str) -> String {
+    let strategy = format!(
+        "  clusterSelector:
+    matchLabels: {{env: prod}}
+  rolloutStrategy:
+{settings}    canary:
+      steps:
+      - setWeight: 10    # update 10% of the clusters (at least one)
+        pause: 15        # wait 15s, then require a 99.5% request success rate
+      - setWeight: 50    # then continue to 50%
+"
+    );
+    manifest(image, &strategy)
+}
+
+/// Returns the rollout manifest for an image. `strategy` holds the remaining YAML lines of the spec.
 fn manifest(image: &str, strategy: &str) -> String {
     format!(
         "apiVersion: rollout.example.com/v1alpha1
@@ -74,20 +123,12 @@ kind: ClusterScopeRollout
 metadata:
   name: {NAME}
 spec:
-  clusterSelector:
-    matchLabels: {{env: prod}}
   workload:
     kind: Deployment
     namespace: {}
     name: {NAME}
     images: {{app: \"{image}\"}}
-  rolloutStrategy:
-{strategy}    canary:
-      steps:
-      - setWeight: 10    # update 10% of the clusters (at least one)
-        pause: 15        # wait 15s, then require a 99.5% request success rate
-      - setWeight: 50    # then continue to 50%
-",
+{strategy}",
         samples::NAMESPACE
     )
 }
@@ -105,5 +146,6 @@ mod tests {
         assert_eq!(good.spec.rollout_strategy.as_ref().unwrap().progress_deadline_seconds, 600);
         assert_eq!(bad.spec.rollout_strategy.as_ref().unwrap().progress_deadline_seconds, 15);
         assert_eq!(good.metadata.name, bad.metadata.name, "both scenarios must use the same rollout");
+        assert_eq!(parse(&Scenario::pipeline()).spec.rollout_strategy.unwrap().stages.len(), 2);
     }
 }

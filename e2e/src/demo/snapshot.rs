@@ -45,17 +45,24 @@ pub(super) struct Snapshot {
     /// Image that the rollout deploys.
     pub(super) image: String,
     pub(super) rows: Vec<Row>,
-    /// Whether the rollout has finished.
+    /// Whether the rollout has finished. See also [`Self::awaits_approval`].
     pub(super) is_finished: bool,
 }
 
 impl Snapshot {
+    /// Returns true if the rollout continues only after a user approves it.
+    pub(super) fn awaits_approval(&self) -> bool {
+        self.waiting.as_ref().is_some_and(|waiting| waiting.reason == "Approval")
+    }
+
     /// Returns true if the hub and every member report the scenario's expected result.
     pub(super) fn matches_expected(&self, scenario: &Scenario) -> bool {
         let runs_expected_image = |row: &Row| {
-            row.workload.as_ref().is_some_and(|view| view.image == scenario.expected_image && view.is_rolled_out())
+            let expected = scenario.expected_image(&row.member);
+            row.workload.as_ref().is_some_and(|view| view.image == expected && view.is_rolled_out())
         };
-        self.phase == scenario.phase.as_str() && self.rows.iter().all(runs_expected_image)
+        let has_stopped = self.is_finished || self.awaits_approval();
+        has_stopped && self.phase == scenario.phase.as_str() && self.rows.iter().all(runs_expected_image)
     }
 }
 

@@ -74,13 +74,14 @@ pub(super) fn render_changes(before: Option<&Snapshot>, now: &Snapshot) -> Vec<S
 pub(super) fn render_summary(last: &Snapshot, scenario: &Scenario) -> Vec<String> {
     let mut lines = Vec::new();
     for row in &last.rows {
+        let expected = scenario.expected_image(&row.member);
         let text = match &row.workload {
             None => "API server unreachable".to_owned(),
-            Some(view) if view.image == scenario.expected_image => {
+            Some(view) if view.image == expected => {
                 format!("running {}, {}/{} pods ready", short_image(&view.image), view.ready, view.desired)
             }
             Some(view) => {
-                format!("running {}, expected {}", short_image(&view.image), short_image(&scenario.expected_image))
+                format!("running {}, expected {}", short_image(&view.image), short_image(expected))
             }
         };
         lines.push(format!("  {}: {text}", row.member));
@@ -96,10 +97,9 @@ pub(super) fn render_summary(last: &Snapshot, scenario: &Scenario) -> Vec<String
 }
 
 fn render_headline(snapshot: &Snapshot, colors: ColorMode) -> String {
-    let awaits_approval = snapshot.waiting.as_ref().is_some_and(|waiting| waiting.reason == "Approval");
     let color = match snapshot.phase.as_str() {
         "Succeeded" => "1;32",
-        "Holding" if awaits_approval => "1;33",
+        "Holding" if snapshot.awaits_approval() => "1;33",
         "Holding" | "RollingBack" | "RolledBack" | "Failed" => "1;31",
         _ => "1;36",
     };

@@ -232,13 +232,14 @@ async fn authorized_user_approves(playground: &Playground) {
     let other = playground.plugin().run(&["--as", "alice", "approve", ROLLOUT, "--step", "2"]).await.unwrap();
     assert_fails(&other, &["cannot approve step 2: run 4 is at step 1"]);
     let other = playground.plugin().run(&["--as", "alice", "approve", ROLLOUT, "--revision", "0000000"]).await.unwrap();
-    assert_fails(&other, &["cannot approve revision 0000000: run 4 has revision"]);
+    assert_fails(&other, &["cannot approve revision 0000000: rollout checkout is at v2 ("]);
     let message = wait_for_reason(playground, ROLLOUT, "Approval").await.waiting_on.unwrap().message;
     let (_, suggested) = message.rsplit_once("kubectl clusterrollout ").unwrap();
     assert!(suggested.starts_with("approve checkout --step 1 --revision "), "{message}");
     let arguments: Vec<_> = ["--as", "alice"].into_iter().chain(suggested.split(' ')).collect();
     let stdout = playground.plugin().ok(&arguments).await.unwrap();
-    assert_eq!(stdout, "approve checkout (run 4, step 1): applied: Step 1 is approved, and the run continues\n");
+    assert!(stdout.starts_with("approve checkout v2 ("), "{stdout}");
+    assert!(stdout.ends_with("), run 4, step 1: applied: Step 1 is approved, and the run continues\n"), "{stdout}");
     wait_for_reason(playground, ROLLOUT, "Soak").await;
     assert_eq!(members_with(playground, V2).await, [EAST, WEST]);
     let late = playground.plugin().run(&["--as", "alice", "approve", ROLLOUT]).await.unwrap();
@@ -277,7 +278,7 @@ async fn retry_succeeds_after_fix(playground: &Playground) {
     wait_for_reason(playground, ROLLOUT, "Approval").await;
     playground.plugin().ok(&["--as", "alice", "approve", ROLLOUT]).await.unwrap();
     let waited = playground.plugin().ok(&["wait", ROLLOUT]).await.unwrap();
-    assert!(waited.trim_end().lines().last().unwrap().starts_with("checkout: Succeeded, run 6"), "{waited}");
+    assert!(waited.contains("): Succeeded, run 6") && waited.ends_with(") succeeded\n"), "{waited}");
     let done = wait_for_phase(playground, ROLLOUT, Phase::Succeeded).await;
     assert_eq!((done.run, done.counts.healthy), (6, 2));
     assert_eq!(done.quarantined_revisions, []);

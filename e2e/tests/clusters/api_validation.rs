@@ -67,7 +67,18 @@ const INVALID_CASES: &[InvalidCase] = &[
         &["steps[1].approval", "supported"],
     ),
     ("no images", "{app: \"registry.example.com/checkout:v2\"}", "{}", &["workload.images", "at least 1"]),
-    ("neither targets nor selector", "targetClusters: [east, west]", "", &["spec.targetClusters", "clusterSelector"]),
+    (
+        "neither targets nor selector",
+        "targetClusters: [east, west]",
+        "",
+        &["spec.targetClusters", "clusterSelector is required, unless rolloutStrategy has stages"],
+    ),
+    (
+        "variants of images",
+        "rolloutStrategy: {",
+        "variants: [{name: a}]\n  rolloutStrategy: {",
+        &["spec.variants", "require manifests or artifact"],
+    ),
     ("an empty list of targets", "[east, west]", "[]", &["spec.targetClusters", "at least one of targetClusters"]),
     ("a duplicate target", "[east, west]", "[east, east]", &["spec.targetClusters", "Duplicate value"]),
     ("an unknown kind", "kind: Deployment,", "kind: Job,", &["workload.kind", "unless apiVersion is set"]),
@@ -135,11 +146,35 @@ const INVALID_STAGE_CASES: &[InvalidCase] = &[
     ("a duplicate dependency", "{name: database}", "{name: a}, {name: a}", &["dependsOn[1]", "Duplicate value"]),
 ];
 
+/// A valid pipeline with variants, which selects the members of its stages.
+const VALID_PIPELINE: &str = r"
+apiVersion: rollout.example.com/v1alpha1
+kind: ClusterScopeRollout
+metadata: {name: good-pipeline}
+spec:
+  manifests: [{apiVersion: v1, kind: ConfigMap, metadata: {namespace: shop, name: settings}}]
+  variants: [{name: large, clusterSelector: {matchLabels: {env: prod}}}, {name: small}]
+  rolloutStrategy: {onNewRevision: Pipeline, stages: [{name: prod, targetClusters: [east]}]}
+";
+
+const INVALID_PIPELINE_CASES: &[InvalidCase] = &[
+    ("variants without a payload", "manifests:", "#", &["spec.variants", "require manifests or artifact"]),
+    ("a duplicate variant", "name: small", "name: large", &["spec.variants", "must be unique"]),
+    ("an invalid variant name", "name: small", "name: 'a,b'", &["variants[1].name", "should match"]),
+    (
+        "a shared strategy without a selection",
+        "rolloutStrategy:",
+        "strategyRef: {name: standard} #",
+        &["spec.targetClusters", "unless rolloutStrategy has stages"],
+    ),
+];
+
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_rollouts_are_rejected_with_field_path() {
     let hub = shared_hub().await;
     check_variants(&hub, VALID_ROLLOUT, INVALID_CASES).await;
     check_variants(&hub, VALID_STAGES, INVALID_STAGE_CASES).await;
+    check_variants(&hub, VALID_PIPELINE, INVALID_PIPELINE_CASES).await;
 }
 
 async fn check_variants(hub: &ControlPlane, valid: &str, cases: &[InvalidCase]) {
@@ -230,7 +265,7 @@ async fn rule_03_design_example_is_accepted_with_and_without_workload() {
     let table = kubectl.ok(&["get", "csro"]).await.unwrap();
     assert_contains_all(
         table.lines().next().unwrap(),
-        &["NAME", "PHASE", "STEP", "WEIGHT", "HEALTHY", "WAITING", "AGE"],
+        &["NAME", "VERSION", "PHASE", "STEP", "WEIGHT", "HEALTHY", "WAITING", "AGE"],
     );
     let defaults = kubectl.ok(&["get", "csro", "fragment", "-o", "jsonpath={.spec.rolloutStrategy}"]).await.unwrap();
     assert!(defaults.contains(r#""maxConcurrency":"10%""#), "{defaults}");

@@ -229,9 +229,9 @@ fn registry_credentials_are_limited_to_their_namespaces() {
         let (url, layer) =
             (format!("oci://{host}/shop/private"), oci_artifact::pack(&[config_map("shop", "private")]).unwrap());
         let mut client = oci_artifact::Registry { ca: Some(ca.certificate().into()), ..Default::default() };
-        assert!(matches!(client.push(&url, layer.clone()).await, Err(oci_artifact::Error::Unauthorized)));
+        assert!(matches!(client.push(&url, layer.clone(), None).await, Err(oci_artifact::Error::Unauthorized)));
         client.credentials = Some(("robot".to_owned(), "secret".to_owned()));
-        let (url, digest) = client.push(&url, layer).await.unwrap();
+        let (url, digest) = client.push(&url, layer, None).await.unwrap();
         client.ca = None;
         assert!(client.pull(&url, &digest).await.unwrap_err().to_string().contains("certificate"));
 

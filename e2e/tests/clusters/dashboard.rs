@@ -150,7 +150,13 @@ async fn dashboard_login_shows_only_permitted_actions() {
     browser.wait_until("the user name", "return document.getElementById('user').textContent.endsWith(':vera');").await;
     let permissions = "return fetch('api/v1/rollouts/checkout/permissions').then((response) => response.json());";
     assert_eq!(browser.run(permissions).await.unwrap(), json!([]));
-    assert_eq!(browser.run("return document.querySelectorAll('[data-action]').length;").await.unwrap(), json!(0));
+    let offered = "return [...document.querySelectorAll('[data-action]')].map((button) => button.dataset.action);";
+    assert_eq!(browser.run(offered).await.unwrap(), json!(["Review"]));
+    click(&browser, "[data-stage=prod] [data-action=Review]").await;
+    let diff = format!("return document.querySelector('#review .added')?.textContent.includes('{V2}') === true;");
+    browser.wait_until("the diff of the stage", &diff).await;
+    assert_eq!(browser.accessibility_violations("the review").await, [""; 0]);
+    click(&browser, "#action-cancel").await;
     let direct_request = "return fetch('api/v1/actions', {
         method: 'POST', headers: {'content-type': 'application/json', 'x-rollout-page': '1'},
         body: JSON.stringify({rollout: 'checkout', button: 'Approve', run: 1, stage: 'prod', step: 0}),
@@ -163,7 +169,8 @@ async fn dashboard_login_shows_only_permitted_actions() {
     assert!(confirm_action(&browser, "Abort", "too early").await.starts_with("Aborts the run of revision"));
     browser.wait_until("the rollout as rolled back", &card_script("card.dataset.phase === 'RolledBack'")).await;
     confirm_action(&browser, "Retry", "now it is time").await;
-    assert_eq!(confirm_action(&browser, "Approve", "").await, "Approves stage prod, so that its clusters are updated.");
+    let approval = confirm_action(&browser, "Approve", "").await;
+    assert!(approval.starts_with("Approves revision v2 (") && approval.contains("for stage prod"), "{approval}");
     browser.wait_until("the rollout as succeeded", &card_script("card.dataset.phase === 'Succeeded'")).await;
     stage_is_shown_and_run_rolls_back_after_success(&browser).await;
     let alba = "system:serviceaccount:users:alba";
@@ -181,6 +188,8 @@ async fn dashboard_login_shows_only_permitted_actions() {
 async fn stage_is_shown_and_run_rolls_back_after_success(browser: &Browser) {
     let stage = card_script("card.querySelector('[data-stage=prod]')?.dataset.state === 'done'");
     browser.wait_until("the stage as succeeded", &stage).await;
+    let version = "card.querySelector('.version').textContent === 'v2' && !card.querySelector('[data-action=Retry]')";
+    browser.wait_until("the stage's version, and no retry", &card_script(version)).await;
     let row = "document.querySelector('tr[data-member]')";
     browser
         .wait_until(

@@ -111,6 +111,8 @@ fn every_example_is_tested_and_indexed() {
     tested.insert("required-strategy.yaml");
     // `web_analysis.rs` runs this one.
     tested.insert("web-analysis.yaml");
+    // `pipeline.rs` runs this one.
+    tested.insert("pipeline.yaml");
     // `rings.rs` runs these.
     tested.extend(["rings.yaml", "oauth2-values.yaml"]);
     assert_eq!(examples.keys().map(String::as_str).collect::<BTreeSet<_>>(), tested);

@@ -55,6 +55,7 @@ async fn run_history_has_metrics_and_events_and_outlives_rollout() {
     assert_eq!((first, last), ("RunStarted", "Succeeded"));
     let bad = run_details(&playground, &uid, 2).await;
     assert!(reasons(&bad).contains(&"RollbackStarted"), "{:?}", reasons(&bad));
+    assert!(bad.rounds[0].is_baseline() && !bad.record.run.info.version.is_empty(), "{bad:?}");
     let failed = bad.rounds.iter().map(|round| &round.metrics["success-rate"]).find(|measured| measured.failed > 0);
     let failed = failed.expect("no failed round");
     assert_eq!((failed.is_share, failed.at_least), (true, Some(0.995)));

@@ -60,6 +60,7 @@ mod operations;
 mod overload;
 mod overrides;
 mod permissions;
+mod pipeline;
 mod plan_diff;
 mod playground;
 mod preflight;

@@ -128,8 +128,8 @@ async fn container_over_its_memory_limit_is_killed(playground: &Playground) {
     assert_eq!(kills.iter().map(|kill| kill.limit_bytes).collect::<Vec<_>>(), [1 << 20]);
 }
 
-/// Runs the demo as a user would. It exits with 0 only if the good image reached every member and the bad ones were
-/// rolled back.
+/// Runs the demo as a user would. It exits with 0 only if the good image reached every member, the bad ones were
+/// rolled back, and the last one awaits approval.
 #[tokio::test]
 #[ignore = "make test-long"]
 async fn demo_succeeds_and_leaves_no_processes() {
@@ -145,6 +145,8 @@ async fn demo_succeeds_and_leaves_no_processes() {
     let status =
         text.lines().find(|line| line.contains("Status: Rolled back: metric success-rate failed")).expect(&text);
     assert!(status.contains("%, minimum 99.5%, ") && status.contains(" requests). Revision "), "{text}");
+    assert!(text.contains("checkout awaits approval as expected"), "{text}");
+    assert!(text.contains("Next: Approve v4 ("), "{text}");
     assert!(text.contains("All processes stopped"), "{text}");
 }
 

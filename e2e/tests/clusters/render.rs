@@ -47,14 +47,15 @@ fn config_map(name: &str) -> String {
 #[test]
 fn guide_installs_and_upgrades_a_chart() {
     shared::TWO.run(async |playground| {
-        let (dir, shell) = shell_with_files(&[]).await;
+        let (_dir, shell) = shell_with_files(&[]).await;
         let shell = shell.with_env("KUBECONFIG", playground.hub().kubeconfig());
-        std::os::unix::fs::symlink(repository().join("examples"), dir.path().join("examples")).unwrap();
+        let shell = shell.with_env("EXAMPLES", repository().join("examples"));
+        shell.run(r#"cp -R "$EXAMPLES/chart" ."#).await;
         let guide = std::fs::read_to_string(repository().join("docs/guides/helm-and-kustomize.md")).unwrap();
         let blocks = shell_blocks(&guide);
         label_member(playground, EAST, "env=staging").await;
         shell.run(blocks[0]).await;
-        shell.run("diff rollout.yaml examples/helm.yaml").await;
+        shell.run(r#"diff rollout.yaml "$EXAMPLES/helm.yaml""#).await;
         shell.run(blocks[1]).await;
         label_member(playground, EAST, "env=prod").await;
         for member in [EAST, WEST] {
@@ -122,6 +123,76 @@ async fn overlays_and_directories_are_rendered() {
     assert_contains_all(&shell.run(&format!("! {render} --path overlay")).await, &["--kustomize"]);
 }
 
+/// Returns the name of each object, and the variants in its annotation.
+fn object_variants(spec: &Value) -> Vec<String> {
+    let describe = |manifest: &Value| {
+        let variants = manifest["metadata"]["annotations"][crds::VARIANTS_ANNOTATION].as_str().unwrap_or("all");
+        format!("{} {variants}", manifest["metadata"]["name"].as_str().unwrap())
+    };
+    spec["manifests"].as_array().unwrap().iter().map(describe).collect()
+}
+
+#[tokio::test]
+async fn rule_80_values_files_and_overlays_become_variants() {
+    let sized = config_map("sized") + "data: {size: '{{ .Values.size }}'}";
+    let extra = format!("{{{{ if .Values.extra }}}}\n{}{{{{ end }}}}", config_map("extra"));
+    let files = [
+        ("chart/templates/a.yaml", config_map("same")),
+        ("chart/templates/b.yaml", sized),
+        ("chart/templates/c.yaml", extra),
+        ("prod.yaml", "{size: 3, extra: true}".to_owned()),
+        ("base/kustomization.yaml", "{namespace: shop, resources: [a.yaml]}".to_owned()),
+        ("base/a.yaml", config_map("a")),
+        ("live/kustomization.yaml", "{namespace: shop, resources: [../base, b.yaml]}".to_owned()),
+        ("live/b.yaml", config_map("b")),
+    ];
+    let (_dir, shell) = shell_with_files(&files.each_ref().map(|(name, text)| (*name, text.as_str()))).await;
+    let spec = render_spec(&shell, &format!("{RENDER_CHART} --variant big:tier=live:prod.yaml --variant small")).await;
+    assert_eq!(object_variants(&spec), ["same all", "sized big", "sized small", "extra big"]);
+    let selector = json!({"matchLabels": {"tier": "live"}});
+    assert_eq!(spec["variants"], json!([{"name": "big", "clusterSelector": selector}, {"name": "small"}]));
+    let overlays = "kubectl-clusterrollout render web -l env --variant live:tier=live:live --variant base::base";
+    assert_eq!(object_variants(&render_spec(&shell, overlays).await), ["a all", "b live"]);
+}
+
+#[tokio::test]
+async fn recorded_source_is_checked_and_updated_from_another_directory() {
+    let template = config_map("a") + "data: {text: '{{ .Values.a }}'}";
+    let files = [("chart/templates/a.yaml", template.as_str()), ("deploy/values.yaml", "a: first")];
+    let (_dir, shell) = shell_with_files(&files).await;
+    let create = "-f deploy/values.yaml --set token=hunter --commit 0a1b2c3 --output-file deploy/rollout.yaml";
+    assert_contains_all(&shell.run(&format!("{RENDER_CHART} {create}")).await, &["--set token"]);
+    let text = shell.run("echo '  paused: true # Mine' >> deploy/rollout.yaml; cat deploy/rollout.yaml").await;
+    assert_contains_all(&text, &["../chart", "./values.yaml", "image.version: \"1.0.0\"", "0a1b2c3"]);
+    assert!(!text.contains("hunter"), "{text}");
+
+    let render = |flag: &str| format!("(cd deploy && kubectl-clusterrollout render {flag} rollout.yaml)");
+    assert_contains_all(&shell.run(&format!("! {}", render("--update"))).await, &["--set token"]);
+    let (check, update) = (render("--set token=hunter --check"), render("--set token=hunter --update"));
+    assert_eq!(shell.run(&format!("({check}; {update}) 2>stderr; cat deploy/rollout.yaml")).await, text);
+
+    shell.run("sed -i s/1.0.0/1.1.0/ chart/Chart.yaml; echo 'a: second' > deploy/values.yaml").await;
+    assert_contains_all(&shell.run(&format!("! {check}")).await, &["out of date", "1.1.0", "ConfigMap shop/a"]);
+    let text = shell.run(&format!("{update}; {check}; cat deploy/rollout.yaml")).await;
+    assert_contains_all(&text, &["text: second", "1.1.0", "paused: true # Mine"]);
+    assert!(!text.contains("0a1b2c3"), "{text}");
+}
+
+#[tokio::test]
+async fn refused_secret_names_the_values_of_subcharts() {
+    let secret = config_map("login").replace("ConfigMap", "Secret") + "stringData: {key: hunter}";
+    let parent = "{apiVersion: v2, name: a, version: 1.0.0, dependencies: [{name: db, alias: cache, version: 1.0.0}]}";
+    let files = [
+        ("parent/Chart.yaml", parent),
+        ("parent/charts/db/Chart.yaml", "{apiVersion: v2, name: db, version: 1.0.0}"),
+        ("parent/charts/db/values.yaml", "auth: {existingSecret: ''}"),
+        ("parent/charts/db/templates/secret.yaml", &secret),
+    ];
+    let (_dir, shell) = shell_with_files(&files).await;
+    let output = shell.run("! kubectl-clusterrollout render web --chart parent -n shop -l env").await;
+    assert_contains_all(&output, &["Secret login", "cache.auth.existingSecret"]);
+}
+
 #[tokio::test]
 async fn kubectl_reads_the_output_like_the_input() {
     let strings = "on|yes|N|0644|1_000|=|<<|~|null||1e3|0x1F|1:30|2027-01-01|.inf|a: b|a #b|a:|- a|a\nb|a\n|a\n\n| a\nb|\n|\
@@ -179,4 +250,11 @@ async fn large_chart_is_pushed_with_docker_credentials() {
         let (url, digest) = (format!("oci://{host}/web"), first_digest.get_or_insert(artifact["digest"].clone()));
         assert_eq!(artifact, json!({"url": url, "digest": digest, "namespaces": ["shop"], "kinds": ["namespace"]}));
     }
+
+    // Without credentials, any request to the registry would fail.
+    shell.run(&format!("{push} --output-file rollout.yaml; rm config.json")).await;
+    let check = "kubectl-clusterrollout render --check rollout.yaml";
+    shell.run(check).await;
+    let output = shell.run(&format!("sed -i s/200000/9/ chart/templates/large.yaml; ! {check}")).await;
+    assert_contains_all(&output, &["spec.artifact differs"]);
 }

@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use crate::common::{
-    HIGH_TRAFFIC, apply, assert_contains_all, checkout_states, members_with, start_fleet, stop_fleet, wait_for_reason,
-    wait_for_run, wait_for_status,
+    HIGH_TRAFFIC, apply, assert_contains_all, checkout_states, members_with, start_fleet, stop_fleet, wait_for_image,
+    wait_for_reason, wait_for_run, wait_for_status,
 };
 
 /// No shared fleet has both Prometheus and a member for each ring.
@@ -154,20 +154,23 @@ async fn rings_advance_only_while_the_source_accepts_a_token() {
     gateway.lock().is_issuer_down = false;
     wait_for_status(&fleet, "checkout", "to update the first ring", |status| status.counts.healthy > 0).await;
     gateway.lock().is_issuer_down = true;
-    apply(&fleet, &shortened_example(FAILING)).await;
     wait_for_status(&fleet, "checkout", "to hold without a token", |status| {
         let gate = status.gate.as_ref();
         gate.is_some_and(|gate| gate.verdict == Some(Verdict::Inconclusive) && gate.message.contains("token endpoint"))
     })
     .await;
+    apply(&fleet, &shortened_example(FAILING)).await;
+    wait_for_status(&fleet, "checkout", "to start the next revision", |status| status.runs.len() == 2).await;
     assert_eq!(members_with(&fleet, HEALTHY).await, RINGS[..1]);
 
     fleet.set_traffic_rules(&[(ALL_MEMBERS, HIGH_TRAFFIC)]).unwrap();
     gateway.lock().omits_expiry = true;
     gateway.lock().is_issuer_down = false;
-    // The queued revision starts after the last ring, and fails in the first.
-    wait_for_status(&fleet, "checkout", "to reach the third ring", |status| status.counts.healthy > 2).await;
+    // The next revision fails in the first ring, while the healthy one continues through the others.
     wait_for_run(&fleet, "checkout", 2, Phase::RolledBack).await;
+    wait_for_image(&fleet, RINGS[2], HEALTHY).await;
+    wait_for_status(&fleet, "checkout", "to accept the healthy revision", |status| status.accepted_revision.is_some())
+        .await;
     for ((member, _, old), (_, image, new)) in before.iter().zip(checkout_states(&fleet).await) {
         assert_eq!((image.as_str(), new - old), (HEALTHY, if member == RINGS[0] { 3 } else { 1 }), "{member}");
     }

@@ -142,7 +142,9 @@ fn rule_74_regions_wait_for_office_hours_and_an_alert_rolls_back_at_night() {
 
         rollout["spec"]["workload"]["images"]["app"] = json!(format!("{V2}-fix"));
         apply(playground, &rollout.to_string()).await;
-        wait_for_status(playground, "checkout", "to queue the fix", |status| status.queued_revision.is_some()).await;
+        // The fix waits for the window of the first wave, while the last wave soaks the earlier revision.
+        wait_for_status(playground, "checkout", "to start the fix", |status| status.runs.len() == 2).await;
+        wait_for_window(playground, "office-hours-us").await;
         let started_at = Timestamp::now();
         send_alert(playground, "firing", started_at).await;
         wait_for_reason(playground, "checkout", "EarlierRevisionRejected").await;

@@ -31,7 +31,8 @@ use crate::{
 
 pub(crate) use control_group::MAX_COMPARED;
 pub(crate) use preflight::{Finding, Preflight};
-pub(crate) use run::{AnalysisRun, PolicyScope, find_blocked_jobs};
+pub(crate) use run::{AnalysisRun, PolicyScope};
+pub(crate) use series::find_blocked_jobs;
 pub(crate) use verdict::{GateEvaluation, find_step_delay};
 
 /// How long after a pause a metric with data may stay undecided before the run is on hold. At one request per second, an

@@ -79,7 +79,7 @@ fn run_phases(draft: &mut Draft<'_>) -> bool {
     }
     verify::check_members(draft);
 
-    advance::advance_run(draft);
+    advance::advance_runs(draft);
 
     // Bring each member to its target.
     if !is_deleted || draft.state.rolling_back_run().is_some() {

@@ -17,13 +17,14 @@ use crate::planning::approvals::has_irreplaceable_member;
 use crate::planning::claims::ClaimAvailability;
 use crate::planning::dependencies::dependency_wait;
 use crate::planning::next_run::{NextRun, next_run};
+use crate::planning::promotion::may_enter_stage;
 use crate::progress::category::Category;
 use crate::progress::view::{RolloutView, RunView};
 use crate::recovery::hub::missing_hold_end;
 use crate::recovery::is_store_behind;
 use crate::{
-    DesiredState, Inputs, MemberPhase, Millis, PayloadDescription, RollbackCheck, Rollout, RolloutState, RunPhase,
-    ShortList, WaitingOn, detect_hub_restore, is_missing, select_members,
+    DesiredState, Inputs, MemberPhase, Millis, PayloadDescription, RollbackCheck, Rollout, RolloutState, RunId,
+    RunPhase, ShortList, WaitingOn, detect_hub_restore, is_missing, select_members,
 };
 
 /// The time without a response after which a watch is stale.
@@ -82,7 +83,7 @@ pub(crate) fn may_start(
             cause: run.map(crate::Run::describe_failure).unwrap_or_default(),
         });
     }
-    check_rejections(next.revision(), state)?;
+    check_rejections(RunId::MAX, next.revision(), state)?;
     let mut selection = select_members(rollout, &inputs.members);
     let is_new = matches!(next, NextRun::New(_));
     if is_new && !selection.missing.is_empty() {
@@ -90,6 +91,9 @@ pub(crate) fn may_start(
     }
     if selection.members.is_empty() {
         return Err(WaitingOn::NoMembersSelected);
+    }
+    if let NextRun::New(payload) = next {
+        members::check_variants(&payload.content, &selection.members, inputs)?;
     }
     // Only the first run waits for all claims. A later one continues as long as no approval depends on a contested member.
     let availability = ClaimAvailability::of(rollout, &selection.members, &inputs.claims);
@@ -122,8 +126,12 @@ pub(crate) fn may_observe(view: RunView<'_>) -> Result<&Rollout, WaitingOn> {
     let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
     let rollout = may_follow_spec(state, inputs)?;
     if run.is_progressing() {
-        check_rejections(&run.revision, state)?;
-        if rollout.payload.is_none() || next_run(state, rollout, inputs).is_some() {
+        check_rejections(if run.is_accepted() { RunId::MAX } else { run.id }, &run.revision, state)?;
+        let is_replaced = next_run(state, rollout, inputs).is_some_and(|next| match next {
+            NextRun::New(_) => !rollout.is_pipelined(run) || state.is_lost(run),
+            NextRun::Successor(base) => base.id <= run.id,
+        });
+        if rollout.payload.is_none() || is_replaced {
             return Err(WaitingOn::Decision);
         }
     } else if run.is_catch_up_held() {
@@ -178,6 +186,7 @@ pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
     let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
     may_update(view)?;
     members::check_preflights(view)?;
+    may_enter_stage(run, state, inputs)?;
     let gate = GateEvaluation::of(run, state, inputs);
     match &gate {
         Some(gate) if gate.is_fleet_wide => return Err(WaitingOn::ControlGroupDegraded { text: gate.text.clone() }),
@@ -217,9 +226,10 @@ pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
     Ok(())
 }
 
-/// Holds a revision during a rollback, and afterward if it was submitted before an earlier one was rejected (rules 31 and 57).
-fn check_rejections(revision: &crds::Revision, state: &RolloutState) -> Result<(), WaitingOn> {
-    if let Some(run) = state.rolling_back_run() {
+/// Holds the revision of the run `id` during the rollback of an earlier one, and afterward if it was submitted before that
+/// rejection (rules 31 and 57).
+fn check_rejections(id: RunId, revision: &crds::Revision, state: &RolloutState) -> Result<(), WaitingOn> {
+    if let Some(run) = state.rollback_before(id) {
         let cause = run.describe_failure();
         return Err(WaitingOn::Rollback {
             members: ShortList::default(),

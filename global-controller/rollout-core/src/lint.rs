@@ -9,6 +9,7 @@ use crds::{ActionKind, ActionOutcome, Intent, OnDrift, Revision, RolloutAssignme
 
 use crate::common::format;
 use crate::model::claims::targets_of;
+use crate::planning::promotion::MAX_ACTIVE_RUNS;
 use crate::progress::category::Category;
 use crate::progress::tally::Tally;
 use crate::progress::view::{RolloutView, RunView};
@@ -265,8 +266,10 @@ fn lint_header(state: &RolloutState, inputs: &Inputs, violations: &mut Violation
 /// by its hash.
 fn lint_history(state: &RolloutState, violations: &mut Violations) {
     let History { runs, payloads } = &state.history;
-    // The latest run and the last two accepted runs are retained in addition to the limit.
-    violations.require(runs.len() <= MAX_PAST_RUNS + 3, || format!("the history has too many runs: {}", runs.len()));
+    // The unfinished runs and the last two accepted runs are retained in addition to the limit.
+    violations.require(runs.len() <= MAX_PAST_RUNS + MAX_ACTIVE_RUNS + 3, || {
+        format!("the history has too many runs: {}", runs.len())
+    });
     violations.require(runs.is_sorted_by(|entry, next| entry.number < next.number), || {
         "the history's runs are out of order".to_owned()
     });

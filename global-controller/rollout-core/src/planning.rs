@@ -6,6 +6,7 @@ pub(crate) mod dependencies;
 pub(crate) mod impact;
 pub(crate) mod next_run;
 pub(crate) mod policy;
+pub(crate) mod promotion;
 pub(crate) mod required_analysis;
 pub(crate) mod selection;
 pub(crate) mod stages;

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crds::{
-    AssignedManifests, Content, FieldValue, GateMode, IMPLICIT_STAGE, Manifests, ObjectRef, Override, PlanResponse,
+    AssignedManifests, Content, FieldValue, GateMode, IMPLICIT_STAGE, ObjectRef, Override, PlanResponse,
     PlannedContent, PlannedGate, PlannedMetric, PlannedObject, PlannedStep, PlannedVariables, WaitingOnStatus,
 };
 
@@ -217,9 +217,13 @@ fn planned_content(
 ) -> Vec<PlannedContent> {
     let base = match &payload.content.content {
         Content::Images(workload) => PlannedContent { images: workload.images.clone(), ..PlannedContent::default() },
-        Content::Manifests(manifests) => {
-            let objects = planned_objects(manifests, &payload.content.overrides, &[]);
-            PlannedContent { objects, ..PlannedContent::default() }
+        Content::Manifests(_) => {
+            let variant = payload.content.variants.first().map(|variant| variant.name.clone()).unwrap_or_default();
+            PlannedContent {
+                objects: planned_objects(&payload.content, &variant, &[]),
+                variant,
+                ..PlannedContent::default()
+            }
         }
         Content::Fields(fields) => {
             PlannedContent { objects: vec![planned_fields(&fields.object, &fields.set)], ..PlannedContent::default() }
@@ -227,7 +231,7 @@ fn planned_content(
     };
     let resolved: BTreeSet<&String> = variables.iter().flat_map(|group| &group.members).collect();
     let (payload, mut groups, mut indexes) = (&payload.content, vec![base], BTreeMap::new());
-    for member in members {
+    for member in members.iter().filter(|member| inputs.variant_of(payload, member).is_some()) {
         let content = if resolved.contains(member) {
             inputs.content_for(payload, member)
         } else {
@@ -235,12 +239,15 @@ fn planned_content(
         };
         let index = *indexes.entry(content.hash()).or_insert_with(|| {
             let new = describe_content(payload, content);
-            groups.iter().position(|group| group.images == new.images && group.objects == new.objects).unwrap_or_else(
-                || {
+            groups
+                .iter()
+                .position(|group| {
+                    (&group.images, &group.objects, &group.variant) == (&new.images, &new.objects, &new.variant)
+                })
+                .unwrap_or_else(|| {
                     groups.push(new);
                     groups.len() - 1
-                },
-            )
+                })
         });
         groups[index].members.push(member.clone());
     }
@@ -251,10 +258,12 @@ fn describe_content(payload: &crds::Payload, content: MemberContent) -> PlannedC
     let mut planned = PlannedContent::default();
     match content {
         MemberContent::Workload(workload) => planned.images = workload.images,
-        MemberContent::Manifests(AssignedManifests { fields, overrides, .. }) => {
-            let objects = payload.manifests().map(|all| planned_objects(all, &payload.overrides, &overrides));
-            planned.objects = objects.unwrap_or_default();
-            planned.objects.extend(fields.map(|fields| planned_fields(&fields.object, &fields.set)));
+        MemberContent::Manifests(AssignedManifests { fields: Some(fields), .. }) => {
+            planned.objects.push(planned_fields(&fields.object, &fields.set));
+        }
+        MemberContent::Manifests(AssignedManifests { variant, overrides, .. }) => {
+            planned.objects = planned_objects(payload, &variant, &overrides);
+            planned.variant = variant;
         }
     }
     planned
@@ -264,12 +273,12 @@ fn planned_fields(object: &ObjectRef, set: &[FieldValue]) -> PlannedObject {
     PlannedObject { object: object.clone(), patches: set.iter().map(ToString::to_string).collect() }
 }
 
-fn planned_objects(manifests: &Manifests, overrides: &[Override], for_member: &[i32]) -> Vec<PlannedObject> {
+fn planned_objects(payload: &crds::Payload, variant: &str, for_member: &[i32]) -> Vec<PlannedObject> {
     let planned = |object: &ObjectRef| {
-        let patch = patch_for(overrides, for_member, object).unwrap_or_default();
+        let patch = patch_for(&payload.overrides, for_member, object).unwrap_or_default();
         PlannedObject { object: object.clone(), patches: patch.iter().map(ToString::to_string).collect() }
     };
-    manifests.objects.iter().map(planned).collect()
+    payload.objects_in(variant).map(planned).collect()
 }
 
 /// Returns a warning for each override that matches no member, which usually indicates a wrong selector.
@@ -379,6 +388,7 @@ impl Wave {
         let gate = self.run.gating.gate.as_ref().filter(|_| self.run.pause_seconds() > 0)?;
         let backtest = self.backtest(1, inputs);
         let requests = backtest.as_ref().map(|backtest| backtest.first_requests(inputs.now)).unwrap_or_default();
+        let variant = self.run.measured_variant(self.members.first().map(String::as_str), inputs);
         let has_control_group = self.end < self.members.len();
         let series_count = |metric: &Metric| match metric.rule {
             Rule::Drop { .. } => usize::from(has_control_group),
@@ -397,7 +407,11 @@ impl Wave {
         };
         let alerts = gate.alerts.iter().map(|rule| planned_alerts(rule, "during the whole run"));
         Some(PlannedGate {
-            series: gate.metrics.iter().map(|metric| series_count(metric) * self.run.workloads_of(metric).len()).sum(),
+            series: gate
+                .metrics
+                .iter()
+                .map(|metric| series_count(metric) * self.run.workloads_of(metric, variant).len())
+                .sum(),
             metrics: gate.metrics.iter().map(planned_metric).chain(alerts).collect(),
         })
     }

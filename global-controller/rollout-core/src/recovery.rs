@@ -14,7 +14,10 @@ use crds::{
     RolloutAssignment, RolloutAssignmentSpec, WorkloadPayload,
 };
 
-use crate::{Cause, Failure, Inputs, Payload, Pipeline, Recovery, RolloutState, Run, RunPhase, Stage, select_members};
+use crate::planning::promotion::MAX_ACTIVE_RUNS;
+use crate::{
+    Cause, Failure, Inputs, Payload, Pipeline, Recovery, RolloutState, Run, RunId, RunPhase, Stage, select_members,
+};
 
 use checkpoint::{Checkpoint, SavedRun};
 pub(crate) use member::{AdoptedMember, adopt_member};
@@ -134,7 +137,7 @@ fn adopt_later_run(state: &mut RolloutState, recovery: &Recovery, inputs: &Input
         let Some(mut run) = state.runs.extract_if(.., |run| run.id == id).next() else { return };
         run.number = number;
         Arc::make_mut(&mut run.pipeline).hash.clear();
-        state.runs.iter_mut().filter(|run| run.is_progressing()).for_each(|run| run.supersede(inputs.now));
+        supersede_runs(state, id, inputs);
         return state.runs.push(run);
     }
     let Some(content) = find_payload(&spec.revision, state, recovery, inputs) else { return };
@@ -147,9 +150,19 @@ fn adopt_later_run(state: &mut RolloutState, recovery: &Recovery, inputs: &Input
     run.rules = inputs.desired.rollout().map_or(run.rules, |rollout| rollout.failures);
     run.gating.defaults = Some(inputs.gates.defaults(None, run.pipeline.needs_source()));
     run.enter_stage(0);
-    state.runs.iter_mut().filter(|run| run.is_progressing()).for_each(|run| run.supersede(inputs.now));
+    supersede_runs(state, number, inputs);
     state.runs.retain(|run| run.is_accepted() || !run.is_rolled_back());
     state.runs.push(run);
+}
+
+/// Supersedes the runs in progress, except those that continue ahead of the run `id` in a pipeline.
+fn supersede_runs(state: &mut RolloutState, id: RunId, inputs: &Inputs) {
+    let has_room = state.active_runs().count() < MAX_ACTIVE_RUNS;
+    for run in state.runs.iter_mut().filter(|run| run.is_progressing()) {
+        if !(has_room && run.id < id && inputs.desired.rollout().is_some_and(|rollout| rollout.is_pipelined(run))) {
+            run.supersede(inputs.now);
+        }
+    }
 }
 
 /// Rebuilds a run. Returns `None` if no source has a payload, so that even the kind of its objects is unknown.
@@ -191,6 +204,8 @@ fn find_payload(
     }
     payload.overrides.clear();
     payload.substitute.clear();
+    payload.variants.clear();
+    payload.info = crds::RevisionInfo::default();
     Some(payload)
 }
 
@@ -214,7 +229,12 @@ fn payload_of(assignment: &RolloutAssignment) -> crds::Payload {
         return Content::Fields(FieldsPayload { object, location, set, if_missing: crds::IfMissing::Hold }).into();
     }
     let Some(workload) = &spec.workload else {
-        let content = Content::Manifests(Manifests { objects: Vec::new().into(), hash: String::new(), artifact: None });
+        let content = Content::Manifests(Manifests {
+            objects: Vec::new().into(),
+            omitted: [].into(),
+            hash: String::new(),
+            artifact: None,
+        });
         return content.into();
     };
     let workload = WorkloadPayload {
@@ -237,7 +257,9 @@ pub(crate) fn recover_payloads(state: &mut RolloutState, assignment: &RolloutAss
             *image = before.images.get(container).cloned().unwrap_or_default();
         }
     }
-    for payload in [assigned, previous] {
+    for mut payload in [assigned, previous] {
+        let images = payload.workload().into_iter().flat_map(|workload| workload.images.values());
+        payload.info.version = crds::version_of_images(images.map(String::as_str)).unwrap_or_default();
         restore_payload(state, &Payload::new(payload));
     }
 }

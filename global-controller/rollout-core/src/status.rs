@@ -12,7 +12,8 @@ use std::collections::BTreeSet;
 
 use crds::{
     ClusterScopeRolloutStatus, Counts, GateMode, GateStatus, IMPLICIT_STAGE, Phase, PinnedStrategy, PinnedTemplate,
-    Revision, RollbackStatus, StagePhase, StageStatus, Verdict, micro_time_from_millis, time_from_millis,
+    Revision, RevisionStatus, RollbackStatus, RunStatus, RunningRevision, StagePhase, StageStatus, Verdict,
+    micro_time_from_millis, time_from_millis,
 };
 
 use crate::analysis::GateEvaluation;
@@ -20,7 +21,9 @@ use crate::analysis::required::{pending_result, severity};
 use crate::analysis::warnings::gate_warnings;
 use crate::analysis::window::window_result;
 use crate::common::format;
+use crate::holds::may_observe;
 use crate::holds::rollback::incomplete_rollback;
+use crate::planning::promotion::may_enter_stage;
 use crate::progress::reports::member_problem;
 use crate::progress::rollback::RollbackCategory;
 use crate::progress::tally::Tally;
@@ -59,7 +62,7 @@ pub fn summarize(state: &RolloutState, inputs: &Inputs) -> Summary {
     let tally = Tally::of(state, &inputs);
     let rollout_view = RolloutView::new(state, &inputs, &tally);
     let waiting = reason::select_reason(rollout_view);
-    let catch_up_hold = reason::catch_up_hold(rollout_view, waiting.as_ref());
+    let catch_up_hold = reason::earlier_hold(rollout_view, reason::catch_up_hold(rollout_view, waiting.as_ref()));
     let view = StatusView { drifted_members: drifted_members(state, &inputs), rollout_view, waiting, catch_up_hold };
     Summary { status: view.status(), conditions: conditions::build_conditions(&view) }
 }
@@ -69,7 +72,7 @@ struct StatusView<'a> {
     rollout_view: RolloutView<'a>,
     drifted_members: Vec<MemberProblem>,
     waiting: Option<WaitingOn>,
-    /// The reason the catch-up is on hold, reported in addition to `waiting`.
+    /// The reason the catch-up or an earlier run is on hold, reported in addition to `waiting`.
     catch_up_hold: Option<WaitingOn>,
 }
 
@@ -153,6 +156,9 @@ impl StatusView<'_> {
             counts,
             healthy_summary: self.healthy_summary(counts),
             revision: run.map(|run| run.revision.clone()),
+            version: run.map(|run| run.payload.info.version.clone()).unwrap_or_default(),
+            runs: self.state().active_runs().map(|run| self.run_status(run)).collect(),
+            revisions: self.revisions(),
             accepted_revision: self.state().accepted_revision().cloned(),
             quarantined_revisions: self.state().header.quarantine.clone(),
             settled_run: self.state().header.settled_run,
@@ -169,16 +175,74 @@ impl StatusView<'_> {
         self.state().queued_revision(self.inputs())
     }
 
+    fn run_status(&self, run: &Run) -> RunStatus {
+        let view = self.rollout_view.of(run);
+        // A run that is about to be replaced waits for whatever holds its replacement.
+        let is_shared = self.current_run().is_some_and(|current| current.id == run.id)
+            || may_observe(view).err() == Some(WaitingOn::Decision);
+        let waiting = self.waiting.clone().filter(|_| is_shared).unwrap_or_else(|| reason::run_reason(view));
+        let mut waiting_on = waiting.status(self.name(), self.inputs());
+        if waiting.is_hold() && run.number < self.state().header.runs_started {
+            let hint = format!("To act on this run, add --revision {}.", run.revision.short());
+            waiting_on.message =
+                format::truncate_middle(&format!("{} {hint}", waiting_on.message), format::MAX_MESSAGE_CHARS);
+        }
+        let passed = run.stages.iter().filter(|stage| stage.has_succeeded());
+        RunStatus {
+            passed_stages: passed.map(|stage| stage.name.clone()).collect(),
+            run: run.number,
+            revision: run.revision.clone(),
+            version: run.payload.info.version.clone(),
+            stage: run.stage_name().to_owned(),
+            step: format::status_count(run.step_number()),
+            approval: run.current_step().and_then(|step| step.approval),
+            waiting_on,
+        }
+    }
+
+    fn revisions(&self) -> Vec<RevisionStatus> {
+        let desired = self.inputs().desired.rollout().and_then(|rollout| rollout.payload.as_ref());
+        let of_runs = self.state().runs.iter().map(|run| (&run.revision, &run.payload));
+        let mut seen = BTreeSet::new();
+        let all = of_runs.chain(desired.map(|payload| (&payload.revision, &payload.content)));
+        all.filter(|(revision, _)| seen.insert(*revision))
+            .map(|(revision, payload)| RevisionStatus { revision: revision.clone(), info: payload.info.clone() })
+            .collect()
+    }
+
+    /// Describes the revision that a stage runs. A member that has rolled back to it counts as well.
+    fn running_in(&self, latest: &Run, index: usize) -> Option<RunningRevision> {
+        let (state, inputs) = (self.state(), self.inputs());
+        let name = &latest.stage_at(index).name;
+        // The accepted revision may have succeeded with other stages.
+        let run = state.run_in_stage(name).or(state.accepted_run().filter(|run| run.pipeline.stage(name).is_none()))?;
+        let healthy = state.members.iter().filter(|(name, record)| {
+            let observed = inputs.reports.get(*name).and_then(|report| report.workload.as_ref());
+            record.revision.as_ref() == Some(&run.revision)
+                && !record.phase.is_updating()
+                && !record.phase.has_pending_rollback()
+                && inputs.stage_of(latest, name, Some(record)) == index
+                && inputs.is_reachable(name)
+                && observed.is_some_and(|workload| workload.healthy)
+        });
+        let healthy = format::status_count(healthy.count());
+        Some(RunningRevision { revision: run.revision.clone(), version: run.payload.info.version.clone(), healthy })
+    }
+
     fn stages(&self, run: &Run) -> Vec<StageStatus> {
         let to_status = |(index, stage): (usize, &StageProgress)| StageStatus {
             name: stage.name.clone(),
             phase: match stage.phase {
                 StagePhase::Progressing if run.is_rolled_back() => StagePhase::Failed,
+                StagePhase::Progressing if may_enter_stage(run, self.state(), self.inputs()).is_err() => {
+                    StagePhase::Pending
+                }
                 StagePhase::Skipped if stage.members > 0 => StagePhase::Pending,
                 phase => phase,
             },
             total: format::status_count(stage.members),
             healthy: format::status_count(self.rollout_view.of(run).stage(index).healthy),
+            running: self.running_in(run, index),
             failed: format::status_count(stage.failures),
             pending_approvals: run.pending_approvals(index).iter().map(|weight| weight.percent().into()).collect(),
         };
@@ -248,8 +312,12 @@ impl StatusView<'_> {
         for (name, record) in self.state().members.iter() {
             let observed = inputs.reports.get(name).and_then(|report| report.workload.as_ref());
             let is_healthy = inputs.is_reachable(name) && observed.is_some_and(|workload| workload.healthy);
+            let is_in_progress = self.state().active_runs().any(|run| record.revision.as_ref() == Some(&run.revision));
             total += 1;
-            healthy += usize::from(is_healthy && record.revision.as_ref() == accepted);
+            healthy += usize::from(is_healthy && (record.revision.as_ref() == accepted || is_in_progress));
+        }
+        if self.state().active_runs().next().is_some() {
+            return format!("{healthy}/{total} at earlier revisions");
         }
         format!("{healthy}/{total} at {}", accepted.map_or("previous state", Revision::short))
     }
@@ -371,7 +439,8 @@ impl StatusView<'_> {
             return has_gate.then(|| self.unmeasured_gate_status());
         }
         let evaluation = state
-            .active_run()
+            .run()
+            .filter(|run| run.is_progressing())
             .and_then(|run| GateEvaluation::of(run, state, inputs))
             .into_iter()
             .chain(required)

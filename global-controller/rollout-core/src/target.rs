@@ -84,8 +84,8 @@ impl<'a> Member<'a> {
         if !record.phase.is_assigned() && record.is_at_previous() {
             return None;
         }
-        let accepted = self.state.accepted_revision();
-        let is_outdated = record.replaced_previous && accepted.is_some() && previous.revision.as_ref() != accepted;
+        let is_live = self.state.live_runs().any(|run| previous.revision.as_ref() == Some(&run.revision));
+        let is_outdated = record.replaced_previous && self.state.accepted_run().is_some() && !is_live;
         // Restoring manifests deletes objects, and a revision that was accepted may have served for months.
         let may_delete = self.state.run().is_some_and(|run| run.payload.manifests().is_some());
         let is_rejected = previous.revision.as_ref().is_some_and(|revision| self.state.is_rejected(revision))
@@ -143,17 +143,24 @@ impl<'a> Member<'a> {
             && (is_newest || self.inputs.claims.find_conflict(uid, self.name, &targets_of(&run.payload)).is_none())
     }
 
-    /// Returns whether a run is responsible for the member. The latest run confirms its revision on every member. An earlier one
-    /// serves only those that lack it, and leaves the revision of a superseded run to the run in progress.
+    /// Returns whether a run is responsible for the member. The latest run confirms its revision on every member, and an earlier one
+    /// on those of its current step. Otherwise it serves only those that lack it, and leaves the revision of a superseded run to the run in progress.
     fn needs(&self, run: &Run) -> bool {
+        if self.state.is_ahead(run, self.name, self.inputs) {
+            return false;
+        }
         let Some(record) = self.record else { return true };
         if run.phase_of(record) == MemberPhase::Skipped {
             return false;
         }
-        if record.run == run.id || run.number == self.state.header.runs_started {
+        if record.run == run.id || run.number == self.state.header.runs_started || run.admitted.contains(self.name) {
             return true;
         }
-        if record.run > run.number && record.revisions().any(|revision| self.state.header.is_untrusted(revision)) {
+        // A run in progress does replace the revision of an even earlier one.
+        if run.is_accepted()
+            && record.run > run.number
+            && record.revisions().any(|revision| self.state.header.is_untrusted(revision))
+        {
             return false;
         }
         // An observation repairs no drift, and a member that was only observed gets no rollback.
@@ -163,7 +170,13 @@ impl<'a> Member<'a> {
         record.revision.as_ref() != Some(&run.revision)
             || record.converged_at.is_none()
             || record.phase == MemberPhase::Withdrawing
-            || (has_deleted_objects && self.state.active_run().is_none())
+            || (has_deleted_objects && self.state.active_runs().all(|other| other.id <= run.id))
+            || self.has_other_variant(run, record)
+    }
+
+    /// Returns whether a member has rolled back to the accepted revision, but not to the variant that it has been relabeled for.
+    fn has_other_variant(&self, run: &Run, record: &MemberRecord) -> bool {
+        !run.payload.variants.is_empty() && run.is_accepted() && !self.inputs.has_run_content(run, self.name, record)
     }
 
     pub fn has_failed_in(&self, run: &Run) -> bool {
@@ -212,10 +225,13 @@ impl<'a> Member<'a> {
             return true;
         }
         // The record also keeps a member that has failed from being updated again.
-        let is_updated = self.state.is_updated(record) || self.has_failed_in(run);
+        let is_updated =
+            self.state.is_updated(record) || self.state.active_runs().chain([run]).any(|run| self.has_failed_in(run));
         // Only the agent knows the previous state of manifests, and only until the withdrawal.
         let needs_assignment = run.payload.workload().is_none() || record.inherited.is_some();
-        is_updated && !run.is_finished() && (needs_assignment || record.phase == MemberPhase::Withdrawing)
+        is_updated
+            && !self.state.runs.iter().all(Run::is_finished)
+            && (needs_assignment || record.phase == MemberPhase::Withdrawing)
     }
 }
 

@@ -13,14 +13,16 @@ mod pipeline;
 pub(crate) mod strategy;
 pub(crate) mod templates;
 mod variables;
+mod variants;
 mod workload;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use crds::{
-    ClusterScopeRollout, ClusterSelector, Content, IntOrPercent, ManifestBundle, OnDrift, SelectorOperator,
-    is_dns_label, millis_from_time, truncate_middle,
+    ClusterScopeRollout, ClusterScopeRolloutSpec, ClusterSelector, Content, IntOrPercent, ManifestBundle, OnDrift,
+    RevisionInfo, SelectorOperator, SelectorRequirement, is_dns_label, millis_from_time, truncate_middle,
+    version_of_images,
 };
 
 use crate::model::content::is_valid_image;
@@ -57,7 +59,7 @@ pub fn validate_with_artifact(
     problems.check_dns_label("metadata.name", &name);
     let uid = object.metadata.uid.clone().unwrap_or_default();
     problems.require(!uid.is_empty(), "metadata.uid", "", "must be set by the API server");
-    check_targets("spec", &spec.target_clusters, spec.cluster_selector.as_ref(), &mut problems);
+    let (targets, selectors) = check_selection(spec, &mut problems);
     let strategy::ParsedStrategy { pipeline, references, failures, on_new_revision } =
         strategy::check_spec(spec, &mut problems);
     check_concurrency("spec.rollback.maxConcurrency", spec.rollback.max_concurrency, &mut problems);
@@ -74,10 +76,15 @@ pub fn validate_with_artifact(
     let is_exclusive = spec.artifact.is_none() || (spec.workload.is_none() && spec.manifests.is_empty());
     problems.require(is_exclusive, "spec.artifact", "and spec.workload or spec.manifests", "are mutually exclusive");
     let overrides = overrides::check_overrides(spec, &mut problems);
+    variants::check_variants(spec, &mut problems);
     let summary = objects::check_objects(spec, bundle, overrides, &mut problems);
     let mut payload = crds::Payload::from_spec(spec);
-    if let Some(crds::Payload { content: Content::Manifests(manifests), .. }) = &mut payload {
-        manifests.objects = summary.objects.into();
+    if let Some(payload) = &mut payload {
+        payload.info = describe_revision(object, payload, summary.version);
+        if let Content::Manifests(manifests) = &mut payload.content {
+            manifests.objects = summary.objects.into();
+            manifests.omitted = summary.omitted;
+        }
     }
     if let Some(payload) =
         payload.as_ref().filter(|_| spec.strategy_ref.is_none() && (spec.artifact.is_none() || bundle.is_some()))
@@ -94,8 +101,8 @@ pub fn validate_with_artifact(
         created_at: object.metadata.creation_timestamp.as_ref().map_or(0, millis_from_time),
         payload: payload.map(Payload::new),
         hooks: summary.hooks,
-        targets: spec.target_clusters.clone(),
-        selector: spec.cluster_selector.clone(),
+        targets,
+        selectors,
         pipeline: pipeline.into(),
         references: (!references.analyses.is_empty() || references.strategy.is_some()).then(|| references.into()),
         on_new_revision,
@@ -111,6 +118,46 @@ pub fn validate_with_artifact(
         on_conflict: if spec.force_conflicts { OnConflict::Force } else { OnConflict::Reject },
         past_runs: usize::try_from(spec.revision_history_limit).unwrap_or_default(),
     })
+}
+
+/// Returns the named members and the selectors. Without its own, a rollout has those of its inline stages (rule 54).
+fn check_selection(spec: &ClusterScopeRolloutSpec, problems: &mut Problems) -> (Vec<String>, Vec<ClusterSelector>) {
+    let stages = spec.rollout_strategy.as_ref().map_or(&[][..], |strategy| &strategy.stages);
+    if stages.is_empty() || !spec.target_clusters.is_empty() || spec.cluster_selector.is_some() {
+        check_targets("spec", &spec.target_clusters, spec.cluster_selector.as_ref(), problems);
+        return (spec.target_clusters.clone(), spec.cluster_selector.iter().cloned().collect());
+    }
+    let mut targets = Vec::new();
+    let mut selectors = Vec::new();
+    let mut seen = BTreeSet::new();
+    for stage in stages {
+        selectors.extend(stage.cluster_selector.clone());
+        // A run waits for a named member that does not exist, but not for an optional stage.
+        if stage.optional && !stage.target_clusters.is_empty() {
+            let key = crds::MEMBER_LABEL.to_owned();
+            let named =
+                SelectorRequirement { key, operator: SelectorOperator::In, values: stage.target_clusters.clone() };
+            selectors.push(ClusterSelector { match_expressions: vec![named], ..ClusterSelector::default() });
+        } else {
+            targets.extend(stage.target_clusters.iter().filter(|name| seen.insert(*name)).cloned());
+        }
+    }
+    (targets, selectors)
+}
+
+/// Returns the version, commit and source of a payload. `of_objects` is the version that its manifests suggest.
+fn describe_revision(
+    object: &ClusterScopeRollout,
+    payload: &crds::Payload,
+    of_objects: Option<String>,
+) -> RevisionInfo {
+    let mut info = object.metadata.annotations.as_ref().map(RevisionInfo::from_annotations).unwrap_or_default();
+    // An annotation is easily left behind by a command that only sets the image.
+    if payload.workload().is_some() || info.version.is_empty() {
+        let images = object.spec.workload.iter().flat_map(|workload| workload.images.values());
+        info.version = version_of_images(images.map(String::as_str)).or(of_objects).unwrap_or_default();
+    }
+    info
 }
 
 fn check_targets(parent: &str, targets: &[String], selector: Option<&ClusterSelector>, problems: &mut Problems) {

@@ -57,6 +57,18 @@ pub enum WaitingOn {
         /// The names of the targets.
         names: ShortList<String>,
     },
+    /// Members match no variant of the payload.
+    VariantMissing {
+        /// The members.
+        members: ShortList<String>,
+    },
+    /// An earlier run is in the stage that the run is about to enter.
+    StageBusy {
+        /// The name of the stage. Empty for `canary`.
+        stage: String,
+        /// The version and the revision of the earlier run.
+        occupant: String,
+    },
     /// No member is selected.
     NoMembersSelected,
     /// A stage that is not optional has no members.
@@ -362,7 +374,7 @@ pub struct PayloadDescription {
     pub workload: String,
     /// The short revision, such as "ccaf0e5".
     pub revision: String,
-    /// The images or fields, such as "app=shop:v3". Empty for manifests and if the images are unknown.
+    /// The images or fields, such as "app=shop:v3". For manifests, their version. Empty if that is unknown.
     pub content: String,
 }
 
@@ -392,6 +404,8 @@ impl WaitingOn {
             Self::StoreRebuilt { .. } => "StoreRebuilt",
             Self::NoPayload => "NoPayload",
             Self::TargetMissing { .. } => "TargetMissing",
+            Self::VariantMissing { .. } => "VariantMissing",
+            Self::StageBusy { .. } => "StageBusy",
             Self::NoMembersSelected => "NoMembersSelected",
             Self::StageEmpty { .. } => "StageEmpty",
             Self::Dependency(DependencyWait::Cycle(_)) => "DependencyCycle",
@@ -484,6 +498,7 @@ impl WaitingOn {
             | Self::RolloutMissing { .. }
             | Self::StoreRebuilt { .. }
             | Self::TargetMissing { .. }
+            | Self::VariantMissing { .. }
             | Self::Conflicted { .. }
             | Self::Quarantined { .. }
             | Self::RollbackIncomplete { .. }
@@ -516,6 +531,7 @@ impl WaitingOn {
             Self::Preflight { finding, .. } => *finding != Finding::Pending,
             Self::Withdrawal { .. }
             | Self::NoPayload
+            | Self::StageBusy { .. }
             | Self::NoMembersSelected
             | Self::Rollback { .. }
             | Self::MemberRollback { .. }

@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
+use super::baseline::Baseline;
 use super::providers::{Measurer, run_requests};
 use crate::cache::SharedMirror;
 use crate::cache::bus::DirtySet;
@@ -180,17 +181,28 @@ impl RoundScheduler {
 async fn run_round(measurer: Arc<Measurer>, term_fence: TermFence, uid: String, due: DueMeasurements) -> WriteOutcome {
     let started = std::time::Instant::now();
     let DueMeasurements { requests: due_requests, obsolete, next_at: _ } = due;
-    let (samples, history_ops) = measure(&measurer, &uid, due_requests).await;
+    let baseline = {
+        let mirror = measurer.caches.mirror.read();
+        mirror.rollout(&uid).and_then(|stored| Baseline::find(&stored.state, &mirror.samples(&uid), &due_requests))
+    };
+    let tenant = measurer.caches.hub.read().rollout_by_uid(&uid).map(|rollout| rollout.tenant()).unwrap_or_default();
+    let (samples, history_ops) = measure(&measurer, &tenant, &uid, due_requests).await;
     let operations = history_ops.into_iter().chain(sample_ops(&uid, &samples, &obsolete)).collect();
     let outcome = write_samples(&measurer.caches.mirror, &measurer.store, term_fence, &uid, operations).await;
     let label = if outcome == WriteOutcome::Written { "ok" } else { "error" };
     measurer.metrics.observe("measure", label, started);
+    if let Some(baseline) = baseline.filter(|_| outcome == WriteOutcome::Written) {
+        let operations = baseline.measure(&measurer, &tenant, &uid).await;
+        // Only a chart depends on this write.
+        write_samples(&measurer.caches.mirror, &measurer.store, term_fence, &uid, operations).await;
+    }
     outcome
 }
 
 /// Returns the samples, and the operations that add the measurements to the history.
 async fn measure(
     measurer: &Measurer,
+    tenant: &str,
     uid: &str,
     due_requests: Vec<MeasurementRequest>,
 ) -> (Vec<(SampleKey, Sample)>, Vec<Op>) {
@@ -204,9 +216,8 @@ async fn measure(
             None => requests.push(request),
         }
     }
-    let tenant = measurer.caches.hub.read().rollout_by_uid(uid).map(|rollout| rollout.tenant()).unwrap_or_default();
-    let mut results = run_requests(measurer, &tenant, &requests).await;
-    confirm_failed_rates(measurer, &tenant, &requests, &mut results).await;
+    let mut results = run_requests(measurer, tenant, &requests).await;
+    confirm_failed_rates(measurer, tenant, &requests, &mut results).await;
     // A preflight expires, so a slow round must not use up its lifetime.
     for request in requests.iter_mut().filter(|request| request.is_preflight()) {
         request.at = clock::now_millis();
@@ -220,7 +231,7 @@ async fn measure(
     let mut completed: Vec<_> = completed
         .map(|((request, results), sample)| CompletedMeasurement { request, results, sample: sample.as_ref() })
         .collect();
-    // The rollback window of an earlier run is measured together with the latest run, and each has its own history.
+    // Several runs are measured together, and each has its own history.
     completed.sort_by_key(|measurement| measurement.request.gate.run);
     let history_ops: Vec<Op> = completed
         .chunk_by(|left, right| left.request.gate.run == right.request.gate.run)

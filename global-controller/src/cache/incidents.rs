@@ -114,7 +114,8 @@ impl Incidents {
                 uid: Some(uid.to_owned()),
                 ..ObjectReference::default()
             };
-            let event = RecordedEvent { kind: "Warning".to_owned(), reason: EVENT_REASON.to_owned(), message };
+            let event =
+                RecordedEvent { kind: "Warning".to_owned(), reason: EVENT_REASON.to_owned(), message, run: None };
             self.events.push_event(reference, event);
         }
     }

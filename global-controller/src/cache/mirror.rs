@@ -44,15 +44,18 @@ pub(crate) struct StoredRollout {
 }
 
 impl StoredRollout {
-    /// Returns the generation at which the accepted revision first ran, or 0 if it is unknown. A return to an earlier
-    /// revision therefore does not count as a later one.
+    /// Returns the generation at which the accepted revision first ran, or 0 if it is unknown.
     pub fn accepted_generation(&self) -> i64 {
-        let accepted = self.state.accepted_revision();
-        self.state.history.runs.iter().find(|run| Some(&run.revision) == accepted).map_or(0, |run| run.generation)
+        self.state.accepted_revision().map_or(0, |revision| self.state.generation_of(revision))
     }
 
-    fn read_by_dependents(&self) -> (Option<Revision>, Vec<Revision>, i64) {
-        (self.state.accepted_revision().cloned(), self.state.header.quarantine.clone(), self.accepted_generation())
+    fn read_by_dependents(&self) -> impl PartialEq + use<> {
+        (
+            self.state.accepted_revision().cloned(),
+            self.state.header.quarantine.clone(),
+            self.accepted_generation(),
+            self.state.passed_stages(),
+        )
     }
 
     /// Changes the state, and returns notifications for the rollout and, if they are affected, for its dependents.

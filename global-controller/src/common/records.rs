@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use crds::{DecisionRecord, Fence, RecordedEvent};
+use crds::{Content, DecisionRecord, EarlierRun, Fence, RecordedEvent, Revision, RevisionInfo};
 use mtls::{Peer, Role};
 use rollout_core::{
-    Claim, ClaimTable, Command, Decision, Event, Header, MemberClaims, Millis, RolloutNotification, RolloutState, Run,
-    Target,
+    Claim, ClaimTable, Command, Decision, Event, Header, History, MemberClaims, Millis, RolloutNotification,
+    RolloutState, Run, RunId, Target,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use store::{Op, Precondition};
@@ -25,6 +25,8 @@ const COMPRESSED: u8 = 0;
 const DICTIONARY: &[u8] = include_bytes!("records.dictionary");
 /// The maximum number of members, and of objects, that a decision record names for a change to claims.
 const MAX_LISTED_NAMES: usize = 5;
+/// The hold reason of a run that a user has paused.
+const PAUSED: &str = "Paused";
 
 /// The header record, which every decision writes: the state that outlives runs, and the latest run without its
 /// members.
@@ -50,6 +52,9 @@ pub(crate) struct PlanRecord {
     /// The runs before the latest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier: Vec<Run>,
+    /// The earlier runs whose list of objects is left out, because the payload record of their revision has it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub without_objects: BTreeSet<RunId>,
 }
 
 impl HeaderRecord {
@@ -72,11 +77,32 @@ impl PlanRecord {
     pub fn of(state: &RolloutState) -> Self {
         let members = Arc::clone(&state.plan);
         let Some((latest, earlier)) = state.runs.split_last() else { return Self { members, ..Self::default() } };
-        Self { members, admitted: Arc::clone(&latest.admitted), earlier: earlier.to_vec() }
+        Self { members, admitted: Arc::clone(&latest.admitted), earlier: earlier.to_vec(), ..Self::default() }
     }
 
-    /// Applies the record to a state whose latest run is already set.
-    pub fn write_to(self, state: &mut RolloutState) {
+    /// Leaves out the objects of the payloads that are already `stored`. A list can take 160 KiB, so those of a pipeline's
+    /// runs would not fit in one transaction.
+    #[must_use]
+    pub fn compact(mut self, stored: &History) -> Self {
+        for run in &mut self.earlier {
+            if stored.payloads.get(&run.revision).is_some_and(|payload| payload.content == run.payload.content)
+                && let Content::Manifests(manifests) = &mut run.payload.content
+            {
+                manifests.objects = Vec::new().into();
+                manifests.omitted.clear();
+                self.without_objects.insert(run.id);
+            }
+        }
+        self
+    }
+
+    /// Applies the record to a state whose latest run and payloads are already set. Their keys sort before that of the plan.
+    pub fn write_to(mut self, state: &mut RolloutState) {
+        for run in self.earlier.iter_mut().filter(|run| self.without_objects.contains(&run.id)) {
+            if let Some(stored) = state.history.payloads.get(&run.revision) {
+                run.payload.content = stored.content.clone();
+            }
+        }
         let latest = state.runs.pop().map(|run| Run { admitted: self.admitted, ..run });
         state.runs = self.earlier;
         state.runs.extend(latest);
@@ -295,10 +321,21 @@ pub(crate) struct RewindEvidence {
     pub at: Millis,
 }
 
-/// Builds the record of a decision. The tuple holds the ID of the deciding replica and its leader term.
-pub(crate) fn decision_record(decision: &Decision, at: Millis, (replica_id, term): (&str, u64)) -> DecisionRecord {
-    let (header, run) = (&decision.state.header, decision.state.run());
-    let paused = header.paused.then(|| "Paused".to_owned());
+/// Builds the record of a decision that started from `before`. The tuple holds the ID of the deciding replica and its
+/// leader term.
+pub(crate) fn decision_record(
+    before: &RolloutState,
+    decision: &Decision,
+    at: Millis,
+    (replica_id, term): (&str, u64),
+) -> DecisionRecord {
+    let state = &decision.state;
+    let header = &state.header;
+    let events = recorded_events(decision);
+    let moved = state.runs.iter().map(|run| run.number).filter(|run| position(state, *run) != position(before, *run));
+    let mut earlier: BTreeSet<i64> = moved.chain(events.iter().filter_map(|event| event.run)).collect();
+    earlier.remove(&header.runs_started);
+    let EarlierRun { stage, step, phase, .. } = position(state, state.run().map_or(0, |run| run.number));
     DecisionRecord {
         number: header.decisions,
         at,
@@ -306,13 +343,33 @@ pub(crate) fn decision_record(decision: &Decision, at: Millis, (replica_id, term
         term,
         rollout: header.name.clone(),
         run: header.runs_started,
-        stage: run.map(|run| run.stage_name().to_owned()).unwrap_or_default(),
-        step: run.and_then(|run| i64::try_from(run.step_number()).ok()).unwrap_or_default(),
-        phase: run.map(|run| run.phase.as_str().to_owned()).unwrap_or_default(),
-        hold_reason: paused.or_else(|| header.held_for.clone()).unwrap_or_default(),
+        stage,
+        step,
+        phase,
+        hold_reason: if header.paused { PAUSED.to_owned() } else { header.held_for.clone().unwrap_or_default() },
+        earlier_runs: earlier.into_iter().map(|run| position(state, run)).collect(),
         commands: format_commands(decision),
-        events: recorded_events(decision),
+        events,
     }
+}
+
+fn position(state: &RolloutState, number: i64) -> EarlierRun {
+    let Some(run) = state.runs.iter().find(|run| run.number == number) else {
+        return EarlierRun { run: number, ..EarlierRun::default() };
+    };
+    EarlierRun {
+        run: number,
+        stage: run.stage_name().to_owned(),
+        step: i64::try_from(run.step_number()).unwrap_or_default(),
+        phase: run.phase.as_str().to_owned(),
+        hold_reason: if state.header.paused && run.is_progressing() { PAUSED } else { "" }.to_owned(),
+    }
+}
+
+/// Returns the version, commit and source of a revision, if a run or the history has its payload.
+pub(crate) fn revision_info<'a>(state: &'a RolloutState, revision: &Revision) -> Option<&'a RevisionInfo> {
+    let of_run = state.runs.iter().rfind(|run| run.revision == *revision).map(|run| &run.payload);
+    Some(&of_run.or_else(|| state.history.payloads.get(revision))?.info)
 }
 
 /// Converts an Event to its stored form.
@@ -321,7 +378,12 @@ pub(crate) fn recorded_event(event: &Event) -> RecordedEvent {
         rollout_core::EventKind::Normal => "Normal",
         rollout_core::EventKind::Warning => "Warning",
     };
-    RecordedEvent { kind: kind.to_owned(), reason: event.reason.to_owned(), message: event.message.clone() }
+    RecordedEvent {
+        kind: kind.to_owned(),
+        reason: event.reason.to_owned(),
+        message: event.message.clone(),
+        run: event.run,
+    }
 }
 
 /// Formats the commands of a decision in order, such as "member-1: Apply" or "member-1: Rollback, drift reported".

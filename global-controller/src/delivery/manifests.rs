@@ -35,20 +35,22 @@ pub(crate) struct PayloadCache {
 
 #[derive(Default)]
 struct RenderedManifests {
-    /// By rollout UID, revision and overrides.
-    entries: BTreeMap<(String, Revision, Vec<i32>), Option<ManifestBundle>>,
+    /// By rollout UID, revision, variant and overrides.
+    entries: BTreeMap<(String, Revision, String, Vec<i32>), Option<ManifestBundle>>,
     bytes: usize,
 }
 
-/// Renders the manifests for the members with the same overrides. `artifact` is `None` for inline manifests.
+/// Renders the manifests for the members with the same variant and overrides. `artifact` is `None` for inline manifests.
 fn build_bundle(
     full: &FullPayload,
     artifact: Option<&ManifestBundle>,
+    variant: &str,
     for_member: &[i32],
 ) -> anyhow::Result<ManifestBundle> {
     let manifests =
         full.manifests.iter().cloned().map(Ok).chain(artifact.into_iter().flat_map(ManifestBundle::manifests));
-    let objects = manifests.map(|manifest| anyhow::Ok(render_object(manifest?, &full.payload.overrides, for_member)?));
+    let objects =
+        manifests.map(|manifest| anyhow::Ok(render_object(manifest?, variant, &full.payload.overrides, for_member)?));
     ManifestBundle::build(objects.filter_map(Result::transpose))
 }
 
@@ -99,15 +101,16 @@ impl PayloadCache {
         Ok(payload)
     }
 
-    /// Returns the manifests of a revision with the given overrides applied and without excluded hooks, or
+    /// Returns the manifests of a variant of a revision with the given overrides applied and without excluded hooks, or
     /// `None` if they are not in the store.
     pub async fn render_bundle(
         &self,
         uid: &str,
         revision: &Revision,
+        variant: &str,
         overrides: &[i32],
     ) -> Result<Option<ManifestBundle>, ReadError> {
-        let key = (uid.to_owned(), revision.clone(), overrides.to_vec());
+        let key = (uid.to_owned(), revision.clone(), variant.to_owned(), overrides.to_vec());
         let cached = || self.rendered.lock().entries.get(&key).cloned();
         if let Some(rendering) = cached() {
             return Ok(rendering);
@@ -121,7 +124,9 @@ impl PayloadCache {
             return Ok(None);
         };
         let for_member = overrides.to_vec();
-        let rendering = self.pool.run(&[uid], move || build_bundle(&full, bundle.as_ref(), &for_member)).await;
+        let variant = variant.to_owned();
+        let rendering =
+            self.pool.run(&[uid], move || build_bundle(&full, bundle.as_ref(), &variant, &for_member)).await;
         // Overrides were validated before the run started.
         let rendering =
             rendering.inspect_err(|error| tracing::error!(uid, %revision, %error, "failed to render manifests")).ok();

@@ -20,10 +20,8 @@ fn full_payload() -> FullPayload {
     };
     let manifests = objects("red");
     let payload = Payload {
-        content: Content::Manifests(Manifests::of(&manifests)),
         overrides: vec![replace_override("/data/color"), replace_override("/no/such")],
-        health_check_exprs: Vec::new(),
-        substitute: [].into(),
+        ..Content::Manifests(Manifests::of(&manifests)).into()
     };
     FullPayload { payload, manifests }
 }
@@ -34,7 +32,7 @@ fn key() -> String {
 
 /// Returns the manifests that an agent fetches.
 async fn sent_manifests(replica: &TestReplica, overrides: &[i32]) -> Result<Vec<Manifest>, ReadError> {
-    let bundle = replica.payloads.render_bundle("u", &Revision("7a".into()), overrides).await?;
+    let bundle = replica.payloads.render_bundle("u", &Revision("7a".into()), "", overrides).await?;
     Ok(bundle.iter().flat_map(ManifestBundle::manifests).map(Result::unwrap).collect())
 }
 

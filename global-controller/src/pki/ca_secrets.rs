@@ -222,7 +222,7 @@ impl CaSecrets {
             }
         };
         tracing::warn!(secret = name, reason, "{message}");
-        let event = RecordedEvent { kind: "Warning".to_owned(), reason: reason.to_owned(), message };
+        let event = RecordedEvent { kind: "Warning".to_owned(), reason: reason.to_owned(), message, run: None };
         self.reporter.events.push_event(secret.object_ref(&()), event);
     }
 }

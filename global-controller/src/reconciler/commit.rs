@@ -111,7 +111,7 @@ impl Commit<'_> {
 
     async fn commit(&self, basis: &mut DecisionBasis, decision: &Decision) -> Result<CommitOutcome, Error> {
         let unused_chunks = self.store_artifact(basis, &decision.state).await?;
-        let record = decision_record(decision, basis.now, (self.replica_id, self.term_fence.0));
+        let record = decision_record(&basis.state, decision, basis.now, (self.replica_id, self.term_fence.0));
         let mut operations = self.state_ops(basis, decision)?;
         operations.extend(self.history_ops(basis, &decision.state.history)?);
         operations.extend(history::record_finished_runs(&basis.state, &decision.state)?);
@@ -228,7 +228,7 @@ impl Commit<'_> {
         let mut operations = vec![put_compressed(keys::header(&self.uid), &HeaderRecord::of(state))?];
         let plan = PlanRecord::of(state);
         if plan != PlanRecord::of(&basis.state) || basis.header_revision.is_none() {
-            operations.push(put_compressed(keys::plan(&self.uid), &plan)?);
+            operations.push(put_compressed(keys::plan(&self.uid), &plan.compact(&basis.state.history))?);
         }
         for member in &decision.changed_members {
             let key = keys::member(&self.uid, member);
@@ -340,8 +340,9 @@ impl Commit<'_> {
         let mut operations = Vec::new();
         for item in items {
             let record = decode::<DecisionRecord>(&item.key, &item.value);
-            let moved = record.map(|record| history::record_decision(&self.uid, &record)).transpose()?;
-            let is_full = operations.len() >= DELETE_BATCH_SIZE
+            let moved =
+                record.map(|record| history::record_decision(&self.uid, &record)).transpose()?.unwrap_or_default();
+            let is_full = operations.len() + moved.len() > DELETE_BATCH_SIZE
                 || operations.iter().chain(&moved).map(op_size).sum::<usize>() > MAX_TXN_BYTES / 2;
             if is_full && !operations.is_empty() {
                 self.write(Vec::new(), std::mem::take(&mut operations)).await?;
@@ -368,7 +369,7 @@ impl Commit<'_> {
             }
         }
         // A write of samples that is in flight requires the plan to be unchanged, and no later one starts.
-        let plan = put_compressed(keys::plan(&self.uid), &PlanRecord::of(state))?;
+        let plan = put_compressed(keys::plan(&self.uid), &PlanRecord::of(state).compact(&state.history))?;
         if self.write(Vec::new(), vec![plan]).await? == CommitOutcome::Fenced {
             return Ok(CommitOutcome::Fenced);
         }

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::*;
 use crate::reconciler::iteration_test::{driver, leader_replica, reconcile_until_idle};
-use crate::testing::objects::{checkout, config_map};
+use crate::testing::objects::{checkout, config_map, pipeline_state};
 use crate::testing::replica::TestReplica;
 
 /// Returns the driver's next decision without committing it.
@@ -183,4 +183,38 @@ async fn rule_71_notifications_are_committed_with_the_decision_only_for_a_matchi
         assert_eq!((replica.keys("outbox/").await.len(), replica.revision().await), (count, revision + 1));
         replica.close().await;
     }
+}
+
+#[test]
+fn rule_79_plan_record_does_not_repeat_the_objects_of_stored_payloads() {
+    let patch = |color: i32| json!({"spec": {"workload": null, "manifests": [config_map(&color.to_string())]}});
+    let mut state = pipeline_state(&(0..8).map(patch).collect::<Vec<_>>());
+    for run in &mut state.runs {
+        let crds::Content::Manifests(manifests) = &mut run.payload.content else { panic!() };
+        let name = |index| crds::short_sha256(&format!("{}/{index}", run.number)).repeat(2);
+        let template = manifests.objects[0].clone();
+        manifests.objects = (0..1_000).map(|index| crds::ObjectRef { name: name(index), ..template.clone() }).collect();
+        state.history.payloads.insert(run.revision.clone(), run.payload.clone());
+    }
+    state.history.payloads.remove(&state.runs[0].revision);
+    let json = serde_json::to_vec(&PlanRecord::of(&state).compact(&state.history)).unwrap();
+    assert!(json.len() < 160 * 1024, "only the first run needs its list: {} bytes", json.len());
+    let mut read = state.clone();
+    decode::<PlanRecord>("plan", &json).unwrap().write_to(&mut read);
+    assert!(read == state);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_81_stored_payload_and_history_keep_the_version_and_the_variants() {
+    let spec = json!({"workload": null, "manifests": [config_map("red")], "variants": [{"name": "all"}]});
+    let patch = json!({"metadata": {"annotations": {crds::VERSION_ANNOTATION: "1.2"}}, "spec": spec});
+    let replica = leader_replica(&patch).await;
+    let decision = next_decision(&replica);
+    let revision = decision.0.desired_revision.clone().unwrap();
+    run(&replica, decision).await.unwrap();
+    let stored = replica.payloads.get("u", &revision).await.unwrap().unwrap();
+    assert_eq!((stored.payload.info.version.as_str(), stored.payload.variants.len()), ("1.2", 1));
+    let details = history::run_details(&replica.caches.mirror, &replica.store, "u", 1).await.unwrap().unwrap();
+    assert_eq!(json!(details)["version"], "1.2");
+    replica.close().await;
 }

@@ -113,6 +113,7 @@ pub(crate) fn router(
         .merge(dashboard::router())
         .with_state(state)
         .route("/api/v1/plan", plan_route)
+        .route("/api/v1/rollouts/{name}/runs/{run}/diff", plan::diff_route(context))
         .merge(rollout_client::dashboard_api::routes())
         .merge(authenticator.routes())
         .layer(middleware::from_fn_with_state(Arc::clone(&user_limits), limit_fetches))

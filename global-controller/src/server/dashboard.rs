@@ -13,7 +13,7 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 const STYLE: &str = "text/css; charset=utf-8";
 
 /// Path, content type and contents of each file. `vendor` holds the uPlot charting library and its license.
-const FILES: [(&str, &str, &str); 18] = [
+const FILES: [(&str, &str, &str); 20] = [
     ("/", HTML, include_str!("dashboard/index.html")),
     ("/actions.js", SCRIPT, include_str!("dashboard/actions.js")),
     ("/app.js", SCRIPT, include_str!("dashboard/app.js")),
@@ -24,6 +24,8 @@ const FILES: [(&str, &str, &str); 18] = [
     ("/history.js", SCRIPT, include_str!("dashboard/history.js")),
     ("/icon.svg", "image/svg+xml", include_str!("dashboard/icon.svg")),
     ("/pages.js", SCRIPT, include_str!("dashboard/pages.js")),
+    ("/pipeline.js", SCRIPT, include_str!("dashboard/pipeline.js")),
+    ("/review.js", SCRIPT, include_str!("dashboard/review.js")),
     ("/rollout.js", SCRIPT, include_str!("dashboard/rollout.js")),
     ("/run.js", SCRIPT, include_str!("dashboard/run.js")),
     ("/states.js", SCRIPT, include_str!("dashboard/states.js")),

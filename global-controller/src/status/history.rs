@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `runs` | `RunRecord`s for the runs that one decision finished |
 //! | `decisions/<uid>/<run>` | `DecisionRecord`s, moved here once they are older than the latest few hundred |
+//! | `overlaps/<uid>/<run>` | The part about this run of the decisions that were made after a later run had started |
 //! | `changes/<bucket>` | The changes that agents reported; see [`changes`] |
 //! | `curves/<uid>/<run>` | `Round`s: all for a few weeks; one per minute and all failures for the journal's retention
 //! |
@@ -33,6 +34,10 @@ pub(crate) const RUNS_PARTITION: JournalPartition<'static> =
 
 fn decisions_partition(uid: &str, run: i64) -> String {
     format!("decisions/{uid}/{run:08}")
+}
+
+fn overlaps_partition(uid: &str, run: i64) -> String {
+    format!("overlaps/{uid}/{run:08}")
 }
 
 fn rounds_partition(uid: &str, run: i64) -> String {
@@ -109,11 +114,24 @@ fn record_runs(state: &RolloutState, runs: &[RunRecord]) -> Result<Option<Op>, s
     records::put(RUNS_PARTITION.key(journal_time(header.decided_at), &name), &runs).map(Some)
 }
 
-/// Returns the operation that archives a decision.
-pub(crate) fn record_decision(uid: &str, record: &DecisionRecord) -> Result<Op, serde_json::Error> {
-    let partition = decisions_partition(uid, record.run);
-    let partition = JournalPartition { retention: Retention::Long, name: &partition };
-    records::put(partition.key(journal_time(record.at), &format!("{:012}", record.number)), record)
+/// Returns the operations that archive a decision: as a whole under the latest run, and in part under each earlier one.
+pub(crate) fn record_decision(uid: &str, record: &DecisionRecord) -> Result<Vec<Op>, serde_json::Error> {
+    let put = |name: String, record: &DecisionRecord| {
+        let partition = JournalPartition { retention: Retention::Long, name: &name };
+        records::put(partition.key(journal_time(record.at), &format!("{:012}", record.number)), record)
+    };
+    let mut operations = vec![put(decisions_partition(uid, record.run), record)?];
+    for part in record.earlier_runs.iter().filter_map(|earlier| record.for_run(earlier.run)) {
+        operations.push(put(overlaps_partition(uid, part.run), &part)?);
+    }
+    Ok(operations)
+}
+
+/// Returns the operation that records a [baseline](MeasurementRound::is_baseline) of a run.
+pub(crate) fn record_baseline(uid: &str, run: i64, round: &MeasurementRound) -> Result<Op, serde_json::Error> {
+    let name = rounds_partition(uid, run);
+    let partition = JournalPartition { retention: Retention::Long, name: &name };
+    records::put(partition.key(journal_time(round.at), "baseline"), round)
 }
 
 /// Returns the operations that record one round of measurements.

@@ -41,6 +41,19 @@ pub(crate) fn action(kind: &str, patch: &Value) -> RolloutAction {
     serde_json::from_value(object).unwrap()
 }
 
+/// Returns the state of a rollout with one run in progress for each merge patch of [`checkout`].
+pub(crate) fn pipeline_state(patches: &[Value]) -> rollout_core::RolloutState {
+    let mut state = rollout_core::RolloutState::new("checkout", "u");
+    for (number, patch) in (1..).zip(patches) {
+        let rollout = rollout_core::validate(&checkout(patch)).unwrap();
+        let run = rollout_core::Run::new(number, rollout.payload.unwrap(), rollout.pipeline, 1);
+        state.history.payloads.insert(run.revision.clone(), run.payload.clone());
+        state.header.runs_started = number;
+        state.runs.push(run);
+    }
+    state
+}
+
 /// Returns a `ConfigMap` manifest.
 pub(crate) fn config_map(color: &str) -> Value {
     let metadata = json!({"namespace": "shop", "name": "theme"});

@@ -22,14 +22,14 @@ pub(crate) async fn run(
     reason: &str,
     wait: WaitOptions,
 ) -> Result<ExitCode> {
-    let created_action = create_action(hub, name, request, reason).await?;
+    let (created_action, version) = create_action(hub, name, request, None, reason).await?;
     let latest_action = wait_for_outcome(hub, created_action, Duration::from_secs(wait.wait_seconds)).await?;
-    print_outcome(&latest_action, wait.output)
+    print_outcome(&latest_action, &version, wait.output)
 }
 
-fn print_outcome(action: &RolloutAction, format: Format) -> Result<ExitCode> {
+fn print_outcome(action: &RolloutAction, version: &str, format: Format) -> Result<ExitCode> {
     if format == Format::Table {
-        let line = format_outcome(action);
+        let line = format_outcome(action, version);
         if outcome(action).0 == ActionOutcome::Rejected { eprintln!("{line}") } else { println!("{line}") }
     } else {
         output::print(action, format)?;

@@ -2,38 +2,30 @@
 
 use std::fmt::Write as _;
 
-use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Phase, Revision};
+use crds::{ActionKind, ClusterScopeRollout, ClusterScopeRolloutStatus, Phase, Revision};
 use jiff::Timestamp;
 use kube::ResourceExt as _;
-use rollout_client::action::format_step;
+use rollout_client::revision::{find_info, format_revision};
 use rollout_client::rollback;
+use rollout_client::run::{RETRIABLE_REASONS, format_command, format_step, has_earlier_runs};
 
-use crate::output::{format_health, format_notes, format_stage, format_waiting};
+use crate::output::{
+    format_health, format_notes, format_stage, format_title, format_waiting, format_waiting_run, other_runs,
+};
 use crate::time::format_relative;
 
-/// Waiting reasons for which a retry helps.
-///
-/// `RollbackIncomplete` is excluded, because a retry would roll out a revision that some members could not be rolled
-/// back from.
-const RETRIABLE_REASONS: [&str; 8] = [
-    "Quarantined",
-    "StageFailed",
-    "CatchUpHeld",
-    "ProgressDeadlineExceeded",
-    "MemberFailed",
-    "GateFailed",
-    "DegradedAfterSuccess",
-    "ManagedByGitOps",
-];
 /// Maximum number of clusters listed.
 const MAX_LISTED_CLUSTERS: usize = 10;
+
+/// What a user can do, and the command that does it.
+type NextStep = (String, String);
 
 /// Returns the multi-line explanation.
 pub(crate) fn format_explanation(rollout: &ClusterScopeRollout, now: Timestamp) -> String {
     let name = rollout.name_any();
     let empty_status = ClusterScopeRolloutStatus::default();
     let status = rollout.status.as_ref().unwrap_or(&empty_status);
-    let mut text = format!("{name}: {}\n", format_summary(status));
+    let mut text = format!("{}: {}\n", format_title(&name, status), format_summary(status));
     let mut write_line = |title: &str, value: &str| {
         // Writing to a `String` cannot fail.
         let _ = writeln!(text, "{title:<10} {value}");
@@ -49,6 +41,16 @@ pub(crate) fn format_explanation(rollout: &ClusterScopeRollout, now: Timestamp) 
         None if status.phase == Some(Phase::Succeeded) => write_line("Waiting:", "<none> (the rollout is complete)"),
         None => {}
     }
+    if let Some(info) = status.revision.as_ref().and_then(|revision| find_info(status, revision)) {
+        for (title, value) in [("Commit:", &info.commit), ("Source:", &info.source)] {
+            if !value.is_empty() {
+                write_line(title, value);
+            }
+        }
+    }
+    for run in other_runs(status) {
+        write_line("Run:", &format_waiting_run(run, now));
+    }
     for note in format_notes(status, |time| format_relative(time, now)) {
         write_line("Note:", &note);
     }
@@ -56,7 +58,7 @@ pub(crate) fn format_explanation(rollout: &ClusterScopeRollout, now: Timestamp) 
         write_line("Policy:", &format!("{}: {}", policy.name, crate::output::sanitize_line(&policy.requirements)));
     }
     for stage in &status.stages {
-        write_line("Stage:", &format_stage(stage, status.phase));
+        write_line("Stage:", &format_stage(stage, status));
     }
     if let Some(gate) = &status.gate {
         write_line("Gate:", &gate.message);
@@ -71,7 +73,7 @@ pub(crate) fn format_explanation(rollout: &ClusterScopeRollout, now: Timestamp) 
     if unlisted_count > 0 {
         write_line("", &format!("and {unlisted_count} more (see kubectl describe csro {name})"));
     }
-    for (description, command) in next_steps(rollout, status) {
+    for (description, command) in required_steps(rollout, status).into_iter().chain(optional_steps(rollout, status)) {
         write_line("Next:", &format!("{description}: {command}"));
     }
     if let Some(uid) = rollout.metadata.uid.as_ref().filter(|_| status.run > 0) {
@@ -100,70 +102,96 @@ fn format_summary(status: &ClusterScopeRolloutStatus) -> String {
     )
 }
 
-/// Returns the actions that the user can take now, each with its command.
-fn next_steps(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutStatus) -> Vec<(&'static str, String)> {
+fn is_waiting_on(status: &ClusterScopeRolloutStatus, reason: &str) -> bool {
+    status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == reason)
+}
+
+/// Returns the actions that the rollout or one of its runs is waiting for.
+pub(super) fn required_steps(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutStatus) -> Vec<NextStep> {
     let name = rollout.name_any();
     let retry_command = || format!("kubectl clusterrollout retry {name} --reason REASON");
-    let is_waiting_on = |reason: &str| status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == reason);
+    let resume_command = || format!("kubectl clusterrollout resume {name} --reason REASON");
+    if is_waiting_on(status, "HubRestored") {
+        return vec![(
+            "Accept the restored hub".into(),
+            format!("kubectl clusterrollout accept-hub {name} --reason REASON"),
+        )];
+    }
+    let mut steps = Vec::new();
+    for run in &status.runs {
+        let revision = run.revision.with_version(&run.version);
+        let reason = run.waiting_on.reason.as_str();
+        if reason == "Approval" {
+            steps.push((format!("Approve {revision}"), format_command(&name, ActionKind::Approve, run)));
+        } else if RETRIABLE_REASONS.contains(&reason) {
+            let command = format_command(&name, ActionKind::Retry, run);
+            steps.push((format!("Retry {revision} after fixing the cause"), command));
+        }
+    }
+    let is_reason_of_run = status.runs.iter().any(|run| Some(&run.waiting_on) == status.waiting_on.as_ref());
+    let is_retriable = !is_reason_of_run && RETRIABLE_REASONS.iter().any(|reason| is_waiting_on(status, reason));
+    if is_retriable || (status.phase == Some(Phase::Succeeded) && status.counts.failed > 0) {
+        steps.push(("Retry after fixing the cause".into(), retry_command()));
+    }
+    if is_waiting_on(status, "StoreRebuilt") {
+        steps.push(("Resume from the current step".into(), resume_command()));
+        steps.push(("Restart from the first step".into(), retry_command()));
+    }
+    let mut reasons = status.runs.iter().map(|run| &run.waiting_on).chain(&status.waiting_on);
+    if reasons.any(|waiting| waiting.reason == "EarlierRevisionRejected") {
+        steps.push(("Resume if the held revisions are not affected".into(), resume_command()));
+    }
+    if is_waiting_on(status, "VariantMissing") {
+        let command = "kubectl get memberclusters --show-labels";
+        steps.push(("Compare the labels with spec.variants".into(), command.into()));
+    }
+    if rollout.spec.paused {
+        steps.push(("Resume the rollout".into(), format!("kubectl clusterrollout resume {name}")));
+    }
+    steps
+}
+
+/// Returns the other actions that the user can take now.
+fn optional_steps(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutStatus) -> Vec<NextStep> {
+    let name = rollout.name_any();
     let in_progress = matches!(
         status.phase,
         Some(Phase::Progressing | Phase::Verifying | Phase::Paused | Phase::Holding) if status.run > 0
     );
-    let succeeded_with_failures = status.phase == Some(Phase::Succeeded) && status.counts.failed > 0;
     let mut steps = Vec::new();
-    if is_waiting_on("Approval") {
-        let description = if status.step == 0 { "Approve the stage" } else { "Approve the step" };
-        let stage = if status.stage.is_empty() { String::new() } else { format!(" --stage {}", status.stage) };
-        let revision = status.revision.as_ref().map(|one| format!(" --revision {}", one.short())).unwrap_or_default();
-        steps.push((
-            description,
-            format!("kubectl clusterrollout approve {name}{stage} --step {}{revision}", status.step),
-        ));
-    }
-    if RETRIABLE_REASONS.iter().any(|reason| is_waiting_on(reason)) || succeeded_with_failures {
-        steps.push(("Retry after fixing the cause", retry_command()));
-    }
-    if is_waiting_on("HubRestored") {
-        steps.push(("Accept the restored hub", format!("kubectl clusterrollout accept-hub {name} --reason REASON")));
-        if in_progress && status.finished_at.is_none() {
-            steps.push((
-                "Abort and roll back all clusters",
-                format!("kubectl clusterrollout abort {name} --reason REASON"),
-            ));
+    if has_earlier_runs(status) {
+        for run in &status.runs {
+            let description = format!("Abort {} and roll back its clusters", run.revision.with_version(&run.version));
+            steps.push((description, format_command(&name, ActionKind::Abort, run)));
         }
-        return steps;
-    }
-    if is_waiting_on("StoreRebuilt") {
-        steps.push(("Resume from the current step", format!("kubectl clusterrollout resume {name} --reason REASON")));
-        steps.push(("Restart from the first step", retry_command()));
-    }
-    if is_waiting_on("EarlierRevisionRejected") {
-        steps.push((
-            "Resume if this revision is not affected",
-            format!("kubectl clusterrollout resume {name} --reason REASON"),
-        ));
-    }
-    if rollout.spec.paused {
-        steps.push(("Resume the rollout", format!("kubectl clusterrollout resume {name}")));
-    } else if in_progress {
-        steps.push(("Pause the rollout", format!("kubectl clusterrollout pause {name}")));
-    }
-    if in_progress && status.finished_at.is_none() {
+    } else if in_progress && status.finished_at.is_none() {
         let nothing_updated = status.counts.assigned == 0 && status.counts.rolled_back == 0;
-        let description = if nothing_updated {
+        let description = if nothing_updated && !is_waiting_on(status, "HubRestored") {
             "Abort (no cluster has been updated yet)"
         } else {
             "Abort and roll back all clusters"
         };
-        steps.push((description, format!("kubectl clusterrollout abort {name} --reason REASON")));
+        steps.push((description.into(), format!("kubectl clusterrollout abort {name} --reason REASON")));
+    }
+    if is_waiting_on(status, "HubRestored") {
+        return steps;
+    }
+    if !rollout.spec.paused && (in_progress || has_earlier_runs(status)) {
+        steps.insert(0, ("Pause the rollout".into(), format!("kubectl clusterrollout pause {name}")));
+    }
+    for run in status.runs.iter().filter(|run| run.waiting_on.reason == "StageBusy") {
+        let description =
+            format!("Let {} overtake, and skip its pauses and soaks", run.revision.with_version(&run.version));
+        steps.push((description, format_command(&name, ActionKind::Expedite, run)));
     }
     if let Some(revision) = status.queued_revision.as_ref().map(Revision::short) {
         let command = format!("kubectl clusterrollout expedite {name} --revision {revision} --reason REASON");
-        steps.push(("Skip the queue, pauses and soaks", command));
+        steps.push(("Skip the queue, pauses and soaks".into(), command));
     }
     if let Some(accepted) = &status.rollback {
-        let command = rollback::format_command(rollout, &accepted.revision);
-        steps.push(("Roll back if the accepted revision is faulty", command));
+        let description =
+            format!("Roll back if the accepted revision {} is faulty", format_revision(status, &accepted.revision));
+        steps.push((description, rollback::format_command(rollout, &accepted.revision)));
     }
     steps
 }
@@ -175,7 +203,7 @@ mod tests {
     use super::*;
 
     fn explain(phase: &str, reason: &str, paused: bool) -> String {
-        let object = json!({
+        let mut object = json!({
             "apiVersion": "rollout.example.com/v1alpha1",
             "kind": "ClusterScopeRollout",
             "metadata": {"name": "checkout", "generation": 3},
@@ -185,6 +213,11 @@ mod tests {
                        "healthySummary": "4/4 at ab12cd3",
                        "counts": {"assigned": 1, "healthy": 1, "total": 4}, "waitingOn": {"reason": reason, "message": "details"}},
         });
+        if phase == "Holding" {
+            let waiting = &object["status"]["waitingOn"];
+            object["status"]["runs"] =
+                json!([{"run": 2, "revision": "b", "version": "v2", "step": 1, "waitingOn": waiting}]);
+        }
         format_explanation(&serde_json::from_value(object).unwrap(), Timestamp::UNIX_EPOCH)
     }
 
@@ -194,7 +227,7 @@ mod tests {
             explain("Holding", "Approval", false),
             "checkout: Holding, run 2, step 1/2 (10%), 1 of 4 clusters healthy\n\
              Waiting:   Approval: details\n\
-             Next:      Approve the step: kubectl clusterrollout approve checkout --step 1\n\
+             Next:      Approve v2 (b): kubectl clusterrollout approve checkout --step 1 --revision b\n\
              Next:      Pause the rollout: kubectl clusterrollout pause checkout\n\
              Next:      Abort and roll back all clusters: kubectl clusterrollout abort checkout --reason REASON\n"
         );
@@ -242,7 +275,7 @@ mod tests {
     #[test]
     fn failed_gate_in_manual_mode_suggests_retry_and_abort() {
         let text = explain("Holding", "GateFailed", false);
-        for command in ["retry checkout --reason REASON", "abort checkout --reason REASON"] {
+        for command in ["retry checkout --revision b --reason REASON", "abort checkout --reason REASON"] {
             assert!(text.contains(command), "no {command} in {text}");
         }
     }
@@ -260,6 +293,7 @@ mod tests {
             "phase": "Holding", "run": 2, "stage": "prod", "stepSummary": "0/1", "revision": "b", "queuedRevision": "c",
             "expeditedBy": "alice", "rollback": {"revision": "a", "windowEndsAt": "1970-01-01T00:05:00Z"},
             "waitingOn": {"reason": "Approval", "message": ""},
+            "runs": [{"run": 2, "revision": "b", "stage": "prod", "waitingOn": {"reason": "Approval", "message": ""}}],
         });
         let object = json!({"metadata": {"name": "r"}, "spec": {"rolloutStrategy": {}}, "status": status});
         let text = format_explanation(&serde_json::from_value(object).unwrap(), Timestamp::UNIX_EPOCH);
@@ -273,6 +307,42 @@ mod tests {
             "rollback r --revision a",
         ] {
             assert!(text.contains(expected), "no {expected} in {text}");
+        }
+    }
+
+    #[test]
+    fn rule_79_every_run_in_progress_is_explained() {
+        let run = |number: i64, reason: &str| {
+            json!({"run": number, "revision": format!("r{number}"), "version": format!("v{number}"), "stage": "prod",
+                   "step": 1, "waitingOn": {"reason": reason, "message": "m"}})
+        };
+        let status = json!({
+            "phase": "Pending", "run": 2, "revision": "r2", "version": "v2", "runs": [run(1, "Approval"), run(2, "StageBusy")],
+            "revisions": [{"revision": "r2", "commit": "0a1b"}], "waitingOn": {"reason": "VariantMissing", "message": ""},
+        });
+        let object = json!({"metadata": {"name": "r"}, "spec": {"rolloutStrategy": {}}, "status": status});
+        let text = format_explanation(&serde_json::from_value(object).unwrap(), Timestamp::UNIX_EPOCH);
+        for expected in [
+            "r v2 (r2): Pending",
+            "Commit:    0a1b",
+            "v1 (r1), run 1, stage prod, step 1: Approval: m",
+            "v2 (r2), run 2, stage prod, step 1: StageBusy: m",
+            "approve r --stage prod --step 1 --revision r1",
+            "--show-labels",
+            "abort r --revision r1",
+            "expedite r --revision r2",
+        ] {
+            assert!(text.contains(expected), "no {expected} in {text}");
+        }
+    }
+
+    #[test]
+    fn rule_79_commands_for_one_run_parse() {
+        let run = json!({"run": 1, "revision": "r1", "stage": "prod", "waitingOn": {"reason": "Soak", "message": ""}});
+        let run = serde_json::from_value(run).unwrap();
+        for action in ActionKind::ALL.into_iter().filter(|action| *action != ActionKind::AcceptHub) {
+            let command = format_command("r", action, &run);
+            <crate::arguments::Arguments as clap::Parser>::try_parse_from(command.split(' ').skip(1)).unwrap();
         }
     }
 }

@@ -1,4 +1,6 @@
-//! `get`: lists rollouts.
+//! `get`: lists rollouts, or shows one with its pipeline.
+
+mod pipeline;
 
 use anyhow::{Result, anyhow};
 use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Phase, Revision};
@@ -6,6 +8,7 @@ use jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::api::ListParams;
 use rollout_client::HubClient;
+use rollout_client::revision::version_in_status;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -16,8 +19,9 @@ use crate::time::format_age;
 /// Number of rollouts per list page.
 const PAGE_SIZE: u32 = 500;
 
-const HEADER: [&str; 13] = [
+const HEADER: [&str; 14] = [
     "NAME",
+    "VERSION",
     "PHASE",
     "RUN",
     "STAGE",
@@ -31,7 +35,7 @@ const HEADER: [&str; 13] = [
     "EXPEDITED-BY",
     "MESSAGE",
 ];
-const OPTIONAL_COLUMNS: [&str; 5] = ["STAGE", "QUEUED", "ROLLBACK-WINDOW", "EXPEDITED-BY", "MESSAGE"];
+const OPTIONAL_COLUMNS: [&str; 6] = ["VERSION", "STAGE", "QUEUED", "ROLLBACK-WINDOW", "EXPEDITED-BY", "MESSAGE"];
 
 /// Prints one rollout or all of them.
 pub(crate) async fn run(hub: &HubClient, name: Option<&str>, list_format: ListFormat) -> Result<()> {
@@ -46,6 +50,9 @@ pub(crate) async fn run(hub: &HubClient, name: Option<&str>, list_format: ListFo
         }
         ListFormat::Table | ListFormat::Wide => {
             print_sanitized(&format_table(&rollouts, list_format, Timestamp::now()));
+            if let (Some(_), [rollout]) = (name, rollouts.as_slice()) {
+                print_sanitized(&pipeline::format_pipeline(rollout, Timestamp::now()));
+            }
             return Ok(());
         }
         ListFormat::Name => {
@@ -105,13 +112,18 @@ fn format_table(rollouts: &[ClusterScopeRollout], format: ListFormat, now: Times
     align_columns(&lines, &OPTIONAL_COLUMNS)
 }
 
-fn table_row(rollout: &ClusterScopeRollout, format: ListFormat, now: Timestamp) -> [String; 13] {
+fn table_row(rollout: &ClusterScopeRollout, format: ListFormat, now: Timestamp) -> [String; 14] {
     let if_wide = |text: &str| if format == ListFormat::Wide { sanitize_line(text) } else { String::new() };
     let empty_status = ClusterScopeRolloutStatus::default();
     let status = rollout.status.as_ref().unwrap_or(&empty_status);
     let created = rollout.metadata.creation_timestamp.as_ref().map(|time| time.0);
+    let version_or_hash = |revision: &Revision| match version_in_status(status, revision) {
+        "" => revision.short().to_owned(),
+        version => version.to_owned(),
+    };
     [
         rollout.name_any(),
+        status.revision.as_ref().map(version_or_hash).unwrap_or_default(),
         status.phase.map_or("-", Phase::as_str).to_owned(),
         status.run.to_string(),
         status.stage.clone(),
@@ -119,7 +131,7 @@ fn table_row(rollout: &ClusterScopeRollout, format: ListFormat, now: Timestamp) 
         format!("{}%", status.weight),
         status.healthy_summary.clone(),
         status.waiting_on.as_ref().map_or("-", |waiting| &waiting.reason).to_owned(),
-        status.queued_revision.as_ref().map_or("", Revision::short).to_owned(),
+        status.queued_revision.as_ref().map(version_or_hash).unwrap_or_default(),
         rollback_window_end(status).map_or_else(String::new, |end| format_age(end.as_second() - now.as_second())),
         created.map_or_else(|| "-".to_owned(), |created| format_age(now.as_second() - created.as_second())),
         if_wide(status.expedited_by.as_deref().unwrap_or_default()),
@@ -175,11 +187,13 @@ mod tests {
         };
         let rollouts = [
             rollout(json!({"stage": "prod", "queuedRevision": "ccaf0e5123", "expeditedBy": "alice"})),
-            rollout(json!({"rollback": {"revision": "a", "windowEndsAt": "1970-01-01T03:00:00Z"}})),
+            rollout(
+                json!({"revision": "a", "revisions": [{"revision": "a", "version": "v1"}], "rollback": {"revision": "a", "windowEndsAt": "1970-01-01T03:00:00Z"}}),
+            ),
         ];
         let text = format_table(&rollouts, ListFormat::Wide, Timestamp::UNIX_EPOCH);
         let rows: Vec<String> =
             text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
-        assert_eq!(rows[1..], ["r - 0 prod 1/1 0% 2/2 - ccaf0e5 - - alice -", "r - 0 - 1/1 0% 2/2 - - 3h - - -"]);
+        assert_eq!(rows[1..], ["r - - 0 prod 1/1 0% 2/2 - ccaf0e5 - - alice -", "r v1 - 0 - 1/1 0% 2/2 - - 3h - - -"]);
     }
 }

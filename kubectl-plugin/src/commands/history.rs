@@ -4,7 +4,8 @@ use anyhow::{Result, bail};
 use crds::{Content, FullPayload, RolloutHistory, RunOutcome, RunSummary};
 use jiff::Timestamp;
 use rollout_client::HubClient;
-use rollout_client::undo::{running_ahead_of_queue, select_revision, write_payload};
+use rollout_client::revision::version_in_history;
+use rollout_client::undo::{running_ahead_of_spec, select_revision, write_payload};
 
 use crate::arguments::{Format, UndoArguments};
 use crate::controller;
@@ -12,8 +13,8 @@ use crate::output;
 use crate::time::format_relative;
 
 /// Column headers of the run table.
-const HEADER: [&str; 9] =
-    ["RUN", "REVISION", "OUTCOME", "STARTED", "FINISHED", "PAYLOAD", "STRATEGY", "EXPEDITED-BY", "REASON"];
+const HEADER: [&str; 10] =
+    ["RUN", "VERSION", "REVISION", "OUTCOME", "STARTED", "FINISHED", "PAYLOAD", "STRATEGY", "EXPEDITED-BY", "REASON"];
 
 /// Prints the runs, newest first.
 pub(crate) async fn print_history(controller_url: &str, name: &str, format: Format) -> Result<()> {
@@ -36,14 +37,16 @@ pub(crate) async fn undo(hub: &HubClient, controller_url: &str, name: &str, argu
         Content::Images(_) | Content::Fields(_) => FullPayload { payload: payload.clone(), manifests: Vec::new() },
         Content::Manifests(_) => controller::get_payload(controller_url, name, revision).await?,
     };
+    let label = revision.with_version(&payload.info.version);
     if !full_payload.is_complete() {
-        bail!("the manifests of revision {} are no longer available", revision.short());
+        bail!("the manifests of revision {label} are no longer available");
     }
     write_payload(hub, rollout.clone(), &full_payload).await?;
-    println!("clusterscoperollout/{name} spec restored to revision {}", revision.short());
-    if running_ahead_of_queue(&rollout, &history) == Some(revision) {
+    println!("clusterscoperollout/{name} spec restored to revision {label}");
+    if running_ahead_of_spec(&rollout, &history) == Some(revision) {
         println!(
-            "The queued revision was dropped, and the current run continues. To roll that run back, run: kubectl clusterrollout abort {name} --reason REASON"
+            "Only the newest revision is reverted, and the run of {label} continues. To roll that run back, run: kubectl clusterrollout abort {name} --revision {} --reason REASON",
+            revision.short()
         );
     }
     if history.quarantined_revisions.contains(revision) {
@@ -57,10 +60,10 @@ pub(crate) async fn undo(hub: &HubClient, controller_url: &str, name: &str, argu
 fn format_table(history: &RolloutHistory, now: Timestamp) -> String {
     let mut lines = vec![HEADER.map(str::to_owned)];
     lines.extend(history.runs.iter().rev().map(|run| format_row(history, run, now)));
-    output::align_columns(&lines, &["STRATEGY", "EXPEDITED-BY"])
+    output::align_columns(&lines, &["VERSION", "STRATEGY", "EXPEDITED-BY"])
 }
 
-fn format_row(history: &RolloutHistory, run: &RunSummary, now: Timestamp) -> [String; 9] {
+fn format_row(history: &RolloutHistory, run: &RunSummary, now: Timestamp) -> [String; 10] {
     let accepted = history.accepted_revision.as_ref() == Some(&run.revision);
     let quarantined = history.quarantined_revisions.contains(&run.revision);
     let suffix = match (accepted, quarantined) {
@@ -78,6 +81,7 @@ fn format_row(history: &RolloutHistory, run: &RunSummary, now: Timestamp) -> [St
     });
     [
         run.run.to_string(),
+        version_in_history(history, &run.revision).to_owned(),
         format!("{}{suffix}", run.revision.short()),
         run.outcome.map_or("InProgress", RunOutcome::as_str).to_owned(),
         format_relative(run.started_at.0, now),
@@ -162,5 +166,13 @@ mod tests {
             "{table}"
         );
         assert!(lines[3].contains("(accepted)"), "{table}");
+    }
+
+    #[test]
+    fn rule_81_table_leads_with_the_version() {
+        let mut history = history();
+        history.payloads.get_mut(&revision(4)).unwrap().info.version = "1.4".to_owned();
+        let table = format_table(&history, now());
+        assert!(table.starts_with("RUN   VERSION   REVISION") && table.contains("\n4     1.4  "), "{table}");
     }
 }

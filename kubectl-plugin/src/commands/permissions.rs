@@ -97,7 +97,7 @@ async fn add_file(requirements: &mut Requirements, file: &str, arguments: &Permi
                 &layer.with_context(|| format!("failed to pull {artifact} (without TLS, add --plain-http)"))?,
             )?;
             for manifest in bundle.manifests() {
-                requirements.add_manifest(&manifest?)?;
+                requirements.add_manifest(&manifest?, &spec.variants)?;
             }
         }
     }

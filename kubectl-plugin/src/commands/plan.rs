@@ -3,6 +3,7 @@
 mod files;
 mod rejection;
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use anyhow::{Result, ensure};
@@ -11,7 +12,7 @@ use crds::{
 };
 use kube::ResourceExt as _;
 use rollout_client::HubClient;
-use rollout_client::action::format_step;
+use rollout_client::run::format_step;
 
 use crate::arguments::{Connection, Format, PlanArguments};
 use crate::commands::plan::files::AppliedObjects;
@@ -107,9 +108,9 @@ fn format_plan(plan: &PlanResponse) -> String {
         text.push_str(&format_steps(plan));
     }
     text.push_str(&format_objects(plan));
-    if plan.delivers.len() > 1 {
+    if plan.delivers.len() > 1 || plan.delivers.iter().any(|entry| !entry.variant.is_empty()) {
         text.push('\n');
-        text.push_str(&format_variants(plan));
+        text.push_str(&format_contents(plan));
     }
     if !plan.variables.is_empty() {
         text.push('\n');
@@ -195,15 +196,16 @@ fn format_steps(plan: &PlanResponse) -> String {
     align_columns(&lines, &["STAGE", "EARLIEST-START"])
 }
 
-fn format_variants(plan: &PlanResponse) -> String {
+/// Formats which clusters get which variant, and which patches or images.
+fn format_contents(plan: &PlanResponse) -> String {
     let has_objects = plan.delivers.iter().any(|entry| !entry.objects.is_empty());
     let content = if has_objects { "PATCHES" } else { "IMAGES" };
-    let mut lines = vec![[content, "CLUSTERS", "NAMES"].map(str::to_owned)];
+    let mut lines = vec![["VARIANT", content, "CLUSTERS", "NAMES"].map(str::to_owned)];
     for entry in &plan.delivers {
         let content = if has_objects { format_patches(entry) } else { output::format_images(&entry.images) };
-        lines.push([content, entry.members.len().to_string(), format_names(&entry.members)]);
+        lines.push([entry.variant.clone(), content, entry.members.len().to_string(), format_names(&entry.members)]);
     }
-    align_columns(&lines, &[])
+    align_columns(&lines, &["VARIANT"])
 }
 
 fn format_variables(plan: &PlanResponse) -> String {
@@ -229,11 +231,18 @@ fn format_patches(entry: &PlannedContent) -> String {
     if lines.is_empty() { "<none>".to_owned() } else { lines.join("; ") }
 }
 
-/// Lists the objects in apply order.
+/// Lists the objects of each variant in apply order.
 fn format_objects(plan: &PlanResponse) -> String {
-    let objects = plan.delivers.first().map(|entry| entry.objects.as_slice()).unwrap_or_default();
-    let lines: Vec<String> = objects.iter().map(|entry| format!("  {}", entry.object)).collect();
-    if lines.is_empty() { String::new() } else { format!("\nObjects:\n{}\n", lines.join("\n")) }
+    let mut text = String::new();
+    let mut listed = BTreeSet::new();
+    for PlannedContent { variant, objects, .. } in &plan.delivers {
+        if !objects.is_empty() && listed.insert(variant) {
+            let suffix = if variant.is_empty() { String::new() } else { format!(" of variant {variant}") };
+            let _ = writeln!(text, "\nObjects{suffix}:");
+            text.extend(objects.iter().map(|entry| format!("  {}\n", entry.object)));
+        }
+    }
+    text
 }
 
 fn format_names(names: &[String]) -> String {
@@ -350,6 +359,24 @@ mod tests {
              \x20 step 1, 5d ago (2026-01-02T03:04:05Z): Fail: success-rate on m1: 99%\n\
              Note: and that\n"
         );
+    }
+
+    #[test]
+    fn rule_80_plan_shows_the_objects_and_clusters_of_each_variant() {
+        let content = |variant: &str, kind: &str, member: &str| {
+            let object = crds::Manifest(json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "a"}})).object();
+            let objects = vec![crds::PlannedObject { object, patches: Vec::new() }];
+            PlannedContent { variant: variant.into(), objects, members: vec![member.into()], ..Default::default() }
+        };
+        let delivers = [content("prod", "Service", "m1"), content("default", "Pod", "m2")];
+        let plan =
+            json!({"name": "a", "members": 2, "minDurationSeconds": 0, "steps": [], "notes": [], "delivers": delivers});
+        let expected = "\nObjects of variant prod:\n  Service a\n\nObjects of variant default:\n  Pod a\n\n\
+                        VARIANT   PATCHES   CLUSTERS   NAMES\n\
+                        prod      <none>    1          m1\n\
+                        default   <none>    1          m2\n";
+        let text = format_plan(&serde_json::from_value(plan).unwrap());
+        assert!(text.ends_with(expected), "{text}");
     }
 
     #[test]

@@ -1,75 +1,163 @@
 //! `render`: turns a chart, an overlay or a directory into a rollout, without connecting to the hub.
 
+mod chart;
+mod check;
 mod namespaces;
+mod record;
 mod rollout_file;
 mod source;
 mod strategy;
 mod validate;
+mod variants;
 mod yaml;
 
 use std::io::Write as _;
+use std::path::Path;
 
-use anyhow::{Context as _, Result};
-use crds::{Artifact, Manifest, Scopes};
-use serde_json::json;
+use anyhow::{Context as _, Result, bail, ensure};
+use crds::{Artifact, COMMIT_ANNOTATION, Manifest, SOURCE_ANNOTATION, Scopes, VERSION_ANNOTATION};
+use serde_json::{Value, json};
 
-use crate::arguments::{RegistryOptions, RenderArguments};
+use crate::arguments::{RenderArguments, RenderSource};
 use crate::registry::configure_registry;
 use rollout_file::RolloutFile;
 
-/// Prints or updates the rollout. Nothing is printed, written or pushed unless all checks pass.
+/// Prints, updates or checks the rollout. Nothing is printed, written or pushed unless all checks pass.
 pub(crate) async fn run(arguments: &RenderArguments) -> Result<()> {
-    let file = if let Some(path) = &arguments.update {
-        let read = || RolloutFile::parse(&std::fs::read_to_string(path)?, &arguments.name);
-        read().with_context(|| format!("cannot update {}", path.display()))?
-    } else {
-        let mut rollout = strategy::build_rollout(&arguments.name, &arguments.targets)?;
-        if arguments.force_conflicts {
-            rollout["spec"]["forceConflicts"] = true.into();
+    let path = arguments.update.as_deref().or(arguments.check.as_deref()).or(arguments.output_file.as_deref());
+    let dir = record::find_directory(path)?;
+    let mut file = open_file(arguments)?;
+    let original = file.rollout.clone();
+    let recorded = record::read(&original)?;
+    let mut source = record::apply_flags(&recorded, &arguments.source, &dir)?;
+    check_source(&source)?;
+    let variants = variants::build_variants(&source)?;
+    let metadata = chart::resolve_version(&mut source).await?;
+    let manifests = render_variants(&source, file.name()).await?;
+
+    let record = record::build(&source, &dir);
+    let version = metadata.version.as_deref();
+    let link = source.source_url.as_ref().or(metadata.sources.first());
+    // An annotation that has no new value stays, unless it describes a chart that is no longer the source.
+    let is_chart_replaced = recorded.chart.is_some() && recorded.chart != record.chart;
+    if record != recorded {
+        file.annotate(record::ANNOTATION, Some(&record::format(&record)))?;
+    }
+    for (key, value) in [(VERSION_ANNOTATION, version), (SOURCE_ANNOTATION, link.map(String::as_str))] {
+        if value.is_some() || is_chart_replaced {
+            file.annotate(key, value)?;
         }
-        RolloutFile::parse(&yaml::format_block(&rollout, 0), &arguments.name)?
+    }
+    // Objects that name their own variants need those that the user wrote.
+    if !variants.is_empty() {
+        file.set(&["spec"], "variants", json!(variants))?;
+    } else if manifests.iter().all(|manifest| manifest.variants().is_none()) {
+        file.set(&["spec"], "variants", Value::Null)?;
+    }
+    let layer = set_payload(&mut file, &manifests, source.push.as_deref(), version)?;
+    if let Some(path) = &arguments.check {
+        return check::compare(&original, &file.rollout, path);
+    }
+    if arguments.commit.is_some() || file.rollout["spec"] != original["spec"] {
+        file.annotate(COMMIT_ANNOTATION, arguments.commit.as_deref())?;
+    }
+    if let Some((url, layer)) = source.push.as_ref().zip(layer) {
+        let registry = configure_registry(url, source.plain_http, source.ca_file.as_deref().map(Path::new)).await?;
+        let pushed = registry.push(url, layer, version).await;
+        let (url, digest) =
+            pushed.with_context(|| format!("failed to push to {url} (without TLS, add --plain-http)"))?;
+        eprintln!("Pushed {url}@{digest}");
+    }
+    record::print_notes(record, path.is_some());
+    write_file(&file, path)
+}
+
+/// Reads the file to update or check, or else returns a new rollout without a payload.
+fn open_file(arguments: &RenderArguments) -> Result<RolloutFile> {
+    let name = arguments.name.as_deref();
+    if let Some(path) = arguments.update.as_ref().or(arguments.check.as_ref()) {
+        let read = || RolloutFile::parse(&std::fs::read_to_string(path)?, name);
+        return read().with_context(|| format!("cannot use {}", path.display()));
+    }
+    if let Some(path) = &arguments.output_file {
+        ensure!(!path.exists(), "{} already exists; use --update, or delete the file", path.display());
+    }
+    let mut rollout = strategy::build_rollout(name.unwrap_or_default(), &arguments.targets)?;
+    if arguments.force_conflicts {
+        rollout["spec"]["forceConflicts"] = true.into();
+    }
+    RolloutFile::parse(&yaml::format_block(&rollout, 0), name)
+}
+
+fn write_file(file: &RolloutFile, path: Option<&Path>) -> Result<()> {
+    let Some(path) = path else {
+        return std::io::stdout().write_all(file.text.as_bytes()).context("failed to print the rollout");
     };
-    let manifests = render_manifests(arguments).await?;
-    let text = if let Some(url) = &arguments.registry.push {
-        file.with_payload(&json!({"artifact": push_artifact(url, &arguments.registry, &manifests).await?}))
-    } else {
-        validate::check_inline_size(&manifests, file.without_payload())?;
-        file.with_payload(&json!({"manifests": manifests}))
-    };
-    let Some(path) = &arguments.update else {
-        return std::io::stdout().write_all(text.as_bytes()).context("failed to print the rollout");
-    };
-    std::fs::write(path, text).with_context(|| format!("failed to write {}", path.display()))?;
-    eprintln!("Updated rollout {} in {}", arguments.name, path.display());
+    std::fs::write(path, &file.text).with_context(|| format!("failed to write {}", path.display()))?;
+    eprintln!("Wrote rollout {} to {}", file.name(), path.display());
     Ok(())
 }
 
-async fn render_manifests(arguments: &RenderArguments) -> Result<Vec<Manifest>> {
-    let [mut manifests, mut repeated] = source::render_twice(arguments).await?;
-    for hook in manifests.extract_if(.., |manifest| manifest.is_excluded_hook()) {
-        eprintln!("Omitted {}: only install and upgrade hooks run", hook.object());
+/// Checks the combinations that the argument parser cannot, because a part may come from the file.
+fn check_source(source: &RenderSource) -> Result<()> {
+    let inputs = [&source.chart, &source.kustomize, &source.path];
+    ensure!(inputs.into_iter().flatten().count() <= 1, "only one of chart, kustomize and path may be set");
+    let needs_namespace = source.chart.is_some() || source.create_namespace;
+    ensure!(source.namespace.is_some() || !needs_namespace, "--chart and --create-namespace require --namespace");
+    let has_helm_options =
+        source.repo.is_some() || source.version.is_some() || !source.values.is_empty() || !source.set.is_empty();
+    ensure!(source.chart.is_some() || !has_helm_options, "--repo, --version, --values and --set require --chart");
+    let has_registry_options = source.plain_http || source.ca_file.is_some();
+    ensure!(source.push.is_some() || !has_registry_options, "--plain-http and --ca-file require --push");
+    Ok(())
+}
+
+/// Returns the objects of all variants.
+async fn render_variants(source: &RenderSource, name: &str) -> Result<Vec<Manifest>> {
+    let mut renders = Vec::new();
+    for variant in &source.variants {
+        let rendered = render_manifests(&variants::source_of(variant, source), name).await;
+        renders.push((variant.name.as_str(), rendered.with_context(|| format!("variant {}", variant.name))?));
     }
-    repeated.retain(|manifest| !manifest.is_excluded_hook());
-    validate::check_rendered(&manifests, &repeated)?;
-    let namespace = arguments.namespace.as_deref();
-    for kind in namespaces::set_namespaces(&mut manifests, namespace, &arguments.cluster_scoped)? {
-        eprintln!("Warning: assuming that {kind} is namespaced. If it is not, add --cluster-scoped={kind}");
-    }
-    if let Some(namespace) = namespace.filter(|_| arguments.create_namespace) {
-        namespaces::add_namespace(&mut manifests, namespace);
-    }
-    let manifests = validate::remove_duplicates(manifests)?;
+    let manifests = if renders.is_empty() { render_manifests(source, name).await? } else { variants::merge(renders)? };
     validate::check_artifact_size(&manifests)?;
     Ok(manifests)
 }
 
-async fn push_artifact(url: &str, options: &RegistryOptions, manifests: &[Manifest]) -> Result<Artifact> {
-    let registry = configure_registry(url, options.plain_http, options.ca_file.as_deref()).await?;
-    let pushed = registry.push(url, oci_artifact::pack(manifests)?).await;
-    let (url, digest) = pushed.with_context(|| format!("failed to push to {url} (without TLS, add --plain-http)"))?;
+async fn render_manifests(source: &RenderSource, name: &str) -> Result<Vec<Manifest>> {
+    let [mut manifests, mut repeated] = source::render_twice(source, name).await?;
+    for hook in manifests.extract_if(.., |manifest| manifest.is_excluded_hook()) {
+        eprintln!("Omitted {}: only install and upgrade hooks run", hook.object());
+    }
+    repeated.retain(|manifest| !manifest.is_excluded_hook());
+    if let Err(error) = validate::check_rendered(&manifests, &repeated) {
+        bail!("{error}{}", chart::suggest_secret_values(source, &manifests).await);
+    }
+    let namespace = source.namespace.as_deref();
+    for kind in namespaces::set_namespaces(&mut manifests, namespace, &source.cluster_scoped)? {
+        eprintln!("Warning: assuming that {kind} is namespaced. If it is not, add --cluster-scoped={kind}");
+    }
+    if let Some(namespace) = namespace.filter(|_| source.create_namespace) {
+        namespaces::add_namespace(&mut manifests, namespace);
+    }
+    validate::remove_duplicates(manifests)
+}
+
+/// Sets `spec.manifests` or, with a URL, `spec.artifact`. Returns the layer that has yet to be pushed.
+fn set_payload(
+    file: &mut RolloutFile,
+    manifests: &[Manifest],
+    url: Option<&str>,
+    version: Option<&str>,
+) -> Result<Option<Vec<u8>>> {
+    let Some(url) = url else {
+        file.set(&["spec"], "manifests", json!(manifests))?;
+        return validate::check_inline_size(manifests, &file.rollout).map(|()| None);
+    };
+    let layer = oci_artifact::pack(manifests)?;
+    let (url, digest) = oci_artifact::locate(url, &layer, version)?;
     let objects: Vec<_> = manifests.iter().map(Manifest::object).collect();
     let Scopes { namespaces, kinds } = Scopes::from_objects(&objects);
-    let artifact = Artifact { url, digest, namespaces, kinds };
-    eprintln!("Pushed {artifact}");
-    Ok(artifact)
+    file.set(&["spec"], "artifact", json!(Artifact { url, digest, namespaces, kinds }))?;
+    Ok(Some(layer))
 }

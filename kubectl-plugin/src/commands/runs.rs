@@ -15,7 +15,8 @@ use crate::{controller, output};
 const MAX_CHECKS: usize = 10;
 
 /// Column headers of the run table.
-const HEADER: [&str; 7] = ["RUN", "OUTCOME", "STARTED", "FINISHED", "PAYLOAD", "EXPEDITED-BY", "REASON"];
+const HEADER: [&str; 9] =
+    ["RUN", "VERSION", "REVISION", "OUTCOME", "STARTED", "FINISHED", "PAYLOAD", "EXPEDITED-BY", "REASON"];
 
 /// Prints all retained runs of a rollout, newest first, even if the rollout was deleted.
 pub(crate) async fn print_all(controller_url: &str, name: &str, format: Format) -> Result<()> {
@@ -90,6 +91,8 @@ fn format_table(runs: &[RunRecord], now: Timestamp) -> String {
     lines.extend(runs.iter().map(|RunRecord { run, payload, .. }| {
         [
             run.run.to_string(),
+            run.info.version.clone(),
+            run.revision.short().to_owned(),
             run.outcome.map_or("InProgress", RunOutcome::as_str).to_owned(),
             format_relative(run.started_at.0, now),
             run.finished_at.as_ref().map_or_else(|| "-".to_owned(), |at| format_relative(at.0, now)),
@@ -98,7 +101,7 @@ fn format_table(runs: &[RunRecord], now: Timestamp) -> String {
             run.reason.clone(),
         ]
     }));
-    output::align_columns(&lines, &["EXPEDITED-BY"])
+    output::align_columns(&lines, &["VERSION", "EXPEDITED-BY"])
 }
 
 fn format_gaps(gaps: &HistoryGaps, now: Timestamp) -> String {
@@ -120,8 +123,12 @@ fn format_details(details: &RunDetails, now: Timestamp) -> String {
     let outcome = run.outcome.map_or("InProgress", RunOutcome::as_str);
     // Print the exact time too, so that the user can correlate the run with logs. Events are shown as offsets from it.
     let started = run.started_at.0;
-    let mut text =
-        format!("{rollout}, run {}: {outcome}, started {} ({started})\n", run.run, format_relative(started, now));
+    let revision = run.revision.with_version(&run.info.version);
+    let mut text = format!(
+        "{rollout} {revision}, run {}: {outcome}, started {} ({started})\n",
+        run.run,
+        format_relative(started, now)
+    );
     // Writing to a `String` cannot fail.
     let mut write_line = |content: &str| {
         let _ = writeln!(text, "{content}");
@@ -148,7 +155,7 @@ fn format_details(details: &RunDetails, now: Timestamp) -> String {
     let metrics: BTreeSet<_> =
         rounds.iter().flat_map(|round| round.metrics.keys().map(move |metric| (&round.stage, metric))).collect();
     for (stage, metric) in metrics {
-        let stage_rounds = rounds.iter().filter(|round| round.stage == *stage);
+        let stage_rounds = rounds.iter().filter(|round| round.stage == *stage && !round.is_baseline());
         let measurements: Vec<_> = stage_rounds.filter_map(|round| round.metrics.get(metric)).collect();
         let suffix = if stage.is_empty() { String::new() } else { format!(" (stage {stage})") };
         let failed_rounds = measurements.iter().filter(|round| round.failed > 0).count();
@@ -188,7 +195,7 @@ mod tests {
         let measured =
             |low: f64, failed: i32| json!({"passed": 1, "failed": failed, "unknown": 0, "spread": [low, 0.99, 1.0]});
         let details: RunDetails = serde_json::from_value(json!({
-            "rollout": "checkout", "uid": "u", "run": 2, "revision": "7a", "startedAt": "2026-01-01T00:00:00Z",
+            "rollout": "checkout", "uid": "u", "run": 2, "revision": "7a", "version": "v2", "startedAt": "2026-01-01T00:00:00Z",
             "outcome": "RolledBack", "reason": "too bad", "payload": ["app=shop:v2"],
             "decisions": [decision(1, "RunStarted"), decision(2, "RolledBack")],
             "rounds": [{"at": 1, "step": 1, "metrics": {"errors": measured(0.98, 0)}},
@@ -198,7 +205,7 @@ mod tests {
         .unwrap();
         assert_eq!(
             format_details(&details, "2026-01-01T00:05:00Z".parse().unwrap()),
-            "checkout, run 2: RolledBack, started 5m ago (2026-01-01T00:00:00Z)\n  app=shop:v2\n  too bad\n\
+            "checkout v2 (7a), run 2: RolledBack, started 5m ago (2026-01-01T00:00:00Z)\n  app=shop:v2\n  too bad\n\
              +65s      RunStarted          two lines\n\
              +2m10s    RolledBack          two lines\n\
              Metric errors: 2 rounds, 1 failed, range 0.9000 to 1.0000\n\

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use crds::{
-    ClusterScopeRollout, ClusterScopeRolloutStatus, IMPLICIT_STAGE, OnNewRevision, Payload, Phase, Revision, Stage,
+    ClusterScopeRollout, ClusterScopeRolloutStatus, IMPLICIT_STAGE, OnNewRevision, Phase, Revision, RunStatus, Stage,
     StagePhase,
 };
-use rollout_client::{HubClient, RevisionPrefix};
+use rollout_client::HubClient;
+use rollout_client::revision::{format_revision, resolve, spec_revision};
 
 use crate::arguments::Format;
 use crate::commands::action::EXIT_TIMEOUT;
@@ -33,9 +34,16 @@ enum WaitResult {
 }
 
 /// What the user is waiting for.
+#[derive(Default)]
 struct Target<'a> {
-    /// `None` follows the spec.
-    revision: Option<RevisionPrefix<'a>>,
+    /// The version or hash that the user gave. `None` stands for the first revision that is seen in the spec.
+    requested: Option<&'a str>,
+    /// The revision, once it is known. It never changes.
+    revision: Option<Revision>,
+    /// Its version and hash, which the status may forget before the wait ends.
+    label: Option<String>,
+    /// The accepted revision when the awaited one was last seen in progress.
+    predecessor: Option<Revision>,
     stage: Option<&'a str>,
     /// Whether the stage had clusters when the revision's run was last seen. The next run replaces `status.stages`,
     /// possibly before the last stage was ever shown as succeeded.
@@ -50,21 +58,21 @@ pub(crate) async fn run(
     stage: Option<&str>,
     timeout: Duration,
 ) -> Result<ExitCode> {
-    let target = Target { revision: revision.map(RevisionPrefix::parse).transpose()?, stage, stage_had_clusters: None };
+    let mut target = Target { requested: revision, stage, ..Target::default() };
     let rollout_watcher = RolloutWatcher::new(hub, Some(name)).await?;
-    let Ok(outcome) = tokio::time::timeout(timeout, wait_for_outcome(rollout_watcher, name, target)).await else {
+    let Ok(outcome) = tokio::time::timeout(timeout, wait_for_outcome(rollout_watcher, name, &mut target)).await else {
         eprintln!("error: timed out waiting for rollout {name}; it is still in progress");
         return Ok(ExitCode::from(EXIT_TIMEOUT));
     };
-    let subject = revision.map_or_else(|| "the revision in the spec".to_owned(), |text| format!("revision {text}"));
+    let subject = format!("revision {}", target.label.as_deref().or(revision).unwrap_or_default());
     let stage = stage.unwrap_or_default();
     match outcome? {
         WaitResult::Succeeded => {
             // The last status line may already describe the next stage or run.
-            if !stage.is_empty() {
-                println!("{name}: stage {stage} succeeded");
-            } else if revision.is_some() {
+            if stage.is_empty() {
                 println!("{name}: {subject} succeeded");
+            } else {
+                println!("{name}: {subject} passed stage {stage}");
             }
             Ok(ExitCode::SUCCESS)
         }
@@ -85,12 +93,12 @@ pub(crate) async fn run(
 async fn wait_for_outcome(
     mut rollout_watcher: RolloutWatcher,
     name: &str,
-    mut target: Target<'_>,
+    target: &mut Target<'_>,
 ) -> Result<WaitResult> {
     let mut last_lines = BTreeMap::new();
     while let Some(RolloutEvent::Applied(rollout)) = rollout_watcher.next().await {
         print_status(&rollout, Format::Table, &mut last_lines)?;
-        if let Some(outcome) = target.observe(&rollout) {
+        if let Some(outcome) = target.observe(&rollout)? {
             return Ok(outcome);
         }
     }
@@ -99,23 +107,45 @@ async fn wait_for_outcome(
 
 impl Target<'_> {
     /// Returns the outcome, or `None` if there is none yet or the status describes an earlier spec.
-    fn observe(&mut self, rollout: &ClusterScopeRollout) -> Option<WaitResult> {
-        let status =
-            rollout.status.as_ref().filter(|status| Some(status.observed_generation) == rollout.metadata.generation)?;
-        let (phase, prefix) = (status.phase?, self.revision);
-        let reason = status.waiting_on.as_ref().map(|waiting| waiting.reason.as_str());
-        let desired = Payload::from_spec(&rollout.spec).as_ref().map(Revision::of);
-        let is_target = |revision: &Revision| match prefix {
-            Some(prefix) => prefix.matches(revision),
-            None => desired.as_ref() == Some(revision),
+    fn observe(&mut self, rollout: &ClusterScopeRollout) -> Result<Option<WaitResult>> {
+        if self.requested.is_none() && self.revision.is_none() {
+            self.revision = spec_revision(rollout);
+        }
+        let status = rollout.status.as_ref();
+        let Some(status) = status.filter(|status| Some(status.observed_generation) == rollout.metadata.generation)
+        else {
+            return Ok(None);
         };
-        let is_desired = prefix.is_none() || desired.as_ref().is_some_and(is_target);
+        if let (Some(text), None) = (self.requested, &self.revision) {
+            self.revision = resolve(rollout, text)?;
+            if self.revision.is_none() {
+                return Ok(Some(WaitResult::Superseded));
+            }
+        }
+        if self.label.is_none() {
+            self.label = self.revision.as_ref().map(|revision| format_revision(status, revision));
+        }
+        Ok(self.find_outcome(rollout, status))
+    }
+
+    fn find_outcome(
+        &mut self,
+        rollout: &ClusterScopeRollout,
+        status: &ClusterScopeRolloutStatus,
+    ) -> Option<WaitResult> {
+        let phase = status.phase?;
+        let reason = status.waiting_on.as_ref().map(|waiting| waiting.reason.as_str());
+        let is_target = |revision: &Revision| self.revision.as_ref() == Some(revision);
+        let is_desired = self.revision == spec_revision(rollout);
         let is_accepted = status.accepted_revision.as_ref().is_some_and(is_target);
         let previous = status.rollback.as_ref().and_then(|rollback| rollback.previous_revision.as_ref());
         // The phase and the stages describe the latest run, which may have another revision or be about to be repeated.
         let owns_run = status.revision.as_ref().is_some_and(is_target) && !(is_desired && phase == Phase::Pending);
         let is_replaced = phase == Phase::Pending && rollout.on_new_revision() == OnNewRevision::Supersede;
-        let is_running = owns_run && status.finished_at.is_none() && !is_replaced;
+        let earlier_run = status.runs.iter().find(|run| run.run != status.run && is_target(&run.revision));
+        let is_running = (earlier_run.is_some() || (owns_run && status.finished_at.is_none())) && !is_replaced;
+        // A revision that runs again may be listed as previously accepted because of its first run.
+        let was_accepted = !owns_run && previous.is_some_and(is_target) && status.accepted_revision != self.predecessor;
 
         let outcome = match (phase, reason) {
             (_, Some("Invalid" | "PayloadTooLarge" | "StrategyInvalid")) if is_desired => {
@@ -133,9 +163,15 @@ impl Target<'_> {
             (Phase::Succeeded, None | Some("Deferred")) if owns_run => Some(WaitResult::Succeeded),
             _ if is_desired || is_running => None,
             // The next run can start without the phase ever being `Succeeded`.
-            _ if is_accepted || (!owns_run && previous.is_some_and(is_target)) => Some(WaitResult::Succeeded),
+            _ if is_accepted || was_accepted => Some(WaitResult::Succeeded),
             _ => Some(WaitResult::Superseded),
         };
+        if is_running {
+            self.predecessor.clone_from(&status.accepted_revision);
+        }
+        if let (Some(run), None) = (earlier_run, outcome) {
+            return self.observe_earlier_run(status, run);
+        }
         if let Some(inline) = &rollout.spec.rollout_strategy {
             return self.observe_stage(&inline.stages, status, owns_run, outcome);
         }
@@ -144,6 +180,22 @@ impl Target<'_> {
             |stage: &crds::StageStatus| Stage { name: stage.name.clone(), optional: true, ..Stage::default() };
         let stages: Vec<Stage> = status.stages.iter().map(to_stage).collect();
         (owns_run || outcome.is_some()).then(|| self.observe_stage(&stages, status, owns_run, outcome)).flatten()
+    }
+
+    /// Checks whether an earlier run has passed the awaited stage.
+    fn observe_earlier_run(&mut self, status: &ClusterScopeRolloutStatus, run: &RunStatus) -> Option<WaitResult> {
+        let name = self.stage?;
+        if run.passed_stages.iter().any(|passed| passed == name) {
+            return Some(WaitResult::Succeeded);
+        }
+        let Some((index, stage)) = status.stages.iter().enumerate().find(|(_, stage)| stage.name == name) else {
+            // The stage may have been removed from the spec while the run is in it.
+            let is_known = run.stage == name || name == IMPLICIT_STAGE || self.stage_had_clusters == Some(true);
+            return (!is_known).then_some(WaitResult::StageUnknown);
+        };
+        self.stage_had_clusters = Some(stage.total > 0);
+        let current = status.stages.iter().position(|stage| stage.name == run.stage)?;
+        (index < current).then_some(WaitResult::StageSkipped)
     }
 
     /// Narrows the `outcome` of a revision that has not failed to the awaited stage, if there is one.
@@ -218,9 +270,8 @@ mod tests {
     /// Waits for version 2.
     fn wait(stage: Option<&str>, updates: &[ClusterScopeRollout]) -> Option<WaitResult> {
         let awaited = revision(2);
-        let revision = Some(RevisionPrefix::parse(awaited.short()).unwrap());
-        let mut target = Target { revision, stage, stage_had_clusters: None };
-        updates.iter().find_map(|rollout| target.observe(rollout))
+        let mut target = Target { requested: Some(awaited.short()), stage, ..Target::default() };
+        updates.iter().find_map(|rollout| target.observe(rollout).unwrap())
     }
 
     #[test]
@@ -237,11 +288,11 @@ mod tests {
             ("Holding", "Approval", None),
             ("Holding", "EarlierRevisionRejected", None),
         ] {
-            let mut target = Target { revision: None, stage: None, stage_had_clusters: None };
+            let mut target = Target::default();
             let mut rollout = rollout(1, 1, phase, waiting(reason));
-            assert_eq!(target.observe(&rollout), expected, "{phase} {reason}");
+            assert_eq!(target.observe(&rollout).unwrap(), expected, "{phase} {reason}");
             rollout.metadata.generation = Some(4);
-            assert_eq!(target.observe(&rollout), None, "{phase} {reason}");
+            assert_eq!(target.observe(&rollout).unwrap(), None, "{phase} {reason}");
         }
     }
 
@@ -261,7 +312,10 @@ mod tests {
     fn rule_56_wait_finds_the_outcome_after_the_next_run_has_started() {
         for (status, expected) in [
             (json!({"acceptedRevision": revision(2)}), WaitResult::Succeeded),
-            (json!({"rollback": {"revision": revision(3), "previousRevision": revision(2)}}), WaitResult::Succeeded),
+            (
+                json!({"acceptedRevision": revision(3), "rollback": {"revision": revision(3), "previousRevision": revision(2)}}),
+                WaitResult::Succeeded,
+            ),
             (json!({"quarantinedRevisions": [revision(2)]}), WaitResult::Quarantined),
             (json!({}), WaitResult::Superseded),
         ] {
@@ -299,5 +353,50 @@ mod tests {
         assert_eq!(wait(Some("edge"), &updates), Some(WaitResult::Succeeded));
         assert_eq!(wait(Some("edge"), &updates[1..]), Some(WaitResult::StageUnconfirmed));
         assert_eq!(wait(Some("qa"), &updates[1..]), Some(WaitResult::Succeeded));
+    }
+
+    /// Returns a pipeline whose latest run has version 3, and in which version 2 is in this stage.
+    fn pipeline(phase: &str, stage: &str) -> ClusterScopeRollout {
+        let waiting = json!({"reason": "Soak", "message": ""});
+        let status = json!({
+            "run": 3, "acceptedRevision": revision(1), "revisions": [{"revision": revision(2), "version": "v2"}],
+            "runs": [{"run": 2, "revision": revision(2), "stage": stage, "passedStages": if stage == "qa" { vec![] } else { vec!["qa"] }, "waitingOn": waiting}],
+            "stages": [{"name": "qa", "phase": "Failed", "total": 1, "running": {"revision": revision(2)}},
+                       {"name": "edge", "phase": "Pending", "total": 1}],
+        });
+        rollout(3, 3, phase, status)
+    }
+
+    #[test]
+    fn rule_79_wait_follows_an_earlier_run() {
+        for phase in ["Pending", "Progressing", "RollingBack", "RolledBack", "Failed"] {
+            let updates = [pipeline(phase, "edge")];
+            assert_eq!((wait(None, &updates), wait(Some("edge"), &updates)), (None, None), "{phase}");
+            assert_eq!(wait(Some("qa"), &updates), Some(WaitResult::Succeeded), "{phase}");
+            assert_eq!(wait(Some("qa"), &[pipeline(phase, "qa")]), None, "{phase}");
+            assert_eq!(wait(Some("typo"), &updates), Some(WaitResult::StageUnknown), "{phase}");
+        }
+        let accepted = rollout(3, 3, "RolledBack", json!({"acceptedRevision": revision(2)}));
+        assert_eq!(wait(Some("edge"), &[pipeline("Holding", "edge"), accepted]), Some(WaitResult::Succeeded));
+    }
+
+    #[test]
+    fn rule_79_wait_keeps_its_revision_when_the_spec_changes() {
+        let mut unobserved = rollout(2, 1, "Succeeded", json!({}));
+        unobserved.metadata.generation = Some(4);
+        let rejected = rollout(3, 3, "Succeeded", json!({"quarantinedRevisions": [revision(2)]}));
+        let updates = [unobserved, pipeline("Progressing", "edge"), rejected];
+        for requested in [None, Some("v2")] {
+            let mut target = Target { requested, ..Target::default() };
+            let outcomes = updates.each_ref().map(|update| target.observe(update).unwrap());
+            assert_eq!(outcomes, [None, None, Some(WaitResult::Quarantined)]);
+        }
+    }
+
+    #[test]
+    fn rule_79_earlier_acceptance_of_the_revision_does_not_count() {
+        let status = json!({"acceptedRevision": revision(1), "rollback": {"revision": revision(1), "previousRevision": revision(2)}});
+        let updates = [rollout(2, 2, "Progressing", status.clone()), rollout(3, 3, "Progressing", status)];
+        assert_eq!(wait(None, &updates), Some(WaitResult::Superseded));
     }
 }

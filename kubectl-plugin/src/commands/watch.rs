@@ -15,7 +15,7 @@ use kube::ResourceExt as _;
 use kube::runtime::watcher::Event;
 use kube::runtime::{WatchStreamExt as _, watcher};
 use rollout_client::HubClient;
-use rollout_client::action::format_step;
+use rollout_client::run::{format_run, format_step};
 use terminal_size::{Height, Width, terminal_size};
 
 use crate::arguments::Format;
@@ -145,16 +145,18 @@ pub(super) fn print_status(
     Ok(())
 }
 
-/// Formats a status line, for example "checkout: Holding, run 2, step 1/2 (10%), 1/4 healthy: …".
+/// Formats a status line, for example "checkout v2 (ccaf0e5): Holding, run 2, step 1/2 (10%), 1/4 healthy: …".
 fn format_status(rollout: &ClusterScopeRollout) -> String {
     let (name, status) = (rollout.name_any(), rollout.status.clone().unwrap_or_default());
-    let mut parts = vec![status.phase.map_or("-", Phase::as_str).to_owned()];
+    let mut parts = vec![status.phase.map_or("not observed yet", Phase::as_str).to_owned()];
     if status.run > 0 {
         let step = format_step(&status.stage, &status.step_summary);
         parts.push(format!("run {}, {step} ({}%), {}", status.run, status.weight, output::format_health(&status)));
     }
     // A relative time would make every line differ from the previous one.
     parts.extend(output::format_notes(&status, |time| format!("at {time}")));
-    let message = status.waiting_on.map(|waiting| format!(": {}", output::sanitize_line(&waiting.message)));
-    format!("{name}: {}{}", parts.join(", "), message.unwrap_or_default())
+    let message = status.waiting_on.as_ref().map(|waiting| format!(": {}", waiting.message)).unwrap_or_default();
+    let mut runs = vec![format!("{}: {}{message}", output::format_title(&name, &status), parts.join(", "))];
+    runs.extend(output::other_runs(&status).map(|run| format!("{}: {}", format_run(run), run.waiting_on.reason)));
+    output::sanitize_line(&runs.join(" | "))
 }

@@ -17,4 +17,4 @@ pub use docker_config::docker_credentials;
 pub use error::Error;
 pub use manifests::parse_manifests;
 pub use reference::is_url_prefix;
-pub use registry::Registry;
+pub use registry::{Registry, locate};

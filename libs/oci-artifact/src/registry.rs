@@ -19,6 +19,8 @@ use sha2::{Digest as _, Sha256};
 use crate::error::Error;
 use crate::reference::{check_digest, parse_url};
 
+/// The content of the config blob.
+const CONFIG: &[u8] = b"{}";
 const FLUX_CONFIG: &str = "application/vnd.cncf.flux.config.v1+json";
 const FLUX_CONTENT: &str = "application/vnd.cncf.flux.content.v1.tar+gzip";
 const HELM_CONFIG: &str = "application/vnd.cncf.helm.config.v1+json";
@@ -57,29 +59,16 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// Pushes to `oci://HOST/REPOSITORY[:TAG]`. Returns the URL without the tag, and the digest, which depends only on the
-    /// layer. The default tag is the first 12 digits of the digest, because registries may delete untagged artifacts.
-    pub async fn push(&self, url: &str, layer: Vec<u8>) -> Result<(String, String), Error> {
-        let config = b"{}".to_vec();
-        let describe = |media_type: &str, blob: &[u8]| json!({"mediaType": media_type, "digest": sha256(blob), "size": blob.len()});
-        let manifest = json!({
-            "schemaVersion": 2,
-            "mediaType": OCI_IMAGE_MEDIA_TYPE,
-            "config": describe(FLUX_CONFIG, &config),
-            "layers": [describe(FLUX_CONTENT, &layer)],
-            "annotations": {
-                "org.opencontainers.image.created": "1970-01-01T00:00:00Z",
-                "org.opencontainers.image.source": "kubectl-clusterrollout",
-                "org.opencontainers.image.revision": sha256(&layer),
-            },
-        })
-        .to_string();
-        let digest = sha256(manifest.as_bytes());
+    /// Pushes to `oci://HOST/REPOSITORY[:TAG]`, and returns the same as [`locate`]. The default tag is the first 12 digits
+    /// of the digest, because registries may delete untagged artifacts.
+    pub async fn push(&self, url: &str, layer: Vec<u8>, version: Option<&str>) -> Result<(String, String), Error> {
+        let (repository, digest) = locate(url, &layer, version)?;
         let reference = parse_url(url, &digest["sha256:".len()..][..12])?;
+        let manifest = build_manifest(&layer, version);
         // The read timeout would also limit the upload.
-        let mut session = self.connect(reference.clone(), "pull,push", PUSH_DEADLINE)?;
-        within(PUSH_DEADLINE, Box::pin(session.upload([config, layer], manifest))).await??;
-        Ok((format!("oci://{}/{}", reference.registry(), reference.repository()), digest))
+        let mut session = self.connect(reference, "pull,push", PUSH_DEADLINE)?;
+        within(PUSH_DEADLINE, Box::pin(session.upload([CONFIG.to_vec(), layer], manifest))).await??;
+        Ok((repository, digest))
     }
 
     fn connect(
@@ -118,6 +107,34 @@ impl Registry {
             None => request,
         }
     }
+}
+
+/// Returns the URL without its tag, and the digest that a push would have. The digest depends only on the layer and the
+/// version, which becomes an annotation.
+pub fn locate(url: &str, layer: &[u8], version: Option<&str>) -> Result<(String, String), Error> {
+    let reference = parse_url(url, "")?;
+    let digest = sha256(build_manifest(layer, version).as_bytes());
+    Ok((format!("oci://{}/{}", reference.registry(), reference.repository()), digest))
+}
+
+fn build_manifest(layer: &[u8], version: Option<&str>) -> String {
+    let describe =
+        |media_type: &str, blob: &[u8]| json!({"mediaType": media_type, "digest": sha256(blob), "size": blob.len()});
+    let mut manifest = json!({
+        "schemaVersion": 2,
+        "mediaType": OCI_IMAGE_MEDIA_TYPE,
+        "config": describe(FLUX_CONFIG, CONFIG),
+        "layers": [describe(FLUX_CONTENT, layer)],
+        "annotations": {
+            "org.opencontainers.image.created": "1970-01-01T00:00:00Z",
+            "org.opencontainers.image.source": "kubectl-clusterrollout",
+            "org.opencontainers.image.revision": sha256(layer),
+        },
+    });
+    if let Some(version) = version {
+        manifest["annotations"][crds::VERSION_ANNOTATION] = version.into();
+    }
+    manifest.to_string()
 }
 
 /// The state of one pull or push.

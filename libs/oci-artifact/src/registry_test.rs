@@ -70,7 +70,7 @@ async fn pull_gets_a_token_and_does_not_send_it_to_other_hosts() {
 #[tokio::test]
 async fn push_sends_no_credentials_to_an_upload_location_on_another_host() {
     let (registry, url) = start_registry("upload", "p").await;
-    registry.push(&url, LAYER.into()).await.unwrap();
+    registry.push(&url, LAYER.into(), None).await.unwrap();
 }
 
 #[tokio::test]

@@ -1,20 +1,21 @@
 //! Creates a `RolloutAction` as the user and waits for the controller to report its outcome.
 
-use std::fmt::Display;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use crds::{
-    ActionKind, ActionOutcome, ActionTarget, ClusterScopeRollout, ClusterScopeRolloutStatus, Payload, Revision,
-    RolloutAction, RolloutActionSpec, RolloutActionStatus, Scopes,
+    ActionKind, ActionOutcome, ActionTarget, ClusterScopeRollout, ClusterScopeRolloutStatus, Revision, RolloutAction,
+    RolloutActionSpec, RolloutActionStatus, RunStatus, Scopes,
 };
 use kube::ResourceExt as _;
 use kube::api::PostParams;
 use kube::runtime::wait::await_condition;
 
-use crate::{FIELD_MANAGER, HubClient, RevisionPrefix, rollback, with_timeout};
+use crate::revision::{format_revision, resolve, resolve_reviewed, spec_revision, version_in_status};
+use crate::run::{self, format_step, subcommand};
+use crate::{FIELD_MANAGER, HubClient, rollback, with_timeout};
 
-/// An action that a user requests on a run.
+/// An action that a user requests on a run. A revision is a version, or a full or abbreviated hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ActionRequest<'a> {
     /// Approves the given stage and step, or else whichever is waiting.
@@ -23,30 +24,38 @@ pub enum ActionRequest<'a> {
         stage: Option<&'a str>,
         /// The step number within the stage. Step 0 is the stage's `approvalBefore`.
         step: Option<i32>,
-        /// The revision that the user has reviewed, possibly abbreviated.
+        /// The revision that the user has reviewed.
         revision: Option<&'a str>,
     },
-    /// Aborts the run.
-    Abort,
+    /// Aborts a run.
+    Abort {
+        /// The revision of the run. Required while an earlier run is in progress.
+        revision: Option<&'a str>,
+    },
     /// Rejects a revision, during its run or after it.
     Rollback {
-        /// The revision, possibly abbreviated. Defaults to that of the spec.
+        /// The revision. Defaults to that of the spec.
         revision: Option<&'a str>,
         /// Whether the user has confirmed that a first installation of manifests is deleted.
         uninstall: bool,
     },
     /// Takes a revision past the queue, pauses and soaks.
     Expedite {
-        /// The revision of the spec or of the current run, possibly abbreviated.
+        /// The revision of the spec or of a run in progress.
         revision: &'a str,
     },
     /// Retries after a failure.
     Retry {
         /// Whether to retry the members that failed to catch up.
         catch_up: bool,
+        /// The revision. Defaults to that of the spec, or of the run in progress that needs a retry.
+        revision: Option<&'a str>,
     },
     /// Resumes a rollout that is on hold after store loss, or after an earlier revision was rejected.
-    Resume,
+    Resume {
+        /// The revision of the run. Defaults to the run that is on hold.
+        revision: Option<&'a str>,
+    },
     /// Accepts a hub that was restored from a backup.
     AcceptHub,
 }
@@ -55,111 +64,162 @@ impl ActionRequest<'_> {
     fn kind(self) -> ActionKind {
         match self {
             Self::Approve { .. } => ActionKind::Approve,
-            Self::Abort => ActionKind::Abort,
+            Self::Abort { .. } => ActionKind::Abort,
             Self::Rollback { .. } => ActionKind::Rollback,
             Self::Expedite { .. } => ActionKind::Expedite,
             Self::Retry { .. } => ActionKind::Retry,
-            Self::Resume => ActionKind::Resume,
+            Self::Resume { .. } => ActionKind::Resume,
             Self::AcceptHub => ActionKind::AcceptHub,
         }
     }
 
-    /// Returns the revision that the action applies to.
-    fn revision(self, rollout: &ClusterScopeRollout) -> Result<Revision> {
-        let (name, status) = (rollout.name_any(), rollout.status.clone().unwrap_or_default());
-        let desired_revision = Payload::from_spec(&rollout.spec).as_ref().map(Revision::of);
+    /// Returns the revision that the user has named, if any.
+    fn named_revision(
+        self,
+        rollout: &ClusterScopeRollout,
+        status: &ClusterScopeRolloutStatus,
+    ) -> Result<Option<Revision>> {
+        let (text, revision) = match self {
+            Self::Rollback { revision, uninstall } => {
+                return rollback::select_revision(rollout, status, revision, uninstall).map(Some);
+            }
+            Self::Approve { revision: Some(text), .. } | Self::Expedite { revision: text } => {
+                (text, resolve_reviewed(rollout, text)?)
+            }
+            Self::Abort { revision: Some(text) }
+            | Self::Resume { revision: Some(text) }
+            | Self::Retry { revision: Some(text), .. } => (text, resolve(rollout, text)?),
+            _ => return Ok(None),
+        };
+        let mut candidates: Vec<Revision> = status.runs.iter().map(|run| run.revision.clone()).collect();
+        candidates.extend(status.revision.clone());
+        if matches!(self, Self::Expedite { .. } | Self::Retry { .. }) {
+            candidates.extend(spec_revision(rollout));
+        }
+        if let Some(revision) = revision.filter(|revision| candidates.contains(revision)) {
+            return Ok(Some(revision));
+        }
+        candidates.dedup();
+        let names: Vec<String> = candidates.iter().map(|revision| format_revision(status, revision)).collect();
+        bail!(
+            "cannot {} revision {text}: rollout {} is at {}",
+            subcommand(self.kind()),
+            rollout.name_any(),
+            names.join(", ")
+        )
+    }
+
+    /// Returns the run that the user means without naming a revision. `None` stands for the latest run.
+    fn default_run<'s>(
+        self,
+        rollout: &ClusterScopeRollout,
+        status: &'s ClusterScopeRolloutStatus,
+    ) -> Result<Option<&'s RunStatus>> {
+        let name = rollout.name_any();
+        let is_quarantined = || spec_revision(rollout).is_some_and(|one| status.quarantined_revisions.contains(&one));
+        let candidates = match self {
+            Self::Approve { stage, step, .. } => run::approvable_runs(status, stage, step),
+            // Even if only one is left: the user may mean the latest run, and not know that it has just failed.
+            Self::Abort { .. } if run::has_earlier_runs(status) => bail!(
+                "an earlier run is in progress, so nothing was aborted. {}",
+                run::format_choices(&name, ActionKind::Abort, status.runs.iter())
+            ),
+            Self::Retry { catch_up: false, .. } if !is_quarantined() => {
+                run::runs_waiting_on(status, &run::RETRIABLE_REASONS)
+            }
+            // The other holds are released for all runs at once.
+            Self::Resume { .. } => run::runs_waiting_on(status, &["RollbackBlocked"]),
+            _ => Vec::new(),
+        };
+        run::select_only(&name, self.kind(), &candidates)
+    }
+
+    /// Returns the revision of an action on the latest run.
+    fn default_revision(self, rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutStatus) -> Result<Revision> {
+        let (name, latest) = (rollout.name_any(), status.revision.clone());
         match self {
-            Self::Approve { .. } | Self::Abort | Self::Resume => {
-                let running = status.revision.with_context(|| format!("rollout {name} has no runs yet"))?;
-                if let Self::Approve { revision: Some(expected), .. } = self {
-                    let prefix = RevisionPrefix::parse(expected)?;
-                    ensure!(
-                        prefix.matches(&running),
-                        "cannot approve revision {prefix}: run {} has revision {}",
-                        status.run,
-                        running.short()
-                    );
-                }
-                Ok(running)
+            Self::Retry { catch_up: true, .. } => {
+                let accepted = status.accepted_revision.clone();
+                accepted.with_context(|| format!("rollout {name} has no accepted revision to catch up to"))
             }
-            Self::Rollback { revision, uninstall } => rollback::select_revision(rollout, &status, revision, uninstall),
-            Self::Expedite { revision } => {
-                let prefix = RevisionPrefix::parse(revision)?;
-                let mut candidates = desired_revision.into_iter().chain(status.revision);
-                candidates.find(|candidate| prefix.matches(candidate)).with_context(|| {
-                    format!("cannot expedite revision {prefix}: it is neither in the spec of rollout {name} nor in its current run")
-                })
-            }
-            Self::Retry { catch_up: true } => status
-                .accepted_revision
-                .with_context(|| format!("rollout {name} has no accepted revision to catch up to")),
             // A retry applies to the revision in the spec, which may differ from the last run's, unless it is queued.
-            Self::Retry { catch_up: false } => {
-                let running_revision = status.queued_revision.and(status.revision);
-                running_revision
-                    .or(desired_revision)
-                    .context("nothing to roll out: set spec.workload, spec.manifests or spec.artifact")
-            }
+            Self::Retry { .. } if status.queued_revision.is_none() => spec_revision(rollout)
+                .context("nothing to roll out: set spec.workload, spec.manifests or spec.artifact"),
             // This action is not about a run, and a recreated rollout may have none.
-            Self::AcceptHub => Ok(status.revision.or(desired_revision).unwrap_or_else(|| Revision("none".into()))),
+            Self::AcceptHub => Ok(latest.or_else(|| spec_revision(rollout)).unwrap_or_else(|| Revision("none".into()))),
+            _ => latest.with_context(|| format!("rollout {name} has no runs yet")),
         }
     }
 
-    /// Fails if the action cannot apply to the current run, stage and step.
-    fn check_position(self, name: &str, status: &ClusterScopeRolloutStatus) -> Result<()> {
-        let run = status.run;
+    /// Builds the action, without its user and reason. `seen_run` is the run that the user was looking at.
+    fn to_spec(self, rollout: &ClusterScopeRollout, seen_run: Option<i64>) -> Result<RolloutActionSpec> {
+        let (name, status) = (rollout.name_any(), rollout.status.clone().unwrap_or_default());
+        let needs_run = !matches!(self, Self::AcceptHub | Self::Expedite { .. });
+        ensure!(status.run > 0 || !needs_run, "rollout {name} has no runs yet");
+        let named = self.named_revision(rollout, &status)?;
+        let run = match (seen_run, &named) {
+            (Some(number), _) if number == status.run => None,
+            (Some(number), _) => Some(status.runs.iter().find(|run| run.run == number).with_context(|| {
+                format!(
+                    "the action is for run {number}, but rollout {name} is now at run {}; nothing was changed",
+                    status.run
+                )
+            })?),
+            (None, Some(revision)) => status.runs.iter().find(|run| run.revision == *revision),
+            (None, None) => self.default_run(rollout, &status)?,
+        };
+        let revision = named.or(run.map(|run| run.revision.clone()));
+        let spec = RolloutActionSpec {
+            rollout: ActionTarget { name, uid: rollout.uid().unwrap_or_default() },
+            run: run.map_or(status.run.max(1), |run| run.run),
+            stage: run.map_or(&status.stage, |run| &run.stage).clone(),
+            step: run.map_or(status.step, |run| run.step),
+            revision: revision.map_or_else(|| self.default_revision(rollout, &status), Ok)?,
+            action: self.kind(),
+            scopes: Scopes::from_spec(&rollout.spec),
+            user: String::new(),
+            reason: String::new(),
+        };
+        self.check_position(&spec)?;
+        Ok(spec)
+    }
+
+    /// Fails if an approval is for another stage or step than that of the run.
+    fn check_position(self, spec: &RolloutActionSpec) -> Result<()> {
+        let run = spec.run;
         match self {
-            Self::AcceptHub | Self::Expedite { .. } => Ok(()),
-            _ if run < 1 => bail!("rollout {name} has no runs yet"),
-            Self::Approve { stage: Some(stage), .. } if stage != status.stage => {
-                ensure!(!status.stage.is_empty(), "cannot approve stage \"{stage}\": run {run} has no stages");
-                bail!("cannot approve stage \"{stage}\": run {run} is at stage {}", status.stage)
+            Self::Approve { stage: Some(stage), .. } if stage != spec.stage => {
+                ensure!(!spec.stage.is_empty(), "cannot approve stage \"{stage}\": run {run} has no stages");
+                bail!("cannot approve stage \"{stage}\": run {run} is at stage {}", spec.stage)
             }
-            Self::Approve { step: Some(step), .. } if step != status.step => {
-                bail!("cannot approve step {step}: run {run} is at {}", format_step(&status.stage, status.step))
+            Self::Approve { step: Some(step), .. } if step != spec.step => {
+                bail!("cannot approve step {step}: run {run} is at {}", format_step(&spec.stage, spec.step))
             }
             _ => Ok(()),
         }
     }
 }
 
-/// Returns the plugin's subcommand for an action.
-fn subcommand(action: ActionKind) -> &'static str {
-    if action == ActionKind::Rollback { "rollback" } else { action.verb() }
-}
-
-/// Formats a position in a run: "stage prod, step 2", or "step 2" for a rollout without stages.
-pub fn format_step(stage: &str, step: impl Display) -> String {
-    if stage.is_empty() { format!("step {step}") } else { format!("stage {stage}, step {step}") }
-}
-
-/// Creates a `RolloutAction` for the current run, as the user.
+/// Creates a `RolloutAction` as the user, and returns it with the version of its revision, which may be empty.
+///
+/// With `seen_run`, the action applies to that run, which must be the latest or in progress.
 pub async fn create_action(
     hub: &HubClient,
     name: &str,
     request: ActionRequest<'_>,
+    seen_run: Option<i64>,
     reason: &str,
-) -> Result<RolloutAction> {
+) -> Result<(RolloutAction, String)> {
     let rollout = hub.rollout_for_action(name).await?;
-    let status = rollout.status.clone().unwrap_or_default();
-    request.check_position(name, &status)?;
-    let action = request.kind();
-    let spec = RolloutActionSpec {
-        rollout: ActionTarget { name: name.to_owned(), uid: rollout.uid().unwrap_or_default() },
-        run: status.run.max(1),
-        stage: status.stage,
-        step: status.step,
-        revision: request.revision(&rollout)?,
-        action,
-        scopes: Scopes::from_spec(&rollout.spec),
-        user: hub.username().await?,
-        reason: reason.to_owned(),
-    };
+    let mut spec = request.to_spec(&rollout, seen_run)?;
+    spec.user = hub.username().await?;
+    reason.clone_into(&mut spec.reason);
+    let version = version_in_status(&rollout.status.unwrap_or_default(), &spec.revision).to_owned();
     let mut object = RolloutAction::new("", spec);
     object.metadata.name = None;
-    object.metadata.generate_name = Some(format!("{name}-{}-", subcommand(action)));
+    object.metadata.generate_name = Some(format!("{name}-{}-", subcommand(request.kind())));
     let parameters = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
-    with_timeout(hub.actions().create(&parameters, &object)).await
+    Ok((with_timeout(hub.actions().create(&parameters, &object)).await?, version))
 }
 
 /// Waits up to `timeout` for the action's outcome, and returns the latest state of the action.
@@ -191,15 +251,15 @@ pub fn outcome(action: &RolloutAction) -> (ActionOutcome, &str) {
         .map_or(pending, |RolloutActionStatus { outcome, message, at: _ }| (*outcome, message.as_str()))
 }
 
-/// Formats the outcome of an action as one line.
-pub fn format_outcome(action: &RolloutAction) -> String {
+/// Formats the outcome of an action as one line. `version` is that of its revision, or empty.
+pub fn format_outcome(action: &RolloutAction, version: &str) -> String {
     let spec = &action.spec;
-    let step = format_step(&spec.stage, spec.step);
-    let target = match spec.action {
-        ActionKind::Rollback | ActionKind::Expedite => format!("revision {}", spec.revision.short()),
-        _ => format!("run {}, {step}", spec.run),
+    let position = match spec.action {
+        ActionKind::Rollback | ActionKind::Expedite => String::new(),
+        _ => format!(", run {}, {}", spec.run, format_step(&spec.stage, spec.step)),
     };
-    let subject = format!("{} {} ({target})", subcommand(spec.action), spec.rollout.name);
+    let revision = spec.revision.with_version(version);
+    let subject = format!("{} {} {revision}{position}", subcommand(spec.action), spec.rollout.name);
     match outcome(action) {
         (ActionOutcome::Applied, message) => format!("{subject}: applied: {message}"),
         (ActionOutcome::Rejected, message) => format!("{subject}: rejected: {message}"),
@@ -230,18 +290,18 @@ mod tests {
 
     #[test]
     fn outcome_is_formatted_as_one_line() {
-        let format = |status| format_outcome(&action(&status));
+        let format = |status| format_outcome(&action(&status), "v2");
         assert_eq!(
             format(json!({"outcome": "Applied", "message": "step 1 approved"})),
-            "approve checkout (run 2, step 1): applied: step 1 approved"
+            "approve checkout v2 (r), run 2, step 1: applied: step 1 approved"
         );
         assert_eq!(
             format(json!({"outcome": "Rejected", "message": "the action is for run 2"})),
-            "approve checkout (run 2, step 1): rejected: the action is for run 2"
+            "approve checkout v2 (r), run 2, step 1: rejected: the action is for run 2"
         );
         assert_eq!(
             format(json!(null)),
-            "approve checkout (run 2, step 1): pending: the controller has not processed it yet. To check its status, run: kubectl get ra checkout-approve-x7"
+            "approve checkout v2 (r), run 2, step 1: pending: the controller has not processed it yet. To check its status, run: kubectl get ra checkout-approve-x7"
         );
     }
 
@@ -251,41 +311,111 @@ mod tests {
         serde_json::from_value(json!({"metadata": {"name": "checkout"}, "spec": spec, "status": status})).unwrap()
     }
 
+    const ABORT: ActionRequest<'_> = ActionRequest::Abort { revision: None };
+    const RETRY: ActionRequest<'_> = ActionRequest::Retry { catch_up: false, revision: None };
+
+    fn approve<'a>(stage: Option<&'a str>, revision: Option<&'a str>) -> ActionRequest<'a> {
+        ActionRequest::Approve { stage, step: None, revision }
+    }
+
+    /// Returns a rollout whose run N has version vN and the hash NNNNNNNN, with these stages and waiting reasons.
+    fn pipeline(runs: &[(&str, &str)]) -> ClusterScopeRollout {
+        let to_run = |(number, (stage, reason)): (i64, &(&str, &str))| {
+            json!({"run": number, "revision": number.to_string().repeat(8), "version": format!("v{number}"),
+                   "stage": stage, "step": 0, "waitingOn": {"reason": reason, "message": ""}})
+        };
+        let runs: Vec<_> = (1..).zip(runs).map(to_run).collect();
+        let mut status = runs.last().unwrap().clone();
+        status["runs"] = json!(runs);
+        status["revisions"] = json!(runs);
+        rollout(&status)
+    }
+
+    fn target(request: ActionRequest<'_>, rollout: &ClusterScopeRollout, seen_run: Option<i64>) -> String {
+        let spec = request.to_spec(rollout, seen_run).unwrap();
+        format!("{} {} {}", spec.run, spec.stage, spec.revision)
+    }
+
     #[test]
     fn rule_54_approval_must_match_the_stage_and_step() {
-        let status = rollout(&json!({"run": 2, "stage": "prod", "step": 0})).status.unwrap();
+        let rollout = rollout(&json!({"run": 2, "revision": "r", "stage": "prod", "step": 0}));
         let is_allowed =
-            |stage, step| ActionRequest::Approve { stage, step, revision: None }.check_position("r", &status).is_ok();
+            |stage, step| ActionRequest::Approve { stage, step, revision: None }.to_spec(&rollout, None).is_ok();
         assert!(is_allowed(None, None) && is_allowed(Some("prod"), Some(0)));
         assert!(!is_allowed(Some("qa"), Some(0)) && !is_allowed(Some(""), Some(0)) && !is_allowed(None, Some(1)));
     }
 
     #[test]
     fn rule_44_approval_must_match_the_reviewed_revision() {
-        let rollout = rollout(&json!({"run": 3, "revision": "bbbbbbbb"}));
-        let approve = |revision| ActionRequest::Approve { stage: None, step: None, revision }.revision(&rollout);
-        assert_eq!(approve(Some("bbbbbbb")).unwrap().as_str(), "bbbbbbbb");
+        let rollout = rollout(&json!({"run": 3, "revision": "bbbbbbbb", "acceptedRevision": "aaaaaaaa"}));
+        let approve = |revision| approve(None, revision).to_spec(&rollout, None);
+        assert_eq!(approve(Some("bbbbbbb")).unwrap().revision.as_str(), "bbbbbbbb");
         assert!(approve(Some("aaaaaaa")).is_err() && approve(Some("")).is_err());
     }
 
     #[test]
     fn rule_56_actions_name_the_running_revision() {
         let rollout = rollout(&json!({"run": 2, "revision": "running", "queuedRevision": "queued"}));
-        let approve = ActionRequest::Approve { stage: None, step: None, revision: None };
-        for request in [approve, ActionRequest::Abort, ActionRequest::Retry { catch_up: false }] {
-            assert_eq!(request.revision(&rollout).unwrap().as_str(), "running");
+        for request in [approve(None, None), ABORT, RETRY] {
+            assert_eq!(request.to_spec(&rollout, None).unwrap().revision.as_str(), "running");
         }
     }
 
     #[test]
     fn rule_59_expedite_names_the_revision_of_the_spec_or_the_run() {
         let rollout = rollout(&json!({"run": 2, "revision": "aaaaaaaa"}));
-        let desired = Revision::of(&Payload::from_spec(&rollout.spec).unwrap());
-        let expand = |revision: &str| ActionRequest::Expedite { revision }.revision(&rollout);
-        assert_eq!(expand(desired.short()).unwrap(), desired);
-        assert_eq!(expand("aaaaaaa").unwrap().as_str(), "aaaaaaaa");
+        let desired = spec_revision(&rollout).unwrap();
+        let expand = |revision: &str| ActionRequest::Expedite { revision }.to_spec(&rollout, None);
+        assert_eq!(expand(desired.short()).unwrap().revision, desired);
+        assert_eq!(expand("aaaaaaa").unwrap().revision.as_str(), "aaaaaaaa");
         for revision in ["", "a", "bbbbbbb"] {
             assert!(expand(revision).is_err(), "{revision}");
         }
+    }
+
+    #[test]
+    fn rule_79_actions_apply_to_the_run_of_the_named_revision() {
+        let rollout = pipeline(&[("prod", "Soak"), ("qa", "Soak")]);
+        let revision = Some("v1");
+        for request in [
+            approve(None, revision),
+            ActionRequest::Abort { revision },
+            ActionRequest::Rollback { revision, uninstall: false },
+            ActionRequest::Retry { catch_up: false, revision },
+            ActionRequest::Resume { revision },
+            ActionRequest::Expedite { revision: "1111111" },
+        ] {
+            assert_eq!(target(request, &rollout, None), "1 prod 11111111", "{request:?}");
+        }
+    }
+
+    #[test]
+    fn rule_79_action_without_a_revision_takes_the_only_run_that_needs_it() {
+        let resume = ActionRequest::Resume { revision: None };
+        for (request, reason) in [(approve(None, None), "Approval"), (RETRY, "GateFailed"), (resume, "RollbackBlocked")]
+        {
+            assert_eq!(target(request, &pipeline(&[("prod", reason), ("qa", "Soak")]), None), "1 prod 11111111");
+            let error = request.to_spec(&pipeline(&[("prod", reason), ("qa", reason)]), None).unwrap_err().to_string();
+            assert!(error.contains("--revision 1111111") && error.contains("--revision 2222222"), "{error}");
+        }
+        let rollout = pipeline(&[("prod", "Approval"), ("qa", "Approval")]);
+        assert_eq!(target(approve(Some("prod"), None), &rollout, None), "1 prod 11111111");
+    }
+
+    #[test]
+    fn rule_79_abort_never_defaults_to_an_earlier_run() {
+        let mut rollout = pipeline(&[("prod", "Soak"), ("qa", "Soak")]);
+        assert!(ABORT.to_spec(&rollout, None).is_err());
+        rollout.status.as_mut().unwrap().runs.pop();
+        let error = ABORT.to_spec(&rollout, None).unwrap_err().to_string();
+        assert!(error.contains("abort checkout --revision 1111111 --reason REASON"), "{error}");
+    }
+
+    #[test]
+    fn rule_79_action_applies_to_the_run_that_the_user_saw() {
+        let rollout = pipeline(&[("prod", "Approval"), ("qa", "Soak")]);
+        assert_eq!(target(ABORT, &rollout, Some(1)), "1 prod 11111111");
+        assert_eq!(target(approve(None, None), &rollout, Some(2)), "2 qa 22222222");
+        assert!(ABORT.to_spec(&rollout, Some(3)).is_err());
     }
 }

@@ -56,14 +56,14 @@ enum Button {
 struct ActionBody {
     rollout: String,
     button: Button,
-    /// The run and step that the user was looking at.
+    /// The run and step that the user was looking at: the latest run, or one in `status.runs`.
     run: i64,
     step: i32,
     /// The stage that the user was looking at. An approval requires it if the rollout has stages, because step numbers
     /// repeat in each stage.
     #[serde(default)]
     stage: Option<String>,
-    /// The revision that a rollback rejects.
+    /// The revision that the user was looking at. A rollback requires it, and a retry goes by the run alone.
     #[serde(default)]
     revision: Option<String>,
     /// Whether the dialog warned that the rollback deletes a first installation.
@@ -141,7 +141,7 @@ async fn post_action(
 
 async fn perform_action(hub: &HubClient, body: ActionBody) -> Result<String> {
     let ActionBody { rollout: name, button, run, step, stage, revision, uninstall, reason, payload } = body;
-    let run_and_step = hub.rollout_for_action(&name).await?.status.map_or((0, 0), |status| (status.run, status.step));
+    let revision = revision.as_deref();
     let request = match button {
         Button::Pause => return pause::set_paused(hub, &name, true).await,
         Button::Continue => return pause::resume(hub, &name).await,
@@ -152,30 +152,22 @@ async fn perform_action(hub: &HubClient, body: ActionBody) -> Result<String> {
             undo::write_payload(hub, hub.rollout(&name).await?, &payload).await?;
             return Ok(format!("clusterscoperollout/{name} spec restored to the earlier revision"));
         }
-        // The dashboard may be stale, and the action must not apply to a different run.
-        _ if run_and_step.0 != run => {
-            bail!(
-                "the action is for run {run}, but rollout {name} is now at run {}; nothing was changed",
-                run_and_step.0
-            )
+        Button::Approve => {
+            ActionRequest::Approve { stage: Some(stage.as_deref().unwrap_or_default()), step: Some(step), revision }
         }
-        Button::Approve => ActionRequest::Approve {
-            stage: Some(stage.as_deref().unwrap_or_default()),
-            step: Some(step),
-            revision: None,
-        },
-        Button::Rollback => ActionRequest::Rollback {
-            revision: Some(revision.as_deref().context("rollback requires a revision")?),
-            uninstall,
-        },
-        Button::Abort => ActionRequest::Abort,
-        Button::Retry => ActionRequest::Retry { catch_up: false },
-        Button::Resume => ActionRequest::Resume,
+        Button::Rollback => {
+            ActionRequest::Rollback { revision: Some(revision.context("rollback requires a revision")?), uninstall }
+        }
+        Button::Abort => ActionRequest::Abort { revision },
+        // On the latest run, a retry is for the revision of the spec, which may not have started.
+        Button::Retry => ActionRequest::Retry { catch_up: false, revision: None },
+        Button::Resume => ActionRequest::Resume { revision },
     };
-    let created_action = action::create_action(hub, &name, request, &reason).await?;
+    // The dashboard may be stale, and the action must not apply to a different run.
+    let (created_action, version) = action::create_action(hub, &name, request, Some(run), &reason).await?;
     let latest_action = action::wait_for_outcome(hub, created_action, OUTCOME_TIMEOUT).await?;
     if action::outcome(&latest_action).0 == ActionOutcome::Rejected {
-        bail!(action::format_outcome(&latest_action));
+        bail!(action::format_outcome(&latest_action, &version));
     }
-    Ok(action::format_outcome(&latest_action))
+    Ok(action::format_outcome(&latest_action, &version))
 }

@@ -11,12 +11,12 @@ pub mod action;
 pub mod dashboard_api;
 mod hub;
 pub mod pause;
-mod revision;
+pub mod revision;
 pub mod rollback;
+pub mod run;
 pub mod undo;
 
 pub use hub::{HubClient, UnauthenticatedError, with_timeout, write_unless_conflict};
-pub use revision::RevisionPrefix;
 
 /// The field manager for writes made through this crate.
 pub const FIELD_MANAGER: &str = "kubectl-clusterrollout";

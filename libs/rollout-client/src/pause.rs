@@ -13,6 +13,10 @@ pub async fn resume(hub: &HubClient, name: &str) -> Result<String> {
     if let Some(hold @ ("StoreRebuilt" | "EarlierRevisionRejected")) = waiting.map(|waiting| waiting.reason.as_str()) {
         bail!("rollout {name} is on hold ({hold}); resuming it requires --reason");
     }
+    let mut runs = rollout.status.iter().flat_map(|status| &status.runs);
+    if !rollout.spec.paused && runs.any(|run| run.waiting_on.reason == "EarlierRevisionRejected") {
+        bail!("a run of rollout {name} is on hold (EarlierRevisionRejected); resuming it requires --reason");
+    }
     set_paused(hub, name, false).await
 }
 

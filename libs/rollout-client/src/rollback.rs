@@ -1,55 +1,48 @@
 //! Selects the revision that a rollback rejects (rule 57).
 
-use anyhow::{Result, bail, ensure};
-use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Payload, Revision};
+use anyhow::{Context as _, Result, bail, ensure};
+use crds::{ActionKind, ClusterScopeRollout, ClusterScopeRolloutStatus, Revision};
 use kube::ResourceExt as _;
 
-use crate::RevisionPrefix;
+use crate::revision::{format_revision, resolve, spec_revision};
+use crate::run;
 
-/// Returns the revision that starts with `prefix`, or else that of the spec. `uninstall` confirms the rollback of a
+/// Returns the revision that `text` names, or else that of the spec. `uninstall` confirms the rollback of a
 /// first installation.
 pub(crate) fn select_revision(
     rollout: &ClusterScopeRollout,
     status: &ClusterScopeRolloutStatus,
-    prefix: Option<&str>,
+    text: Option<&str>,
     uninstall: bool,
 ) -> Result<Revision> {
-    let revision = match prefix {
-        Some(prefix) => expand_prefix(rollout, status, RevisionPrefix::parse(prefix)?)?,
-        None => spec_revision(rollout, status)?,
+    let revision = match text {
+        Some(text) => {
+            let is_not_queued = |revision: &Revision| status.queued_revision.as_ref() != Some(revision);
+            resolve(rollout, text)?.filter(is_not_queued).with_context(|| {
+                format!(
+                    "revision {text} is neither in progress nor accepted. A superseded revision may need its full hash. {}",
+                    format_choices(rollout, status)
+                )
+            })?
+        }
+        None => default_revision(rollout, status)?,
     };
     ensure!(
         uninstall || !is_first_installation(rollout, &revision),
         "revision {} is the first installation, so its rollback deletes the objects that it created on all clusters. To confirm, run: {}",
-        revision.short(),
+        format_revision(status, &revision),
         format_command(rollout, &revision)
     );
     Ok(revision)
 }
 
-fn expand_prefix(
-    rollout: &ClusterScopeRollout,
-    status: &ClusterScopeRolloutStatus,
-    prefix: RevisionPrefix<'_>,
-) -> Result<Revision> {
-    let previous = status.rollback.iter().filter_map(|rollback| rollback.previous_revision.as_ref());
-    let current = status.revision.iter().chain(&status.accepted_revision);
-    let mut known = current.chain(previous).chain(&status.quarantined_revisions);
-    // The status does not list superseded revisions, so only the controller can check a full hash.
-    let Some(revision) = known.find(|revision| prefix.matches(revision)).cloned().or_else(|| prefix.to_revision())
-    else {
-        bail!(
-            "revision {prefix} is neither in progress nor accepted. A superseded revision needs its full hash. {}",
-            format_choices(rollout, status)
-        );
-    };
-    Ok(revision)
-}
-
 /// Returns the revision of the spec, unless the user may mean another one.
-fn spec_revision(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutStatus) -> Result<Revision> {
-    if let Some(desired) = Payload::from_spec(&rollout.spec).as_ref().map(Revision::of) {
-        let is_repeated = status.quarantined_revisions.contains(&desired) && revision_in_progress(status).is_none();
+fn default_revision(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutStatus) -> Result<Revision> {
+    if status.runs.len() > 1 {
+        bail!("several revisions are in progress, so nothing was rolled back. {}", format_choices(rollout, status));
+    }
+    if let Some(desired) = spec_revision(rollout) {
+        let is_repeated = status.quarantined_revisions.contains(&desired) && status.runs.is_empty();
         if is_repeated || status.revision.as_ref() == Some(&desired) {
             return Ok(desired);
         }
@@ -58,22 +51,16 @@ fn spec_revision(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutStat
     bail!("the revision in the spec {state}, so nothing was rolled back. {}", format_choices(rollout, status))
 }
 
-fn revision_in_progress(status: &ClusterScopeRolloutStatus) -> Option<&Revision> {
-    let revision = status.revision.as_ref()?;
-    (status.finished_at.is_none() && !status.quarantined_revisions.contains(revision)).then_some(revision)
-}
-
 /// Lists the commands that can take a revision back, one per line.
 fn format_choices(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutStatus) -> String {
+    let name = rollout.name_any();
     let accepted = status.rollback.as_ref().map(|rollback| &rollback.revision);
-    let mut lines = vec!["Choose one:".to_owned()];
-    if let Some(revision) = revision_in_progress(status).filter(|revision| Some(*revision) != accepted) {
-        lines.push(format!("Reject the revision in progress: {}", format_command(rollout, revision)));
-    }
+    let in_progress = status.runs.iter().filter(|run| Some(&run.revision) != accepted);
+    let mut lines = vec![run::format_choices(&name, ActionKind::Rollback, in_progress)];
     if let Some(revision) = accepted {
-        lines.push(format!("Reject the accepted revision: {}", format_command(rollout, revision)));
+        lines.push(format!("{}, accepted: {}", format_revision(status, revision), format_command(rollout, revision)));
     }
-    lines.push(format!("Restore an earlier spec: kubectl clusterrollout undo {}", rollout.name_any()));
+    lines.push(format!("Restore an earlier spec: kubectl clusterrollout undo {name}"));
     lines.join("\n  ")
 }
 
@@ -105,7 +92,11 @@ mod tests {
     }
 
     fn desired() -> Revision {
-        Revision::of(&Payload::from_spec(&rollout(&json!({})).spec).unwrap())
+        spec_revision(&rollout(&json!({}))).unwrap()
+    }
+
+    fn run_of(revision: &str) -> Value {
+        json!({"run": 1, "revision": revision, "waitingOn": {"reason": "Soak", "message": ""}})
     }
 
     fn select(status: &Value, prefix: Option<&str>, uninstall: bool) -> Result<Revision> {
@@ -136,6 +127,7 @@ mod tests {
     fn rule_57_queued_revision_requires_a_choice() {
         let status = json!({
             "revision": "bbbbbbbb", "queuedRevision": desired(), "quarantinedRevisions": ["cccccccc"],
+            "runs": [run_of("bbbbbbbb")],
             "acceptedRevision": "aaaaaaaa", "rollback": {"revision": "aaaaaaaa", "previousRevision": "dddddddd"},
         });
         let error = select(&status, None, false).unwrap_err().to_string();
@@ -155,5 +147,14 @@ mod tests {
         let status = json!({"revision": desired(), "rollback": {"revision": desired()}});
         assert!(select(&status, None, false).unwrap_err().to_string().contains("--uninstall"));
         assert_eq!(select(&status, None, true).unwrap(), desired());
+    }
+
+    #[test]
+    fn rule_79_several_runs_require_a_choice() {
+        let status = json!({"revision": desired(), "runs": [run_of("bbbbbbbb"), run_of(desired().as_str())]});
+        let error = select(&status, None, false).unwrap_err().to_string();
+        for revision in ["bbbbbbb", desired().short()] {
+            assert!(error.contains(&format!("rollback r --revision {revision} ")), "{error}");
+        }
     }
 }

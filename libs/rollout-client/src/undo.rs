@@ -11,6 +11,7 @@ use crds::{
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
+use crate::revision::{find_unique, spec_revision, version_in_history};
 use crate::{HubClient, write_unless_conflict};
 
 /// Maximum number of attempts to patch the rollout. Conflicts come from the controller's status updates, which are
@@ -26,8 +27,8 @@ pub async fn write_payload(hub: &HubClient, mut rollout: ClusterScopeRollout, pa
         let mut patch = patch(&rollout, payload);
         if let Some(author) = &author {
             let next = crds::author_generation(&rollout.uid().unwrap_or_default(), generation.unwrap_or_default() + 1);
-            patch["metadata"]["annotations"] =
-                json!({crds::AUTHOR_ANNOTATION: author, crds::AUTHOR_GENERATION_ANNOTATION: next});
+            patch["metadata"]["annotations"][crds::AUTHOR_ANNOTATION] = json!(author);
+            patch["metadata"]["annotations"][crds::AUTHOR_GENERATION_ANNOTATION] = json!(next);
         }
         if write_unless_conflict(hub.patch_rollout(&name, &patch)).await?.is_some() {
             return Ok(());
@@ -40,8 +41,8 @@ pub async fn write_payload(hub: &HubClient, mut rollout: ClusterScopeRollout, pa
     bail!("failed to update rollout {name}: too many conflicts; try again")
 }
 
-/// Returns the revision to restore and its payload: the one that matches the `to_revision` prefix, or else the
-/// running one if the spec is queued behind it, or else the last accepted one.
+/// Returns the revision to restore and its payload: the one that `to_revision` names by version or hash, or else the
+/// one in progress ahead of the spec, or else the last accepted one.
 ///
 /// A quarantined revision is an error unless `allow_quarantined` is set.
 pub fn select_revision<'a>(
@@ -51,62 +52,51 @@ pub fn select_revision<'a>(
     allow_quarantined: bool,
 ) -> Result<(&'a Revision, &'a Payload)> {
     let name = rollout.name_any();
-    let desired_revision = Payload::from_spec(&rollout.spec).as_ref().map(Revision::of);
+    let desired_revision = spec_revision(rollout);
     let revision = match to_revision {
-        Some(prefix) => find_by_prefix(&name, history, prefix)?,
-        None => running_ahead_of_queue(rollout, history)
+        Some(text) => find_in_history(&name, history, text)?,
+        None => running_ahead_of_spec(rollout, history)
             .or_else(|| last_accepted(history, desired_revision.as_ref()))
             .ok_or_else(|| nothing_to_undo(rollout))?,
     };
-    let short = revision.short();
+    let label = revision.with_version(version_in_history(history, revision));
     if desired_revision.as_ref() == Some(revision) {
-        bail!("nothing to undo: the spec of rollout {name} is already at revision {short}");
+        bail!("nothing to undo: the spec of rollout {name} is already at revision {label}");
     }
     if history.quarantined_revisions.contains(revision) && !allow_quarantined {
         bail!(
-            "revision {short} was rolled back and is quarantined. To roll it out anyway, add --quarantined and then run: kubectl clusterrollout retry {name} --reason REASON"
+            "revision {label} was rolled back and is quarantined. To roll it out anyway, add --quarantined and then run: kubectl clusterrollout retry {name} --reason REASON"
         );
     }
     let payload = history.payloads.get(revision);
-    let payload = payload.with_context(|| format!("the payload of revision {short} is no longer available"))?;
+    let payload = payload.with_context(|| format!("the payload of revision {label} is no longer available"))?;
     Ok((revision, payload))
 }
 
-/// Returns the revision that starts with `prefix`.
-fn find_by_prefix<'a>(name: &str, history: &'a RolloutHistory, prefix: &str) -> Result<&'a Revision> {
-    let mut known_revisions: Vec<&Revision> =
-        history.runs.iter().map(|run| &run.revision).chain(history.payloads.keys()).collect();
-    known_revisions.sort();
-    known_revisions.dedup();
-    if let Some(exact) = known_revisions.iter().find(|revision| revision.as_str() == prefix) {
-        return Ok(exact);
-    }
-    let matching: Vec<&Revision> =
-        known_revisions.into_iter().filter(|revision| revision.as_str().starts_with(prefix)).collect();
-    match matching.as_slice() {
-        [revision] => Ok(revision),
-        [] => Err(anyhow!(
-            "revision \"{prefix}\" not found in rollout {name}. To list revisions, run: kubectl clusterrollout history {name}"
-        )),
-        several => {
-            let names: Vec<&str> = several.iter().map(|revision| revision.as_str()).collect();
-            Err(anyhow!("revision \"{prefix}\" is ambiguous (matches {}); use a longer prefix", names.join(", ")))
-        }
-    }
+/// Returns the revision that `text` names.
+fn find_in_history<'a>(name: &str, history: &'a RolloutHistory, text: &str) -> Result<&'a Revision> {
+    let known = history.runs.iter().map(|run| &run.revision).chain(history.payloads.keys());
+    find_unique(known.map(|revision| (revision, version_in_history(history, revision))), text)?.with_context(|| {
+        format!("revision \"{text}\" not found in rollout {name}. To list revisions, run: kubectl clusterrollout history {name}")
+    })
 }
 
-/// Returns the revision of the run behind which the spec is queued, unless that run is being rolled back.
+/// Returns the newest revision in progress that is ahead of the spec's in the queue or the pipeline, and is not being
+/// rolled back.
 ///
-/// Undoing a queued change must not revert that run. `status.queuedRevision` is not used, because it lags the spec.
-pub fn running_ahead_of_queue<'a>(rollout: &ClusterScopeRollout, history: &'a RolloutHistory) -> Option<&'a Revision> {
-    let running = &history.runs.last().filter(|run| run.outcome.is_none())?.revision;
-    let desired = Revision::of(&Payload::from_spec(&rollout.spec)?);
-    let is_queued = rollout.on_new_revision() == OnNewRevision::Queue
-        && desired != *running
-        && history.accepted_revision.as_ref() != Some(&desired);
-    let is_rolling_back = history.quarantined_revisions.contains(running)
-        || rollout.status.as_ref().is_some_and(|status| status.phase == Some(Phase::RollingBack));
-    (is_queued && !is_rolling_back).then_some(running)
+/// Undoing the latest change must not revert that run. The runs come from the history, because the status lags the spec.
+pub fn running_ahead_of_spec<'a>(rollout: &ClusterScopeRollout, history: &'a RolloutHistory) -> Option<&'a Revision> {
+    let desired = spec_revision(rollout)?;
+    if rollout.on_new_revision() == OnNewRevision::Supersede || history.accepted_revision.as_ref() == Some(&desired) {
+        return None;
+    }
+    let during_rollback = rollout.status.as_ref().filter(|status| status.phase == Some(Phase::RollingBack));
+    let continues = |revision: &&Revision| {
+        !history.quarantined_revisions.contains(revision)
+            && during_rollback.is_none_or(|status| status.runs.iter().any(|run| run.revision == **revision))
+    };
+    let unfinished = history.runs.iter().filter(|run| run.outcome.is_none()).map(|run| &run.revision);
+    unfinished.take_while(|revision| **revision != desired).filter(continues).last()
 }
 
 /// Returns the last accepted revision that differs from the spec and is not quarantined.
@@ -128,12 +118,12 @@ fn nothing_to_undo(rollout: &ClusterScopeRollout) -> anyhow::Error {
     anyhow!("nothing to undo: rollout {name} has no other accepted revision. {next_step}")
 }
 
-/// Builds the merge patch that restores the content, overrides, variables and health checks. The other workload fields
-/// are immutable or not part of a payload.
+/// Builds the merge patch that restores the content, variants, overrides, variables, health checks and description. The
+/// other workload fields are immutable or not part of a payload.
 ///
 /// The patch conflicts if the rollout was modified or recreated in the meantime.
 fn patch(rollout: &ClusterScopeRollout, FullPayload { payload, manifests }: &FullPayload) -> Value {
-    let Payload { content, overrides, health_check_exprs, substitute } = payload;
+    let Payload { content, overrides, health_check_exprs, substitute, variants, info } = payload;
     let mut spec = match content {
         Content::Images(workload) => json!({"workload": {"images": images_patch(rollout, &workload.images)}}),
         Content::Manifests(_) => match payload.artifact() {
@@ -155,10 +145,25 @@ fn patch(rollout: &ClusterScopeRollout, FullPayload { payload, manifests }: &Ful
     if !health_check_exprs.is_empty() || !rollout.spec.health_check_exprs.is_empty() {
         spec["healthCheckExprs"] = json!((!health_check_exprs.is_empty()).then_some(health_check_exprs));
     }
+    if !variants.is_empty() || !rollout.spec.variants.is_empty() {
+        spec["variants"] = json!((!variants.is_empty()).then_some(variants));
+    }
     for name in rollout.spec.substitute.keys().chain(substitute.keys()) {
         spec["substitute"][name] = json!(substitute.get(name));
     }
-    json!({"metadata": {"uid": rollout.uid(), "resourceVersion": rollout.resource_version()}, "spec": spec})
+    let mut metadata = json!({"uid": rollout.uid(), "resourceVersion": rollout.resource_version()});
+    // A version can also come from an image tag. An annotation that no file sets would then name all later revisions too.
+    let version = if rollout.annotations().contains_key(crds::VERSION_ANNOTATION) { info.version.as_str() } else { "" };
+    for (key, value) in [
+        (crds::VERSION_ANNOTATION, version),
+        (crds::COMMIT_ANNOTATION, info.commit.as_str()),
+        (crds::SOURCE_ANNOTATION, info.source.as_str()),
+    ] {
+        if !value.is_empty() || rollout.annotations().contains_key(key) {
+            metadata["annotations"][key] = json!((!value.is_empty()).then_some(value));
+        }
+    }
+    json!({"metadata": metadata, "spec": spec})
 }
 
 /// Builds the images patch. Containers that are not in the payload are set to null.
@@ -250,12 +255,7 @@ mod tests {
             unknown,
             "revision \"zz\" not found in rollout checkout. To list revisions, run: kubectl clusterrollout history checkout"
         );
-        let ambiguous = undo_target(4, Some(""), false).unwrap_err();
-        assert!(
-            ambiguous.starts_with("revision \"\" is ambiguous (matches ")
-                && ambiguous.ends_with("); use a longer prefix"),
-            "{ambiguous}"
-        );
+        assert!(undo_target(4, Some(""), false).is_err());
     }
 
     #[test]
@@ -332,5 +332,47 @@ mod tests {
         rollout.status = serde_json::from_value(json!({"rollback": {"revision": revision_of(2)}})).unwrap();
         let error = select_revision(&rollout, &history, None, false).unwrap_err().to_string();
         assert!(error.contains("rollback checkout --revision"), "{error}");
+    }
+
+    #[test]
+    fn rule_79_undo_reverts_only_the_newest_revision_of_a_pipeline() {
+        let mut history = history();
+        history.quarantined_revisions.clear();
+        history.runs[2].outcome = None;
+        let target = |number, history: &RolloutHistory| {
+            let mut rollout = rollout(number);
+            rollout.spec.rollout_strategy.as_mut().unwrap().on_new_revision = OnNewRevision::Pipeline;
+            select_revision(&rollout, history, None, false).unwrap().0.clone()
+        };
+        assert_eq!([5, 4, 3].map(|number| target(number, &history)), [4, 3, 2].map(revision_of));
+        history.runs[3].outcome = Some(RunOutcome::RolledBack);
+        history.quarantined_revisions.push(revision_of(4));
+        assert_eq!(target(4, &history), revision_of(3));
+    }
+
+    #[test]
+    fn rule_80_patch_restores_or_removes_variants() {
+        let variants = json!([{"name": "prod"}]);
+        let varied = Payload { variants: serde_json::from_value(variants.clone()).unwrap(), ..payload(1) };
+        let mut rollout = rollout(4);
+        assert_eq!(patch(&rollout, &full(varied.clone()))["spec"]["variants"], variants);
+        rollout.spec.variants = varied.variants;
+        assert_eq!(patch(&rollout, &full(payload(1)))["spec"].get("variants"), Some(&Value::Null));
+    }
+
+    #[test]
+    fn rule_81_undo_finds_a_version_and_restores_its_annotations() {
+        let (mut rollout, mut history) = (rollout(4), history());
+        history.payloads.get_mut(&revision_of(1)).unwrap().info =
+            crds::RevisionInfo { version: "1.0".into(), commit: "c1".into(), source: String::new() };
+        let restored = full(select_revision(&rollout, &history, Some("1.0"), false).unwrap().1.clone());
+        assert_eq!(patch(&rollout, &restored)["metadata"]["annotations"], json!({crds::COMMIT_ANNOTATION: "c1"}));
+        for key in [crds::VERSION_ANNOTATION, crds::SOURCE_ANNOTATION] {
+            rollout.annotations_mut().insert(key.to_owned(), "later".to_owned());
+        }
+        assert_eq!(
+            patch(&rollout, &restored)["metadata"]["annotations"],
+            json!({crds::VERSION_ANNOTATION: "1.0", crds::COMMIT_ANNOTATION: "c1", crds::SOURCE_ANNOTATION: null})
+        );
     }
 }

@@ -1,6 +1,6 @@
 //! Manifest payloads, as written in a rollout, stored on the hub and assigned to a member.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use schemars::JsonSchema;
@@ -95,8 +95,11 @@ impl JsonSchema for Manifest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Manifests {
-    /// The objects that members receive, in spec order.
+    /// The objects that the members of any variant receive, in spec order.
     pub objects: CopyOnWrite<Vec<ObjectRef>>,
+    /// The indexes of the `objects` that each variant lacks, by its name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub omitted: BTreeMap<String, BTreeSet<usize>>,
     /// The hash of the canonical JSON of all manifests, including excluded hooks, or [`Artifact::hash`].
     pub hash: String,
     /// The artifact that the manifests were read from. `None` for inline manifests.
@@ -114,7 +117,12 @@ impl Manifests {
 
     /// Summarizes an artifact. `objects` is empty until the artifact has been read.
     pub fn of_artifact(artifact: &Artifact) -> Self {
-        Self { objects: Vec::new().into(), hash: artifact.hash(), artifact: Some(artifact.clone().into()) }
+        Self {
+            objects: Vec::new().into(),
+            omitted: BTreeMap::new(),
+            hash: artifact.hash(),
+            artifact: Some(artifact.clone().into()),
+        }
     }
 
     /// Summarizes the given manifests.
@@ -122,7 +130,12 @@ impl Manifests {
         // Serializing plain data cannot fail. Map keys are sorted.
         let text = serde_json::to_string(manifests).unwrap_or_default();
         let delivered = manifests.iter().filter(|manifest| !manifest.is_excluded_hook());
-        Self { objects: delivered.map(Manifest::object).collect(), hash: short_sha256(&text), artifact: None }
+        Self {
+            objects: delivered.map(Manifest::object).collect(),
+            omitted: BTreeMap::new(),
+            hash: short_sha256(&text),
+            artifact: None,
+        }
     }
 }
 
@@ -143,9 +156,13 @@ impl fmt::Display for Manifests {
 #[serde(rename_all = "camelCase")]
 pub struct AssignedManifests {
     /// The identifier of the content: a hash (32 hexadecimal digits) of the rollout's manifests and this cluster's
-    /// overrides and variables. For Rollback, the name of the snapshot in previous, which the agent stores.
+    /// variant, overrides and variables. For Rollback, the name of the snapshot in previous, which the agent stores.
     #[schemars(length(max = 64))]
     pub hash: String,
+    /// The name of this cluster's variant. Unset if the rollout has no variants.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[schemars(length(max = 63))]
+    pub variant: String,
     /// The zero-based indexes of the rollout's overrides that apply to this cluster. At most 32.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
@@ -190,6 +207,15 @@ impl AssignedManifests {
         }
         let hash = short_sha256(&format!("{}\n{}", self.hash, serde_json::to_string(&variables).unwrap_or_default()));
         Self { hash, variables, ..self }
+    }
+
+    /// Adds a member's variant to an assignment of manifests, and to its hash. An empty name changes nothing.
+    #[must_use]
+    pub fn with_variant(self, variant: &str) -> Self {
+        if variant.is_empty() {
+            return self;
+        }
+        Self { hash: short_sha256(&format!("{}\n{variant}", self.hash)), variant: variant.to_owned(), ..self }
     }
 
     /// Creates an assignment of individual fields.

@@ -115,6 +115,8 @@ fn dashboard_routes(rollout: &Value) -> Vec<Route<4>> {
         .map(|path| get(path, read_access)),
     );
     routes.extend([
+        // The run is no longer in progress.
+        get("/api/v1/rollouts/{name}/runs/{run}/diff", [401, 401, 403, 404]),
         post("/api/v1/plan", json!({"rollout": rollout}), read_access),
         // The user may view rollouts, but the API server rejects the action.
         post("/api/v1/actions", action, [401, 401, 403, 422]),
@@ -288,7 +290,7 @@ pub async fn check_dashboard_and_operations_listeners(playground: &Playground) {
     let client = Client::new();
     let build_request = async |route: &Route<4>, caller: usize, url: &str| {
         let path = route.path.replace("{name}", "checkout").replace("{revision}", &revision);
-        let path = path.replace("{uid}/{run}", &format!("{uid}/1"));
+        let path = path.replace("{uid}", uid).replace("{run}", "1");
         let path = path.replace("{cluster}", super::NOISY);
         let token = &tokens[caller];
         let body = route.body.as_ref().map(|body| body.to_string().replace("{token}", token));

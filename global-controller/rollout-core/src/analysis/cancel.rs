@@ -8,7 +8,7 @@ use crds::{Check, CheckOperation};
 
 use super::AnalysisRun;
 use super::request::{DueMeasurements, MeasurementRequest, RequestPurpose};
-use crate::{GateId, Inputs, Millis, Query, QueryTarget, Run, SampleKey};
+use crate::{GateId, Inputs, Millis, Query, QueryTarget, RolloutState, SampleKey};
 
 /// The delay before a cancellation is repeated, or an unreachable member is considered again.
 const RETRY_MILLIS: Millis = 10_000;
@@ -16,13 +16,15 @@ const RETRY_MILLIS: Millis = 10_000;
 /// Adds the cancellations that are due. Until a check is canceled, its sample is neither replaced nor deleted.
 /// `measured` has the gate of each series that is being measured.
 pub(super) fn add_cancellations(
-    run: &Run,
+    state: &RolloutState,
     measured: &BTreeMap<SampleKey, GateId>,
     inputs: &Inputs,
     due: &mut DueMeasurements,
 ) {
-    let pause = AnalysisRun::of_pause(run).map(|active| active.id);
-    let active = |key: &SampleKey| measured.get(key).copied().or(pause);
+    let Some(latest) = state.run() else { return };
+    let pauses: Vec<GateId> = state.active_runs().filter_map(AnalysisRun::of_pause).map(|active| active.id).collect();
+    let in_pause = |key: &SampleKey| inputs.samples.get(key).map(|sample| sample.gate).filter(|id| pauses.contains(id));
+    let active = |key: &SampleKey| measured.get(key).copied().or_else(|| in_pause(key));
     for (key, sample) in inputs.samples.iter().filter(|(key, _)| awaits_cancellation(key, active(key), inputs)) {
         let Some(progress) = &sample.check else { continue };
         let (handle, member) = (&progress.handle, key.member.as_deref().unwrap_or_default());
@@ -32,7 +34,7 @@ pub(super) fn add_cancellations(
         if !is_recent && (source.is_some() || inputs.is_reachable(member)) {
             let target = source.map_or_else(|| QueryTarget::Member(member.to_owned()), QueryTarget::Source);
             let query = Query::of_check(target, Check { operation: CheckOperation::Cancel, ..handle.clone() });
-            let request = MeasurementRequest::new(run, key.clone(), sample.gate, RequestPurpose::Cancel, inputs.now);
+            let request = MeasurementRequest::new(latest, key.clone(), sample.gate, RequestPurpose::Cancel, inputs.now);
             due.requests.push(MeasurementRequest { queries: vec![query], ..request });
         }
     }

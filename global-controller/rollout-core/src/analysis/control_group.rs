@@ -11,7 +11,7 @@ use crate::{Inputs, Millis, RolloutState, Run};
 pub(crate) const MAX_COMPARED: usize = 32;
 
 /// Returns the current stage's members that a run has not reached. Members that an earlier run updated are excluded,
-/// because they may still run its revision.
+/// because they may still run its revision, unless that has passed their stage.
 pub(super) fn control_group_candidates<'a>(
     run: &'a Run,
     state: &'a RolloutState,
@@ -21,7 +21,9 @@ pub(super) fn control_group_candidates<'a>(
         !run.admitted.contains(*name) && inputs.stage_of(run, name, state.members.get(*name)) == run.stage_index
     });
     waiting.take(run.stage().members.saturating_sub(run.admitted.len())).filter(move |name| {
-        state.members.get(*name).is_none_or(|record| run.phase_of(record).is_unassigned() && !state.is_updated(record))
+        state.members.get(*name).is_none_or(|record| {
+            run.phase_of(record).is_unassigned() && (!state.is_updated(record) || state.has_passed_with(record))
+        })
     })
 }
 

@@ -224,7 +224,8 @@ impl<'a> Preflight<'a> {
             };
             queries.extend(self.run.render_metric(metric, scope, self.inputs).ok()?);
             let requires_one_series = metric.rule.requires_one_series();
-            let has_optional_workloads = metric.workloads.is_empty() && self.run.workloads_of(metric).len() > 1;
+            let workloads = self.run.workloads_of(metric, self.run.measured_variant(scope.member, self.inputs));
+            let has_optional_workloads = metric.workloads.is_empty() && workloads.len() > 1;
             owners.resize(
                 queries.len(),
                 PreflightMetric { name: metric.name.clone(), requires_one_series, has_optional_workloads },

@@ -163,8 +163,13 @@ pub(super) fn find_firing_alerts(
             assignment_times.get(name.as_str()).is_some_and(|assigned_at| alert.starts_at >= *assigned_at)
         };
         let member = alert.labels.get(&rule.cluster_label).filter(|name| started_after_assignment(name));
-        let names_rollout =
-            !state.is_overtaken(run) && alert.labels.get(ROLLOUT).is_some_and(|name| *name == state.header.name);
+        // In a pipeline, an alert on a member concerns only the run that has updated it.
+        let is_of_other_run =
+            alert.labels.get(&rule.cluster_label).is_some_and(|name| inputs.members.contains_key(name))
+                && inputs.desired.rollout().is_some_and(|rollout| rollout.is_pipelined(run));
+        let names_rollout = !state.is_overtaken(run)
+            && !is_of_other_run
+            && alert.labels.get(ROLLOUT).is_some_and(|name| *name == state.header.name);
         if (member.is_none() && !names_rollout) || !rule.concerns(alert, run, state, inputs) {
             continue;
         }

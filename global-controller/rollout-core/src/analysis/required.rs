@@ -77,7 +77,7 @@ pub(crate) fn is_measured(state: &RolloutState, record: &MemberRecord) -> bool {
     let is_assigned =
         record.revision.as_ref() == Some(&verification.revision) && record.phase != crate::MemberPhase::Withdrawing;
     record.is_unverified()
-        || (is_assigned && !state.header.deleting && (is_in_window || state.run().is_some_and(is_in_pause)))
+        || (is_assigned && !state.header.deleting && (is_in_window || state.active_runs().any(is_in_pause)))
 }
 
 /// Returns the run in its rollback window, if it updated the member before it succeeded.

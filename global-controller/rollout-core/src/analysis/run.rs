@@ -6,8 +6,7 @@
 
 use std::borrow::Cow;
 
-use super::series::Series;
-use crate::{Gate, GateId, Inputs, Metric, Millis, RequiredAnalysis, RolloutState, Run, RunPhase};
+use crate::{Gate, GateId, Metric, Millis, RequiredAnalysis, Run, RunPhase};
 
 /// The time after which a pause, or its hold, is likely to contain a blip that the revision did not cause.
 const LONG_PAUSE_MILLIS: Millis = 3_600_000;
@@ -124,16 +123,6 @@ impl<'a> AnalysisRun<'a> {
         self.policy.is_some() || !metric.rule.runs_once() || self.run.admitted.contains(member)
     }
 
-    /// Returns the member of a Job that must not start yet. A successor may have Jobs that were not part of the member's update, so
-    /// they wait for its policies like an update (rule 67).
-    pub(super) fn find_blocked_job<'s>(&self, series: &'s Series<'_>, inputs: &Inputs) -> Option<&'s String> {
-        let is_successor = self.policy.is_none() && self.run.number != self.run.id;
-        if !is_successor || !series.metric.rule.runs_once() || series.sample.is_some() {
-            return None;
-        }
-        series.key.member.as_ref().filter(|member| inputs.policy_block(self.run, member, None).is_some())
-    }
-
     /// Returns whether the run is in a wait that can take days: for something other than this gate, or in a long pause.
     pub fn is_waiting(&self, now: Millis) -> bool {
         let is_long = now > self.id.started_at + LONG_PAUSE_MILLIS;
@@ -150,17 +139,4 @@ impl<'a> AnalysisRun<'a> {
     pub fn grace_ends_at(&self) -> Millis {
         self.id.started_at + i64::from(self.gate.max_pause_seconds) * 1000
     }
-}
-
-/// Returns the members on which a policy keeps a Job of the current pause from starting.
-pub(crate) fn find_blocked_jobs(run: &Run, state: &RolloutState, inputs: &Inputs) -> Vec<String> {
-    let Some(pause) = AnalysisRun::of_pause(run).filter(|pause| pause.run.number != pause.run.id) else {
-        return Vec::new();
-    };
-    let all_series = pause.series(state, inputs);
-    let mut members: Vec<String> =
-        all_series.iter().filter_map(|series| pause.find_blocked_job(series, inputs)).cloned().collect();
-    members.sort();
-    members.dedup();
-    members
 }

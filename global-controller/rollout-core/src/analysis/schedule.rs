@@ -53,7 +53,7 @@ pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurement
         inputs.samples.iter().filter(|(key, sample)| !(gates.is_empty() && measured.is_empty()) && is_old(key, sample));
     due.obsolete = obsolete.map(|(key, _)| key.clone()).collect();
     preflight::add_due(state, inputs, &mut due);
-    add_cancellations(run, &measured, inputs, &mut due);
+    add_cancellations(state, &measured, inputs, &mut due);
     due
 }
 
@@ -75,7 +75,7 @@ fn add_policy_measurements(
         }
         for request in due.requests.iter_mut().skip(first) {
             request.stage = member.record.stage.clone().unwrap_or_default();
-            request.step_number = state.run().map_or(1, Run::step_number);
+            request.step_number = state.find_run(member.record.run).or(state.run()).map_or(1, Run::step_number);
         }
     }
 }

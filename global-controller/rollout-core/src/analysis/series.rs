@@ -15,6 +15,8 @@ const MAX_QUERY_CHARS: usize = 400;
 /// One series of an active gate.
 #[derive(Debug)]
 pub(crate) struct Series<'a> {
+    /// The variant of the member. Empty without one.
+    pub variant: &'a str,
     pub run: &'a Run,
     pub metric: &'a Metric,
     pub key: SampleKey,
@@ -67,14 +69,16 @@ impl<'a> AnalysisRun<'a> {
             } else if metric.is_per_member() || self.policy.is_some() {
                 let members = updated.iter().filter(|(name, _)| self.covers(metric, name));
                 members.map(|(name, since)| (Some(*name), *since)).collect()
-            } else if state.is_overtaken(self.run) {
+            } else if state.is_overtaken_in(self.run, self.stage) {
                 Vec::new()
             } else {
                 vec![(None, last_healthy_at)]
             };
-            let workloads = self.run.workloads_of(metric);
-            let has_siblings = workloads.len() > 1;
+            let mut by_variant = BTreeMap::new();
             for (member, since) in members {
+                let variant = self.run.measured_variant(member, inputs);
+                let workloads = by_variant.entry(variant).or_insert_with(|| self.run.workloads_of(metric, variant));
+                let has_siblings = workloads.len() > 1;
                 // While members become healthy one by one, a fleet-wide series does not wait for the last of them.
                 let healthy_at = if member.is_some() { since } else { first_healthy_at };
                 let first_at =
@@ -89,6 +93,7 @@ impl<'a> AnalysisRun<'a> {
                         metric,
                         key,
                         workload,
+                        variant,
                         has_siblings,
                         since,
                         first_at,
@@ -99,6 +104,16 @@ impl<'a> AnalysisRun<'a> {
             }
         }
         all_series
+    }
+
+    /// Returns the member of a Job that must not start yet. A successor may have Jobs that were not part of the member's update, so
+    /// they wait for its policies like an update (rule 67).
+    pub(super) fn find_blocked_job<'s>(&self, series: &'s Series<'_>, inputs: &Inputs) -> Option<&'s String> {
+        let is_successor = self.policy.is_none() && self.run.number != self.run.id;
+        if !is_successor || !series.metric.rule.runs_once() || series.sample.is_some() {
+            return None;
+        }
+        series.key.member.as_ref().filter(|member| inputs.policy_block(self.run, member, None).is_some())
     }
 
     /// Returns the key of a series. Stages are measured concurrently, so a series without a member names its stage.
@@ -150,4 +165,17 @@ impl<'a> AnalysisRun<'a> {
 /// Formats a workload as "Deployment shop/checkout".
 pub(crate) fn format_workload(MeasuredWorkload { kind, namespace, name }: &MeasuredWorkload) -> String {
     format!("{kind} {namespace}/{name}")
+}
+
+/// Returns the members on which a policy keeps a Job of the current pause from starting.
+pub(crate) fn find_blocked_jobs(run: &Run, state: &RolloutState, inputs: &Inputs) -> Vec<String> {
+    let Some(pause) = AnalysisRun::of_pause(run).filter(|pause| pause.run.number != pause.run.id) else {
+        return Vec::new();
+    };
+    let all_series = pause.series(state, inputs);
+    let mut members: Vec<String> =
+        all_series.iter().filter_map(|series| pause.find_blocked_job(series, inputs)).cloned().collect();
+    members.sort();
+    members.dedup();
+    members
 }

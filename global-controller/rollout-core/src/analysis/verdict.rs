@@ -400,7 +400,7 @@ fn describe_pass(active: &AnalysisRun<'_>, all_series: &[Series<'_>]) -> String 
 /// Names the workloads that were judged on no member, as a suffix for a message.
 fn describe_idle_workloads(active: &AnalysisRun<'_>, all_series: &[Series<'_>]) -> String {
     let Some(rate) = all_series.iter().find(|series| series.is_optional()) else { return String::new() };
-    let mut idle = active.run.workloads_of(rate.metric);
+    let mut idle = active.run.workloads_of(rate.metric, rate.variant);
     idle.retain(|workload| all_series.iter().all(|series| series.workload != *workload));
     let names: Vec<String> = idle.iter().flatten().map(format_workload).collect();
     if names.is_empty() { String::new() } else { format!("; too few requests to judge {}", names.join(", ")) }

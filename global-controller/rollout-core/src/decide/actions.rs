@@ -142,19 +142,18 @@ fn check_rollout(draft: &Draft<'_>, action: &ActionInfo) -> Result<(), Rejection
     mismatch.map_or(Ok(()), |message| Err(Rejection(message)))
 }
 
-/// Returns the latest run, if the action targets it or a run that it succeeds.
+/// Returns the latest run or one in progress, if the action targets it. An abort can also name a run that it succeeds.
 fn target_run<'c>(draft: &'c Draft<'_>, action: &ActionInfo) -> Result<&'c Run, Rejection> {
     check_rollout(draft, action)?;
     let spec = &action.spec;
+    let is_target = |run: &&Run| {
+        let is_succeeded = (run.id..run.number).contains(&spec.run) && spec.revision == run.revision;
+        run.number == spec.run || (spec.action == ActionKind::Abort && is_succeeded)
+    };
+    if let Some(run) = draft.state.active_runs().chain(draft.state.run()).find(is_target) {
+        return Ok(run);
+    }
     match draft.state.run() {
-        Some(run) if run.number == spec.run => Ok(run),
-        Some(run)
-            if spec.action == ActionKind::Abort
-                && (run.id..run.number).contains(&spec.run)
-                && spec.revision == run.revision =>
-        {
-            Ok(run)
-        }
         Some(run) => Err(Rejection(format!(
             "The action is for run {}, but the latest run is {}. Check that run and create a new action for it.",
             spec.run, run.number

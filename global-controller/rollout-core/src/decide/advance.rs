@@ -1,4 +1,4 @@
-//! Advances the run in progress as far as the holds allow: through its stages, steps and pauses to success.
+//! Advances the runs in progress as far as the holds allow: through its stages, steps and pauses to success.
 
 use std::sync::Arc;
 
@@ -8,21 +8,45 @@ use super::draft::Draft;
 use super::{actions, gate, window};
 use crate::analysis::GateEvaluation;
 use crate::common::format;
-use crate::holds::{may_advance, may_end_phase};
+use crate::holds::{may_advance, may_end_phase, may_follow_spec};
+use crate::planning::promotion::may_enter_stage;
 use crate::progress::category::Category;
 use crate::progress::view::RunView;
 use crate::{Acceptance, Effect, EventKind, MemberPhase, Rollout, Run, RunId, RunPhase, WaitingOn};
 
-/// Each iteration ends a phase, so the number of steps bounds the loop.
-pub(super) fn advance_run(draft: &mut Draft<'_>) {
-    while draft.is_current()
-        && let Some(id) = draft.state.active_run().map(|run| run.id)
-        && try_advance(draft, id)
-    {}
+/// Each iteration ends a phase or a run, so the number of steps bounds the loops.
+pub(super) fn advance_runs(draft: &mut Draft<'_>) {
+    for id in draft.active_run_ids() {
+        while draft.is_current() && try_advance(draft, id) {}
+    }
+    if may_follow_spec(&draft.state, draft.inputs).is_err() {
+        return;
+    }
+    while let Some((id, replacement)) = draft.state.find_replaced_run(draft.inputs)
+        && let Some(replacement) = draft.state.find_run(replacement).cloned()
+    {
+        supersede(draft, id, &replacement);
+        draft.needs_replan = true;
+    }
+}
+
+/// Ends a run in progress without a verdict. Its members keep the revision until `next` reaches them.
+pub(super) fn supersede(draft: &mut Draft<'_>, id: RunId, next: &Run) {
+    let Some(run) = draft.state.find_run_mut(id) else { return };
+    let message = format!(
+        "Run {} (revision {}) superseded by run {} (revision {})",
+        run.number,
+        run.revision.short(),
+        next.number,
+        next.revision.short()
+    );
+    run.supersede(draft.inputs.now);
+    draft.discard_tally();
+    draft.emit_run_event(id, EventKind::Normal, "Superseded", &message);
 }
 
 fn try_advance(draft: &mut Draft<'_>, id: RunId) -> bool {
-    let Some(view) = draft.run_view(id) else { return false };
+    let Some(view) = draft.run_view(id).filter(|view| view.run.is_progressing()) else { return false };
     let Ok(rollout) = may_advance(view) else { return false };
     // The stage has admitted no member, and it is empty or a skipped stage before it has gained members.
     if view.run.admitted.is_empty() && view.run.next_stage().is_some_and(|next| next != view.run.stage_index) {
@@ -44,11 +68,16 @@ fn try_advance(draft: &mut Draft<'_>, id: RunId) -> bool {
         }
         Err(WaitingOn::Approval { .. }) => {
             record_pass(draft, id);
-            if !actions::approve_step(draft) {
+            if !actions::approve_step(draft, id) {
                 request_approval(draft, id);
                 return false;
             }
             finish_step(draft, id);
+        }
+        // An earlier run was approved, so this one is no longer on offer.
+        Err(WaitingOn::StageBusy { .. }) => {
+            draft.update_run(id, |run, _| run.phase = RunPhase::Updating);
+            return false;
         }
         Err(_) => return false,
     }
@@ -66,7 +95,8 @@ fn find_replacement(view: RunView<'_>, rollout: &Rollout) -> Option<(String, Str
     let canary = view.in_stage(run.stage_index, Category::UnreachableUnassigned).next()?;
     let is_named = rollout.targets.contains(canary) || run.stage_spec().targets.contains_key(canary);
     let has_priorities = run.pipeline.order.as_ref().is_some_and(|order| order.priority_label.is_some());
-    let was_updated = state.members.get(canary).is_some_and(|record| state.is_updated(record));
+    let was_updated =
+        state.members.get(canary).is_some_and(|record| state.is_updated(record) && !state.has_passed_with(record));
     let is_protected = !run.pending_approvals(run.stage_index).is_empty()
         && state.plan.iter().any(|one| inputs.is_protected(run, one));
     if is_named || has_priorities || was_updated || is_protected {
@@ -79,6 +109,7 @@ fn find_replacement(view: RunView<'_>, rollout: &Rollout) -> Option<(String, Str
     let replacement = state.plan.iter().find(|name| {
         !run.admitted.contains(*name)
             && inputs.stage_of(run, name, None) == run.stage_index
+            && !state.is_ahead(run, name, inputs)
             && inputs.is_reachable(name)
             && !inputs.is_cordoned(name)
     })?;
@@ -87,7 +118,7 @@ fn find_replacement(view: RunView<'_>, rollout: &Rollout) -> Option<(String, Str
 
 fn replace_canary(draft: &mut Draft<'_>, id: RunId, canary: &str, replacement: String) {
     let message = format!("Cluster {replacement} replaces unreachable cluster {canary} as a canary");
-    draft.emit_event(EventKind::Normal, "CanaryReplaced", &message);
+    draft.emit_run_event(id, EventKind::Normal, "CanaryReplaced", &message);
     draft.update_run(id, |run, _| {
         let admitted = Arc::make_mut(&mut run.admitted);
         admitted.remove(canary);
@@ -99,13 +130,14 @@ fn replace_canary(draft: &mut Draft<'_>, id: RunId, canary: &str, replacement: S
 pub(super) fn start_next_stage(draft: &mut Draft<'_>, id: RunId) -> bool {
     let Some(index) = draft.state.find_run(id).and_then(Run::next_stage) else { return false };
     skip_empty_stages(draft, id, index);
-    let stage = draft.update_run(id, |run, _| {
+    let inputs = draft.inputs;
+    let stage = draft.update_run(id, |run, state| {
         run.enter_stage(index);
-        run.stage().clone()
+        may_enter_stage(run, state, inputs).ok().map(|()| run.stage().clone())
     });
-    if let Some(stage) = stage.filter(|stage| !stage.name.is_empty() && stage.members > 0) {
+    if let Some(stage) = stage.flatten().filter(|stage| !stage.name.is_empty() && stage.members > 0) {
         let message = format!("Stage {} started with {}", stage.name, format::clusters(stage.members));
-        draft.emit_event(EventKind::Normal, "StageStarted", &message);
+        draft.emit_run_event(id, EventKind::Normal, "StageStarted", &message);
     }
     start_step(draft, id, 1);
     true
@@ -126,14 +158,16 @@ fn skip_empty_stages(draft: &mut Draft<'_>, id: RunId, end: usize) {
         }
     }
     for (kind, message) in events {
-        draft.emit_event(kind, "StageSkipped", &message);
+        draft.emit_run_event(id, kind, "StageSkipped", &message);
     }
 }
 
-/// Admits the members of the current step: at least `min_members`, unless the stage is empty or waits for its `approvalBefore`.
+/// Admits the members of the current step: at least `min_members`, unless the stage is empty, is busy or waits for its
+/// `approvalBefore`.
 pub(super) fn start_step(draft: &mut Draft<'_>, id: RunId, min_members: usize) {
     let inputs = draft.inputs;
     let message = draft.update_run(id, |run, state| {
+        may_enter_stage(run, state, inputs).ok()?;
         let before = run.admitted.len();
         let size = Some(run.step_size()).filter(|size| *size > 0)?;
         let added = run.admit(size.max(min_members), &state.plan, state, inputs);
@@ -143,7 +177,7 @@ pub(super) fn start_step(draft: &mut Draft<'_>, id: RunId, min_members: usize) {
         (!is_silent).then(|| describe_step(run, added))
     });
     if let Some(message) = message.flatten() {
-        draft.emit_event(EventKind::Normal, "StepStarted", &message);
+        draft.emit_run_event(id, EventKind::Normal, "StepStarted", &message);
     }
 }
 
@@ -170,7 +204,7 @@ fn describe_step(run: &Run, added: usize) -> String {
 fn record_pass(draft: &mut Draft<'_>, id: RunId) {
     let Some(run) = draft.state.find_run(id).filter(|run| run.phase.clock().is_some()) else { return };
     let Some(gate) = GateEvaluation::of(run, &draft.state, draft.inputs) else { return };
-    draft.emit_event(EventKind::Normal, "GatePassed", &format!("Gate passed: {}", gate.text));
+    draft.emit_run_event(id, EventKind::Normal, "GatePassed", &format!("Gate passed: {}", gate.text));
     if let Some(run) = draft.state.find_run_mut(id) {
         run.gating.pass_evidence = gate.text;
     }
@@ -183,7 +217,7 @@ fn request_approval(draft: &mut Draft<'_>, id: RunId) {
     run.gating.ended_at = run.phase.ends_at().unwrap_or(run.gating.ended_at);
     run.phase = RunPhase::AwaitingApproval;
     let message = WaitingOn::approval(run, assigned).message(&name);
-    draft.emit_event(EventKind::Normal, "ApprovalRequired", &message);
+    draft.emit_run_event(id, EventKind::Normal, "ApprovalRequired", &message);
 }
 
 fn finish_step(draft: &mut Draft<'_>, id: RunId) {
@@ -204,7 +238,7 @@ fn finish_step(draft: &mut Draft<'_>, id: RunId) {
     draft.discard_tally();
     if !name.is_empty() {
         let message = format!("Stage {name} succeeded: {} healthy", format::clusters(healthy));
-        draft.emit_event(EventKind::Normal, "StageSucceeded", &message);
+        draft.emit_run_event(id, EventKind::Normal, "StageSucceeded", &message);
     }
     if !start_next_stage(draft, id) {
         mark_succeeded(draft, id);
@@ -231,10 +265,11 @@ pub(super) fn mark_succeeded(draft: &mut Draft<'_>, id: RunId) {
         run.finished_at = Some(now);
     });
     let header = &mut draft.state.header;
-    header.settled_run = header.runs_started;
+    let number = draft.state.runs.iter().filter(|run| run.id == id).map(|run| run.number).max();
+    header.settled_run = header.settled_run.max(number.unwrap_or_default());
     header.superseded_runs = 0;
     draft.needs_replan = true;
-    draft.emit_event(EventKind::Normal, reason, &message);
+    draft.emit_run_event(id, EventKind::Normal, reason, &message);
     window::sync_window(draft);
 }
 
@@ -269,13 +304,17 @@ fn describe_success(view: RunView<'_>) -> (&'static str, String) {
 /// Makes a run the accepted one. Only the one that was accepted before remains to fall back to.
 fn accept(draft: &mut Draft<'_>, id: RunId) {
     let Some(run) = draft.state.find_run(id) else { return };
+    let run = &run.clone();
+    for earlier in draft.active_run_ids().into_iter().filter(|other| *other < id) {
+        supersede(draft, earlier, run);
+    }
     let revision = run.revision.clone();
     let acceptance = Acceptance {
         at: draft.inputs.now,
         min_window_seconds: window::min_seconds(run, draft.inputs),
         ..Acceptance::default()
     };
-    window::close_window(draft, &format!(", because run {} has succeeded", draft.state.header.runs_started));
+    window::close_window(draft, &format!(", because run {} has succeeded", run.number));
     let previous = draft.state.accepted_run().map(|run| run.id);
     for run in draft.state.runs.iter_mut().filter(|run| Some(run.id) != previous) {
         run.acceptance = (run.id == id).then_some(acceptance);

@@ -24,6 +24,11 @@ pub(super) fn maintain_assignments(draft: &mut Draft<'_>) {
         for name in draft.next_batch(Group::Upkeep(Upkeep::Cancel)) {
             verify::cancel_update(draft, &name);
         }
+        for name in draft.next_batch(Group::Upkeep(Upkeep::Replan)) {
+            if draft.reserve_member(&name) {
+                build_assignment::replan(draft, &name);
+            }
+        }
     }
     for name in draft.next_batch(Group::Upkeep(Upkeep::Recall)) {
         if draft.reserve_member(&name) {
@@ -97,7 +102,7 @@ fn report_catch_up(draft: &mut Draft<'_>, run: &Run, members: &[String]) {
     } else {
         format!("Catch-up started on {names}: the stage has already succeeded with revision {revision}")
     };
-    draft.emit_event(EventKind::Normal, "CatchUpStarted", &message);
+    draft.emit_run_event(run.id, EventKind::Normal, "CatchUpStarted", &message);
 }
 
 /// Members that are still updating from a superseded run do not count against the concurrency limit until this run admits them.

@@ -5,12 +5,14 @@ use crds::{ActionKind, Author, RolloutActionSpec, RunOutcome, truncate_middle};
 use crate::model::authors::MAX_RUN_ACTIONS;
 use crate::{Inputs, MAX_AUTHOR_CHARS, Millis, Provenance, RevisionOrigin, RolloutState, RunAction, RunHistoryEntry};
 
-/// Records an applied action with the latest run.
+/// Records an applied action with the run that it names.
 pub(super) fn record_action(state: &mut RolloutState, action: &RolloutActionSpec, at: Millis) {
     // After a store loss, an abort may only resume a rollback that had another cause.
-    let is_aborter = state.run().is_some_and(|run| run.aborted_by() == Some(&action.user));
+    let is_aborter =
+        state.runs.iter().any(|run| run.revision == action.revision && run.aborted_by() == Some(&action.user));
     let is_rollback = action.action == ActionKind::Rollback;
-    let entry = state.history.runs.iter_mut().rfind(|entry| !is_rollback || entry.revision == action.revision);
+    let names_run = is_rollback || state.runs.iter().any(|run| run.revision == action.revision && !run.is_finished());
+    let entry = state.history.runs.iter_mut().rfind(|entry| !names_run || entry.revision == action.revision);
     let Some(RunHistoryEntry { authors, .. }) = entry else { return };
     let (kind, user) = (action.action, truncate_middle(&action.user, MAX_AUTHOR_CHARS));
     if is_rollback || (kind == ActionKind::Abort && is_aborter) {

@@ -52,7 +52,13 @@ fn keeps_previous(draft: &Draft<'_>, run: &Run, name: &str) -> bool {
     if run.payload.manifests().is_some() && is_fallback && record.run != run.id {
         return false;
     }
-    state.is_updated(record)
+    // If all revisions in progress fail, only the previous state has an image for a container that the accepted one omits.
+    let sets_all = |run: &Run| {
+        run.payload.workload().is_none_or(|one| record.containers.iter().all(|name| one.images.contains_key(name)))
+    };
+    let has_fallback =
+        run.payload.workload().is_none() || (sets_all(run) && state.accepted_run().is_some_and(sets_all));
+    state.is_updated(record) && !(has_fallback && record.run < run.id && state.has_passed_with(record))
 }
 
 /// Returns whether a member already runs the content that it gets from the accepted `run`.
@@ -216,6 +222,16 @@ pub(super) fn recall(draft: &mut Draft<'_>, name: &str) {
     push_assignment(draft, spec);
 }
 
+/// Makes a member's run treat it like one that has just joined its stage. It keeps its assignment until then.
+pub(super) fn replan(draft: &mut Draft<'_>, name: &str) {
+    let accepted_hashes = accepted_hashes(draft, name);
+    let Some(record) = draft.record_mut(name) else { return };
+    record.accepted_hashes = accepted_hashes.into();
+    record.phase = MemberPhase::Planned;
+    record.stage = None;
+    draft.needs_replan = true;
+}
+
 /// Reissues a member's assignment with a new policy and a new assignment fence, which makes the agent start over. The
 /// member's record keeps referring to the same run.
 pub(super) fn reissue(draft: &mut Draft<'_>, name: &str, policy: AssignmentPolicy) {
@@ -243,7 +259,7 @@ fn accepted_hashes(draft: &Draft<'_>, name: &str) -> Vec<String> {
     if matches!(record.phase, MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. })
         && !record.is_unverified()
         && let Some(current) = draft.inputs.assignments.get(name)
-        && draft.state.accepted_revision() == Some(&current.revision)
+        && (draft.state.accepted_revision() == Some(&current.revision) || draft.state.has_passed_with(record))
     {
         hashes.extend(current.content_hash());
         hashes.dedup();
@@ -278,8 +294,8 @@ fn build_spec(
             let health_check_exprs = run.payload.health_check_exprs.clone();
             let hashes = accepted_hashes(draft, member);
             let record = draft.state.members.get(member);
-            let is_fallback =
-                run.is_accepted() && rejected_revision(member, record, &draft.state, draft.inputs).is_some();
+            let is_earlier = run.is_accepted() || run.number < header.runs_started;
+            let is_fallback = is_earlier && rejected_revision(member, record, &draft.state, draft.inputs).is_some();
             let is_return =
                 is_fallback || record.is_some_and(|record| draft.inputs.has_run_content(run, member, record));
             let skip_hooks = assigned.fields.is_none() && (is_return || hashes.last() == Some(&assigned.hash));

@@ -78,8 +78,23 @@ impl<'a> Draft<'a> {
     }
 
     pub fn emit_event(&mut self, kind: EventKind, reason: &'static str, message: &str) {
-        let event = Event { kind, reason, message: truncate_middle(message, MAX_MESSAGE_CHARS) };
+        let event = Event { kind, reason, message: truncate_middle(message, MAX_MESSAGE_CHARS), run: None };
         self.commands.push(Command::EmitEvent { event });
+    }
+
+    /// Emits an Event about a run. If other runs are in progress, the message starts with the run's revision.
+    pub fn emit_run_event(&mut self, id: RunId, kind: EventKind, reason: &'static str, message: &str) {
+        let run = self.state.find_run(id);
+        let has_others = self.state.active_runs().any(|other| other.id != id);
+        let prefix = run.filter(|_| has_others).map(|run| format!("{}: ", run.revision_name())).unwrap_or_default();
+        let message = truncate_middle(&(prefix + message), MAX_MESSAGE_CHARS);
+        let event = Event { kind, reason, message, run: run.map(|run| run.number) };
+        self.commands.push(Command::EmitEvent { event });
+    }
+
+    /// Returns the IDs of the runs in progress, oldest first.
+    pub fn active_run_ids(&self) -> Vec<RunId> {
+        self.state.active_runs().map(|run| run.id).collect()
     }
 
     /// Returns the IDs of the runs that can update members, oldest first.

@@ -7,7 +7,7 @@ use crate::analysis::AnalysisRun;
 use crate::model::decision::{Decision, EventKind};
 use crate::recovery::hub::missing_hold_end;
 use crate::status::alerts;
-use crate::status::reason::{catch_up_hold, select_reason};
+use crate::status::reason::{catch_up_hold, earlier_hold, select_reason};
 use crate::{Millis, RolloutState, WaitingOn};
 
 /// Completes the draft, and returns the decision. `before` is the state that it started from.
@@ -50,6 +50,7 @@ fn update_holds_and_alerts(draft: &mut Draft<'_>) {
     let waiting = select_reason(view);
     let catch_up = catch_up_hold(view, waiting.as_ref());
     let firing_alerts = alerts::firing_alerts(view, waiting.as_ref(), catch_up.as_ref());
+    let catch_up = earlier_hold(view, catch_up);
     let last_reason = draft.state.header.held_for.take();
     draft.state.header.held_for = report_hold(draft, last_reason.as_deref(), waiting.filter(WaitingOn::is_hold));
     let last_reason = draft.state.header.catch_up_held_for.take();

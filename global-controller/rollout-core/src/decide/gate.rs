@@ -1,4 +1,4 @@
-//! Keeps the timer and the gate of the run in progress up to date.
+//! Keeps the timer and the gate of each run in progress up to date.
 
 use super::draft::Draft;
 use crate::analysis::GateEvaluation;
@@ -15,8 +15,14 @@ pub(super) fn sync_gate(draft: &mut Draft<'_>) {
     for id in draft.live_run_ids() {
         sync_defaults(draft, id);
     }
-    let Some(run) = draft.state.active_run() else { return };
-    let id = run.id;
+    for id in draft.active_run_ids() {
+        sync_timer(draft, id, rollout.is_none_or(|rollout| rollout.paused));
+    }
+}
+
+fn sync_timer(draft: &mut Draft<'_>, id: RunId, is_stopped: bool) {
+    let inputs = draft.inputs;
+    let Some(run) = draft.state.find_run(id) else { return };
     // Measurements from a degradation of both the updated members and the control group say nothing about the revision.
     if GateEvaluation::has_recovered(run, &draft.state, inputs) {
         draft.update_run(id, |run, _| run.gating.degraded_until = inputs.now);
@@ -27,7 +33,7 @@ pub(super) fn sync_gate(draft: &mut Draft<'_>) {
     {
         let remaining_millis = clock.remaining_millis(inputs.now);
         *clock = match *clock {
-            _ if rollout.is_none_or(|rollout| rollout.paused) => Clock::Stopped { remaining_millis },
+            _ if is_stopped => Clock::Stopped { remaining_millis },
             Clock::Stopped { .. } => Clock::Running { ends_at: inputs.now + remaining_millis },
             running @ Clock::Running { .. } => running,
         };
@@ -36,7 +42,7 @@ pub(super) fn sync_gate(draft: &mut Draft<'_>) {
 
 fn sync_paused(draft: &mut Draft<'_>, paused: bool) {
     let was_paused = std::mem::replace(&mut draft.state.header.paused, paused);
-    match draft.state.active_run() {
+    match draft.active_run_ids().first() {
         Some(_) if paused && !was_paused => {
             draft.emit_event(
                 EventKind::Normal,
@@ -74,7 +80,7 @@ pub(super) fn restart_gate(draft: &mut Draft<'_>, id: RunId, reason: &'static st
     let Some(run) = draft.state.find_run_mut(id) else { return };
     run.gating.measured_since = draft.inputs.now;
     if run.is_progressing() && run.phase != RunPhase::Updating && run.pause_seconds() > 0 {
-        draft.emit_event(EventKind::Normal, reason, message);
+        draft.emit_run_event(id, EventKind::Normal, reason, message);
         start_timer(draft, id);
     }
 }
@@ -97,5 +103,5 @@ pub(super) fn start_timer(draft: &mut Draft<'_>, id: RunId) {
         format::duration(seconds),
         format::time(ends_at)
     );
-    draft.emit_event(EventKind::Normal, reason, &message);
+    draft.emit_run_event(id, EventKind::Normal, reason, &message);
 }

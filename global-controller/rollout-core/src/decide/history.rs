@@ -21,20 +21,19 @@ pub(super) fn update_history(
     history_limit: Option<usize>,
     now: crate::Millis,
 ) -> bool {
-    if let Some(run) = state.runs.last() {
-        let history = &mut state.history;
-        let is_recorded =
-            history.runs.last().is_some_and(|entry| (entry.number, &entry.revision) == (run.number, &run.revision));
-        if !is_recorded {
-            let generation =
-                history.runs.iter().find(|entry| entry.number == run.number).map_or(0, |entry| entry.generation);
-            history.record_start(run, generation);
+    let RolloutState { header, runs, history, .. } = state;
+    for run in runs.iter().filter(|run| run.number == header.runs_started || run.is_progressing()) {
+        let entry = history.runs.iter().rfind(|entry| entry.number == run.number);
+        if entry.is_none_or(|entry| entry.revision != run.revision) {
+            history.record_start(run, entry.map_or(0, |entry| entry.generation));
+            history.runs.sort_by_key(|entry| entry.number);
         }
-        close_superseded_runs(history, before.run(), run, now);
-        if let Some(entry) = history.runs.last_mut().filter(|_| run.expedited_by.is_some()) {
+        let entry = history.runs.iter_mut().rfind(|entry| entry.number == run.number);
+        if let Some(entry) = entry.filter(|_| run.expedited_by.is_some()) {
             entry.expedited_by.clone_from(&run.expedited_by);
         }
     }
+    close_superseded_runs(history, before.run(), runs, now);
     for run in
         state.runs.iter().filter(|run| run.phase != RunPhase::Superseded || run.number == state.header.runs_started)
     {
@@ -53,9 +52,13 @@ pub(super) fn update_history(
 }
 
 /// Closes earlier runs that have no recorded outcome.
-fn close_superseded_runs(history: &mut History, before: Option<&Run>, run: &Run, now: crate::Millis) {
-    let open_entries = history.runs.iter_mut().filter(|entry| entry.number != run.number && entry.outcome.is_none());
-    for entry in open_entries {
+fn close_superseded_runs(history: &mut History, before: Option<&Run>, runs: &[Run], now: crate::Millis) {
+    for entry in history.runs.iter_mut().filter(|entry| entry.outcome.is_none()) {
+        let mut later = runs.iter().filter(|run| run.number > entry.number);
+        let Some(run) = later.clone().find(|run| run.evaluates_members()).or(later.next_back()) else { continue };
+        if runs.iter().any(|own| own.number == entry.number && own.phase != RunPhase::Superseded) {
+            continue;
+        }
         let failed = before.filter(|before| before.number == entry.number && before.is_rolled_back());
         entry.outcome = Some(failed.map_or(RunOutcome::Superseded, |_| RunOutcome::Failed));
         entry.finished_at = Some(now);
@@ -110,16 +113,17 @@ fn end_reason(state: &RolloutState, run: &Run) -> String {
 /// One transaction can add or delete only [`MAX_PAYLOADS_PER_DECISION`] payloads, and each pruned run may delete one.
 ///
 /// The last accepted run is retained regardless of age, because members may still need to catch up to it. So is the one
-/// before it, while a rollback can make it the accepted run again.
+/// before it, while a rollback can make it the accepted run again, and every unfinished run.
 fn prune_old_runs(state: &mut RolloutState, before: &RolloutState, history_limit: usize) -> bool {
     let RolloutState { history, runs, .. } = state;
     let stored_payloads = &before.history.payloads;
     let added_payloads = history.payloads.keys().filter(|revision| !stored_payloads.contains_key(*revision)).count();
     let capacity = MAX_PAYLOADS_PER_DECISION.saturating_sub(added_payloads);
     let surplus = history.runs.len().saturating_sub(history_limit.min(MAX_PAST_RUNS) + 1);
-    let accepted_runs: Vec<i64> = runs.iter().filter(|run| run.is_accepted()).map(|run| run.number).collect();
+    let live_runs: Vec<i64> =
+        runs.iter().filter(|run| run.is_accepted() || !run.is_finished()).map(|run| run.number).collect();
     let old_runs =
-        history.runs.iter().take(surplus).map(|entry| entry.number).filter(|number| !accepted_runs.contains(number));
+        history.runs.iter().take(surplus).map(|entry| entry.number).filter(|number| !live_runs.contains(number));
     let old_runs: BTreeSet<i64> = old_runs.collect();
     let pruned_runs: BTreeSet<i64> = old_runs.iter().copied().take(capacity).collect();
     history.runs.retain(|entry| !pruned_runs.contains(&entry.number));

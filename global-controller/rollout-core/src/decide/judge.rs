@@ -24,7 +24,7 @@ pub(super) fn judge_runs(draft: &mut Draft<'_>) {
         let Some((cause, message)) = find_failure(view, has_more) else { continue };
         let headline = format!("Run {} failed{}: {message}", view.run.number, format::in_stage(view.run.stage_name()));
         let effect = reject::reject(draft, id, cause, &message);
-        draft.emit_event(EventKind::Warning, "RollbackStarted", &format!("{headline}. {effect}"));
+        draft.emit_run_event(id, EventKind::Warning, "RollbackStarted", &format!("{headline}. {effect}"));
     }
 }
 
@@ -64,7 +64,7 @@ pub(super) fn fail_member(draft: &mut Draft<'_>, id: RunId, problem: &MemberProb
     }
     let message =
         format!("Cluster {name} {failure_text} ({}). Rolling it back to its previous state.", problem.format_report());
-    draft.emit_event(EventKind::Warning, "FailedMember", &message);
+    draft.emit_run_event(id, EventKind::Warning, "FailedMember", &message);
     build_assignment::roll_back(draft, id, name);
     draft.update_record(id, name, |record| record.failed_in = id);
     let Some(index) =

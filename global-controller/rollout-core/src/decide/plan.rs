@@ -8,6 +8,7 @@ use crds::{IfMissing, ReportOutcome};
 use super::draft::Draft;
 use super::{advance, claims, inherit};
 use crate::common::format;
+use crate::planning::dependencies::run_prerequisites;
 use crate::planning::selection::select_members_for;
 use crate::planning::strategy::{coverage_after, protect_stages};
 use crate::progress::reports::{current_report, member_problem};
@@ -32,12 +33,13 @@ pub(super) fn sync_plan(draft: &mut Draft<'_>, rollout: &Rollout, before: &Arc<V
     draft.discard_tally();
 
     restore_payload(draft, rollout);
-    let admitted = draft.state.active_run().map_or(0, |run| run.admitted.len());
+    let admitted: Vec<_> = draft.state.active_runs().map(|run| (run.id, run.admitted.len())).collect();
     let mut ids = draft.live_run_ids();
     ids.extend(draft.state.run().map(|run| run.id).filter(|id| !ids.contains(id)));
     for id in ids {
         draft.update_run(id, |run, state| {
             run.follow_settings(rollout);
+            run.prerequisites = run_prerequisites(run, state, rollout, inputs);
             run.count_members(&state.plan, state, inputs);
             if run.evaluates_members() {
                 sync_policies(run, state, inputs);
@@ -45,7 +47,10 @@ pub(super) fn sync_plan(draft: &mut Draft<'_>, rollout: &Rollout, before: &Arc<V
             }
         });
     }
-    refill_step(draft, admitted, &skipped);
+    for (id, count) in admitted {
+        refill_step(draft, id, count, !skipped.is_empty());
+    }
+    report_skips(draft, &skipped);
     inherit::inherit_previous_states(draft);
     let has_dropped_objects = claims::holds_claim_on_dropped_object(draft, rollout);
     is_stable && !has_dropped_objects
@@ -143,17 +148,22 @@ fn sync_skips(draft: &mut Draft<'_>, skips_members: bool) -> Vec<MemberProblem> 
     skipped
 }
 
-/// Replaces the members that the current step has lost. It had `admitted` members before.
-fn refill_step(draft: &mut Draft<'_>, admitted: usize, skipped: &[MemberProblem]) {
+/// Admits the first members of a stage that has become free, or replaces those that the current step has lost. It had `admitted`
+/// members before.
+fn refill_step(draft: &mut Draft<'_>, id: crate::RunId, admitted: usize, has_skipped: bool) {
     let inputs = draft.inputs;
-    if let Some(id) = draft.state.active_run().filter(|run| run.step_number() > 0).map(|run| run.id) {
-        draft.update_run(id, |run, state| {
-            if !skipped.is_empty() && run.phase == RunPhase::Updating {
-                run.admit(run.step_size().min(admitted), &state.plan, state, inputs);
-            }
-        });
-        replace_lost_evidence(draft, id);
+    if draft.state.find_run(id).is_none_or(|run| run.step_number() == 0) {
+        return;
     }
+    draft.update_run(id, |run, state| {
+        if has_skipped && run.phase == RunPhase::Updating {
+            run.admit(run.step_size().min(admitted), &state.plan, state, inputs);
+        }
+    });
+    replace_lost_evidence(draft, id);
+}
+
+fn report_skips(draft: &mut Draft<'_>, skipped: &[MemberProblem]) {
     if !skipped.is_empty() {
         let reports: Vec<String> = skipped.iter().map(MemberProblem::format_with_report).collect();
         let message = format!(

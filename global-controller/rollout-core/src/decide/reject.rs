@@ -2,11 +2,13 @@
 //!
 //! This only records the verdict. [`crate::target`] derives from it what each member should run.
 
+use std::collections::BTreeSet;
+
 use crds::Revision;
 
 use super::draft::Draft;
 use crate::common::format;
-use crate::{Cause, EventKind, Failure, RevisionHold, RunId, RunPhase, StageProgress};
+use crate::{Cause, EventKind, Failure, RevisionHold, RunId, RunPhase};
 
 /// Rejects a run, and returns a description of the effect. `message` is a lowercase fragment that describes the cause.
 ///
@@ -21,7 +23,7 @@ pub(super) fn reject(draft: &mut Draft<'_>, id: RunId, cause: Cause, message: &s
     run.retry_requested_at = None;
     let number = run.number;
     let revision = run.revision.clone();
-    let has_passed_stage = run.stages.iter().any(StageProgress::has_succeeded);
+    let has_passed_stage = run.has_passed_any();
     draft.needs_replan = true;
     draft.discard_tally();
     if !is_quarantined {
@@ -47,7 +49,8 @@ pub(super) fn reject_accepted(draft: &mut Draft<'_>, id: RunId, cause: Cause, me
     if was_newest && let Some(revision) = reinstate_previous(draft) {
         effect = format!("{}, and revision {} is accepted again.", effect.trim_end_matches('.'), revision.short());
     }
-    draft.emit_event(
+    draft.emit_run_event(
+        id,
         EventKind::Warning,
         "RollbackStarted",
         &format!("Rolling back successful run {number}: {message}. {effect}"),
@@ -92,12 +95,14 @@ fn hold_later_revisions(draft: &mut Draft<'_>, id: RunId, rejected: &Revision) {
         None => state.header.origin.as_ref().map(|origin| &origin.revision),
     };
     let in_progress = state.runs.iter().filter(|run| run.is_progressing() && run.id > id).map(|run| &run.revision);
-    let revisions: Vec<Revision> = in_progress
-        .chain(submitted)
-        .filter(|later| !state.header.quarantine.contains(later) && state.accepted_revision() != Some(later))
-        .cloned()
-        .collect();
+    let held = state.header.revision_hold.iter().flat_map(|hold| &hold.revisions);
+    let is_earlier = |revision: &Revision| state.live_runs().any(|run| run.id < id && run.revision == *revision);
+    let later =
+        in_progress.chain(submitted).filter(|later| !is_earlier(later) && state.accepted_revision() != Some(later));
+    let revisions: BTreeSet<&Revision> =
+        later.chain(held).filter(|one| !state.header.quarantine.contains(one)).collect();
     if !revisions.is_empty() {
+        let revisions = revisions.into_iter().cloned().collect();
         draft.state.header.revision_hold = Some(RevisionHold { rejected: rejected.clone(), revisions });
     }
 }
@@ -108,10 +113,10 @@ pub(super) fn release_replaced_revisions(draft: &mut Draft<'_>) {
     if !draft.inputs.hub_fresh || draft.inputs.hub.restored.is_some() {
         return;
     }
-    let in_progress = draft.state.active_run().map(|run| run.revision.clone());
+    let mut current: Vec<Revision> = draft.state.active_runs().map(|run| run.revision.clone()).collect();
+    current.extend(rollout.revision().cloned());
     let header = &mut draft.state.header;
     let Some(hold) = &mut header.revision_hold else { return };
-    let current = [in_progress.as_ref(), rollout.revision()];
-    hold.revisions.retain(|held| current.contains(&Some(held)) && !header.quarantine.contains(held));
+    hold.revisions.retain(|held| current.contains(held) && !header.quarantine.contains(held));
     header.revision_hold.take_if(|hold| hold.revisions.is_empty());
 }

@@ -86,15 +86,16 @@ fn forget_unaccepted_revisions(draft: &mut Draft<'_>) {
     }
 }
 
-/// Returns whether the accepted run is on its way to replace a rejected revision on a member.
+/// Returns whether an earlier run is on its way to replace a rejected revision on a member.
 fn is_falling_back(view: RolloutView<'_>) -> bool {
-    let Some(accepted) = view.state.accepted_run().filter(|run| may_update(view.of(run)).is_ok()) else { return false };
+    let earlier = view.state.live_runs().filter(|run| run.is_accepted() || run.number < view.state.header.runs_started);
+    let updating: Vec<RunId> = earlier.filter(|run| may_update(view.of(run)).is_ok()).map(|run| run.id).collect();
     let in_progress =
         [Category::NotRequested, Category::Observing, Category::Ready, Category::Applying, Category::AwaitingHeartbeat];
     let members = view.tally.members(Group::Rollback(RollbackCategory::Fallback));
     members
         .filter_map(|name| view.tally.progress_of(name))
-        .any(|one| one.run == accepted.id && in_progress.contains(&one.category))
+        .any(|one| updating.contains(&one.run) && in_progress.contains(&one.category))
 }
 
 fn end_rollback(draft: &mut Draft<'_>, id: RunId) {
@@ -109,11 +110,11 @@ fn end_rollback(draft: &mut Draft<'_>, id: RunId) {
         let (kind, reason) =
             if run.is_reverted() { (EventKind::Normal, "RevertCompleted") } else { (EventKind::Warning, "RolledBack") };
         let extent = if rolled_back == 0 { String::new() } else { format!(" on {}", format::clusters(rolled_back)) };
-        draft.emit_event(kind, reason, &format!("Run {number} rolled back{extent}"));
+        draft.emit_run_event(id, kind, reason, &format!("Run {number} rolled back{extent}"));
     } else {
         let names = format::named_clusters(&remaining);
         let message = format!("Rollback of run {number} incomplete on {names}; {rolled_back} rolled back");
-        draft.emit_event(EventKind::Warning, "RollbackIncomplete", &message);
+        draft.emit_run_event(id, EventKind::Warning, "RollbackIncomplete", &message);
         draft.state.header.held_for = Some("RollbackIncomplete".to_owned());
     }
     draft.state.header.settled_run = draft.state.header.settled_run.max(number);

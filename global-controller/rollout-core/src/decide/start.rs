@@ -8,7 +8,9 @@ use crate::common::format;
 use crate::holds::{may_follow_spec, may_start};
 use crate::planning::dependencies::prerequisites;
 use crate::planning::next_run::{build_run, next_run};
-use crate::{Cause, Effect, EventKind, Inputs, MemberPhase, Rollout, RolloutState, Run};
+use crate::planning::promotion::MAX_ACTIVE_RUNS;
+use crate::recovery::restore_payload;
+use crate::{Cause, Effect, EventKind, Inputs, MemberPhase, Rollout, RolloutState, Run, RunId};
 
 /// Returns whether the next decision would start a run.
 pub(super) fn is_start_due(state: &RolloutState, inputs: &Inputs) -> bool {
@@ -24,29 +26,41 @@ pub(super) fn start_next_run(draft: &mut Draft<'_>) {
     if !inputs.hub_fresh || draft.has_more {
         return;
     }
+    // Once a new run has added the payload to the history, an earlier run that lost it would count as complete.
+    if let Some(payload) = &rollout.payload {
+        restore_payload(&mut draft.state, payload);
+    }
     reject_if_reverted(draft, rollout);
     track_spec_revision(draft, rollout);
     let Some(next) = next_run(&draft.state, rollout, inputs) else { return };
     let Ok(plan) = may_start(next, rollout, &draft.state, inputs) else { return };
     let run = build_run(next, rollout, &plan, &draft.state, inputs);
     draft.state.plan = Arc::new(plan);
-    start_run(draft, run, rollout.generation);
+    start_run(draft, run, rollout);
 }
 
-/// Rejects the run in progress if the spec has returned to the accepted revision (rule 52).
+/// Rejects the later runs in progress if the spec has returned to the revision of a live run (rule 52).
 fn reject_if_reverted(draft: &mut Draft<'_>, rollout: &Rollout) {
-    let Some((run, revision)) = draft.state.active_run().zip(rollout.revision()) else { return };
-    if !draft.state.is_revert(revision) {
-        return;
+    let Some(target) = draft.state.live_runs().find(|run| Some(&run.revision) == rollout.revision()) else { return };
+    let kind = if target.is_accepted() { "accepted" } else { "earlier" };
+    let later: Vec<(RunId, String)> = draft
+        .state
+        .active_runs()
+        .filter(|run| run.id > target.id)
+        .map(|run| {
+            let message = format!(
+                "Spec reverted to {kind} revision {}. Rolling back all clusters that run {} (revision {}) updated.",
+                target.revision.short(),
+                run.number,
+                run.revision.short()
+            );
+            (run.id, message)
+        })
+        .collect();
+    for (id, message) in later {
+        reject::reject(draft, id, Cause::Revert, &format!("the spec was reverted to the {kind} revision"));
+        draft.emit_run_event(id, EventKind::Normal, "RevertStarted", &message);
     }
-    let message = format!(
-        "Spec reverted to accepted revision {}. Rolling back all clusters that run {} (revision {}) updated.",
-        revision.short(),
-        run.number,
-        run.revision.short()
-    );
-    reject::reject(draft, run.id, Cause::Revert, "the spec was reverted to the accepted revision");
-    draft.emit_event(EventKind::Normal, "RevertStarted", &message);
 }
 
 /// Records the queue and the dependencies of the spec's revision, and forgets that another revision was expedited.
@@ -63,7 +77,7 @@ fn track_spec_revision(draft: &mut Draft<'_>, rollout: &Rollout) {
     draft.emit_event(EventKind::Normal, "RevisionQueued", &message);
 }
 
-fn start_run(draft: &mut Draft<'_>, mut run: Run, generation: i64) {
+fn start_run(draft: &mut Draft<'_>, mut run: Run, rollout: &Rollout) {
     let id = run.id;
     if let Some((_, user)) = draft.state.header.expedited.take() {
         run.expedited_by = Some(user);
@@ -73,17 +87,21 @@ fn start_run(draft: &mut Draft<'_>, mut run: Run, generation: i64) {
     }
     let message = describe_start(&run, &draft.state);
     if run.number == id {
-        supersede_active_run(draft, &run);
+        supersede_active_runs(draft, &run, rollout);
     }
-    draft.emit_event(EventKind::Normal, "RunStarted", &message);
     let state = &mut draft.state;
     state.header.runs_started = run.number;
     state.header.epoch = draft.inputs.recovery.as_ref().map_or(0, |recovery| recovery.epoch);
-    state.history.record_start(&run, generation);
+    state.history.record_start(&run, rollout.generation);
+    // The order of the unaccepted revisions says which is later.
+    if state.header.unaccepted.extract_if(.., |other| *other == run.revision).count() > 0 {
+        state.header.add_unaccepted(&run.revision);
+    }
     state.runs.retain(|other| other.id != id);
     state.runs.push(run);
     state.prune_runs();
     draft.discard_tally();
+    draft.emit_run_event(id, EventKind::Normal, "RunStarted", &message);
     if !advance::start_next_stage(draft, id) && draft.state.accepted_run().is_some_and(|run| run.id == id) {
         advance::mark_succeeded(draft, id);
     }
@@ -107,27 +125,21 @@ fn describe_start(run: &Run, state: &RolloutState) -> String {
     format!("Run {} started: {purpose}", run.number)
 }
 
-/// Ends the run in progress, and counts the runs that left members behind.
-fn supersede_active_run(draft: &mut Draft<'_>, next: &Run) {
+/// Ends the runs in progress that do not continue in a pipeline, and counts the runs that left members behind.
+fn supersede_active_runs(draft: &mut Draft<'_>, next: &Run, rollout: &Rollout) {
     let count = std::mem::take(&mut draft.state.header.superseded_runs);
-    let Some(run) = draft.state.active_run() else { return };
-    let id = run.id;
-    let message = format!(
-        "Run {} (revision {}) superseded by run {} (revision {})",
-        run.number,
-        run.revision.short(),
-        next.number,
-        next.revision.short()
-    );
+    let mut ended: Vec<&Run> = draft.state.active_runs().filter(|run| !rollout.is_pipelined(run)).collect();
+    if ended.is_empty() && draft.state.active_runs().count() >= MAX_ACTIVE_RUNS {
+        ended.extend(draft.state.active_runs().next_back());
+    }
+    let Some(run) = ended.last() else { return };
     let left_behind = draft.state.members_in(run, MemberPhase::is_unassigned);
     let names = format::named_clusters(&left_behind);
-    if !left_behind.is_empty() {
-        draft.state.header.superseded_runs = count.saturating_add(1);
+    let count = if left_behind.is_empty() { 0 } else { count.saturating_add(1) };
+    for id in ended.iter().map(|run| run.id).collect::<Vec<_>>() {
+        advance::supersede(draft, id, next);
     }
-    if let Some(run) = draft.state.find_run_mut(id) {
-        run.supersede(draft.inputs.now);
-    }
-    draft.emit_event(EventKind::Normal, "Superseded", &message);
+    draft.state.header.superseded_runs = count;
     if let Some(warning) = draft.state.starvation_warning() {
         draft.emit_event(EventKind::Warning, "ClustersLeftBehind", &format!("No update reached {names}. {warning}."));
     }

@@ -24,7 +24,7 @@ pub(super) fn sync_window(draft: &mut Draft<'_>) {
     let Some(rollout) = draft.inputs.desired.rollout().filter(|_| draft.inputs.hub.restored.is_none()) else { return };
     let Some(run) = draft.state.successful_run() else { return };
     // A queued revision comes with the spec under which this one has just succeeded.
-    let has_just_succeeded = run.number == draft.state.header.runs_started && run.finished_at == Some(now);
+    let has_just_succeeded = run.finished_at == Some(now);
     if rollout.revision() != Some(&run.revision) && !(has_just_succeeded && run.window_ends_at().is_none()) {
         return;
     }
@@ -38,7 +38,8 @@ pub(super) fn sync_window(draft: &mut Draft<'_>) {
         run.gating.measured_since = now;
         let message =
             format!("Rollback window of revision {} is open until {}", run.revision.short(), format::time(ends_at));
-        draft.emit_event(EventKind::Normal, "RollbackWindowStarted", &message);
+        let id = run.id;
+        draft.emit_run_event(id, EventKind::Normal, "RollbackWindowStarted", &message);
     }
 }
 

@@ -122,11 +122,19 @@ pub(crate) fn check_updates(view: RunView<'_>) -> Result<(), WaitingOn> {
         required_level: run.payload.api_level(),
     })?;
     require_none(view.names(Category::VariableUnresolved), |members| {
-        unresolved(&members, |name| inputs.find_variable_problem(&run.payload, name))
+        check_variants(&run.payload, &members.first, inputs)
+            .err()
+            .unwrap_or_else(|| unresolved(&members, |name| inputs.find_variable_problem(&run.payload, name)))
     })?;
     check_policies(view, Category::PolicyHeld)?;
     check_policies(view, Category::WindowClosed)?;
     require_none(view.names(Category::Ready), |_| WaitingOn::Decision)
+}
+
+/// Checks that each of the members matches a variant of the payload (rule 80).
+pub(super) fn check_variants(payload: &crds::Payload, members: &[String], inputs: &Inputs) -> Result<(), WaitingOn> {
+    let unmatched = members.iter().filter(|name| inputs.variant_of(payload, name).is_none());
+    require_none(unmatched.cloned().collect(), |members| WaitingOn::VariantMissing { members })
 }
 
 /// Checks for members in a category that a policy blocks, unless the run proceeds without them.
@@ -145,8 +153,11 @@ pub(crate) fn check_policies(view: RunView<'_>, category: Category) -> Result<()
 /// Checks that a step has a healthy member, and that `maxUnreachable` covers those that it leaves behind (rule 24).
 pub(super) fn check_evidence(view: RunView<'_>) -> Result<(), WaitingOn> {
     let run = view.run;
-    // An `approvalBefore` precedes the evidence, and an accepted revision needs none for an empty stage.
-    let needs_evidence = if run.stage().members == 0 { !run.is_accepted() } else { run.step_number() > 0 };
+    // An `approvalBefore` precedes the evidence, and an accepted revision needs none for an empty stage. Neither
+    // does a run whose members have moved on to a later one.
+    let has_moved_on = run.number < view.rollout.state.header.runs_started && run.has_passed_any();
+    let needs_evidence =
+        if run.stage().members == 0 { !run.is_accepted() && !has_moved_on } else { run.step_number() > 0 };
     let lacks_evidence = needs_evidence && view.evidence() == 0;
     let unreachable = view.count(Category::UnreachableAssigned) + view.count(Category::UnreachableUnassigned);
     if unreachable > 0 && (lacks_evidence || unreachable > run.unreachable_limit()) {

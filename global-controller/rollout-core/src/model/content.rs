@@ -1,4 +1,4 @@
-//! The content that one member receives: the payload with the member's overrides and variables.
+//! The content that one member receives: its variant of the payload, with its overrides and variables.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +14,7 @@ const MAX_IMAGE_BYTES: usize = 512;
 const MAX_ADDED_BYTES: usize = 8 * 1024;
 
 /// The content of an assignment.
+#[allow(clippy::large_enum_variant)] // It is never stored.
 pub(crate) enum MemberContent {
     Workload(AssignedWorkload),
     /// Manifests or fields, without the health checks.
@@ -28,11 +29,10 @@ impl MemberContent {
                 let (kind, namespace, name) = (workload.kind, workload.namespace.clone(), workload.name.clone());
                 Self::Workload(AssignedWorkload { kind, namespace, name, images: payload.images_for(member, labels) })
             }
-            Content::Manifests(manifests) => Self::Manifests(AssignedManifests::of(
-                manifests,
-                &payload.overrides,
-                payload.overrides_for(member, labels),
-            )),
+            Content::Manifests(manifests) => Self::Manifests(
+                AssignedManifests::of(manifests, &payload.overrides, payload.overrides_for(member, labels))
+                    .with_variant(payload.variant_for(member, labels).unwrap_or_default()),
+            ),
             Content::Fields(fields) => {
                 let fields = AssignedFields { object: fields.object.clone(), set: payload.fields_for(member, labels) };
                 Self::Manifests(AssignedManifests::from_fields(fields))
@@ -85,8 +85,16 @@ fn check_image(image: &str) -> Result<(), String> {
 }
 
 impl Inputs {
+    /// Returns a member's [variant](Payload::variant_for) of a payload.
+    pub(crate) fn variant_of<'a>(&self, payload: &'a Payload, member: &str) -> Option<&'a str> {
+        payload.variant_for(member, self.labels_of(member))
+    }
+
     /// Returns the content that a member would be assigned now. The error describes a missing or unusable value.
     pub(crate) fn resolve_content(&self, payload: &Payload, member: &str) -> Result<MemberContent, String> {
+        if self.variant_of(payload, member).is_none() {
+            return Err("the cluster matches no variant. Label it, or add a variant to spec.variants".to_owned());
+        }
         let variables = resolve_variables(payload, member, self.members.get(member))?;
         MemberContent::unresolved(payload, member, self.labels_of(member)).with_variables(variables)
     }
@@ -98,15 +106,19 @@ impl Inputs {
             .unwrap_or_else(|_| MemberContent::unresolved(payload, member, self.labels_of(member)))
     }
 
-    /// Returns the problem and the next step if a variable has no usable value for a member.
+    /// Returns the problem and the next step if a member has no variant, or no usable value for a variable.
     pub fn find_variable_problem(&self, payload: &Payload, member: &str) -> Option<String> {
-        if payload.substitute.is_empty() { None } else { self.resolve_content(payload, member).err() }
+        if payload.substitute.is_empty() && payload.variants.is_empty() {
+            None
+        } else {
+            self.resolve_content(payload, member).err()
+        }
     }
 
     /// Returns whether a member's values have changed since it was assigned `Observe` in this run. The result of its
     /// dry run then says nothing about the content that it would apply.
     pub(crate) fn has_outdated_observation(&self, run: &Run, member: &str) -> bool {
-        !run.payload.substitute.is_empty()
+        (!run.payload.substitute.is_empty() || !run.payload.variants.is_empty())
             && self.assignments.get(member).is_some_and(|spec| {
                 (spec.intent, spec.rollout.run) == (Intent::Observe, run.number)
                     && spec.content_hash() != Some(self.content_for(&run.payload, member).hash())

@@ -118,6 +118,9 @@ pub struct Event {
     pub reason: &'static str,
     /// The human-readable message, at most 1024 characters.
     pub message: String,
+    /// The number of the run that the Event is about. `None` stands for the latest run, or the rollout as a whole.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub run: Option<i64>,
 }
 
 /// The type of an Event, which indicates whether it needs attention.

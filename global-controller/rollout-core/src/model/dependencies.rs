@@ -32,6 +32,9 @@ pub struct DependencyInfo {
     pub accepted_revision: Option<Revision>,
     /// The generation at which the accepted revision's first retained run started, or 0 if unknown.
     pub accepted_generation: i64,
+    /// For each stage that a run in progress has passed, the newest such revision and its generation.
+    #[serde(skip)]
+    pub passed: BTreeMap<String, (Revision, i64)>,
 }
 
 /// The dependencies as they were when a payload was set.
@@ -47,6 +50,12 @@ pub struct Prerequisites {
 }
 
 impl DependencyInfo {
+    /// Returns the dependency as if the revision that has passed a stage were accepted.
+    pub(crate) fn in_stage(&self, stage: &str) -> Option<Self> {
+        let (revision, accepted_generation) = self.passed.get(stage)?.clone();
+        Some(Self { accepted_revision: Some(revision), accepted_generation, ..self.clone() })
+    }
+
     /// Returns whether the dependency has accepted the revision that it had in `required`, or a later one.
     pub(crate) fn satisfies(&self, required: &Self) -> bool {
         let accepted = &self.accepted_revision;

@@ -195,8 +195,7 @@ impl Inputs {
     /// Returns whether the rollout selects a member. A spec that cannot be read may select any, and a deleted one none.
     pub(crate) fn is_selected(&self, member: &str) -> bool {
         let Some(rollout) = self.desired.rollout() else { return !self.desired.is_deleted() };
-        rollout.targets.iter().any(|target| target == member)
-            || rollout.selector.as_ref().is_some_and(|selector| selector.selects(member, self.labels_of(member)))
+        rollout.targets.iter().any(|target| target == member) || rollout.matches(member, self.labels_of(member))
     }
 
     /// Returns a member's labels, which are empty if it has no `MemberCluster`.

@@ -42,12 +42,15 @@ pub enum Error {
 }
 
 /// Renders an object for a member. `for_member` lists the indexes of the overrides that select it. If several
-/// overrides patch the object, the last one wins. Returns `None` for an excluded hook.
+/// overrides patch the object, the last one wins. Returns `None` for an excluded hook, and for an object that the member's
+/// `variant` lacks.
 pub fn render_object(
     manifest: Manifest,
+    variant: &str,
     overrides: &[Override],
     for_member: &[i32],
 ) -> Result<Option<Manifest>, Error> {
+    let Some(manifest) = manifest.into_variant(variant) else { return Ok(None) };
     match patch_for(overrides, for_member, &manifest.object()) {
         _ if manifest.is_excluded_hook() => Ok(None),
         Some(patch) => apply_patch(&manifest, patch, OBJECT_LIMIT).map(Some),
@@ -128,7 +131,7 @@ mod tests {
     fn render(manifests: &[Manifest], overrides: &[Override], for_member: &[i32]) -> Result<Vec<Manifest>, Error> {
         manifests
             .iter()
-            .filter_map(|manifest| render_object(manifest.clone(), overrides, for_member).transpose())
+            .filter_map(|manifest| render_object(manifest.clone(), "", overrides, for_member).transpose())
             .collect()
     }
 

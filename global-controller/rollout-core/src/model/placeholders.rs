@@ -23,15 +23,15 @@ pub(crate) struct QueryScope<'a> {
 
 impl Run {
     /// Returns the workloads for which a metric has separate series. The only entry is `None` if the metric selects no
-    /// workload, or if the payload does not show which.
-    pub(crate) fn workloads_of(&self, metric: &Metric) -> Vec<Option<MeasuredWorkload>> {
+    /// workload, or if the payload does not show which. An empty `variant` stands for all of them.
+    pub(crate) fn workloads_of(&self, metric: &Metric, variant: &str) -> Vec<Option<MeasuredWorkload>> {
         if !metric.rule.any_template(Template::selects_workload) {
             return vec![None];
         }
         if !metric.workloads.is_empty() {
             return metric.workloads.iter().cloned().map(Some).collect();
         }
-        let workloads = list_workloads(&self.payload);
+        let workloads = list_workloads(&self.payload, variant);
         let limit = if metric.rule.counts_requests() { MAX_WORKLOADS } else { 1 };
         if (1..=limit).contains(&workloads.len()) { workloads.into_iter().map(Some).collect() } else { vec![None] }
     }
@@ -44,10 +44,15 @@ impl Run {
         inputs: &Inputs,
     ) -> Result<Vec<Query>, UnresolvedPlaceholder> {
         let mut queries = Vec::new();
-        for workload in self.workloads_of(metric) {
+        for workload in self.workloads_of(metric, self.measured_variant(scope.member, inputs)) {
             queries.extend(self.render_series(metric, workload.as_ref(), scope, inputs)?);
         }
         Ok(queries)
+    }
+
+    /// Returns the variant whose workloads are measured on a member. It is empty for a series of all members.
+    pub(crate) fn measured_variant(&self, member: Option<&str>, inputs: &Inputs) -> &str {
+        member.and_then(|member| inputs.variant_of(&self.payload, member)).unwrap_or_default()
     }
 
     /// Renders the queries of one series. For a preflight, queries have no fallbacks, and a check is a dry run.
@@ -61,7 +66,7 @@ impl Run {
         let pods = &measured.and_then(pod_name_pattern).unwrap_or_default();
         let (namespace, workload) = match measured {
             Some(measured) => (measured.namespace.as_str(), measured.name.as_str()),
-            None => queried_workload(&self.payload),
+            None => queried_workload(&self.payload, self.measured_variant(member, inputs)),
         };
         // If each member has its own object on the hub, the object's name contains a placeholder. For example,
         // `checkout-{{cluster}}` becomes `checkout-prod-us` in the query for member prod-us.
@@ -182,7 +187,7 @@ impl UnresolvedPlaceholder {
 }
 
 /// Returns the workloads of a payload, or none if it also deploys workloads that it does not contain.
-fn list_workloads(payload: &Payload) -> Vec<MeasuredWorkload> {
+fn list_workloads(payload: &Payload, variant: &str) -> Vec<MeasuredWorkload> {
     let new = |kind: &str, namespace: &str, name: &str| MeasuredWorkload {
         kind: kind.to_owned(),
         namespace: namespace.to_owned(),
@@ -191,17 +196,17 @@ fn list_workloads(payload: &Payload) -> Vec<MeasuredWorkload> {
     if let Some(workload) = payload.workload() {
         return vec![new(workload.kind.as_str(), &workload.namespace, &workload.name)];
     }
-    if payload.objects().iter().any(ObjectRef::deploys_other_objects) {
+    if payload.objects_in(variant).any(ObjectRef::deploys_other_objects) {
         return Vec::new();
     }
-    let workloads = payload.objects().iter().filter(|object| object.serves_requests()).map(|object| {
+    let workloads = payload.objects_in(variant).filter(|object| object.serves_requests()).map(|object| {
         new(if object.kind == "Service" { "KnativeService" } else { &object.kind }, &object.namespace, &object.name)
     });
     workloads.collect()
 }
 
 /// Returns the namespace and name of the workload that queries refer to. Each is empty unless it is unambiguous.
-fn queried_workload(payload: &Payload) -> (&str, &str) {
+fn queried_workload<'p>(payload: &'p Payload, variant: &str) -> (&'p str, &'p str) {
     fn only<'a>(mut values: impl Iterator<Item = &'a str>) -> Option<&'a str> {
         let first = values.next()?;
         Some(if values.all(|value| value == first) { first } else { "" })
@@ -212,9 +217,9 @@ fn queried_workload(payload: &Payload) -> (&str, &str) {
     match &payload.content {
         Content::Images(workload) => (&workload.namespace, &workload.name),
         Content::Fields(fields) => (&fields.object.namespace, &fields.object.name),
-        Content::Manifests(manifests) => {
-            let workloads = || manifests.objects.iter().filter(|object| object.serves_requests());
-            let of_all_objects = || only(manifests.objects.iter().filter_map(namespace));
+        Content::Manifests(_) => {
+            let workloads = || payload.objects_in(variant).filter(|object| object.serves_requests());
+            let of_all_objects = || only(payload.objects_in(variant).filter_map(namespace));
             let namespace = only(workloads().filter_map(namespace)).or_else(of_all_objects);
             (namespace.unwrap_or_default(), only(workloads().map(|object| object.name.as_str())).unwrap_or_default())
         }

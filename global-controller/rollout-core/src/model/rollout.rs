@@ -1,5 +1,6 @@
 //! The parsed and validated rollout that decisions use.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crds::{ClusterSelector, OnDrift, OnNewRevision, Revision};
@@ -25,8 +26,8 @@ pub struct Rollout {
     pub hooks: HookSummary,
     /// The members selected by name, in canary order and without duplicates.
     pub targets: Vec<String>,
-    /// Selects additional members by label.
-    pub selector: Option<ClusterSelector>,
+    /// Each selects additional members by label.
+    pub selectors: Vec<ClusterSelector>,
     /// The stages and their analysis, with the current templates. A run keeps the pipeline that it started with.
     pub pipeline: Arc<Pipeline>,
     /// The templates that [`crate::resolve_references`] has yet to resolve, if any.
@@ -82,7 +83,12 @@ impl Rollout {
 
     /// Returns the hash of the fields that select members.
     pub(crate) fn selection_hash(&self) -> String {
-        crds::short_sha256(&serde_json::json!([self.targets, self.selector]).to_string())
+        crds::short_sha256(&serde_json::json!([self.targets, self.selectors]).to_string())
+    }
+
+    /// Returns whether any selector matches a member.
+    pub(crate) fn matches(&self, member: &str, labels: &BTreeMap<String, String>) -> bool {
+        self.selectors.iter().any(|selector| selector.selects(member, labels))
     }
 
     /// Returns the revision of the spec.

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::common::format;
 use crate::{
     Analysis, AssignmentPolicy, Coverage, FailureRules, Gate, GateDefaults, MemberPhase, MemberRecord, Millis,
-    OnConflict, Payload, Pipeline, QueryEvidence, RunId, Stage, StageProgress, Step, Weight,
+    OnConflict, Payload, Pipeline, Prerequisites, QueryEvidence, RunId, Stage, StageProgress, Step, Weight,
 };
 
 /// One attempt to bring the fleet to a revision.
@@ -63,6 +63,9 @@ pub struct Run {
     /// The user who expedited the run, followed by the reason (rule 59).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expedited_by: Option<String>,
+    /// What each stage requires of the dependencies. Set only with `onNewRevision: Pipeline` (rule 60).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prerequisites: Option<Prerequisites>,
     /// What the run has done to members so far.
     pub effect: Effect,
     /// Whether members would be able to roll back the payload.
@@ -303,6 +306,7 @@ impl Run {
             coverage: None,
             previous_namespaces: BTreeSet::new(),
             expedited_by: None,
+            prerequisites: None,
             effect: Effect::None,
             rollback_check: RollbackCheck::Pending,
             first_failure: String::new(),
@@ -411,6 +415,16 @@ impl Run {
     /// Returns whether the stage with this name has succeeded.
     pub(crate) fn has_passed(&self, name: &str) -> bool {
         self.stages.iter().any(|stage| stage.name == name && stage.phase == StagePhase::Succeeded)
+    }
+
+    /// Returns whether any stage has succeeded.
+    pub(crate) fn has_passed_any(&self) -> bool {
+        self.stages.iter().any(StageProgress::has_succeeded)
+    }
+
+    /// Names the revision for users: "v2 (ccaf0e5)".
+    pub fn revision_name(&self) -> String {
+        self.revision.with_version(&self.payload.info.version)
     }
 
     /// Returns the current step, unless the explicit steps are complete.

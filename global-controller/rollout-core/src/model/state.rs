@@ -3,7 +3,7 @@
 //! It is stored as separate records so that the cost of a write is proportional to the change: the header with the
 //! latest run, the plan with the earlier runs, the history, each payload, and one record per member.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crds::Revision;
@@ -175,7 +175,7 @@ impl DepartedCluster {
 pub struct RevisionHold {
     /// The rejected revision.
     pub rejected: Revision,
-    /// The revision of the run in progress, that of the spec, or both.
+    /// The revisions of runs in progress, and that of the spec.
     pub revisions: Vec<Revision>,
 }
 
@@ -188,6 +188,11 @@ impl Header {
     /// Records that a member may get a revision that is not accepted.
     pub(crate) fn add_unaccepted(&mut self, revision: &Revision) {
         push_revision(&mut self.unaccepted, revision);
+    }
+
+    /// Orders the unaccepted revisions by their submission. Any other revision comes before them.
+    fn position_of(&self, revision: &Revision) -> Option<usize> {
+        self.unaccepted.iter().position(|other| other == revision)
     }
 
     /// Keeps a revision from being rolled out, and from staying on any member.
@@ -229,15 +234,38 @@ impl RolloutState {
         self.runs.iter_mut().rfind(|run| run.id == id)
     }
 
-    /// Returns the runs that can update members, oldest first: the accepted run, and the run in progress.
+    /// Returns the runs that can update members, oldest first: the accepted run, and the runs in progress.
     pub fn live_runs(&self) -> impl DoubleEndedIterator<Item = &Run> {
         let accepted = self.accepted_run().map(|run| run.id);
         self.runs.iter().filter(move |run| run.is_progressing() || Some(run.id) == accepted)
     }
 
-    /// Returns the latest run if it is progressing through its steps.
-    pub(crate) fn active_run(&self) -> Option<&Run> {
-        self.run().filter(|run| run.is_progressing())
+    /// Returns the runs that are progressing through their steps, oldest first. Only a pipeline has several (rule 79).
+    pub fn active_runs(&self) -> impl DoubleEndedIterator<Item = &Run> + Clone {
+        self.runs.iter().filter(|run| run.is_progressing())
+    }
+
+    /// Returns whether a member has a later revision than that of a run, and may keep it.
+    pub(crate) fn is_ahead(&self, run: &Run, name: &str, inputs: &Inputs) -> bool {
+        if run.number == self.header.runs_started {
+            return false;
+        }
+        let revision = match self.members.get(name) {
+            Some(record) => record.revision.as_ref().filter(|_| record.run > run.number),
+            None => self.header.departed.iter().find(|one| one.is_member(name, inputs)).map(|one| &one.revision),
+        };
+        revision.is_some_and(|revision| {
+            self.header.position_of(revision) > self.header.position_of(&run.revision) && !self.is_rejected(revision)
+        })
+    }
+
+    /// Returns whether a member has been healthy with the revision of a run in progress that has passed its stage. A later run
+    /// returns to that revision if it fails (rule 79).
+    pub(crate) fn has_passed_with(&self, record: &MemberRecord) -> bool {
+        let Some(run) = self.find_run(record.run).filter(|run| run.is_candidate()) else { return false };
+        record.phase.is_assigned()
+            && !record.is_unproven()
+            && record.stage.as_ref().is_some_and(|name| run.has_passed(name))
     }
 
     /// Returns the run of the accepted revision (rule 4).
@@ -270,6 +298,11 @@ impl RolloutState {
         self.runs.iter().rfind(|run| run.phase == RunPhase::RollingBack)
     }
 
+    /// Returns the newest run that is rolling back and is older than the run `id`. The rollback of a later run delays nothing.
+    pub(crate) fn rollback_before(&self, id: RunId) -> Option<&Run> {
+        self.runs.iter().rfind(|run| run.phase == RunPhase::RollingBack && run.id < id)
+    }
+
     /// Drops the earlier runs that can no longer update a member, be rejected, or be returned to.
     pub(crate) fn prune_runs(&mut self) {
         let unverified = self.members.values().filter(|record| record.is_unverified());
@@ -293,7 +326,7 @@ impl RolloutState {
 
     /// Returns whether a run waits for the rollback of an earlier one, or for a user after that rollback (rule 57).
     pub(crate) fn is_held(&self, run: &Run) -> bool {
-        run.is_candidate() && (self.rolling_back_run().is_some() || self.header.holds_revision(&run.revision))
+        run.is_candidate() && (self.rollback_before(run.id).is_some() || self.header.holds_revision(&run.revision))
     }
 
     /// Returns whether a rejected run has ended and its revision may run again, because it was retried or only reverted.
@@ -319,6 +352,28 @@ impl RolloutState {
     /// Returns a member's phase in the latest run.
     pub fn phase_of(&self, member: &str) -> MemberPhase {
         self.run().map_or(MemberPhase::Planned, |run| self.phase_in(run, member))
+    }
+
+    /// Returns the newest live run that has started to update a stage with this name, or has passed it.
+    pub(crate) fn run_in_stage(&self, name: &str) -> Option<&Run> {
+        self.live_runs().rfind(|run| run.has_passed(name) || (run.stage_name() == name && !run.admitted.is_empty()))
+    }
+
+    /// Returns the generation at which a revision first ran, or 0 if it is unknown. A return to an earlier revision therefore does
+    /// not count as a later one.
+    pub fn generation_of(&self, revision: &Revision) -> i64 {
+        self.history.runs.iter().find(|run| run.revision == *revision).map_or(0, |run| run.generation)
+    }
+
+    /// Returns [`DependencyInfo::passed`](crate::DependencyInfo::passed).
+    pub fn passed_stages(&self) -> BTreeMap<String, (Revision, i64)> {
+        let mut passed = BTreeMap::new();
+        for run in self.runs.iter().filter(|run| run.is_candidate() && !self.is_held(run)) {
+            for stage in run.stages.iter().filter(|stage| stage.has_succeeded()) {
+                passed.insert(stage.name.clone(), (run.revision.clone(), self.generation_of(&run.revision)));
+            }
+        }
+        passed
     }
 
     /// Returns a member's phase in a run.
@@ -360,6 +415,12 @@ impl RolloutState {
         run.is_finished() && (latest.has_assigned() || latest.id > run.number + 1 || !self.header.unaccepted.is_empty())
     }
 
+    /// Like [`Self::is_overtaken`], for one stage. In a pipeline, later runs follow through the stages that a run has passed.
+    pub(crate) fn is_overtaken_in(&self, run: &Run, stage: usize) -> bool {
+        self.is_overtaken(run)
+            || (run.number < self.header.runs_started && run.stage_at(stage).has_succeeded() && run.is_progressing())
+    }
+
     /// Returns the planned members whose measurements say something about a run, with their records.
     pub(crate) fn records_in<'a, 'r>(
         &'a self,
@@ -383,7 +444,7 @@ impl RolloutState {
         let Some(rollout) = inputs.desired.rollout().filter(|rollout| !rollout.lacks_strategy()) else {
             return self.header.strategy_has_approvals;
         };
-        let in_run = self.active_run().is_some_and(|run| run.pipeline.has_approvals());
+        let in_run = self.active_runs().any(|run| run.pipeline.has_approvals());
         rollout.pipeline.strategy_name().is_some() && (rollout.pipeline.has_approvals() || in_run)
     }
 
@@ -409,10 +470,16 @@ impl RolloutState {
             || record.is_unproven()
     }
 
-    /// Returns whether no member may keep a revision: it is quarantined, or it was never accepted and no run can replace it.
+    /// Returns whether no member may keep a revision: it is quarantined, or it was never accepted and neither it nor a later
+    /// revision is in progress.
     pub(crate) fn is_rejected(&self, revision: &Revision) -> bool {
-        self.header.quarantine.contains(revision)
-            || (self.header.unaccepted.contains(revision) && !self.runs.iter().any(Run::is_candidate))
+        if self.header.quarantine.contains(revision) {
+            return true;
+        }
+        let Some(position) = self.header.position_of(revision) else { return false };
+        // A candidate that is not listed has yet to update a member.
+        let is_as_new = |run: &Run| self.header.position_of(&run.revision).is_none_or(|other| other >= position);
+        !self.runs.iter().any(|run| run.is_candidate() && is_as_new(run))
     }
 
     /// Returns the revision that matters most among those that a member may have.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crds::Revision;
 
-use crate::{DependencyInfo, Inputs, Millis, Prerequisites, Rollout, RolloutState};
+use crate::{DependencyInfo, Inputs, Millis, Prerequisites, Rollout, RolloutState, Run};
 
 /// How long after a payload a change to a dependency counts as part of the same release. `kubectl apply`, Helm and
 /// `GitOps` tools write the objects of one commit within seconds, in an order that users rarely control.
@@ -29,7 +29,30 @@ pub enum DependencyWait {
 pub(crate) fn prerequisites(state: &RolloutState, rollout: &Rollout, inputs: &Inputs) -> Option<Prerequisites> {
     let revision = rollout.revision().filter(|_| !rollout.depends_on.is_empty())?;
     let recorded = state.header.prerequisites.as_ref().filter(|recorded| recorded.revision == *revision);
-    let not_before = recorded.map_or(inputs.now + SETTLE_MILLIS, |recorded| recorded.not_before);
+    Some(update_prerequisites(revision, recorded, inputs.now + SETTLE_MILLIS, inputs))
+}
+
+/// Returns what a run in a pipeline requires of the dependencies. If that was lost with the store, it requires their current revisions.
+pub(crate) fn run_prerequisites(
+    run: &Run,
+    state: &RolloutState,
+    rollout: &Rollout,
+    inputs: &Inputs,
+) -> Option<Prerequisites> {
+    if rollout.depends_on.is_empty() || !rollout.is_pipelined(run) {
+        return None;
+    }
+    let recorded = run.prerequisites.iter().chain(&state.header.prerequisites).find(|one| one.revision == run.revision);
+    Some(update_prerequisites(&run.revision, recorded, 0, inputs))
+}
+
+fn update_prerequisites(
+    revision: &Revision,
+    recorded: Option<&Prerequisites>,
+    not_before: Millis,
+    inputs: &Inputs,
+) -> Prerequisites {
+    let not_before = recorded.map_or(not_before, |recorded| recorded.not_before);
     let mut rollouts = BTreeMap::new();
     for (name, current) in &inputs.hub.dependencies.rollouts {
         let still_applies = |required: &&DependencyInfo| {
@@ -38,33 +61,56 @@ pub(crate) fn prerequisites(state: &RolloutState, rollout: &Rollout, inputs: &In
         let required =
             recorded.and_then(|recorded| recorded.rollouts.get(name)).filter(still_applies).unwrap_or(current);
         if required.revision.is_some() {
-            rollouts.insert(name.clone(), required.clone());
+            rollouts.insert(name.clone(), DependencyInfo { passed: BTreeMap::new(), ..required.clone() });
         }
     }
-    Some(Prerequisites { revision: revision.clone(), not_before, rollouts })
+    Prerequisites { revision: revision.clone(), not_before, rollouts }
 }
 
 /// Returns why the dependencies keep a run of the spec's revision from starting, if they do.
 pub(crate) fn dependency_wait(state: &RolloutState, rollout: &Rollout, inputs: &Inputs) -> Option<DependencyWait> {
-    let Prerequisites { revision, not_before, rollouts: required } = prerequisites(state, rollout, inputs)?;
-    let dependencies = &inputs.hub.dependencies;
-    if state.accepted_revision() == Some(&revision) {
+    let prerequisites = prerequisites(state, rollout, inputs)?;
+    if state.accepted_revision() == Some(&prerequisites.revision) {
         return None;
     }
+    // In a pipeline, the stages wait instead.
+    if rollout.on_new_revision == crds::OnNewRevision::Pipeline {
+        return (inputs.now < prerequisites.not_before).then_some(DependencyWait::Settling);
+    }
+    find_wait(&prerequisites, None, rollout, inputs)
+}
+
+/// Returns why the dependencies keep a run in a pipeline from entering its stage, if they do.
+pub(crate) fn stage_dependency_wait(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<DependencyWait> {
+    let rollout = inputs.desired.rollout()?;
+    let prerequisites = Prerequisites { not_before: 0, ..run_prerequisites(run, state, rollout, inputs)? };
+    find_wait(&prerequisites, Some(run.stage_name()), rollout, inputs)
+}
+
+fn find_wait(
+    prerequisites: &Prerequisites,
+    stage: Option<&str>,
+    rollout: &Rollout,
+    inputs: &Inputs,
+) -> Option<DependencyWait> {
+    let Prerequisites { not_before, rollouts: required, .. } = prerequisites;
+    let dependencies = &inputs.hub.dependencies;
     if !dependencies.cycle.is_empty() {
         return Some(DependencyWait::Cycle(dependencies.cycle.clone()));
     }
-    let is_settling = inputs.now < not_before;
+    let is_settling = inputs.now < *not_before;
     let wait_for = |name: &String| {
         let Some(current) = dependencies.rollouts.get(name) else {
             // A hold would make Helm and Flux give up on a release whose objects are still being applied.
             return Some(if is_settling { DependencyWait::Settling } else { DependencyWait::Missing(name.clone()) });
         };
         let required = required.get(name);
-        let has_stopped =
-            current.is_quarantined || (current.revision.is_some() && current.revision == current.accepted_revision);
+        let in_stage = stage.and_then(|stage| current.in_stage(stage));
+        let has_stopped = (current.is_quarantined && current.passed.is_empty())
+            || (current.revision.is_some() && current.revision == current.accepted_revision);
         match required.and_then(|required| required.revision.clone()) {
             _ if required.is_some_and(|required| current.satisfies(required)) => None,
+            _ if required.zip(in_stage).is_some_and(|(required, current)| current.satisfies(required)) => None,
             Some(revision) if has_stopped && !is_settling => Some(DependencyWait::Failed(name.clone(), revision)),
             revision => Some(DependencyWait::NotReady(name.clone(), revision)),
         }

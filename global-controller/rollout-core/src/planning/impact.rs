@@ -48,8 +48,7 @@ pub fn member_impact(
     // Members that are not selected determine which stages may be skipped, and which members are canaries (rule 75).
     let changes_selection = before.zip(after).is_none_or(|(before, after)| before.labels != after.labels);
     let requires_strategy = policies.0.iter().any(|policy| !policy.allowed_strategies.is_empty());
-    let is_protected =
-        requires_strategy && state.active_run().is_some_and(|run| run.pipeline.strategy_name().is_some());
+    let is_protected = requires_strategy && state.active_runs().any(|run| run.pipeline.strategy_name().is_some());
     if impact == Impact::Plan && changes_selection && is_protected {
         return impact;
     }
@@ -70,7 +69,7 @@ pub fn involves_member(state: &RolloutState, desired: &DesiredState, name: &str,
 fn concerns_member(state: &RolloutState, desired: &DesiredState, name: &str, info: &MemberInfo) -> bool {
     let is_selected = match desired {
         DesiredState::Present { rollout } => {
-            rollout.selector.as_ref().is_some_and(|selector| selector.matches(&info.labels))
+            rollout.selectors.iter().any(|selector| selector.matches(&info.labels))
                 || rollout.targets.iter().any(|target| target == name)
         }
         DesiredState::Invalid { problems, .. } => problems.iter().any(|problem| problem.affects(name, info)),
@@ -111,7 +110,7 @@ pub fn annotations_read(state: &RolloutState, desired: &DesiredState) -> BTreeSe
 
 fn reads_label(state: &RolloutState, rollout: &Rollout, key: &str) -> bool {
     let mut payloads = rollout.payload.iter().map(|payload| &payload.content).chain(state.history.payloads.values());
-    rollout.selector.iter().any(|selector| selector_reads(selector, key))
+    rollout.selectors.iter().any(|selector| selector_reads(selector, key))
         || pipeline_reads(&rollout.pipeline, key)
         || payloads.any(|payload| payload_reads(payload, key))
         || state.runs.iter().any(|run| run_reads(run, key))
@@ -152,6 +151,7 @@ fn analysis_reads(analysis: &Analysis, key: &str) -> bool {
 
 fn payload_reads(payload: &Payload, key: &str) -> bool {
     payload.overrides.iter().any(|entry| selector_reads(&entry.cluster_selector, key))
+        || payload.variants.iter().flat_map(|one| &one.cluster_selector).any(|selector| selector_reads(selector, key))
         || template_parts(payload).any(|part| part == Part::Label(key))
 }
 

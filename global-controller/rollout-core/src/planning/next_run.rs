@@ -6,6 +6,7 @@ use crds::{OnNewRevision, Revision, StagePhase};
 
 use super::approvals::inherit_approvals;
 use super::dependencies::dependency_wait;
+use super::promotion::MAX_ACTIVE_RUNS;
 use super::strategy::{needs_restart, protect_stages};
 use crate::analysis::GateEvaluation;
 use crate::{Coverage, Effect, Inputs, Payload, Rollout, RolloutState, Run, RunPhase, Stage};
@@ -45,7 +46,7 @@ pub(crate) fn next_run<'a>(state: &'a RolloutState, rollout: &'a Rollout, inputs
 
 fn needs_successor(run: &Run, rollout: &Rollout, state: &RolloutState, inputs: &Inputs) -> bool {
     let is_retried = run.retry_requested_at.is_some();
-    if state.is_revert(&run.revision) || run.pipeline.hash != rollout.pipeline.hash {
+    if run.number < state.header.runs_started || run.pipeline.hash != rollout.pipeline.hash {
         return true;
     }
     if run.is_rolled_back() {
@@ -126,6 +127,14 @@ pub(crate) fn build_run(
         NextRun::Successor(base) => Payload { revision: base.revision.clone(), content: base.payload.clone() },
     };
     let mut run = Run::new(state.header.runs_started + 1, payload, Arc::clone(&rollout.pipeline), inputs.now);
+    // The annotation was left behind by whoever changed the version.
+    let info = &mut run.payload.info;
+    if state
+        .run()
+        .is_some_and(|last| last.payload.info.commit == info.commit && last.payload.info.version != info.version)
+    {
+        info.commit.clear();
+    }
     run.rules = rollout.failures;
     run.follow_settings(rollout);
     run.gating.defaults = Some(inputs.gates.defaults(None, rollout.pipeline.needs_source()));
@@ -156,6 +165,8 @@ pub(crate) fn build_run(
 fn continue_from(base: &Run, run: &mut Run) {
     run.id = base.id;
     run.acceptance = base.acceptance;
+    run.payload.info = base.payload.info.clone();
+    run.prerequisites.clone_from(&base.prerequisites);
     run.rollback_check = base.rollback_check.clone();
     run.retry_requested_at = base.retry_requested_at;
     run.first_failure.clone_from(&base.first_failure);
@@ -216,21 +227,18 @@ impl RolloutState {
     pub(crate) fn run_ahead_of_queue(&self, inputs: &Inputs) -> Option<&Run> {
         let rollout = inputs.desired.rollout()?;
         let revision = rollout.revision()?;
-        let run = self.active_run().filter(|run| run.revision != *revision)?;
-        let pinned = run.pipeline.resolution.strategy.as_ref().map(|strategy| strategy.on_new_revision);
-        if pinned.unwrap_or(rollout.on_new_revision) != OnNewRevision::Queue || self.is_revert(revision) {
+        if self.live_runs().any(|run| run.revision == *revision) {
             return None;
         }
-        (self.can_finish(run, rollout, inputs) && !self.skips_queue(run, rollout, inputs)).then_some(run)
-    }
-
-    /// Returns whether it is worth waiting for a run. What would let it continue usually arrives together with a new payload.
-    fn can_finish(&self, run: &Run, rollout: &Rollout, inputs: &Inputs) -> bool {
-        let is_replaced = self.header.holds_revision(&run.revision)
-            && rollout.revision().is_some_and(|revision| !self.header.holds_revision(revision));
-        let is_lost = run.pipeline.hash.is_empty() || !self.has_payload(run);
-        let cannot_start = !run.has_assigned() && run.empty_stage().is_some();
-        !is_replaced && !is_lost && !cannot_start && !needs_restart(run, rollout, &self.plan, self, inputs)
+        let run = self.active_runs().next_back()?;
+        let must_wait = match rollout.on_new_revision_of(run) {
+            OnNewRevision::Supersede => false,
+            OnNewRevision::Queue => self.can_finish(run, revision, inputs),
+            OnNewRevision::Pipeline => {
+                self.active_runs().count() >= MAX_ACTIVE_RUNS && self.can_finish(run, revision, inputs)
+            }
+        };
+        (must_wait && !self.skips_queue(run, rollout, inputs)).then_some(run)
     }
 
     fn skips_queue(&self, run: &Run, rollout: &Rollout, inputs: &Inputs) -> bool {
@@ -257,7 +265,7 @@ impl RolloutState {
         let count = self.header.superseded_runs;
         (count >= SUPERSEDED_RUNS_WARNING).then(|| {
             format!(
-                "The last {count} runs were superseded before they reached all clusters. To let each run finish, set spec.rolloutStrategy.onNewRevision to Queue"
+                "The last {count} runs were superseded before they reached all clusters. To let each run finish, set spec.rolloutStrategy.onNewRevision to Queue or Pipeline"
             )
         })
     }

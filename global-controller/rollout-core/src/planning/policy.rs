@@ -118,7 +118,8 @@ impl Inputs {
             return false;
         }
         // After a store loss, only the revision and the previous state are known.
-        let is_uniform = run.payload.overrides.is_empty() && run.payload.substitute.is_empty();
+        let Payload { overrides, substitute, variants, .. } = &run.payload;
+        let is_uniform = overrides.is_empty() && substitute.is_empty() && variants.is_empty();
         let has_revision = record.revision.as_ref() == Some(&run.revision) && record.converged_at.is_some();
         let previous =
             record.previous.as_ref().filter(|one| one.healthy && one.revision.as_ref() == Some(&run.revision));
@@ -169,9 +170,9 @@ impl RolloutState {
     /// run may be blocked and never deliver it.
     pub(crate) fn previous_namespaces(&self, inputs: &Inputs) -> BTreeSet<String> {
         let Some(latest) = self.run() else { return BTreeSet::new() };
-        let delivered = Some(latest).filter(|run| run.has_assigned() && run.phase != RunPhase::RolledBack);
+        let delivered = self.active_runs().chain([latest]);
         let earlier = delivered
-            .into_iter()
+            .filter(|run| run.has_assigned() && run.phase != RunPhase::RolledBack)
             .chain(self.accepted_run())
             .map(|run| &run.payload)
             .filter(|one| one.manifests().is_some());

@@ -25,8 +25,10 @@ pub fn select_members(rollout: &Rollout, members: &Map<MemberInfo>) -> MemberSel
 pub(crate) fn select_members_for(pipeline: &Pipeline, rollout: &Rollout, members: &Map<MemberInfo>) -> MemberSelection {
     let missing = rollout.targets.iter().filter(|name| !members.contains_key(*name)).cloned().collect();
     let named: BTreeSet<&String> = rollout.targets.iter().collect();
-    let by_label = rollout.selector.iter().flat_map(|selector| {
-        members.iter().filter(|(name, info)| !named.contains(name) && selector.matches(&info.labels))
+    let by_label = rollout.selectors.first().into_iter().flat_map(|_| {
+        members.iter().filter(|(name, info)| {
+            !named.contains(name) && rollout.selectors.iter().any(|selector| selector.matches(&info.labels))
+        })
     });
     let selected = rollout.targets.iter().filter_map(|name| members.get_key_value(name)).chain(by_label);
     MemberSelection { members: order_members(pipeline, &named, selected), missing }

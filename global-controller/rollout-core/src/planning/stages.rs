@@ -63,8 +63,7 @@ impl Run {
         let is_required = !self.pipeline.stage_at(index).optional
             && matches!(stage.phase, StagePhase::Pending | StagePhase::Progressing)
             && !self.is_accepted();
-        let is_needed =
-            !self.stages.iter().any(StageProgress::has_succeeded) || !self.pending_approvals(index).is_empty();
+        let is_needed = !self.has_passed_any() || !self.pending_approvals(index).is_empty();
         stage.required_by.is_some() || (is_required && is_needed)
     }
 
@@ -81,6 +80,10 @@ impl Run {
         for name in plan {
             let record = state.members.get(name);
             let index = inputs.stage_of(self, name, record);
+            // A later revision is never replaced by an earlier one, so such a member is no evidence.
+            if !self.stage_at(index).has_succeeded() && self.is_candidate() && state.is_ahead(self, name, inputs) {
+                continue;
+            }
             let is_admitted = index == self.stage_index && self.admitted.contains(name);
             let is_reached = is_admitted
                 || record.is_some_and(|record| self.phase_of(record).is_assigned() || record.failed_in == self.id);
@@ -110,6 +113,7 @@ impl Run {
             .iter()
             .filter(|name| inputs.stage_of(self, name, state.members.get(*name)) == self.stage_index)
             .filter(|name| !self.admitted.contains(*name))
+            .filter(|name| !state.is_ahead(self, name, inputs))
             .collect();
         waiting.sort_by_cached_key(|name| {
             (state.phase_in(self, name).is_unassigned(), !is_canary(state, &self.pipeline, name))

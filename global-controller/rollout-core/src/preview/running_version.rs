@@ -85,20 +85,24 @@ impl RunningVersion<'_> {
     fn requests_on(&self, member: &str, metric: &Metric) -> Vec<MeasurementRequest> {
         let gate = GateId::default();
         let scope = QueryScope { rollout: "", member: Some(member), window_seconds: WINDOW_SECONDS, gate: Some(gate) };
-        let requests = self.run.workloads_of(metric).into_iter().filter_map(|workload| {
-            let queries = self.run.render_series(metric, workload.as_ref(), scope, self.inputs).ok()?;
-            // The key is never stored, and names the series in a warning.
-            let suffix = workload.map(|workload| format!(" for {}", format_workload(&workload))).unwrap_or_default();
-            let key = SampleKey::new(&format!("{}{suffix}", metric.name), Some(member));
-            let purpose = RequestPurpose::Measure(Box::new(metric.clone()));
-            let rate_count = u32::try_from(self.members.len()).unwrap_or(u32::MAX);
-            Some(MeasurementRequest {
-                queries,
-                rate_count,
-                window_seconds: WINDOW_SECONDS,
-                ..MeasurementRequest::new(self.run, key, gate, purpose, self.inputs.now)
-            })
-        });
+        let requests =
+            self.run.workloads_of(metric, self.run.measured_variant(Some(member), self.inputs)).into_iter().filter_map(
+                |workload| {
+                    let queries = self.run.render_series(metric, workload.as_ref(), scope, self.inputs).ok()?;
+                    // The key is never stored, and names the series in a warning.
+                    let suffix =
+                        workload.map(|workload| format!(" for {}", format_workload(&workload))).unwrap_or_default();
+                    let key = SampleKey::new(&format!("{}{suffix}", metric.name), Some(member));
+                    let purpose = RequestPurpose::Measure(Box::new(metric.clone()));
+                    let rate_count = u32::try_from(self.members.len()).unwrap_or(u32::MAX);
+                    Some(MeasurementRequest {
+                        queries,
+                        rate_count,
+                        window_seconds: WINDOW_SECONDS,
+                        ..MeasurementRequest::new(self.run, key, gate, purpose, self.inputs.now)
+                    })
+                },
+            );
         requests.collect()
     }
 }

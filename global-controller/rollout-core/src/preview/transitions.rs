@@ -25,6 +25,8 @@ pub enum ContentVersion {
     Manifests {
         /// The revision whose payload has the manifests.
         revision: Revision,
+        /// The name of the variant. Empty if the payload has none.
+        variant: String,
         /// The indexes of the overrides that apply.
         overrides: Vec<i32>,
         /// The values of `spec.substitute`.
@@ -112,6 +114,7 @@ fn version(revision: &Revision, content: MemberContent) -> ContentVersion {
             },
             None => ContentVersion::Manifests {
                 revision: revision.clone(),
+                variant: manifests.variant,
                 overrides: manifests.overrides,
                 variables: manifests.variables,
             },

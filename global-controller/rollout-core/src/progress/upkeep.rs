@@ -14,6 +14,8 @@ pub(crate) enum Upkeep {
     Cancel,
     /// The member must not apply its update, so it gets `Observe` (rule 77).
     Recall,
+    /// The member was relabeled for another variant, so its run has to admit it again (rule 80).
+    Replan,
     /// The assignment needs another [`AssignmentPolicy`].
     Reissue,
 }
@@ -35,7 +37,20 @@ pub(super) fn assess_upkeep(member: &Member<'_>, target: MemberTarget<'_>) -> Op
             return Some(Upkeep::Recall);
         }
     }
+    if has_other_variant(name, record, state, inputs) {
+        return Some(Upkeep::Replan);
+    }
     changed_policy(name, record, state, inputs).map(|_| Upkeep::Reissue)
+}
+
+/// Returns whether a member has finished its update to a live revision, and now matches another variant of it.
+fn has_other_variant(name: &str, record: &MemberRecord, state: &RolloutState, inputs: &Inputs) -> bool {
+    let run = state.live_runs().find(|run| run.id == record.run && !run.payload.variants.is_empty());
+    let Some(variant) = run.and_then(|run| inputs.variant_of(&run.payload, name)) else { return false };
+    let assigned = inputs.assignments.get(name).filter(|spec| spec.intent == Intent::Apply);
+    matches!(record.phase, MemberPhase::Healthy { .. })
+        && !record.is_unverified()
+        && assigned.and_then(|spec| spec.manifests.as_ref()).is_some_and(|manifests| manifests.variant != variant)
 }
 
 /// Returns the policy that a member's assignment should have, if it differs from the current one. It changes with the spec,
@@ -80,6 +95,7 @@ fn updating_run<'a>(name: &str, record: &MemberRecord, state: &'a RolloutState, 
 fn converged_policy(record: &MemberRecord, state: &RolloutState) -> Option<AssignmentPolicy> {
     let latest = state.run()?;
     let on_drift = match latest.phase {
+        _ if record.phase.is_assigned() && state.find_run(record.run).is_some_and(Run::is_candidate) => OnDrift::Repair,
         RunPhase::RolledBack | RunPhase::Failed if !latest.is_accepted() => OnDrift::Report,
         _ if record.run != latest.id => return None,
         _ if latest.is_accepted() && !latest.can_undo(record) => latest.on_drift,

@@ -152,6 +152,7 @@ impl SavedRun {
             payload: _,
             admitted: _,
             rules: _,
+            prerequisites: _,
             on_drift: _,
             on_conflict: _,
             previous_namespaces: _,

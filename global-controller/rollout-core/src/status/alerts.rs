@@ -17,7 +17,7 @@ use crate::holds::rollback::incomplete_rollback;
 use crate::progress::category::Category;
 use crate::progress::tally::Tally;
 use crate::progress::view::RolloutView;
-use crate::status::reason::{catch_up_hold, degraded_after_success, select_reason};
+use crate::status::reason::{catch_up_hold, degraded_after_success, earlier_reasons, select_reason};
 use crate::{
     AlertKey, AlertKind, Cause, Inputs, Millis, PayloadDescription, RaisedAlert, RolloutState, Run, RunPhase, WaitingOn,
 };
@@ -150,20 +150,24 @@ pub(crate) fn firing_alerts(
     let mut add = |key: AlertKey, text: String| {
         firing.entry(key).or_insert(text);
     };
-    if let Some(unreachable_members) = current_run.and_then(|run| unreachable_members(view, run, waiting)) {
-        add(
-            AlertKey::of(AlertKind::MembersUnreachable, current_run),
-            unreachable_members.message_with_problem(name, inputs),
-        );
-    }
-    // Fire for as long as the step awaits approval, not only while the latest measurements pass, because measurements
-    // fluctuate.
-    if let Some(run) = current_run.filter(|run| run.phase == RunPhase::AwaitingApproval && !state.header.paused) {
-        let members = view.of(run).total().assigned;
-        let stage = Some(run.stage_name().to_owned()).filter(|name| !name.is_empty());
-        let key =
-            AlertKey { stage, step: Some(run.step_number()), ..AlertKey::of(AlertKind::ApprovalWaiting, current_run) };
-        add(key, WaitingOn::approval(run, members).message(name));
+    let earlier = earlier_reasons(view);
+    let current = current_run.map(|run| (run, waiting));
+    for (run, waiting) in earlier.iter().map(|(run, reason)| (*run, Some(reason))).chain(current) {
+        if let Some(unreachable) = unreachable_members(view, run, waiting) {
+            add(AlertKey::of(AlertKind::MembersUnreachable, Some(run)), unreachable.message_with_problem(name, inputs));
+        }
+        // Fire for as long as the step awaits approval, not only while the latest measurements pass, because measurements
+        // fluctuate.
+        if run.phase == RunPhase::AwaitingApproval && !state.header.paused {
+            let members = view.of(run).total().assigned;
+            let stage = Some(run.stage_name().to_owned()).filter(|name| !name.is_empty());
+            let key = AlertKey {
+                stage,
+                step: Some(run.step_number()),
+                ..AlertKey::of(AlertKind::ApprovalWaiting, Some(run))
+            };
+            add(key, WaitingOn::approval(run, members).message(name));
+        }
     }
     if let Some(hold) = catch_up {
         let key =
@@ -177,25 +181,31 @@ pub(crate) fn firing_alerts(
         let run = state.runs.iter().rfind(|run| run.is_rolled_back());
         add(AlertKey::of(AlertKind::RollbackIncomplete, run), incomplete.message(name));
     }
-    let Some(waiting) = waiting else { return firing };
-    let text = || waiting.message(name);
-    match waiting {
-        WaitingOn::Gate { verdict: Some(Verdict::Fail), .. } => {
-            add(AlertKey::of(AlertKind::GateFailed, current_run), text());
+    let current = waiting.map(|waiting| (current_run, waiting));
+    for (run, waiting) in earlier.iter().map(|(run, reason)| (Some(*run), reason)).chain(current) {
+        if let Some(key) = hold_alert(run, waiting) {
+            add(key, waiting.message(name));
         }
-        WaitingOn::RollbackIncomplete { .. } => firing.retain(|key, _| key.kind != AlertKind::RolledBack),
-        WaitingOn::MemberUnreachable { .. } | WaitingOn::DegradedAfterSuccess { .. } => {}
-        // The `RolledBack` alert already covers the quarantine of the latest run.
-        WaitingOn::Quarantined { .. } if current_run.is_some_and(Run::is_rolled_back) => {}
-        reason if reason.is_hold() => {
-            add(
-                AlertKey { reason: Some(reason.reason().to_owned()), ..AlertKey::of(AlertKind::Held, current_run) },
-                text(),
-            );
-        }
-        _ => {}
+    }
+    if matches!(waiting, Some(WaitingOn::RollbackIncomplete { .. })) {
+        firing.retain(|key, _| key.kind != AlertKind::RolledBack);
     }
     firing
+}
+
+/// Returns the alert for a waiting reason, unless it is no hold or has an alert of its own.
+fn hold_alert(run: Option<&Run>, waiting: &WaitingOn) -> Option<AlertKey> {
+    match waiting {
+        WaitingOn::Gate { verdict: Some(Verdict::Fail), .. } => Some(AlertKey::of(AlertKind::GateFailed, run)),
+        WaitingOn::RollbackIncomplete { .. }
+        | WaitingOn::MemberUnreachable { .. }
+        | WaitingOn::DegradedAfterSuccess { .. } => None,
+        // The `RolledBack` alert already covers the quarantine of the latest run.
+        WaitingOn::Quarantined { .. } if run.is_some_and(Run::is_rolled_back) => None,
+        reason => reason
+            .is_hold()
+            .then(|| AlertKey { reason: Some(reason.reason().to_owned()), ..AlertKey::of(AlertKind::Held, run) }),
+    }
 }
 
 /// Returns the alerts that follow from the run alone, each with its text. They are valid even if the decision is

@@ -189,11 +189,16 @@ fn add_members_behind(view: &StatusView<'_>, list: &mut ClusterList) {
         return;
     }
     for name in select_members(rollout, &inputs.members).members {
-        let record = state.members.get(&name);
+        // A planned member has the revision only in another variant.
+        let record = state.members.get(&name).filter(|record| record.phase != MemberPhase::Planned);
         if record.is_some_and(|one| one.revision.as_ref() == Some(&accepted.revision) && one.converged_at.is_some()) {
             continue;
         }
-        if Member::new(&name, true, state, inputs).run.is_some() {
+        let run = Member::new(&name, true, state, inputs).run;
+        if run.is_some_and(Run::is_candidate) {
+            continue;
+        }
+        if run.is_some() {
             list.add(&name, "Deferred", &format!("Not updated to accepted revision {} yet", accepted.revision.short()));
         } else {
             let stage = &rollout.stage_of(&name, inputs).name;
@@ -218,7 +223,9 @@ fn add_unresolved_members(view: &StatusView<'_>, list: &mut ClusterList) {
     for run in live_runs(view) {
         for name in run.names(Category::VariableUnresolved).first {
             let problem = view.inputs().find_variable_problem(&run.run.payload, &name).unwrap_or_default();
-            list.add(&name, "PlaceholderUnresolved", &format!("Not updated: {problem}"));
+            let has_variant = view.inputs().variant_of(&run.run.payload, &name).is_some();
+            let state = if has_variant { "PlaceholderUnresolved" } else { "VariantMissing" };
+            list.add(&name, state, &format!("Not updated: {problem}"));
         }
     }
     list.add_all(

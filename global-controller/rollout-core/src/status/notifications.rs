@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::common::format;
 use crate::{
     AlertKind, Cause, Command, Decision, Event, Failure, Millis, PayloadDescription, RaisedAlert, RolloutState, Run,
-    RunPhase, targets_of,
+    targets_of,
 };
 
 /// A hold that returns within this time after it ended is flapping, and is not reported again.
@@ -66,6 +66,9 @@ pub struct NotifiedRun {
     pub number: i64,
     /// The hash of the payload.
     pub revision: Revision,
+    /// The display name of the revision. Empty if it has none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub version: String,
     /// A description such as "Deployment shop/checkout at ccaf0e5 (app=shop:v3)", at most 256 characters.
     pub payload: String,
 }
@@ -89,7 +92,7 @@ impl NotifiedRun {
         let description = PayloadDescription::of(&run.revision, &run.payload);
         let payload = format!("{} at {}", description.workload, description.revision_with_content());
         let payload = format::truncate_middle(&payload, MAX_PAYLOAD_CHARS);
-        Self { number: run.number, revision: run.revision.clone(), payload }
+        Self { number: run.number, revision: run.revision.clone(), version: run.payload.info.version.clone(), payload }
     }
 }
 
@@ -97,10 +100,7 @@ impl NotifiedRun {
 /// depend on the number of members.
 pub fn notifications(before: &RolloutState, decision: &Decision) -> Vec<RolloutNotification> {
     let mut found = Vec::new();
-    // A decision that ends the rollback of an earlier run reports nothing else.
-    let mut ended = decision.state.runs.iter().filter(|run| run.is_rolled_back() && run.is_finished());
-    let just_ended = ended.find(|run| before.runs.iter().any(|old| old.number == run.number && old.phase != run.phase));
-    if let Some(run) = just_ended.or(decision.state.run()) {
+    for run in &decision.state.runs {
         found.extend(report_progress(before.runs.iter().find(|old| old.number == run.number), run, decision));
     }
     let raised = decision.state.header.alerts.0.iter().filter(|alert| is_new(alert, before));
@@ -115,7 +115,7 @@ fn events(decision: &Decision) -> impl DoubleEndedIterator<Item = &Event> {
     })
 }
 
-/// Returns the notifications about the latest run. `before` is the same run before the decision.
+/// Returns the notifications about one run. `before` is the same run before the decision.
 fn report_progress(before: Option<&Run>, run: &Run, decision: &Decision) -> Vec<RolloutNotification> {
     let had_succeeded =
         |name: &str| before.iter().flat_map(|old| &old.stages).any(|stage| stage.name == name && stage.has_succeeded());
@@ -138,16 +138,12 @@ fn report_progress(before: Option<&Run>, run: &Run, decision: &Decision) -> Vec<
             }
             "Succeeded" | "NothingToDo" => progressed(NotificationEvent::Succeeded, None),
             "RolledBack" | "RevertCompleted" => failed(NotificationEvent::RolledBack, rollback_reason(run)),
-            // The Event is repeated whenever another waiting reason stops hiding it.
-            "RollbackIncomplete"
-                if run.phase == RunPhase::Failed && before.is_none_or(|old| old.phase != RunPhase::Failed) =>
-            {
-                failed(NotificationEvent::Failed, reason)
-            }
+            "RollbackIncomplete" => failed(NotificationEvent::Failed, reason),
             _ => return None,
         })
     };
-    let mut found: Vec<_> = events(decision).rev().filter_map(report).collect();
+    let mut found: Vec<_> =
+        events(decision).rev().filter(|event| event.run == Some(run.number)).filter_map(report).collect();
     found.reverse();
     found
 }

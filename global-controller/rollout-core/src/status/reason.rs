@@ -16,7 +16,7 @@ use crate::planning::next_run::next_run;
 use crate::progress::category::Category;
 use crate::progress::tally::Tally;
 use crate::progress::view::{RolloutView, RunView};
-use crate::{Inputs, MemberPhase, Rollout, RolloutState, ShortList, WaitingOn, select_members};
+use crate::{Inputs, MemberPhase, Rollout, RolloutState, Run, ShortList, WaitingOn, select_members};
 
 /// Returns the reason the rollout is waiting, or `None` if it is done.
 pub fn waiting_on(state: &RolloutState, inputs: &Inputs) -> Option<WaitingOn> {
@@ -120,6 +120,30 @@ fn check_selection(view: RunView<'_>, rollout: &Rollout) -> Result<(), WaitingOn
     Ok(())
 }
 
+/// Returns what a run in progress waits for.
+pub(crate) fn run_reason(view: RunView<'_>) -> WaitingOn {
+    may_end_phase(view).err().unwrap_or(WaitingOn::Decision)
+}
+
+/// Returns the runs in progress that the rollout's own reason does not describe, each with what only it waits for.
+pub(crate) fn earlier_reasons(view: RolloutView<'_>) -> Vec<(&Run, WaitingOn)> {
+    let current = view.state.current_run(view.inputs).map(|run| run.id);
+    let earlier = view.state.active_runs().filter(|run| Some(run.id) != current);
+    let reasons = earlier.filter_map(|run| match may_observe(view.of(run)) {
+        Ok(_) => Some((run, run_reason(view.of(run)))),
+        Err(held @ WaitingOn::EarlierRevisionRejected { .. }) if run.number < view.state.header.runs_started => {
+            Some((run, held))
+        }
+        Err(_) => None,
+    });
+    reasons.collect()
+}
+
+/// Returns the hold of an earlier run: that of the catch-up, or else that of the oldest run in progress.
+pub(crate) fn earlier_hold(view: RolloutView<'_>, catch_up: Option<WaitingOn>) -> Option<WaitingOn> {
+    catch_up.or_else(|| earlier_reasons(view).into_iter().map(|(_, reason)| reason).find(WaitingOn::is_hold))
+}
+
 /// Returns the hold of the catch-up to the accepted revision, if `waiting` describes something else.
 pub(crate) fn catch_up_hold(view: RolloutView<'_>, waiting: Option<&WaitingOn>) -> Option<WaitingOn> {
     let RolloutView { state, inputs, .. } = view;
@@ -129,7 +153,7 @@ pub(crate) fn catch_up_hold(view: RolloutView<'_>, waiting: Option<&WaitingOn>) 
         return None;
     }
     let view = view.of(run);
-    let has_failed = view.total().failed > 0 && state.active_run().is_none();
+    let has_failed = view.total().failed > 0 && state.active_runs().next().is_none();
     if run.is_catch_up_held() && (has_failed || !view.pending_members().is_empty()) {
         return may_observe(view).err().filter(|reason| !matches!(reason, WaitingOn::Invalid { .. }));
     }

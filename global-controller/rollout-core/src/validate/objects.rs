@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{
     Artifact, ClusterScopeRolloutSpec, HookEvent, Manifest, ManifestBundle, Manifests, ObjectRef, Override, Scopes,
+    Variant, version_of_images,
 };
 
 use super::Problems;
 use super::manifests::{MAX_NAME_BYTES, check_manifest};
 use super::variables::check_manifest_variables;
+use super::variants::{variant_names, variants_of};
 use crate::common::format;
 use crate::model::hooks::HookSummary;
 use crate::model::manifests::{OBJECT_LIMIT, apply_patch};
@@ -33,7 +35,11 @@ const REFERENCES_LIMIT: FieldLimit<'static> = FieldLimit {
 pub(super) struct ObjectSummary {
     /// The objects that members receive, in order.
     pub objects: Vec<ObjectRef>,
+    /// The indexes of the objects that each variant lacks.
+    pub omitted: BTreeMap<String, BTreeSet<usize>>,
     pub hooks: HookSummary,
+    /// The image tag of the first container of the first workload.
+    pub version: Option<String>,
 }
 
 /// Checks the objects in `bundle`, or else the inline manifests, both as written and with each of `overrides`.
@@ -48,6 +54,7 @@ pub(super) fn check_objects(
         limit,
         overrides,
         variables: &spec.substitute,
+        variants: &spec.variants,
         total: JsonSize::of_value(&spec.manifests),
         targets: BTreeMap::new(),
         matched_overrides: BTreeSet::new(),
@@ -67,10 +74,11 @@ struct ObjectPass<'a> {
     limit: FieldLimit<'static>,
     overrides: &'a [Override],
     variables: &'a BTreeMap<String, String>,
+    variants: &'a [Variant],
     /// The largest size that the objects can have for any member. A member can match one patch for every object.
     total: JsonSize,
-    /// The events at which each object is a hook. Empty for an ordinary object.
-    targets: BTreeMap<Target, BTreeSet<HookEvent>>,
+    /// The events at which each object is a hook, in each variant that has it. Empty for an ordinary object.
+    targets: BTreeMap<Target, BTreeMap<&'a str, BTreeSet<HookEvent>>>,
     /// The indexes of the overrides whose target was found.
     matched_overrides: BTreeSet<usize>,
     /// One problem per patch is enough, and each holds a copy of the selector.
@@ -103,7 +111,7 @@ impl ObjectPass<'_> {
             }
         }
         self.finish(true);
-        self.problems.check_size(REFERENCES_LIMIT, JsonSize::of_value(&self.summary.objects));
+        self.problems.check_size(REFERENCES_LIMIT, JsonSize::of_value(&(&self.summary.objects, &self.summary.omitted)));
         self.check_scopes(artifact);
     }
 
@@ -140,17 +148,27 @@ impl ObjectPass<'_> {
         check_manifest(field, manifest, &object, self.problems);
         self.check_patches(manifest, &object);
         self.summary.hooks.add(manifest);
-        if !manifest.is_excluded_hook() {
-            let events = manifest.hook().map(|hook| hook.events).unwrap_or_default();
-            let target = Target::of_object(&object);
-            if let Some(earlier) = self.targets.get_mut(&target) {
-                let is_other_hook = !earlier.is_empty() && !events.is_empty() && earlier.is_disjoint(&events);
-                self.problems.require(is_other_hook, field, &object.to_string(), "must not be listed more than once");
-                earlier.extend(events);
-            } else {
-                self.targets.insert(target, events);
-                self.summary.objects.push(object);
-            }
+        let variants = variants_of(field, manifest, self.variants, self.problems);
+        if manifest.is_excluded_hook() {
+            return;
+        }
+        let events = manifest.hook().map(|hook| hook.events).unwrap_or_default();
+        if self.summary.version.is_none() && events.is_empty() {
+            let image = manifest.0.pointer("/spec/template/spec/containers/0/image");
+            self.summary.version = version_of_images(image.and_then(serde_json::Value::as_str));
+        }
+        let target = Target::of_object(&object);
+        if !self.targets.contains_key(&target) {
+            self.summary.objects.push(object.clone());
+        }
+        let listed = self.targets.entry(target).or_default();
+        let is_repeated = variants.iter().filter_map(|variant| listed.get(variant)).any(|earlier| {
+            let is_other_hook = !earlier.is_empty() && !events.is_empty() && earlier.is_disjoint(&events);
+            !is_other_hook
+        });
+        self.problems.require(!is_repeated, field, &object.to_string(), "must not be listed more than once");
+        for variant in variants {
+            listed.entry(variant).or_default().extend(events.iter().copied());
         }
     }
 
@@ -184,12 +202,20 @@ impl ObjectPass<'_> {
     }
 
     fn finish(&mut self, needs_objects: bool) {
-        self.problems.require(
-            !needs_objects || self.targets.values().any(BTreeSet::is_empty),
-            self.limit.field,
-            "only hooks",
-            "must have an object to apply that is not a hook; to run a Job by itself, remove its hook annotation",
-        );
+        for variant in variant_names(self.variants) {
+            let has_object = self.targets.values().any(|listed| listed.get(variant).is_some_and(BTreeSet::is_empty));
+            self.problems.require(
+                !needs_objects || has_object,
+                self.limit.field,
+                &if variant.is_empty() { "only hooks".to_owned() } else { format!("variant {variant}") },
+                "must have an object to apply that is not a hook; to run a Job by itself, remove its hook annotation",
+            );
+            for (index, object) in self.summary.objects.iter().enumerate() {
+                if self.targets.get(&Target::of_object(object)).is_some_and(|listed| !listed.contains_key(variant)) {
+                    self.summary.omitted.entry(variant.to_owned()).or_default().insert(index);
+                }
+            }
+        }
         for (index, entry) in self.overrides.iter().enumerate() {
             let Some(target) = &entry.target else { continue };
             self.problems.require(

@@ -151,6 +151,13 @@ impl WaitingOn {
                 "MemberCluster not found for {}. Create it, or remove the name from spec.targetClusters.",
                 names.format_clusters()
             ),
+            Self::VariantMissing { members } => format!(
+                "No variant matches {}. Correct the labels of the MemberCluster, or add a variant to spec.variants.",
+                members.format_clusters()
+            ),
+            Self::StageBusy { stage, occupant } => {
+                format!("Waiting for revision {occupant} to finish{}", format::in_stage(stage))
+            }
             Self::NoMembersSelected => "No clusters are selected. Check spec.clusterSelector and the labels of the MemberClusters.".to_owned(),
             Self::Conflicted { holders } => format_conflict(holders),
             Self::Paused { remaining_millis: None } => "Paused. To resume, set spec.paused to false.".to_owned(),
@@ -537,7 +544,7 @@ impl PayloadDescription {
         // The images of an adopted run may be unknown.
         let images = payload.workload().map(|workload| &workload.images).filter(|images| !images.is_empty());
         let fields = payload.fields().filter(|fields| !fields.set.is_empty()).map(format::field_values);
-        let content = images.map(format::images).or(fields).unwrap_or_default();
+        let content = images.map(format::images).or(fields).unwrap_or_else(|| payload.info.version.clone());
         Self { workload: format::workload(payload), revision: revision.short().to_owned(), content }
     }
 

@@ -603,7 +603,7 @@ fn rule_03_only_install_and_upgrade_hooks_are_delivered() {
         let manifests: Vec<crds::Manifest> = crds::yaml::from_str(&list(&objects)).unwrap();
         let sent = manifests
             .iter()
-            .filter_map(|one| rollout_core::manifests::render_object(one.clone(), &[], &[]).unwrap())
+            .filter_map(|one| rollout_core::manifests::render_object(one.clone(), "", &[], &[]).unwrap())
             .collect::<Vec<_>>();
         let plan = preview(&sim.state, sim.rollout().unwrap(), &sim.inputs());
         let expected = 1 + usize::from(is_delivered);

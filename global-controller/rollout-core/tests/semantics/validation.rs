@@ -47,7 +47,7 @@ fn rule_03_reference_manifest_is_accepted_verbatim() {
     let steps: Vec<(u8, u32)> =
         rollout.pipeline.stages[0].steps.iter().map(|step| (step.weight.percent(), step.pause_seconds)).collect();
     assert_eq!(steps, [(10, 300), (50, 0)]);
-    assert_eq!((rollout.payload, rollout.selector, rollout.paused), (None, None, false));
+    assert_eq!((rollout.payload, rollout.selectors.first(), rollout.paused), (None, None, false));
 }
 
 #[test]

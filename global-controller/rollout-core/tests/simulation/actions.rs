@@ -28,7 +28,14 @@ impl Simulation {
             user: "alice".to_owned(),
             reason: "testing".to_owned(),
         };
+        let latest = spec.revision.clone();
         edit(&mut spec);
+        // Like the plugin, name the run of an earlier revision that is in progress.
+        if let Some(run) = self.status.runs.iter().find(|run| run.revision == spec.revision && run.revision != latest) {
+            spec.run = run.run;
+            spec.stage.clone_from(&run.stage);
+            spec.step = run.step;
+        }
         self.actions_created += 1;
         let uid = format!("a{:03}", self.actions_created);
         self.actions.push(ActionInfo { uid: uid.clone(), created_at: self.now, spec });

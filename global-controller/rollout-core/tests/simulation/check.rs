@@ -97,9 +97,14 @@ impl Simulation {
     /// Checks that no step advances without passing its gate. At the end of the pause, every series of an
     /// updated, healthy and reachable member must have passed.
     fn check_gates(&self, decision: &Decision) {
-        let Some((before, after)) = self.state.run().zip(decision.state.run()) else {
-            return;
-        };
+        for before in self.state.active_runs() {
+            if let Some(after) = decision.state.find_run(before.id) {
+                self.check_gate(before, after);
+            }
+        }
+    }
+
+    fn check_gate(&self, before: &Run, after: &Run) {
         let (RunPhase::Pausing(clock) | RunPhase::Soaking(clock)) = before.phase else { return };
         let advanced = (after.is_progressing() && after.stage_index == before.stage_index && after.step > before.step)
             || after.stages.get(before.stage_index).is_some_and(|stage| stage.phase == crds::StagePhase::Succeeded);
@@ -116,10 +121,18 @@ impl Simulation {
         };
         let gate = GateId { run: before.number, step: before.step, started_at: before.gating.started_at };
         let is_measured = |member: &String| {
-            matches!(self.state.phase_of(member), MemberPhase::Healthy { .. })
-                && !self.state.members[member].idle
-                && self.state.stage_of(member, &self.inputs()) == before.stage_name()
-                && self.inputs().reachability(member) == rollout_core::Reachability::Reachable
+            self.state.members.get(member).is_some_and(|record| {
+                let is_latest = before.number == self.state.header.runs_started;
+                let is_in_stage = if is_latest {
+                    self.state.stage_of(member, &self.inputs()) == before.stage_name()
+                } else {
+                    before.admitted.contains(member)
+                };
+                record.run == before.id
+                    && is_in_stage
+                    && matches!(record.phase, MemberPhase::Healthy { .. })
+                    && !record.idle
+            }) && self.inputs().reachability(member) == rollout_core::Reachability::Reachable
         };
         let counts = |key: &SampleKey| key.member.as_ref().is_none_or(is_measured);
         // Of several workloads, some may serve no requests.
@@ -159,7 +172,10 @@ impl Simulation {
             let Some(member) = self.members.get(name) else { continue };
             let (content, runs_revision) = if let Some(manifests) = run.payload.manifests() {
                 let overrides = run.payload.overrides_for(name, &member.labels);
-                let hash = crds::AssignedManifests::of(manifests, &run.payload.overrides, overrides).hash;
+                let variant = run.payload.variant_for(name, &member.labels).unwrap_or_default();
+                let hash = crds::AssignedManifests::of(manifests, &run.payload.overrides, overrides)
+                    .with_variant(variant)
+                    .hash;
                 (hash.clone(), agent.objects == hash)
             } else if run.payload.workload().is_some() {
                 let images = run.payload.images_for(name, &member.labels);
@@ -172,7 +188,9 @@ impl Simulation {
                 continue;
             };
             // Overrides and variables are resolved when a member is assigned, and its labels may have changed since.
-            let is_relabeled = (!run.payload.overrides.is_empty() || !run.payload.substitute.is_empty())
+            let is_relabeled = (!run.payload.overrides.is_empty()
+                || !run.payload.substitute.is_empty()
+                || !run.payload.variants.is_empty())
                 && self
                     .assignments
                     .get(name)
@@ -265,7 +283,7 @@ impl Simulation {
         let claims = self.claims_after(decision);
         let mut inputs = Inputs { claims, ..self.inputs() };
         // Only the committed assignment shows the values with which a member is observed.
-        if self.spec.substitute.is_some() {
+        if self.spec.substitute.is_some() || self.spec.variants.is_some() {
             let is_observe = |command: &&Command| matches!(command, Command::Assign { spec, .. } if spec.intent == crds::Intent::Observe);
             let observations: Vec<_> = decision.commands.iter().filter(is_observe).cloned().collect();
             inputs.apply_commands(&observations, crds::Fence { epoch: self.epoch, generation: self.generation + 1 });

@@ -30,6 +30,10 @@ pub struct Spec {
     pub strategy_ref: Option<String>,
     /// Whether `onNewRevision` is `Queue`.
     pub queue: bool,
+    /// Whether `onNewRevision` is `Pipeline`. Takes precedence over `queue`.
+    pub pipeline: bool,
+    /// The field `variants` as YAML.
+    pub variants: Option<String>,
     /// The field `dependsOn` as YAML, for example `[{name: ledger}]`.
     pub depends_on: Option<String>,
     /// The overrides as YAML, for example
@@ -128,6 +132,7 @@ spec:
         line("  manifests", self.manifests.clone());
         line("  forceConflicts", self.force_conflicts.then(|| "true".to_owned()));
         line("  enforce", (!self.enforce).then(|| "false".to_owned()));
+        line("  variants", self.variants.clone());
         line("  overrides", self.overrides.clone());
         line("  substitute", self.substitute.clone());
         line("  revisionHistoryLimit", self.history_limit.map(|limit| limit.to_string()));
@@ -146,7 +151,10 @@ spec:
         line("    maxUnreachable", self.max_unreachable.clone());
         line("    minReadySeconds", Some(self.min_ready_seconds.unwrap_or(0).to_string()));
         line("    unhealthyGracePeriodSeconds", self.grace_period_seconds.map(|seconds| seconds.to_string()));
-        line("    onNewRevision", self.queue.then(|| "Queue".to_owned()));
+        line(
+            "    onNewRevision",
+            self.pipeline.then_some("Pipeline").or(self.queue.then_some("Queue")).map(str::to_owned),
+        );
         line("    stages", self.stages.clone());
         if self.stages.is_none() {
             line("    canary", Some(String::new()));

@@ -4,12 +4,13 @@
 //! rollout counts as invalid. An invalid rollout keeps only its metadata, status, problems, spec hash and the names of
 //! its objects. Deletion, an abort and a running rollback need nothing else.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use crds::{
-    Artifact, ClusterScopeRollout, ClusterScopeRolloutSpec, ClusterScopeRolloutStatus, FINALIZER, ManifestBundle,
-    Manifests, ObjectRef, Scopes, short_sha256, spec_hash,
+    Artifact, COMMIT_ANNOTATION, ClusterScopeRollout, ClusterScopeRolloutSpec, ClusterScopeRolloutStatus, FINALIZER,
+    ManifestBundle, Manifests, ObjectRef, SOURCE_ANNOTATION, Scopes, VERSION_ANNOTATION, short_sha256, spec_hash,
 };
 use kube::api::{ObjectMeta, PartialObjectMeta, PartialObjectMetaExt as _};
 use rollout_core::{
@@ -96,7 +97,10 @@ impl HubRollout {
             (SpecContent::Bundle(bundle.clone()), manifests.objects.to_vec())
         } else {
             let json = desired.rollout().and_then(|_| to_raw_value(&spec.manifests).ok());
-            (json.map_or(SpecContent::Dropped, SpecContent::Manifests), spec.objects())
+            // Each variant can have its own manifest for an object.
+            let (mut objects, mut seen) = (spec.objects(), BTreeSet::new());
+            objects.retain(|object| seen.insert(Target::of_object(object)));
+            (json.map_or(SpecContent::Dropped, SpecContent::Manifests), objects)
         };
         let (hash, declared_scopes) = (parsed_hash(&spec), spec.artifact.as_ref().map(Artifact::scopes));
         let invalid_promql = invalid_promql(&desired);
@@ -135,13 +139,14 @@ impl HubRollout {
         })
     }
 
-    /// Returns a copy with the metadata and status of `item`, or `None` if the spec changed.
+    /// Returns a copy with the metadata and status of `item`, or `None` if the spec or its version changed.
     pub fn with_metadata_and_status(&self, item: &RawObject) -> Option<Self> {
         let spec_key =
             |metadata: &ObjectMeta| (metadata.uid.clone(), metadata.generation, metadata.deletion_timestamp.is_some());
         // A restored hub may have a different spec with the same generation.
-        let is_same =
-            spec_key(&self.metadata) == spec_key(&item.metadata) && self.spec.raw_hash == short_sha256(item.spec());
+        let is_same = spec_key(&self.metadata) == spec_key(&item.metadata)
+            && self.spec.raw_hash == short_sha256(item.spec())
+            && self.metadata.annotations == revision_annotations(item);
         is_same.then(|| Self::from_parts(item, Arc::clone(&self.spec)))
     }
 
@@ -152,7 +157,7 @@ impl HubRollout {
     }
 
     fn from_parts(item: &RawObject, spec: impl Into<Arc<CachedSpec>>) -> Self {
-        let object = item.identity().into_response_partial();
+        let object = ObjectMeta { annotations: revision_annotations(item), ..item.identity() }.into_response_partial();
         Self {
             object,
             status: item.status(),
@@ -364,6 +369,14 @@ impl CachedSpec {
         // This hash contradicts no other. Raw JSON also changes when an upgraded CRD adds a default.
         Self { hash: SpecHash { release: "unhashed".to_owned(), hash: String::new() }, content, ..spec }
     }
+}
+
+/// Returns the annotations that validation reads. [`RawObject`] has dropped any value of more than a few KiB.
+fn revision_annotations(item: &RawObject) -> Option<BTreeMap<String, String>> {
+    let all = item.metadata.annotations.as_ref()?;
+    let found = [VERSION_ANNOTATION, COMMIT_ANNOTATION, SOURCE_ANNOTATION].map(|key| all.get_key_value(key));
+    let kept: BTreeMap<_, _> = found.into_iter().flatten().map(|(key, value)| (key.clone(), value.clone())).collect();
+    (!kept.is_empty()).then_some(kept)
 }
 
 fn parsed_hash(spec: &ClusterScopeRolloutSpec) -> SpecHash {

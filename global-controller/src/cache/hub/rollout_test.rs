@@ -113,3 +113,23 @@ fn valid_rollout_keeps_its_manifests_as_json() {
     assert!(json.len() > 189 * 1024);
     assert_eq!(json, json!([manifest]).to_string());
 }
+
+#[test]
+fn rule_81_only_the_version_annotations_reach_validation() {
+    let item = |version: &str| {
+        let annotations = json!({VERSION_ANNOTATION: version, COMMIT_ANNOTATION: "x".repeat(9_000), "other": "x"});
+        let manifest =
+            |name: &str| set(config_map(name), "metadata.annotations", json!({crds::VARIANTS_ANNOTATION: name}));
+        let variants = json!([{"name": "a", "clusterSelector": {"matchLabels": {"env": "a"}}}, {"name": "b"}]);
+        let object = checkout(&json!({
+            "metadata": {"resourceVersion": "1", "annotations": annotations},
+            "spec": {"workload": null, "manifests": [manifest("a"), manifest("b")], "variants": variants},
+        }));
+        RawObject::from_json(&json!(object).to_string()).unwrap()
+    };
+    let rollout = HubRollout::read_new_generation(&item("1.2"), None).unwrap().validated();
+    assert_eq!(rollout.desired().rollout().unwrap().payload.as_ref().unwrap().content.info.version, "1.2");
+    assert_eq!((rollout.annotations().len(), rollout.objects().len()), (1, 1));
+    assert!(rollout.with_metadata_and_status(&item("1.2")).is_some());
+    assert!(rollout.with_metadata_and_status(&item("1.3")).is_none(), "a new version is validated again");
+}

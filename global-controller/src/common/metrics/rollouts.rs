@@ -67,7 +67,11 @@ struct StatusMetrics {
     stages: Vec<StageStatus>,
     step: i32,
     step_count: i64,
-    waiting_reason: Option<String>,
+    /// What the rollout waits for, and `Approval` if any run waits for one.
+    waiting_reasons: BTreeSet<String>,
+    revision: Option<Revision>,
+    /// The runs that continue after a later one has started, by number.
+    earlier_runs: BTreeMap<i64, EarlierRun>,
     verdict: Option<Verdict>,
     started_at: Option<Millis>,
     /// True if a member became healthy at the revision in this run, or none ever will.
@@ -77,6 +81,17 @@ struct StatusMetrics {
     has_ended: bool,
     /// The start time of the step, or `None` if it started under another leader or the run has ended.
     step_started_at: Option<Millis>,
+}
+
+/// The times of a run in progress that is no longer the latest.
+#[derive(Clone, Debug)]
+struct EarlierRun {
+    revision: Option<Revision>,
+    /// The stage and the step.
+    position: (String, i32),
+    step_started_at: Option<Millis>,
+    /// The start of the run, until its last wave has finished updating.
+    started_at: Option<Millis>,
 }
 
 fn whole_seconds(duration: Millis) -> f64 {
@@ -167,7 +182,46 @@ impl RolloutMetrics {
                 .inc();
         }
         new.step_started_at = new.step_started_at.filter(|_| !new.has_ended);
+        new.earlier_runs = old.earlier_runs;
+        if is_new_run && !old.has_ended {
+            let earlier = EarlierRun {
+                revision: old.revision,
+                position: (old.stage, old.step),
+                step_started_at: old.step_started_at,
+                started_at: old.started_at.filter(|_| !old.has_last_wave_updated),
+            };
+            new.earlier_runs.insert(old.run, earlier);
+        }
+        new.earlier_runs.retain(|number, run| self.record_earlier_run(&labels(), (*number, run), after, now));
         statuses.insert(name.to_owned(), new);
+    }
+
+    /// Records the progress of an earlier run. Returns whether it is still in progress.
+    fn record_earlier_run(
+        &self,
+        labels: &RolloutLabels,
+        (number, run): (i64, &mut EarlierRun),
+        status: &ClusterScopeRolloutStatus,
+        now: Millis,
+    ) -> bool {
+        let current = status.runs.iter().find(|current| current.run == number);
+        if current.is_none() && (run.revision.is_none() || run.revision != status.accepted_revision) {
+            return false;
+        }
+        let position = current.map(|current| (current.stage.clone(), current.step)).unwrap_or_default();
+        if position != run.position {
+            if let Some(since) = run.step_started_at.replace(now).filter(|_| run.position.1 > 0) {
+                self.wave_durations.get_or_create(labels).observe(whole_seconds(now - since));
+            }
+            run.position = position;
+        }
+        let last_stage = status.stages.iter().rfind(|stage| stage.total > 0).map_or("", |stage| &stage.name);
+        let is_updated =
+            current.is_none_or(|current| current.stage == last_stage && current.waiting_on.reason == "Soak");
+        if let Some(started) = run.started_at.take_if(|_| is_updated) {
+            self.time_to_last_member.get_or_create(labels).observe(whole_seconds(now - started));
+        }
+        current.is_some()
     }
 
     /// Records the runs that a decision ended, given the history before and after it. The status cannot tell, because it
@@ -225,6 +279,9 @@ impl RolloutMetrics {
 impl StatusMetrics {
     fn from_status(status: &ClusterScopeRolloutStatus) -> Self {
         let steps = status.step_summary.split_once('/').and_then(|(_, steps)| steps.parse().ok());
+        // Any other reason of an earlier run would be taken for the cause of the rollout's phase.
+        let approvals = status.runs.iter().map(|run| &run.waiting_on).filter(|on| on.reason == "Approval");
+        let waits = status.waiting_on.iter().chain(approvals);
         let metrics = Self {
             phase: status.phase,
             counts: status.counts,
@@ -234,7 +291,9 @@ impl StatusMetrics {
             stages: status.stages.clone(),
             step: status.step,
             step_count: steps.unwrap_or_default(),
-            waiting_reason: status.waiting_on.as_ref().map(|on| on.reason.clone()),
+            waiting_reasons: waits.map(|on| on.reason.clone()).collect(),
+            revision: status.revision.clone(),
+            earlier_runs: BTreeMap::new(),
             verdict: status.gate.as_ref().and_then(|gate| gate.verdict),
             started_at: status.started_at.as_ref().map(millis_from_time),
             has_first_healthy: status.counts.healthy > 0 || status.finished_at.is_some(),
@@ -306,7 +365,7 @@ impl Collector for RolloutMetrics {
         let help = "1 for the reason that the rollout is waiting";
         let mut waits = encoder.encode_descriptor("waiting", help, None, MetricType::Gauge)?;
         for (rollout, status) in statuses.iter() {
-            if let Some(reason) = &status.waiting_reason {
+            for reason in &status.waiting_reasons {
                 ConstGauge::new(1_i64).encode(waits.encode_family(&[("rollout", rollout), ("reason", reason)])?)?;
             }
         }
@@ -369,6 +428,26 @@ mod tests {
         let mut text = String::new();
         encode(&mut text, &registry).unwrap();
         text
+    }
+
+    #[test]
+    fn rule_79_earlier_run_is_timed_and_its_wait_is_exported() {
+        let metrics = RolloutMetrics::default();
+        let earlier = |step: i32, reason: &str| {
+            let run = json!({"run": 1, "revision": "a", "step": step, "waitingOn": {"reason": reason, "message": ""}});
+            status(&json!({"run": 2, "revision": "b", "runs": [run]}))
+        };
+        let record = |seconds: i64, after| {
+            metrics.record_status("r", &ClusterScopeRolloutStatus::default(), &after, START + seconds * 1000);
+            encode_metrics(&metrics)
+        };
+        record(0, status(&json!({"revision": "a"})));
+        assert!(record(10, earlier(1, "Approval")).contains(r#"waiting{rollout="r",reason="Approval"} 1"#));
+        record(30, earlier(2, "MemberHealth"));
+        let text = record(70, status(&json!({"run": 2, "revision": "b", "acceptedRevision": "a"})));
+        for line in [r#"wave_duration_seconds_count{rollout="r"} 2"#, r#"last_member_seconds_sum{rollout="r"} 70.0"#] {
+            assert!(text.contains(line), "{line}\n{text}");
+        }
     }
 
     #[test]

@@ -29,7 +29,7 @@ pub(super) async fn fetch_bundle(
     Extension(peer): Extension<Peer>,
     Json(request): Json<BundleRequest>,
 ) -> Result<Bytes, ApiError> {
-    let BundleRequest { member, rollout, revision, overrides } = &request;
+    let BundleRequest { member, rollout, revision, variant, overrides } = &request;
     auth.authorize_and_mark_seen(&peer, [member.as_str()])?;
     let assignment = ingest.mirror.read().assignment(member, rollout).cloned();
     let Some(assignment) = assignment.filter(|spec| BundleRequest::of(spec).as_ref() == Some(&request)) else {
@@ -37,7 +37,7 @@ pub(super) async fn fetch_bundle(
         return Err(ApiError::Unavailable(format!("cluster '{member}' is not currently assigned this revision")));
     };
     ingest.check_rate_limit(member, WriteKind::Bundle)?;
-    let bundle = payloads.render_bundle(&assignment.rollout.uid, revision, overrides).await?;
+    let bundle = payloads.render_bundle(&assignment.rollout.uid, revision, variant, overrides).await?;
     bundle
         .map(|bundle| Bytes::from_owner(SharedBundle(bundle)))
         .ok_or_else(|| ApiError::Unavailable("the hub has not stored the manifests yet, or has lost them".to_owned()))

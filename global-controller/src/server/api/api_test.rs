@@ -223,7 +223,7 @@ async fn latest_decisions_are_sorted_by_time_and_skip_corrupt_records() {
 #[tokio::test(flavor = "multi_thread")]
 async fn decisions_page_into_the_journal_by_number_despite_clock_skew() {
     let now = u64::try_from(clock::now_millis()).unwrap();
-    let older = (1..=3).map(|number| {
+    let older = (1..=3).flat_map(|number| {
         let record = DecisionRecord { number, run: 1, at: clock::now_millis(), ..DecisionRecord::default() };
         history::record_decision("u", &record).unwrap()
     });

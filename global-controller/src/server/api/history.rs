@@ -42,7 +42,7 @@ fn to_api_history(state: &RolloutState) -> RolloutHistory {
         uid: header.uid.clone(),
         accepted_revision: state.accepted_revision().cloned(),
         quarantined_revisions: header.quarantine.clone(),
-        runs: history.runs.iter().map(to_api_run).collect(),
+        runs: history.runs.iter().map(|run| to_api_run(state, run)).collect(),
         payloads: history.payloads.clone(),
     }
 }

@@ -4,6 +4,8 @@
 mod diff;
 mod field_diff;
 mod payloads;
+mod planner;
+mod stage_diff;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -15,7 +17,7 @@ use axum::extract::rejection::JsonRejection;
 use axum::extract::{ConnectInfo, DefaultBodyLimit, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodRouter, post};
+use axum::routing::{MethodRouter, get, post};
 use axum::{Extension, Json};
 use crds::{
     BackTest, FullPayload, ManifestBundle, Payload, PlanRequest, PlanResponse, Revision, RolloutAnalysisTemplate,
@@ -24,26 +26,23 @@ use crds::{
 use kube::ResourceExt as _;
 use rollout_client::HubClient;
 use rollout_core::{
-    AnalysisTemplate, ContentVersion, DesiredState, FieldLimit, GateBacktest, JsonSize, PlanPreflight, QueryTarget,
-    Samples, Transition, gate_backtests, preview, transitions,
+    AnalysisTemplate, DesiredState, FieldLimit, GateBacktest, JsonSize, PlanPreflight, QueryTarget, Samples,
+    Transition, gate_backtests, preview, transitions,
 };
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use self::payloads::PayloadReader;
+use self::planner::Planner;
 use crate::analysis::backtest::{self, MAX_MEASUREMENTS, MAX_MEMBERS};
-use crate::analysis::{Measurer, PLAN_TENANT, run_requests};
+use crate::analysis::{PLAN_TENANT, run_requests};
 use crate::cache::Caches;
 use crate::cache::hub::HubRollout;
-use crate::cache::hub::artifacts::ArtifactPuller;
 use crate::cache::hub::raw_object::check_spec_size;
 use crate::cache::policy_analysis::preview_policies;
 use crate::common::clock;
-use crate::common::fair_pool::FairPool;
 use crate::context::Context;
-use crate::delivery::manifests::PayloadCache;
 use crate::server::ErrorResponse;
 use crate::server::auth::login::auth_error_response;
 use crate::server::guard::is_local;
@@ -62,46 +61,12 @@ const MAX_POLICIES: usize = 64;
 const BACK_TEST_SECONDS: std::ops::RangeInclusive<i64> = 60..=30 * 24 * 60 * 60;
 /// Timeout of a back-test.
 const BACK_TEST_TIMEOUT: Duration = Duration::from_mins(2);
-/// Maximum number of concurrent preflights, which query servers that gates depend on.
-const MAX_PREFLIGHTS: usize = 2;
-/// Maximum number of concurrent plans with an artifact or a diff. Each can hold 40 MiB.
-const MAX_PAYLOAD_READS: usize = 4;
 /// Timeout of a preflight, including the wait for its turn. It is longer than the timeout of one query.
 const PREFLIGHT_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The error message for a back-test from a remote client. A back-test runs arbitrary queries with the controller's
 /// credentials, so it is limited to users who have permission to port-forward.
 const LOCALHOST_ONLY: &str = "back-tests are only served on localhost. Connect with kubectl port-forward, which requires RBAC permission on the hub";
-
-#[derive(Clone)]
-struct Planner {
-    replica_id: String,
-    measurer: Arc<Measurer>,
-    preflight_permits: Arc<Semaphore>,
-    /// Allows one back-test at a time, because each can send thousands of queries to servers that gates depend on.
-    back_test_permit: Arc<Semaphore>,
-    /// Parses and validates requests. Separate from the pool that validates the hub's rollouts, which must not wait.
-    pool: Arc<FairPool>,
-    puller: Arc<ArtifactPuller>,
-    payloads: Arc<PayloadCache>,
-    /// Limits the parsed requests that wait for a registry or a diff.
-    payload_permits: Arc<Semaphore>,
-}
-
-impl Planner {
-    fn new(context: &Context) -> Self {
-        Self {
-            replica_id: context.id.clone(),
-            measurer: context.measurer(),
-            preflight_permits: Arc::new(Semaphore::new(MAX_PREFLIGHTS)),
-            back_test_permit: Arc::new(Semaphore::new(1)),
-            pool: Arc::default(),
-            puller: Arc::clone(&context.artifacts),
-            payloads: Arc::clone(&context.payloads),
-            payload_permits: Arc::new(Semaphore::new(MAX_PAYLOAD_READS)),
-        }
-    }
-}
 
 /// A plan, and the queries that complete it.
 struct Preview {
@@ -129,6 +94,11 @@ struct RawRollout<'a> {
 /// Returns the plan route.
 pub(super) fn route(context: &Context) -> MethodRouter<()> {
     post(post_plan).layer(DefaultBodyLimit::max(MAX_BODY_BYTES)).with_state(Planner::new(context))
+}
+
+/// Returns the route of a run's diff. It has its own limits, so that viewers cannot delay plans.
+pub(super) fn diff_route(context: &Context) -> MethodRouter<()> {
+    get(stage_diff::get_diff).with_state(Planner::new(context))
 }
 
 async fn post_plan(
@@ -171,13 +141,7 @@ async fn build_plan(
     let Preview { mut response, preflight, gates, .. } = match step {
         Break(preview) => preview,
         Continue(request) => {
-            let reader = PayloadReader {
-                caches: &planner.measurer.caches,
-                puller: &planner.puller,
-                stored: &planner.payloads,
-                user_client,
-                is_local,
-            };
+            let reader = planner.reader(user_client, is_local);
             Box::pin(preview_with_payloads(planner, &reader, request)).await?
         }
     };
@@ -204,8 +168,7 @@ async fn preview_with_payloads(
     reader: &PayloadReader<'_>,
     request: PlanRequest,
 ) -> Result<Preview, ErrorResponse> {
-    let busy = |_| (StatusCode::TOO_MANY_REQUESTS, "too many plans are running; try again later".to_owned());
-    let _permit = planner.payload_permits.try_acquire().map_err(busy)?;
+    let _permit = planner.reserve_payload_read()?;
     let (spec, uid) = (&request.rollout.spec, request.rollout.uid().unwrap_or_default());
     let bundle = reader.read_artifact(&request.rollout).await?;
     let mut payloads = diff::Payloads::new();
@@ -220,14 +183,7 @@ async fn preview_with_payloads(
     let mut preview = planner.pool.run(&[], move || preview_rollout(&caches, request, bundle.as_ref())).await?;
     let transitions = std::mem::take(&mut preview.transitions);
     if !transitions.is_empty() {
-        let revisions = transitions
-            .keys()
-            .filter_map(|transition| match &transition.before {
-                Some(ContentVersion::Manifests { revision, .. }) => Some(revision),
-                Some(ContentVersion::Values { .. }) | None => None,
-            })
-            .collect();
-        reader.read_revisions(&uid, revisions, &mut payloads).await?;
+        reader.read_revisions(&uid, diff::previous_revisions(&transitions), &mut payloads).await?;
         preview.response.diffs = planner.pool.run(&[], move || diff::compute_diffs(transitions, &payloads)).await;
     }
     Ok(preview)

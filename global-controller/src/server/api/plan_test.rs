@@ -187,3 +187,41 @@ async fn rule_63_diff_and_artifact_require_deploy() {
     }
     replica.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_79_diff_of_a_run_covers_its_stage_and_hides_variables_without_deploy() {
+    use crate::common::keys;
+    use crate::common::records::{HeaderRecord, PlanRecord, put};
+    use crate::testing::objects::{checkout, pipeline_state};
+
+    let stages = json!([{"name": "staging", "targetClusters": ["m1"]}, {"name": "prod", "targetClusters": ["m2"]}]);
+    let (_, config) = FakeUsers::serve(&[("ada", "deploy namespaces shop"), ("eve", "approve namespaces shop")]).await;
+    for (substitute, user, status) in
+        [(json!({}), "eve", 200), (json!({"A": "b"}), "eve", 403), (json!({"A": "b"}), "ada", 200)]
+    {
+        let patches = ["v2", "v3"].map(|image| {
+            let image = if substitute == json!({}) { image.to_owned() } else { format!("{image}-${{A}}") };
+            let strategy = json!({"canary": null, "stages": stages});
+            let patch = json!({"spec": {"workload": {"images": {"app": image}}, "rolloutStrategy": strategy}});
+            if substitute == json!({}) { patch } else { set(patch, "spec.substitute", substitute.clone()) }
+        });
+        let mut state = pipeline_state(&patches);
+        state.plan = Arc::new(vec!["m1".to_owned(), "m2".to_owned()]);
+        state.runs[0].stage_index = 1;
+        let records =
+            [put(keys::header("u"), &HeaderRecord::of(&state)), put(keys::plan("u"), &PlanRecord::of(&state))];
+        let replica = TestReplica::with_records(records.map(Result::unwrap).into()).await;
+        replica.set_rollouts(vec![checkout(&patches[1])]);
+        let routes = Router::new()
+            .route("/{name}/{run}", super::diff_route(&replica))
+            .layer(Extension(ConnectInfo("10.0.0.7:5".parse::<SocketAddr>().unwrap())))
+            .layer(Extension(hub_client_with_token(&config, user).unwrap()));
+        let response = TestRequest::get("/checkout/1").send(&routes).await;
+        response.assert_contains(status, if status == 200 { "+   v2" } else { "deploy verb" });
+        if status == 200 {
+            assert_eq!(response.json()[0]["members"], json!(["m2"]));
+        }
+        TestRequest::get("/checkout/3").send(&routes).await.assert_contains(404, "not in progress");
+        replica.close().await;
+    }
+}

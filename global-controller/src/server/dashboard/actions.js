@@ -1,7 +1,7 @@
 // The user's session, and the action buttons of a rollout.
 
-import { button, byId, setText, shortRevision } from "./common.js";
-import { isDegraded } from "./states.js";
+import { button, byId, element, findRevision, revisionName, setData, setText, versionOf } from "./common.js";
+import { showReview } from "./review.js";
 
 const FINISHED = new Set(["Succeeded", "RolledBack", "Failed"]);
 
@@ -10,38 +10,68 @@ const RESUME_TEXTS = {
   StoreRebuilt: "Resumes the run that was recovered after the controller's store was lost.",
   EarlierRevisionRejected: "Resumes the revisions that were submitted before an earlier one was rejected. They may have the same defect.",
 };
-const resumeText = ({ waitingOn }) => RESUME_TEXTS[waitingOn?.reason];
+const resumeText = (data) => [data, ...data.runs].map(({ waitingOn }) => RESUME_TEXTS[waitingOn?.reason]).find(Boolean);
+
+// The waiting reasons that mean that something has failed and can be tried again.
+const RETRY_REASONS = new Set([
+  "Quarantined", "StageFailed", "MemberFailed", "ProgressDeadlineExceeded", "Rejected", "WorkloadMissing", "ManagedByGitOps", "CatchUpHeld",
+  "GateFailed", "GateInconclusive", "PolicyAnalysisFailed", "PolicyAnalysisInconclusive", "DegradedAfterSuccess", "StoreRebuilt",
+]);
+
+// A retry also makes a run that is on hold continue with a corrected strategy or template.
+function canRetryRun({ waitingOn, state, strategy, analysisTemplates = [] }) {
+  const isCorrected = state === "attention" && [strategy, ...analysisTemplates].some((pinned) => pinned?.outdated);
+  return RETRY_REASONS.has(waitingOn?.reason) || isCorrected;
+}
+
+// A pipeline shows each run in progress with its own buttons.
+export const hasPipeline = ({ stages, runs }) => stages.length > 0 || runs.length > 1;
+const isInPipeline = (data) => hasPipeline(data) && data.runs.some(({ run }) => run === data.run);
+const nameOf = (data, revision = data.revision) => revisionName(findRevision(data, revision));
 
 // `button` is the value sent to the API, `verb` is the RBAC verb required, and `when` selects the states that offer the action.
-// `text` is the description in the dialog. `label` and `text` can be functions of the rollout.
+// `text` is the description in the dialog. `label` and `text` can be functions of the rollout. `whenInRun`
+// selects the runs in progress that offer the action.
 const ACTIONS = [
   { button: "Approve", verb: "approve", label: "Approve", text: approvalText,
-    when: ({ waitingOn }) => waitingOn?.reason === "Approval" },
+    whenInRun: ({ waitingOn }) => waitingOn.reason === "Approval" },
+  { button: "Review", label: "Review", text: (data) => `Revision ${nameOf(data)} waits for an approval that you may not give.`,
+    whenInRun: ({ waitingOn }) => waitingOn.reason === "Approval" && !can("approve") },
   { button: "Pause", verb: "deploy", label: "Pause", text: "Pauses the rollout. No more clusters are updated, and the step timer stops until the rollout is resumed.",
-    when: ({ paused, phase }) => !paused && !FINISHED.has(phase) },
+    when: ({ paused, phase, runs }) => !paused && (runs.length > 0 || !FINISHED.has(phase)) },
   { button: "Continue", verb: "deploy", label: "Resume", text: "Resumes the paused rollout.", when: (data) => data.paused && !resumeText(data) },
   { button: "Abort", verb: "abort", label: "Abort", needsReason: true,
-    text: ({ revision }) => `Aborts the run of revision ${shortRevision(revision)}. Every updated cluster is rolled back to its previous state.`,
-    when: ({ phase, run, finishedAt }) => run > 0 && !finishedAt && phase !== "RollingBack" },
-  { button: "Rollback", verb: "abort", label: ({ rollback }) => `Roll back ${shortRevision(rollback.revision)}`, needsReason: true, text: rollbackText,
+    text: (data) => `Aborts the run of revision ${nameOf(data)}. Every cluster that runs it is rolled back to its previous state.`,
+    whenInRun: () => true },
+  { button: "Rollback", verb: "abort", label: (data) => `Roll back ${versionOf(findRevision(data, data.rollback.revision))}`, needsReason: true, text: rollbackText,
     when: ({ rollback }) => Boolean(rollback) },
   { button: "Retry", verb: "retry", label: "Retry", needsReason: true, text: "Retries the failed update, even if the revision is quarantined.",
-    when: (data) => data.waitingOn?.reason !== "EarlierRevisionRejected"
-      && (["RolledBack", "Failed", "Holding"].includes(data.phase) || data.counts?.failed > 0 || isDegraded(data)) },
+    whenInRun: (data) => RETRY_REASONS.has(data.waitingOn.reason),
+    when: (data) => data.waitingOn?.reason !== "EarlierRevisionRejected" && !(isInPipeline(data) && RETRY_REASONS.has(latestRun(data).waitingOn.reason))
+      && (["RolledBack", "Failed"].includes(data.phase) || (data.phase === "Succeeded" && data.counts.failed > 0) || canRetryRun(data)) },
   { button: "Resume", verb: "resume", label: "Resume", needsReason: true, text: resumeText, when: resumeText },
 ];
 export const UNDO = { button: "Undo", verb: "deploy", label: "Restore revision", text: "Restores this revision in the spec and starts a new run that rolls it out step by step:" };
 
-function approvalText({ stage, step }) {
-  if (!stage) return "Approves the current step, so that the rollout continues.";
-  return step === 0 ? `Approves stage ${stage}, so that its clusters are updated.` : `Approves step ${step} of stage ${stage}, so that the rollout continues.`;
+const latestRun = (data) => data.runs.find(({ run }) => run === data.run);
+
+// Returns the rollout with the fields of one of its runs in progress.
+const inRun = (data, run) => ({ ...data, stage: "", ...run });
+
+function approvalText(data) {
+  const { stage, step, run, runs } = data;
+  if (step > 0) return `Approves step ${step}${stage && ` of stage ${stage}`} for revision ${nameOf(data)}, so that its run continues.`;
+  const skipped = runs.filter((other) => other.run < run && other.stage === stage && !other.hasEntered);
+  const note = skipped.map((other) => ` It replaces ${revisionName(other)}, which waits there too.`).join("");
+  return `Approves revision ${nameOf(data)} for stage ${stage}, so that its clusters are updated.${note}`;
 }
 
-function rollbackText({ revision: latest, workload, rollback: { revision, previousRevision } }) {
+function rollbackText(data) {
+  const { revision: latest, workload, rollback: { revision, previousRevision } } = data;
   const sentences = [
-    `Rolls back revision ${shortRevision(revision)} without steps or pauses, and quarantines it.`,
-    latest !== revision && `This is the accepted revision, not that of the latest run (${shortRevision(latest)}).`,
-    previousRevision ? `Revision ${shortRevision(previousRevision)} is accepted again.` : "Every cluster returns to its state before this rollout.",
+    `Rolls back revision ${nameOf(data, revision)} without steps or pauses, and quarantines it.`,
+    latest !== revision && `This is the accepted revision, not that of the latest run, ${nameOf(data, latest)}.`,
+    previousRevision ? `Revision ${nameOf(data, previousRevision)} is accepted again.` : "Every cluster returns to its state before this rollout.",
     !previousRevision && !workload && "This is the first installation: any objects that it created are deleted from all clusters.",
     "The spec is not changed.",
   ];
@@ -88,12 +118,31 @@ export function fillButtons(line, data) {
   if (current.data?.uid !== data.uid) current = { verbs: null };
   current.data = data;
   if (user && !current.verbs) loadPermissions(line, current);
-  const shown = ACTIONS.filter((action) => action.when(data) && can(action.verb));
+  const only = hasPipeline(data) ? undefined : data.runs[0];
+  const shown = ACTIONS.filter((action) => (action.when ? action.when(data) && can(action.verb) : only && appliesToRun(action, data, only)));
   const key = shown.map((action) => `${action.button} ${resolveText(action.label, data)}`).join(",");
   if (line.dataset.shown === key) return;
   line.dataset.shown = key;
   line.hidden = shown.length === 0;
   line.replaceChildren(...shown.map(actionButton));
+}
+
+const appliesToRun = (action, data, run) => action.whenInRun?.(inRun(data, run)) && (!action.verb || can(action.verb));
+
+// Returns the buttons of a run in a pipeline. They have no listeners, because `patch` would drop them; see `onRunButton`.
+export function runButtons(data, run) {
+  return ACTIONS.filter((action) => appliesToRun(action, data, run)).map(({ button: name, label }) => {
+    const node = element("button", name === "Approve" ? "primary" : "", label);
+    node.ariaLabel = `${label} ${versionOf(run)}`;
+    setData(node, { action: name, run: run.run });
+    return node;
+  });
+}
+
+export function onRunButton({ target: { dataset } }) {
+  const action = ACTIONS.find(({ button: name }) => name === dataset.action);
+  const run = current.data.runs.find((one) => String(one.run) === dataset.run);
+  if (action && run) confirmAction(action, run);
 }
 
 async function loadPermissions(line, target) {
@@ -104,36 +153,41 @@ async function loadPermissions(line, target) {
 }
 
 export function actionButton(action) {
-  const node = button(resolveText(action.label, current.data), () => confirmAction(action), action.button === "Approve" ? "primary" : "");
+  const node = button(resolveText(action.label, current.data), () => confirmAction(action, action.whenInRun && !action.when ? current.data.runs[0] : undefined), action.button === "Approve" ? "primary" : "");
   node.dataset.action = action.button;
   return node;
 }
 
 // Opens the confirmation dialog. The action is bound to the run, stage, step and revision shown now, even if the rollout advances meanwhile.
-function confirmAction(action) {
-  const { data } = current;
-  if (action.when && !action.when(data)) return;
+// `target` is the run in progress that the action is for, if it is not for the rollout as a whole.
+function confirmAction(action, target) {
+  const data = target ? inRun(current.data, target) : current.data;
+  const applies = target ? action.whenInRun(data) : action.when?.(data) ?? !action.whenInRun;
+  if (!applies) return;
   const { name, run = 0, stage = "", step = 0 } = data;
-  const rollback = action.button === "Rollback" ? { revision: data.rollback.revision, uninstall: !data.rollback.previousRevision } : {};
+  const subject = action.button === "Rollback" ? { revision: data.rollback.revision, uninstall: !data.rollback.previousRevision } : { revision: target?.revision };
   const label = resolveText(action.label, data);
   const dialog = byId("action-dialog");
-  setText(byId("action-title"), `${label}: ${name}`);
+  setText(byId("action-title"), `${label}: ${name}${target ? ` ${versionOf(target)}` : ""}`);
+  showReview(["Approve", "Review"].includes(action.button) ? data : null);
+  byId("action-confirm").hidden = !action.verb;
   setText(byId("action-text"), resolveText(action.text, data));
   setText(byId("action-confirm"), label);
   setText(byId("action-note"), "");
   byId("action-reason").value = "";
   byId("action-reason").required = action.needsReason === true;
-  byId("action-reason-label").hidden = action.verb === "deploy";
+  byId("action-reason-label").hidden = !action.verb || action.verb === "deploy";
   byId("action-confirm").onclick = async (event) => {
     event.preventDefault();
     if (!byId("action-reason").reportValidity()) return;
     byId("action-confirm").disabled = true;
-    const result = await postAction({ rollout: name, button: action.button, run, stage, step, ...rollback, reason: byId("action-reason").value }, action.revision);
+    const result = await postAction({ rollout: name, button: action.button, run, stage, step, ...subject, reason: byId("action-reason").value }, action.revision);
     byId("action-confirm").disabled = false;
     if (result.ok) dialog.close();
     else setText(byId("action-note"), result.message);
   };
   dialog.showModal();
+  if (!byId("review").hidden) byId("action-cancel").focus({ preventScroll: true });
 }
 
 async function postAction(request, revision) {

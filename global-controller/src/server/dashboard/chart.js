@@ -15,14 +15,17 @@ const LONG_RUN_MILLIS = 20 * 60 * 60 * 1000;
 
 const panels = new Map(); // metric name -> its elements, chart and data
 
-function formatValue(number, isShare) {
+// A point from before the update has values, but no verdicts.
+export const isBaseline = ({ passed, failed, unknown }) => passed + failed + unknown === 0;
+
+export function formatValue(number, isShare) {
   if (number === null || number === undefined) return "";
   // Truncate instead of rounding, so that a value just below a threshold is not shown as equal to it.
   if (isShare) return `${Math.floor(number * 1e4 + 1e-6) / 100}%`;
   return String(Number(number.toPrecision(4)));
 }
 
-function thresholdText({ atLeast, atMost, isShare }) {
+export function thresholdText({ atLeast, atMost, isShare }) {
   const parts = [];
   if (atLeast !== undefined) parts.push(`minimum ${formatValue(atLeast, isShare)}`);
   if (atMost !== undefined) parts.push(`maximum ${formatValue(atMost, isShare)}`);
@@ -85,7 +88,9 @@ function fillPanel(panel) {
   const failed = points.filter((point) => point.failed > 0).length;
   const control = last.control === undefined ? "" : `, control group ${formatValue(last.control, last.isShare)}`;
   const latest = `${last.spread ? `latest ${formatValue(last.spread[1], last.isShare)}` : "no data in the latest measurement"}${thresholdText(last)}${control}`;
-  setText(panel.caption, `${name}: ${latest}. ${plural(points.length, "measurement")}${failed ? `, ${failed} failed` : ""}.`);
+  const baseline = points.findLast(isBaseline);
+  const before = baseline ? `, ${formatValue(baseline.spread[1], baseline.isShare)} before the update` : "";
+  setText(panel.caption, `${name}: ${latest}${before}. ${plural(points.filter((point) => !isBaseline(point)).length, "measurement")}${failed ? `, ${failed} failed` : ""}.`);
   panel.plot.setAttribute("aria-label", panel.caption.textContent);
   panel.plot.hidden = points.every((point) => point.checks);
   panel.checks.hidden = !panel.plot.hidden;
@@ -109,6 +114,7 @@ function draw(panel) {
   const column = (read, [first, last] = [null, null]) => [first, ...points.map((point) => read(point) ?? null), last];
   // Threshold lines span the whole run, however few measurements there are.
   const threshold = (read) => column(read, [read(points[0]) ?? null, read(points.at(-1)) ?? null]);
+  const measured = (index) => column((point) => (isBaseline(point) ? null : point.spread?.[index]));
   const series = [{ value: (_, at) => (at ? timeOfDay(at * 1000) : "") }];
   const data = [[span[0], ...points.map((point) => point.at), span[1]].map((at) => at / 1000)];
   const add = (label, values, options) => {
@@ -118,12 +124,15 @@ function draw(panel) {
   };
   const [accent, muted, bad] = [color("accent"), color("muted"), color("bad")];
   // `spread` is [lowest, median, highest]. The band is omitted if all members have the same value.
-  if (points.some(({ spread }) => spread && spread[0] !== spread[2])) {
-    add("highest", column(({ spread }) => spread?.[2]), { stroke: accent, width: 0.5, points: { show: false } });
-    add("lowest", column(({ spread }) => spread?.[0]), { stroke: accent, width: 0.5, points: { show: false } });
+  if (points.some((point) => !isBaseline(point) && point.spread && point.spread[0] !== point.spread[2])) {
+    add("highest", measured(2), { stroke: accent, width: 0.5, points: { show: false } });
+    add("lowest", measured(0), { stroke: accent, width: 0.5, points: { show: false } });
   }
   const bands = series.length === 3 ? [{ series: [1, 2], fill: `${accent}33` }] : [];
-  add(series.length === 3 ? "median" : "measured", column(({ spread }) => spread?.[1]), { stroke: accent, width: 2 });
+  add(series.length === 3 ? "median" : "measured", measured(1), { stroke: accent, width: 2 });
+  add("before the update", column((point) => (isBaseline(point) ? point.spread[1] : null)), { stroke: muted, width: 2 });
+  const worst = ({ failed, spread, atLeast }) => (failed > 0 ? spread?.[spread[0] < atLeast ? 0 : 2] : null);
+  add("failed", column(worst), { stroke: bad, paths: () => null, points: { show: true, size: 10, fill: bad } });
   add("control group", column(({ control }) => control), { stroke: muted, width: 2, dash: [8, 4] });
   add("minimum", threshold(({ atLeast }) => atLeast), { stroke: bad, width: 1.5, dash: [3, 3], points: { show: false } });
   add("maximum", threshold(({ atMost }) => atMost), { stroke: bad, width: 1.5, dash: [3, 3], points: { show: false } });
@@ -156,12 +165,13 @@ function markSteps(chart, steps, stroke) {
   context.save();
   context.strokeStyle = stroke;
   context.fillStyle = stroke;
-  context.setLineDash([2, 3]);
   context.textAlign = "left";
   let [line, freeFrom] = [0, -Infinity];
   for (const { at, label } of steps) {
     const x = Math.round(chart.valToPos(at / 1000, "x", true));
     if (x < box.left || x > box.left + box.width) continue;
+    // The first step is the update.
+    context.setLineDash(at === steps[0].at ? [] : [2, 3]);
     context.beginPath();
     context.moveTo(x, box.top);
     context.lineTo(x, box.top + box.height);
@@ -186,7 +196,7 @@ function table(name, points) {
     return listed.join(", ") + (all.length > MAX_MEMBERS ? `, and ${all.length - MAX_MEMBERS} more` : "");
   };
   const rows = points.map((point) => cells("td", [
-    absoluteTime(point.at), point.passed, point.failed, point.unknown,
+    `${absoluteTime(point.at)}${isBaseline(point) ? " (before the update)" : ""}`, point.passed, point.failed, point.unknown,
     ...values.map((_, index) => formatValue(point.spread?.[index], point.isShare)),
     point.checks?.map(describeCheck).join("; ") ?? listMembers(point),
   ]));

@@ -44,6 +44,15 @@ export function withLocalTimes(message) {
 
 export const shortRevision = (revision) => revision.slice(0, 7);
 
+// Returns the version of a revision, or else its abbreviated hash.
+export const versionOf = ({ revision, version }) => version || shortRevision(revision);
+
+// Names a revision unambiguously: "v2 (ccaf0e5)".
+export const revisionName = ({ revision, version }) => (version ? `${version} (${shortRevision(revision)})` : shortRevision(revision));
+
+// Returns the version, commit and source of one of a rollout's revisions, as far as they are known.
+export const findRevision = ({ revisions = [] }, revision) => revisions.find((one) => one.revision === revision) ?? { revision };
+
 export function plural(count, word) {
   return `${count} ${word}${count === 1 ? "" : "s"}`;
 }
@@ -155,6 +164,22 @@ export function viewLink(view) {
 export const changedLink = (changes) => viewLink({ ...currentView(), offset: null, ...changes });
 
 export const link = (href, className, ...children) => withAttributes(group("a", className, ...children), { href });
+
+// Returns the nodes that show a revision's hash, and its commit with a link to the source.
+export function revisionDetails({ revision, commit, source = "" }) {
+  const label = commit ? `commit ${/^[0-9a-f]{8,}$/.test(commit) ? shortRevision(commit) : commit}` : "source";
+  const origin = /^https?:\/\//.test(source) ? withAttributes(link(source, "origin", label), { rel: "noopener noreferrer", title: source }) : commit && label;
+  return [`revision ${shortRevision(revision)}`, ...(origin ? [" · ", origin] : [])];
+}
+
+// Draws the states of a group of clusters. The bar repeats counts that are also given as text.
+export function thinBar(states, total) {
+  return group("div", "bar thin", ...["updated", "updating", "rolledBack", "attention"].map((state) => {
+    const segment = element("span", state);
+    segment.style.flexGrow = String((states[state] ?? 0) / Math.max(total, 1));
+    return segment;
+  }));
+}
 
 // ---- Colors
 

@@ -1,7 +1,7 @@
 // The fleet grid of one rollout: one cell per member, grouped by stage or label. Each group also has a text summary and a
 // link that filters the table, so the grid is usable without color vision or a mouse.
 
-import { byId, changedLink, color, element, group, link, patch, plural, setText, shortRevision, theme } from "./common.js";
+import { byId, changedLink, color, element, findRevision, group, link, patch, plural, revisionName, setText, theme } from "./common.js";
 import { STATES, describeStates, groupName, versionsIn } from "./states.js";
 
 // Pairs of [maximum fleet size, cell size in pixels].
@@ -56,7 +56,7 @@ function readColors() {
 
 export function drawFleet({ rollout, groups, group: grouping }) {
   const list = byId("groups");
-  const run = rollout.revision ? `, run ${rollout.run} (revision ${shortRevision(rollout.revision)})` : "";
+  const run = rollout.revision && rollout.runs.length <= 1 ? ` ${revisionName(findRevision(rollout, rollout.revision))}, run ${rollout.run}` : "";
   setText(byId("fleet-heading"), `Progress of ${rollout.name}${run}`);
   const key = JSON.stringify([groups, grouping, location.hash, list.clientWidth, theme.matches]);
   if (drawn === key) return;

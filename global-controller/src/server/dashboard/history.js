@@ -1,6 +1,6 @@
 // The paginated run history, of one rollout or of all rollouts including deleted ones.
 
-import { byId, button, element, group, relativeTime, sentenceCase, setNote, shortRevision } from "./common.js";
+import { byId, button, element, group, relativeTime, sentenceCase, setNote, versionOf } from "./common.js";
 import { describeGaps, runLink } from "./run.js";
 
 async function fetchPage(rollout, before) {
@@ -11,10 +11,10 @@ async function fetchPage(rollout, before) {
 }
 
 // Creates a list item with a link to the run, a summary of its payload, and its outcome.
-export function runListItem(run, label, summary) {
-  const link = element("a", "", label);
+export function runListItem(run, summary, rollout = "") {
+  const link = element("a", "", `${rollout} ${versionOf(run)}, run ${run.run}`.trim());
   link.href = runLink(run.uid, run.run);
-  const item = group("li", "", link, ` · ${summary} · ${sentenceCase(run.outcome ?? "InProgress")}`);
+  const item = group("li", "", link, `${summary && ` · ${summary}`} · ${sentenceCase(run.outcome ?? "InProgress")}`);
   if (run.finishedAt) item.append(" ", relativeTime(Date.parse(run.finishedAt)));
   if (run.reason) item.append(`: ${run.reason}`);
   if (run.strategy) item.append(` (strategy ${run.strategy})`);
@@ -27,10 +27,8 @@ export function runListItem(run, label, summary) {
 async function loadPage(placeholder, rollout, before, shown) {
   try {
     const page = await fetchPage(rollout, before);
-    const items = page.runs.filter(({ uid, run }) => !shown?.has(`${uid}/${run}`)).map((run) => {
-      const label = rollout ? `Run ${run.run}` : `${run.rollout}, run ${run.run}`;
-      return runListItem(run, label, (run.payload ?? []).join(", ") || shortRevision(run.revision));
-    });
+    const items = page.runs.filter(({ uid, run }) => !shown?.has(`${uid}/${run}`))
+      .map((run) => runListItem(run, (run.payload ?? []).join(", "), rollout ? "" : run.rollout));
     const more = page.next && group("li", "", button("Older runs", () => loadPage(more, rollout, page.next, shown)));
     if (items.length === 0 && !more) items.push(element("li", "muted", "No older runs."));
     placeholder.replaceWith(...items, ...(more ? [more] : []));

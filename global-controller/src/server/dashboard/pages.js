@@ -1,8 +1,8 @@
 // The tables of all pages. The controller searches, sorts and pages them, so every control is a link.
 
 import {
-  byId, changedLink, currentView, duration, element, group, link, patch, plural, relativeTime, sentenceCase, setData, setText, viewLink,
-  withAttributes, withLocalTimes,
+  byId, changedLink, currentView, duration, element, group, link, patch, plural, relativeTime, sentenceCase, setData, setText, thinBar,
+  versionOf, viewLink, withAttributes, withLocalTimes,
 } from "./common.js";
 import { drawFleet } from "./fleet.js";
 import { drawCard } from "./rollout.js";
@@ -25,7 +25,7 @@ export function drawPage(name, data) {
   byId("fleet-section").hidden = !data?.groups?.length;
   byId("history").hidden = !data || name !== "rollouts";
   byId("columns-label").hidden = name !== "matrix";
-  if (data?.rollout) drawCard(data.rollout, stream.serverOffset);
+  if (data?.rollout) drawCard(data, stream.serverOffset);
   else patch(byId("rollout-card"));
   patch(byId("cluster-card"), ...(data?.cluster ? [clusterCard(data.cluster)] : []));
   if (!data) return patch(byId("table"));
@@ -107,22 +107,13 @@ function heartbeatText({ name }) {
   return age === undefined ? "none" : `${duration(age + Date.now() - stream.lastEventAt)} ago`;
 }
 
-// The bar repeats counts that are also given as text.
-function bar(states, total) {
-  return group("div", "bar thin", ...["updated", "updating", "rolledBack", "attention"].map((state) => {
-    const segment = element("span", state);
-    segment.style.flexGrow = String((states[state] ?? 0) / Math.max(total, 1));
-    return segment;
-  }));
-}
-
 // ---- Rollouts
 
 function rolloutColumns() {
   return [
     { title: "Rollout", sort: "name", cell: ({ name, subject }) => [nameLink("rollout", name), shortLine(subject)] },
     { title: "Phase", sort: "state", cell: phaseBadge },
-    { title: "Target", sort: "version", cell: ({ version }) => line(version, "image") },
+    { title: "Version", sort: "version", cell: ({ version }) => line(version, "image") },
     { title: "Progress", sort: "progress", cell: progressCell },
     { title: "Status", cell: statusCell },
     { title: "Started", sort: "started", className: "nowrap labeled", cell: ({ startedAt }) => startedAt && relativeTime(Date.parse(startedAt) - Math.round(stream.serverOffset / 1000) * 1000) },
@@ -131,10 +122,14 @@ function rolloutColumns() {
 
 function progressCell({ phase, healthySummary, counts: { total = 0, healthy = 0, updating = 0, rollingBack = 0, rolledBack = 0 } }) {
   const text = phase === "RolledBack" ? `Healthy: ${healthySummary}` : `${healthy} of ${total} updated`;
-  return [bar({ updated: healthy, updating: updating + rollingBack, rolledBack }, total), line(text, "message nowrap")];
+  return [thinBar({ updated: healthy, updating: updating + rollingBack, rolledBack }, total), line(text, "message nowrap")];
 }
 
-function statusCell({ waitingOn, degraded, phase, stage, step, steps }) {
+function statusCell({ waitingOn, degraded, phase, stage, step, steps, runs }) {
+  if (runs.length > 1 || (runs.length === 1 && phase === "RolledBack")) {
+    const describe = (run) => line([versionOf(run), run.stage, waitingTitle(run)].filter(Boolean).join(" · "), "");
+    return [...runs.toReversed().map(describe), shortLine(withLocalTimes(degraded ?? ""))];
+  }
   const position = ["Succeeded", "Pending"].includes(phase) ? [] : [stage, step > 0 && `step ${step}/${steps.length}`];
   const title = [waitingTitle(waitingOn) || (degraded && "Degraded"), ...position].filter(Boolean).join(" · ");
   return [title, shortLine(withLocalTimes(degraded ?? waitingOn?.message ?? ""))];
@@ -170,7 +165,7 @@ function matrixCell({ name, groups }, grouping, value) {
   const versions = versionsIn(totals).map(([version, count]) => group("span", "message", element("span", version === "unknown" ? "" : "image", version), `\u00a0×${count}`));
   const stale = (states.unreachable ?? 0) + (states.unknown ?? 0);
   const summary = describeStates(states);
-  const progress = group("div", "cell-progress", icon, bar(states, total), stale ? line(`◌\u00a0${stale}`, "message nowrap") : "");
+  const progress = group("div", "cell-progress", icon, thinBar(states, total), stale ? line(`◌\u00a0${stale}`, "message nowrap") : "");
   const content = [group("p", "", ...versions), progress, element("span", "visually-hidden", summary)];
   return withAttributes(link(viewLink({ rollout: name, group: grouping, value }), `cell tone-${tone}`, ...content), { title: summary });
 }
@@ -182,12 +177,17 @@ function placementColumns({ rollout, items }) {
   const listed = new Map(rollout?.clusters.map(({ name, message }) => [name, message]));
   // A healthy report of a cluster that is not updated describes an earlier run.
   const messageOf = ({ name, state, outcome, message }) => listed.get(name) ?? (state === "pending" && outcome === "Healthy" ? "" : message);
+  const details = (item) => {
+    const [message, { problems }] = [messageOf(item), item];
+    const list = problems.length > 0 && group("ul", "message problems", ...problems.map((text) => element("li", "", text)));
+    return [!problems.some((text) => message.includes(text)) && line(message), list];
+  };
   return [
     { title: rollout ? "Cluster" : "Rollout", sort: "name", cell: ({ name }) => nameLink(rollout ? "cluster" : "rollout", name) },
     { title: "State", sort: "state", cell: ({ state }) => stateLabel(state) },
     { title: "Version", sort: "version", cell: versionCell },
     items.some(({ stage }) => stage) && { title: "Stage", className: "labeled", cell: ({ stage }) => stage },
-    { title: "Status", cell: (item) => [sentenceCase(outcomeText(item)), line(messageOf(item))] },
+    { title: "Status", cell: (item) => [sentenceCase(outcomeText(item)), ...details(item)] },
     rollout && HEARTBEAT,
   ];
 }

@@ -1,22 +1,24 @@
 // The card at the top of a rollout's page: payload, progress, waiting reason, actions and history.
 
-import { UNDO, actionButton, can, fillButtons } from "./actions.js";
+import { UNDO, actionButton, can, fillButtons, hasPipeline, onRunButton } from "./actions.js";
 import {
-  absoluteTime, button, byId, clock, duration, element, group, patch, plural, sentenceCase, setData, setNote, setText, setTooltip,
-  shortRevision, withLocalTimes,
+  absoluteTime, button, byId, clock, duration, element, findRevision, group, patch, plural, revisionDetails, revisionName, sentenceCase,
+  setData, setNote, setText, setTooltip, withLocalTimes,
 } from "./common.js";
 import { loadOlderRuns, runListItem } from "./history.js";
+import { stageItems } from "./pipeline.js";
 import { runLink } from "./run.js";
 import { phaseBadge, waitingTitle } from "./states.js";
 
 // Maximum number of payload objects listed on a rollout card.
 const MAX_OBJECTS = 10;
-const STAGE_STATES = { Succeeded: "done", Progressing: "current", Failed: "failed" };
+const MAX_OBJECTS_BELOW_PIPELINE = 3;
 
 let card = null;
 
 // `serverOffset` is the controller's clock minus the browser's, in milliseconds.
-export function drawCard(data, serverOffset) {
+export function drawCard(page, serverOffset) {
+  const data = page.rollout;
   if (card?.data.uid !== data.uid || !card.root.isConnected) {
     card = newCard(data.name);
     byId("rollout-card").replaceChildren(card.root);
@@ -26,6 +28,8 @@ export function drawCard(data, serverOffset) {
     fillCard(card, data);
   }
   fillButtons(card.buttons, data);
+  card.stages.hidden = !hasPipeline(data);
+  patch(card.stages, ...(hasPipeline(data) ? stageItems(page, Date.now() + serverOffset) : []));
   fillCountdown(card, data, serverOffset);
   fillTimes(card.times, data, Date.now() + serverOffset);
 }
@@ -51,7 +55,8 @@ function newCard(name) {
   const segments = ["healthy", "updating", "not-started"].map((part) => element("span", part));
   bar.append(...segments);
   const counts = element("ul", "counts");
-  const stages = element("ol", "steps");
+  const stages = element("ol", "pipeline");
+  stages.addEventListener("click", onRunButton);
   stages.setAttribute("aria-label", "Stages");
   const steps = element("ol", "steps");
   steps.setAttribute("aria-label", "Steps");
@@ -70,8 +75,8 @@ function newCard(name) {
   const runs = element("ol", "runs");
   history.append(element("summary", "", "History"), runs);
   history.addEventListener("toggle", () => history.open && loadHistory(name, runs));
-  const columns = group("div", "card-columns", group("div", "", payload, bar, counts, stages, steps), group("div", "", waiting, degraded, gate, buttons));
-  root.append(group("div", "card-head", heading, phase), columns, history, group("p", "card-foot", times, detail));
+  const columns = group("div", "card-columns", group("div", "", payload, bar, counts, steps), group("div", "", waiting, degraded, gate, buttons));
+  root.append(group("div", "card-head", heading, phase), stages, columns, history, group("p", "card-foot", times, detail));
   root.dataset.rollout = name;
   return { buttons, history, runs, root, phase, payload, bar, segments, counts, stages, steps, waiting, countdown, ...parts, gate, times, detail, degraded };
 }
@@ -84,10 +89,10 @@ async function loadHistory(name, list) {
     const rollout = card.data;
     const items = runs.reverse().map((run) => {
       const payload = payloads[run.revision];
-      const summary = imageList(payload?.images).join(", ") || objectCount(payload) || shortRevision(run.revision);
-      const item = runListItem({ ...run, uid: rollout.uid }, `Run ${run.run}`, summary);
-      if (can("deploy") && payload && run.revision !== rollout.revision) {
-        item.append(" ", actionButton({ ...UNDO, revision: run.revision, text: `${UNDO.text} ${summary}.` }));
+      const summary = imageList(payload?.images).join(", ") || objectCount(payload);
+      const item = runListItem({ ...run, uid: rollout.uid }, summary);
+      if (can("deploy") && payload && ![rollout, ...rollout.runs].some(({ revision }) => revision === run.revision)) {
+        item.append(" ", actionButton({ ...UNDO, revision: run.revision, text: `${UNDO.text} ${revisionName(run)}.` }));
       }
       return item;
     });
@@ -100,7 +105,7 @@ async function loadHistory(name, list) {
 }
 
 function fillCard(card, data) {
-  const historyKey = `${data.run} ${data.phase}`;
+  const historyKey = `${data.run} ${data.phase} ${data.runs.length}`;
   if (card.history.open && card.history.dataset.shown !== historyKey) loadHistory(data.name, card.runs);
   card.history.dataset.shown = historyKey;
   const counts = data.counts ?? {};
@@ -111,10 +116,9 @@ function fillCard(card, data) {
   patch(card.phase, phaseBadge(data));
   patch(card.payload, ...payloadLines(data), ...releaseLines(data));
   fillBar(card, counts, data);
-  fillStages(card.stages, data);
   fillSteps(card.steps, data);
   const waiting = data.waitingOn;
-  card.waiting.hidden = !waiting;
+  card.waiting.hidden = !waiting || (hasPipeline(data) && data.runs.some((run) => run.waitingOn.message === waiting.message));
   setText(card.title, waitingTitle(waiting));
   setNote(card.degraded, waiting && data.phase !== "Progressing" ? "" : data.degraded ?? "");
   setText(card.message, withLocalTimes(waiting?.message ?? ""));
@@ -123,30 +127,33 @@ function fillCard(card, data) {
 }
 
 function payloadLines(data) {
-  const revision = data.revision ? `, revision ${shortRevision(data.revision)}` : "";
+  const info = data.revision && findRevision(data, data.revision);
+  const version = [hasPipeline(data) ? "Latest: " : "", element("b", "", info?.version), info?.version ? " · " : ""];
+  const lines = info ? [group("p", "", ...version, group("span", "muted", ...revisionDetails(info)))] : [];
   if (data.objects?.length) {
-    const lines = [element("p", "muted", plural(data.objects.length, "object") + revision)];
-    for (const object of data.objects.slice(0, MAX_OBJECTS)) lines.push(element("p", "image", object));
-    const more = data.objects.length - MAX_OBJECTS;
+    const limit = hasPipeline(data) ? MAX_OBJECTS_BELOW_PIPELINE : MAX_OBJECTS;
+    for (const object of data.objects.slice(0, limit)) lines.push(element("p", "image", object));
+    const more = data.objects.length - limit;
     if (more > 0) lines.push(element("p", "muted", `and ${more} more`));
     return lines;
   }
   if (!data.workload) return [element("p", "muted", "no workload specified")];
   const { kind, namespace, name } = data.workload;
-  const lines = [element("p", "muted", `${kind} ${namespace}/${name}${revision}`)];
+  lines.push(element("p", "muted", `${kind} ${namespace}/${name}`));
   for (const image of imageList(data.workload.images)) lines.push(element("p", "image", image));
   return lines;
 }
 
-function releaseLines({ queuedRevision, expeditedBy, rollback, strategy, analysisTemplates, policies = [] }) {
+function releaseLines(data) {
+  const { queuedRevision, expeditedBy, rollback, strategy, analysisTemplates, policies = [] } = data;
   const pinned = ({ name, generation, outdated }) => `${name} (generation ${generation}${outdated ? ", outdated" : ""})`;
   const lines = [
-    queuedRevision && `Revision ${shortRevision(queuedRevision)} is queued`,
+    queuedRevision && `Revision ${revisionName(findRevision(data, queuedRevision))} is queued`,
     expeditedBy && `Expedited by ${expeditedBy}`,
     strategy && `Strategy: ${pinned(strategy)}`,
     analysisTemplates && `Analysis templates: ${analysisTemplates.map(pinned).join(", ")}`,
     ...policies.map(({ name, requirements }) => `Policy ${name}: ${withLocalTimes(requirements)}`),
-    rollback?.windowEndsAt && `Rollback window of revision ${shortRevision(rollback.revision)} ends at ${withLocalTimes(rollback.windowEndsAt)}`,
+    rollback?.windowEndsAt && `Rollback window of revision ${revisionName(findRevision(data, rollback.revision))} ends at ${withLocalTimes(rollback.windowEndsAt)}`,
   ];
   return lines.filter(Boolean).map((line) => element("p", "", line));
 }
@@ -180,17 +187,6 @@ function countItem(count, label, className = "") {
   return group("li", className, element("b", "", String(count)), ` ${label}`);
 }
 
-function fillStages(list, { stages = [], phase: rolloutPhase }) {
-  list.hidden = stages.length === 0;
-  list.replaceChildren(...stages.map(({ name, phase, healthy, total, failed }) => {
-    const clusters = rolloutPhase === "RolledBack" ? plural(total, "cluster") : `${healthy} of ${total} healthy`;
-    const item = element("li", "", `${name} · ${phase.toLowerCase()} · ${clusters}${failed ? `, ${failed} failed` : ""}`);
-    setData(item, { stage: name, state: STAGE_STATES[phase] ?? "next" });
-    if (phase === "Progressing") item.setAttribute("aria-current", "step");
-    return item;
-  }));
-}
-
 // `data.steps` holds the weight of each step of the current stage, in percent.
 function fillSteps(list, data) {
   const finished = data.phase === "Succeeded";
@@ -203,7 +199,7 @@ function fillSteps(list, data) {
     if (progress === "done") item.append(element("span", "visually-hidden", "done"));
     return item;
   });
-  list.hidden = items.length === 0;
+  list.hidden = items.length === 0 || hasPipeline(data);
   list.replaceChildren(...items);
 }
 

@@ -1,10 +1,10 @@
 // The run page: a run's timeline, analysis charts and events. The URL identifies the run by rollout UID and run number, so
 // links keep working after the rollout is deleted.
 
-import { drawCharts, redraw } from "./chart.js";
+import { drawCharts, isBaseline, redraw } from "./chart.js";
 import {
-  absoluteTime, byId, duration, element, group, plural, relativeTime, sentenceCase, setNote, setText, shortRevision, timeElement,
-  viewLink,
+  absoluteTime, byId, duration, element, group, plural, relativeTime, revisionDetails, sentenceCase, setNote, setText,
+  timeElement, versionOf, viewLink,
 } from "./common.js";
 
 // Poll interval while the run is in progress or in its rollback window.
@@ -88,7 +88,7 @@ function draw(details) {
   const started = Date.parse(details.startedAt);
   const finished = details.finishedAt ? finishTime(details) : null;
   const end = finished ?? Math.max(Date.now(), details.decisions.at(-1)?.at ?? 0);
-  setText(byId("run-heading"), `${details.rollout}, run ${details.run}`);
+  setText(byId("run-heading"), `${details.rollout} ${versionOf(details)}, run ${details.run}`);
   byId("back").href = viewLink({ rollout: details.rollout });
   setText(byId("back"), `Rollout ${details.rollout}`);
   const outcome = details.outcome ?? "InProgress";
@@ -98,16 +98,19 @@ function draw(details) {
   const took = finished ? `, took ${duration(finished - started)}` : "";
   const clusters = details.members ? `, ${plural(details.members, "cluster")}` : "";
   const expedited = details.expeditedBy ? `, expedited by ${details.expeditedBy}` : "";
-  byId("run-summary").replaceChildren(`Revision ${shortRevision(details.revision)}${clusters}, started `, relativeTime(started), took, expedited);
+  byId("run-summary").replaceChildren("Started ", relativeTime(started), `${took}${clusters}${expedited} · `, ...revisionDetails(details));
   setText(byId("run-reason"), details.reason ?? "");
   byId("run-payload").replaceChildren(...(details.payload ?? []).map((line) => element("p", "image", line)));
   setText(byId("run-trace"), details.traceId ? `Trace ${details.traceId}` : "");
   setText(byId("run-gaps"), describeGaps(details));
   drawTimeline(details.decisions, [started, end]);
-  // Measurements continue after the run during a rollback window.
-  const span = [started, Math.max(end, details.rounds.at(-1)?.at ?? 0)];
+  // The baseline can precede the run, and measurements continue after it during a rollback window.
+  const span = [Math.min(started, details.rounds[0]?.at ?? started), Math.max(end, details.rounds.at(-1)?.at ?? 0)];
   const stepStarts = details.decisions.filter(({ events }) => events.some(({ reason }) => reason === "StepStarted"));
   const steps = stepStarts.map(({ at, stage, step }) => ({ at, label: stepLabel(stage, step) }));
+  // The baseline ends at the first update, which can be long after its step has started.
+  const updatedAt = details.rounds.findLast(({ metrics }) => Object.values(metrics).every(isBaseline))?.at ?? 0;
+  if (steps.length > 0) steps[0] = { at: Math.max(steps[0].at, updatedAt), label: `update: ${steps[0].label}` };
   byId("run-charts-note").hidden = drawCharts(byId("run-charts"), details.rounds, steps, span) > 0;
   drawEvents(details.decisions, started);
 }

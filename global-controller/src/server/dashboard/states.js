@@ -61,6 +61,8 @@ const WAITING_TITLES = {
   NoPayload: "Nothing to roll out",
   TargetMissing: "Target cluster not found",
   NoMembersSelected: "No clusters selected",
+  VariantMissing: "Cluster matches no variant",
+  StageBusy: "Waiting for the stage to be free",
   StageEmpty: "Stage has no clusters",
   DependencyNotReady: "Waiting for a dependency",
   DependencyMissing: "Dependency not found",
@@ -119,12 +121,12 @@ const WAITING_TITLES = {
   Decision: "Waiting for the controller",
 };
 
-export const isDegraded = ({ waitingOn }) => waitingOn?.reason === "DegradedAfterSuccess";
+const isDegraded = ({ waitingOn }) => waitingOn?.reason === "DegradedAfterSuccess";
 
 export const waitingTitle = (waiting) => (waiting ? WAITING_TITLES[waiting.reason] ?? sentenceCase(waiting.reason) : "");
 
 export function phaseBadge(data) {
-  const awaitsApproval = data.phase === "Holding" && data.waitingOn?.reason === "Approval";
+  const awaitsApproval = data.state === "approval" || (data.phase === "Holding" && data.waitingOn?.reason === "Approval");
   const phase = awaitsApproval ? AWAITING_APPROVAL : isDegraded(data) ? DEGRADED : PHASES[data.phase] ?? { tone: "neutral", icon: "○" };
   const paused = data.paused && data.phase !== "Paused" ? ", paused" : "";
   const { tone, icon } = data.state === "attention" && phase.tone !== "bad" ? { tone: "bad", icon: "▲" } : phase;

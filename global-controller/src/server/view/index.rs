@@ -231,8 +231,8 @@ impl Index {
         conditions: &[ConditionSummary],
     ) -> Arc<RolloutView> {
         let mirror = self.caches.mirror.read();
-        let run = object.metadata.uid.as_ref().and_then(|uid| mirror.rollout(uid)?.state.run());
-        Arc::new(RolloutView::of(object, run, status.clone(), conditions))
+        let state = object.metadata.uid.as_ref().and_then(|uid| Some(&mirror.rollout(uid)?.state));
+        Arc::new(RolloutView::of(object, state, status.clone(), conditions))
     }
 
     pub fn rollout(&mut self, name: &str) -> Option<Arc<RolloutView>> {

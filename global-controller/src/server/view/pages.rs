@@ -69,6 +69,9 @@ fn rollout(index: &mut Index, request: &PageRequest, fleet: &Fleet, name: &str) 
     let mut body = table.to_json(Placement::to_json);
     body["rollout"] = json!(*view);
     body["groups"] = json!(*index.totals(&view.uid, &grouping));
+    if !view.stages.is_empty() {
+        body["stageTotals"] = json!(*index.totals(&view.uid, &Grouping::Stage));
+    }
     body["group"] = json!(grouping);
     Some(Page { body, members: table.names() })
 }

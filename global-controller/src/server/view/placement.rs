@@ -5,19 +5,22 @@
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet};
 
-use crds::{Intent, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation, truncate_middle};
-use rollout_core::{MemberInfo, MemberPhase};
+use crds::{Intent, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation, truncate_middle, version_of_images};
+use rollout_core::{MemberInfo, MemberPhase, RolloutState};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::query::{DisplayState, Grouping, Row, Sort, label_text, natural_order, version_text};
-use super::types::{MAX_MESSAGE_CHARS, connection_state, is_error, version_of};
+use super::types::{MAX_MESSAGE_CHARS, connection_state, is_error};
 use crate::cache::Snapshot;
+use crate::common::records::revision_info;
 
 /// Maximum number of versions listed per group. With overrides, every member may have its own.
 const MAX_VERSIONS: usize = 3;
 /// Maximum number of images listed per member.
 const MAX_IMAGES: usize = 4;
+/// Maximum number of problems listed per member. An agent names only the first few objects.
+const MAX_PROBLEMS: usize = 8;
 
 /// Returns the members that a rollout's latest run includes or that have an assignment.
 pub(super) fn members_of(snapshot: &Snapshot) -> BTreeSet<&String> {
@@ -55,7 +58,8 @@ impl<'a> Placement<'a> {
         let info = snapshot.inputs.members.get(member)?;
         let report = snapshot.inputs.report(member).map(|(_, report)| report);
         let outcome = report.map(|report| report.outcome);
-        let state = connection_state(info).unwrap_or_else(|| progress_state(snapshot.state.phase_of(member), outcome));
+        let state =
+            connection_state(info).unwrap_or_else(|| progress_state(current_phase(&snapshot.state, member), outcome));
         let run = snapshot.state.run().filter(|run| state == DisplayState::Pending && !run.is_rolled_back());
         let variable_problem = run.and_then(|run| snapshot.inputs.find_variable_problem(&run.payload, member));
         let placement = Self { name: member, member, info, snapshot, report, state, version: None, variable_problem };
@@ -85,12 +89,12 @@ impl<'a> Placement<'a> {
         images.map(|(_, image)| image.as_str()).take(MAX_IMAGES).collect()
     }
 
-    /// Returns the reported image tags. For manifests and fields, returns the revision that the agent reports as
-    /// applied, or else the last one that was healthy.
+    /// Returns the reported image tags. For manifests and fields, returns the version of the revision that the agent
+    /// reports as applied, or else of the last one that was healthy.
     fn find_version(&self) -> Option<String> {
         let spec = &self.snapshot.inputs.assignments.get(self.member)?;
         if spec.manifests.is_none() {
-            return version_of(self.images());
+            return version_of_images(self.images());
         }
         let revision = match (spec.intent, self.report.map(|report| report.outcome)) {
             (_, Some(ReportOutcome::Drifted | ReportOutcome::Contended | ReportOutcome::WorkloadMissing)) => {
@@ -109,7 +113,24 @@ impl<'a> Placement<'a> {
                 }
             }
         };
-        Some(revision.short().to_owned())
+        let version = revision_info(&self.snapshot.state, revision).map_or("", |info| &info.version);
+        Some(if version.is_empty() { revision.short() } else { version }.to_owned())
+    }
+
+    /// Returns what the agent reports about unhealthy objects and pods. It separates them with semicolons.
+    fn problems(&self) -> Vec<String> {
+        let is_unhealthy =
+            |report: &&RolloutAssignmentStatus| report.cause.is_some() && self.state != DisplayState::Pending;
+        let Some(report) = self.report.filter(is_unhealthy) else { return Vec::new() };
+        let crash = self.observed().and_then(|observed| observed.recent_crash.as_ref()).map(|crash| &crash.message);
+        let texts = [Some(&report.message), report.cause.as_ref().map(|cause| &cause.message), crash];
+        let mut problems: Vec<String> = Vec::new();
+        for part in texts.into_iter().flatten().flat_map(|text| text.split("; ")).filter(|part| !part.is_empty()) {
+            if problems.len() < MAX_PROBLEMS && !problems.iter().any(|listed| listed.contains(part)) {
+                problems.push(truncate_middle(part, MAX_MESSAGE_CHARS));
+            }
+        }
+        problems
     }
 
     fn message(&self) -> &str {
@@ -132,7 +153,16 @@ impl<'a> Placement<'a> {
             "outcome": self.report.map(|report| report.outcome),
             "partial": self.observed().is_some_and(|observed| observed.partial),
             "message": truncate_middle(self.message(), MAX_MESSAGE_CHARS),
+            "problems": self.problems(),
         })
+    }
+}
+
+/// Returns a member's phase in its own run while that is unfinished, and otherwise in the latest run.
+pub(super) fn current_phase(state: &RolloutState, member: &str) -> MemberPhase {
+    match state.members.get(member) {
+        Some(record) if state.find_run(record.run).is_some_and(|run| !run.is_finished()) => record.phase,
+        _ => state.phase_of(member),
     }
 }
 

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use crds::{
     ClusterScopeRolloutStatus, ClusterStatus, Counts, GateStatus, Payload, Phase, ReportOutcome, Revision,
-    RollbackStatus, StageStatus, WaitingOnStatus, WorkloadPayload, truncate_middle,
+    RevisionStatus, RollbackStatus, RunStatus, StageStatus, WaitingOnStatus, WorkloadPayload, truncate_middle,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
-use rollout_core::{ConditionSummary, MemberInfo, MemberPhase, Reachability, Run};
+use rollout_core::{ConditionSummary, MemberInfo, MemberPhase, Reachability, RolloutState, Run, Step};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -21,9 +21,6 @@ use crate::server::auth::visibility::Visibility;
 
 /// Maximum length of a message in a table, so that no tenant or member determines the size of a page.
 pub(super) const MAX_MESSAGE_CHARS: usize = 512;
-const MAX_VERSION_CHARS: usize = 64;
-/// Number of hexadecimal digits shown of an image digest.
-const DIGEST_CHARS: usize = 12;
 
 /// A rollout and its status.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -37,7 +34,7 @@ pub(super) struct RolloutView {
     pub state: DisplayState,
     /// The message of the `Degraded` condition, if it is true.
     pub degraded: Option<String>,
-    /// The image tags of `workload`, or else the abbreviated revision.
+    /// The version of the payload, or else the abbreviated revision.
     pub version: Option<String>,
     pub phase: Option<Phase>,
     pub paused: bool,
@@ -45,6 +42,11 @@ pub(super) struct RolloutView {
     /// Name of the current stage. Empty for a rollout without stages.
     pub stage: String,
     pub stages: Vec<StageStatus>,
+    /// The runs in progress, oldest first.
+    pub runs: Vec<RunView>,
+    /// The runs that were rejected since the latest one started, and the latest one if it was.
+    pub rejected_runs: Vec<RejectedRun>,
+    pub revisions: Vec<RevisionStatus>,
     /// Current step, starting at 1. It is 0 while the stage waits for its `approvalBefore`.
     pub step: i32,
     /// Weight of each step of the current stage in percent, including any implicit final step.
@@ -75,24 +77,79 @@ pub(super) struct RolloutView {
     pub clusters: Vec<ClusterStatus>,
 }
 
+/// A run in progress.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct RunView {
+    #[serde(flatten)]
+    status: RunStatus,
+    /// The number under which the run started. An edit to the strategy gives it a new one.
+    first_run: i64,
+    /// As in [`RolloutView::steps`].
+    steps: Vec<i32>,
+    /// Whether the run has reached a member of its stage. Until then it waits at the entry.
+    has_entered: bool,
+}
+
+impl RunView {
+    fn of(status: RunStatus, runs: &[Run]) -> Self {
+        let run = runs.iter().find(|run| run.number == status.run);
+        Self {
+            first_run: run.map_or(status.run, |run| run.id),
+            steps: run.map(|run| step_weights(&run.stage_spec().steps)).unwrap_or_default(),
+            has_entered: run.is_some_and(|run| !run.admitted.is_empty()),
+            status,
+        }
+    }
+}
+
+/// A run that is rolling back or was rolled back.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(super) struct RejectedRun {
+    run: i64,
+    revision: Revision,
+    stage: String,
+    /// `RollingBack`, `RolledBack` or `Failed`.
+    phase: &'static str,
+    cause: String,
+}
+
+impl RejectedRun {
+    fn of(run: &Run) -> Option<Self> {
+        let failure = run.failure.as_ref().filter(|_| run.is_rolled_back())?;
+        Some(Self {
+            run: run.number,
+            revision: run.revision.clone(),
+            stage: run.stage_name().to_owned(),
+            phase: run.phase.as_str(),
+            cause: truncate_middle(&failure.message, MAX_MESSAGE_CHARS),
+        })
+    }
+}
+
+fn step_weights(explicit: &[Step]) -> Vec<i32> {
+    let weights = explicit.iter().map(|step| i32::from(step.weight.percent()));
+    let mut steps: Vec<i32> = weights.filter(|weight| *weight > 0).collect();
+    if steps.last() != Some(&100) {
+        steps.push(100);
+    }
+    steps
+}
+
 impl RolloutView {
-    /// Builds the view of a rollout from its spec, latest run and status. Without a valid spec, the payload is only a
+    /// Builds the view of a rollout from its spec, state and status. Without a valid spec, the payload is only a
     /// list of objects.
     pub fn of(
         object: &HubRollout,
-        run: Option<&Run>,
+        state: Option<&RolloutState>,
         status: ClusterScopeRolloutStatus,
         conditions: &[ConditionSummary],
     ) -> Self {
         let rollout = object.desired().rollout();
-        let run = run.filter(|run| status.revision.as_ref() == Some(&run.revision));
+        let runs = state.map_or(&[][..], |state| &state.runs);
+        let run = runs.last().filter(|run| status.revision.as_ref() == Some(&run.revision));
         let explicit =
             run.map(|run| &run.stage_spec().steps).or_else(|| Some(&rollout?.pipeline.stages.first()?.steps));
-        let weights = explicit.into_iter().flatten().map(|step| i32::from(step.weight.percent()));
-        let mut steps: Vec<i32> = weights.filter(|weight| *weight > 0).collect();
-        if explicit.is_some() && steps.last() != Some(&100) {
-            steps.push(100);
-        }
         // The spec's payload is not the one that the status describes while it is queued.
         let running = run.filter(|_| status.queued_revision.is_some()).map(|run| &run.payload);
         let payload = running.or_else(|| Some(&rollout?.payload.as_ref()?.content));
@@ -102,21 +159,25 @@ impl RolloutView {
             None if workload.is_some() => Vec::new(),
             None => object.objects().iter().map(ToString::to_string).collect(),
         };
-        let tags = version_of(workload.iter().flat_map(|workload| workload.images.values()).map(String::as_str));
+        let version = payload.map_or(&status.version, |payload| &payload.info.version);
+        let version = Some(version.clone()).filter(|version| !version.is_empty());
         Self {
             name: object.name_any(),
             labels: object.labels().clone(),
             state: rollout_state(&status, conditions),
             degraded: message_if_true(&status, conditions, "Degraded").cloned(),
-            version: tags.or_else(|| Some(status.revision.as_ref()?.short().to_owned())),
+            version: version.or_else(|| Some(status.revision.as_ref()?.short().to_owned())),
             uid: object.metadata.uid.clone().unwrap_or_default(),
             phase: status.phase,
             paused: rollout.is_some_and(|rollout| rollout.paused),
             run: status.run,
             stage: status.stage,
             stages: status.stages,
+            runs: status.runs.into_iter().map(|run| RunView::of(run, runs)).collect(),
+            rejected_runs: runs.iter().filter_map(RejectedRun::of).collect(),
+            revisions: status.revisions,
             step: status.step,
-            steps,
+            steps: explicit.map(|steps| step_weights(steps)).unwrap_or_default(),
             weight: status.weight,
             counts: status.counts,
             healthy_summary: status.healthy_summary,
@@ -141,9 +202,13 @@ impl RolloutView {
     /// Returns the fields that lists show.
     pub fn to_list_item(&self) -> Value {
         let shorten = |text: &str| truncate_middle(text, MAX_MESSAGE_CHARS);
+        let runs = self.runs.iter().map(|RunView { status: run, .. }| {
+            json!({"revision": run.revision, "version": run.version, "stage": run.stage, "reason": run.waiting_on.reason})
+        });
         json!({
             "name": self.name,
             "state": self.state,
+            "runs": runs.collect::<Vec<_>>(),
             "phase": self.phase,
             "paused": self.paused,
             "subject": shorten(&self.subject()),
@@ -181,12 +246,15 @@ fn message_if_true<'a>(
 }
 
 fn rollout_state(status: &ClusterScopeRolloutStatus, conditions: &[ConditionSummary]) -> DisplayState {
+    let mut waits = status.waiting_on.iter().chain(status.runs.iter().map(|run| &run.waiting_on));
+    let needs_approval = waits.any(|waiting| waiting.reason == "Approval");
     match status.phase {
         _ if ["Stalled", "Degraded"].iter().any(|kind| message_if_true(status, conditions, kind).is_some()) => {
             DisplayState::Attention
         }
-        _ if status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == "Approval") => DisplayState::Approval,
-        Some(Phase::Holding | Phase::RollingBack | Phase::RolledBack | Phase::Failed) => DisplayState::Attention,
+        Some(Phase::RollingBack | Phase::RolledBack | Phase::Failed) => DisplayState::Attention,
+        _ if needs_approval => DisplayState::Approval,
+        Some(Phase::Holding) => DisplayState::Attention,
         Some(Phase::Progressing | Phase::Verifying) => DisplayState::Updating,
         Some(Phase::Paused) => DisplayState::Paused,
         Some(Phase::Succeeded) => DisplayState::Updated,
@@ -207,7 +275,9 @@ impl Row for Arc<RolloutView> {
         let mut words = vec![label_text(&self.labels), self.subject(), format!("stage={}", self.stage)];
         words.extend(self.workload.iter().flat_map(|workload| workload.images.values()).chain(&self.objects).cloned());
         words.extend(self.phase.map(|phase| format!("{phase:?}")));
-        words.extend(self.version.as_deref().map(version_text));
+        words.extend(
+            self.version.iter().chain(self.runs.iter().map(|run| &run.status.version)).map(|one| version_text(one)),
+        );
         words.extend(self.waiting_on.as_ref().map(|waiting| waiting.reason.clone()));
         words.join(" ")
     }
@@ -220,23 +290,6 @@ impl Row for Arc<RolloutView> {
             _ => natural_order(self.version.as_deref().unwrap_or(""), other.version.as_deref().unwrap_or("")),
         }
     }
-}
-
-/// Returns the tags and abbreviated digests of the images, or `None` if there are no images.
-pub(super) fn version_of<'a>(images: impl IntoIterator<Item = &'a str>) -> Option<String> {
-    let abbreviate = |image: &str| {
-        // A registry's port also follows a colon.
-        let name = image.rsplit('/').next().unwrap_or(image);
-        let (name, digest) = name.split_once('@').unwrap_or((name, ""));
-        let tag = name.rsplit(':').next().unwrap_or(name);
-        match digest.split_once(':') {
-            Some((_, digits)) => format!("{tag}@{digits:.DIGEST_CHARS$}"),
-            None => tag.to_owned(),
-        }
-    };
-    let mut tags: Vec<String> = images.into_iter().map(abbreviate).collect();
-    tags.dedup();
-    (!tags.is_empty()).then(|| truncate_middle(&tags.join(","), MAX_VERSION_CHARS))
 }
 
 /// Returns true if the outcome needs attention.

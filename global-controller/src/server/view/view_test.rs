@@ -221,6 +221,32 @@ fn member_is_updated_only_if_it_is_healthy_in_the_latest_run() {
 }
 
 #[test]
+fn rule_79_member_has_its_phase_in_an_earlier_run_until_that_run_ends() {
+    let mut state = crate::testing::objects::pipeline_state(&[json!({}), json!({})]);
+    let phase = MemberPhase::Unhealthy { since: 1 };
+    state.members.insert("m1".to_owned(), rollout_core::MemberRecord { phase, ..rollout_core::MemberRecord::new(1) });
+    assert_eq!(placement::current_phase(&state, "m1"), phase);
+    state.runs[0].phase = rollout_core::RunPhase::Succeeded;
+    assert_eq!(placement::current_phase(&state, "m1"), MemberPhase::Planned);
+}
+
+#[test]
+fn failed_member_lists_each_reported_problem_once() {
+    let mut hub = TestHub::new();
+    hub.report("checkout", "m000", "v2", ReportOutcome::Healthy);
+    assert_eq!(hub.page(checkout(), "")["items"][0]["problems"], json!([]));
+    let spec = hub.caches.mirror.read().assignment("m000", "checkout").unwrap().clone();
+    let status = json!({
+        "fence": spec.fence, "outcome": "Reverted", "message": "Deployment shop/a: pod 'a-1' crashes; Job shop/b: failed",
+        "cause": {"message": "pod 'a-1' crashes", "since": "2026-01-01T00:00:00Z"},
+    });
+    let report = Report::new(&spec, serde_json::from_value(status).unwrap());
+    commit(&hub.caches, vec![put(keys::report("m000", "checkout"), &report).unwrap()]);
+    let expected = json!(["Deployment shop/a: pod 'a-1' crashes", "Job shop/b: failed"]);
+    assert_eq!(hub.page(checkout(), "")["items"][0]["problems"], expected);
+}
+
+#[test]
 fn report_for_an_earlier_assignment_gives_only_the_version() {
     let mut hub = TestHub::new();
     hub.report("checkout", "m001", "v1", ReportOutcome::Rejected);

@@ -98,7 +98,7 @@ async fn older_decisions_are_paged_across_runs() {
     let replica = TestReplica::open().await;
     for (run, number) in [(0, 1), (1, 2), (1, 3), (3, 4), (3, 5)] {
         let record = DecisionRecord { number, run, at: clock::now_millis(), ..DecisionRecord::default() };
-        replica.write(vec![record_decision("u", &record).unwrap()]).await;
+        replica.write(record_decision("u", &record).unwrap()).await;
     }
     for (before, expected) in [(6, &[5, 4][..]), (5, &[4, 3]), (2, &[1]), (1, &[])] {
         let found = older_decisions(&replica.store, "u", (3, before), 2).await.unwrap();
@@ -150,7 +150,7 @@ async fn run_details_exclude_other_runs_and_recreated_rollouts() {
         let record = DecisionRecord { number, run, at: clock::now_millis(), ..DecisionRecord::default() };
         // A decision appears in both places if it is archived between the two reads.
         replica.put(crate::common::keys::decision(uid, number), &record).await;
-        replica.write(vec![record_decision(uid, &record).unwrap()]).await;
+        replica.write(record_decision(uid, &record).unwrap()).await;
     }
     let details = run_details(&replica.caches.mirror, &replica.store, "u", 1).await.unwrap().unwrap();
     assert_eq!((details.record.uid.as_str(), details.record.run.run), ("u", 1));
@@ -220,5 +220,36 @@ async fn rule_57_run_that_is_rolled_back_after_success_is_listed_once() {
         let details = run_details(&replica.caches.mirror, &replica.store, uid, 1).await.unwrap().unwrap();
         assert_eq!(details.record.run.outcome, rolled_back);
     }
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_79_decision_is_listed_under_each_run_that_it_concerns() {
+    use rollout_core::{Command, Decision, Event, EventKind, RunPhase};
+
+    let replica = TestReplica::open().await;
+    finish_runs(&replica, "checkout", "u", (0, 3)).await;
+    let before = crate::testing::objects::pipeline_state(&vec![serde_json::json!({}); 3]);
+    let mut state = before.clone();
+    state.runs[0].phase = RunPhase::AwaitingApproval;
+    let commands = [("ApprovalRequired", Some(1)), ("Paused", None)].map(|(reason, run)| Command::EmitEvent {
+        event: Event { kind: EventKind::Normal, reason, message: String::new(), run },
+    });
+    let decision =
+        Decision { state, commands: commands.into(), changed_members: [].into(), has_more: false, wake_at: None };
+    let record = records::decision_record(&before, &decision, clock::now_millis(), ("c", 1));
+    replica.write(record_decision("u", &DecisionRecord { number: 1, ..record.clone() }).unwrap()).await;
+    replica.put(crate::common::keys::decision("u", 2), &DecisionRecord { number: 2, ..record }).await;
+    for (run, expected) in
+        [(1, vec!["AwaitingApproval ApprovalRequired"; 2]), (2, vec![]), (3, vec!["Updating Paused"; 2])]
+    {
+        let details = run_details(&replica.caches.mirror, &replica.store, "u", run).await.unwrap().unwrap();
+        let events = details
+            .decisions
+            .iter()
+            .flat_map(|decision| decision.events.iter().map(|event| format!("{} {}", decision.phase, event.reason)));
+        assert_eq!(events.collect::<Vec<_>>(), expected, "run {run}");
+    }
+    assert_eq!(older_decisions(&replica.store, "u", (3, 9), 9).await.unwrap().len(), 1);
     replica.close().await;
 }

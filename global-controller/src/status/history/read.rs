@@ -6,10 +6,10 @@ use crds::{DecisionRecord, HistoryGaps, MeasurementRound, RunDetails, RunList, R
 use rollout_core::{Millis, RolloutState, RunHistoryEntry};
 use store::{ExceededLimit, JournalPage, JournalPartition, ReadError, Retention, Store};
 
-use super::{RUNS_PARTITION, decisions_partition, payload_lines, rounds_partition};
+use super::{RUNS_PARTITION, decisions_partition, overlaps_partition, payload_lines, rounds_partition};
 use crate::cache::SharedMirror;
 use crate::common::keys;
-use crate::common::records::decode;
+use crate::common::records::{decode, revision_info};
 
 /// Maximum number of records scanned per request. A filter may skip many of them.
 pub(super) const MAX_SCANNED: usize = 50_000;
@@ -32,17 +32,18 @@ const MAX_ROUNDS: (usize, usize) = (4_000, 300);
 pub(crate) fn run_record(state: &RolloutState, run: &RunHistoryEntry) -> RunRecord {
     let RolloutState { header, history, .. } = state;
     let is_latest = state.run().is_some_and(|latest| latest.number == run.number);
+    let has_plan = is_latest || run.finished_at.is_none_or(|at| at == header.decided_at);
     RunRecord {
         rollout: header.name.clone(),
         uid: header.uid.clone(),
-        run: to_api_run(run),
+        run: to_api_run(state, run),
         payload: history.payloads.get(&run.revision).map(payload_lines).unwrap_or_default(),
-        members: if is_latest { state.plan.len() } else { 0 },
+        members: if has_plan { state.plan.len() } else { 0 },
     }
 }
 
 /// Converts a run to its API type.
-pub(crate) fn to_api_run(run: &RunHistoryEntry) -> crds::RunSummary {
+pub(crate) fn to_api_run(state: &RolloutState, run: &RunHistoryEntry) -> crds::RunSummary {
     let RunHistoryEntry {
         number,
         revision,
@@ -58,6 +59,7 @@ pub(crate) fn to_api_run(run: &RunHistoryEntry) -> crds::RunSummary {
     crds::RunSummary {
         run: *number,
         revision: revision.clone(),
+        info: revision_info(state, revision).cloned().unwrap_or_default(),
         generation: (*generation > 0).then_some(*generation),
         started_at: time_from_millis(*started_at),
         finished_at: finished_at.map(time_from_millis),
@@ -189,13 +191,14 @@ pub(crate) async fn run_details(
 /// Finds the latest journal record of a run.
 ///
 /// The newest records are searched first, because a rollback can replace a record much later. For a run that is older
-/// than those, the search starts at the last decision of the next run or of the run itself, one of which finished it.
+/// than those, the search starts at the last decision about the run or of the next run, one of which finished it.
 async fn find_run(store: &Store, uid: &str, number: i64) -> Result<Option<RunRecord>, ReadError> {
     if let Some(found) = find_run_before(store, uid, number, None).await? {
         return Ok(Some(found));
     }
-    for run in [number.saturating_add(1), number] {
-        let partition = decisions_partition(uid, run);
+    let next = number.saturating_add(1);
+    for partition in [overlaps_partition(uid, number), decisions_partition(uid, next), decisions_partition(uid, number)]
+    {
         let page = store.journal(JournalPartition { retention: Retention::Long, name: &partition }, None, 1).await?;
         let Some(last) = page.records.first() else { continue };
         if let Some(found) = find_run_before(store, uid, number, Some((last.at_millis + 1, String::new()))).await? {
@@ -276,7 +279,7 @@ pub(crate) async fn recent_decisions(
 async fn read_decisions(store: &Store, uid: &str, run: i64) -> Result<(Vec<DecisionRecord>, HistoryGaps), ReadError> {
     let mut decisions: BTreeMap<u64, DecisionRecord> = BTreeMap::new();
     let mut add = |record: Option<DecisionRecord>| {
-        if let Some(record) = record.filter(|record| record.run == run) {
+        if let Some(record) = record.and_then(|record| record.for_run(run)) {
             decisions.insert(record.number, record);
         }
     };
@@ -284,14 +287,17 @@ async fn read_decisions(store: &Store, uid: &str, run: i64) -> Result<(Vec<Decis
     for record in recent_decisions(store, &keys::decisions_of(uid), DECISION_PAGE_SIZE).await? {
         add(Some(record));
     }
-    let partition = decisions_partition(uid, run);
-    let page =
-        store.journal(JournalPartition { retention: Retention::Long, name: &partition }, None, MAX_DECISIONS).await?;
-    for record in &page.records {
-        add(decode(&record.name, &record.value));
+    let mut gaps = HistoryGaps::default();
+    for partition in [overlaps_partition(uid, run), decisions_partition(uid, run)] {
+        let partition = JournalPartition { retention: Retention::Long, name: &partition };
+        let page = store.journal(partition, None, MAX_DECISIONS).await?;
+        for record in &page.records {
+            add(decode(&record.name, &record.value));
+        }
+        gaps = history_gaps(&page);
     }
     let surplus = decisions.len().saturating_sub(MAX_DECISIONS);
-    Ok((decisions.into_values().skip(surplus).collect(), history_gaps(&page)))
+    Ok((decisions.into_values().skip(surplus).collect(), gaps))
 }
 
 /// Returns the rounds of a run: all of them while they are retained, otherwise one per minute. Long runs are
@@ -327,6 +333,7 @@ async fn read_rounds(store: &Store, uid: &str, run: i64) -> Result<Vec<Measureme
         let checks = round.metrics.iter().filter(|(_, measured)| !measured.checks.is_empty());
         checks.map(|(metric, _)| ((&round.stage, round.step, metric), round.at))
     });
+    kept_times.extend(rounds.values().take_while(|round| round.is_baseline()).map(|round| round.at));
     kept_times.extend(series.collect::<BTreeMap<_, _>>().into_values().take(MAX_ROUNDS.1));
     let last = rounds.len().saturating_sub(1);
     let sampled = rounds

@@ -79,6 +79,16 @@ fn slack_message_cannot_mention_or_link() {
 }
 
 #[test]
+fn rule_81_summary_leads_with_the_version() {
+    let (key, mut record) = record("a", 1, &["r"]);
+    let run = serde_json::json!({"number": 1, "revision": "7a", "version": "v2*<@U1>", "payload": ""});
+    record.entries[0].notification.run = serde_json::from_value(run).unwrap();
+    let records = [(key, record)].into_iter().collect();
+    let body = wire::render(&pending(&records)[0], &slack("addressFile: /a")).body;
+    assert!(body.contains("Version v2---U1- of rollout a "), "{body}");
+}
+
+#[test]
 fn full_outbox_evicts_only_the_noisy_tenant_of_the_longest_queue() {
     let mut records: Map<_> = (0..3).map(|number| record("quiet", number, &["dead", "other"])).collect();
     records

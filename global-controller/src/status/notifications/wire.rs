@@ -34,7 +34,14 @@ pub(super) fn render(delivery: &Delivery<'_>, receiver: &NotificationReceiver) -
         None => format!("{}#rollout={}", receiver.dashboard_url, record.rollout),
     };
     let (kind, predicate, emoji) = describe_event(*event);
-    let summary = format!("Rollout {} {predicate}", record.rollout);
+    // The summary is formatted text in a chat, and tenants choose the version.
+    let is_unsafe = |character: char| !character.is_ascii_alphanumeric() && !".-_+,".contains(character);
+    let summary = match run.as_ref().filter(|run| !run.version.is_empty()) {
+        Some(run) => {
+            format!("Version {} of rollout {} {predicate}", run.version.replace(is_unsafe, "-"), record.rollout)
+        }
+        None => format!("Rollout {} {predicate}", record.rollout),
+    };
     let body = match receiver.format {
         NotificationFormat::Slack => render_slack(&format!(":{emoji}: {summary}"), &url, notification),
         NotificationFormat::Webhook(_) => json!({

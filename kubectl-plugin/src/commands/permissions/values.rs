@@ -1,6 +1,6 @@
 //! Turns payloads into chart values. No I/O.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use crds::permissions::{
@@ -8,6 +8,7 @@ use crds::permissions::{
 };
 use crds::{
     ClusterScopeRolloutSpec, ENROLLMENT_NAMESPACE, HUB_AGENT_NAMESPACE, Manifest, ObjectRef, REMOTE_AGENT_NAMESPACE,
+    Variant,
 };
 use serde_json::{Value, json};
 
@@ -22,6 +23,8 @@ const RESERVED_NAMESPACES: [&str; 4] =
 #[derive(Debug, Default)]
 pub(super) struct Requirements {
     pub objects: RequiredPermissions,
+    /// The objects of each variant. A binding needs the permissions of the role in its own variant.
+    variants: BTreeMap<String, RequiredPermissions>,
     pub jobs: JobRequirements,
     /// The namespaces of rollouts that change only the images of a built-in workload.
     image_namespaces: BTreeSet<String>,
@@ -51,14 +54,17 @@ impl Requirements {
                 self.add_patch(&target.kind, &json!(entry.json_patch));
             }
         }
-        spec.manifests.iter().try_for_each(|manifest| self.add_manifest(manifest))
+        spec.manifests.iter().try_for_each(|manifest| self.add_manifest(manifest, &spec.variants))
     }
 
-    pub fn add_manifest(&mut self, manifest: &Manifest) -> Result<()> {
+    pub fn add_manifest(&mut self, manifest: &Manifest, variants: &[Variant]) -> Result<()> {
         manifest.check_secret().with_context(|| manifest.object())?;
         if !manifest.is_excluded_hook() {
             check_object(&manifest.object())?;
             self.objects.add(manifest);
+            for variant in variants.iter().filter(|variant| manifest.is_in_variant(&variant.name)) {
+                self.variants.entry(variant.name.clone()).or_default().add(manifest);
+            }
         }
         Ok(())
     }
@@ -92,7 +98,9 @@ impl Requirements {
             .iter()
             .map(|(object, _)| *object)
             .filter(|object| self.patches_rbac && object.group() == rbac::GROUP);
-        for object in self.objects.escalating(&rules).into_iter().chain(patched) {
+        let payloads = [&self.objects].into_iter().chain(self.variants.values());
+        let escalating: Vec<_> = payloads.flat_map(|objects| objects.escalating(&rules)).collect();
+        for object in escalating.into_iter().chain(patched) {
             rules.add_escalation(object);
         }
         *manifests = json!(rules);
@@ -239,6 +247,19 @@ mod tests {
             let (values, warnings) = extend("null", &format!("manifests: [{role}]")).unwrap();
             assert_eq!(values.to_string().contains("rbacEscalation"), expected.is_some(), "{role}");
             assert!(expected.map_or(warnings.is_empty(), |text| warnings.contains(text)), "{warnings}");
+        }
+    }
+
+    #[test]
+    fn rule_80_binding_is_checked_against_the_role_of_its_variant() {
+        let role = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "rules": [],
+            "metadata": {"namespace": "a", "name": "x", "annotations": {crds::VARIANTS_ANNOTATION: "one"}}});
+        let binding = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding",
+            "metadata": {"namespace": "a", "name": "x"}, "roleRef": {"apiGroup": rbac::GROUP, "kind": "Role", "name": "x"}});
+        for (variants, expected) in [("{name: one}", false), ("{name: one}, {name: two}", true)] {
+            let (values, _) =
+                extend("null", &format!("variants: [{variants}], manifests: [{role}, {binding}]")).unwrap();
+            assert_eq!(values.to_string().contains("rbacEscalation"), expected, "{variants}");
         }
     }
 

@@ -1,4 +1,4 @@
-//! Replaces the payload in the text of a rollout, which preserves comments, formatting and other documents.
+//! Replaces fields in the text of a rollout, which preserves comments, formatting and other documents.
 
 use std::ops::Range;
 
@@ -7,81 +7,118 @@ use serde_json::{Value, json};
 
 use super::yaml;
 
+/// Each of these fields of the spec replaces the other.
 const PAYLOAD_FIELDS: [&str; 2] = ["manifests", "artifact"];
 const UNSUPPORTED_LAYOUT: &str =
-    "spec must be in YAML block style, with at most one payload field and no aliases that refer to the payload";
+    "the rollout must be in YAML block style, with at most one payload field and no aliases that refer to the payload";
 
-/// A YAML file, split around the payload of one rollout.
+/// A YAML file, and one rollout in it.
 pub(super) struct RolloutFile {
-    before: String,
-    after: String,
-    /// The indentation of the fields of `spec`.
-    indent: usize,
-    without_payload: Value,
+    pub text: String,
+    pub rollout: Value,
+    /// The line numbers of the rollout.
+    document: Range<usize>,
 }
 
 impl RolloutFile {
-    /// Finds the payload of the named rollout, or the end of its spec if it has none.
-    pub fn parse(text: &str, name: &str) -> Result<Self> {
-        let lines: Vec<&str> = text.split_inclusive('\n').collect();
-        let (document, mut rollout) = find_rollout(&lines, name)?;
-        let spec = rollout["spec"].as_object_mut().context("the rollout has no spec")?;
+    /// Finds the named rollout, or the only one.
+    pub fn parse(text: &str, name: Option<&str>) -> Result<Self> {
+        let text = if text.ends_with('\n') { text.to_owned() } else { format!("{text}\n") };
+        let (document, rollout) = find_rollout(&text.split_inclusive('\n').collect::<Vec<_>>(), name)?;
+        let spec = rollout["spec"].as_object().context("the rollout has no spec")?;
         ensure!(!spec.contains_key("workload"), "a rollout with spec.workload cannot switch to manifests");
-        spec.retain(|field, _| !PAYLOAD_FIELDS.contains(&field.as_str()));
-        let (payload, indent) = find_payload(&lines, document).context(UNSUPPORTED_LAYOUT)?;
-        let (mut before, after) = (lines[..payload.start].concat(), lines[payload.end..].concat());
-        before.extend((!before.ends_with('\n')).then_some('\n'));
-        let file = Self { before, after, indent, without_payload: rollout.clone() };
-
-        // The search above only looks at indentation, so let the parser confirm that an edit changes nothing else.
-        rollout["spec"]["manifests"] = json!([]);
-        let edited = file.with_payload(&json!({"manifests": []}));
-        let edited = find_rollout(&edited.split_inclusive('\n').collect::<Vec<_>>(), name);
-        ensure!(edited.is_ok_and(|(_, edited)| edited == rollout), UNSUPPORTED_LAYOUT);
-        Ok(file)
+        ensure!(rollout["metadata"]["name"].is_string(), "the rollout has no name");
+        let annotations = &rollout["metadata"]["annotations"];
+        ensure!(annotations.is_null() || annotations.is_object(), "metadata.annotations must be a map");
+        Ok(Self { text, rollout, document })
     }
 
-    /// Returns the rollout without `manifests` and `artifact`.
-    pub fn without_payload(&self) -> &Value {
-        &self.without_payload
+    /// Returns the name of the rollout.
+    pub fn name(&self) -> &str {
+        self.rollout["metadata"]["name"].as_str().unwrap_or_default()
     }
 
-    /// Returns the text of the file with the fields of `payload` in the spec.
-    pub fn with_payload(&self, payload: &Value) -> String {
-        let newline = if self.before.ends_with("\r\n") { "\r\n" } else { "\n" };
-        format!("{}{}{}", self.before, yaml::format_block(payload, self.indent).replace('\n', newline), self.after)
+    /// Sets or removes an annotation.
+    pub fn annotate(&mut self, key: &str, value: Option<&str>) -> Result<()> {
+        self.set(&["metadata", "annotations"], key, json!(value))
+    }
+
+    /// Sets a field of the spec or of the annotations. Null removes it.
+    pub fn set(&mut self, parents: &[&str], field: &str, value: Value) -> Result<()> {
+        if parents.iter().fold(&self.rollout, |value, key| &value[key])[field] == value {
+            return Ok(());
+        }
+        let mut expected = self.rollout.clone();
+        let parent = parents.iter().fold(&mut expected, |value, key| &mut value[key]);
+        parent[field] = value;
+        if let Some(fields) = parent.as_object_mut() {
+            fields.retain(|key, value| if key == field { !value.is_null() } else { !is_replaced_by(key, field) });
+        }
+        let edited = self.replace_lines(&[parents, &[field]].concat(), &expected);
+        // The edit only looks at indentation, so let the parser confirm that it changes nothing else.
+        let edited = Self::parse(&edited, Some(self.name())).ok();
+        *self = edited.filter(|edited| edited.rollout == expected).context(UNSUPPORTED_LAYOUT)?;
+        Ok(())
+    }
+
+    /// Returns the text with the value that `rollout` has at `path`. A parent in flow style is rewritten as a whole.
+    fn replace_lines(&self, path: &[&str], rollout: &Value) -> String {
+        let lines: Vec<&str> = self.text.split_inclusive('\n').collect();
+        let (mut range, mut indent, mut value) = (self.document.clone(), 0, rollout);
+        let mut block = String::new();
+        for (depth, field) in path.iter().enumerate() {
+            value = &value[field];
+            let mut keys = PAYLOAD_FIELDS.iter().filter(|key| is_replaced_by(key, field)).chain([field]);
+            range = keys.find_map(|key| find_field(&lines, range.clone(), indent, key)).unwrap_or(range.end..range.end);
+            match nested_indentation(&lines[range.clone()]) {
+                Some(nested) if depth + 1 < path.len() => indent = nested,
+                _ if value.is_null() => break,
+                _ => {
+                    block = yaml::format_block(&json!({*field: value}), indent);
+                    break;
+                }
+            }
+        }
+        let newline = if self.text.ends_with("\r\n") { "\r\n" } else { "\n" };
+        [lines[..range.start].concat(), block.replace('\n', newline), lines[range.end..].concat()].concat()
     }
 }
 
+fn is_replaced_by(key: &str, field: &str) -> bool {
+    PAYLOAD_FIELDS.contains(&key) && PAYLOAD_FIELDS.contains(&field)
+}
+
 /// Returns the line numbers and the content of the rollout's document.
-fn find_rollout(lines: &[&str], name: &str) -> Result<(Range<usize>, Value)> {
+fn find_rollout(lines: &[&str], name: Option<&str>) -> Result<(Range<usize>, Value)> {
     let (mut start, mut found) = (0, Vec::new());
     for document in lines.chunk_by(|_, next| !next.starts_with("---")) {
         let object: Value = crds::yaml::from_str(&document.concat())
             .with_context(|| format!("invalid YAML in the document that starts at line {}", start + 1))?;
-        if object["kind"] == "ClusterScopeRollout" && object["metadata"]["name"] == name {
+        if object["kind"] == "ClusterScopeRollout" && name.is_none_or(|name| object["metadata"]["name"] == name) {
             found.push((start..start + document.len(), object));
         }
         start += document.len();
     }
-    match <[_; 1]>::try_from(found) {
-        Ok([rollout]) => Ok(rollout),
-        Err(found) => bail!("expected one ClusterScopeRollout named {name}, found {}", found.len()),
+    match (<[_; 1]>::try_from(found), name) {
+        (Ok([rollout]), _) => Ok(rollout),
+        (Err(found), Some(name)) => bail!("expected one ClusterScopeRollout named {name}, found {}", found.len()),
+        (Err(found), None) => {
+            bail!("expected one ClusterScopeRollout, or its name as an argument; found {}", found.len())
+        }
     }
 }
 
-/// Returns the line numbers and the indentation of the payload field.
-fn find_payload(lines: &[&str], document: Range<usize>) -> Option<(Range<usize>, usize)> {
-    let spec = find_field(lines, document, 0, "spec")?;
-    let indent = indentation(lines[spec.clone()].iter().skip(1).find(|line| is_content(line))?);
-    let payload = PAYLOAD_FIELDS.iter().find_map(|field| find_field(lines, spec.clone(), indent, field));
-    Some((payload.unwrap_or(spec.end..spec.end), indent))
+/// Returns the indentation of the entries in the lines of a field, unless its value is in flow style.
+fn nested_indentation(lines: &[&str]) -> Option<usize> {
+    let is_flow = lines.iter().take(1).any(|line| line.split('#').next().unwrap_or_default().contains('{'));
+    let first = lines.iter().skip(1).find(|line| is_content(line))?;
+    (!is_flow && !first.trim_start().starts_with('{')).then(|| indentation(first))
 }
 
 /// Returns the line numbers of a field and its value, without the blank lines and comments before the next field.
 fn find_field(lines: &[&str], mut within: Range<usize>, indent: usize, field: &str) -> Option<Range<usize>> {
-    let key = format!("{:indent$}{field}:", "");
-    let start = within.find(|number| lines[*number].starts_with(&key))?;
+    let keys = ["", "'", "\""].map(|quote| format!("{:indent$}{quote}{field}{quote}:", ""));
+    let start = within.find(|number| keys.iter().any(|key| lines[*number].starts_with(key)))?;
     let mut last = start;
     for number in within.filter(|number| !lines[*number].trim().is_empty()) {
         let line = lines[number];
@@ -110,7 +147,9 @@ mod tests {
     const HEAD: &str = "kind: ClusterScopeRollout\nmetadata: {name: web}\nspec:";
 
     fn update(text: &str) -> Result<String> {
-        Ok(RolloutFile::parse(text, "web")?.with_payload(&json!({"artifact": {"url": "new"}})))
+        let mut file = RolloutFile::parse(text, Some("web"))?;
+        file.set(&["spec"], "artifact", json!({"url": "new"}))?;
+        Ok(file.text)
     }
 
     #[test]
@@ -137,8 +176,27 @@ mod tests {
     }
 
     #[test]
+    fn annotations_are_added_replaced_and_removed() {
+        for (before, after) in [
+            (" {name: web}", "\n  annotations:\n    a: new\n  name: web"),
+            ("\n  name: web # Name", "\n  name: web # Name\n  annotations:\n    a: new"),
+            ("\n  annotations: {b: old, c: d}\n  name: web", "\n  annotations:\n    a: new\n    c: d\n  name: web"),
+            (
+                "\n  annotations:\n   'a': |\n     old\n   # Mine\n   c: d\n   b: old\n  name: web",
+                "\n  annotations:\n   a: new\n   # Mine\n   c: d\n  name: web",
+            ),
+        ] {
+            let text = |metadata| format!("kind: ClusterScopeRollout\nmetadata:{metadata}\nspec: {{}}\n");
+            let mut file = RolloutFile::parse(&text(before), None).unwrap();
+            file.annotate("a", Some("new")).unwrap();
+            file.annotate("b", None).unwrap();
+            assert_eq!(file.text, text(after));
+        }
+    }
+
+    #[test]
     fn unsafe_edits_are_refused() {
-        for spec in [" {paused: true}", "\n  workload: {}", "\n  manifests: &a []\n  b: *a", "\n  'artifact': {}"] {
+        for spec in ["\n  workload: {}", "\n  manifests: &a []\n  b: *a", "\n  manifests: []\n  artifact: {}"] {
             assert!(update(&format!("{HEAD}{spec}\n")).is_err(), "{spec}");
         }
         assert!(update("kind: ConfigMap").is_err());

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use crds::Manifest;
 use tokio::process::Command;
 
-use crate::arguments::{HelmOptions, RenderArguments};
+use crate::arguments::RenderSource;
 
 /// Files that mark a directory as the input of a tool, and the flag that runs the tool.
 const MARKER_FILES: [(&str, &str); 4] = [
@@ -45,42 +45,43 @@ const STABLE_KINDS: [(&str, &[&str]); 14] = [
     ("storage.k8s.io/v1", &["CSIDriver", "CSIStorageCapacity", "StorageClass"]),
 ];
 
-/// Returns the objects of two independent renders.
-pub(super) async fn render_twice(arguments: &RenderArguments) -> Result<[Vec<Manifest>; 2]> {
-    if let Some(path) = &arguments.path {
-        let manifests = read_path(path)?;
+/// Returns the objects of two independent renders. `name` is that of the rollout.
+pub(super) async fn render_twice(source: &RenderSource, name: &str) -> Result<[Vec<Manifest>; 2]> {
+    if let Some(path) = &source.path {
+        let manifests = read_path(Path::new(path))?;
         return Ok([manifests.clone(), manifests]);
     }
-    let mut command = Command::new(if arguments.chart.is_some() { "helm" } else { "kubectl" });
-    match &arguments.chart {
-        Some(chart) => command.args(helm_arguments(chart, arguments)?),
-        None => command.arg("kustomize").args(&arguments.kustomize),
+    let mut command = Command::new(if source.chart.is_some() { "helm" } else { "kubectl" });
+    // After `--`, no recorded name can act as a flag.
+    match (&source.chart, &source.kustomize) {
+        (Some(chart), _) => {
+            let release = source.release_name.as_deref().unwrap_or(name);
+            command.args(helm_arguments(source)?).args(&source.args).args(["--", release, chart])
+        }
+        (None, Some(overlay)) => command.arg("kustomize").args(&source.args).args(["--", overlay]),
+        (None, None) => bail!("no source is given or recorded; add --chart, --kustomize or --path"),
     };
-    command.args(&arguments.passthrough).stdin(Stdio::null()).kill_on_drop(true);
-    let (first, warnings) = run_tool(&mut command).await?;
+    let (first, warnings) = render_once(&mut command).await?;
     eprint!("{warnings}");
     // A template that prints the time in seconds would give the same output twice within one second.
     let elapsed = u64::from(jiff::Timestamp::now().subsec_millisecond().unsigned_abs());
     tokio::time::sleep(Duration::from_millis(1000 - elapsed)).await;
-    Ok([first, run_tool(&mut command).await?.0])
+    Ok([first, render_once(&mut command).await?.0])
 }
 
-fn helm_arguments(chart: &str, arguments: &RenderArguments) -> Result<Vec<String>> {
-    let HelmOptions { release_name, repo, version, values, set, kube_version, api_versions, skip_crds } =
-        &arguments.helm;
+fn helm_arguments(source: &RenderSource) -> Result<Vec<String>> {
+    let RenderSource { namespace, repo, version, values, set, kube_version, api_versions, skip_crds, .. } = source;
     for file in values {
         let is_stream = file == "-" || std::fs::metadata(file).is_ok_and(|metadata| !metadata.is_file());
         ensure!(!is_stream, "--values {file} must be a regular file or a URL, because the chart is rendered twice");
     }
-    let release = release_name.as_ref().unwrap_or(&arguments.name);
-    let mut words = vec!["template".to_owned(), release.clone(), chart.to_owned()];
-    words.push(format!("--include-crds={}", !skip_crds));
+    let mut words = vec!["template".to_owned(), format!("--include-crds={}", !skip_crds)];
     for (version, kinds) in STABLE_KINDS {
         words.push(format!("--api-versions={version}"));
         words.extend(kinds.iter().map(|kind| format!("--api-versions={version}/{kind}")));
     }
     for (flag, values) in [
-        ("namespace", arguments.namespace.as_slice()),
+        ("namespace", namespace.as_slice()),
         ("repo", repo.as_slice()),
         ("version", version.as_slice()),
         ("kube-version", kube_version.as_slice()),
@@ -93,15 +94,22 @@ fn helm_arguments(chart: &str, arguments: &RenderArguments) -> Result<Vec<String
     Ok(words)
 }
 
-/// Returns the objects that a command prints, and its warnings. There is no timeout, as when the user runs the tool.
-async fn run_tool(command: &mut Command) -> Result<(Vec<Manifest>, String)> {
+/// Returns the objects that a command prints, and its warnings.
+async fn render_once(command: &mut Command) -> Result<(Vec<Manifest>, String)> {
+    let (output, warnings) = run_tool(command).await?;
+    let tool = command.as_std().get_program().display();
+    let manifests = parse_text(skip_progress(&output));
+    Ok((manifests.with_context(|| format!("failed to parse the output of {tool}"))?, warnings))
+}
+
+/// Returns the stdout and stderr of a command. There is no timeout, as when the user runs the tool.
+pub(super) async fn run_tool(command: &mut Command) -> Result<(String, String)> {
     let tool = command.as_std().get_program().to_string_lossy().into_owned();
-    let output = command.output().await;
+    let output = command.stdin(Stdio::null()).kill_on_drop(true).output().await;
     let output = output.with_context(|| format!("failed to run {tool}; make sure that it is on your PATH"))?;
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     ensure!(output.status.success(), "{tool} failed: {}", stderr.trim());
-    let parse = || parse_text(skip_progress(std::str::from_utf8(&output.stdout)?));
-    Ok((parse().with_context(|| format!("failed to parse the output of {tool}"))?, stderr))
+    Ok((String::from_utf8(output.stdout).with_context(|| format!("the output of {tool} is not UTF-8"))?, stderr))
 }
 
 /// Skips the download progress that Helm can print to stdout before the first document.

@@ -26,12 +26,19 @@ pub(super) fn build_rollout(name: &str, options: &TargetOptions) -> Result<Value
     if let Some((key, _)) = &options.stages {
         let stages = values.iter().map(|value| build_stage(key, value, &options.approval_before));
         spec["rolloutStrategy"] = json!({"stages": stages.collect::<Result<Vec<_>>>()?});
-        let operator = SelectorOperator::In;
-        selector.match_expressions.push(SelectorRequirement { key: key.clone(), operator, values });
+        // The stages select their own clusters. A selector must not add others, which would get an implicit stage.
+        if !options.selector.is_empty() {
+            let operator = SelectorOperator::In;
+            selector.match_expressions.push(SelectorRequirement { key: key.clone(), operator, values });
+        }
     }
-    if options.clusters.is_empty() {
+    if let Some(mode) = &options.on_new_revision {
+        spec["rolloutStrategy"]["onNewRevision"] = json!(mode);
+    }
+    if !options.selector.is_empty() {
         spec["clusterSelector"] = json!(selector);
-    } else {
+    }
+    if !options.clusters.is_empty() {
         spec["targetClusters"] = json!(options.clusters);
     }
     let api_version = format!("{}/{}", crds::GROUP, crds::VERSION);
@@ -55,27 +62,28 @@ mod tests {
     #[test]
     fn reference_replaces_the_inline_strategy() {
         let strategy = Some("standard".to_owned());
-        let options = TargetOptions {
-            selector: vec![],
-            clusters: vec!["a".into()],
-            stages: None,
-            approval_before: vec![],
-            strategy,
-        };
+        let options = TargetOptions { clusters: vec!["a".into()], strategy, ..TargetOptions::default() };
         let expected = json!({"strategyRef": {"name": "standard"}, "targetClusters": ["a"]});
         assert_eq!(build_rollout("web", &options).unwrap()["spec"], expected);
     }
 
     #[test]
+    fn stages_need_no_top_level_selection() {
+        let stages = Some(("env".to_owned(), "prod".to_owned()));
+        let mut options =
+            TargetOptions { stages, on_new_revision: Some("Pipeline".into()), ..TargetOptions::default() };
+        let stage = json!({"name": "prod", "clusterSelector": {"matchLabels": {"env": "prod"}}});
+        let expected = json!({"rolloutStrategy": {"onNewRevision": "Pipeline", "stages": [stage]}});
+        assert_eq!(build_rollout("web", &options).unwrap()["spec"], expected);
+        options.selector.push("team=shop".into());
+        let selector = build_rollout("web", &options).unwrap()["spec"]["clusterSelector"].take();
+        assert_eq!(serde_json::from_value::<ClusterSelector>(selector).unwrap().to_string(), "team=shop,env in (prod)");
+    }
+
+    #[test]
     fn misspelled_approval_is_rejected() {
         let stages = Some(("env".to_owned(), "staging,prod".to_owned()));
-        let options = TargetOptions {
-            selector: vec![],
-            clusters: vec![],
-            stages,
-            approval_before: vec!["prd".into()],
-            strategy: None,
-        };
+        let options = TargetOptions { stages, approval_before: vec!["prd".into()], ..TargetOptions::default() };
         assert!(build_rollout("web", &options).is_err());
     }
 }

@@ -67,13 +67,15 @@ fn find_difference(one: &Value, other: &Value) -> Option<String> {
 
 /// Removes exact copies, such as a CRD that two subcharts include. Fails if an object has two different manifests.
 pub(super) fn remove_duplicates(manifests: Vec<Manifest>) -> Result<Vec<Manifest>> {
-    // Hooks with different events may share a name.
+    // Hooks with different events may share a name, and so may the objects of different variants.
     let events = |manifest: &Manifest| manifest.hook().map(|hook| hook.events);
     let mut unique: Vec<(crds::ObjectRef, Manifest)> = Vec::new();
     for manifest in manifests {
         let object = manifest.object();
         let mut namesakes = unique.iter().filter(|(earlier, _)| earlier.is_same(&object));
-        let Some((_, earlier)) = namesakes.find(|(_, earlier)| events(earlier) == events(&manifest)) else {
+        let is_copy =
+            |earlier: &Manifest| events(earlier) == events(&manifest) && earlier.variants() == manifest.variants();
+        let Some((_, earlier)) = namesakes.find(|(_, earlier)| is_copy(earlier)) else {
             unique.push((object, manifest));
             continue;
         };
@@ -89,7 +91,7 @@ pub(super) fn check_artifact_size(manifests: &[Manifest]) -> Result<(), BundleEr
     ManifestBundle::build(manifests.iter().cloned().map(Ok)).map(drop)
 }
 
-/// Checks that the hub accepts the manifests inline in `rollout`, even from a client-side `kubectl apply`.
+/// Checks that the hub accepts the manifests of `rollout` inline, even from a client-side `kubectl apply`.
 pub(super) fn check_inline_size(manifests: &[Manifest], rollout: &Value) -> Result<()> {
     let json = serde_json::to_string(manifests)?;
     // kubectl escapes each of these characters with six bytes.
@@ -100,7 +102,7 @@ pub(super) fn check_inline_size(manifests: &[Manifest], rollout: &Value) -> Resu
         format!("{} KiB as JSON, maximum {} KiB", json.len().div_ceil(1024), Manifests::MAX_INLINE_BYTES / 1024)
     } else if crds::parsed_size(json.as_bytes()) > Manifests::MAX_INLINE_PARSED_BYTES {
         "more than 8 MiB of memory when parsed".to_owned()
-    } else if escaped_size(&json) + escaped_size(&rollout.to_string()) > MAX_LAST_APPLIED_BYTES {
+    } else if escaped_size(&rollout.to_string()) > MAX_LAST_APPLIED_BYTES {
         "it does not fit in the last-applied-configuration annotation of kubectl apply".to_owned()
     } else {
         return Ok(());
@@ -136,7 +138,10 @@ mod tests {
 
     #[test]
     fn inline_size_includes_the_escapes_of_kubectl() {
-        let fits = |text: &str, count| check_inline_size(&[config_map("a", &text.repeat(count))], &json!({})).is_ok();
+        let fits = |text: &str, count| {
+            let manifests = [config_map("a", &text.repeat(count))];
+            check_inline_size(&manifests, &json!({"spec": {"manifests": manifests}})).is_ok()
+        };
         assert!(fits("x", 190 * 1024));
         assert!(!fits("x", 192 * 1024));
         assert!(!fits("<", 43 * 1024));

@@ -7,7 +7,10 @@ use crds::{
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 
-use crate::output::{format_health, format_notes, format_stage, format_waiting, sanitize_line};
+use crate::output::{
+    format_health, format_notes, format_stage, format_title, format_waiting, format_waiting_run, other_runs,
+    sanitize_line,
+};
 use crate::time::{format_age, format_relative};
 
 /// Maximum number of members listed under a step.
@@ -65,6 +68,9 @@ pub(crate) fn render(rollout: &ClusterScopeRollout, now: Timestamp, style: Style
         vec![(Some(NodeStatus::from_phase(status.phase)), String::new(), format_header(rollout, status, now))];
     let notes = format_notes(status, |time| format_relative(time, now));
     lines.extend(notes.into_iter().map(|note| (None, "│  ".to_owned(), note)));
+    for run in other_runs(status) {
+        lines.push((Some(NodeStatus::Current), "│  ".to_owned(), format_waiting_run(run, now)));
+    }
     if status.stages.is_empty() {
         lines.extend(step_lines(rollout, status, "", now));
     }
@@ -76,7 +82,7 @@ pub(crate) fn render(rollout: &ClusterScopeRollout, now: Timestamp, style: Style
             StagePhase::Succeeded => NodeStatus::Done,
             StagePhase::Failed => NodeStatus::Failed,
         };
-        lines.push((Some(node_status), branch(is_last).to_owned(), format_stage(stage, status.phase)));
+        lines.push((Some(node_status), branch(is_last).to_owned(), format_stage(stage, status)));
         if stage.name == status.stage {
             lines.extend(step_lines(rollout, status, indent(is_last), now));
         }
@@ -94,7 +100,8 @@ pub(crate) fn render(rollout: &ClusterScopeRollout, now: Timestamp, style: Style
 }
 
 fn format_header(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutStatus, now: Timestamp) -> String {
-    let (name, phase) = (rollout.name_any(), status.phase.map_or("not observed yet", Phase::as_str));
+    let name = format_title(&rollout.name_any(), status);
+    let phase = status.phase.map_or("not observed yet", Phase::as_str);
     if status.run == 0 {
         return format!("{name}  {phase}");
     }
@@ -302,5 +309,20 @@ mod tests {
             json!({"run": 2, "step": 1, "stepSummary": "1/4", "weight": 25, "revision": "a", "queuedRevision": "b"});
         let text = rendered(&status, 100);
         assert!(text.ends_with("│  revision b is queued behind a\n└─ ○ 25%, step 1/4"), "{text}");
+    }
+
+    #[test]
+    fn rule_79_tree_shows_earlier_runs() {
+        let soak = json!({"reason": "Soak", "message": "m", "until": "2026-01-01T00:15:00Z"});
+        let status = json!({
+            "phase": "RolledBack", "run": 3, "revision": "c", "version": "v3", "healthySummary": "2/2 at earlier revisions",
+            "runs": [{"run": 2, "revision": "b", "version": "v2", "stage": "prod", "step": 1, "waitingOn": soak}],
+            "stages": [{"name": "prod", "phase": "Pending", "total": 2, "running": {"revision": "b", "version": "v2", "healthy": 1}}],
+        });
+        let expected = "\
+✖ checkout v3 (c)  RolledBack  run 3, healthy: 2/2 at earlier revisions
+│  ● v2 (b), run 2, stage prod, step 1: Soak (ends in 5m): m
+└─ ○ prod: Pending; runs v2 (b), 1/2 healthy";
+        assert_eq!(rendered(&status, 100), expected);
     }
 }

@@ -6,11 +6,11 @@ use super::{
     ActionProgress, ActionResult, MAX_ACTIONS_PER_DECISION, Rejection, check_not_deleted, check_revision,
     format_author, is_handled, record_outcome, remaining_capacity, target_run,
 };
-use crate::ActionInfo;
 use crate::common::format;
 use crate::decide::authors::record_action;
 use crate::decide::draft::Draft;
 use crate::model::decision::EventKind;
+use crate::{ActionInfo, RunId};
 
 /// Checks that an approval can still apply. A valid approval stays pending while the step waits for anything else, so
 /// it is neither lost nor applied early.
@@ -20,19 +20,22 @@ pub(super) fn check_approval(draft: &mut Draft<'_>, action: &ActionInfo) -> Acti
     Ok(ActionProgress::Pending)
 }
 
-/// Applies the pending approvals for the current step and returns whether there were any.
+/// Applies the pending approvals for the current step of a run, and returns whether there were any.
 ///
 /// Call this only after the pause has ended and all other checks have passed. An approval must not override them.
-pub(in crate::decide) fn approve_step(draft: &mut Draft<'_>) -> bool {
+pub(in crate::decide) fn approve_step(draft: &mut Draft<'_>, id: RunId) -> bool {
     let is_applicable = |action: &&ActionInfo| {
         let is_new_approval = action.spec.action == ActionKind::Approve && !is_handled(draft, action);
-        is_new_approval && check_applicable(draft, action).is_ok()
+        is_new_approval
+            && check_applicable(draft, action).is_ok()
+            && target_run(draft, action).is_ok_and(|run| run.id == id)
     };
     let limit = remaining_capacity(draft).min(MAX_ACTIONS_PER_DECISION);
     let approvals: Vec<&ActionInfo> = draft.inputs.actions.iter().filter(is_applicable).take(limit).collect();
     for action in &approvals {
         let (run, step) = (action.spec.run, format::capitalize(&format::step(&action.spec.stage, action.spec.step)));
-        draft.emit_event(
+        draft.emit_run_event(
+            id,
             EventKind::Normal,
             "Approved",
             &format!("{step} of run {run} approved {}", format_author(action)),

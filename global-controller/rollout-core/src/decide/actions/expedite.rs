@@ -20,7 +20,7 @@ pub(super) fn handle_expedite(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
         "Expedited",
         &format!("Revision {} expedited by {user}. {effect}", revision.short()),
     );
-    if let Some(run) = draft.state.runs.last_mut().filter(|run| run.is_progressing() && run.revision == *revision) {
+    if let Some(run) = draft.state.runs.iter_mut().rfind(|run| run.is_progressing() && run.revision == *revision) {
         run.expedited_by = Some(user);
     } else {
         draft.state.header.expedited = Some((revision.clone(), user));
@@ -60,10 +60,13 @@ fn check_can_expedite(draft: &Draft<'_>, action: &ActionInfo) -> Result<(), Reje
     let Some(desired) = draft.inputs.desired.rollout().and_then(|rollout| rollout.revision()) else {
         return Err(Rejection("The spec is invalid or has no payload. Fix it before expediting.".to_owned()));
     };
-    if state.run_ahead_of_queue(draft.inputs).is_none_or(|run| run.revision != *revision) {
+    let mut pipelined =
+        state.active_runs().filter(|run| draft.inputs.desired.rollout().is_some_and(|one| one.is_pipelined(run)));
+    let earlier = pipelined.find(|run| run.revision == *revision);
+    if earlier.or(state.run_ahead_of_queue(draft.inputs)).is_none_or(|run| run.revision != *revision) {
         check_revision(action, desired, "the spec")?;
     }
-    let run = state.run().filter(|run| run.revision == *revision);
+    let run = earlier.or(state.run()).filter(|run| run.revision == *revision);
     let problem = if state.header.rebuilt_at.is_some() {
         "the rollout is on hold after a store loss. Resume it first."
     } else if state.header.quarantine.contains(revision) {

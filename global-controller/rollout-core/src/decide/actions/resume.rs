@@ -29,8 +29,12 @@ pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> Actio
             );
             return Ok(ActionProgress::Applied(effect));
         }
-        if let Some(run) =
-            draft.state.runs.last_mut().filter(|run| matches!(run.rollback_check, RollbackCheck::Rejected { .. }))
+        let number = action.spec.run;
+        if let Some(run) = draft
+            .state
+            .runs
+            .iter_mut()
+            .find(|run| run.number == number && matches!(run.rollback_check, RollbackCheck::Rejected { .. }))
         {
             run.rollback_check = RollbackCheck::Waived;
             let effect = "The run continues. A rollback will leave behind any changes that cannot be reverted.";

@@ -28,7 +28,10 @@ pub(super) fn handle_retry(draft: &mut Draft<'_>, action: &ActionInfo) -> Action
     let mut number = target_run(draft, action)?.number;
     let revision = &action.spec.revision;
     match draft.state.run_ahead_of_queue(draft.inputs) {
-        _ if draft.state.accepted_revision() == Some(revision) => {}
+        _ if draft
+            .state
+            .live_runs()
+            .any(|run| run.revision == *revision && (run.is_accepted() || rollout.is_pipelined(run))) => {}
         Some(run) => check_revision(action, &run.revision, "the run")?,
         None => check_revision(action, desired, "spec.workload")?,
     }
@@ -42,7 +45,8 @@ pub(super) fn handle_retry(draft: &mut Draft<'_>, action: &ActionInfo) -> Action
         None => lift_quarantine(draft, revision)?,
     };
     draft.state.header.rebuilt_at = None;
-    draft.emit_event(
+    draft.emit_run_event(
+        live.map_or(number, |(id, _)| id),
         EventKind::Normal,
         "Retried",
         &format!("Run {number} retried {}. {effect}", format_author(action)),

@@ -7,6 +7,7 @@ use super::{
 };
 use crate::decide::draft::Draft;
 use crate::decide::reject::{quarantine, reject, reject_accepted};
+use crate::holds::may_end_phase;
 use crate::{ActionInfo, Cause, EventKind, RunId, RunPhase, WaitingOn, waiting_on};
 
 /// The maximum length of the stored description of the run's problem.
@@ -102,14 +103,20 @@ fn reject_without_run(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResul
 /// Rejects a run that has not succeeded. Its problem at the time is stored, so that the status and the history can explain why.
 fn abort(draft: &mut Draft<'_>, id: RunId, action: &ActionInfo) -> ActionProgress {
     let number = draft.state.find_run(id).map_or(0, |run| run.number);
-    let waiting = if number == draft.state.header.runs_started { waiting_on(&draft.state, draft.inputs) } else { None };
+    let waiting = if number == draft.state.header.runs_started {
+        waiting_on(&draft.state, draft.inputs)
+    } else {
+        let view = draft.run_view(id).filter(|view| view.run.is_progressing());
+        view.and_then(|view| may_end_phase(view).err())
+    };
     let problem = waiting.as_ref().and_then(WaitingOn::describe_problem);
     let problem = problem.map(|text| format!("; at the time, {}", crds::shorten_message(&text, MAX_PROBLEM_CHARS)));
     let user = &action.spec.user;
     let message = format!("aborted by {user}{}{}", format_reason(action), problem.unwrap_or_default());
     draft.state.header.rebuilt_at = None;
     let effect = reject(draft, id, Cause::User(user.clone()), &message);
-    draft.emit_event(
+    draft.emit_run_event(
+        id,
         EventKind::Warning,
         "Aborted",
         &format!("Run {number} aborted {}. {effect}", format_author(action)),

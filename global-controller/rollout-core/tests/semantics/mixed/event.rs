@@ -18,6 +18,8 @@ pub const CLUSTERS: [&str; 6] = ["dev1", "prod1", "prod2", "dev2", "prod3", "edg
 pub enum PayloadKind {
     Images,
     Manifests,
+    /// Manifests with one variant for prod and one for the other members.
+    Variants,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,11 +46,15 @@ pub enum Event {
     /// Adds a Job to `spec.analysis`, or removes it.
     AnalysisJob(bool),
     Queue(bool),
+    Pipeline(bool),
     Pause(bool),
     RollbackWindow(bool),
     /// Sets `maxFailures` and `maxUnreachable` to 1, or removes them.
     Tolerate(bool),
+    /// Approves the latest run.
     Approve,
+    /// Approves the oldest run that waits for it.
+    ApproveOldest,
     Abort,
     Retry,
     Resume,
@@ -88,12 +94,15 @@ pub enum Event {
 /// Generates a scenario. Most start with one or two successful releases, so that there is something to return to.
 pub fn scenario() -> impl Strategy<Value = (PayloadKind, Vec<Event>)> {
     use Event::*;
-    let kind = select(vec![PayloadKind::Images, PayloadKind::Manifests]);
+    let kind = select(vec![PayloadKind::Images, PayloadKind::Images, PayloadKind::Manifests, PayloadKind::Variants]);
     let history = select(vec![
         vec![Release(2)],
         vec![Release(2), Finish],
         vec![Release(2), Finish, Release(3), Wait(5)],
         vec![Release(2), Finish, Release(3), Finish],
+        vec![Pipeline(true), SetPlan(Plan::Stages), Release(2), Wait(35), Release(3), Wait(5)],
+        vec![Pipeline(true), Release(2), Finish, SetPlan(Plan::SlowStages), Release(3), Wait(35), Release(4), Wait(35)],
+        vec![Pipeline(true), Release(2), Finish, Release(3), Wait(35), Release(4), Wait(5), Release(5)],
     ]);
     let settings = proptest::collection::vec(setting(), 0..5);
     let events = proptest::collection::vec(event(), 5..30);
@@ -109,6 +118,7 @@ fn setting() -> impl Strategy<Value = Event> {
         8 => plan.prop_map(SetPlan),
         2 => enabled.prop_map(AnalysisJob),
         3 => enabled.prop_map(Queue),
+        3 => enabled.prop_map(Pipeline),
         4 => enabled.prop_map(RollbackWindow),
         4 => enabled.prop_map(Tolerate),
         3 => enabled.prop_map(RequireAnalysis),
@@ -127,8 +137,8 @@ fn event() -> impl Strategy<Value = Event> {
         4 => (2..UNREADY).prop_map(Degrade),
         5 => setting(),
         2 => any::<bool>().prop_map(Pause),
-        16 => select(vec![Approve, Abort, Abort, Retry, Resume, Resume, Expedite, Rollback, Rollback]),
-        2 => (2..=UNREADY).prop_map(RollbackVersion),
+        16 => select(vec![Approve, ApproveOldest, Abort, Abort, Retry, Resume, Resume, Expedite, Rollback, Rollback]),
+        4 => (2..=UNREADY).prop_map(RollbackVersion),
         5 => any::<bool>().prop_map(Freeze),
         8 => cluster().prop_map(Join),
         1 => cluster().prop_map(Leave),

@@ -19,6 +19,7 @@ const MAX_ROUNDS: usize = 200;
 const RUN_SECONDS: i64 = 400;
 const APPROVED_STAGES: [(&str, &str); 3] = [("dev", "soak: 30"), ("prod", APPROVAL), ("edge", EDGE)];
 const JOB_ANALYSIS: &str = "{metrics: [{name: smoke, job: {spec: {template: {spec: {containers: [{name: test}]}}}}}]}";
+const VARIANTS: &str = "[{name: prod, clusterSelector: {matchLabels: {env: prod}}}, {name: other}]";
 const EDGE: &str = "optional: true, soak: 30";
 
 pub struct Fleet {
@@ -27,8 +28,8 @@ pub struct Fleet {
     oracle: Oracle,
     restrictions: Restrictions,
     policies: BTreeMap<String, Policy>,
-    /// The version of each set of manifests, by content hash.
-    manifests: BTreeMap<String, Version>,
+    /// The version and the variant of each set of manifests, by content hash.
+    manifests: BTreeMap<String, (Version, &'static str)>,
     /// The current member name of each cluster.
     names: BTreeMap<&'static str, String>,
     is_verbose: bool,
@@ -107,13 +108,20 @@ impl Fleet {
             Event::SetPlan(plan) => self.set_plan(plan),
             Event::AnalysisJob(exists) => self.sim.edit(|spec| spec.analysis = exists.then(|| JOB_ANALYSIS.to_owned())),
             Event::Queue(queue) => self.sim.edit(|spec| spec.queue = queue),
+            Event::Pipeline(pipeline) => {
+                let mode = if pipeline { "Pipeline" } else { "Supersede" };
+                let strategy = format!("onNewRevision: {mode}, {}", strategies::stages(&APPROVED_STAGES));
+                self.sim.apply_strategy("standard", &strategy);
+                self.sim.edit(|spec| spec.pipeline = pipeline);
+            }
             Event::Pause(paused) => self.sim.edit(|spec| spec.paused = paused),
             Event::RollbackWindow(open) => self.sim.edit(|spec| spec.rollback = open.then(|| "{window: 10m}".into())),
             Event::Tolerate(tolerant) => self.sim.edit(|spec| {
                 spec.max_failures = tolerant.then(|| "1".to_owned());
                 spec.max_unreachable.clone_from(&spec.max_failures);
             }),
-            Event::Approve => self.approve(),
+            Event::Approve => self.approve(self.sim.status.revision.clone()),
+            Event::ApproveOldest => self.approve(self.awaiting_approval()),
             Event::Abort => self.act(ActionKind::Abort, None),
             Event::Retry => self.act(ActionKind::Retry, None),
             Event::Resume => self.act(ActionKind::Resume, None),
@@ -169,11 +177,18 @@ impl Fleet {
         match self.kind {
             PayloadKind::Images => self.sim.edit(|spec| spec.workload = Some(workload)),
             PayloadKind::Manifests => self.sim.edit(|spec| spec.manifests = Some(manifests)),
+            PayloadKind::Variants => self.sim.edit(|spec| {
+                spec.manifests = Some(manifests);
+                spec.variants = Some(VARIANTS.to_owned());
+            }),
         }
         let payload = self.sim.rollout().unwrap().payload.as_ref().unwrap();
         self.oracle.versions.insert(payload.revision.clone(), version);
         if let Some(manifests) = payload.content.manifests() {
-            self.manifests.insert(crds::AssignedManifests::of(manifests, &[], Vec::new()).hash, version);
+            for variant in ["", "prod", "other"] {
+                let assigned = crds::AssignedManifests::of(manifests, &[], Vec::new()).with_variant(variant);
+                self.manifests.insert(assigned.hash, (version, variant));
+            }
         }
     }
 
@@ -204,9 +219,13 @@ impl Fleet {
         self.sim.submit_action_with(kind, |spec| spec.revision = revision.unwrap_or(spec.revision.clone()));
     }
 
-    fn approve(&mut self) {
-        self.oracle.approved.extend(self.oracle.version_of(self.sim.status.revision.as_ref()));
-        self.act(ActionKind::Approve, None);
+    fn approve(&mut self, revision: Option<Revision>) {
+        self.oracle.approved.extend(self.oracle.version_of(revision.as_ref()));
+        self.act(ActionKind::Approve, revision);
+    }
+
+    fn awaiting_approval(&self) -> Option<Revision> {
+        self.sim.status.runs.iter().find(|run| run.waiting_on.reason == "Approval").map(|run| run.revision.clone())
     }
 
     fn join(&mut self, cluster: &str) {
@@ -277,13 +296,15 @@ impl Fleet {
         let info = &self.sim.members[name];
         let agent = &self.sim.agents[name];
         let images = agent.live_images.as_ref().unwrap();
+        let manifests = self.manifests.get(&agent.objects);
         Member {
             name: name.to_owned(),
             cluster: info.binding.cluster_id.clone(),
             version: match self.kind {
                 PayloadKind::Images => parse_version(&images["app"]),
-                PayloadKind::Manifests => self.manifests.get(&agent.objects).copied(),
+                PayloadKind::Manifests | PayloadKind::Variants => manifests.map(|(version, _)| *version),
             },
+            variant: manifests.map_or("", |(_, variant)| variant),
             sidecar: parse_version(&images["proxy"]).filter(|version| *version > 1),
             is_selected: info.labels["selected"] == "true",
             stage: info.labels["env"].clone(),
@@ -313,11 +334,11 @@ impl Fleet {
             let Some(assignment) = self.sim.assignments.get(&name) else { continue };
             let assigned = self.oracle.version_of(Some(&assignment.spec.revision));
             self.sim.agents.get_mut(&name).unwrap().never_healthy = assigned == Some(UNREADY);
-            let before = self.member(&name).version;
+            let before = self.member(&name);
             has_acted |= self.sim.reconcile_agent(&name);
             let member = self.member(&name);
-            if member.version != before {
-                self.oracle.check_change(&self.sim.status, before, &member, self.restrictions);
+            if (member.version, member.variant) != (before.version, before.variant) {
+                self.oracle.check_change(&self.sim.status, before.version, &member, self.restrictions);
             }
         }
         has_acted
@@ -355,10 +376,11 @@ impl Fleet {
         let end = self.sim.now + RUN_SECONDS * 1000;
         self.settle();
         while self.sim.now < end {
-            match self.sim.reason() {
-                "done" => return,
-                "ApprovalRequired" | "Approval" => self.then(&[Event::Approve]),
-                _ => {}
+            if self.sim.reason() == "done" {
+                return;
+            }
+            if self.awaiting_approval().is_some() {
+                self.then(&[Event::ApproveOldest]);
             }
             self.wait(30);
         }

@@ -15,6 +15,8 @@ pub struct Member {
     pub version: Option<Version>,
     /// The version of the second container, if a release has changed it.
     pub sidecar: Option<Version>,
+    /// The variant of the manifests. Empty without variants.
+    pub variant: &'static str,
     pub is_selected: bool,
     pub stage: String,
 }
@@ -41,8 +43,10 @@ pub struct Oracle {
     /// The deselected clusters whose version was replaced by a later success. The rollout has no duty to them.
     abandoned: BTreeSet<(String, Version)>,
     ever_accepted: BTreeSet<Version>,
-    /// The versions that each cluster has run.
-    history: BTreeSet<(String, Version)>,
+    /// The versions that a member ran while they were neither accepted nor in progress.
+    ever_rejected: BTreeSet<Version>,
+    /// The versions and variants that each cluster has run.
+    history: BTreeSet<(String, Version, &'static str)>,
 }
 
 impl Oracle {
@@ -58,6 +62,11 @@ impl Oracle {
         let revision = self.version_of(status.revision.as_ref());
         for member in members {
             let key = (member.cluster.clone(), member.version.unwrap_or_default());
+            if member.version != accepted
+                && status.runs.iter().all(|run| self.version_of(Some(&run.revision)) != member.version)
+            {
+                self.ever_rejected.extend(member.version);
+            }
             if member.is_selected {
                 if accepted.is_some() && member.version == accepted && !is_named(status, member) {
                     self.served.insert(key.clone());
@@ -76,6 +85,7 @@ impl Oracle {
                     assert!(member.version != revision, "RolledBack, but a member has the revision: {member:?}");
                 }
                 Some(Phase::Succeeded) => {
+                    assert!(status.runs.is_empty(), "Succeeded, but a run is in progress");
                     let is_behind = member.is_selected && member.version != revision;
                     assert!(!is_behind || is_named(status, member), "a member is behind and not named: {member:?}");
                 }
@@ -83,7 +93,11 @@ impl Oracle {
             }
             for version in member.version.into_iter().chain(member.sidecar) {
                 let was_accepted = version == 1 || self.ever_accepted.contains(&version);
-                assert!(was_accepted, "a member keeps a revision that was never accepted: {member:?}");
+                let is_in_progress = !status.runs.is_empty() && !self.is_quarantined(status, Some(version));
+                assert!(
+                    was_accepted || is_in_progress,
+                    "a member keeps a revision that was never accepted: {member:?}"
+                );
             }
             // A member that was released with it, and is selected again after a success, is only behind.
             let is_rejected =
@@ -112,7 +126,9 @@ impl Oracle {
             assert!(!served.iter().any(is_good), "a rollback removed a workload that had a good revision: {member:?}");
             return;
         };
-        if version == 1 || !self.history.insert((member.cluster.clone(), version)) {
+        self.check_order(status, before, member);
+        let was_tested = self.history.iter().any(|(cluster, one, _)| *one == version && cluster.starts_with("dev"));
+        if version == 1 || !self.history.insert((member.cluster.clone(), version, member.variant)) {
             return;
         }
         assert!(!self.is_quarantined(status, Some(version)), "a quarantined revision was delivered: {member:?}");
@@ -120,10 +136,27 @@ impl Oracle {
             assert!(!restrictions.is_frozen, "a frozen member was updated: {member:?}");
             let is_approved = !restrictions.needs_approval || self.approved.contains(&version);
             assert!(is_approved, "a member was updated without an approval: {member:?}");
+            assert!(!restrictions.needs_approval || was_tested, "a revision skipped a stage: {member:?}");
             if restrictions.needs_analysis && self.degraded.contains(&version) {
                 self.failing.insert((member.cluster.clone(), version));
             }
         }
+    }
+
+    /// Checks that a good revision in progress is not replaced by an earlier one.
+    fn check_order(&self, status: &ClusterScopeRolloutStatus, before: Option<Version>, member: &Member) {
+        let in_progress = status.runs.iter().map(|run| &run.revision);
+        let live: Vec<_> =
+            status.accepted_revision.iter().chain(in_progress).map(|one| self.version_of(Some(one))).collect();
+        let position = |version| live.iter().position(|other| *other == version);
+        let is_good = before.is_some_and(|version| version != UNREADY && !self.degraded.contains(&version));
+        // The member may have been sent a rollback before its revision was submitted again.
+        let is_resubmitted = before.is_some_and(|version| self.ever_rejected.contains(&version));
+        let is_earlier = position(member.version).zip(position(before)).is_some_and(|(new, old)| new < old);
+        assert!(
+            !(is_earlier && is_good && !is_resubmitted && member.is_selected),
+            "an earlier revision replaced a later one: {member:?}"
+        );
     }
 
     /// Checks the start of an analysis Job on a member.
@@ -139,15 +172,24 @@ impl Oracle {
 
     /// Checks that, without faults, each member runs the accepted revision or the status asks for a person.
     pub fn check_convergence(&self, status: &ClusterScopeRolloutStatus, members: &[Member]) {
-        let is_stable = !matches!(status.phase, Some(Phase::Progressing | Phase::Verifying | Phase::RollingBack));
-        let is_deciding = status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == "Decision");
+        let is_behind_a_run = status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == "StageBusy");
+        let is_stable = is_behind_a_run
+            || !matches!(status.phase, Some(Phase::Progressing | Phase::Verifying | Phase::RollingBack));
+        let mut waits = status.waiting_on.iter().chain(status.runs.iter().map(|run| &run.waiting_on));
+        let is_deciding = waits.any(|waiting| matches!(waiting.reason.as_str(), "Decision" | "Pause" | "Soak"));
         assert!(is_stable && !is_deciding, "the rollout neither ends nor holds");
         let accepted = self.version_of(status.accepted_revision.as_ref());
-        let has_ended = matches!(status.phase, Some(Phase::Succeeded | Phase::RolledBack | Phase::Failed));
+        let has_ended = status.runs.is_empty()
+            && matches!(status.phase, Some(Phase::Succeeded | Phase::RolledBack | Phase::Failed));
         for member in members.iter().filter(|member| member.is_selected && !is_named(status, member)) {
             let is_behind = has_ended && accepted.is_some() && member.version != accepted;
             let is_bad = self.is_quarantined(status, member.version) || (has_ended && member.version == Some(UNREADY));
             assert!(!is_behind && !is_bad, "a member has not converged and is not named: {member:?}");
+            let has_own_variant = member.variant.is_empty() || (member.variant == "prod") == (member.stage == "prod");
+            assert!(
+                status.phase != Some(Phase::Succeeded) || has_own_variant,
+                "a member keeps another variant: {member:?}"
+            );
             let has_failed =
                 member.version.is_some_and(|version| self.failing.contains(&(member.cluster.clone(), version)));
             assert!(!has_failed, "a member keeps a revision that fails the required analysis: {member:?}");

@@ -3,7 +3,7 @@
 use crds::Phase;
 
 use super::event::Event::*;
-use super::event::PayloadKind::{Images, Manifests};
+use super::event::PayloadKind::{Images, Manifests, Variants};
 use super::event::{Plan, WITH_SIDECAR};
 use super::fleet::Fleet;
 
@@ -205,6 +205,104 @@ fn shrunk_scenarios_satisfy_the_oracle() {
                 Abort,
             ],
         ),
+        (Variants, &[Release(7), Finish, Release(4), Release(7)]),
+        (Variants, &[CheckDecisions, RequireStrategy(true), Release(2), Finish, SetPlan(Plan::SlowStages)]),
+        (Images, &[Release(2), Finish, Release(3), Wait(35), Rename("prod2")]),
+        (
+            Manifests,
+            &[
+                Pipeline(true),
+                Release(2),
+                Finish,
+                Release(3),
+                Wait(35),
+                Release(4),
+                Rename("prod1"),
+                LoseStore,
+                Revert,
+                Release(3),
+            ],
+        ),
+        (Images, &[Pipeline(true), Release(5), Abort, Release(3), Release(5), LoseStore]),
+        (
+            Manifests,
+            &[
+                Release(2),
+                Finish,
+                Release(3),
+                LoseStore,
+                Abort,
+                Join("dev2"),
+                Release(6),
+                Finish,
+                Release(2),
+                RollbackVersion(6),
+            ],
+        ),
+        (Variants, &[CheckDecisions, Release(2), Finish, Release(3), LoseStore, Abort, Revert]),
+        (
+            Images,
+            &[
+                CheckDecisions,
+                RequireStrategy(true),
+                Pipeline(true),
+                Release(2),
+                Finish,
+                SetPlan(Plan::SlowStages),
+                Release(3),
+            ],
+        ),
+        (
+            Images,
+            &[
+                SetPlan(Plan::Stages),
+                Pipeline(true),
+                Release(2),
+                Finish,
+                Release(3),
+                Wait(35),
+                Release(4),
+                Wait(5),
+                Release(2),
+                Cordon("dev1", true),
+                Release(4),
+                Step,
+                Release(7),
+            ],
+        ),
+        (Manifests, &[Release(2), Finish, Release(3), Finish, Rollback, Step, LoseStore, Revert]),
+        (
+            Images,
+            &[
+                Pipeline(true),
+                Release(3),
+                SetPlan(Plan::ApprovedStages),
+                Finish,
+                Release(6),
+                Release(5),
+                Wait(70),
+                Release(3),
+            ],
+        ),
+        (
+            Manifests,
+            &[
+                SetPlan(Plan::ApprovedStages),
+                Pipeline(true),
+                Release(2),
+                Finish,
+                Release(3),
+                Wait(35),
+                Release(4),
+                Wait(5),
+                LoseStore,
+                Abort,
+                Finish,
+                Revert,
+            ],
+        ),
+        (Variants, &[Release(2), Finish, Release(4), LoseStore, Relabel("prod2", "dev"), Degrade(4)]),
+        (Variants, &[SetPlan(Plan::Shared), Release(2), Finish, Release(3), Abort, Relabel("prod1", "edge")]),
     ];
     for (kind, events) in scenarios {
         Fleet::run(*kind, &[&[CheckDecisions, Log], *events].concat()).check_recovery();

@@ -1,6 +1,7 @@
 //! Computes `plan --diff`: the changes to each object, with the members grouped by their changes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
@@ -23,6 +24,15 @@ const TOO_LARGE: &str = "the diff is too large; select fewer clusters to see it"
 
 /// Payloads by revision, each with the manifests of its artifact if it has one.
 pub(super) type Payloads = BTreeMap<Revision, (Arc<FullPayload>, Option<ManifestBundle>)>;
+
+/// Returns the revisions whose manifests members have now.
+pub(super) fn previous_revisions(transitions: &BTreeMap<Transition, Vec<String>>) -> BTreeSet<&Revision> {
+    let revisions = transitions.keys().filter_map(|transition| match &transition.before {
+        Some(ContentVersion::Manifests { revision, .. }) => Some(revision),
+        Some(ContentVersion::Values { .. }) | None => None,
+    });
+    revisions.collect()
+}
 
 /// Returns the diffs, largest group first. This can take seconds, so it must not run on the async runtime.
 pub(super) fn compute_diffs(transitions: BTreeMap<Transition, Vec<String>>, payloads: &Payloads) -> Vec<PlannedDiff> {
@@ -52,10 +62,14 @@ pub(super) fn compute_diffs(transitions: BTreeMap<Transition, Vec<String>>, payl
 /// An object, and the number of earlier manifests for it. Hooks of different events can share a name.
 type ObjectKey = (Target, usize);
 
+/// The objects of one variant.
+type Objects = BTreeMap<ObjectKey, Rc<Document>>;
+
 /// The objects of one revision. They stay JSON, and only those that are compared are parsed.
 #[derive(Default)]
 struct Documents {
-    objects: BTreeMap<ObjectKey, Document>,
+    /// By the name of the variant, which is empty if the payload has none.
+    variants: BTreeMap<String, Objects>,
     overrides: Vec<Override>,
 }
 
@@ -69,6 +83,10 @@ struct Document {
 impl Documents {
     fn read(full: &FullPayload, bundle: Option<&ManifestBundle>) -> Result<Self> {
         let mut documents = Self { overrides: full.payload.overrides.clone(), ..Self::default() };
+        documents.variants.extend(full.payload.variants.iter().map(|variant| (variant.name.clone(), Objects::new())));
+        if documents.variants.is_empty() {
+            documents.variants.insert(String::new(), Objects::new());
+        }
         for manifest in
             full.manifests.iter().cloned().map(Ok).chain(bundle.into_iter().flat_map(ManifestBundle::manifests))
         {
@@ -77,12 +95,16 @@ impl Documents {
             let is_patched =
                 documents.overrides.iter().flat_map(|entry| &entry.target).any(|target| target.matches(&object));
             let varies = is_patched || has_variable(&json, &full.payload.substitute);
-            if !manifest.is_excluded_hook() {
-                let mut key = (Target::of_object(&object), 0);
-                while documents.objects.contains_key(&key) {
+            if manifest.is_excluded_hook() {
+                continue;
+            }
+            let document = Rc::new(Document { object, json, varies });
+            for (_, objects) in documents.variants.iter_mut().filter(|(name, _)| manifest.is_in_variant(name)) {
+                let mut key = (Target::of_object(&document.object), 0);
+                while objects.contains_key(&key) {
                     key.1 += 1;
                 }
-                documents.objects.insert(key, Document { object, json, varies });
+                objects.insert(key, Rc::clone(&document));
             }
         }
         Ok(documents)
@@ -94,14 +116,19 @@ impl Documents {
 struct Side<'a, 'b> {
     revision: &'a Revision,
     documents: &'a Documents,
+    variant: &'a str,
+    objects: &'a Objects,
     overrides: &'b [i32],
     variables: &'b BTreeMap<String, String>,
 }
 
+/// The revision and the variant of both sides.
+type SideKeys<'a> = [Option<(&'a Revision, &'a str)>; 2];
+
 struct Differ<'a> {
     documents: &'a BTreeMap<&'a Revision, Documents>,
-    /// The results for objects that are the same on all members, by previous revision and object.
-    common: BTreeMap<(Option<&'a Revision>, &'a ObjectKey), Option<ObjectDiff>>,
+    /// The results for objects that are the same on all members of a variant.
+    common: BTreeMap<(SideKeys<'a>, &'a ObjectKey), Option<ObjectDiff>>,
     parsed_bytes: usize,
     output_bytes: usize,
 }
@@ -109,7 +136,9 @@ struct Differ<'a> {
 impl<'a> Differ<'a> {
     fn compare(&mut self, Transition { before, after, .. }: &Transition) -> Result<Vec<ObjectDiff>> {
         ensure!(self.output_bytes < MAX_OUTPUT_BYTES, TOO_LARGE);
-        let after = after.as_ref().context("a variable of spec.substitute has no usable value")?;
+        let after = after
+            .as_ref()
+            .context("these clusters match no variant, or a variable of spec.substitute has no usable value")?;
         if let ContentVersion::Values { object, values } = after {
             let mut diff = FieldDiff::default();
             for (path, value) in values {
@@ -120,18 +149,19 @@ impl<'a> Differ<'a> {
             return Ok(object_diff(object.clone(), ObjectChange::Changed, diff).into_iter().collect());
         }
         let sides = [self.side(before.as_ref())?, self.side(Some(after))?];
-        let targets: BTreeSet<&ObjectKey> =
-            sides.iter().flatten().flat_map(|side| side.documents.objects.keys()).collect();
+        let targets: BTreeSet<&ObjectKey> = sides.iter().flatten().flat_map(|side| side.objects.keys()).collect();
         targets.into_iter().filter_map(|target| self.compare_object(target, sides).transpose()).collect()
     }
 
     fn side<'b>(&self, version: Option<&'b ContentVersion>) -> Result<Option<Side<'a, 'b>>> {
-        let Some(ContentVersion::Manifests { revision, overrides, variables }) = version else { return Ok(None) };
+        let Some(ContentVersion::Manifests { revision, variant, overrides, variables }) = version else {
+            return Ok(None);
+        };
         let found = self.documents.iter().find(|(stored, _)| **stored == revision);
-        let (revision, documents) = found.with_context(|| {
-            format!("the manifests of revision {}, which these clusters run, are not available", revision.short())
-        })?;
-        Ok(Some(Side { revision, documents, overrides, variables }))
+        let missing = || format!("the manifests of revision {} are not available", revision.short());
+        let (revision, documents) = found.with_context(missing)?;
+        let (variant, objects) = documents.variants.get_key_value(variant).with_context(missing)?;
+        Ok(Some(Side { revision, documents, variant, objects, overrides, variables }))
     }
 
     fn compare_object(
@@ -139,11 +169,11 @@ impl<'a> Differ<'a> {
         target: &'a ObjectKey,
         sides: [Option<Side<'a, '_>>; 2],
     ) -> Result<Option<ObjectDiff>> {
-        let key = (sides[0].map(|side| side.revision), target);
+        let key = (sides.map(|side| side.map(|side| (side.revision, side.variant))), target);
         if let Some(diff) = self.common.get(&key) {
             return Ok(diff.clone());
         }
-        let versions = sides.map(|side| side.zip(side?.documents.objects.get(target)));
+        let versions = sides.map(|side| side.zip(side?.objects.get(target).map(Rc::as_ref)));
         let mut diff = FieldDiff::default();
         let result = match versions {
             // An existing Secret is never updated (rule 65).
@@ -173,8 +203,8 @@ impl<'a> Differ<'a> {
         self.parsed_bytes += document.json.len();
         ensure!(self.parsed_bytes < MAX_PARSED_BYTES, TOO_LARGE);
         let manifest: Manifest = serde_json::from_str(&document.json)?;
-        let mut manifest =
-            render_object(manifest, &side.documents.overrides, side.overrides)?.unwrap_or(Manifest(Value::Null));
+        let mut manifest = render_object(manifest, side.variant, &side.documents.overrides, side.overrides)?
+            .unwrap_or(Manifest(Value::Null));
         manifest.substitute(side.variables)?;
         Ok(manifest.0)
     }
@@ -205,4 +235,53 @@ fn describe_retention(object: &ObjectRef, manifest: &Value) -> String {
 fn object_diff(object: String, change: ObjectChange, diff: FieldDiff) -> Option<ObjectDiff> {
     let text = diff.finish();
     (change != ObjectChange::Changed || !text.is_empty()).then(|| ObjectDiff { object, change, text: text.into() })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::objects::{checkout, config_map, set};
+
+    #[test]
+    fn rule_80_each_variant_is_compared_with_its_own_objects() {
+        let in_variant = |variant: &str, manifest: Value| {
+            set(manifest, "metadata.annotations", json!({crds::VARIANTS_ANNOTATION: variant}))
+        };
+        let mut payloads = Payloads::new();
+        for (revision, color) in [("old", "red"), ("new", "blue")] {
+            let manifests = [
+                in_variant("staging", config_map("green")),
+                in_variant("prod", config_map(color)),
+                in_variant("prod", set(config_map("black"), "metadata.name", "extra")),
+            ];
+            let variants = json!([{"name": "staging"}, {"name": "prod"}]);
+            let spec =
+                checkout(&json!({"spec": {"workload": null, "manifests": manifests, "variants": variants}})).spec;
+            let full = FullPayload { payload: crds::Payload::from_spec(&spec).unwrap(), manifests: spec.manifests };
+            payloads.insert(Revision(revision.into()), (Arc::new(full), None));
+        }
+        let side = |revision: &str, variant: &str| ContentVersion::Manifests {
+            revision: Revision(revision.into()),
+            variant: variant.to_owned(),
+            overrides: Vec::new(),
+            variables: BTreeMap::new(),
+        };
+        let members = [("staging", "staging", "staging"), ("prod", "prod", "prod"), ("relabeled", "staging", "prod")];
+        let transitions = members.map(|(member, before, after)| {
+            let transition =
+                Transition { before: Some(side("old", before)), after: Some(side("new", after)), note: None };
+            (transition, vec![member.to_owned()])
+        });
+        let diffs = compute_diffs(transitions.into(), &payloads);
+        let changes = |member: &str| -> Vec<_> {
+            let diff = diffs.iter().find(|diff| diff.members == [member]).unwrap();
+            diff.objects.iter().flatten().map(|object| object.change).collect()
+        };
+        assert_eq!(changes("staging"), []);
+        assert_eq!(changes("prod"), [ObjectChange::Changed]);
+        assert_eq!(changes("relabeled"), [ObjectChange::Added, ObjectChange::Changed]);
+        assert!(!json!(diffs).to_string().contains(crds::VARIANTS_ANNOTATION));
+    }
 }

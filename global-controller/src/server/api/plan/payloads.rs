@@ -16,7 +16,7 @@ use crate::server::ErrorResponse;
 use crate::server::auth::login::auth_error_response;
 
 /// The maximum number of revisions in one diff, including the new one. Each can take 8 MiB.
-const MAX_REVISIONS: usize = 4;
+pub(super) const MAX_REVISIONS: usize = 4;
 
 /// The sources of manifests, and the user who asks for them.
 pub(super) struct PayloadReader<'a> {

@@ -1,0 +1,78 @@
+//! What users call a revision, and where it comes from.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::truncate_middle;
+
+/// The annotation of a rollout that names the version of its manifests or fields.
+pub const VERSION_ANNOTATION: &str = "org.opencontainers.image.version";
+/// The annotation of a rollout that names the commit of its payload.
+pub const COMMIT_ANNOTATION: &str = "org.opencontainers.image.revision";
+/// The annotation of a rollout that links to the source of its payload.
+pub const SOURCE_ANNOTATION: &str = "org.opencontainers.image.source";
+
+/// The number of hexadecimal digits that stand for the digest of an image.
+const DIGEST_CHARS: usize = 12;
+/// The maximum length of a version or a commit, in characters.
+const MAX_NAME_CHARS: usize = 64;
+/// The maximum length of a link, in bytes.
+const MAX_SOURCE_BYTES: usize = 256;
+
+/// Describes a revision to users. It is not part of the revision's hash, so several revisions can have the same version.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct RevisionInfo {
+    /// The display name: the image tag or, for manifests and fields, the rollout's org.opencontainers.image.version annotation.
+    /// Without that annotation, it is the image tag of the first workload. Unset if unknown.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    #[schemars(length(max = 64))]
+    pub version: String,
+    /// The commit, from the rollout's org.opencontainers.image.revision annotation.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    #[schemars(length(max = 64))]
+    pub commit: String,
+    /// An HTTP or HTTPS link to the source, from the rollout's org.opencontainers.image.source annotation.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    #[schemars(length(max = 256))]
+    pub source: String,
+}
+
+impl RevisionInfo {
+    /// Reads the annotations of a rollout. Control characters are removed, and an unusable link is dropped.
+    pub fn from_annotations(annotations: &BTreeMap<String, String>) -> Self {
+        let read = |key: &str| annotations.get(key).map(|text| text.replace(char::is_control, "")).unwrap_or_default();
+        let source = read(SOURCE_ANNOTATION);
+        let is_link = source.starts_with("https://") || source.starts_with("http://");
+        Self {
+            version: truncate_middle(&read(VERSION_ANNOTATION), MAX_NAME_CHARS),
+            commit: truncate_middle(&read(COMMIT_ANNOTATION), MAX_NAME_CHARS),
+            source: if is_link && source.len() <= MAX_SOURCE_BYTES { source } else { String::new() },
+        }
+    }
+
+    /// Returns whether nothing is known.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// Returns the version that these images stand for: their tags, each with the start of its digest, such as `v2` or
+/// `v2@0a1b2c3d4e5f,1.30`. It has at most 64 characters. Returns `None` without images.
+pub fn version_of_images<'a>(images: impl IntoIterator<Item = &'a str>) -> Option<String> {
+    let abbreviate = |image: &str| {
+        // A registry's port also follows a colon.
+        let name = image.rsplit('/').next().unwrap_or(image);
+        let (name, digest) = name.split_once('@').unwrap_or((name, ""));
+        let tag = name.rsplit(':').next().unwrap_or(name);
+        match digest.split_once(':') {
+            Some((_, digits)) => format!("{tag}@{digits:.DIGEST_CHARS$}"),
+            None => tag.to_owned(),
+        }
+    };
+    let mut tags: Vec<String> = images.into_iter().map(abbreviate).collect();
+    tags.dedup();
+    (!tags.is_empty()).then(|| truncate_middle(&tags.join(",").replace(char::is_control, ""), MAX_NAME_CHARS))
+}

@@ -1,0 +1,94 @@
+//! Decides which run has a stage when several are in progress (`onNewRevision: Pipeline`, rule 79).
+//!
+//! A run *occupies* its stage from the time it admits a member there until it has passed. Until then it waits at the entry. Each
+//! stage keeps only its oldest and its newest run.
+
+use crds::OnNewRevision;
+
+use super::dependencies::stage_dependency_wait;
+use super::strategy::needs_restart;
+use crate::{Inputs, Rollout, RolloutState, Run, RunId, WaitingOn};
+
+/// The maximum number of runs in progress. Each has a copy of its payload and its pipeline. A further revision is queued.
+pub(crate) const MAX_ACTIVE_RUNS: usize = 8;
+
+impl Rollout {
+    /// Returns what happens to a run when the payload changes. A run pins the value of a referenced strategy.
+    pub(crate) fn on_new_revision_of(&self, run: &Run) -> OnNewRevision {
+        run.pipeline.resolution.strategy.as_ref().map_or(self.on_new_revision, |strategy| strategy.on_new_revision)
+    }
+
+    /// Returns whether a run continues while later ones start.
+    pub(crate) fn is_pipelined(&self, run: &Run) -> bool {
+        run.is_candidate() && self.on_new_revision_of(run) == OnNewRevision::Pipeline
+    }
+}
+
+impl RolloutState {
+    /// Returns whether it is worth waiting for a run before `next` starts. What would let the run continue usually arrives together
+    /// with a new payload.
+    pub(crate) fn can_finish(&self, run: &Run, next: &crds::Revision, inputs: &Inputs) -> bool {
+        let is_replaced = self.header.holds_revision(&run.revision) && !self.header.holds_revision(next);
+        let cannot_start = !run.has_assigned() && run.empty_stage().is_some();
+        let must_restart =
+            || inputs.desired.rollout().is_some_and(|rollout| needs_restart(run, rollout, &self.plan, self, inputs));
+        !is_replaced && !self.is_lost(run) && !cannot_start && !must_restart()
+    }
+
+    /// Returns whether the pipeline or the payload of a run was lost with the store.
+    pub(crate) fn is_lost(&self, run: &Run) -> bool {
+        run.pipeline.hash.is_empty() || !self.has_payload(run)
+    }
+
+    /// Returns the earlier runs in progress that a run has caught up with, oldest first. A stage that it does not know counts as its
+    /// first.
+    fn runs_caught_by<'a>(&'a self, run: &'a Run) -> impl Iterator<Item = (&'a Run, usize)> {
+        self.active_runs().filter(|other| other.id < run.id).filter_map(|other| {
+            let index = run.stages.iter().position(|stage| stage.name == other.stage_name()).unwrap_or(0);
+            (index <= run.stage_index).then_some((other, index))
+        })
+    }
+
+    /// Returns the earlier run that keeps a run from entering its stage. An expedited run overtakes it.
+    fn find_occupant<'a>(&'a self, run: &'a Run, inputs: &Inputs) -> Option<&'a Run> {
+        if run.stage().is_expedited {
+            return None;
+        }
+        let mut caught = self.runs_caught_by(run).map(|(other, _)| other);
+        caught.find(|other| !other.admitted.is_empty() && self.can_finish(other, &run.revision, inputs))
+    }
+
+    /// Returns an earlier run that can no longer continue, and the run that replaces it.
+    pub(crate) fn find_replaced_run(&self, inputs: &Inputs) -> Option<(RunId, RunId)> {
+        let latest = self.run()?;
+        if let Some(lost) = self.active_runs().find(|run| run.id < latest.id && self.is_lost(run)) {
+            return Some((lost.id, latest.id));
+        }
+        self.active_runs().filter(|run| !self.is_held(run)).find_map(|run| {
+            let is_blocked = self.find_occupant(run, inputs).is_some();
+            let mut caught = self.runs_caught_by(run).enumerate();
+            let (_, (replaced, _)) = caught.find(|(position, (other, index))| {
+                // The oldest run stays on offer, or an approver would never catch up with the releases.
+                let is_on_offer = *position == 0 && *index == run.stage_index && run.admitted.is_empty();
+                let is_occupant = is_blocked && !other.admitted.is_empty();
+                !(is_on_offer || is_occupant) || !self.can_finish(other, &run.revision, inputs)
+            })?;
+            Some((replaced.id, run.id))
+        })
+    }
+}
+
+/// Checks whether a run may admit the first members of its stage.
+#[allow(clippy::result_large_err)] // As in `holds`.
+pub(crate) fn may_enter_stage(run: &Run, state: &RolloutState, inputs: &Inputs) -> Result<(), WaitingOn> {
+    if !run.admitted.is_empty() {
+        return Ok(());
+    }
+    if let Some(occupant) = state.find_occupant(run, inputs) {
+        return Err(WaitingOn::StageBusy {
+            stage: occupant.stage_name().to_owned(),
+            occupant: occupant.revision_name(),
+        });
+    }
+    stage_dependency_wait(run, state, inputs).map_or(Ok(()), |wait| Err(WaitingOn::Dependency(wait)))
+}

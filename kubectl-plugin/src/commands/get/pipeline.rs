@@ -1,0 +1,153 @@
+//! Formats the pipeline of a rollout: what each stage runs, the revisions that wait, and the next commands. No I/O.
+
+use std::fmt::Write as _;
+
+use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Revision, RunStatus, StageStatus, WaitingOnStatus};
+use jiff::Timestamp;
+use rollout_client::revision::{find_info, format_revision};
+
+use crate::commands::explain::required_steps;
+use crate::output::{align_columns, format_waiting};
+use crate::time::format_duration;
+
+const HEADER: [&str; 7] = ["STAGE", "VERSION", "HEALTHY", "WAITING", "TIME-LEFT", "COMMIT", "SOURCE"];
+
+/// A stage or a revision.
+#[derive(Default)]
+struct Row<'a> {
+    stage: &'a str,
+    revision: Option<&'a Revision>,
+    healthy: String,
+    waiting: Option<&'a WaitingOnStatus>,
+}
+
+/// Returns the sections that apply, each after an empty line.
+pub(super) fn format_pipeline(rollout: &ClusterScopeRollout, now: Timestamp) -> String {
+    let Some(status) = &rollout.status else { return String::new() };
+    let stages: Vec<Row<'_>> = status.stages.iter().map(|stage| stage_row(status, stage)).collect();
+    let mut revisions: Vec<Row<'_>> = status.runs.iter().filter(|run| !has_entered(status, run)).map(run_row).collect();
+    if stages.is_empty() && revisions.is_empty() && status.revision.is_some() {
+        revisions.push(Row { revision: status.revision.as_ref(), ..Row::default() });
+    }
+    let queued = WaitingOnStatus { reason: "Queued".to_owned(), message: String::new(), until: None };
+    if let Some(revision) = &status.queued_revision {
+        revisions.push(Row { revision: Some(revision), waiting: Some(&queued), ..Row::default() });
+    }
+    let mut text = String::new();
+    // Writing to a `String` cannot fail.
+    if !stages.is_empty() {
+        let _ = write!(text, "\n{}", format_rows(status, stages, now));
+    }
+    if !revisions.is_empty() {
+        let title = if status.stages.is_empty() { "" } else { "Waiting revisions:\n" };
+        let _ = write!(text, "\n{title}{}", format_rows(status, revisions, now));
+    }
+    let mut footer = String::new();
+    if let Some(waiting) =
+        status.waiting_on.as_ref().filter(|one| status.runs.iter().all(|run| run.waiting_on != **one))
+    {
+        let _ = writeln!(footer, "Waiting: {}", format_waiting(waiting, now));
+    }
+    for (description, command) in required_steps(rollout, status) {
+        let _ = writeln!(footer, "Next: {description}: {command}");
+    }
+    if footer.is_empty() { text } else { format!("{text}\n{footer}") }
+}
+
+/// Returns whether the stage of a run already runs its revision.
+fn has_entered(status: &ClusterScopeRolloutStatus, run: &RunStatus) -> bool {
+    let stage = status.stages.iter().find(|stage| stage.name == run.stage);
+    stage.and_then(|stage| stage.running.as_ref()).is_some_and(|running| running.revision == run.revision)
+}
+
+/// Describes a stage. A free stage waits for the same as the oldest run at its entry.
+fn stage_row<'a>(status: &'a ClusterScopeRolloutStatus, stage: &'a StageStatus) -> Row<'a> {
+    let runs = status.runs.iter().filter(|run| run.stage == stage.name);
+    let run = runs.min_by_key(|run| !has_entered(status, run));
+    let healthy = stage.running.as_ref().map_or_else(|| "-".to_owned(), |running| running.healthy.to_string());
+    Row {
+        stage: &stage.name,
+        revision: stage.running.as_ref().map(|running| &running.revision),
+        healthy: format!("{healthy}/{}", stage.total),
+        waiting: run.map(|run| &run.waiting_on),
+    }
+}
+
+fn run_row(run: &RunStatus) -> Row<'_> {
+    Row { stage: &run.stage, revision: Some(&run.revision), healthy: String::new(), waiting: Some(&run.waiting_on) }
+}
+
+fn format_rows(status: &ClusterScopeRolloutStatus, rows: Vec<Row<'_>>, now: Timestamp) -> String {
+    let mut lines = vec![HEADER.map(str::to_owned)];
+    for Row { stage, revision, healthy, waiting } in rows {
+        let info = revision.and_then(|revision| find_info(status, revision)).cloned().unwrap_or_default();
+        let until = waiting.and_then(|waiting| waiting.until.as_ref());
+        let seconds_left = until.map(|until| until.0.as_second() - now.as_second()).filter(|seconds| *seconds > 0);
+        lines.push([
+            stage.to_owned(),
+            revision.map(|revision| format_revision(status, revision)).unwrap_or_default(),
+            healthy,
+            waiting.map(|waiting| waiting.reason.clone()).unwrap_or_default(),
+            seconds_left.map(format_duration).unwrap_or_default(),
+            info.commit,
+            info.source,
+        ]);
+    }
+    align_columns(&lines, &HEADER)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn format(status: &Value) -> String {
+        let object = json!({"metadata": {"name": "shop"}, "spec": {"rolloutStrategy": {}}, "status": status});
+        format_pipeline(&serde_json::from_value(object).unwrap(), Timestamp::UNIX_EPOCH)
+    }
+
+    #[test]
+    fn rule_79_pipeline_shows_each_stage_and_the_waiting_revisions() {
+        let soak = json!({"reason": "Soak", "message": "", "until": "1970-01-01T00:05:00Z"});
+        let status = json!({
+            "run": 3, "revision": "c", "waitingOn": soak,
+            "revisions": [{"revision": "a", "version": "v1"}, {"revision": "b", "version": "v2", "commit": "0a1b"},
+                          {"revision": "c", "version": "v3"}],
+            "runs": [{"run": 2, "revision": "b", "version": "v2", "stage": "prod", "waitingOn": {"reason": "Approval", "message": ""}},
+                     {"run": 3, "revision": "c", "stage": "qa", "step": 1, "waitingOn": soak}],
+            "stages": [{"name": "qa", "phase": "Progressing", "total": 1, "running": {"revision": "c", "healthy": 1}},
+                       {"name": "prod", "phase": "Pending", "total": 4, "running": {"revision": "a", "healthy": 3}},
+                       {"name": "edge", "phase": "Pending", "total": 2}],
+        });
+        let expected = "
+STAGE   VERSION   HEALTHY   WAITING    TIME-LEFT
+qa      v3 (c)    1/1       Soak       5m
+prod    v1 (a)    3/4       Approval   -
+edge    -         -/2       -          -
+
+Waiting revisions:
+STAGE   VERSION   WAITING    COMMIT
+prod    v2 (b)    Approval   0a1b
+
+Next: Approve v2 (b): kubectl clusterrollout approve shop --stage prod --step 0 --revision b
+";
+        assert_eq!(format(&status), expected);
+    }
+
+    #[test]
+    fn rule_81_rollout_without_stages_shows_its_source_and_hold() {
+        let status = json!({
+            "run": 1, "revision": "a", "revisions": [{"revision": "a", "version": "v1", "source": "https://example.com"}],
+            "waitingOn": {"reason": "Quarantined", "message": "m"},
+        });
+        let expected = "
+VERSION   SOURCE
+v1 (a)    https://example.com
+
+Waiting: Quarantined: m
+Next: Retry after fixing the cause: kubectl clusterrollout retry shop --reason REASON
+";
+        assert_eq!(format(&status), expected);
+    }
+}

@@ -1,0 +1,243 @@
+//! Records the source of a rollout in an annotation, without the values that may be confidential.
+
+use std::path::{Component, Path, PathBuf};
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::{Map, Value, json};
+
+use super::yaml;
+use crate::arguments::RenderSource;
+
+/// The annotation that has a [`RenderSource`] as YAML. Only `render` reads it.
+pub(super) const ANNOTATION: &str = "rollout.example.com/render";
+
+/// The arguments after `--` that are recorded. Others may be confidential, or would let a file run commands in CI.
+const RECORDED_ARGS: [&str; 8] = [
+    "--dependency-update",
+    "--enable-helm",
+    "--is-upgrade",
+    "--load-restrictor=LoadRestrictionsNone",
+    "--no-hooks",
+    "--plain-http",
+    "--skip-schema-validation",
+    "--skip-tests",
+];
+
+/// Returns the directory that recorded paths are relative to. Without a file, that is the working directory.
+pub(super) fn find_directory(file: Option<&Path>) -> Result<PathBuf> {
+    let dir = Path::new(".").join(file.and_then(Path::parent).unwrap_or(Path::new("")));
+    dir.canonicalize().with_context(|| format!("failed to open the directory {}", dir.display()))
+}
+
+/// Returns the record of a rollout, which is empty if it has none.
+pub(super) fn read(rollout: &Value) -> Result<RenderSource> {
+    let text = rollout["metadata"]["annotations"][ANNOTATION].as_str().unwrap_or("{}");
+    let record: RenderSource =
+        crds::yaml::from_str(text).with_context(|| format!("invalid annotation {ANNOTATION}"))?;
+    let allowed = RECORDED_ARGS.join(", ");
+    ensure!(
+        record.args.iter().all(|word| is_recorded(word)),
+        "args in the annotation {ANNOTATION} may only be {allowed}"
+    );
+    Ok(record)
+}
+
+/// Returns the source to render: the flags, and the recorded value of each flag that is not given.
+pub(super) fn apply_flags(recorded: &RenderSource, flags: &RenderSource, dir: &Path) -> Result<RenderSource> {
+    let given = build(flags, dir);
+    let mut missing = recorded.required_flags.clone();
+    missing.retain(|flag| !given.required_flags.contains(flag));
+    ensure!(
+        missing.is_empty(),
+        "the rollout was rendered with flags whose values are not recorded: {}. Pass them again, or remove them from \
+         requiredFlags in the annotation {ANNOTATION}",
+        missing.join(", ")
+    );
+    let mut base = recorded.clone();
+    if flags.kustomize.is_some() || flags.path.is_some() {
+        base = RenderSource {
+            chart: None,
+            kustomize: None,
+            path: None,
+            repo: None,
+            version: None,
+            values: Vec::new(),
+            ..base
+        };
+    } else if flags.chart.is_some() && given.chart != recorded.chart && flags.chart != recorded.chart {
+        base = RenderSource { kustomize: None, path: None, repo: None, version: None, ..base };
+    }
+    for location in locations(&mut base) {
+        if location.starts_with('.') || dir.join(&*location).exists() {
+            *location = normalize(&dir.join(&*location)).display().to_string();
+        }
+    }
+    let mut fields = set_fields(&base);
+    fields.extend(set_fields(flags));
+    Ok(RenderSource { set: flags.set.clone(), ..serde_json::from_value(fields.into())? })
+}
+
+/// Returns what is recorded of a source, for a file in `dir`.
+pub(super) fn build(source: &RenderSource, dir: &Path) -> RenderSource {
+    let mut record = RenderSource { set: Vec::new(), ..source.clone() };
+    record.required_flags =
+        source.set.iter().flat_map(|text| list_keys(text)).map(|key| format!("--set {key}")).collect();
+    record.required_flags.sort();
+    record.required_flags.dedup();
+    record.args.retain(|word| is_recorded(word));
+    if record.args != source.args {
+        record.required_flags.push("-- ARGS".to_owned());
+    }
+    for location in locations(&mut record) {
+        *location = match std::path::absolute(&*location) {
+            Ok(path) if path.exists() => make_relative(&normalize(&path), dir),
+            _ => remove_credentials(location),
+        };
+    }
+    record.repo = source.repo.as_deref().map(remove_credentials);
+    // A later push would move the tag, and registries may delete the untagged artifact that a rollback needs.
+    record.push = source.push.as_deref().and_then(|url| Some(oci_artifact::locate(url, &[], None).ok()?.0));
+    record
+}
+
+/// Formats a record. It starts with the fields that a dependency bot matches, in a fixed order.
+pub(super) fn format(record: &RenderSource) -> String {
+    let mut fields = set_fields(record);
+    let first = ["chart", "repo", "version"].map(|key| fields.remove_entry(key));
+    first.into_iter().flatten().chain(fields).map(|(key, value)| yaml::format_block(&json!({key: value}), 0)).collect()
+}
+
+/// Tells the user what a later `--update` needs.
+pub(super) fn print_notes(mut record: RenderSource, is_file_known: bool) {
+    if !record.required_flags.is_empty() {
+        let flags = record.required_flags.join(", ");
+        eprintln!(
+            "Note: these flags are recorded without their values, so --update and --check need them again: {flags}"
+        );
+    }
+    if !is_file_known && locations(&mut record).any(|location| location.starts_with('.')) {
+        eprintln!("Note: the recorded paths are relative to this directory. For a file elsewhere, use --output-file.");
+    }
+}
+
+fn is_recorded(word: &str) -> bool {
+    RECORDED_ARGS.contains(&word)
+}
+
+/// Returns the fields that do not have their default value.
+fn set_fields(source: &RenderSource) -> Map<String, Value> {
+    let defaults = json!(RenderSource::default());
+    let mut fields = json!(source).as_object().cloned().unwrap_or_default();
+    fields.retain(|key, value| *value != defaults[key]);
+    fields
+}
+
+/// Returns the fields that are either a path or a URL.
+fn locations(source: &mut RenderSource) -> impl Iterator<Item = &mut String> {
+    let chart = source.chart.as_mut().filter(|_| source.repo.is_none());
+    let single = [chart, source.kustomize.as_mut(), source.path.as_mut(), source.ca_file.as_mut()];
+    let of_variants = source.variants.iter_mut().flat_map(|variant| &mut variant.paths);
+    single.into_iter().flatten().chain(&mut source.values).chain(of_variants)
+}
+
+/// Removes `..` from an absolute path, without following links.
+fn normalize(path: &Path) -> PathBuf {
+    let mut normalized = PathBuf::new();
+    for component in path.components() {
+        match component {
+            Component::ParentDir => _ = normalized.pop(),
+            other => normalized.push(other),
+        }
+    }
+    normalized
+}
+
+/// Returns a path that starts with `.` or `..`, which distinguishes it from a chart such as `bitnami/redis`.
+fn make_relative(path: &Path, dir: &Path) -> String {
+    let shared = path.iter().zip(dir).take_while(|(one, other)| one == other).count();
+    let mut parts = match dir.iter().count() - shared {
+        0 => vec![".".into()],
+        levels => vec!["..".into(); levels],
+    };
+    parts.extend(path.iter().skip(shared).map(|part| part.to_string_lossy()));
+    parts.join("/")
+}
+
+/// Removes `USER:PASSWORD@` from an HTTP or HTTPS URL.
+fn remove_credentials(url: &str) -> String {
+    let Some((scheme, rest)) = url.split_once("://").filter(|(scheme, _)| scheme.contains("http")) else {
+        return url.to_owned();
+    };
+    let authority = rest.split('/').next().unwrap_or_default();
+    format!("{scheme}://{}", &rest[authority.rfind('@').map_or(0, |index| index + 1)..])
+}
+
+/// Returns the keys in the value of a `--set` flag, such as `a=1,b={2,3},c=4\,5`.
+fn list_keys(text: &str) -> Vec<&str> {
+    let (mut is_escaped, mut is_in_list) = (false, false);
+    let pairs = text.split(|character| {
+        if std::mem::take(&mut is_escaped) {
+            return false;
+        }
+        is_escaped = character == '\\';
+        is_in_list = character == '{' || (is_in_list && character != '}');
+        character == ',' && !is_in_list
+    });
+    pairs.filter_map(|pair| Some(pair.split_once('=')?.0)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str) -> RenderSource {
+        crds::yaml::from_str(text).unwrap()
+    }
+
+    fn apply(recorded: &str, flags: &RenderSource) -> Result<RenderSource> {
+        apply_flags(&parse(recorded), flags, Path::new("/repo/deploy"))
+    }
+
+    #[test]
+    fn record_starts_with_the_chart_and_has_no_confidential_values() {
+        let mut source = parse(
+            "{chart: src, repo: 'https://ci:hunter@example.com/a@b', version: 1.10, namespace: shop, values: [Cargo.toml],
+              push: 'oci://example.com:5000/web:v1', args: [--is-upgrade, --password, hunter]}",
+        );
+        source.set = vec![r"b=hunter\,hunter=1,a={hunter,hunter=2}".into(), "c=hunter=".into()];
+        let record = build(&source, &find_directory(Some(Path::new("src/rollout.yaml"))).unwrap());
+        let expected = "chart: src\nrepo: https://example.com/a@b\nversion: \"1.10\"\nargs:\n- \"--is-upgrade\"\n\
+                        namespace: shop\npush: oci://example.com:5000/web\nrequiredFlags:\n- \"--set a\"\n- \"--set b\"\n\
+                        - \"--set c\"\n- \"-- ARGS\"\nvalues:\n- \"../Cargo.toml\"\n";
+        assert_eq!(format(&record), expected);
+        assert_eq!(parse(expected), record);
+    }
+
+    #[test]
+    fn flags_replace_recorded_values() {
+        let recorded = "{chart: web, repo: r, version: '1', skipCrds: true, values: [../a.yaml]}";
+        for (flags, expected) in [
+            ("{version: '2'}", "{chart: web, repo: r, version: '2', skipCrds: true, values: [/repo/a.yaml]}"),
+            ("{chart: web, values: [b]}", "{chart: web, repo: r, version: '1', skipCrds: true, values: [b]}"),
+            ("{chart: other}", "{chart: other, skipCrds: true, values: [/repo/a.yaml]}"),
+            ("{kustomize: base}", "{kustomize: base, skipCrds: true}"),
+        ] {
+            assert_eq!(apply(recorded, &parse(flags)).unwrap(), parse(expected), "{flags}");
+        }
+    }
+
+    #[test]
+    fn unrecorded_values_must_be_given_again() {
+        let recorded = "{chart: web, requiredFlags: [--set a, --set b]}";
+        let set = |text: &str| RenderSource { set: vec![text.into()], ..RenderSource::default() };
+        assert!(apply(recorded, &set("a=1")).unwrap_err().to_string().contains("recorded: --set b."));
+        assert_eq!(apply(recorded, &set("b=2,a=1")).unwrap().set, ["b=2,a=1"]);
+    }
+
+    #[test]
+    fn record_with_unknown_fields_or_unsafe_arguments_is_refused() {
+        for text in ["value: [a.yaml]", "args: [--enable-exec]", "set: [a=1]"] {
+            assert!(read(&json!({"metadata": {"annotations": {ANNOTATION: text}}})).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Selects the run that an action applies to when several are in progress (rule 79).
+
+use std::fmt::Display;
+
+use anyhow::{Result, bail};
+use crds::{ActionKind, ClusterScopeRolloutStatus, RunStatus};
+
+/// Waiting reasons for which a retry helps.
+///
+/// `RollbackIncomplete` is excluded, because a retry would roll out a revision that some members could not be rolled
+/// back from.
+pub const RETRIABLE_REASONS: [&str; 8] = [
+    "Quarantined",
+    "StageFailed",
+    "CatchUpHeld",
+    "ProgressDeadlineExceeded",
+    "MemberFailed",
+    "GateFailed",
+    "DegradedAfterSuccess",
+    "ManagedByGitOps",
+];
+
+/// Returns whether a run other than the latest is in progress.
+pub fn has_earlier_runs(status: &ClusterScopeRolloutStatus) -> bool {
+    status.runs.iter().any(|run| run.run != status.run)
+}
+
+/// Returns the runs in progress that wait for one of these reasons.
+pub(crate) fn runs_waiting_on<'a>(status: &'a ClusterScopeRolloutStatus, reasons: &[&str]) -> Vec<&'a RunStatus> {
+    status.runs.iter().filter(|run| reasons.contains(&run.waiting_on.reason.as_str())).collect()
+}
+
+/// Returns the runs at this stage and step that await approval, or else those that can be approved in advance.
+pub(crate) fn approvable_runs<'a>(
+    status: &'a ClusterScopeRolloutStatus,
+    stage: Option<&str>,
+    step: Option<i32>,
+) -> Vec<&'a RunStatus> {
+    let is_at_position =
+        |run: &&RunStatus| stage.is_none_or(|stage| stage == run.stage) && step.is_none_or(|step| step == run.step);
+    let mut runs = runs_waiting_on(status, &["Approval"]);
+    runs.retain(is_at_position);
+    if runs.is_empty() {
+        runs.extend(status.runs.iter().filter(is_at_position).filter(|run| run.approval.is_some()));
+    }
+    runs
+}
+
+/// Returns the only candidate, if there is one. Fails with the command for each if there are several.
+pub(crate) fn select_only<'a>(name: &str, action: ActionKind, runs: &[&'a RunStatus]) -> Result<Option<&'a RunStatus>> {
+    if runs.len() > 1 {
+        bail!("several runs of rollout {name} match. {}", format_choices(name, action, runs.iter().copied()));
+    }
+    Ok(runs.first().copied())
+}
+
+/// Lists the command for each run, one per line.
+pub(crate) fn format_choices<'a>(name: &str, action: ActionKind, runs: impl Iterator<Item = &'a RunStatus>) -> String {
+    let lines = runs.map(|run| format!("{}: {}", format_run(run), format_command(name, action, run)));
+    ["Choose one:".to_owned()].into_iter().chain(lines).collect::<Vec<_>>().join("\n  ")
+}
+
+/// Returns the command that applies an action to a run.
+pub fn format_command(name: &str, action: ActionKind, run: &RunStatus) -> String {
+    let command = ["kubectl clusterrollout", subcommand(action), name].join(" ");
+    if action != ActionKind::Approve {
+        return format!("{command} --revision {} --reason REASON", run.revision.short());
+    }
+    let stage = if run.stage.is_empty() { String::new() } else { format!(" --stage {}", run.stage) };
+    format!("{command}{stage} --step {} --revision {}", run.step, run.revision.short())
+}
+
+/// Returns the plugin's subcommand for an action.
+pub(crate) fn subcommand(action: ActionKind) -> &'static str {
+    if action == ActionKind::Rollback { "rollback" } else { action.verb() }
+}
+
+/// Describes a run, for example "v2 (ccaf0e5), run 3, stage prod, step 2".
+pub fn format_run(run: &RunStatus) -> String {
+    format!("{}, run {}, {}", run.revision.with_version(&run.version), run.run, format_step(&run.stage, run.step))
+}
+
+/// Formats a position in a run: "stage prod, step 2", or "step 2" for a rollout without stages.
+pub fn format_step(stage: &str, step: impl Display) -> String {
+    if stage.is_empty() { format!("step {step}") } else { format!("stage {stage}, step {step}") }
+}
