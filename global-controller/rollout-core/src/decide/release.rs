@@ -23,8 +23,8 @@ pub(super) fn forget_rebound_members(draft: &mut Draft<'_>) -> bool {
             break;
         }
         // The current step is repeated, so that its pause and gate cover the new cluster.
-        let was_updated = !draft.state.phase_of(name).is_unassigned();
-        if let Some(run) = draft.state.runs.last_mut().filter(|run| run.is_progressing() && was_updated) {
+        let updated_by = draft.state.members.get(name).filter(|one| !one.phase.is_unassigned()).map(|one| one.run);
+        if let Some(run) = updated_by.and_then(|id| draft.state.find_run_mut(id)).filter(|run| run.is_progressing()) {
             run.phase = RunPhase::Updating;
         }
         forget_member(draft, name);

@@ -147,7 +147,7 @@ impl DepartedCluster {
     pub(crate) fn of(name: &str, state: &RolloutState, inputs: &Inputs) -> Option<Self> {
         let record = state.members.get(name)?;
         // What someone applied by hand is no longer the rollout's concern.
-        let untrusted = record.revisions().find(|revision| state.header.is_untrusted(revision));
+        let untrusted = state.untrusted_revision(record);
         let previous = record.previous.as_ref().and_then(|previous| previous.revision.as_ref());
         let current = if record.phase.has_pending_rollback() { previous } else { record.revision.as_ref() };
         let revision = untrusted.or(current)?.clone();
@@ -482,11 +482,16 @@ impl RolloutState {
         !self.runs.iter().any(|run| run.is_candidate() && is_as_new(run))
     }
 
+    /// Returns the oldest rejected revision that a member may have, or else the oldest one that has yet to be accepted.
+    fn untrusted_revision<'a>(&self, record: &'a MemberRecord) -> Option<&'a Revision> {
+        let rejected = record.revisions().find(|revision| self.is_rejected(revision));
+        rejected.or_else(|| record.revisions().find(|revision| self.header.is_untrusted(revision)))
+    }
+
     /// Returns the revision that matters most among those that a member may have.
     pub(crate) fn least_trusted_revision<'a>(&self, record: &'a MemberRecord) -> Option<&'a Revision> {
         let matched = record.restored_match().filter(|revision| self.header.quarantine.contains(revision));
-        let untrusted = record.revisions().find(|revision| self.header.is_untrusted(revision));
-        matched.or(untrusted).or(record.revision.as_ref())
+        matched.or(self.untrusted_revision(record)).or(record.revision.as_ref())
     }
 
     /// Returns whether a spec with this revision returns to the accepted revision from a later run (rule 52).

@@ -42,6 +42,10 @@ pub struct Oracle {
     served: BTreeSet<(String, Version)>,
     /// The deselected clusters whose version was replaced by a later success. The rollout has no duty to them.
     abandoned: BTreeSet<(String, Version)>,
+    /// The clusters that were selected again after that, with their versions. They are only behind.
+    returned: BTreeSet<(String, Version)>,
+    /// The versions that were rejected with no accepted one to return to.
+    uninstalled: BTreeSet<Version>,
     ever_accepted: BTreeSet<Version>,
     /// The versions that a member ran while they were neither accepted nor in progress.
     ever_rejected: BTreeSet<Version>,
@@ -60,6 +64,9 @@ impl Oracle {
         self.ever_accepted.extend(accepted);
         assert!(!self.is_quarantined(status, accepted), "the accepted revision is quarantined");
         let revision = self.version_of(status.revision.as_ref());
+        if accepted.is_none() {
+            self.uninstalled.extend(&self.ever_accepted);
+        }
         for member in members {
             let key = (member.cluster.clone(), member.version.unwrap_or_default());
             if member.version != accepted
@@ -71,18 +78,22 @@ impl Oracle {
                 if accepted.is_some() && member.version == accepted && !is_named(status, member) {
                     self.served.insert(key.clone());
                 }
-                self.abandoned.remove(&key);
+                self.returned.extend(self.abandoned.take(&key));
             } else if self.abandoned.contains(&key) {
                 continue;
             } else if member.version != accepted
                 && !self.is_quarantined(status, member.version)
                 && self.ever_accepted.contains(&key.1)
             {
-                self.abandoned.insert(key);
+                self.abandoned.insert(key.clone());
             }
             match status.phase {
                 Some(Phase::RolledBack) => {
-                    assert!(member.version != revision, "RolledBack, but a member has the revision: {member:?}");
+                    let is_behind = self.returned.contains(&key) && is_named(status, member);
+                    assert!(
+                        member.version != revision || is_behind,
+                        "RolledBack, but a member has the revision: {member:?}"
+                    );
                 }
                 Some(Phase::Succeeded) => {
                     assert!(status.runs.is_empty(), "Succeeded, but a run is in progress");
@@ -117,7 +128,9 @@ impl Oracle {
         let Some(version) = member.version else {
             // A first installation on a member may be undone, unless it has succeeded and has a predecessor.
             let has_served = before.is_some_and(|version| self.served.contains(&(member.cluster.clone(), version)));
-            let has_predecessor = status.accepted_revision.is_some() && self.is_quarantined(status, before);
+            let has_predecessor = status.accepted_revision.is_some()
+                && self.is_quarantined(status, before)
+                && before.is_none_or(|version| !self.uninstalled.contains(&version));
             assert!(!(has_served && has_predecessor), "a rollback removed the workload: {member:?}");
             let served: Vec<_> = self.served.extract_if(.., |(cluster, _)| *cluster == member.cluster).collect();
             let is_good = |(_, version): &(String, Version)| {

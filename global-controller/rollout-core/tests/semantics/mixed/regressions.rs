@@ -303,6 +303,8 @@ fn shrunk_scenarios_satisfy_the_oracle() {
         ),
         (Variants, &[Release(2), Finish, Release(4), LoseStore, Relabel("prod2", "dev"), Degrade(4)]),
         (Variants, &[SetPlan(Plan::Shared), Release(2), Finish, Release(3), Abort, Relabel("prod1", "edge")]),
+        (Manifests, &[Tolerate(true), Release(2), Finish, Disconnect("prod2"), Rollback, Release(6), Finish]),
+        (Manifests, &[Release(2), Finish, Release(4), Select("prod2", false), Degrade(2), Finish, Release(2)]),
     ];
     for (kind, events) in scenarios {
         Fleet::run(*kind, &[&[CheckDecisions, Log], *events].concat()).check_recovery();
