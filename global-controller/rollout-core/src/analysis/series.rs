@@ -7,7 +7,7 @@ use crds::MeasuredWorkload;
 use super::{AnalysisRun, control_group};
 use crate::common::format;
 use crate::gate::conventions::shorten_query;
-use crate::{Inputs, MemberPhase, MemberRecord, Metric, Millis, RolloutState, Run, Sample, SampleKey};
+use crate::{Inputs, MemberPhase, MemberRecord, Metric, Millis, PolicyBlock, RolloutState, Run, Sample, SampleKey};
 
 /// The maximum length of a query quoted in a message. `status.gate` has the full query.
 const MAX_QUERY_CHARS: usize = 400;
@@ -107,13 +107,15 @@ impl<'a> AnalysisRun<'a> {
     }
 
     /// Returns the member of a Job that must not start yet. A successor may have Jobs that were not part of the member's update, so
-    /// they wait for its policies like an update (rule 67).
+    /// they wait for its policies like an update. Any Job waits for a freeze (rule 67).
     pub(super) fn find_blocked_job<'s>(&self, series: &'s Series<'_>, inputs: &Inputs) -> Option<&'s String> {
-        let is_successor = self.policy.is_none() && self.run.number != self.run.id;
-        if !is_successor || !series.metric.rule.runs_once() || series.sample.is_some() {
+        if self.policy.is_some() || !series.metric.rule.runs_once() || series.sample.is_some() {
             return None;
         }
-        series.key.member.as_ref().filter(|member| inputs.policy_block(self.run, member, None).is_some())
+        let member = series.key.member.as_ref()?;
+        let block = inputs.policy_block(self.run, member, None)?;
+        let is_frozen = matches!(block, PolicyBlock::Closed(policy) if policy.frozen_by.is_some());
+        (is_frozen || self.run.number != self.run.id).then_some(member)
     }
 
     /// Returns the key of a series. Stages are measured concurrently, so a series without a member names its stage.
@@ -169,7 +171,7 @@ pub(crate) fn format_workload(MeasuredWorkload { kind, namespace, name }: &Measu
 
 /// Returns the members on which a policy keeps a Job of the current pause from starting.
 pub(crate) fn find_blocked_jobs(run: &Run, state: &RolloutState, inputs: &Inputs) -> Vec<String> {
-    let Some(pause) = AnalysisRun::of_pause(run).filter(|pause| pause.run.number != pause.run.id) else {
+    let Some(pause) = AnalysisRun::of_pause(run).filter(|_| !inputs.hub.policies.is_empty()) else {
         return Vec::new();
     };
     let all_series = pause.series(state, inputs);

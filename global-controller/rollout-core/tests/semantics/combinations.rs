@@ -135,7 +135,7 @@ fn edit_of_a_later_stage_does_not_lift_the_manual_hold_of_a_failed_gate() {
     assert_eq!((sim.phase(), sim.running_tags().as_str()), (Phase::Holding, "v2 v2 v1"), "setup");
     sim.set_stages(&[("dev", "soak: 30"), ("eu", "steps: [{setWeight: 100, pause: 600}]")]);
     sim.run_for(180);
-    assert_eq!(sim.running_tags(), "v2 v2 v1", "dev1 has failed throughout, and nobody has retried");
+    assert_eq!(sim.running_tags(), "v2 v2 v1", "dev1 has failed throughout, and no user has retried");
 }
 
 #[test]

@@ -158,6 +158,7 @@ fn rule_30_mixed_scenarios_end_as_the_architecture_page_predicts() {
 
 /// Shrunk failures of the random search.
 #[test]
+#[allow(clippy::too_many_lines)] // A table.
 fn shrunk_scenarios_satisfy_the_oracle() {
     let scenarios: &[(_, &[_])] = &[
         (Images, &[Release(2), Finish, Rename("dev1"), LoseStore, Rollback]),
@@ -305,6 +306,20 @@ fn shrunk_scenarios_satisfy_the_oracle() {
         (Variants, &[SetPlan(Plan::Shared), Release(2), Finish, Release(3), Abort, Relabel("prod1", "edge")]),
         (Manifests, &[Tolerate(true), Release(2), Finish, Disconnect("prod2"), Rollback, Release(6), Finish]),
         (Manifests, &[Release(2), Finish, Release(4), Select("prod2", false), Degrade(2), Finish, Release(2)]),
+        (
+            Images,
+            &[
+                AnalysisJob(true),
+                Pipeline(true),
+                Release(2),
+                Wait(35),
+                Release(3),
+                LoseStore,
+                RollbackVersion(6),
+                Freeze(true),
+                Wait(5),
+            ],
+        ),
     ];
     for (kind, events) in scenarios {
         Fleet::run(*kind, &[&[CheckDecisions, Log], *events].concat()).check_recovery();
