@@ -15,15 +15,14 @@ use crate::analysis::required::{holds_step, pending_result};
 use crate::analysis::{GateEvaluation, find_blocked_jobs, find_step_delay, missing_source, missing_source_in_run};
 use crate::planning::approvals::has_irreplaceable_member;
 use crate::planning::claims::ClaimAvailability;
-use crate::planning::dependencies::dependency_wait;
+use crate::planning::dependencies::{dependency_wait, stage_dependency_wait};
 use crate::planning::next_run::{NextRun, next_run};
-use crate::planning::promotion::may_enter_stage;
 use crate::progress::category::Category;
 use crate::progress::view::{RolloutView, RunView};
 use crate::recovery::hub::missing_hold_end;
 use crate::recovery::is_store_behind;
 use crate::{
-    DesiredState, Inputs, MemberPhase, Millis, PayloadDescription, RollbackCheck, Rollout, RolloutState, RunId,
+    DesiredState, Inputs, MemberPhase, Millis, PayloadDescription, RollbackCheck, Rollout, RolloutState, Run, RunId,
     RunPhase, ShortList, WaitingOn, detect_hub_restore, is_missing, select_members,
 };
 
@@ -119,6 +118,20 @@ pub(crate) fn may_start(
         selection.members.retain(|name| state.phase_of(name) != MemberPhase::Skipped);
     }
     Ok(selection.members)
+}
+
+/// Checks whether a run may admit the first members of its stage.
+pub(crate) fn may_enter_stage(run: &Run, state: &RolloutState, inputs: &Inputs) -> Result<(), WaitingOn> {
+    if !run.admitted.is_empty() {
+        return Ok(());
+    }
+    if let Some(occupant) = state.find_occupant(run, inputs) {
+        return Err(WaitingOn::StageBusy {
+            stage: occupant.stage_name().to_owned(),
+            occupant: occupant.revision_name(),
+        });
+    }
+    stage_dependency_wait(run, state, inputs).map_or(Ok(()), |wait| Err(WaitingOn::Dependency(wait)))
 }
 
 /// Checks whether a run may write new `Observe` assignments, and returns the spec.

@@ -7,7 +7,7 @@ use crds::MeasuredWorkload;
 use super::{AnalysisRun, control_group};
 use crate::common::format;
 use crate::gate::conventions::shorten_query;
-use crate::{Inputs, MemberPhase, MemberRecord, Metric, Millis, PolicyBlock, RolloutState, Run, Sample, SampleKey};
+use crate::{Inputs, MemberPhase, MemberRecord, Metric, Millis, RolloutState, Run, Sample, SampleKey};
 
 /// The maximum length of a query quoted in a message. `status.gate` has the full query.
 const MAX_QUERY_CHARS: usize = 400;
@@ -114,8 +114,7 @@ impl<'a> AnalysisRun<'a> {
         }
         let member = series.key.member.as_ref()?;
         let block = inputs.policy_block(self.run, member, None)?;
-        let is_frozen = matches!(block, PolicyBlock::Closed(policy) if policy.frozen_by.is_some());
-        (is_frozen || self.run.number != self.run.id).then_some(member)
+        (block.is_freeze() || self.run.number != self.run.id).then_some(member)
     }
 
     /// Returns the key of a series. Stages are measured concurrently, so a series without a member names its stage.

@@ -37,12 +37,17 @@ impl PolicyBlock {
         !matches!(self, Self::Closed(_))
     }
 
+    /// Returns whether the block is a freeze.
+    pub(crate) fn is_freeze(&self) -> bool {
+        matches!(self, Self::Closed(policy) if policy.frozen_by.is_some())
+    }
+
     /// Returns the waiting reason.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::Unreadable(_) => "PolicyUnreadable",
             Self::Strategy(_) => "StrategyNotAllowed",
-            Self::Closed(policy) if policy.frozen_by.is_some() => "Frozen",
+            Self::Closed(_) if self.is_freeze() => "Frozen",
             Self::Closed(_) => "WindowClosed",
         }
     }

@@ -5,9 +5,8 @@
 
 use crds::OnNewRevision;
 
-use super::dependencies::stage_dependency_wait;
 use super::strategy::needs_restart;
-use crate::{Inputs, Rollout, RolloutState, Run, RunId, WaitingOn};
+use crate::{Inputs, Rollout, RolloutState, Run, RunId};
 
 /// The maximum number of runs in progress. Each has a copy of its payload and its pipeline. A further revision is queued.
 pub(crate) const MAX_ACTIVE_RUNS: usize = 8;
@@ -50,7 +49,7 @@ impl RolloutState {
     }
 
     /// Returns the earlier run that keeps a run from entering its stage. An expedited run overtakes it.
-    fn find_occupant<'a>(&'a self, run: &'a Run, inputs: &Inputs) -> Option<&'a Run> {
+    pub(crate) fn find_occupant<'a>(&'a self, run: &'a Run, inputs: &Inputs) -> Option<&'a Run> {
         if run.stage().is_expedited {
             return None;
         }
@@ -76,19 +75,4 @@ impl RolloutState {
             Some((replaced.id, run.id))
         })
     }
-}
-
-/// Checks whether a run may admit the first members of its stage.
-#[allow(clippy::result_large_err)] // As in `holds`.
-pub(crate) fn may_enter_stage(run: &Run, state: &RolloutState, inputs: &Inputs) -> Result<(), WaitingOn> {
-    if !run.admitted.is_empty() {
-        return Ok(());
-    }
-    if let Some(occupant) = state.find_occupant(run, inputs) {
-        return Err(WaitingOn::StageBusy {
-            stage: occupant.stage_name().to_owned(),
-            occupant: occupant.revision_name(),
-        });
-    }
-    stage_dependency_wait(run, state, inputs).map_or(Ok(()), |wait| Err(WaitingOn::Dependency(wait)))
 }
