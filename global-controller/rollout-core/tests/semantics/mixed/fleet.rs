@@ -146,6 +146,8 @@ impl Fleet {
             }
             Event::Join(cluster) => self.join(cluster),
             Event::Leave(cluster) => drop(self.leave(cluster)),
+            // As in `leave`.
+            Event::Select(cluster, false) if !self.sim.inputs().has_uploaded(&self.names[cluster]) => {}
             Event::Select(cluster, value) => self.sim.set_label(&self.names[cluster], "selected", &value.to_string()),
             Event::Relabel(cluster, stage) => {
                 self.restrictions.needs_approval = false;
@@ -319,6 +321,7 @@ impl Fleet {
                 println!("{}", lines.join("\n"));
             }
             self.sim.publish_outcomes();
+            self.oracle.record_acceptance(&self.sim.status);
             if !self.sim.more {
                 let members = self.members();
                 return self.oracle.check_status(&self.sim.status, &members);

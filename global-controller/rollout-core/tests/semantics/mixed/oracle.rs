@@ -58,10 +58,14 @@ impl Oracle {
         self.versions.get(revision?).copied()
     }
 
+    /// Remembers the accepted revision. In a pipeline, the next decision may already accept another one.
+    pub fn record_acceptance(&mut self, status: &ClusterScopeRolloutStatus) {
+        self.ever_accepted.extend(self.version_of(status.accepted_revision.as_ref()));
+    }
+
     /// Checks the claims of a status.
     pub fn check_status(&mut self, status: &ClusterScopeRolloutStatus, members: &[Member]) {
         let accepted = self.version_of(status.accepted_revision.as_ref());
-        self.ever_accepted.extend(accepted);
         assert!(!self.is_quarantined(status, accepted), "the accepted revision is quarantined");
         let revision = self.version_of(status.revision.as_ref());
         if accepted.is_none() {

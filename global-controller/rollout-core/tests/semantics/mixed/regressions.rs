@@ -320,6 +320,19 @@ fn shrunk_scenarios_satisfy_the_oracle() {
                 Wait(5),
             ],
         ),
+        (
+            Manifests,
+            &[
+                Pipeline(true),
+                SetPlan(Plan::SlowStages),
+                Release(3),
+                Wait(35),
+                Release(4),
+                Wait(35),
+                Select("prod2", false),
+                Select("prod1", false),
+            ],
+        ),
     ];
     for (kind, events) in scenarios {
         Fleet::run(*kind, &[&[CheckDecisions, Log], *events].concat()).check_recovery();
