@@ -1,4 +1,4 @@
-//! Advances the runs in progress as far as the holds allow: through its stages, steps and pauses to success.
+//! Advances the runs in progress as far as the holds allow: through their stages, steps and pauses to success.
 
 use std::sync::Arc;
 
@@ -263,9 +263,9 @@ pub(super) fn mark_succeeded(draft: &mut Draft<'_>, id: RunId) {
         run.phase = RunPhase::Succeeded;
         run.finished_at = Some(now);
     });
+    let number = draft.state.find_run(id).map_or(0, |run| run.number);
     let header = &mut draft.state.header;
-    let number = draft.state.runs.iter().filter(|run| run.id == id).map(|run| run.number).max();
-    header.settled_run = header.settled_run.max(number.unwrap_or_default());
+    header.settled_run = header.settled_run.max(number);
     header.superseded_runs = 0;
     draft.needs_replan = true;
     draft.emit_run_event(id, EventKind::Normal, reason, &message);

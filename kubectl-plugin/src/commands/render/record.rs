@@ -107,7 +107,7 @@ pub(super) fn format(record: &RenderSource) -> String {
     first.into_iter().flatten().chain(fields).map(|(key, value)| yaml::format_block(&json!({key: value}), 0)).collect()
 }
 
-/// Tells the user what a later `--update` needs.
+/// Reports what a later `--update` needs.
 pub(super) fn print_notes(mut record: RenderSource, is_file_known: bool) {
     if !record.required_flags.is_empty() {
         let flags = record.required_flags.join(", ");
