@@ -8,16 +8,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use analysis_provider::{NamedSemaphores, Provider as _, run_calls};
-use crds::{Check, CheckSpec, MemberQuery, MemberQueryResponse, ProviderQuery, QueryResult};
+use crds::{AssignedWorkload, Check, CheckSpec, MemberQuery, MemberQueryResponse, ProviderQuery, QueryResult, Verdict};
 use futures::FutureExt as _;
 use kube::Client;
 use prometheus_query::with_causes;
+use serde_json::json;
 use tokio::sync::Semaphore;
 use tracing::Instrument as _;
 
 use crate::apply::Applier;
 use crate::apply::policy::Policy;
-use crate::cluster::limits;
+use crate::cluster::{limits, workload};
 use crate::common::metrics::Metrics;
 use crate::hub::HubClient;
 use job::{JobProvider, JobQuery};
@@ -139,6 +140,17 @@ impl QueryRunner {
             }
             (ProviderQuery::Metric(_), None) => QueryResult::Failed("the agent has no --prometheus-url".to_owned()),
             (ProviderQuery::Check(check), _) => limits::hold_responses(self.run_check(check, timeout)).await,
+            (ProviderQuery::Images(target), _) => limits::hold_responses(self.read_images(target)).await,
+        }
+    }
+
+    async fn read_images(&self, target: &AssignedWorkload) -> QueryResult {
+        if let Some(rejection) = self.policy.check_images(target) {
+            return QueryResult::Failed(rejection);
+        }
+        match workload::read(&self.client, target).await {
+            Ok(live) => QueryResult::Finished(Verdict::Pass, json!(live.map(|live| live.images())).to_string()),
+            Err(error) => QueryResult::Unavailable(with_causes(&error)),
         }
     }
 

@@ -33,7 +33,7 @@ pub use api::runs::{
 };
 pub use common::api_level::{
     AGENT_API_LEVEL, CHANGE_LOG_API_LEVEL, CHECKS_API_LEVEL, FIELDS_API_LEVEL, FIRST_API_LEVEL, HUB_API_LEVEL,
-    PACKAGES_API_LEVEL, VARIANTS_API_LEVEL,
+    IMAGES_API_LEVEL, PACKAGES_API_LEVEL, VARIANTS_API_LEVEL,
 };
 pub use common::copy_on_write::CopyOnWrite;
 pub use common::hash::{short_sha256, trace_id};

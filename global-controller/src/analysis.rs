@@ -11,11 +11,13 @@
 
 pub(crate) mod backtest;
 mod baseline;
+mod live_images;
 pub(crate) mod member_queries;
 mod members;
 mod permits;
 mod prometheus;
 mod providers;
+mod samples;
 pub(crate) mod scheduler;
 mod web;
 

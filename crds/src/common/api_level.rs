@@ -22,6 +22,9 @@ pub const CHANGE_LOG_API_LEVEL: i32 = 7;
 /// The API level that adds `variants`.
 pub const VARIANTS_API_LEVEL: i32 = 8;
 
+/// The API level that adds the query for the images of a workload.
+pub const IMAGES_API_LEVEL: i32 = 9;
+
 /// The API level of agents in this release. It increases with each feature that a rollout can require of an agent. An
 /// agent never receives an assignment above its level.
-pub const AGENT_API_LEVEL: i32 = VARIANTS_API_LEVEL;
+pub const AGENT_API_LEVEL: i32 = IMAGES_API_LEVEL;

@@ -30,6 +30,9 @@ pub enum ProviderQuery {
     Metric(String),
     /// A check. Requires [`crate::CHECKS_API_LEVEL`].
     Check(Box<Check>),
+    /// Reads a workload. The result is `Finished` with its images by container as JSON, which is `null` if it does not exist.
+    /// Requires [`crate::IMAGES_API_LEVEL`].
+    Images(Box<crate::AssignedWorkload>),
 }
 
 /// The body of `POST /v1/samples`. The response is 204, even if the leader is no longer waiting for the results.

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use crate::common::browser::{Browser, Theme};
 use crate::common::{
     EAST, HIGH_TRAFFIC, MARS, V2, V3, WEST, apply, assert_contains_all, assert_fails, assert_wait_exits,
-    checkout_states, controllers, kubectl_on, label_member, member_kubectl, rollout, shared, wait_for_output,
-    wait_for_phase, wait_for_rolled_out, wait_for_status,
+    checkout_states, controllers, eventually, kubectl_on, label_member, member_kubectl, rollout, shared,
+    wait_for_output, wait_for_phase, wait_for_rolled_out, wait_for_status,
 };
 
 const NAME: &str = "checkout";
@@ -141,6 +141,7 @@ fn rule_79_each_revision_needs_its_own_approval_which_the_dashboard_offers() {
         apply_example(playground, "v3", "1s").await;
         wait_for_runs(playground, &[["v2", "prod", "Approval"], ["v3", "prod", "Approval"]]).await;
         assert_tags(playground, ["v3", "v3", "v1"]).await;
+        check_unreached_member(playground).await;
 
         let ambiguous = playground.plugin().run(&["approve", NAME]).await.unwrap();
         assert_fails(&ambiguous, &["v2 (", "v3 (", "--revision"]);
@@ -168,6 +169,21 @@ fn rule_79_each_revision_needs_its_own_approval_which_the_dashboard_offers() {
         playground.kubectl().ok(&["delete", "csro", NAME]).await.unwrap();
         label_member(playground, "--all", "env=prod").await;
     });
+}
+
+/// Checks that the last stage shows its image and a complete diff, although it has not been sent anything.
+async fn check_unreached_member(playground: &Playground) {
+    let url = format!("{}/api/v1/rollouts/{NAME}", controllers::dashboard_url(playground));
+    eventually("the version of the unreached member", || async {
+        let page: Value = reqwest::get(&url).await?.json().await?;
+        let prod = &page["stageTotals"][2];
+        Ok(if prod["versions"] == json!([["v1", 1]]) { Ok(()) } else { Err(prod.to_string()) })
+    })
+    .await;
+    let diff = reqwest::get(format!("{url}/runs/1/diff")).await.unwrap().text().await.unwrap();
+    assert_contains_all(&diff, &[&format!("-   {}", samples::image("checkout", "v1")), &format!("+   {V2}")]);
+    let assignments = kubectl_on(playground, MARS, &["get", "rolloutassignments", "-A", "-o", "name"]).await;
+    assert!(!assignments.contains(NAME), "{assignments}");
 }
 
 const APPROVE_BUTTON: &str = "document.querySelector('[data-stage=prod] [data-action=Approve]')";

@@ -11,6 +11,7 @@
 mod cancel;
 pub(crate) mod control_group;
 pub(crate) mod curve;
+pub(crate) mod live_images;
 pub(crate) mod preflight;
 mod received_alerts;
 pub(crate) mod request;
@@ -38,6 +39,10 @@ pub(crate) use verdict::{GateEvaluation, find_step_delay};
 /// How long after a pause a metric with data may stay undecided before the run is on hold. At one request per second, an
 /// unlucky cluster of a good release needs several minutes.
 const UNDECIDED_GRACE_MILLIS: Millis = 900_000;
+
+/// Ends the description of a failure that holds an earlier run of a pipeline instead of rejecting it.
+const AMBIGUOUS_SUFFIX: &str =
+    "; it names no cluster, so a later revision may be the cause. If it is not, roll this one back";
 
 impl GateSettings {
     /// Returns how a pause ends in a run that has no gate.

@@ -35,6 +35,7 @@ use std::sync::Arc;
 use crate::holds::may_roll_back;
 use crate::planning::impact::{Impact, member_impact};
 use crate::progress::tally::Tally;
+use crate::recovery::restore_payload;
 use crate::{Command, Decision, Inputs, RolloutState};
 use draft::Draft;
 
@@ -59,6 +60,10 @@ fn run_phases(draft: &mut Draft<'_>) -> bool {
     let mut is_plan_stable = draft.is_incremental;
     if let Some(rollout) = rollout.filter(|_| !draft.is_incremental) {
         let before = Arc::clone(&draft.state.plan);
+        // Once a new run has added the payload to the history, an earlier run that lost it would count as complete.
+        if let Some(payload) = &rollout.payload {
+            restore_payload(&mut draft.state, payload);
+        }
         start::start_next_run(draft);
         is_plan_stable = plan::sync_plan(draft, rollout, &before);
         window::sync_window(draft);

@@ -50,6 +50,7 @@ mod validate;
 mod waiting;
 
 pub use analysis::curve::{CompletedMeasurement, build_round};
+pub use analysis::live_images::{ImageLookup, image_lookups};
 pub use analysis::preflight::Finding;
 pub use analysis::request::{DueMeasurements, MeasurementRequest};
 pub use analysis::schedule::measurements_due;

@@ -68,10 +68,12 @@ pub(crate) fn adopt_state(stored: &RolloutState, recovery: &Recovery, inputs: &I
     state.header.settled_run = state.header.settled_run.max(status.settled_run.min(status.run));
     state.header.strategy_has_approvals |= status.strategy_has_approvals;
     if is_status_newer(stored, status) {
-        let Checkpoint { runs, unaccepted, departed, revision_hold, .. } = Checkpoint::decode(status);
+        let Checkpoint { runs, unaccepted, departed, unlocated_leavers, revision_hold, .. } =
+            Checkpoint::decode(status);
         state.header.runs_started = status.run;
         state.header.unaccepted = unaccepted;
         state.header.departed = departed;
+        state.header.unlocated_leavers.extend(unlocated_leavers);
         state.header.revision_hold = revision_hold;
         state.runs = runs.iter().filter_map(|saved| restore_run(saved, stored, recovery, inputs)).collect();
     }

@@ -61,7 +61,8 @@ pub fn summarize(state: &RolloutState, inputs: &Inputs) -> Summary {
     let tally = Tally::of(state, &inputs);
     let rollout_view = RolloutView::new(state, &inputs, &tally);
     let waiting = reason::select_reason(rollout_view);
-    let catch_up_hold = reason::earlier_hold(rollout_view, reason::catch_up_hold(rollout_view, waiting.as_ref()));
+    let catch_up_hold =
+        reason::catch_up_hold(rollout_view, waiting.as_ref()).or_else(|| Some(reason::earlier_hold(rollout_view)?.1));
     let view = StatusView { drifted_members: drifted_members(state, &inputs), rollout_view, waiting, catch_up_hold };
     Summary { status: view.status(), conditions: conditions::build_conditions(&view) }
 }

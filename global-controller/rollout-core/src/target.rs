@@ -272,7 +272,8 @@ fn rejected_revision_without_record<'a>(name: &str, state: &'a RolloutState, inp
                 || header.unaccepted.contains(&cluster.revision)
                 || state.runs.iter().any(|run| run.revision == cluster.revision))
     });
-    let is_unknown = !inputs.has_uploaded(name) && inputs.is_selected(name);
+    let is_unknown =
+        !inputs.has_uploaded(name) && (inputs.is_selected(name) || header.unlocated_leavers.contains(name));
     let unlocated = if is_unknown { &header.unlocated[..] } else { &[] };
     departed.map(|cluster| &cluster.revision).chain(unlocated).find(|revision| state.is_rejected(revision))
 }

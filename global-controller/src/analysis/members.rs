@@ -7,7 +7,7 @@ use rollout_core::{Millis, Query};
 use tokio::time::Instant;
 
 use super::QueryMetrics;
-use super::member_queries::{MemberQueries, QUERY_TIMEOUT};
+use super::member_queries::{MemberQueries, MemberQueryError, QUERY_TIMEOUT};
 use crate::cache::Caches;
 
 /// The `source` metric label for all member queries. It is not a valid source name.
@@ -47,14 +47,21 @@ impl AgentQueries<'_> {
         results.into_values().collect()
     }
 
+    /// Sends one message to a member, and returns the results as its agent sent them.
+    pub async fn send(
+        &self,
+        member: &str,
+        queries: Vec<ProviderQuery>,
+        at: Millis,
+    ) -> Result<Vec<QueryResult>, MemberQueryError> {
+        let handle = self.pending.start_query(member, self.tenant, queries, at, Instant::now())?;
+        self.caches.streams.wake(member);
+        handle.results(QUERY_TIMEOUT).await
+    }
+
     async fn run_batch(&self, member: &str, queries: Vec<ProviderQuery>, at: Millis) -> Vec<QueryResult> {
         let (started, count) = (Instant::now(), queries.len());
-        let response = async {
-            let handle = self.pending.start_query(member, self.tenant, queries, at, started)?;
-            self.caches.streams.wake(member);
-            handle.results(QUERY_TIMEOUT).await
-        };
-        let results = match response.await {
+        let results = match self.send(member, queries, at).await {
             Ok(results) if results.len() == count => results,
             Ok(results) => {
                 let reason = format!("the agent returned {} results for {count} queries", results.len());

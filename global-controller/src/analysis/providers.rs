@@ -25,6 +25,12 @@ pub(crate) struct Measurer {
     pub member_queries: Arc<MemberQueries>,
 }
 
+impl Measurer {
+    pub(super) fn agent_queries<'a>(&'a self, tenant: &'a str) -> AgentQueries<'a> {
+        AgentQueries { tenant, caches: &self.caches, pending: &self.member_queries, metrics: &self.metrics.queries }
+    }
+}
+
 /// Returns one result for each query of each request. All requests have the same rollout and evaluation time.
 pub(crate) async fn run_requests(
     measurer: &Measurer,
@@ -43,12 +49,7 @@ pub(crate) async fn run_requests(
         }
     }
     let checks = join_all(checks.into_iter().map(|check| run_check(&measurer.web_sources, tenant, check)));
-    let agents = AgentQueries {
-        tenant,
-        caches: &measurer.caches,
-        pending: &measurer.member_queries,
-        metrics: &measurer.metrics.queries,
-    };
+    let agents = measurer.agent_queries(tenant);
     let results = tokio::join!(agents.run(&for_agents, at), measurer.sources.start_all(&for_sources), checks);
     let [mut from_agents, mut from_sources, mut from_checks] = <[_; 3]>::from(results).map(Vec::into_iter);
     let mut next_result = |query: &Query| match (&query.target, &query.check) {

@@ -13,23 +13,22 @@ use rollout_core::{
     CompletedMeasurement, DueMeasurements, Measurement, MeasurementRequest, Millis, Sample, SampleKey, Samples,
     build_round, measurements_due,
 };
-use store::{Op, Store, TermFence, TxnOutcome};
+use store::{Op, TermFence};
 use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
 use super::baseline::Baseline;
+use super::live_images;
 use super::providers::{Measurer, run_requests};
-use crate::cache::SharedMirror;
+use super::samples::{WriteOutcome, sample_ops, write_samples};
 use crate::cache::bus::DirtySet;
 use crate::cache::bus::Notification;
 
-use crate::common::{clock, keys, records};
+use crate::common::clock;
 use crate::status::history;
 
-/// Number of operations per transaction, which keeps samples with long queries within the store's size limit.
-const WRITE_BATCH_SIZE: usize = 50;
 /// Finding the due measurements reads all members of a rollout, and any report asks for it again. Changes are therefore
 /// collected for this many times as long as the last search took.
 const DEBOUNCE_FACTOR: u32 = 10;
@@ -40,6 +39,7 @@ const RETRY_DELAY_MILLIS: Millis = 1000;
 
 /// Takes measurements while this replica is the leader.
 pub(crate) async fn run(measurer: Arc<Measurer>, term_fence: TermFence, stop: CancellationToken) {
+    let live_images = live_images::run(Arc::clone(&measurer), term_fence);
     let rounds = RoundScheduler {
         measurer,
         term_fence,
@@ -50,6 +50,7 @@ pub(crate) async fn run(measurer: Arc<Measurer>, term_fence: TermFence, stop: Ca
     tokio::select! {
         () = stop.cancelled() => {}
         () = rounds.run() => {}
+        () = live_images => {}
     }
 }
 
@@ -62,14 +63,6 @@ struct RoundScheduler {
     /// lost.
     in_flight: HashMap<Id, String>,
     tasks: JoinSet<WriteOutcome>,
-}
-
-/// The outcome of writing a round's samples. `Fenced` means that another leader has taken over.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum WriteOutcome {
-    Written,
-    Failed,
-    Fenced,
 }
 
 impl RoundScheduler {
@@ -279,44 +272,6 @@ async fn confirm_failed_rates(
             new.map(|new| **results = new).is_some()
         });
     }
-}
-
-/// Returns the operations that write new samples and delete obsolete ones. A sample that cannot be encoded indicates a
-/// bug; it is logged and skipped.
-fn sample_ops(uid: &str, samples: &[(SampleKey, Sample)], obsolete: &[SampleKey]) -> Vec<Op> {
-    let put = |(key, sample): &(SampleKey, Sample)| {
-        let put = records::put_compressed(keys::sample(uid, key), sample);
-        put.inspect_err(|error| tracing::error!(uid, %error, "failed to encode a sample")).ok()
-    };
-    let delete = |key| Op::Delete { key: keys::sample(uid, key) };
-    samples.iter().filter_map(put).chain(obsolete.iter().map(delete)).collect()
-}
-
-/// Writes samples only if the rollout's plan record is unchanged. If the rollout were deleted meanwhile, the samples
-/// would never be cleaned up.
-async fn write_samples(
-    mirror: &SharedMirror,
-    store: &Store,
-    term_fence: TermFence,
-    uid: &str,
-    operations: Vec<Op>,
-) -> WriteOutcome {
-    for chunk in operations.chunks(WRITE_BATCH_SIZE) {
-        let revision =
-            mirror.read().rollout(uid).filter(|stored| !stored.state.is_fully_deleted()).map(|one| one.plan_revision);
-        let Some(revision) = revision else { return WriteOutcome::Written };
-        let unchanged = records::unchanged(keys::plan(uid), revision);
-        match store.txn(Some(term_fence), vec![unchanged], chunk.to_vec()).await {
-            Ok(TxnOutcome::Committed { revision }) => mirror.wait_for(revision).await,
-            Ok(TxnOutcome::Fenced) => return WriteOutcome::Fenced,
-            Ok(TxnOutcome::Conflict { .. }) => return WriteOutcome::Failed,
-            Err(error) => {
-                tracing::warn!(uid, error = crate::common::logging::with_causes(&error), "failed to write samples");
-                return WriteOutcome::Failed;
-            }
-        }
-    }
-    WriteOutcome::Written
 }
 
 fn duration_from_millis(millis: Millis) -> Duration {

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use crds::{ObjectRef, Verdict};
 
-use super::AnalysisRun;
 use super::run::Subject;
+use super::{AMBIGUOUS_SUFFIX, AnalysisRun};
 use crate::common::format;
 use crate::{AlertKind, AlertRule, Inputs, LOST_ALERTS_PREFIX, Millis, ReceivedAlert, RolloutState, Run, WatchdogRule};
 
@@ -34,6 +34,10 @@ impl AlertRule {
         let has_label = |(name, value): (&String, &String)| alert.labels.get(name) == Some(value);
         let watchdog = self.watchdog.as_ref().is_some_and(|watchdog| watchdog.alertname == alert.name());
         !watchdog && !AlertKind::is_own_name(alert.name()) && self.labels.iter().all(has_label)
+    }
+
+    fn names_member(&self, alert: &ReceivedAlert, inputs: &Inputs) -> bool {
+        alert.labels.get(&self.cluster_label).is_some_and(|name| inputs.members.contains_key(name))
     }
 
     /// Returns whether an alert is about the release, as far as its `rollout` and `namespace` labels show (rule 29).
@@ -93,8 +97,10 @@ impl AlertRule {
     pub(super) fn warnings(&self, inputs: &Inputs) -> Vec<String> {
         let label = &self.cluster_label;
         let is_unattributed = |alert: &&ReceivedAlert| {
-            let names_member = alert.labels.get(label).is_some_and(|name| inputs.members.contains_key(name));
-            alert.is_firing() && self.matches(alert) && !names_member && !alert.labels.contains_key(ROLLOUT)
+            alert.is_firing()
+                && self.matches(alert)
+                && !self.names_member(alert, inputs)
+                && !alert.labels.contains_key(ROLLOUT)
         };
         let unattributed = inputs.alerts.values().find(is_unattributed).map(|alert| {
             let name = alert.name();
@@ -144,7 +150,11 @@ fn stage_alert_failure(
         .filter(|(name, record)| record.outage != crate::Outage::Withheld && !inputs.is_withheld(run, name, record))
         .map(|(name, record)| (name.as_str(), record.assigned_at))
         .collect();
-    find_firing_alerts(rule, &assignment_times, run.started_at, run, state, inputs)
+    // An edit in the rollback window starts a successor, which must not hide an alert.
+    let first =
+        state.history.runs.iter().find(|entry| entry.number == run.id && run.is_finished() && run.is_accepted());
+    let since = first.map_or(run.started_at, |entry| entry.started_at);
+    find_firing_alerts(rule, &assignment_times, since, run, state, inputs)
 }
 
 /// Like [`alert_failure`], for one rule and the alerts that started at `since` or later.
@@ -164,9 +174,8 @@ pub(super) fn find_firing_alerts(
         };
         let member = alert.labels.get(&rule.cluster_label).filter(|name| started_after_assignment(name));
         // In a pipeline, an alert on a member concerns only the run that has updated it.
-        let is_of_other_run =
-            alert.labels.get(&rule.cluster_label).is_some_and(|name| inputs.members.contains_key(name))
-                && inputs.desired.rollout().is_some_and(|rollout| rollout.is_pipelined(run));
+        let is_of_other_run = rule.names_member(alert, inputs)
+            && inputs.desired.rollout().is_some_and(|rollout| rollout.is_pipelined(run));
         let names_rollout = !state.is_overtaken(run)
             && !is_of_other_run
             && alert.labels.get(ROLLOUT).is_some_and(|name| *name == state.header.name);
@@ -194,6 +203,25 @@ impl AnalysisRun<'_> {
         })
     }
 
+    /// Returns an alert that names only the rollout, if this run is in progress and a later one takes the blame (rule 79).
+    fn find_ambiguous_alert<'i>(
+        &self,
+        rule: &AlertRule,
+        state: &RolloutState,
+        inputs: &'i Inputs,
+    ) -> Option<&'i ReceivedAlert> {
+        if !self.run.is_progressing() || !state.is_overtaken(self.run) {
+            return None;
+        }
+        inputs.alerts.values().find(|alert| {
+            alert.is_firing()
+                && alert.labels.get(ROLLOUT) == Some(&state.header.name)
+                && rule.matches(alert)
+                && !rule.names_member(alert, inputs)
+                && rule.concerns(alert, self.run, state, inputs)
+        })
+    }
+
     /// Returns why the alerts keep the gate from passing, although none of them has failed it: alerts may have been
     /// missed, or one that predates the update still fires.
     pub(crate) fn alert_hold(&self, state: &RolloutState, inputs: &Inputs) -> Option<(Verdict, String)> {
@@ -202,6 +230,9 @@ impl AnalysisRun<'_> {
             let overdue = || rule.missing_watchdog(members.keys().copied(), inputs);
             if let Some(gap) = self.lost_alerts(rule, state, inputs).or_else(overdue) {
                 return Some((Verdict::NoData, gap));
+            }
+            if let Some(alert) = self.find_ambiguous_alert(rule, state, inputs) {
+                return Some((Verdict::Inconclusive, format!("alert {} is firing{AMBIGUOUS_SUFFIX}", alert.name())));
             }
             let from_any_time = members.into_keys().map(|name| (name, Millis::MIN)).collect();
             let alerts = find_firing_alerts(rule, &from_any_time, Millis::MIN, self.run, state, inputs)?;

@@ -45,6 +45,8 @@ pub struct MeasurementRequest {
     pub(crate) rate_count: u32,
     /// The seconds after a pass during which one blip can explain failures, so that they do not count.
     pub(crate) blip_seconds: i64,
+    /// Whether a later run may have caused a failure, which then does not count against the failure limit.
+    pub(crate) is_ambiguous: bool,
     /// The revision being measured.
     pub revision: Revision,
 
@@ -154,6 +156,7 @@ impl MeasurementRequest {
             analysis: gate,
             rate_count: 1,
             blip_seconds: 0,
+            is_ambiguous: false,
             revision: run.revision.clone(),
             queries: Vec::new(),
             at,
@@ -244,7 +247,8 @@ impl MeasurementRequest {
     }
 
     fn next_sample(&self, before: &Samples, mut history: SeriesHistory, measured: Measurement) -> Sample {
-        if measured.verdict != Verdict::Fail || self.at >= history.passed_at + self.blip_seconds * 1000 {
+        let is_excused = self.is_ambiguous || self.at < history.passed_at + self.blip_seconds * 1000;
+        if measured.verdict != Verdict::Fail || !is_excused {
             history.count(measured.verdict, self.at, self.metric().map_or(0, Metric::failure_limit));
         }
         if measured.verdict == Verdict::Inconclusive && history.counted_at != self.at {

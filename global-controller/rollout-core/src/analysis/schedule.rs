@@ -8,10 +8,10 @@ use crds::{Check, CheckOperation};
 use super::AnalysisRun;
 use super::cancel::{add_cancellations, awaits_cancellation};
 use super::control_group::compared_members;
-use super::preflight;
 use super::request::{DueMeasurements, MeasurementRequest, RequestPurpose};
 use super::required::verified_members;
 use super::series::Series;
+use super::{live_images, preflight};
 use crate::gate::comparison::GroupMember;
 use crate::gate::ranges::Timing;
 use crate::model::placeholders::QueryScope;
@@ -47,6 +47,7 @@ pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurement
     let is_old = |key: &SampleKey, sample: &Sample| match key.metric.as_str() {
         // The status shows the warnings of a preflight until the next run.
         preflight::SERIES => state.live_runs().chain([run]).all(|run| run.number != sample.gate.run),
+        live_images::SERIES => key.member.as_ref().is_none_or(|member| state.members.contains_key(member)),
         _ => !gates.contains(&sample.history.analysis) && !measured.contains_key(key),
     };
     let obsolete =
@@ -113,7 +114,14 @@ fn add_series(
             let ranges = ranges.entry(&metric.name).or_insert_with(scan);
             let range_violation = check_ranges(ranges, &request, active, state, inputs);
             let blip_seconds = blip_seconds(ranges, active, metric, now);
-            due.requests.push(MeasurementRequest { rate_count, blip_seconds, range_violation, ..request });
+            let is_ambiguous = series.is_ambiguous;
+            due.requests.push(MeasurementRequest {
+                rate_count,
+                blip_seconds,
+                is_ambiguous,
+                range_violation,
+                ..request
+            });
         }
     }
 }

@@ -7,7 +7,7 @@ use crds::MeasuredWorkload;
 use super::{AnalysisRun, control_group};
 use crate::common::format;
 use crate::gate::conventions::shorten_query;
-use crate::{Inputs, MemberPhase, MemberRecord, Metric, Millis, RolloutState, Run, Sample, SampleKey};
+use crate::{Inputs, MemberPhase, MemberRecord, Metric, Millis, RolloutState, Run, Sample, SampleKey, Template};
 
 /// The maximum length of a query quoted in a message. `status.gate` has the full query.
 const MAX_QUERY_CHARS: usize = 400;
@@ -23,6 +23,8 @@ pub(crate) struct Series<'a> {
     pub workload: Option<MeasuredWorkload>,
     /// Whether the metric also has series for other workloads.
     pub has_siblings: bool,
+    /// Whether the series also measures the members of a later run. It can then hold this run, but not reject it (rule 79).
+    pub is_ambiguous: bool,
     /// The time since which the series has been measurable: when its member, or the last of its members, became
     /// healthy.
     pub since: Millis,
@@ -74,6 +76,7 @@ impl<'a> AnalysisRun<'a> {
             } else {
                 vec![(None, last_healthy_at)]
             };
+            let is_ambiguous = self.is_ambiguous(metric, state);
             let mut by_variant = BTreeMap::new();
             for (member, since) in members {
                 let variant = self.run.measured_variant(member, inputs);
@@ -95,6 +98,7 @@ impl<'a> AnalysisRun<'a> {
                         workload,
                         variant,
                         has_siblings,
+                        is_ambiguous,
                         since,
                         first_at,
                         sample,
@@ -104,6 +108,16 @@ impl<'a> AnalysisRun<'a> {
             }
         }
         all_series
+    }
+
+    /// Returns [`Series::is_ambiguous`]. The analysis of a stage is taken to measure only that stage.
+    fn is_ambiguous(&self, metric: &Metric, state: &RolloutState) -> bool {
+        let is_specific = self.policy.is_some()
+            || self.run.pipeline.stage_at(self.stage).analysis.is_some()
+            || metric.is_per_member()
+            || metric.rule.is_comparison()
+            || metric.rule.any_template(Template::selects_revision);
+        !is_specific && state.is_overtaken(self.run)
     }
 
     /// Returns the member of a Job that must not start yet. A successor may have Jobs that were not part of the member's update, so

@@ -7,7 +7,7 @@ use crds::{OnNoData, Verdict};
 use super::received_alerts::alert_failure;
 use super::run::Subject;
 use super::series::{Series, format_workload};
-use super::{AnalysisRun, UNDECIDED_GRACE_MILLIS};
+use super::{AMBIGUOUS_SUFFIX, AnalysisRun, UNDECIDED_GRACE_MILLIS};
 use crate::gate::comparison::{ComparisonLimits, ControlHealth};
 use crate::gate::sample::CheckPhase;
 use crate::progress::crashes::find_recent_crash;
@@ -114,7 +114,8 @@ impl GateEvaluation {
         } else {
             evaluate_series(active, &all_series, (is_expired, now))
         };
-        let alert_hold = (verdict == Some(Verdict::Pass)).then(|| active.alert_hold(state, inputs)).flatten();
+        let may_pass = is_expired && verdict.is_none_or(|verdict| verdict == Verdict::Pass);
+        let alert_hold = if may_pass { active.alert_hold(state, inputs) } else { None };
         let (verdict, text) = alert_hold.map_or((verdict, text), |(verdict, text)| (Some(verdict), text));
         Self {
             verdict,
@@ -416,7 +417,8 @@ impl Series<'_> {
     /// not attributed to the revision.
     fn fails_without_data(&self, active: &AnalysisRun<'_>, is_expired: bool) -> bool {
         let has_comparison = ComparisonLimits::of(&self.metric.rule).is_some();
-        let fails_on_no_data = self.metric.schedule.on_no_data == OnNoData::Rollback && !has_comparison;
+        let fails_on_no_data =
+            self.metric.schedule.on_no_data == OnNoData::Rollback && !has_comparison && !self.is_ambiguous;
         // A source that was down has a gap in its data, which says nothing about the revision.
         let gap_millis = self.metric.schedule.rate_window_seconds() * 1000;
         if self.sample.is_some_and(|sample| sample.at < sample.history.errored_at + gap_millis) {
@@ -515,7 +517,9 @@ impl Series<'_> {
             Verdict::Inconclusive => "is inconclusive",
             Verdict::NoData => "has no data",
         };
-        format!("metric {name} {outcome}{location} ({})", sample.detail)
+        let is_excused = self.is_ambiguous && sample.verdict == Verdict::Fail;
+        let doubt = if is_excused { AMBIGUOUS_SUFFIX } else { "" };
+        format!("metric {name} {outcome}{location} ({}){doubt}", sample.detail)
     }
 
     /// Formats a series that exceeded its failure limit: "metric success-rate failed on cluster staging (96.96%,

@@ -8,7 +8,7 @@ use crate::model::decision::{Decision, EventKind};
 use crate::recovery::hub::missing_hold_end;
 use crate::status::alerts;
 use crate::status::reason::{catch_up_hold, earlier_hold, select_reason};
-use crate::{Millis, RolloutState, WaitingOn};
+use crate::{Millis, RolloutState, RunId, WaitingOn};
 
 /// Completes the draft, and returns the decision. `before` is the state that it started from.
 pub(super) fn finish_decision(draft: &mut Draft<'_>, before: &RolloutState) -> Decision {
@@ -50,22 +50,33 @@ fn update_holds_and_alerts(draft: &mut Draft<'_>) {
     let waiting = select_reason(view);
     let catch_up = catch_up_hold(view, waiting.as_ref());
     let firing_alerts = alerts::firing_alerts(view, waiting.as_ref(), catch_up.as_ref());
-    let catch_up = earlier_hold(view, catch_up);
+    let (earlier_run, catch_up) = match catch_up {
+        Some(_) => (None, catch_up),
+        None => earlier_hold(view).map(|(run, hold)| (run.id, hold)).unzip(),
+    };
     let last_reason = draft.state.header.held_for.take();
-    draft.state.header.held_for = report_hold(draft, last_reason.as_deref(), waiting.filter(WaitingOn::is_hold));
+    draft.state.header.held_for = report_hold(draft, last_reason.as_deref(), waiting.filter(WaitingOn::is_hold), None);
     let last_reason = draft.state.header.catch_up_held_for.take();
-    draft.state.header.catch_up_held_for = report_hold(draft, last_reason.as_deref(), catch_up);
+    draft.state.header.catch_up_held_for = report_hold(draft, last_reason.as_deref(), catch_up, earlier_run);
     let header = &mut draft.state.header;
     header.alerts.raise(firing_alerts.keys(), draft.inputs.now);
     header.alerts.resolve_others(&firing_alerts, draft.inputs.now);
 }
 
 /// Emits a warning Event unless the hold has the same reason as in the last decision. Returns its reason.
-fn report_hold(draft: &mut Draft<'_>, last_reason: Option<&str>, hold: Option<WaitingOn>) -> Option<String> {
+fn report_hold(
+    draft: &mut Draft<'_>,
+    last_reason: Option<&str>,
+    hold: Option<WaitingOn>,
+    run: Option<RunId>,
+) -> Option<String> {
     let hold = hold?;
     if last_reason != Some(hold.reason()) {
         let message = hold.message_with_problem(&draft.state.header.name, draft.inputs);
-        draft.emit_event(EventKind::Warning, hold.reason(), &message);
+        match run {
+            Some(id) => draft.emit_run_event(id, EventKind::Warning, hold.reason(), &message),
+            None => draft.emit_event(EventKind::Warning, hold.reason(), &message),
+        }
     }
     Some(hold.reason().to_owned())
 }

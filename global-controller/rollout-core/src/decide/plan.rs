@@ -32,7 +32,6 @@ pub(super) fn sync_plan(draft: &mut Draft<'_>, rollout: &Rollout, before: &Arc<V
     draft.state.plan = if plan == **before { Arc::clone(before) } else { Arc::new(plan) };
     draft.discard_tally();
 
-    restore_payload(draft, rollout);
     let admitted: Vec<_> = draft.state.active_runs().map(|run| (run.id, run.admitted.len())).collect();
     let mut ids = draft.live_run_ids();
     ids.extend(draft.state.run().map(|run| run.id).filter(|id| !ids.contains(id)));
@@ -96,13 +95,6 @@ fn sync_policies(run: &mut Run, state: &RolloutState, inputs: &Inputs) {
         if run.stage().is_expedited && run.phase.clock().is_some() {
             run.phase = RunPhase::Updating;
         }
-    }
-}
-
-/// Fills in the payload of a run that was recovered after a store loss.
-fn restore_payload(draft: &mut Draft<'_>, rollout: &Rollout) {
-    if let Some(payload) = &rollout.payload {
-        crate::recovery::restore_payload(&mut draft.state, payload);
     }
 }
 

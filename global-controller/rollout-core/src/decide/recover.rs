@@ -13,7 +13,9 @@ use crate::model::decision::{Command, EventKind};
 use crate::recovery::checkpoint::Checkpoint;
 use crate::recovery::hub::missing_hold_end;
 use crate::recovery::{AdoptedMember, adopt_member, adopt_state, is_outdated, needs_adoption, recover_payloads};
-use crate::{Claim, Recovery, RunPhase, SeenSpec, Target, detect_hub_restore, is_missing};
+use crate::{
+    Claim, DepartedCluster, Recovery, RolloutState, RunPhase, SeenSpec, Target, detect_hub_restore, is_missing,
+};
 
 /// Returns `Break` if the decision must do nothing else.
 pub(super) fn recover_records(draft: &mut Draft<'_>) -> ControlFlow<()> {
@@ -94,6 +96,7 @@ fn undo_deletion(draft: &mut Draft<'_>) {
 /// Returns `true` if recovery is in progress, in which case the decision does nothing else and sets `has_more`.
 fn adopt_after_store_loss(draft: &mut Draft<'_>) -> bool {
     let Some(recovery) = draft.inputs.recovery.as_deref() else { return false };
+    record_unlocated_leavers(draft);
     if needs_adoption(&draft.state, recovery) {
         draft.state = adopt_state(&draft.state, recovery, draft.inputs);
         emit_adopted_event(draft);
@@ -122,12 +125,37 @@ fn adopt_after_store_loss(draft: &mut Draft<'_>) -> bool {
                 run.count_failures(state, inputs);
             });
         }
-    } else if !draft.state.header.unlocated.is_empty()
-        && draft.inputs.members.keys().all(|name| draft.inputs.has_uploaded(name) || !draft.inputs.is_selected(name))
-    {
-        draft.state.header.unlocated.clear();
+    } else {
+        forget_located_revisions(draft);
     }
     draft.has_more
+}
+
+/// Remembers the planned members that are deselected before they upload. No record shows what they run.
+fn record_unlocated_leavers(draft: &mut Draft<'_>) {
+    let inputs = draft.inputs;
+    let RolloutState { header, plan, .. } = &mut draft.state;
+    if header.unlocated.is_empty() || inputs.desired.is_deleted() {
+        return;
+    }
+    for name in plan.iter().filter(|name| !inputs.has_uploaded(name) && !inputs.is_selected(name)) {
+        if header.unlocated_leavers.len() < DepartedCluster::LIMIT {
+            header.unlocated_leavers.insert(name.clone());
+        }
+    }
+}
+
+/// Forgets the unlocated revisions once every member that may have one has uploaded.
+fn forget_located_revisions(draft: &mut Draft<'_>) {
+    let inputs = draft.inputs;
+    let header = &mut draft.state.header;
+    header.unlocated_leavers.retain(|name| !inputs.has_uploaded(name));
+    if !header.unlocated.is_empty()
+        && header.unlocated_leavers.is_empty()
+        && inputs.members.keys().all(|name| inputs.has_uploaded(name) || !inputs.is_selected(name))
+    {
+        header.unlocated.clear();
+    }
 }
 
 fn emit_adopted_event(draft: &mut Draft<'_>) {

@@ -9,7 +9,6 @@ use crate::holds::{may_follow_spec, may_start};
 use crate::planning::dependencies::prerequisites;
 use crate::planning::next_run::{build_run, next_run};
 use crate::planning::promotion::MAX_ACTIVE_RUNS;
-use crate::recovery::restore_payload;
 use crate::{Cause, Effect, EventKind, Inputs, MemberPhase, Rollout, RolloutState, Run, RunId};
 
 /// Returns whether the next decision would start a run.
@@ -25,10 +24,6 @@ pub(super) fn start_next_run(draft: &mut Draft<'_>) {
     // A stale watch may show the spec from before the run.
     if !inputs.hub_fresh || draft.has_more {
         return;
-    }
-    // Once a new run has added the payload to the history, an earlier run that lost it would count as complete.
-    if let Some(payload) = &rollout.payload {
-        restore_payload(&mut draft.state, payload);
     }
     reject_if_reverted(draft, rollout);
     track_spec_revision(draft, rollout);

@@ -187,7 +187,7 @@ impl UnresolvedPlaceholder {
 }
 
 /// Returns the workloads of a payload, or none if it also deploys workloads that it does not contain.
-fn list_workloads(payload: &Payload, variant: &str) -> Vec<MeasuredWorkload> {
+pub(crate) fn list_workloads(payload: &Payload, variant: &str) -> Vec<MeasuredWorkload> {
     let new = |kind: &str, namespace: &str, name: &str| MeasuredWorkload {
         kind: kind.to_owned(),
         namespace: namespace.to_owned(),

@@ -60,6 +60,9 @@ pub struct Header {
     /// The revisions that a member may have if it has not uploaded its assignment since a store loss.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unlocated: Vec<Revision>,
+    /// The members that were deselected before they uploaded, and may therefore have those revisions too.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unlocated_leavers: BTreeSet<String>,
     /// The clusters that left the rollout with a revision that can still be rejected, oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub departed: Vec<DepartedCluster>,
@@ -412,13 +415,15 @@ impl RolloutState {
     pub(crate) fn is_overtaken(&self, run: &Run) -> bool {
         let Some(latest) = self.run().filter(|latest| latest.id != run.id) else { return false };
         // The damage of a run in between can outlast its rollback.
-        run.is_finished() && (latest.has_assigned() || latest.id > run.number + 1 || !self.header.unaccepted.is_empty())
+        latest.has_assigned() || latest.id > run.number + 1 || (run.is_finished() && !self.header.unaccepted.is_empty())
     }
 
-    /// Like [`Self::is_overtaken`], for one stage. In a pipeline, later runs follow through the stages that a run has passed.
+    /// Returns whether such measurements of a stage say nothing about a run, because it has left the stage to later runs.
     pub(crate) fn is_overtaken_in(&self, run: &Run, stage: usize) -> bool {
-        self.is_overtaken(run)
-            || (run.number < self.header.runs_started && run.stage_at(stage).has_succeeded() && run.is_progressing())
+        if run.is_finished() {
+            return self.is_overtaken(run);
+        }
+        run.number < self.header.runs_started && run.stage_at(stage).has_succeeded() && run.is_progressing()
     }
 
     /// Returns the planned members whose measurements say something about a run, with their records.

@@ -76,6 +76,7 @@ fn concerns_member(state: &RolloutState, desired: &DesiredState, name: &str, inf
         DesiredState::Deleted { .. } => false,
     };
     is_selected
+        || state.header.unlocated_leavers.contains(name)
         || state
             .header
             .departed

@@ -70,6 +70,10 @@ pub fn transitions(state: &RolloutState, rollout: &Rollout, inputs: &Inputs) -> 
 
 /// Returns the live images of the containers in `workload`.
 fn reported_images(workload: &AssignedWorkload, member: &str, inputs: &Inputs) -> Option<MemberContent> {
+    if let Some(mut images) = inputs.unreached_images(member) {
+        images.retain(|container, _| workload.images.contains_key(container));
+        return Some(MemberContent::Workload(AssignedWorkload { images, ..workload.clone() }));
+    }
     let assigned = inputs.assignments.get(member)?.workload.as_deref()?;
     let is_same =
         (assigned.kind, &assigned.namespace, &assigned.name) == (workload.kind, &workload.namespace, &workload.name);

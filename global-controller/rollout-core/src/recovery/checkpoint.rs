@@ -28,6 +28,8 @@ pub(crate) struct Checkpoint {
     /// Includes the members that are about to depart or have just returned.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub departed: Vec<DepartedCluster>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unlocated_leavers: BTreeSet<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision_hold: Option<RevisionHold>,
     /// The members that have yet to pass the analysis of a policy with the accepted revision.
@@ -92,6 +94,7 @@ impl Checkpoint {
             runs: state.runs.iter().map(SavedRun::of).collect(),
             unaccepted: header.unaccepted.clone(),
             departed: departing.chain(header.departed.iter().cloned()).take(DepartedCluster::LIMIT).collect(),
+            unlocated_leavers: header.unlocated_leavers.clone(),
             revision_hold: header.revision_hold.clone(),
             unverified: unverified_members(state, inputs),
         };

@@ -139,9 +139,9 @@ pub(crate) fn earlier_reasons(view: RolloutView<'_>) -> Vec<(&Run, WaitingOn)> {
     reasons.collect()
 }
 
-/// Returns the hold of an earlier run: that of the catch-up, or else that of the oldest run in progress.
-pub(crate) fn earlier_hold(view: RolloutView<'_>, catch_up: Option<WaitingOn>) -> Option<WaitingOn> {
-    catch_up.or_else(|| earlier_reasons(view).into_iter().map(|(_, reason)| reason).find(WaitingOn::is_hold))
+/// Returns the oldest of those runs that is on hold, with its reason.
+pub(crate) fn earlier_hold(view: RolloutView<'_>) -> Option<(&Run, WaitingOn)> {
+    earlier_reasons(view).into_iter().find(|(_, reason)| reason.is_hold())
 }
 
 /// Returns the hold of the catch-up to the accepted revision, if `waiting` describes something else.

@@ -233,6 +233,10 @@ fn rule_58_only_a_user_uninstalls_the_first_revision_of_manifests() {
     let (mut first, second) = (release_and_alert("a"), release_and_alert("b"));
     assert_eq!((first.reason(), second.reason()), ("DegradedAfterSuccess", "Quarantined"));
     assert_eq!(second.agents["dev1"].objects, first.agents["dev1"].objects);
+    let mut edited = first.clone();
+    edited.set_stages(&[("dev", "soak: 40")]);
+    edited.run_for(1);
+    assert_eq!(edited.reason(), "DegradedAfterSuccess", "an edit hides the alert");
     first.submit_action(Rollback);
     first.settle();
     assert_eq!((first.phase(), first.agents["dev1"].objects.as_str()), (Phase::RolledBack, ""));

@@ -6,6 +6,7 @@ use crds::{Phase, Revision};
 use rollout_core::DependencyInfo;
 
 use crate::simulation::Simulation;
+use crate::simulation::metrics::single_value;
 use crate::simulation::stages::staged;
 
 const RINGS: [(&str, &str); 3] = [("dev", "soak: 30"), ("eu", "soak: 100"), ("us", "soak: 300")];
@@ -74,6 +75,59 @@ fn rule_79_failure_in_the_middle_holds_the_newest_and_spares_the_oldest() {
     sim.apply_action(Resume, "v5");
     sim.run_for(450);
     sim.assert_fleet("done", "v5 v5 v5");
+}
+
+#[test]
+fn rule_79_alert_without_a_cluster_fails_the_newest_run_and_holds_the_earlier_ones() {
+    let mut sim = three_in_progress();
+    sim.fire_alert("1", &[("alertname", "Leak"), ("rollout", "checkout")], 0);
+    sim.run_for(300);
+    assert_eq!(sim.running_tags(), "v4 v4 v3");
+    assert_eq!(sim.status.quarantined_revisions, [sim.revision_of("v5")]);
+    assert_eq!(sim.status.accepted_revision, Some(sim.revision_of("v2")));
+    assert!(sim.status.runs[0].waiting_on.message.contains("a later revision may be the cause"));
+    sim.received_alerts.remove("1");
+    sim.run_for(350);
+    assert_eq!(sim.running_tags(), "v4 v4 v4");
+}
+
+#[test]
+fn rule_79_bad_build_rejects_no_earlier_run_through_a_metric_without_a_cluster() {
+    let mut sim = pipeline(&[("dev", "soak: 60"), ("eu", "soak: 100")]);
+    sim.set_analysis("{interval: 10, metrics: [{name: errors, query: errors, condition: value < 1}]}");
+    let set_errors = |sim: &mut Simulation, value| {
+        for key in ["dev.errors", "eu.errors"] {
+            sim.stub_metric(key, None, single_value(value));
+        }
+    };
+    set_errors(&mut sim, 0.0);
+    sim.run_for(70);
+    sim.release_image("v3");
+    sim.run_for(5);
+    assert_runs(&sim, "v2 eu Soak, v3 dev Soak");
+    set_errors(&mut sim, 9.0);
+    sim.run_for(200);
+    assert_eq!((sim.running_tags().as_str(), &sim.status.accepted_revision), ("v2 v2", &None));
+    assert_eq!(sim.status.quarantined_revisions, [sim.revision_of("v3")]);
+    set_errors(&mut sim, 0.0);
+    sim.run_for(30);
+    assert_eq!(sim.status.accepted_revision, Some(sim.revision_of("v2")));
+}
+
+#[test]
+fn rule_81_member_that_no_run_has_reached_shows_its_images() {
+    let mut sim = pipeline(&APPROVED);
+    sim.run_for(40);
+    assert!(sim.state.has_unreached_members());
+    let [lookup] = rollout_core::image_lookups(&sim.state, &sim.inputs()).try_into().unwrap();
+    assert_eq!((lookup.member.as_str(), lookup.workload.images.len()), ("eu1", 0));
+    sim.samples.extend(lookup.record(r#"{"app":"shop:v1"}"#, &sim.state, &sim.inputs()));
+    sim.run_for(40);
+    assert_eq!(sim.inputs().unreached_images("eu1"), Some([("app".into(), "shop:v1".into())].into()));
+    assert_eq!(lookup.record(r#"{"app":"shop:v1"}"#, &sim.state, &sim.inputs()), None);
+    sim.apply_action(Approve, "v2");
+    sim.run_for(20);
+    assert_eq!((sim.state.has_unreached_members(), sim.inputs().unreached_images("eu1")), (false, None));
 }
 
 #[test]

@@ -4,8 +4,9 @@ import { formatValue, isBaseline, thresholdText } from "./chart.js";
 import { byId, element, findRevision, group, link, plural, relativeTime, revisionDetails, revisionName, withAttributes } from "./common.js";
 import { runLink } from "./run.js";
 
-// The normal events that are evidence. Warnings always are.
+// The normal events that are evidence. Warnings are too, except those of a gate that passed in the end.
 const EVIDENCE = new Set(["GatePassed", "StageSucceeded", "StageSkipped", "Approved", "Expedited"]);
+const GATE_WAITS = new Set(["GateNoData", "GateInconclusive", "SourceUnreachable"]);
 const MAX_EVENTS = 10;
 const MAX_MEMBERS = 5;
 // The objects beyond this number are collapsed.
@@ -45,7 +46,9 @@ async function fetchJson(path) {
 // `prefix` starts the message of an event that was emitted while other runs were in progress.
 function evidence(details, prefix) {
   const events = details.flatMap(({ decisions }) => decisions).flatMap(({ at, events: all }) => all.map((event) => ({ at, ...event })));
-  const relevant = events.filter(({ kind, reason }) => kind === "Warning" || EVIDENCE.has(reason));
+  const lastPass = events.findLastIndex(({ reason }) => reason === "GatePassed");
+  const isResolved = (reason, index) => GATE_WAITS.has(reason) && index < lastPass;
+  const relevant = events.filter(({ kind, reason }, index) => (kind === "Warning" ? !isResolved(reason, index) : EVIDENCE.has(reason)));
   const items = relevant.slice(-MAX_EVENTS).map(({ at, kind, message }) => {
     const icon = kind === "Warning" ? element("span", "tone-bad", "▲ ") : element("span", "tone-good", "✓ ");
     return group("li", "", icon, `${message.replace(prefix, "")} `, group("span", "message nowrap", relativeTime(at)));

@@ -46,6 +46,8 @@ pub(super) struct Placement<'a> {
     snapshot: &'a Snapshot,
     /// The report for the current assignment.
     report: Option<&'a RolloutAssignmentStatus>,
+    /// The images by container, if no run has reached the member.
+    unreached_images: Option<BTreeMap<String, String>>,
     state: DisplayState,
     version: Option<String>,
     /// The reason that the member cannot receive the revision, if it lacks the value of a variable.
@@ -62,7 +64,18 @@ impl<'a> Placement<'a> {
             connection_state(info).unwrap_or_else(|| progress_state(current_phase(&snapshot.state, member), outcome));
         let run = snapshot.state.run().filter(|run| state == DisplayState::Pending && !run.is_rolled_back());
         let variable_problem = run.and_then(|run| snapshot.inputs.find_variable_problem(&run.payload, member));
-        let placement = Self { name: member, member, info, snapshot, report, state, version: None, variable_problem };
+        let unreached_images = snapshot.inputs.unreached_images(member);
+        let placement = Self {
+            name: member,
+            member,
+            info,
+            snapshot,
+            report,
+            unreached_images,
+            state,
+            version: None,
+            variable_problem,
+        };
         Some(Self { version: placement.find_version(), ..placement })
     }
 
@@ -80,22 +93,23 @@ impl<'a> Placement<'a> {
     }
 
     /// Returns the reported images, without those of containers that the rollout does not change.
-    fn images(&self) -> Vec<&'a str> {
-        let Some(observed) = self.observed() else { return Vec::new() };
+    fn images(&self) -> Vec<&str> {
+        let observed = self.observed().map(|observed| &*observed.images);
+        let Some(images) = self.unreached_images.as_ref().or(observed) else { return Vec::new() };
         let payload = self.snapshot.state.run().and_then(|run| run.payload.workload());
         let is_changed = |container: &String| payload.is_some_and(|payload| payload.images.contains_key(container));
-        let has_changed = observed.images.keys().any(is_changed);
-        let images = observed.images.iter().filter(|(container, _)| !has_changed || is_changed(container));
+        let has_changed = images.keys().any(is_changed);
+        let images = images.iter().filter(|(container, _)| !has_changed || is_changed(container));
         images.map(|(_, image)| image.as_str()).take(MAX_IMAGES).collect()
     }
 
     /// Returns the reported image tags. For manifests and fields, returns the version of the revision that the agent
     /// reports as applied, or else of the last one that was healthy.
     fn find_version(&self) -> Option<String> {
-        let spec = &self.snapshot.inputs.assignments.get(self.member)?;
-        if spec.manifests.is_none() {
+        let Some(spec) = self.snapshot.inputs.assignments.get(self.member).filter(|spec| spec.manifests.is_some())
+        else {
             return version_of_images(self.images());
-        }
+        };
         let revision = match (spec.intent, self.report.map(|report| report.outcome)) {
             (_, Some(ReportOutcome::Drifted | ReportOutcome::Contended | ReportOutcome::WorkloadMissing)) => {
                 return None;

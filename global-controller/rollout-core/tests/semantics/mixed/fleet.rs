@@ -146,8 +146,6 @@ impl Fleet {
             }
             Event::Join(cluster) => self.join(cluster),
             Event::Leave(cluster) => drop(self.leave(cluster)),
-            // As in `leave`.
-            Event::Select(cluster, false) if !self.sim.inputs().has_uploaded(&self.names[cluster]) => {}
             Event::Select(cluster, value) => self.sim.set_label(&self.names[cluster], "selected", &value.to_string()),
             Event::Relabel(cluster, stage) => {
                 self.restrictions.needs_approval = false;

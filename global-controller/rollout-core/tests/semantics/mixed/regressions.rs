@@ -333,6 +333,11 @@ fn shrunk_scenarios_satisfy_the_oracle() {
                 Select("prod1", false),
             ],
         ),
+        (Images, &[Release(5), Wait(35), Disconnect("prod1"), LoseStore, Abort, Select("prod1", false), Wait(5)]),
+        (
+            Manifests,
+            &[Release(5), Wait(35), Disconnect("prod1"), LoseStore, Select("prod1", false), LoseStore, Abort, Wait(5)],
+        ),
     ];
     for (kind, events) in scenarios {
         Fleet::run(*kind, &[&[CheckDecisions, Log], *events].concat()).check_recovery();

@@ -1,0 +1,83 @@
+//! The images of the members that no run has reached, as their agents have read them (rule 81).
+//!
+//! They are stored as samples, and are only displayed. An `Observe` assignment would also report them, but it would send the payload
+//! to a stage that has not admitted it.
+
+use std::collections::BTreeMap;
+
+use crds::{AssignedWorkload, IMAGES_API_LEVEL, Verdict, WorkloadKind};
+
+use crate::model::placeholders::list_workloads;
+use crate::{GateId, Inputs, Measurement, RolloutState, Run, RunPhase, Sample, SampleKey};
+
+/// The metric name in the keys of these samples. It is not a DNS label, so no metric has it.
+pub(crate) const SERIES: &str = "_images";
+
+/// A request for the images of one member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ImageLookup {
+    /// The name of the member.
+    pub member: String,
+    /// The workload to read. It lists no images, so that it reveals nothing about the revision.
+    pub workload: AssignedWorkload,
+}
+
+impl RolloutState {
+    /// Returns whether some planned members have not been reached, and are not about to be.
+    pub fn has_unreached_members(&self) -> bool {
+        let is_waiting =
+            self.runs.iter().any(|run| run.phase.clock().is_some() || run.phase == RunPhase::AwaitingApproval);
+        let has_stopped = self.run().is_some_and(Run::is_finished);
+        (is_waiting || has_stopped) && !self.header.deleting && self.members.len() < self.plan.len()
+    }
+}
+
+/// Returns a lookup for each reachable member of the plan that has no assignment. For manifests, it reads the first workload.
+pub fn image_lookups(state: &RolloutState, inputs: &Inputs) -> Vec<ImageLookup> {
+    let Some(run) = state.run() else { return Vec::new() };
+    let unreached = state.plan.iter().filter(|name| {
+        !inputs.assignments.contains_key(*name)
+            && inputs.is_reachable(name)
+            && inputs.members.get(*name).is_some_and(|info| info.api_level >= IMAGES_API_LEVEL)
+    });
+    let lookups = unreached.filter_map(|name| {
+        let workload = find_workload(run, inputs.variant_of(&run.payload, name)?)?;
+        Some(ImageLookup { member: name.clone(), workload })
+    });
+    lookups.collect()
+}
+
+fn find_workload(run: &Run, variant: &str) -> Option<AssignedWorkload> {
+    if run.payload.is_on_hub() {
+        return None;
+    }
+    list_workloads(&run.payload, variant).into_iter().find_map(|workload| {
+        let kind = WorkloadKind::from_name(&workload.kind)?;
+        Some(AssignedWorkload { kind, namespace: workload.namespace, name: workload.name, images: BTreeMap::new() })
+    })
+}
+
+impl ImageLookup {
+    /// Returns the sample that stores the agent's answer, or `None` if the answer is unchanged. `images` is a JSON object of images by
+    /// container.
+    pub fn record(&self, images: &str, state: &RolloutState, inputs: &Inputs) -> Option<(SampleKey, Sample)> {
+        let key = SampleKey::new(SERIES, Some(&self.member));
+        if inputs.samples.get(&key).is_some_and(|sample| sample.detail == images) {
+            return None;
+        }
+        let gate = (GateId::default(), &state.run()?.revision);
+        let sample = Sample::with_measurement(None, gate, Measurement::new(Verdict::Pass, ""), (&[], inputs.now));
+        Some((key, Sample { detail: images.to_owned(), ..sample }))
+    }
+}
+
+impl Inputs {
+    /// Returns the images of a member without an assignment, by container. `None` if they or the workload have not been found.
+    pub fn unreached_images(&self, member: &str) -> Option<BTreeMap<String, String>> {
+        if self.assignments.contains_key(member) {
+            return None;
+        }
+        let sample = self.samples.get(&SampleKey::new(SERIES, Some(member)))?;
+        serde_json::from_str(&sample.detail).ok()
+    }
+}
