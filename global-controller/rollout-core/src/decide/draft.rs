@@ -116,20 +116,26 @@ impl<'a> Draft<'a> {
 
     /// Applies `change` to a member's record. First creates the record if necessary, and makes it refer to a run.
     pub fn update_record(&mut self, id: RunId, member: &str, change: impl FnOnce(&mut MemberRecord)) {
-        let mut record = match self.state.members.get(member) {
-            Some(record) => record.clone(),
-            None => MemberRecord { revision: self.take_departed(member), ..MemberRecord::new(id) },
-        };
+        let mut record = self.state.members.get(member).cloned().unwrap_or_else(|| {
+            let mut record = MemberRecord::new(id);
+            for revision in self.take_departed(member) {
+                record.add_returned_revision(revision);
+            }
+            record
+        });
         record.enter_run(id);
         change(&mut record);
         self.set_record(member, record);
     }
 
-    /// Records that a member's cluster has returned, and returns the revision that it had left with.
-    pub fn take_departed(&mut self, member: &str) -> Option<crds::Revision> {
-        let position = self.state.header.departed.iter().position(|cluster| cluster.is_member(member, self.inputs))?;
-        self.discard_tally();
-        Some(self.state.header.departed.remove(position).revision)
+    /// Records that a member's cluster has returned, and returns the revisions that it had left with.
+    pub fn take_departed(&mut self, member: &str) -> Vec<crds::Revision> {
+        let returned = self.state.header.departed.extract_if(.., |cluster| cluster.is_member(member, self.inputs));
+        let revisions: Vec<_> = returned.map(|cluster| cluster.revision).collect();
+        if !revisions.is_empty() {
+            self.discard_tally();
+        }
+        revisions
     }
 
     /// Returns a member's record mutably, without changing the run that it refers to.

@@ -75,23 +75,28 @@ fn forget_member(draft: &mut Draft<'_>, name: &str) {
     }
 }
 
-/// Remembers the revision of a member that is forgotten, so that no rollback claims to have removed it.
+/// Remembers the revisions of a member that is forgotten, so that no rollback claims to have removed them.
 fn record_departure(draft: &mut Draft<'_>, name: &str) {
-    let Some(cluster) = DepartedCluster::of(name, &draft.state, draft.inputs) else { return };
-    let is_current = draft.state.accepted_revision() == Some(&cluster.revision)
-        || draft.state.header.is_untrusted(&cluster.revision);
-    let header = &mut draft.state.header;
-    if header.deleting || !is_current {
-        return;
-    }
-    if header.departed.len() >= DepartedCluster::LIMIT {
-        let deleted = header.departed.iter().position(|cluster| !draft.inputs.has_agent(&cluster.member));
-        header.departed.remove(deleted.unwrap_or(0));
-    }
+    let state = &draft.state;
+    let mut departed = DepartedCluster::of(name, state, draft.inputs);
+    departed.retain(|one| state.accepted_revision() == Some(&one.revision) || state.header.is_untrusted(&one.revision));
+    let Some(cluster) = departed.first().filter(|_| !state.header.deleting) else { return };
     // After a rename, the new member may already have a record.
     let renamed = draft.changed_members.iter().find(|other| *other != name && cluster.is_member(other, draft.inputs));
-    match renamed.cloned().and_then(|other| draft.record_mut(&other)) {
-        Some(record) => record.revision = record.revision.take().or(Some(cluster.revision)),
-        None => draft.state.header.departed.push(cluster),
+    if let Some(record) = renamed.cloned().and_then(|other| draft.record_mut(&other)) {
+        if record.revision.is_none() {
+            departed.into_iter().for_each(|cluster| record.add_returned_revision(cluster.revision));
+        }
+        return;
+    }
+    // The new member of a renamed cluster may be ahead of an earlier run.
+    draft.needs_replan |= draft.state.active_runs().count() > 1;
+    let header = &mut draft.state.header;
+    for cluster in departed {
+        if header.departed.len() >= DepartedCluster::LIMIT {
+            let deleted = header.departed.iter().position(|cluster| !draft.inputs.has_agent(&cluster.member));
+            header.departed.remove(deleted.unwrap_or(0));
+        }
+        header.departed.push(cluster);
     }
 }

@@ -206,6 +206,12 @@ impl MemberRecord {
         self.outgoing_revision.iter().chain(&self.revision)
     }
 
+    /// Records that the cluster has returned with a revision. If it may have two, the older one comes first.
+    pub(crate) fn add_returned_revision(&mut self, revision: Revision) {
+        self.outgoing_revision = self.revision.take().filter(|older| *older != revision);
+        self.revision = Some(revision);
+    }
+
     /// Returns whether restoring the previous state would leave the member at the revision that it has.
     pub(crate) fn is_at_previous(&self) -> bool {
         self.previous.as_ref().is_some_and(|previous| previous.revision == self.revision)

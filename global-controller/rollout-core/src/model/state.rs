@@ -146,21 +146,23 @@ impl DepartedCluster {
     /// The maximum number in a header, which then grows by 3 KiB. One is enough to report a rollback as incomplete.
     pub(crate) const LIMIT: usize = 16;
 
-    /// Describes a member as if it departed now. Returns `None` if it has no revision.
-    pub(crate) fn of(name: &str, state: &RolloutState, inputs: &Inputs) -> Option<Self> {
-        let record = state.members.get(name)?;
+    /// Describes a member as if it departed now, once for each revision that matters, the older one first.
+    pub(crate) fn of(name: &str, state: &RolloutState, inputs: &Inputs) -> Vec<Self> {
+        let binding = inputs.assignments.get(name).map(|spec| &*spec.binding).or(inputs.binding(name));
+        let Some((record, binding)) = state.members.get(name).zip(binding) else { return Vec::new() };
         // What someone applied by hand is no longer the rollout's concern.
-        let untrusted = state.untrusted_revision(record);
-        let previous = record.previous.as_ref().and_then(|previous| previous.revision.as_ref());
-        let current = if record.phase.has_pending_rollback() { previous } else { record.revision.as_ref() };
-        let revision = untrusted.or(current)?.clone();
-        let binding = inputs.assignments.get(name).map(|spec| &*spec.binding).or(inputs.binding(name))?;
-        Some(Self {
+        let mut revisions: Vec<&Revision> = record.revisions().filter(|one| state.header.is_untrusted(one)).collect();
+        if revisions.is_empty() {
+            let previous = record.previous.as_ref().and_then(|previous| previous.revision.as_ref());
+            revisions.extend(if record.phase.has_pending_rollback() { previous } else { record.revision.as_ref() });
+        }
+        let describe = |revision: &Revision| Self {
             member: name.to_owned(),
             cluster_id: binding.cluster_id.clone(),
-            revision,
+            revision: revision.clone(),
             assigned_at: record.assigned_at,
-        })
+        };
+        revisions.into_iter().map(describe).collect()
     }
 
     /// Returns whether a member is this cluster. Another member with its ID that was bound before the update is a clone.
@@ -250,12 +252,14 @@ impl RolloutState {
 
     /// Returns whether a member has a later revision than that of a run, and may keep it.
     pub(crate) fn is_ahead(&self, run: &Run, name: &str, inputs: &Inputs) -> bool {
-        if run.number == self.header.runs_started {
+        // A candidate that has yet to update a member has no later run ahead of it.
+        let is_unlisted = run.is_candidate() && self.header.position_of(&run.revision).is_none();
+        if run.number == self.header.runs_started || is_unlisted {
             return false;
         }
         let revision = match self.members.get(name) {
             Some(record) => record.revision.as_ref().filter(|_| record.run > run.number),
-            None => self.header.departed.iter().find(|one| one.is_member(name, inputs)).map(|one| &one.revision),
+            None => self.header.departed.iter().rfind(|one| one.is_member(name, inputs)).map(|one| &one.revision),
         };
         revision.is_some_and(|revision| {
             self.header.position_of(revision) > self.header.position_of(&run.revision) && !self.is_rejected(revision)

@@ -89,7 +89,7 @@ impl Checkpoint {
             let has_returned = record.previous.is_none() && record.converged_at.is_none();
             !header.deleting && (has_returned || !inputs.is_selected(name))
         });
-        let departing = at_risk.filter_map(|(name, _)| DepartedCluster::of(name, state, inputs));
+        let departing = at_risk.flat_map(|(name, _)| DepartedCluster::of(name, state, inputs));
         let checkpoint = Self {
             runs: state.runs.iter().map(SavedRun::of).collect(),
             unaccepted: header.unaccepted.clone(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crds::{ActionKind, Binding, CheckOperation, Phase, QueryResult, Revision, Verdict};
+use crds::{ActionKind, Binding, CheckOperation, Intent, Phase, QueryResult, Revision, Verdict};
 use rollout_core::{AnalysisTemplate, Policy, QueryTarget, Reachability, resolve_policy_analysis};
 
 use super::event::{CLUSTERS, Event, PayloadKind, Plan, UNREADY, Version, WITH_SIDECAR};
@@ -121,7 +121,7 @@ impl Fleet {
                 spec.max_unreachable.clone_from(&spec.max_failures);
             }),
             Event::Approve => self.approve(self.sim.status.revision.clone()),
-            Event::ApproveOldest => self.approve(self.awaiting_approval()),
+            Event::ApproveOldest => self.approve(self.awaiting_approval().or(self.sim.status.revision.clone())),
             Event::Abort => self.act(ActionKind::Abort, None),
             Event::Retry => self.act(ActionKind::Retry, None),
             Event::Resume => self.act(ActionKind::Resume, None),
@@ -334,11 +334,13 @@ impl Fleet {
         for name in self.sim.member_names() {
             let Some(assignment) = self.sim.assignments.get(&name) else { continue };
             let assigned = self.oracle.version_of(Some(&assignment.spec.revision));
+            let undone = assigned.filter(|_| assignment.spec.intent == Intent::Rollback);
             self.sim.agents.get_mut(&name).unwrap().never_healthy = assigned == Some(UNREADY);
             let before = self.member(&name);
             has_acted |= self.sim.reconcile_agent(&name);
             let member = self.member(&name);
             if (member.version, member.variant) != (before.version, before.variant) {
+                self.oracle.check_order(&self.sim.status, before.version, &member, undone);
                 self.oracle.check_change(&self.sim.status, before.version, &member, self.restrictions);
             }
         }

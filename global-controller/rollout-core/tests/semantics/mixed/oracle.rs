@@ -79,7 +79,11 @@ impl Oracle {
                 self.ever_rejected.extend(member.version);
             }
             if member.is_selected {
-                if accepted.is_some() && member.version == accepted && !is_named(status, member) {
+                let is_on_trial = status
+                    .runs
+                    .iter()
+                    .any(|run| Some(&run.revision) == status.accepted_revision.as_ref() && run.stage == member.stage);
+                if accepted.is_some() && member.version == accepted && !is_named(status, member) && !is_on_trial {
                     self.served.insert(key.clone());
                 }
                 self.returned.extend(self.abandoned.take(&key));
@@ -143,7 +147,6 @@ impl Oracle {
             assert!(!served.iter().any(is_good), "a rollback removed a workload that had a good revision: {member:?}");
             return;
         };
-        self.check_order(status, before, member);
         let was_tested = self.history.iter().any(|(cluster, one, _)| *one == version && cluster.starts_with("dev"));
         if version == 1 || !self.history.insert((member.cluster.clone(), version, member.variant)) {
             return;
@@ -160,15 +163,27 @@ impl Oracle {
         }
     }
 
-    /// Checks that a good revision in progress is not replaced by an earlier one.
-    fn check_order(&self, status: &ClusterScopeRolloutStatus, before: Option<Version>, member: &Member) {
+    /// Checks that a good revision in progress is not replaced by an earlier one. `undone` is the version that the member was told to
+    /// roll back from.
+    pub fn check_order(
+        &self,
+        status: &ClusterScopeRolloutStatus,
+        before: Option<Version>,
+        member: &Member,
+        undone: Option<Version>,
+    ) {
+        // A rollback restores the previous state even if the rejected revision never arrived (rule 79).
+        if member.version.is_none() || (undone != before && self.is_quarantined(status, undone)) {
+            return;
+        }
         let in_progress = status.runs.iter().map(|run| &run.revision);
         let live: Vec<_> =
             status.accepted_revision.iter().chain(in_progress).map(|one| self.version_of(Some(one))).collect();
         let position = |version| live.iter().position(|other| *other == version);
         let is_good = before.is_some_and(|version| version != UNREADY && !self.degraded.contains(&version));
         // The member may have been sent a rollback before its revision was submitted again.
-        let is_resubmitted = before.is_some_and(|version| self.ever_rejected.contains(&version));
+        let is_resubmitted = before
+            .is_some_and(|version| self.ever_rejected.contains(&version) || self.ever_accepted.contains(&version));
         let is_earlier = position(member.version).zip(position(before)).is_some_and(|(new, old)| new < old);
         assert!(
             !(is_earlier && is_good && !is_resubmitted && member.is_selected),
