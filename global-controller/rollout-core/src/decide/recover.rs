@@ -180,9 +180,9 @@ fn adopt_upload(draft: &mut Draft<'_>, name: &str, assignment: &RolloutAssignmen
         return;
     }
     draft.push_command(Command::DeleteUpload { member: name.to_owned() });
-    draft.take_departed(name);
+    let departed = draft.take_departed(name);
     recover_payloads(&mut draft.state, assignment);
-    let Some(AdoptedMember { record, assignment: mut reissued }) =
+    let Some(AdoptedMember { mut record, assignment: mut reissued }) =
         adopt_member(name, assignment, checkpoint, &draft.state, draft.inputs)
     else {
         return;
@@ -191,6 +191,11 @@ fn adopt_upload(draft: &mut Draft<'_>, name: &str, assignment: &RolloutAssignmen
     let is_unaccepted = draft.state.accepted_revision() != Some(&spec.revision);
     if spec.intent == crds::Intent::Apply && spec.rollout.run > draft.state.header.settled_run && is_unaccepted {
         draft.state.header.add_unaccepted(&spec.revision);
+    }
+    // An assignment names only one of the revisions that a cluster has returned with.
+    if spec.intent == crds::Intent::Observe && spec.previous.is_none() && departed.len() > 1 {
+        departed.into_iter().for_each(|revision| record.add_returned_revision(revision));
+        record.converged_at = None;
     }
     draft.set_record(name, record);
 

@@ -151,10 +151,9 @@ impl DepartedCluster {
         let binding = inputs.assignments.get(name).map(|spec| &*spec.binding).or(inputs.binding(name));
         let Some((record, binding)) = state.members.get(name).zip(binding) else { return Vec::new() };
         // What someone applied by hand is no longer the rollout's concern.
-        let mut revisions: Vec<&Revision> = record.revisions().filter(|one| state.header.is_untrusted(one)).collect();
-        if revisions.is_empty() {
-            let previous = record.previous.as_ref().and_then(|previous| previous.revision.as_ref());
-            revisions.extend(if record.phase.has_pending_rollback() { previous } else { record.revision.as_ref() });
+        let mut revisions: Vec<&Revision> = record.revisions().collect();
+        if record.phase.has_pending_rollback() && !revisions.iter().any(|one| state.header.is_untrusted(one)) {
+            revisions = record.previous.iter().flat_map(|previous| &previous.revision).collect();
         }
         let describe = |revision: &Revision| Self {
             member: name.to_owned(),
