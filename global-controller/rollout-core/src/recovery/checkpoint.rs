@@ -10,8 +10,8 @@ use crds::{ClusterScopeRolloutStatus, Revision, StagePhase};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Acceptance, Cause, Coverage, DepartedCluster, Effect, Failure, Inputs, Millis, Payload, Pipeline, QueryEvidence,
-    RevisionHold, RolloutState, Run, RunId, RunPhase, Stage,
+    Acceptance, Cause, Coverage, DepartedCluster, Effect, Failure, Inputs, MemberPhase, Millis, Payload, Pipeline,
+    QueryEvidence, RevisionHold, RolloutState, Run, RunId, RunPhase, Stage,
 };
 
 /// The maximum number of unverified members that are listed. A full list stands for all members.
@@ -84,10 +84,10 @@ impl Checkpoint {
         if header.runs_started == 0 {
             return String::new();
         }
-        // The agent of a cluster that has just returned may have no assignment to upload.
+        // The agent of a cluster that was withdrawn or has just returned may have no assignment to upload.
         let at_risk = state.members.iter().filter(|(name, record)| {
             let has_returned = record.previous.is_none() && record.converged_at.is_none();
-            !header.deleting && (has_returned || !inputs.is_selected(name))
+            !header.deleting && (has_returned || record.phase == MemberPhase::Withdrawing || !inputs.is_selected(name))
         });
         let departing = at_risk.flat_map(|(name, _)| DepartedCluster::of(name, state, inputs));
         let checkpoint = Self {

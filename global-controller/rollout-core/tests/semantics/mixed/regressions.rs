@@ -436,6 +436,25 @@ fn shrunk_scenarios_satisfy_the_oracle() {
         ),
         (Images, &[SetPlan(Plan::SlowStages), Release(4), Wait(35), Release(7), Wait(5), Leave("dev1"), Release(4)]),
         (Manifests, &[Release(5), Finish, Release(7), Step, Rename("dev1"), RollbackVersion(5), LoseStore]),
+        (
+            Images,
+            &[
+                Pipeline(true),
+                Release(2),
+                Finish,
+                SetPlan(Plan::SlowStages),
+                Release(3),
+                Wait(35),
+                Release(4),
+                Degrade(3),
+                Finish,
+                RollbackVersion(2),
+                Select("prod1", false),
+                Finish,
+                Select("prod1", true),
+                LoseStore,
+            ],
+        ),
     ];
     for (kind, events) in scenarios {
         Fleet::run(*kind, &[&[CheckDecisions, Log], *events].concat()).check_recovery();
