@@ -75,7 +75,8 @@ async fn step_sizes_follow_membership_changes(playground: &Playground) {
     wait_for_status(playground, ROLLOUT, "to plan four members", is_replanned).await;
     apply(playground, &manifest(V2, &strategy(0, 0))).await;
     let done = wait_for_phase(playground, ROLLOUT, Phase::Succeeded).await;
-    assert_eq!((done.run, done.counts.healthy, done.counts.total, done.counts.failed), (1, 4, 4, 0));
+    // Each edit of the steps has started a run.
+    assert_eq!((done.run, done.counts.healthy, done.counts.total, done.counts.failed), (3, 4, 4, 0));
     assert_eq!(members_with(playground, V1).await, ["member-4"]);
     for ((member, _, old), (_, _, new)) in before.iter().zip(checkout_states(playground).await) {
         assert_eq!(new, old + i64::from(member != "member-4"), "{member}: generation");
@@ -101,13 +102,13 @@ async fn new_payload_waits_for_rollback(playground: &Playground) {
     let strategy = "{progressDeadlineSeconds: 120, maxConcurrency: 6, canary: {steps: [{setWeight: 100}]}}";
     apply(playground, &manifest(V3, strategy)).await;
     let waiting = wait_for_reason(playground, ROLLOUT, "Rollback").await;
-    assert_eq!((waiting.phase, waiting.run), (Some(Phase::RollingBack), 2));
+    assert_eq!((waiting.phase, waiting.run), (Some(Phase::RollingBack), 4));
     wait_for_describe(playground, ROLLOUT, &["The new revision starts after the rollback"]).await;
     assert!(members_with(playground, V3).await.is_empty());
     playground.start_part("member-1/controller-manager").await.unwrap();
     let done = wait_for_phase(playground, ROLLOUT, Phase::Succeeded).await;
-    assert_eq!((done.run, done.counts.healthy, done.counts.total), (3, 5, 5));
-    let reasons = DecisionLog::load(playground, ROLLOUT, 2).await.unwrap().reasons;
+    assert_eq!((done.run, done.counts.healthy, done.counts.total), (5, 5, 5));
+    let reasons = DecisionLog::load(playground, ROLLOUT, 4).await.unwrap().reasons;
     assert!(reasons.ends_with(&["RollbackStarted".to_owned(), "RolledBack".to_owned()]), "{reasons:?}");
     for ((member, _, old), (_, image, new)) in before.iter().zip(checkout_states(playground).await) {
         let changes = match member.as_str() {
@@ -143,10 +144,10 @@ async fn rollout_holds_during_hub_outage(playground: &Playground) {
     let before = decisions(playground, ROLLOUT).await.unwrap().len();
     playground.start_part("hub/apiserver").await.unwrap();
     let done = wait_for_phase(playground, ROLLOUT, Phase::Succeeded).await;
-    assert_eq!((done.run, done.counts.healthy, done.counts.failed), (4, 5, 0));
+    assert_eq!((done.run, done.counts.healthy, done.counts.failed), (6, 5, 0));
     assert_eq!(members_with(playground, V4).await.len(), 5);
     assert!(decisions(playground, ROLLOUT).await.unwrap().len() > before);
-    wait_for_describe(playground, ROLLOUT, &["HubUnreachable", "Run 4 succeeded: 5 clusters healthy"]).await;
+    wait_for_describe(playground, ROLLOUT, &["HubUnreachable", "Run 6 succeeded: 5 clusters healthy"]).await;
 }
 
 /// The desired payload is quarantined, so the previous revision is still the accepted one.
@@ -161,11 +162,11 @@ async fn rule_35_member_joining_after_rollback_gets_accepted_revision(playground
     wait_for_describe(
         playground,
         ROLLOUT,
-        &["Catch-up started on cluster member-4: applying accepted revision", "from run 4"],
+        &["Catch-up started on cluster member-4: applying accepted revision", "from run 6"],
     )
     .await;
     let status = status(playground, ROLLOUT).await.unwrap();
-    assert_eq!((status.phase, status.run, status.counts.failed), (Some(Phase::RolledBack), 5, 1));
+    assert_eq!((status.phase, status.run, status.counts.failed), (Some(Phase::RolledBack), 7, 1));
     label_member(playground, "member-4", "env=retired").await;
     for ((member, _, old), (_, image, new)) in before.iter().zip(checkout_states(playground).await) {
         let changes = match member.as_str() {
@@ -181,7 +182,7 @@ async fn deletion_waits_for_rollback(playground: &Playground) {
     let before = checkout_states(playground).await;
     start_stuck_rollback(playground, NEVER_READY_2, 15).await;
     playground.kubectl().ok(&["delete", "csro", ROLLOUT, "--wait=false"]).await.unwrap();
-    wait_for_describe(playground, ROLLOUT, &["Deletion Timestamp", "while run 6 is rolling back"]).await;
+    wait_for_describe(playground, ROLLOUT, &["Deletion Timestamp", "while run 8 is rolling back"]).await;
     wait_for_phase(playground, ROLLOUT, Phase::RollingBack).await;
     playground.start_part("member-1/controller-manager").await.unwrap();
     wait_for_none(&playground.kubectl(), "csro").await;

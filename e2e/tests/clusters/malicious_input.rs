@@ -60,7 +60,7 @@ fn bad_input_from_one_user_or_member_affects_no_others() {
         assert_eq!(east.send_report("made-up", "made-up", future_epoch()).await, StatusCode::NO_CONTENT);
         apply(playground, &checkout(1)).await;
         let done = wait_for_phase(playground, "checkout", Phase::Succeeded).await;
-        assert_eq!((done.run, members_with(playground, V2).await.len()), (1, 2));
+        assert_eq!((done.run, members_with(playground, V2).await.len()), (2, 2));
         for (name, _) in BAD_ROLLOUTS {
             playground.kubectl().ok(&["delete", "csro", name, "--wait=true", "--timeout=60s"]).await.unwrap();
         }

@@ -171,8 +171,9 @@ async fn rings_advance_only_while_the_source_accepts_a_token() {
     wait_for_image(&fleet, RINGS[2], HEALTHY).await;
     wait_for_status(&fleet, "checkout", "to accept the healthy revision", |status| status.accepted_revision.is_some())
         .await;
+    // No revision was accepted yet, so the first ring has passed through its original image (rule 79).
     for ((member, _, old), (_, image, new)) in before.iter().zip(checkout_states(&fleet).await) {
-        assert_eq!((image.as_str(), new - old), (HEALTHY, if member == RINGS[0] { 3 } else { 1 }), "{member}");
+        assert_eq!((image.as_str(), new - old), (HEALTHY, if member == RINGS[0] { 4 } else { 1 }), "{member}");
     }
     assert!(gateway.lock().rejections > 0, "no token expired");
     stop_fleet(fleet).await;

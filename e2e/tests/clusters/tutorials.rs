@@ -48,7 +48,7 @@ async fn plugin_works_in_terminals_and_scripts(shell: &Shell) {
         format!("exec 3< <({command} 2>&1); sed '/{last_line}/q' <&3; kill $! 2>/dev/null || true")
     };
     let watch = "exec kubectl clusterrollout watch checkout";
-    assert_contains_all(&shell.run(&first(watch, "healthy")).await, &["checkout: Succeeded, run"]);
+    assert_contains_all(&shell.run(&first(watch, "healthy")).await, &["checkout v2 (", "): Succeeded, run"]);
     let on_terminal = format!("exec script --quiet --flush --command 'stty cols 100 rows 30; {watch}' /dev/null");
     assert_contains_all(&shell.run(&first(&on_terminal, "─ 2 healthy")).await, &["\x1b[32m✔", "├─ ", "100%"]);
     assert_contains_all(&shell.run("kubectl clusterrollout explain checkout").await.to_lowercase(), &["trace"]);

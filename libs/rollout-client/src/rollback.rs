@@ -64,7 +64,7 @@ fn format_choices(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutSta
     lines.join("\n  ")
 }
 
-/// Returns whether a revision of manifests has succeeded without a predecessor. The spec tells the kind of payload,
+/// Returns whether a revision of manifests has succeeded without a predecessor. The spec shows the kind of payload,
 /// because a rollout cannot switch between a workload and manifests.
 fn is_first_installation(rollout: &ClusterScopeRollout, revision: &Revision) -> bool {
     let accepted = rollout.status.as_ref().and_then(|status| status.rollback.as_ref());

@@ -69,7 +69,9 @@ impl RolloutState {
             let (_, (replaced, _)) = caught.find(|(position, (other, index))| {
                 // The oldest run stays on offer, or an approver would never catch up with the releases.
                 let is_on_offer = *position == 0 && *index == run.stage_index && run.admitted.is_empty();
-                let is_occupant = is_blocked && !other.admitted.is_empty();
+                // A run can take the stage of one that has lost its payload, which may then get it back.
+                let is_displaced = !run.admitted.is_empty() && other.stage_name() == run.stage_name();
+                let is_occupant = is_blocked && !other.admitted.is_empty() && !is_displaced;
                 !(is_on_offer || is_occupant) || !self.can_finish(other, &run.revision, inputs)
             })?;
             Some((replaced.id, run.id))

@@ -29,8 +29,10 @@ impl Simulation {
             let full = decide(&self.state, &inputs);
             assert!(
                 incremental == full,
-                "the incremental decision differs: {}",
-                super::check::first_difference(&full, &incremental)
+                "the incremental decision differs: {}; {:?} <> {:?}",
+                super::check::first_difference(&full, &incremental),
+                self.render(&full.commands),
+                self.render(&incremental.commands),
             );
         }
         self.last_decision = Some(LastDecision { decider, inputs, state: incremental.state });

@@ -224,7 +224,7 @@ impl RolloutMetrics {
         current.is_some()
     }
 
-    /// Records the runs that a decision ended, given the history before and after it. The status cannot tell, because it
+    /// Records the runs that a decision ended, given the history before and after it. The status does not show them, because it
     /// shows only the latest run. A rollback after success ends a run again.
     pub fn record_outcomes(&self, name: &str, before: &[RunHistoryEntry], after: &[RunHistoryEntry]) {
         let statuses = self.lock();

@@ -163,7 +163,7 @@ impl Oracle {
         }
     }
 
-    /// Checks that a good revision in progress is not replaced by an earlier one. `undone` is the version that the member was told to
+    /// Checks that a good revision in progress is not replaced by an earlier one. `undone` is the version that the member was assigned to
     /// roll back from.
     pub fn check_order(
         &self,

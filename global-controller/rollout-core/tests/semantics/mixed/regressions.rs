@@ -455,6 +455,22 @@ fn shrunk_scenarios_satisfy_the_oracle() {
                 LoseStore,
             ],
         ),
+        (
+            Variants,
+            &[
+                Pipeline(true),
+                SetPlan(Plan::SlowStages),
+                Release(3),
+                Wait(35),
+                Release(4),
+                Wait(35),
+                LoseStore,
+                Release(3),
+                CheckDecisions,
+                Release(5),
+                SmallBatches,
+            ],
+        ),
     ];
     for (kind, events) in scenarios {
         Fleet::run(*kind, &[&[CheckDecisions, Log], *events].concat()).check_recovery();
