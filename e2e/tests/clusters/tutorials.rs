@@ -3,7 +3,8 @@
 use e2e::harness::TestDir;
 
 use crate::common::docs::{Shell, shell_blocks};
-use crate::common::{assert_contains_all, members_with, shared};
+use crate::common::local_dashboard::LocalDashboard;
+use crate::common::{TIMEOUT, assert_contains_all, members_with, shared};
 
 /// The pages in reading order, and the image tag that every member runs after each.
 const PAGES: [(&str, &str); 4] = [
@@ -25,6 +26,8 @@ fn tutorial_commands_work_verbatim() {
             assert!(is_listed || !name.starts_with("first-"), "add the tutorial {name} to PAGES");
         }
         let shell = Shell::new(dir.path(), &[playground.dir()]);
+        let dashboard = LocalDashboard::open(&playground.plugin()).await;
+        dashboard.get("/").await.unwrap().text().await.unwrap();
         let mut output = String::new();
         for (name, tag) in PAGES {
             let page = std::fs::read_to_string(pages.join(name)).unwrap();
@@ -32,6 +35,9 @@ fn tutorial_commands_work_verbatim() {
                 output.push_str(&shell.run(commands).await);
             }
             let image = format!("registry.example.com/checkout:{tag}");
+            // A page takes long enough for the controller to close an idle connection.
+            let response = tokio::time::timeout(TIMEOUT, dashboard.get("/")).await.expect("the dashboard hangs");
+            response.unwrap().error_for_status().unwrap().text().await.unwrap();
             assert_eq!(members_with(playground, &image).await.len(), 2, "after {name}: {output}");
         }
         assert_contains_all(

@@ -33,6 +33,9 @@ use crate::{
     select_members, strategy_key,
 };
 
+/// The longest version that fits in `healthySummary`.
+const MAX_SUMMARY_VERSION_CHARS: usize = 24;
+
 /// The status and conditions to publish to the hub.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Summary {
@@ -319,7 +322,9 @@ impl StatusView<'_> {
         if self.state().active_runs().next().is_some() {
             return format!("{healthy}/{total} at earlier revisions");
         }
-        format!("{healthy}/{total} at {}", accepted.map_or("previous state", Revision::short))
+        let version = self.state().accepted_run().map(|run| run.payload.info.version.as_str());
+        let version = version.filter(|version| (1..=MAX_SUMMARY_VERSION_CHARS).contains(&version.len()));
+        format!("{healthy}/{total} at {}", version.or(accepted.map(Revision::short)).unwrap_or("previous state"))
     }
 
     fn current_run(&self) -> Option<&Run> {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow};
 use axum::body::Body;
 use axum::extract::{Path, Request, State};
-use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
@@ -134,13 +134,18 @@ async fn proxy_request(State(proxy): State<Proxy>, mut request: Request) -> Resp
     *request.uri_mut() = uri;
     request.headers_mut().remove(header::COOKIE);
     request.headers_mut().remove(header::HOST);
+    // A port-forward may not pass on that the controller has closed an idle connection, so none is reused.
+    request.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     let (parts, body) = request.into_parts();
     let body = match axum::body::to_bytes(body, 1024 * 1024).await {
         Ok(body) => body.to_vec(),
         Err(error) => return (StatusCode::PAYLOAD_TOO_LARGE, error.to_string()).into_response(),
     };
     match client.send(axum::http::Request::from_parts(parts, body.into())).await {
-        Ok(response) => response.map(Body::new).into_response(),
+        Ok(mut response) => {
+            response.headers_mut().remove(header::CONNECTION);
+            response.map(Body::new).into_response()
+        }
         Err(error) => {
             (StatusCode::BAD_GATEWAY, format!("unable to connect to the controller: {error}")).into_response()
         }

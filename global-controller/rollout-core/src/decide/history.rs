@@ -88,6 +88,12 @@ fn outcome_of(run: &Run) -> Option<RunOutcome> {
 /// Returns the reason for the latest run's outcome, or an empty string while it is in progress.
 fn end_reason(state: &RolloutState, run: &Run) -> String {
     match run.phase {
+        // The members confirm the revision after such a run has ended.
+        RunPhase::Succeeded
+            if run.number != run.id && run.admitted.is_empty() && run.finished_at == Some(run.started_at) =>
+        {
+            "the revision had already passed every stage".to_owned()
+        }
         RunPhase::Succeeded => {
             let on_revision = state.members_in(run, MemberPhase::is_assigned).len();
             let tolerated = format::tolerated_suffix(&state.members_in(run, MemberPhase::is_rollback_assigned));

@@ -106,6 +106,7 @@ pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterSt
     }
     add_members_with_retained_objects(view, &mut list);
     add_members_behind(view, &mut list);
+    add_members_ahead(view, &mut list);
     for cluster in &mut list.clusters {
         if let Some(problem) = inputs.problem(&cluster.name) {
             let message = format!("{}. Blocked: {problem}", cluster.message.trim_end_matches('.'));
@@ -204,6 +205,25 @@ fn add_members_behind(view: &StatusView<'_>, list: &mut ClusterList) {
             let stage = &rollout.stage_of(&name, inputs).name;
             let text = format!("The accepted revision has not passed stage {stage}; the next run updates the cluster");
             list.add(&name, "StageNotReached", &text);
+        }
+    }
+}
+
+/// Adds the members that took a revision in progress with them when they were relabeled for a later stage.
+fn add_members_ahead(view: &StatusView<'_>, list: &mut ClusterList) {
+    let (state, inputs) = (view.state(), view.inputs());
+    for (name, record) in state.members.iter() {
+        let Some(run) = state.find_run(record.run).filter(|run| run.is_candidate()) else { continue };
+        let index = inputs.stage_of(run, name, None);
+        let is_reached = index < run.stage_index || (index == run.stage_index && !run.admitted.is_empty());
+        if record.revision.as_ref() == Some(&run.revision)
+            && !is_reached
+            && !run.stage_at(index).has_succeeded()
+            && inputs.is_selected(name)
+        {
+            let text =
+                format!("Runs {}, which has not entered its stage {}", run.revision_name(), run.stage_at(index).name);
+            list.add(name, "AheadOfStage", &text);
         }
     }
 }

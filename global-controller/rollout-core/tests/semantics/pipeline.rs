@@ -166,6 +166,28 @@ fn rule_79_approval_belongs_to_one_revision_which_stays_on_offer() {
 }
 
 #[test]
+fn rule_80_member_that_is_relabeled_past_an_approval_is_named() {
+    let mut sim = pipeline(&APPROVED);
+    sim.run_for(40);
+    assert_eq!(sim.status.clusters, []);
+    sim.set_label("dev1", "env", "eu");
+    sim.settle();
+    let named: Vec<_> = sim.status.clusters.iter().map(|one| (one.name.as_str(), one.state.as_str())).collect();
+    assert_eq!(named, [("dev1", "AheadOfStage")]);
+}
+
+#[test]
+fn rule_57_abort_of_an_earlier_run_names_its_unhealthy_member() {
+    let mut sim = pipeline(&RINGS);
+    sim.agents.get_mut("eu1").unwrap().never_healthy = true;
+    sim.run_for(35);
+    sim.release_image("v3");
+    let lines = sim.apply_action(Rollback, "v2").join("\n");
+    let cause = sim.state.find_run(1).unwrap().failure.as_ref().unwrap();
+    assert!(cause.message.contains("cluster eu1 had not become healthy"), "{cause:?}\n{lines}");
+}
+
+#[test]
 fn rule_79_approver_picks_a_newer_revision() {
     let mut sim = pipeline(&APPROVED);
     sim.run_for(35);

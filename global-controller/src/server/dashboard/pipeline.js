@@ -51,10 +51,10 @@ function stageBody(rollout, { running, total, phase }, totals) {
   const warning = problems ? [element("p", attention ? "tone-bad" : "muted", problems)] : [];
   if (!running) {
     const reported = totals?.versions.some(([version]) => version) ? versionsIn(totals).map(([version]) => version).join(", ") : "";
-    const note = phase === "Skipped" ? "Skipped" : total === undefined ? "" : "No version of this rollout yet";
+    const note = phase === "Skipped" ? "Skipped" : total === undefined ? "" : "Not updated by this rollout yet";
     return [element("p", "version muted", reported || (total === undefined ? "" : "–")), element("p", "message", note), ...warning];
   }
-  const others = totals ? versionsIn(totals).filter(([version]) => version !== versionOf(running)) : [];
+  const others = totals ? versionsIn(totals).filter(([version]) => version !== versionOf(running) && version !== "unknown") : [];
   const remainder = running.healthy < total ? others.map(([version, count]) => ` · ${count} on ${version}`).join("") : "";
   return [
     element("p", "version", versionOf(running)),

@@ -48,6 +48,10 @@ pub(super) fn format_pipeline(rollout: &ClusterScopeRollout, now: Timestamp) -> 
     {
         let _ = writeln!(footer, "Waiting: {}", format_waiting(waiting, now));
     }
+    // The table counts such a cluster under its stage's version or in its former stage.
+    for cluster in status.clusters.iter().filter(|cluster| cluster.state == "AheadOfStage") {
+        let _ = writeln!(footer, "Warning: cluster {}: {}", cluster.name, cluster.message);
+    }
     for (description, command) in required_steps(rollout, status) {
         let _ = writeln!(footer, "Next: {description}: {command}");
     }

@@ -194,7 +194,7 @@ fn detail_lines(status: &ClusterScopeRolloutStatus, trunk: &str, now: Timestamp)
     }
     let members = status.clusters.iter().take(MAX_LISTED_CLUSTERS);
     texts.extend(members.map(|member| {
-        let is_waiting = ["StageNotReached", "WindowClosed", "Frozen"].contains(&member.state.as_str());
+        let is_waiting = ["StageNotReached", "AheadOfStage", "WindowClosed", "Frozen"].contains(&member.state.as_str());
         let node_status = if is_waiting { NodeStatus::Pending } else { NodeStatus::Failed };
         (Some(node_status), format!("{}  {}: {}", member.name, member.state, member.message))
     }));

@@ -8,6 +8,7 @@ use super::{
 use crate::decide::draft::Draft;
 use crate::decide::reject::{quarantine, reject, reject_accepted};
 use crate::holds::may_end_phase;
+use crate::progress::view::RolloutView;
 use crate::{ActionInfo, Cause, EventKind, RunId, RunPhase, WaitingOn, waiting_on};
 
 /// The maximum length of the stored description of the run's problem.
@@ -107,7 +108,8 @@ fn abort(draft: &mut Draft<'_>, id: RunId, action: &ActionInfo) -> ActionProgres
         waiting_on(&draft.state, draft.inputs)
     } else {
         let view = draft.run_view(id).filter(|view| view.run.is_progressing());
-        view.and_then(|view| may_end_phase(view).err())
+        // The view of a decision omits the names of the members.
+        view.and_then(|view| may_end_phase(RolloutView { is_for_decision: false, ..view.rollout }.of(view.run)).err())
     };
     let problem = waiting.as_ref().and_then(WaitingOn::describe_problem);
     let problem = problem.map(|text| format!("; at the time, {}", crds::shorten_message(&text, MAX_PROBLEM_CHARS)));
