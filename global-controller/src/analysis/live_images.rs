@@ -22,7 +22,7 @@ use crate::common::clock;
 const SEARCH_INTERVAL: Duration = Duration::from_secs(2);
 /// The time after which a rollout's members are asked again, and the time that each of them adds. An idle rollout therefore causes
 /// at most ten queries per second.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+const REFRESH_INTERVAL: Duration = Duration::from_mins(1);
 const REFRESH_PER_MEMBER: Duration = Duration::from_millis(100);
 /// The members of one rollout that are asked at once.
 const BATCH_SIZE: usize = 16;

@@ -5,6 +5,7 @@ use crds::Verdict;
 use rollout_core::QueryTarget;
 
 use super::*;
+use crate::common::keys;
 use crate::testing::environment::wait_until;
 use crate::testing::gate::{
     FakePrometheus, due_measurements, member_series, metric, replica_with_analysis, replica_with_open_gate,

@@ -146,6 +146,7 @@ mod tests {
             analysis: GateId::default(),
             rate_count: 1,
             blip_seconds: 0,
+            is_ambiguous: false,
             revision: Revision("7a".into()),
             queries: Vec::new(),
             at: 9000,

@@ -194,7 +194,9 @@ fn adopt_upload(draft: &mut Draft<'_>, name: &str, assignment: &RolloutAssignmen
     }
     // An assignment names only one of the revisions that a cluster has returned with.
     if spec.intent == crds::Intent::Observe && spec.previous.is_none() && departed.len() > 1 {
-        departed.into_iter().for_each(|revision| record.add_returned_revision(revision));
+        for revision in departed {
+            record.add_returned_revision(revision);
+        }
         record.converged_at = None;
     }
     draft.set_record(name, record);

@@ -85,7 +85,9 @@ fn record_departure(draft: &mut Draft<'_>, name: &str) {
     let renamed = draft.changed_members.iter().find(|other| *other != name && cluster.is_member(other, draft.inputs));
     if let Some(record) = renamed.cloned().and_then(|other| draft.record_mut(&other)) {
         if record.revision.is_none() {
-            departed.into_iter().for_each(|cluster| record.add_returned_revision(cluster.revision));
+            for cluster in departed {
+                record.add_returned_revision(cluster.revision);
+            }
         }
         return;
     }
