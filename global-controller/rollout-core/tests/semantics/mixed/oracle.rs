@@ -40,7 +40,9 @@ pub struct Oracle {
     pub failing: BTreeSet<(String, Version)>,
     /// The versions that each cluster ran while they were accepted, since its workload was last absent.
     served: BTreeSet<(String, Version)>,
-    /// The deselected clusters whose version was replaced by a later success. The rollout has no duty to them.
+    /// The version that each cluster was last seen with, even if its member has been deleted.
+    last_seen: BTreeMap<String, Version>,
+    /// The deselected or deleted clusters whose version was replaced by a later success. The rollout has no duty to them.
     abandoned: BTreeSet<(String, Version)>,
     /// The clusters that were selected again after that, with their versions. They are only behind.
     returned: BTreeSet<(String, Version)>,
@@ -71,7 +73,13 @@ impl Oracle {
         if accepted.is_none() {
             self.uninstalled.extend(&self.ever_accepted);
         }
+        for (cluster, version) in self.last_seen.clone() {
+            if members.iter().all(|member| member.cluster != cluster) && self.was_replaced(status, version) {
+                self.abandoned.insert((cluster, version));
+            }
+        }
         for member in members {
+            self.last_seen.insert(member.cluster.clone(), member.version.unwrap_or_default());
             let key = (member.cluster.clone(), member.version.unwrap_or_default());
             if member.version != accepted
                 && status.runs.iter().all(|run| self.version_of(Some(&run.revision)) != member.version)
@@ -89,10 +97,7 @@ impl Oracle {
                 self.returned.extend(self.abandoned.take(&key));
             } else if self.abandoned.contains(&key) {
                 continue;
-            } else if member.version != accepted
-                && !self.is_quarantined(status, member.version)
-                && self.ever_accepted.contains(&key.1)
-            {
+            } else if self.was_replaced(status, key.1) {
                 self.abandoned.insert(key.clone());
             }
             match status.phase {
@@ -226,6 +231,13 @@ impl Oracle {
                 member.version.is_some_and(|version| self.failing.contains(&(member.cluster.clone(), version)));
             assert!(!has_failed, "a member keeps a revision that fails the required analysis: {member:?}");
         }
+    }
+
+    /// Returns whether a version was accepted, and has been replaced by a later success.
+    fn was_replaced(&self, status: &ClusterScopeRolloutStatus, version: Version) -> bool {
+        Some(version) != self.version_of(status.accepted_revision.as_ref())
+            && !self.is_quarantined(status, Some(version))
+            && self.ever_accepted.contains(&version)
     }
 
     fn is_quarantined(&self, status: &ClusterScopeRolloutStatus, version: Option<Version>) -> bool {

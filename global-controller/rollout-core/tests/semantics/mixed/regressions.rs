@@ -471,6 +471,23 @@ fn shrunk_scenarios_satisfy_the_oracle() {
                 SmallBatches,
             ],
         ),
+        (Images, &[Release(2), Finish, Release(3), Leave("prod1"), Finish, Release(2), RollbackVersion(4)]),
+        (
+            Images,
+            &[
+                Queue(true),
+                Release(2),
+                Release(3),
+                Finish,
+                Rollback,
+                Degrade(2),
+                Wait(70),
+                Leave("dev1"),
+                Release(5),
+                Finish,
+                Release(2),
+            ],
+        ),
     ];
     for (kind, events) in scenarios {
         Fleet::run(*kind, &[&[CheckDecisions, Log], *events].concat()).check_recovery();
