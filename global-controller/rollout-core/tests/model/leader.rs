@@ -184,7 +184,7 @@ pub fn fail_over(state: &mut State) {
 
 fn apply(fleet: &Fleet, state: &mut State, proposal: &Proposal, precomputed: Option<Shared<StoreContents>>) {
     let decision = &proposal.decision;
-    let violation = find_violation(fleet, &state.committed.state, proposal);
+    let violation = find_violation(fleet, &state.committed.state, proposal).or_else(|| find_rerun(&decision.state));
     state.violation = state.violation.take().or(violation);
     send_assignments(fleet, state, decision, true);
     let after = precomputed.unwrap_or_else(|| store_after(fleet, &state.committed, decision));
@@ -196,6 +196,14 @@ fn apply(fleet: &Fleet, state: &mut State, proposal: &Proposal, precomputed: Opt
     if state.committed.state.header.finalizer_released && state.committed.claims.held.is_empty() {
         recreate(fleet, state);
     }
+}
+
+/// No user of the model retries, so a revision that has failed must not run again.
+fn find_rerun(state: &RolloutState) -> Option<(Guarantee, String)> {
+    let (latest, earlier) = state.history.runs.split_last()?;
+    let mut failed = earlier.iter().filter(|run| run.outcome == Some(crds::RunOutcome::RolledBack));
+    let run = failed.find(|run| run.revision == latest.revision)?;
+    Some((Guarantee::Quarantine, format!("run {} repeats the revision of run {}", latest.number, run.number)))
 }
 
 /// Replaces the deleted rollout with a new one. Its assignments and reports stay in flight.

@@ -42,7 +42,7 @@ use stateright::{Checker as _, HasDiscoveries, Model as _};
 use check::{
     BUDGETS, CATCHES_UP_IN_RUN, COMMITTED, DEFERS_ROLLBACK, FENCES, Guarantee, LATE_ROLLBACK, LEAVES_WAVE, ONE_LEADER,
     OUTCOME, PASSES_STAGES, QUARANTINE, QUEUE, QUEUES, REQUESTS_QUARANTINED, ROLLS_BACK, ROLLS_BACK_LATE,
-    ROLLS_BACK_OBSERVED, SELF_REVERTS, SOUND, STAGES, STEPS, SUCCEEDS, TERMINATES,
+    ROLLS_BACK_OBSERVED, SELF_REVERTS, STAGES, STEPS, SUCCEEDS, TERMINATES,
 };
 use setup::{Bug, Faults, Fleet, Scenario, Setup};
 
@@ -210,6 +210,6 @@ fn every_property_can_fail() {
     let three = Setup { members: 3, max_concurrency: 1, max_failures: 1, faults: no_delays, ..BAD };
     assert_detected(three, Bug::FailureCountLost, BUDGETS);
     assert_detected(one, Bug::RevertLostAtRestart, QUARANTINE);
-    assert_detected(one, Bug::QuarantineLost, SOUND);
+    assert_detected(one, Bug::QuarantineLost, QUARANTINE);
     assert_detected(Setup { images: &[2], ..one }, Bug::TimersNeverExpire, TERMINATES);
 }

@@ -178,7 +178,9 @@ impl Oracle {
         undone: Option<Version>,
     ) {
         // A rollback restores the previous state even if the rejected revision never arrived (rule 79).
-        if member.version.is_none() || (undone != before && self.is_quarantined(status, undone)) {
+        let is_rejected =
+            undone.is_some() && status.runs.iter().all(|run| self.version_of(Some(&run.revision)) != undone);
+        if member.version.is_none() || (undone != before && is_rejected) {
             return;
         }
         let in_progress = status.runs.iter().map(|run| &run.revision);
