@@ -225,9 +225,12 @@ fn find_step_violation(
 ) -> Option<String> {
     let (old, new) = (before.run()?, after.run()?);
     let advanced = matches!(new.phase, RunPhase::Pausing(_) | RunPhase::Soaking(_) | RunPhase::Succeeded)
-        && old.phase != new.phase;
+        && std::mem::discriminant(&old.phase) != std::mem::discriminant(&new.phase);
     let step_ended = (new.stage_index, new.step) > (old.stage_index, old.step);
-    if old.number != new.number || !(advanced || step_ended) {
+    // An `approvalBefore` has no members, and `STAGES` covers it.
+    let is_entry = old.needs_approval() && old.admitted.is_empty();
+    let is_emptied = new.stages.get(old.stage_index).is_some_and(|stage| stage.members == 0);
+    if old.number != new.number || is_entry || is_emptied || !(advanced || step_ended) {
         return None;
     }
     let paused = matches!(old.phase, RunPhase::Pausing(_)) && old.stage_spec().steps.get(old.step).is_some();

@@ -23,12 +23,13 @@ const MAX_STEPS: usize = 2_000;
 
 /// Returns true if the fair schedule from this state reaches a terminal phase, or a hold that a user can resolve.
 pub fn terminates(fleet: &Fleet, state: &State) -> bool {
-    if state.violation.is_some() {
-        return true;
-    }
     let mut terminating = fleet.terminating.lock().unwrap_or_else(PoisonError::into_inner);
     let (mut state, mut path) = (state.clone(), HashSet::new());
     for _ in 0..MAX_STEPS {
+        // The violated property reports this itself.
+        if state.violation.is_some() {
+            return true;
+        }
         let digest = digest(&state);
         if terminating.contains(&digest) {
             terminating.extend(path);

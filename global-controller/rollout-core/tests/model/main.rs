@@ -18,7 +18,7 @@
 //! members that join or leave. The `properties` tests cover those randomly. Analysis, and therefore the rollback
 //! window, is not modeled either.
 //!
-//! The tests take two to three minutes on one core. To print the number of states, run
+//! The tests take about ten minutes on one core. To print the number of states, run
 //! `cargo test --release -p rollout-core --test model -- --nocapture`.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, missing_docs)]
