@@ -18,7 +18,7 @@ export MALLOC_CONF ?= thp:always,metadata_thp:always
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-long test-real test-others test-release verify fix docs screenshots images release bases fuzz deny \
+.PHONY: help demo test test-long test-real test-others test-release verify fix docs screenshots release publish bases fuzz deny \
 	bench bench-store bench-journal bench-decide bench-gates bench-rounds bench-scale bench-agent
 
 help: ## List the targets
@@ -42,8 +42,8 @@ test-real: ## Install a release on a real kubelet, in a QEMU guest or in DISPOSA
 test-others: ## Run the slow tests against third-party software: Prometheus, VictoriaMetrics, Alertmanager, Flux, Argo CD, add-ons and Kubernetes 1.30
 	THIRD_PARTY_TESTS='$(THIRD_PARTY_TESTS)' scripts/test-others $(FILTER)
 
-test-release: release ## Build a release, install it as the installation guide describes, and run a rollout
-	IMAGES='$(CURDIR)/target/dist' $(CARGO) test --workspace --locked --test from_release -- --nocapture
+test-release: release ## Publish a release on loopback, install it as the installation guide describes, and run a rollout
+	IMAGES='$(CURDIR)/target/artifacts' $(CARGO) test --workspace --locked --test from_release -- --nocapture
 
 # --all-targets omits targets with `test = false`, so a second clippy run names them.
 verify: ## Check formatting, lints, generated files, crate and module dependencies, and rule coverage
@@ -75,14 +75,13 @@ screenshots: ## Regenerate run.png and pipeline.png in docs/images (all pages, t
 	cp target/screenshots/run.png docs/images
 	cp target/screenshots/pipeline-light-wide.png docs/images/pipeline.png
 
-images: ## Build the controller and agent images in target/images, for docker load or crane push
+release: ## Build the image archives, the plugin and the SBOM in target/artifacts (ARCHITECTURES="amd64 arm64"; default: this machine's)
+	@rm -rf target/artifacts
 	$(CARGO) build --quiet --locked --workspace --bin release
-	$(TARGET)/debug/release images target/images
+	$(TARGET)/debug/release build target/artifacts $(ARCHITECTURES)
 
-release: ## Build all release artifacts in target/dist: images, charts, manifests, plugin, SBOM and checksums
-	@rm -rf target/dist
-	$(CARGO) build --quiet --locked --workspace --bin release
-	$(TARGET)/debug/release all target/dist
+publish: ## Build a release, push its images and charts to REGISTRY=HOST/PATH, and write its downloads to target/dist
+	scripts/publish
 
 bases: ## Regenerate the Kustomize bases deploy/hub and deploy/member, and the generated files in the charts
 	$(CARGO) build --locked --workspace --bin bases

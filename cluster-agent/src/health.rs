@@ -17,6 +17,7 @@ pub mod stuck_pods;
 mod suspension;
 
 use crds::WorkloadObservation;
+use serde_json::Value;
 
 use crate::cluster::workload::{Strategy, Workload};
 
@@ -143,6 +144,16 @@ fn message(workload: &Workload, healthy: bool) -> String {
     let cause = primary_cause(workload).filter(|_| !healthy);
     let cause = cause.map_or_else(String::new, |cause| format!("; {cause}"));
     format!("{counts}{old}{excluded}{cause}")
+}
+
+/// Returns true if an Argo CD Application or a Flux source has deployed a revision, and keeps it because the one in its
+/// spec is not resolved.
+pub fn keeps_last_deployment(object: &Value) -> bool {
+    if flux::is_source(object) {
+        return object["status"]["artifact"].is_object()
+            && !readiness::readiness_of(object, None).is_ready_or_unchecked();
+    }
+    readiness::rules::argo::keeps_last_sync(object)
 }
 
 #[cfg(test)]

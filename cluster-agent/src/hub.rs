@@ -18,6 +18,7 @@ pub mod resync;
 pub mod stream;
 mod upload;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -96,6 +97,8 @@ pub struct HubClient {
     /// Notified when the hub does not accept that binding.
     binding_refused: tokio::sync::Notify,
     link: link::StreamLink,
+    /// The member's own identity. `None` for a remote agent.
+    identity: Option<Arc<mtls::Identity>>,
 }
 
 impl HubClient {
@@ -108,7 +111,14 @@ impl HubClient {
             binding: parking_lot::Mutex::default(),
             binding_refused: tokio::sync::Notify::new(),
             link: link::StreamLink::default(),
+            identity: None,
         }
+    }
+
+    /// Sets the identity whose certificate is reported at registration.
+    #[must_use]
+    pub fn with_identity(self, identity: Arc<mtls::Identity>) -> Self {
+        Self { identity: Some(identity), ..self }
     }
 
     /// Sets the replica that is tried first, which is the one that the stream is connected to.

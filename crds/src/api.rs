@@ -2,6 +2,7 @@
 
 pub(crate) mod changes;
 pub(crate) mod diff;
+pub(crate) mod health;
 pub(crate) mod history;
 pub(crate) mod plan;
 pub(crate) mod runs;

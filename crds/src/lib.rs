@@ -22,6 +22,7 @@ pub mod yaml;
 
 pub use api::changes::*;
 pub use api::diff::{ObjectChange, ObjectDiff, PlannedDiff};
+pub use api::health::{CertificateValidity, ControllerHealth, SourceData, SourceHealth};
 pub use api::history::{RolloutHistory, RunOutcome, RunSummary};
 pub use api::plan::{
     BackTest, BackTestExample, BackTestedGate, PlanRequest, PlanResponse, PlannedContent, PlannedGate, PlannedMetric,

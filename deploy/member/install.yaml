@@ -555,7 +555,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   annotations:
-    rollout.example.com/values: '{"analysis":{"jobs":{"enabled":false,"secrets":[],"serviceAccounts":[],"unrestrictedNamespaces":[]},"web":{"enabled":false}},"manifests":{"cluster":{"rbacEscalation":false,"rules":[]},"createNamespaces":false,"namespaced":[],"podSecurityLabels":false},"workloads":{"namespaces":[]}}'
+    rollout.example.com/values: '{"analysis":{"jobs":{"enabled":false,"secrets":[],"serviceAccounts":[],"unrestrictedNamespaces":[]},"web":{"enabled":false}},"manifests":{"cluster":{"rbacEscalation":false,"rules":[]},"createNamespaces":false,"namespaced":[],"podSecurityLabels":false},"permissions":{"namespaces":[],"preset":"images"},"workloads":{"namespaces":[]}}'
   labels:
     app.kubernetes.io/name: cluster-agent
     app.kubernetes.io/part-of: rollout
@@ -578,8 +578,20 @@ spec:
       - DELETE
       resources:
       - configmaps
+      - namespaces
       - pods
       - secrets
+      scope: '*'
+    - apiGroups:
+      - rbac.authorization.k8s.io
+      apiVersions:
+      - '*'
+      operations:
+      - CREATE
+      - UPDATE
+      - DELETE
+      resources:
+      - roles
       scope: '*'
     - apiGroups:
       - apps
@@ -655,13 +667,19 @@ spec:
   - expression: variables.resource != '/secrets' || variables.isState || (request.operation == 'CREATE' && (!has(dyn(object).data) || dyn(object).data.all(key, dyn(object).data[key] == null || size(dyn(object).data[key]) == 0)) && !variables.newAnnotations.exists(key, key.startsWith('kubernetes.io/service-account.')))
     message: the agent may only create empty Secrets, without ServiceAccount annotations
     reason: Forbidden
+  - expression: '!variables.isGuardedNamespace || variables.allowsPodSecurityLabels || object == null || [variables.oldLabels, variables.newLabels].all(labels, labels.all(key, !key.startsWith(''pod-security.kubernetes.io/'') || (key in variables.oldLabels && key in variables.newLabels && variables.oldLabels[key] == variables.newLabels[key])))'
+    message: the agent may not set or remove Pod Security labels without manifests.podSecurityLabels in the rollout-member chart
+    reason: Forbidden
+  - expression: variables.resource != 'rbac.authorization.k8s.io/roles' || object == null || !(variables.target in variables.guardedNamespaces) || !has(dyn(object).rules) || dyn(object).rules == null || !dyn(object).rules.exists(rule, '' in rule.apiGroups && rule.resources.exists(name, name in ['namespaces', 'secrets']))
+    message: the agent may not grant access to namespaces or secrets without rbacEscalation in the rollout-member chart
+    reason: Forbidden
   - expression: '!(variables.isCrd && variables.isState) || (object != null && (!has(dyn(object).spec.conversion) || dyn(object).spec.conversion.strategy == ''None'') && [dyn(object).spec.names].all(names, names.kind == ''RolloutAssignment'' && names.listKind == ''RolloutAssignmentList'' && names.singular == ''rolloutassignment'' && (!has(names.shortNames) || names.shortNames.all(name, name == ''roas'')) && (!has(names.categories) || names.categories.all(name, name == ''rollouts''))))'
     message: the agent may not delete its CRD, change the CRD's names, or add a conversion webhook
     reason: Forbidden
-  - expression: 'object == null || !(variables.isState || (variables.isImageRollout && !variables.manifestsEnabled)) || (has(object.metadata.ownerReferences) ? dyn(object.metadata.ownerReferences) : dyn([])) == (oldObject != null && has(oldObject.metadata.ownerReferences) ? dyn(oldObject.metadata.ownerReferences) : dyn([]))'
+  - expression: 'object == null || !(variables.isState || variables.isGuardedNamespace || (variables.isImageRollout && !variables.manifestsEnabled)) || (has(object.metadata.ownerReferences) ? dyn(object.metadata.ownerReferences) : dyn([])) == (oldObject != null && has(oldObject.metadata.ownerReferences) ? dyn(oldObject.metadata.ownerReferences) : dyn([]))'
     message: the agent may not change metadata.ownerReferences of this object
     reason: Forbidden
-  - expression: 'object == null || !(variables.isState || (variables.isImageRollout && !variables.manifestsEnabled)) || (has(object.metadata.finalizers) ? dyn(object.metadata.finalizers) : dyn([])) == (oldObject != null && has(oldObject.metadata.finalizers) ? dyn(oldObject.metadata.finalizers) : dyn([]))'
+  - expression: 'object == null || !(variables.isState || variables.isGuardedNamespace || (variables.isImageRollout && !variables.manifestsEnabled)) || (has(object.metadata.finalizers) ? dyn(object.metadata.finalizers) : dyn([])) == (oldObject != null && has(oldObject.metadata.finalizers) ? dyn(oldObject.metadata.finalizers) : dyn([]))'
     message: the agent may not change metadata.finalizers of this object
     reason: Forbidden
   - expression: object == null || !variables.isState || variables.labelsAndAnnotationsUnchanged
@@ -695,8 +713,14 @@ spec:
     name: ownLabels
   - expression: variables.oldLabels.all(key, key in (variables.ownLabels + []) || (key in variables.newLabels && variables.oldLabels[key] == variables.newLabels[key])) && variables.newLabels.all(key, key in (variables.ownLabels + []) || key in variables.oldLabels) && variables.oldAnnotations.all(key, key in (variables.ownAnnotations + []) || (key in variables.newAnnotations && variables.oldAnnotations[key] == variables.newAnnotations[key])) && variables.newAnnotations.all(key, key in (variables.ownAnnotations + []) || key in variables.oldAnnotations)
     name: labelsAndAnnotationsUnchanged
+  - expression: '[]'
+    name: guardedNamespaces
+  - expression: 'false'
+    name: allowsPodSecurityLabels
   - expression: '''rollout-system'''
     name: controllerNamespace
+  - expression: variables.resource == '/namespaces' && variables.target in variables.guardedNamespaces
+    name: isGuardedNamespace
   - expression: (variables.resource in ['apps/daemonsets', 'apps/deployments', 'apps/statefulsets', 'batch/cronjobs'] && request.operation == 'UPDATE') || (variables.resource == '/pods' && request.operation == 'DELETE')
     name: isImageRollout
   - expression: variables.resource == 'apiextensions.k8s.io/customresourcedefinitions'

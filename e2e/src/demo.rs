@@ -9,7 +9,6 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use serde_json::json;
 use tokio::process::Child;
 use tokio::time::sleep;
 
@@ -153,11 +152,10 @@ pub async fn print_next_steps(playground: &Playground, dashboard: &str, screen: 
     let binary = std::env::current_exe().map(|demo| demo.with_file_name("playground")).unwrap_or_default();
     let (binary, dir) = (display_path(&binary), display_path(playground.dir()));
     let image = samples::image("checkout", "v5");
-    let patch = json!({"spec": {"workload": {"images": {"app": image}}}});
     screen.line(&format!("Dashboard: {dashboard}"));
     screen.line("Review and approve v4 in the dashboard, or first try these commands in another terminal:");
     for (description, command) in [
-        ("Roll out the next image to staging", format!("{kubectl} patch csro checkout --type merge --patch '{patch}'")),
+        ("Roll out the next image to staging", format!("{kubectl} clusterrollout set image checkout app={image}")),
         (
             "Stop the leader controller and watch another replica take over",
             format!("{binary} stop {leader} --dir {dir}"),

@@ -18,7 +18,9 @@ pub fn secret(namespace: &str, name: &str, string_data: &Value) -> Value {
 
 /// Returns a Node with the labels that a kubelet would set.
 pub fn node(name: &str) -> Node {
-    let labels = [("kubernetes.io/hostname", name), ("kubernetes.io/os", "linux")];
+    let architecture = release::image::Architecture::HOST.name();
+    let labels =
+        [("kubernetes.io/hostname", name), ("kubernetes.io/os", "linux"), ("kubernetes.io/arch", architecture)];
     let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned()));
     let metadata = ObjectMeta { name: Some(name.to_owned()), labels: Some(labels.into()), ..ObjectMeta::default() };
     Node { metadata, ..Node::default() }

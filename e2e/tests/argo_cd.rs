@@ -1,5 +1,5 @@
-//! Tests against a real Argo CD on the hub with one application per cluster: a canary of a Git revision, a bad
-//! revision, an image that Argo CD reverts until it ignores the field, and the documented health check of a rollout.
+//! Tests against a real Argo CD on the hub with one application per cluster: the repository `examples/gitops/argo-cd`,
+//! and fields that Argo CD reverts until it ignores them.
 //!
 //! Run with `make test-others`, which builds the Argo CD controllers.
 
@@ -7,25 +7,27 @@
 
 #[path = "clusters/common/mod.rs"]
 mod common;
+mod gitops_example;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use common::gitops::{self, BAD, MEMBERS, STRATEGY, checkout};
+use common::gitops::{self, MEMBERS, STRATEGY, checkout};
 use common::{
-    TIMEOUT, V1, V2, V3, apply, members_with, rollout, rollout_of, start_fleet, stop_fleet, wait_for_image,
-    wait_for_output, wait_for_phase, wait_for_reason,
+    EAST, TIMEOUT, V1, V2, V3, apply, assert_contains_all, member_kubectl, members_with, rollout, rollout_of,
+    start_fleet, stop_fleet, wait_for_image, wait_for_output, wait_for_phase, wait_for_reason,
 };
 use crds::Phase;
 use e2e::assets::{Assets, Tool};
 use e2e::harness::{TestDir, wait_for};
+use e2e::kubectl::Kubectl;
 use e2e::part::{Part, Readiness};
 use e2e::playground::{Options, Playground};
 use e2e::ports::Port;
 use e2e::process::Launch;
 use e2e::progress::Progress;
+use gitops_example::{CLUSTERS, Example, GitOpsTool, commit, git};
 use serde_json::{Value, json};
-use tokio::process::Command;
 
 const NAMESPACE: &str = "argocd";
 
@@ -35,14 +37,100 @@ struct ArgoCd {
     _ports: Vec<Port>,
 }
 
+/// The Argo CD of the example.
+struct CentralArgoCd<'a>(&'a Playground);
+
+impl GitOpsTool for CentralArgoCd<'_> {
+    const SOURCE: [&'static str; 3] = ["application", NAMESPACE, ".spec.source.targetRevision"];
+
+    fn locate(&self, member: &str) -> (Kubectl, String) {
+        (self.0.kubectl(), format!("checkout-{member}"))
+    }
+
+    async fn add_cluster(&self, member: &str) {
+        self.0.kubectl().ok(&["label", "secret", "-n", NAMESPACE, member, "env=prod"]).await.unwrap();
+    }
+
+    /// Argo CD caches the head of a branch, and nothing expires in miniredis.
+    async fn notify(&self) {
+        let refresh = ["annotate", "application", "-n", NAMESPACE, "fleet", "argocd.argoproj.io/refresh=hard"];
+        self.0.kubectl().ok(&refresh).await.unwrap();
+    }
+
+    async fn wait_for_health(&self, health: &str) {
+        let path = "-o=jsonpath={.status.sync.status} {.status.health.status}";
+        let get = ["get", "application", "-n", NAMESPACE, "fleet", path];
+        wait_for_output(&self.0.kubectl(), &get, &format!("Synced {health}")).await;
+    }
+}
+
+/// Returns the options of a fleet whose members are registered only with Argo CD.
+fn options(dir: &TestDir, members: &[&str]) -> Options {
+    let rules = json!([{"apiGroups": ["argoproj.io"], "resources": ["applications"]}]);
+    let options = Options::new(dir.path(), 0, 1).named(members).with_manifests(NAMESPACE, rules);
+    Options { hub_member: true, ..options.with_unregistered(members).with_inventory("argo-cd", NAMESPACE) }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn example_converges_on_the_accepted_version_with_real_argo_cd() {
+    let dir = TestDir::new("argo-cd-example").unwrap();
+    let playground = start_fleet(options(&dir, &CLUSTERS)).await;
+    let (argo_cd, hub) = (ArgoCd::start(&playground, dir.path()).await, playground.kubectl());
+    for member in CLUSTERS {
+        hub.apply_server_side(&exec_cluster_secret(&playground, member).await).await.unwrap();
+    }
+    let files = ["bootstrap.yaml", "hub/applicationset.yaml"];
+    let example = Example::publish(&playground, "argo-cd", "hub/rollout.yaml", &files).await;
+    let path = |file: &str| example.dir.join(file).display().to_string();
+    hub.ok(&["patch", "configmap", "argocd-cm", "-n", NAMESPACE, "--patch-file", &path("health-check.yaml")])
+        .await
+        .unwrap();
+    hub.ok(&["apply", "-f", &path("bootstrap.yaml")]).await.unwrap();
+
+    example.run(&CentralArgoCd(&playground)).await;
+    cluster_with_exec_credentials_can_be_enrolled_later(&playground).await;
+    argo_cd.stop().await;
+    stop_fleet(playground).await;
+}
+
+/// Returns the Secret of a cluster whose token comes from a command, as on EKS and GKE.
+async fn exec_cluster_secret(playground: &Playground, member: &str) -> String {
+    let kubectl = member_kubectl(playground, member);
+    kubectl.ok(&["create", "serviceaccount", "argocd"]).await.unwrap();
+    let bind =
+        ["create", "clusterrolebinding", "argocd", "--clusterrole=cluster-admin", "--serviceaccount=default:argocd"];
+    kubectl.ok(&bind).await.unwrap();
+    let token = kubectl.ok(&["create", "token", "argocd"]).await.unwrap();
+    let version = "client.authentication.k8s.io/v1beta1";
+    let credential = json!({"apiVersion": version, "kind": "ExecCredential", "status": {"token": token.trim()}});
+    let cluster = &admin_kubeconfig(playground, member)["clusters"][0]["cluster"];
+    let config = json!({"execProviderConfig": {"apiVersion": version, "command": "echo", "args": [credential.to_string()]},
+                        "tlsClientConfig": {"caData": cluster["certificate-authority-data"]}});
+    cluster_secret(member, &cluster["server"], &config).to_string()
+}
+
+async fn cluster_with_exec_credentials_can_be_enrolled_later(playground: &Playground) {
+    let hub = playground.kubectl();
+    let secrets = hub.ok(&["get", "secrets", "-n", crds::REMOTE_AGENT_NAMESPACE, "-o=name"]).await.unwrap();
+    assert!(!secrets.contains("prod-"), "no credentials are copied: {secrets}");
+    let payload =
+        "workload: {kind: StatefulSet, namespace: shop, name: ledger, images: {app: 'registry.example.com/ledger:v2'}}";
+    apply(playground, &rollout_of("ledger", &format!("targetClusters: [{EAST}]"), payload, STRATEGY)).await;
+    let message = wait_for_reason(playground, "ledger", "MemberUnreachable").await.waiting_on.unwrap().message;
+    assert_contains_all(&message, &[EAST, "kubectl clusterrollout enroll"]);
+    let kubeconfig = playground.member(EAST).unwrap().kubeconfig().to_str().unwrap();
+    playground.plugin().ok(&["enroll", EAST, "--agentless", "--member-kubeconfig", kubeconfig]).await.unwrap();
+    // The member still follows its origin, and keeps its new connection.
+    hub.ok(&["label", "secret", "-n", NAMESPACE, EAST, "tier=gold"]).await.unwrap();
+    let get = ["get", "mc", EAST, "-o=jsonpath={.metadata.labels.tier} {.spec.connection.type}"];
+    wait_for_output(&hub, &get, "gold Kubeconfig").await;
+    wait_for_phase(playground, "ledger", Phase::Succeeded).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn canary_works_with_real_argo_cd_once_fields_are_ignored() {
     let dir = TestDir::new("argo-cd").unwrap();
-    let rules = json!([{"apiGroups": ["argoproj.io"], "resources": ["applications"]}]);
-    let options = Options::new(dir.path(), 2, 1).named(&MEMBERS).with_manifests(NAMESPACE, rules);
-    // The members are registered only with Argo CD.
-    let options = options.with_unregistered(&MEMBERS).with_inventory("argo-cd", NAMESPACE);
-    let playground = start_fleet(Options { hub_member: true, ..options }).await;
+    let playground = start_fleet(options(&dir, &MEMBERS)).await;
     let repository = repository(dir.path()).await;
     let argo_cd = ArgoCd::start(&playground, dir.path()).await;
     playground
@@ -55,12 +143,8 @@ async fn canary_works_with_real_argo_cd_once_fields_are_ignored() {
     }
 
     revision_rolls_out_once_application_set_ignores_it(&playground).await;
-    bad_revision_is_rolled_back(&playground).await;
     image_is_reverted_until_argo_cd_ignores_it(&playground).await;
-    rule_48_documented_health_check_follows_the_rollout(&playground, &repository).await;
-    for part in &argo_cd.parts {
-        part.stop().await;
-    }
+    argo_cd.stop().await;
     stop_fleet(playground).await;
 }
 
@@ -92,16 +176,6 @@ async fn revision_rolls_out_once_application_set_ignores_it(playground: &Playgro
     );
 }
 
-async fn bad_revision_is_rolled_back(playground: &Playground) {
-    apply(playground, &revision_rollout("bad")).await;
-    wait_for_image(playground, MEMBERS[0], BAD).await;
-    let status = wait_for_phase(playground, "revision", Phase::RolledBack).await;
-    assert_eq!(status.counts.failed, 1);
-    for member in MEMBERS {
-        wait_for_image(playground, member, V2).await;
-    }
-}
-
 async fn image_is_reverted_until_argo_cd_ignores_it(playground: &Playground) {
     apply(playground, &rollout("image", &targets(), V3, STRATEGY)).await;
     let message = wait_for_reason(playground, "image", "ManagedByGitOps").await.waiting_on.unwrap().message;
@@ -131,30 +205,6 @@ async fn image_is_reverted_until_argo_cd_ignores_it(playground: &Playground) {
     playground.plugin().ok(&["retry", "image", "--reason", "Argo CD ignores the image"]).await.unwrap();
     wait_for_phase(playground, "image", Phase::Succeeded).await;
     assert_eq!(members_with(playground, V3).await, MEMBERS);
-}
-
-async fn rule_48_documented_health_check_follows_the_rollout(playground: &Playground, repository: &str) {
-    let (_, snippet) = include_str!("../../docs/guides/gitops.md").split_once("# In the ConfigMap argocd-cm").unwrap();
-    patch_object(playground, &["configmap", "argocd-cm"], snippet.split("```").next().unwrap()).await;
-    let application = json!({
-        "apiVersion": "argoproj.io/v1alpha1", "kind": "Application", "metadata": {"namespace": NAMESPACE, "name": "rollouts"},
-        "spec": {"project": "default", "destination": {"server": "https://kubernetes.default.svc"},
-                 "source": {"repoURL": repository, "path": "rollouts", "targetRevision": "v1"},
-                 "syncPolicy": {"automated": {}}},
-    });
-    let (hub, plugin) = (playground.kubectl(), playground.plugin());
-    hub.apply_server_side(&application.to_string()).await.unwrap();
-    let path = "jsonpath={.status.sync.status} {.status.health.status}";
-    let state = ["get", "application", "-n", NAMESPACE, "rollouts", "-o", path];
-    wait_for_output(&hub, &state, "Synced Progressing").await;
-    wait_for_reason(playground, "ledger", "Approval").await;
-    plugin.ok(&["abort", "ledger", "--reason", "errors"]).await.unwrap();
-    wait_for_phase(playground, "ledger", Phase::RolledBack).await;
-    wait_for_output(&hub, &state, "Synced Degraded").await;
-    plugin.ok(&["retry", "ledger", "--reason", "fixed"]).await.unwrap();
-    wait_for_reason(playground, "ledger", "Approval").await;
-    plugin.ok(&["approve", "ledger"]).await.unwrap();
-    wait_for_output(&hub, &state, "Synced Healthy").await;
 }
 
 async fn patch_object(playground: &Playground, object: &[&str; 2], patch: &str) {
@@ -194,7 +244,8 @@ impl ArgoCd {
         kubectl.apply_server_side(&settings_manifest()).await.unwrap();
         let kubeconfig = playground.hub().kubeconfig().display().to_string();
         let launch = |tool: Tool| {
-            Launch::new(assets.path(tool)).env("ARGOCD_GPG_ENABLED", "false").env("HOME", &logs.display().to_string())
+            let home = logs.display().to_string();
+            Launch::new(assets.path(tool)).env("ARGOCD_GPG_ENABLED", "false").env("HOME", &home).env("TMPDIR", &home)
         };
         let controller = |tool: Tool| {
             // Argo CD then reaches its own cluster through the kubeconfig.
@@ -240,24 +291,23 @@ impl ArgoCd {
         }
         Self { parts, _ports: ports }
     }
+
+    async fn stop(self) {
+        for part in &self.parts {
+            part.stop().await;
+        }
+    }
 }
 
-/// Creates a Git repository with one tagged version of the checkout Deployment per image, and with a rollout.
+/// Creates a Git repository with one tagged version of the checkout Deployment per image.
 async fn repository(dir: &Path) -> String {
     let work = dir.join("git");
-    std::fs::create_dir_all(work.join("rollouts")).unwrap();
-    std::fs::write(work.join("rollouts/ledger.yaml"), gitops::ledger_rollout()).unwrap();
-    let git = async |arguments: &[&str]| {
-        let identity = ["-c", "user.name=test", "-c", "user.email=test@example.com"];
-        let output = Command::new("git").args(identity).args(arguments).current_dir(&work).output().await.unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    };
-    git(&["init", "--quiet", "--initial-branch=main"]).await;
-    for (tag, image) in [("v1", V1), ("v2", V2), ("bad", BAD)] {
+    std::fs::create_dir_all(&work).unwrap();
+    git(&work, &["init", "--quiet", "--initial-branch=main"]).await;
+    for (tag, image) in [("v1", V1), ("v2", V2)] {
         std::fs::write(work.join("checkout.yaml"), crds::yaml::to_string(&checkout(image)).unwrap()).unwrap();
-        git(&["add", "."]).await;
-        git(&["commit", "--quiet", "-m", tag]).await;
-        git(&["tag", tag]).await;
+        commit(&work, tag).await;
+        git(&work, &["tag", tag]).await;
     }
     format!("file://{}", work.display())
 }
@@ -278,19 +328,26 @@ fn settings_manifest() -> String {
     json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string()
 }
 
+fn admin_kubeconfig(playground: &Playground, member: &str) -> Value {
+    crds::yaml::from_str(&std::fs::read_to_string(playground.member(member).unwrap().kubeconfig()).unwrap()).unwrap()
+}
+
+fn cluster_secret(member: &str, server: &Value, config: &Value) -> Value {
+    json!({"apiVersion": "v1", "kind": "Secret",
+           "metadata": {"namespace": NAMESPACE, "name": member, "labels": {"argocd.argoproj.io/secret-type": "cluster"}},
+           "stringData": {"name": member, "server": server, "config": config.to_string()}})
+}
+
 /// Returns the cluster Secrets and an `ApplicationSet` that generates one application per cluster.
 fn cluster_secrets_and_application_set(playground: &Playground, repository: &str) -> String {
     let clusters = MEMBERS.map(|member| {
-        let text = std::fs::read_to_string(playground.member(member).unwrap().kubeconfig()).unwrap();
-        let kubeconfig: Value = crds::yaml::from_str(&text).unwrap();
+        let kubeconfig = admin_kubeconfig(playground, member);
         let (cluster, user) = (&kubeconfig["clusters"][0]["cluster"], &kubeconfig["users"][0]["user"]);
         let tls = json!({"caData": cluster["certificate-authority-data"], "certData": user["client-certificate-data"],
                          "keyData": user["client-key-data"]});
-        json!({"apiVersion": "v1", "kind": "Secret",
-               "metadata": {"namespace": NAMESPACE, "name": member,
-                            "labels": {"argocd.argoproj.io/secret-type": "cluster", "env": "prod"}},
-               "stringData": {"name": member, "server": cluster["server"],
-                              "config": json!({"tlsClientConfig": tls}).to_string()}})
+        let mut secret = cluster_secret(member, &cluster["server"], &json!({"tlsClientConfig": tls}));
+        secret["metadata"]["labels"]["env"] = "prod".into();
+        secret
     });
     let template = json!({
         "metadata": {"name": "checkout-{{name}}"},

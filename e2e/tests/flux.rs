@@ -1,5 +1,5 @@
-//! Tests against real Flux on the hub and two members: a canary of an OCI artifact tag, a workload that Flux reverts to
-//! its Git state, and a rollout that Flux applies and waits for.
+//! Tests against real Flux on the hub and the members: the repository `examples/gitops/flux`, a canary of an OCI artifact
+//! tag, a workload that Flux reverts to its Git state, and a rollout that Flux applies and waits for.
 //!
 //! Run with `make test-others`, which builds source-controller and kustomize-controller.
 
@@ -7,6 +7,7 @@
 
 #[path = "clusters/common/mod.rs"]
 mod common;
+mod gitops_example;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,19 +15,23 @@ use std::time::Duration;
 
 use common::gitops::{self, BAD, MEMBERS, STRATEGY, checkout};
 use common::{
-    V1, V2, V3, apply, members_with, rollout, rollout_of, start_fleet, stop_fleet, wait_for_image, wait_for_output,
-    wait_for_phase, wait_for_reason, wait_for_status,
+    MARS, V1, V2, V3, apply, label_member, member_kubectl, members_with, rollout, rollout_of, start_fleet, stop_fleet,
+    wait_for_image, wait_for_output, wait_for_phase, wait_for_reason, wait_for_status,
 };
 use crds::Phase;
 use e2e::assets::{Assets, Tool};
 use e2e::harness::TestDir;
+use e2e::kubectl::Kubectl;
 use e2e::part::{Part, Readiness};
 use e2e::playground::{Options, Playground};
 use e2e::ports::Port;
 use e2e::process::Launch;
 use e2e::progress::Progress;
+use gitops_example::{CLUSTERS, Example, GitOpsTool, VENUS};
 use serde_json::json;
 use tokio::process::Command;
+
+const NAMESPACE: &str = "flux-system";
 
 /// An OCI registry and the Flux controllers of each cluster.
 struct Flux {
@@ -34,6 +39,63 @@ struct Flux {
     ports: Vec<Port>,
     crane: PathBuf,
     registry: String,
+}
+
+/// The Flux installations of the example.
+struct FluxInMembers<'a> {
+    playground: &'a Playground,
+    /// The URL of the example's repository.
+    url: String,
+}
+
+impl FluxInMembers<'_> {
+    /// Syncs a directory of the repository to a cluster, like `flux bootstrap`.
+    async fn bootstrap(&self, cluster: &Kubectl, path: &str) {
+        let metadata = json!({"namespace": NAMESPACE, "name": NAMESPACE});
+        let objects = [
+            json!({"apiVersion": "source.toolkit.fluxcd.io/v1", "kind": "GitRepository", "metadata": metadata,
+                   "spec": {"interval": "5s", "url": self.url, "ref": {"branch": "main"}}}),
+            json!({"apiVersion": "kustomize.toolkit.fluxcd.io/v1", "kind": "Kustomization", "metadata": metadata,
+                   "spec": {"interval": "5s", "prune": true, "path": path,
+                            "sourceRef": {"kind": "GitRepository", "name": NAMESPACE}}}),
+        ];
+        let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});
+        cluster.apply_server_side(&list.to_string()).await.unwrap();
+    }
+}
+
+impl GitOpsTool for FluxInMembers<'_> {
+    const SOURCE: [&'static str; 3] = ["gitrepository", NAMESPACE, ".spec.ref.tag"];
+
+    fn locate(&self, member: &str) -> (Kubectl, String) {
+        (member_kubectl(self.playground, member), "checkout".to_owned())
+    }
+
+    async fn add_cluster(&self, member: &str) {
+        label_member(self.playground, member, "env=prod").await;
+        self.bootstrap(&member_kubectl(self.playground, member), "clusters/prod").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn example_converges_on_the_accepted_version_with_real_flux() {
+    let dir = TestDir::new("flux-example").unwrap();
+    let rules = json!([{"apiGroups": ["source.toolkit.fluxcd.io"], "resources": ["gitrepositories"]}]);
+    let options = Options::new(dir.path(), 0, 1).named(&CLUSTERS).with_manifests(NAMESPACE, rules);
+    let playground = start_fleet(options.with_prometheus()).await;
+    let flux = Flux::start(&playground, dir.path()).await;
+    for member in [MARS, VENUS] {
+        label_member(&playground, member, "env-").await;
+    }
+    let files = ["clusters/prod/checkout.yaml"];
+    let example = Example::publish(&playground, "flux", "clusters/hub/rollout.yaml", &files).await;
+    let tool = FluxInMembers { playground: &playground, url: format!("{}/fleet", example.url) };
+    playground.kubectl().ok(&["create", "namespace", NAMESPACE]).await.unwrap();
+    tool.bootstrap(&playground.kubectl(), "clusters/hub").await;
+
+    example.run(&tool).await;
+    flux.stop().await;
+    stop_fleet(playground).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -52,10 +114,7 @@ async fn canary_works_with_real_flux_once_image_is_ignored() {
     tag_rolls_out_and_bad_tag_rolls_back(&playground).await;
     rollout_waits_until_flux_ignores_image(&playground).await;
     rule_48_flux_waits_for_success(&playground, &flux, dir.path()).await;
-    for part in &flux.parts {
-        part.stop().await;
-    }
-    drop(flux.ports);
+    flux.stop().await;
     stop_fleet(playground).await;
 }
 
@@ -124,12 +183,17 @@ impl Flux {
         let parts = vec![common::registry::prepare(&registry, &crane, &logs)];
         let mut flux = Self { parts, ports: vec![port], crane, registry };
         let crd_files = crd_files().await;
-        let members = MEMBERS.map(|member| (member, playground.member(member).unwrap()));
-        for (cluster, plane) in members.into_iter().chain([("hub", playground.hub())]) {
+        let names = playground.member_names();
+        let members = names.iter().map(|member| (member.as_str(), playground.member(member).unwrap()));
+        for (cluster, plane) in members.chain([("hub", playground.hub())]) {
             for file in &crd_files {
                 plane.kubectl().apply_server_side(&std::fs::read_to_string(file).unwrap()).await.unwrap();
             }
-            plane.kubectl().wait_for_resources(&["kustomizations", "ocirepositories"]).await.unwrap();
+            plane
+                .kubectl()
+                .wait_for_resources(&["kustomizations", "gitrepositories", "ocirepositories"])
+                .await
+                .unwrap();
             for tool in [Tool::SourceController, Tool::KustomizeController] {
                 let ports = [0; 3].map(|_| Port::reserve().unwrap());
                 let [health, metrics, storage] = [0, 1, 2].map(|index| format!("127.0.0.1:{}", ports[index].number()));
@@ -152,6 +216,12 @@ impl Flux {
             part.start().await.unwrap();
         }
         flux
+    }
+
+    async fn stop(self) {
+        for part in &self.parts {
+            part.stop().await;
+        }
     }
 
     /// Pushes a manifest to the registry, like `flux push artifact`.

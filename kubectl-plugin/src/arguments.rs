@@ -148,21 +148,27 @@ pub(crate) enum Command {
     ///
     /// Exits with 0 on success, 3 on timeout, and 4 if the revision was superseded or dropped from the queue. Exits with 1
     /// if the rollout was rolled back, failed, is invalid or was deleted, or if the stage is unknown or was skipped.
+    ///
+    /// With files, waits for the revision of each rollout in them. The output of kubectl apply -o json is used as it is. Other
+    /// files get a server-side dry run, which requires the same permissions as kubectl apply.
+    #[command(visible_alias = "status")]
     #[command(after_help = "Examples:
   # Wait up to 30 minutes for the rollout checkout, for example in a CI job
   kubectl clusterrollout wait checkout --timeout=30m
 
   # Wait until this change has passed the stage staging, even if other pipelines apply theirs
-  REVISION=$(kubectl clusterrollout plan -f rollout.yaml -o json | jq -r .revision)
-  kubectl apply -f rollout.yaml
-  kubectl clusterrollout wait checkout --revision=$REVISION --stage=staging")]
+  kubectl apply -f rollout.yaml -o json > applied.json
+  kubectl clusterrollout wait -f applied.json --stage=staging")]
+    #[command(group(ArgGroup::new("input").required(true).args(["name", "filename", "kustomize"])))]
     Wait {
         /// Name of the rollout
-        #[arg(add = ArgValueCandidates::new(rollout_names))]
-        name: String,
+        #[arg(add = ArgValueCandidates::new(rollout_names), conflicts_with_all = APPLY_FLAGS)]
+        name: Option<String>,
+        #[command(flatten)]
+        files: Files,
         /// The revision to wait for: its version, or at least 7 characters of its hash. It must have been applied already.
-        /// Defaults to the revision that is in the spec when the command starts
-        #[arg(long)]
+        /// Defaults to the revision in the files, or else to the one that is in the spec when the command starts
+        #[arg(long, conflicts_with_all = ["filename", "kustomize"])]
         revision: Option<String>,
         /// Wait only until the revision has passed this stage
         #[arg(long)]
@@ -194,6 +200,9 @@ pub(crate) enum Command {
   kubectl clusterrollout render --check rollout.yaml")]
     Render(Box<RenderArguments>),
     /// Preview a rollout without applying it, and optionally back-test its gates
+    ///
+    /// Exits with 1 if a rollout is invalid or needs an edit before it can start. Approvals, deployment windows, freezes and
+    /// outages do not change the exit code.
     #[command(after_help = "Examples:
   # Show the steps and gates of the rollout in rollout.yaml
   kubectl clusterrollout plan -f rollout.yaml
@@ -201,6 +210,42 @@ pub(crate) enum Command {
   # Also evaluate the gates against the last 7 days of metrics
   kubectl clusterrollout plan -f rollout.yaml --back-test=7d")]
     Plan(PlanArguments),
+    /// Show what applying a file would change in a rollout and its payload
+    ///
+    /// Compares with the rollout on the hub, and needs no port-forward. Pulls artifacts with the credentials in your Docker
+    /// configuration. To compare with what each cluster runs, use plan --diff.
+    ///
+    /// Exits with 0 if there are no differences, 1 if there are, and 2 on an error, as kubectl diff does.
+    #[command(after_help = "Examples:
+  # Validate a change and show its differences
+  kubectl clusterrollout diff -f rollout.yaml
+
+  # Show the differences with read-only access to the hub
+  kubectl clusterrollout diff -f rollout.yaml --dry-run=client")]
+    Diff(DiffArguments),
+    /// Set the images of a rollout (set image)
+    #[command(subcommand)]
+    Set(SetCommand),
+    /// Check the installation, the member clusters and the metric sources
+    ///
+    /// Checks versions, CRDs, the controller and its store, certificates, whether the members are reachable, and whether each
+    /// Prometheus source has series with their names in the cluster label. Changes nothing.
+    ///
+    /// Exits with 1 if a check failed or could not be performed. Warnings do not change the exit code.
+    Check {
+        #[command(flatten)]
+        controller: ControllerOptions,
+        #[arg(short, long, value_enum, default_value_t)]
+        output: Format,
+    },
+    /// Print the versions of the plugin and the controller
+    Version {
+        /// Print only the version of the plugin, which needs no hub
+        #[arg(long)]
+        client: bool,
+        #[command(flatten)]
+        controller: ControllerOptions,
+    },
     /// Explain what a rollout is waiting for and suggest next steps
     Explain {
         /// Name of the rollout
@@ -290,8 +335,8 @@ Examples:
     /// Warns if the values amount to cluster-admin. Pulls artifacts with the credentials in your Docker configuration.
     /// Does not contact the hub.
     #[command(after_help = "Examples:
-  # Extend the permissions of an agent that enroll installed
-  kubectl clusterrollout permissions -f rollout.yaml --member-context prod-eu --apply
+  # Extend the permissions of the agents that enroll installed, for all rollouts in a directory
+  kubectl clusterrollout permissions -f rollouts/ --contexts prod-eu,prod-us --apply
 
   # Extend the permissions of an agent that Helm installed
   kubectl clusterrollout permissions -f rollout.yaml --member-context prod-eu |
@@ -300,14 +345,18 @@ Examples:
   # Print the values for all rollouts on the hub
   kubectl get csro -o yaml | kubectl clusterrollout permissions -f -")]
     Permissions(PermissionsArguments),
-    /// Add a cluster to the fleet, or re-enroll it.
+    /// Add clusters to the fleet, or re-enroll them.
     ///
     /// Creates the MemberCluster on the hub and installs the agent in the cluster, with a single-use token that the
-    /// agent exchanges for a certificate.
+    /// agent exchanges for a certificate. If one of several clusters fails, the others are still enrolled. Exits with 1
+    /// after any error, and otherwise with 3 if an agent did not connect in time.
     #[allow(clippy::doc_markdown)] // This is help text, not Markdown.
     #[command(after_help = "Examples:
-  # Enroll the cluster in the kubeconfig context eu, with a label
-  kubectl clusterrollout enroll prod-eu --member-context=eu -l env=prod
+  # Enroll two kubeconfig contexts, with a label
+  kubectl clusterrollout enroll --contexts prod-us-east,prod-us-west -l env=prod
+
+  # Enroll the context eu as prod-eu, and let rollouts install charts in two namespaces
+  kubectl clusterrollout enroll --contexts prod-eu=eu --permissions namespaces --namespaces shop,pay
 
   # Print the manifests instead of applying them to the cluster
   kubectl clusterrollout enroll prod-eu")]
@@ -496,12 +545,42 @@ Examples:
     },
 }
 
+/// The subcommands of `set`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum SetCommand {
+    /// Update the container images of a rollout, which starts a new run
+    ///
+    /// Changes spec.workload.images, and removes the version, commit and change-cause annotations of the previous revision.
+    /// If a GitOps tool applies the rollout, change the file in Git instead.
+    #[allow(clippy::doc_markdown)] // This is help text, not Markdown.
+    #[command(after_help = "Examples:
+  # Release v2 of the container app, and wait for the result
+  kubectl clusterrollout set image checkout app=registry.example.com/checkout:v2
+  kubectl clusterrollout status checkout
+
+  # Set the image of every container that the rollout lists
+  kubectl clusterrollout set image checkout '*=registry.example.com/checkout:v2'")]
+    Image {
+        /// Name of the rollout
+        #[arg(add = ArgValueCandidates::new(rollout_names))]
+        name: String,
+        /// A container in spec.workload.images, or * for all of them, and its new image
+        #[arg(required = true, value_name = "CONTAINER=IMAGE", value_parser = parse_image)]
+        images: Vec<(String, String)>,
+    },
+}
+
+fn parse_image(text: &str) -> Result<(String, String), &'static str> {
+    let parsed = parse_label(text).ok().filter(|(_, image)| !image.is_empty());
+    parsed.ok_or("must be in the form CONTAINER=IMAGE")
+}
+
 /// Arguments of `plan`.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("input").required(true).args(["name", "filename", "kustomize"])))]
 pub(crate) struct PlanArguments {
     /// Name of an existing rollout, such as one that was created paused
-    #[arg(add = ArgValueCandidates::new(rollout_names))]
+    #[arg(add = ArgValueCandidates::new(rollout_names), conflicts_with_all = APPLY_FLAGS)]
     pub name: Option<String>,
     #[command(flatten)]
     pub files: Files,
@@ -517,8 +596,38 @@ pub(crate) struct PlanArguments {
     pub output: Format,
 }
 
-/// The input files of `plan`. These flags are passed through to `kubectl apply`.
+/// Arguments of `diff`.
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("input").required(true).args(["filename", "kustomize"])))]
+pub(crate) struct DiffArguments {
+    #[command(flatten)]
+    pub files: Files,
+    /// How to determine the result of applying the files
+    #[arg(long, value_enum, default_value_t, value_name = "STRATEGY")]
+    pub dry_run: DryRun,
+    /// Pull artifacts over HTTP instead of HTTPS
+    #[arg(long)]
+    pub plain_http: bool,
+    /// PEM file with additional CA certificates for the registry
+    #[arg(long, value_name = "FILE", conflicts_with = "plain_http")]
+    pub ca_file: Option<PathBuf>,
+}
+
+/// The value of `--dry-run`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub(crate) enum DryRun {
+    /// The hub validates and merges the files. Requires the same permissions as kubectl apply
+    #[default]
+    Server,
+    /// The files are neither validated nor merged. Requires only get on the rollouts
+    Client,
+}
+
+/// The flags of [`Files`] that affect only the dry run.
+const APPLY_FLAGS: [&str; 2] = ["server_side", "field_manager"];
+
+/// The input files of `plan`, `diff` and `wait`. These flags are passed through to `kubectl apply`.
+#[derive(Debug, Default, Args)]
 pub(crate) struct Files {
     /// File, directory or URL that contains the rollout, or - for stdin. Can be repeated
     #[arg(short, long, value_name = "FILE")]
@@ -529,14 +638,14 @@ pub(crate) struct Files {
     /// Process the directory used in -f, --filename recursively
     #[arg(short = 'R', long, requires = "filename")]
     pub recursive: bool,
-    /// Plan the result of a server-side apply
-    #[arg(long, conflicts_with = "name")]
+    /// Assume a server-side apply
+    #[arg(long)]
     pub server_side: bool,
     /// Take ownership of conflicting fields. Requires --server-side
     #[arg(long, requires = "server_side")]
     pub force_conflicts: bool,
     /// Name of the field manager that will apply the files, such as kustomize-controller or argocd-controller
-    #[arg(long, value_name = "NAME", conflicts_with = "name")]
+    #[arg(long, value_name = "NAME")]
     pub field_manager: Option<String>,
 }
 
@@ -603,15 +712,19 @@ impl Verb {
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("member").multiple(true).args(["member_context", "member_kubeconfig"]))]
 pub(crate) struct PermissionsArguments {
-    /// File that contains rollouts, or - for stdin. Can be repeated
+    /// File, directory or URL that contains rollouts, or - for stdin. Can be repeated
     #[arg(short, long, value_name = "FILE", required = true)]
     pub filename: Vec<String>,
+    /// Process the directory used in -f, --filename recursively
+    #[arg(short = 'R', long)]
+    pub recursive: bool,
     /// File with existing chart values, which the output includes
     #[arg(long, value_name = "FILE", conflicts_with = "member")]
     pub values: Option<String>,
-    /// Kubeconfig context of a member cluster, whose current permissions the output includes
-    #[arg(long, value_name = "CONTEXT")]
-    pub member_context: Option<String>,
+    /// Kubeconfig context of a member cluster, whose current permissions the output includes. With --apply, several
+    /// comma-separated contexts
+    #[arg(long, visible_alias = "contexts", value_name = "CONTEXT", value_delimiter = ',', value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub member_context: Vec<String>,
     /// Path to the member cluster's kubeconfig file, if different from the hub's
     #[arg(long, value_name = "FILE")]
     pub member_kubeconfig: Option<PathBuf>,
@@ -629,16 +742,45 @@ pub(crate) struct PermissionsArguments {
     pub ca_file: Option<PathBuf>,
 }
 
+/// What rollouts may change in a member cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[allow(clippy::doc_markdown)] // The variant comments are help text, not Markdown.
+pub(crate) enum Preset {
+    /// Only the images of existing workloads, outside kube-system. A new image can use its pod's Secrets and
+    /// ServiceAccount. Revokes all other permissions
+    #[default]
+    Images,
+    /// Also the usual kinds of a chart in --namespaces. Excludes bind, escalate, impersonate, Pod Security labels and
+    /// reading Secrets. But pods can mount the Secrets and use the ServiceAccounts of their namespace, and can take over
+    /// a node unless Pod Security admission prevents it
+    Namespaces,
+    /// Every kind, also in kube-system. The agent's token, which is on every node, controls the cluster. On the hub, it
+    /// controls the fleet
+    ClusterAdmin,
+}
+
 /// Arguments of `enroll`.
 #[allow(clippy::doc_markdown)] // The field comments are help text, not Markdown.
 #[derive(Debug, Args)]
 pub(crate) struct EnrollArguments {
     /// Name of the cluster on the hub. Must be a DNS label
-    #[arg(value_parser = parse_dns_label)]
-    pub name: String,
-    /// Kubeconfig context of the member cluster. If omitted, the manifests are printed instead of applied
+    #[arg(value_parser = parse_dns_label, required_unless_present = "contexts")]
+    pub name: Option<String>,
+    /// Kubeconfig context of the cluster NAME. If omitted, the manifests are printed instead of applied
     #[arg(long, value_name = "CONTEXT")]
     pub member_context: Option<String>,
+    /// Comma-separated kubeconfig contexts to enroll. A member's name defaults to its context, or to the cluster name in
+    /// a context of EKS, GKE, eksctl or kubeadm
+    #[arg(long, value_name = "[NAME=]CONTEXT", value_delimiter = ',', conflicts_with_all = ["name", "member_context"])]
+    pub contexts: Vec<String>,
+    /// What rollouts may change in the cluster. If omitted, an existing agent keeps its permissions, and a new one gets
+    /// images
+    #[arg(long, value_name = "PRESET", conflicts_with = "no_agent")]
+    pub permissions: Option<Preset>,
+    /// Comma-separated namespaces for --permissions namespaces. Replaces the earlier list. Missing namespaces are created
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = parse_dns_label)]
+    pub namespaces: Vec<String>,
     /// Path to the member cluster's kubeconfig file, if different from the hub's
     #[arg(long, value_name = "FILE")]
     pub member_kubeconfig: Option<PathBuf>,
@@ -1020,7 +1162,7 @@ mod tests {
 
     #[test]
     fn enroll_rejects_invalid_names_and_labels() {
-        for line in ["enroll Prod_EU", "enroll prod-eu -l env", "enroll prod-eu -l =prod"] {
+        for line in ["enroll", "enroll a --contexts b", "enroll a --no-agent --permissions images", "enroll Prod_EU", "enroll prod-eu -l env", "enroll prod-eu -l =prod"] {
             assert!(parse(&format!("kubectl-clusterrollout {line}")).is_err(), "{line}");
         }
     }

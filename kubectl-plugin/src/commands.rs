@@ -3,8 +3,10 @@
 pub(crate) mod action;
 pub(crate) mod can_i;
 pub(crate) mod changes;
+pub(crate) mod check;
 pub(crate) mod complete;
 pub(crate) mod dashboard;
+pub(crate) mod diff;
 pub(crate) mod enroll;
 pub(crate) mod explain;
 pub(crate) mod freeze;
@@ -15,5 +17,7 @@ pub(crate) mod plan;
 pub(crate) mod rebind;
 pub(crate) mod render;
 pub(crate) mod runs;
+pub(crate) mod set_image;
+pub(crate) mod version;
 pub(crate) mod wait;
 pub(crate) mod watch;

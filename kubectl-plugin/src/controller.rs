@@ -68,6 +68,16 @@ pub(crate) async fn get_payload(controller_url: &str, name: &str, revision: &Rev
     send(controller_url, request, TIMEOUT).await
 }
 
+/// Fetches the state of the replica at `controller_url`.
+pub(crate) async fn get_health(controller_url: &str) -> Result<crds::ControllerHealth> {
+    send(controller_url, http::Request::get("/api/v1/health").body(Vec::new())?, TIMEOUT).await
+}
+
+/// Has the controller query its Prometheus sources for the members' series.
+pub(crate) async fn get_sources(controller_url: &str) -> Result<Vec<crds::SourceHealth>> {
+    send(controller_url, http::Request::get("/api/v1/sources").body(Vec::new())?, PLAN_TIMEOUT).await
+}
+
 /// Requests the plan of a rollout.
 pub(crate) async fn request_plan(controller_url: &str, request: &PlanRequest) -> Result<PlanResponse> {
     let body = serde_json::to_vec(request).context("failed to serialize the rollout")?;

@@ -1,5 +1,6 @@
 //! Runs kubectl as a subprocess to read files, apply them and forward ports.
 
+use std::path::Path;
 use std::process::{Output, Stdio};
 
 use anyhow::{Context as _, Result};
@@ -23,6 +24,16 @@ pub(crate) fn kubectl(connection: &Connection) -> Command {
     command.args(as_groups.iter().map(|group| format!("--as-group={group}")));
     command.kill_on_drop(true);
     command
+}
+
+/// Returns the connection to a member, by default from the hub's kubeconfig. Impersonation applies only to the hub.
+pub(crate) fn member_connection(hub: &Connection, kubeconfig: Option<&Path>, context: Option<&str>) -> Connection {
+    Connection {
+        kubeconfig: kubeconfig.or(hub.kubeconfig.as_deref()).map(Path::to_owned),
+        context: context.map(str::to_owned),
+        as_user: None,
+        as_groups: Vec::new(),
+    }
 }
 
 /// Runs `command` with `input` on stdin.

@@ -6,6 +6,7 @@ mod arguments;
 mod commands;
 mod controller;
 mod discovery;
+mod help;
 mod hub;
 mod kubectl;
 mod output;
@@ -17,10 +18,10 @@ mod time;
 use std::process::ExitCode;
 
 use anyhow::Result;
-use clap::{CommandFactory as _, Parser as _};
+use clap::{CommandFactory as _, FromArgMatches as _};
 use jiff::Timestamp;
 
-use arguments::{Arguments, Command};
+use arguments::{Arguments, Command, SetCommand};
 use commands::{action, can_i, complete, dashboard, enroll, explain, get, history, plan, rebind, runs, wait, watch};
 use port_forward::connect_to_controller;
 use rollout_client::action::ActionRequest;
@@ -30,14 +31,16 @@ use rollout_client::pause;
 async fn main() -> ExitCode {
     // If the shell requested completion, this prints the candidates and exits.
     clap_complete::CompleteEnv::with_factory(Arguments::command).complete();
-    let arguments = Arguments::parse();
+    let matches = help::group_subcommands(Arguments::command()).get_matches();
+    let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     // The kube client uses the process-wide crypto provider, and several may be compiled in.
     let _ = rustls::crypto::ring::default_provider().install_default();
+    let is_diff = matches!(arguments.command, Command::Diff(_));
     match run(arguments).await {
         Ok(code) => code,
         Err(error) => {
             eprintln!("error: {error:#}");
-            ExitCode::FAILURE
+            ExitCode::from(if is_diff { commands::diff::EXIT_ERROR } else { 1 })
         }
     }
 }
@@ -46,6 +49,9 @@ async fn run(arguments: Arguments) -> Result<ExitCode> {
     // These commands need no hub connection.
     match arguments.command {
         Command::Render(render) => return commands::render::run(&render).await.map(|()| ExitCode::SUCCESS),
+        Command::Version { client, controller } => {
+            return commands::version::run(&arguments.connection, &controller, client).await.map(|()| ExitCode::SUCCESS);
+        }
         Command::Completion => {
             print!("{}", complete::KUBECTL_SCRIPT);
             return Ok(ExitCode::SUCCESS);
@@ -60,10 +66,18 @@ async fn run(arguments: Arguments) -> Result<ExitCode> {
     match arguments.command {
         Command::Get { name, output } => get::run(&hub, name.as_deref(), output).await?,
         Command::Watch { name, output } => watch::run(&hub, name.as_deref(), output).await?,
-        Command::Wait { name, revision, stage, timeout } => {
+        Command::Wait { name: None, files, stage, timeout, .. } => {
+            return wait::run_for_files(&hub, &arguments.connection, &files, stage.as_deref(), timeout).await;
+        }
+        Command::Diff(options) => return commands::diff::run(&hub, &arguments.connection, &options).await,
+        Command::Wait { name: Some(name), revision, stage, timeout, .. } => {
             return wait::run(&hub, &name, revision.as_deref(), stage.as_deref(), timeout).await;
         }
         Command::Plan(plan_arguments) => plan::run(&hub, &arguments.connection, &plan_arguments).await?,
+        Command::Set(SetCommand::Image { name, images }) => commands::set_image::run(&hub, &name, images).await?,
+        Command::Check { controller, output } => {
+            return commands::check::run(&hub, &arguments.connection, &controller, output).await;
+        }
         Command::Explain { name } => {
             output::print_sanitized(&explain::format_explanation(&hub.rollout(&name).await?, Timestamp::now()));
         }
@@ -116,7 +130,7 @@ async fn run(arguments: Arguments) -> Result<ExitCode> {
             let request = ActionRequest::Resume { revision: revision.as_deref() };
             return action::run(&hub, &name, request, &reason, wait).await;
         }
-        Command::Completion | Command::Complete { .. } | Command::Permissions(_) | Command::Render(_) => {}
+        Command::Completion | Command::Version { .. } | Command::Complete { .. } | Command::Permissions(_) | Command::Render(_) => {}
         Command::Resume { name, reason: None, .. } => println!("{}", pause::resume(&hub, &name).await?),
     }
     Ok(ExitCode::SUCCESS)

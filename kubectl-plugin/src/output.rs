@@ -12,6 +12,9 @@ use serde::Serialize;
 use crate::arguments::Format;
 use crate::time::format_relative;
 
+/// Maximum number of names in a list.
+const MAX_NAMES: usize = 5;
+
 /// Prints a value as JSON or YAML.
 pub(crate) fn print<T: Serialize + ?Sized>(value: &T, format: Format) -> Result<()> {
     match format {
@@ -53,6 +56,16 @@ pub(crate) fn format_waiting_run(run: &RunStatus, now: Timestamp) -> String {
 pub(crate) fn format_health(status: &ClusterScopeRolloutStatus) -> String {
     let summary = &status.healthy_summary;
     if status.phase == Some(Phase::RolledBack) { format!("healthy: {summary}") } else { format!("{summary} healthy") }
+}
+
+/// Formats the changes to one object, after an empty line.
+pub(crate) fn format_object_diff(diff: &crds::ObjectDiff) -> String {
+    let change = match diff.change {
+        crds::ObjectChange::Added => "added",
+        crds::ObjectChange::Changed => "changed",
+        crds::ObjectChange::Removed => "removed from the payload",
+    };
+    format!("\n{} ({change})\n{}", diff.object, *diff.text)
 }
 
 /// Returns the end of the rollback window, if it is open.
@@ -112,6 +125,16 @@ pub(crate) fn format_payload(payload: &Payload) -> String {
 /// Formats containers and images, for example "app=shop:v2,proxy=envoy:1".
 pub(crate) fn format_images(images: &BTreeMap<String, String>) -> String {
     images.iter().map(|(container, image)| format!("{container}={image}")).collect::<Vec<_>>().join(",")
+}
+
+/// Lists the first few names, and counts the others.
+pub(crate) fn format_names(names: &[String]) -> String {
+    let shown_names = names.iter().take(MAX_NAMES).cloned().collect::<Vec<_>>().join(", ");
+    match names.len().saturating_sub(MAX_NAMES) {
+        0 if names.is_empty() => "<none>".to_owned(),
+        0 => shown_names,
+        more => format!("{shown_names} and {more} more"),
+    }
 }
 
 /// Replaces control characters with spaces, so that untrusted text stays on one line and cannot control the terminal.

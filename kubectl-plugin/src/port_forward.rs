@@ -47,8 +47,8 @@ async fn find_pod(connection: &Connection, namespace: &str) -> Result<String> {
     let output = output
         .with_context(|| format!("timed out after {}s listing controller pods; {URL_HINT}", TIMEOUT.as_secs()))?;
     let output = output.context(KUBECTL_NOT_FOUND)?;
-    let text =
-        check_output(&output).map_err(|stderr| anyhow!("unable to list controller pods: {stderr}; {URL_HINT}"))?;
+    let text = check_output(&output)
+        .map_err(|stderr| anyhow!("unable to list controller pods: {}", add_hint(&stderr, namespace)))?;
     let text = String::from_utf8_lossy(text);
     let preferred_pod = text.lines().filter_map(|line| line.split_once(' ')).min_by_key(|(_, ready)| *ready != "true");
     let (name, _) =
@@ -94,5 +94,21 @@ pub(crate) async fn forward_to_pod(
     if let Some(mut errors) = child.stderr.take() {
         let _ = timeout(TIMEOUT, errors.read_to_string(&mut stderr)).await;
     }
-    bail!("unable to port-forward to the controller: {}; {URL_HINT}", stderr.trim())
+    bail!("unable to port-forward to the controller: {}", add_hint(stderr.trim(), &namespace))
+}
+
+/// Adds the next step to an error of kubectl.
+fn add_hint(stderr: &str, namespace: &str) -> String {
+    if !stderr.contains(" is forbidden: ") {
+        return format!("{stderr}; {URL_HINT}");
+    }
+    format!(
+        "{stderr}
+This command needs a port-forward to the controller. These alternatives do not:
+  for plan      kubectl clusterrollout diff -f FILE
+  for history   kubectl clusterrollout get NAME
+  for undo      kubectl clusterrollout rollback NAME --reason REASON, or apply the earlier file
+An administrator can grant get and list on pods, and create on pods/portforward, in the namespace {namespace}. \
+That reveals the rollouts of all teams. If the dashboard is exposed, {URL_HINT}."
+    )
 }

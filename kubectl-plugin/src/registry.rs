@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
+use crds::{Artifact, Manifest};
 use oci_artifact::Registry;
 use serde_json::Value;
 use tokio::process::Command;
@@ -19,6 +20,20 @@ const TOKEN_USER: &str = "00000000-0000-0000-0000-000000000000";
 pub(crate) async fn configure_registry(url: &str, plain_http: bool, ca_file: Option<&Path>) -> Result<Registry> {
     let ca = ca_file.map(|path| std::fs::read(path).with_context(|| format!("failed to read {}", path.display())));
     Ok(Registry { ca: ca.transpose()?, credentials: find_credentials(url).await?, plain_http })
+}
+
+/// Pulls the objects of an artifact.
+pub(crate) async fn pull_manifests(
+    artifact: &Artifact,
+    plain_http: bool,
+    ca_file: Option<&Path>,
+) -> Result<Vec<Manifest>> {
+    let registry = configure_registry(&artifact.url, plain_http, ca_file).await?;
+    let layer = registry.pull(&artifact.url, &artifact.digest).await;
+    let layer = layer.with_context(|| {
+        format!("failed to pull {artifact} (check your Docker credentials; without TLS, add --plain-http)")
+    })?;
+    Ok(oci_artifact::unpack(&layer)?.manifests().collect::<Result<_, _>>()?)
 }
 
 /// Returns the user name and password for the host of an `oci://` URL, from a credential helper or else from `auths`.

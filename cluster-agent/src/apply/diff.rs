@@ -19,7 +19,7 @@ use crate::cluster::workload::Workload;
 use crate::common::packed::PackedJson;
 use crate::health::live_objects::{LiveObject, LiveObjects};
 use crate::health::readiness::Readiness;
-use crate::health::{Health, has_outdated_pods};
+use crate::health::{Health, has_outdated_pods, keeps_last_deployment};
 
 /// Maximum number of objects that a message lists by name.
 const MAX_LISTED: usize = 3;
@@ -244,6 +244,15 @@ impl ManifestDiff<'_> {
         Some(format!("{object} was retained and still runs the rejected revision; {remedy}"))
     }
 
+    /// Describes an Argo CD or Flux object that has nothing to deploy after its rollback, and the remedy.
+    fn describe_unresolved_source(&self) -> Option<String> {
+        let target = self.desired.objects.iter().find(|target| target.is_field_patch && !target.must_be_ready)?;
+        let object = &target.object;
+        keeps_last_deployment(&self.live_objects.value(object)?).then(|| {
+            format!("{object} has not resolved its previous revision, so the rejected one still runs; if it has no previous revision, release a fix")
+        })
+    }
+
     /// Returns an object that the rejected revision added, that the rollback could not delete, and that may run pods.
     fn find_running_retained(&self) -> Option<&ObjectRef> {
         let added =
@@ -353,8 +362,9 @@ impl LiveState for ManifestDiff<'_> {
             is_healthy((target, live)) || live.is_some_and(|live| matches!(live.readiness, Readiness::Held(_)))
         };
         let leftover = self.describe_kept_conversion().or_else(|| self.describe_running_retained());
+        let leftover = leftover.or_else(|| self.describe_unresolved_source());
         let runs_rejected = leftover.is_some();
-        let problems: Vec<String> = leftover.into_iter().chain(self.not_ready_messages()).collect();
+        let problems: Vec<String> = leftover.iter().cloned().chain(self.not_ready_messages()).collect();
         let retained = self.describe_retained();
         let healthy = !runs_rejected && live_objects().all(is_healthy);
         // A Job that was deleted after completing counts as ready.
@@ -379,6 +389,7 @@ impl LiveState for ManifestDiff<'_> {
             partial: healthy && live_objects().any(|(_, live)| live.is_some_and(|live| live.is_partial)),
             retained: retained
                 .clone()
+                .or(leftover)
                 .map(|message| Box::new(RetainedObjects { message, runs_rejected_revision: runs_rejected })),
             outdated_pods: live_objects()
                 .filter(|(target, live)| target.object.group() == "apps" && !has_readiness(*live, &Readiness::Ready))

@@ -6,6 +6,7 @@ mod hooks;
 mod inherit;
 mod permissions;
 mod read;
+mod recreated;
 mod replace;
 mod secrets;
 mod unreadable;
@@ -180,6 +181,7 @@ impl Applier {
                 None,
             ));
         }
+        Box::pin(self.restore_recreated(ctx)).await?;
         if let Some(message) = self.check_objects_gitops(ctx).await {
             let workload = Some(ctx.diff().health().observation);
             return Ok((
@@ -263,6 +265,7 @@ impl Applier {
             self.ensure_snapshot(ctx).await?;
             self.check_rollback(ctx).await?;
         }
+        Box::pin(self.remember_patched(ctx)).await?;
         let needs_prune = !ctx.desired.is_rollback && !ctx.desired.to_prune.is_empty();
         if assessment.outcome == ReportOutcome::Healthy && needs_prune && assignment.spec.on_drift == OnDrift::Repair {
             let prune_error = match self.prune_all(ctx).await {

@@ -71,7 +71,8 @@ impl Policy {
         if let Some(rejection) = validate_reference(object).or_else(|| self.check_hub_namespace(object, namespace)) {
             return Some(rejection);
         }
-        let is_protected = ["", SYSTEM_NAMESPACE, &self.agent_namespace].contains(&namespace.as_str());
+        let is_protected = ["", &self.agent_namespace].contains(&namespace.as_str())
+            || (namespace == SYSTEM_NAMESPACE && !self.manifests.cluster_admin);
         if self.image_namespaces.contains(namespace) || (self.image_namespaces.is_empty() && !is_protected) {
             return None;
         }
@@ -83,13 +84,13 @@ impl Policy {
 
     /// Checks the part of the policy that does not depend on API discovery: the object's namespace, group and name.
     pub fn check_object(&self, object: &ObjectRef) -> Option<String> {
-        let namespace = if is_namespace(object) { &object.name } else { &object.namespace };
+        let namespace = object.scope_namespace();
         let is_own_crd = (object.group(), object.kind.as_str()) == ("apiextensions.k8s.io", "CustomResourceDefinition")
             && object.name.split_once('.').is_some_and(|(_, group)| group == crds::GROUP);
-        if *namespace == self.agent_namespace
+        if namespace == self.agent_namespace
             || object.group() == crds::GROUP
             || is_own_crd
-            || (is_namespace(object) && namespace == SYSTEM_NAMESPACE)
+            || (object.is_namespace() && namespace == SYSTEM_NAMESPACE)
         {
             return Some(format!("{object}: rollouts may not change the agent's own objects or system namespaces"));
         }
@@ -156,7 +157,7 @@ impl Policy {
 
     /// Checks that rollouts may read and change this object. `resource` is the plural name of its kind.
     pub fn check_resource(&self, object: &ObjectRef, resource: &str) -> Option<String> {
-        if self.manifests.allows(&object.namespace, object.group(), resource) {
+        if self.manifests.allows_object(object, resource) {
             return None;
         }
         let group = if object.group().is_empty() { "the core API group" } else { object.group() };
@@ -171,7 +172,7 @@ impl Policy {
 
     /// Returns true if the object's content can grant privileges, so that [`Self::check_change`] must see each write.
     pub fn restricts_content(&self, object: &ObjectRef) -> bool {
-        (is_namespace(object) && !self.manifests.pod_security_labels)
+        (object.is_namespace() && !self.manifests.pod_security_labels)
             || (object.group() == rbac::GROUP && !self.manifests.allows_escalation(object))
     }
 
@@ -187,7 +188,7 @@ impl Policy {
         if !self.restricts_content(object) {
             return None;
         }
-        if is_namespace(object) {
+        if object.is_namespace() {
             let manifest = target.manifest.unpack();
             // A label that only `next` has was added by an admission webhook.
             let mut labels = live.into_iter().chain([&manifest]).flat_map(pod_security_labels);
@@ -230,7 +231,9 @@ impl Policy {
     /// Formats the message that lists all permissions that the policy or the member's RBAC lacks.
     pub fn describe_missing(&self, missing: &ManifestRules) -> String {
         match self.chart {
-            Chart::Member => format!("the agent lacks permissions: {missing}; {COMMAND_HINT}"),
+            Chart::Member => format!(
+                "the agent lacks permissions: {missing}; to grant them, run kubectl clusterrollout permissions -f FILE --apply --contexts CONTEXT"
+            ),
             Chart::Hub => format!(
                 "remoteAgents.manifests or the kubeconfig's user lacks permissions: {missing}; {COMMAND_HINT} --agentless"
             ),
@@ -271,10 +274,6 @@ impl Policy {
             Chart::Hub => format!("remoteAgents.{remote} in the hub's chart"),
         }
     }
-}
-
-fn is_namespace(object: &ObjectRef) -> bool {
-    object.group().is_empty() && object.kind == "Namespace"
 }
 
 fn pod_security_labels(object: &Value) -> impl Iterator<Item = &String> {

@@ -38,7 +38,8 @@ pub struct ManifestState {
     /// The objects in which the rollout owns fields, or is about to.
     #[serde(default)]
     pub inventory: Vec<InventoryEntry>,
-    /// The objects of the inventory as they were last written. A snapshot uses these for objects that someone has deleted.
+    /// The objects of the inventory as they were last written. A snapshot uses these for objects that someone has deleted,
+    /// and a field patch for an object that someone has re-created.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub last_applied: Vec<SavedObject>,
     /// The most recently started change, complete or not. Until another starts, the live state may include the agent's

@@ -27,7 +27,8 @@ const SHUTDOWN_GRACE: Duration = Duration::from_millis(1_500);
 pub async fn run(settings: AgentSettings, stop: CancellationToken) -> Result<(), Error> {
     mtls::raise_open_files();
     let identity = identity::init(settings.tls_dir.as_deref(), Role::Member, &settings.member)?;
-    let hub = HubClient::new(mtls::client_with_proxy(&identity, settings.proxy.as_deref())?, settings.hub_urls.clone());
+    let hub = HubClient::new(mtls::client_with_proxy(&identity, settings.proxy.as_deref())?, settings.hub_urls.clone())
+        .with_identity(Arc::clone(&identity));
     let kube_client = cluster::create_member_client(settings.kubeconfig.as_deref()).await?;
     let listeners = (listen(settings.listen).await?, listen(settings.operations).await?);
     let metrics = Arc::new(Metrics::default());

@@ -16,6 +16,8 @@ use crate::common::logging::with_causes;
 /// Prefixes of the labels that Flux sets on objects it applies.
 const KUSTOMIZATION_LABEL_PREFIX: &str = "kustomize.toolkit.fluxcd.io/";
 const HELM_RELEASE_LABEL_PREFIX: &str = "helm.toolkit.fluxcd.io/";
+/// The annotation that sets how a Kustomization applies an object.
+const APPLY_POLICY_ANNOTATION: &str = "kustomize.toolkit.fluxcd.io/ssa";
 /// Argo CD's tracking annotation, in the form `APPLICATION:GROUP/KIND:NAMESPACE/NAME`.
 const TRACKING_ANNOTATION: &str = "argocd.argoproj.io/tracking-id";
 /// Argo CD's tracking label, if it uses label tracking. Helm and other tools set it too.
@@ -70,8 +72,13 @@ pub fn needs_gitops_check(assignment: &Assignment) -> bool {
 }
 
 impl GitOpsOwner {
-    /// Determines an object's owner from its labels, annotations and owner references.
+    /// Determines an object's owner from its labels, annotations and owner references. A Kustomization that only creates
+    /// the object is not an owner.
     pub fn from_metadata(metadata: &ObjectMeta) -> Option<Self> {
+        let policy = metadata.annotations.as_ref().and_then(|all| all.get(APPLY_POLICY_ANNOTATION));
+        if policy.is_some_and(|policy| policy.eq_ignore_ascii_case("IfNotPresent")) {
+            return None;
+        }
         let label = |name: &str| metadata.labels.as_ref()?.get(name).filter(|value| !value.is_empty()).cloned();
         for (tool, prefix) in [
             (OwnerKind::Kustomization, KUSTOMIZATION_LABEL_PREFIX),
@@ -326,6 +333,7 @@ mod tests {
             (ARGO.replace("'shop:", "'team_shop:"), Some("Argo CD Application team/shop")),
             (by_label.replace("MANAGER", "argocd-controller"), Some("Argo CD Application argocd/shop")),
             (SET.to_owned(), Some("Argo CD ApplicationSet argocd/shops")),
+            (FLUX.replace("{labels", "{annotations: {kustomize.toolkit.fluxcd.io/ssa: IfNotPresent}, labels"), None),
             // Helm writes the same label.
             (by_label.replace("MANAGER", "helm"), None),
             ("{}".to_owned(), None),

@@ -31,7 +31,7 @@ impl PermissionCache {
     /// Returns true if the agent may create objects of this resource in the object's namespace.
     pub async fn may_create(&self, client: &Client, object: &ObjectRef, resource: &str) -> Result<bool, Error> {
         let (group, resource) = (object.group().to_owned(), resource.to_owned());
-        let key = (group.clone(), resource.clone(), object.namespace.clone());
+        let key = (group.clone(), resource.clone(), object.scope_namespace().to_owned());
         if self.0.lock().get(&key).is_some_and(|since| since.elapsed() < CACHE_TTL) {
             return Ok(true);
         }
@@ -39,6 +39,8 @@ impl PermissionCache {
             group: Some(group),
             resource: Some(resource),
             namespace: Some(object.namespace.clone()),
+            // The agent's role may list single Namespace objects.
+            name: object.is_namespace().then(|| object.name.clone()),
             verb: Some("create".to_owned()),
             ..ResourceAttributes::default()
         });

@@ -72,7 +72,10 @@ pub async fn register(
                 }
             }
         }
-        if let Some(info) = latest_info.clone().filter(|info| registered_info.as_ref() != Some(info)) {
+        let credentials = hub.identity.as_ref().and_then(|identity| identity.credentials());
+        let certificate = credentials.map(|credentials| credentials.validity_seconds().into());
+        let current_info = latest_info.clone().map(|info| AgentInfo { certificate, ..info });
+        if let Some(info) = current_info.filter(|info| registered_info.as_ref() != Some(info)) {
             match hub.post("/v1/register", &RegisterRequest { member: member.clone(), info: info.clone() }).await {
                 Ok(()) => {
                     backoff.reset();
@@ -109,6 +112,7 @@ async fn collect_agent_info(kube_client: &Client) -> Result<AgentInfo, Error> {
         ready_nodes: i32::try_from(ready).unwrap_or(i32::MAX),
         api_level: crds::AGENT_API_LEVEL,
         has_prometheus: None,
+        certificate: None,
     })
 }
 

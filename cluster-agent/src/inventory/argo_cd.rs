@@ -5,8 +5,8 @@ use kube::core::ApiResource;
 use serde_json::{Value, json};
 
 use super::{
-    CredentialsRef, Inventory, ListedCluster, MAX_PARSED_BYTES, SecretData, kubeconfig_connection, labels, member_name,
-    resource, secret_text,
+    ConnectionMethod, CredentialsRef, Inventory, ListedCluster, MAX_PARSED_BYTES, SecretData, kubeconfig_connection,
+    labels, member_name, resource, secret_text,
 };
 
 pub(super) struct ArgoCd;
@@ -42,19 +42,15 @@ impl Inventory for ArgoCd {
         }
         let config: Value =
             serde_json::from_str(&config).map_err(|error| format!("key 'config' is not valid JSON: {error}"))?;
-        let (cluster, user) = kubeconfig_entries(&server, &config)?;
-        Ok(ListedCluster { name, labels: labels(object, &[]), connection: kubeconfig_connection(&cluster, &user) })
+        Ok(ListedCluster { name, labels: labels(object, &[]), connection: connection(&server, &config)? })
     }
 }
 
-/// Converts Argo CD's cluster config to the cluster and user entries of a kubeconfig.
-fn kubeconfig_entries(server: &str, config: &Value) -> Result<(Value, Value), String> {
-    for plugin in ["execProviderConfig", "awsAuthConfig"] {
-        if config.get(plugin).is_some_and(|value| !value.is_null()) {
-            return Err(format!(
-                "{plugin} is not allowed because it runs a command; use a token or a client certificate"
-            ));
-        }
+/// Converts Argo CD's cluster config to a kubeconfig. Nothing is copied from a config that runs a command, which whoever
+/// registers the cluster could choose.
+fn connection(server: &str, config: &Value) -> Result<ConnectionMethod, String> {
+    if !config["execProviderConfig"].is_null() || !config["awsAuthConfig"].is_null() {
+        return Ok(ConnectionMethod::NoCredentials);
     }
     let (mut cluster, mut user) = (json!({"server": server}), json!({}));
     let tls = config.get("tlsClientConfig").cloned().unwrap_or_default();
@@ -84,5 +80,5 @@ fn kubeconfig_entries(server: &str, config: &Value) -> Result<(Value, Value), St
     if user.as_object().is_none_or(serde_json::Map::is_empty) {
         return Err("key 'config' has no credentials".to_owned());
     }
-    Ok((cluster, user))
+    Ok(kubeconfig_connection(&cluster, &user))
 }

@@ -131,7 +131,7 @@ status:
 }
 
 #[test]
-fn argo_cd_secret_embeds_credentials_and_exec_is_rejected() {
+fn argo_cd_secret_embeds_credentials_and_exec_is_not_copied() {
     let secret = |config: &Value| {
         let encoded = |text: &str| super::base64(text.as_bytes());
         let mut object = object("{metadata: {name: cluster-east, namespace: argocd, labels: {env: prod}}}");
@@ -145,8 +145,10 @@ fn argo_cd_secret_embeds_credentials_and_exec_is_rejected() {
     let cluster = argo.cluster(&secret(&json!({"tlsClientConfig": tls})), None).unwrap();
     let user = json!({"client-certificate-data": "Yw==", "client-key-data": "aw=="});
     assert_eq!((cluster.name.as_str(), kubeconfig_entries(&cluster).1), ("east", user));
-    let error = argo.cluster(&secret(&json!({"awsAuthConfig": {"clusterName": "east"}})), None).unwrap_err();
-    assert!(error.contains("runs a command"), "{error}");
+    for plugin in ["awsAuthConfig", "execProviderConfig"] {
+        let cluster = argo.cluster(&secret(&json!({plugin: {}, "bearerToken": "t", "tlsClientConfig": tls})), None);
+        assert_eq!(cluster.unwrap().connection, ConnectionMethod::NoCredentials, "{plugin}");
+    }
     assert!(argo.cluster(&secret(&json!({})), None).unwrap_err().contains("no credentials"));
     let expensive = json!({"bearerToken": "t", "unused": vec![json!({"": 0}); 20_000]});
     assert!(argo.cluster(&secret(&expensive), None).unwrap_err().contains("memory"));

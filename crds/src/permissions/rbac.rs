@@ -13,7 +13,7 @@ use crate::v1alpha1::object_ref::ObjectRef;
 /// The RBAC API group.
 pub const GROUP: &str = "rbac.authorization.k8s.io";
 /// The verbs that the member chart grants for each resource in `manifests`, except Secrets.
-pub const VERBS: [&str; 6] = ["get", "list", "watch", "create", "patch", "delete"];
+pub const VERBS: [&str; 7] = ["get", "list", "watch", "create", "update", "patch", "delete"];
 
 /// Returns the role that a `RoleBinding` grants.
 pub fn bound_role(object: &ObjectRef, binding: &Value) -> Option<ObjectRef> {

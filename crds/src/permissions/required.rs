@@ -28,7 +28,8 @@ pub struct RequiredPermissions {
 impl RequiredPermissions {
     /// Adds an object of which only the reference is known.
     pub fn add_reference(&mut self, object: ObjectRef) {
-        self.samples.insert((object.namespace.clone(), object.group().to_owned(), object.kind.clone()), object);
+        let key = (object.scope_namespace().to_owned(), object.group().to_owned(), object.kind.clone());
+        self.samples.insert(key, object);
     }
 
     /// Adds an object that members receive.

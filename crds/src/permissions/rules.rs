@@ -40,6 +40,9 @@ pub struct ManifestRules {
     /// True if rollouts may change Pod Security labels on namespaces.
     #[serde(skip_serializing_if = "Not::not")]
     pub pod_security_labels: bool,
+    /// True if every resource, role and binding is allowed. Only the preset `cluster-admin` sets this.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub cluster_admin: bool,
 }
 
 /// The rules for one namespace.
@@ -100,7 +103,13 @@ impl ManifestRules {
     pub fn allows(&self, namespace: &str, group: &str, resource: &str) -> bool {
         let entries = self.namespaced.iter().filter(|entry| entry.namespace == namespace);
         let cluster = self.cluster.rules.iter().filter(|_| namespace != SYSTEM_NAMESPACE);
-        entries.flat_map(|entry| &entry.rules).chain(cluster).any(|rule| rule.matches(group, resource))
+        let mut rules = entries.flat_map(|entry| &entry.rules).chain(cluster);
+        self.cluster_admin || rules.any(|rule| rule.matches(group, resource))
+    }
+
+    /// Returns true if a rule names the object's resource. The entry of a namespace can name its own Namespace object.
+    pub fn allows_object(&self, object: &ObjectRef, resource: &str) -> bool {
+        self.allows(object.scope_namespace(), object.group(), resource)
     }
 
     /// Returns true if manifests can create a pod with any spec in the namespace.
@@ -126,7 +135,8 @@ impl ManifestRules {
         let resource = rbac_resource(object);
         let names_kind = |rules: &[Rule]| rules.iter().any(|rule| rule.matches(object.group(), &resource));
         let mut entries = self.namespaced.iter().filter(|entry| entry.namespace == object.namespace);
-        entries.any(|entry| entry.rbac_escalation && names_kind(&entry.rules))
+        self.cluster_admin
+            || entries.any(|entry| entry.rbac_escalation && names_kind(&entry.rules))
             || (self.cluster.rbac_escalation && object.namespace.is_empty() && names_kind(&self.cluster.rules))
     }
 
@@ -144,7 +154,7 @@ impl ManifestRules {
     }
 
     /// Returns the rules and `rbacEscalation` of a namespace, or of the cluster for an empty name.
-    fn entry(&mut self, namespace: &str) -> (&mut Vec<Rule>, &mut bool) {
+    pub fn entry(&mut self, namespace: &str) -> (&mut Vec<Rule>, &mut bool) {
         if !namespace.is_empty() && self.namespaced.iter().all(|entry| entry.namespace != namespace) {
             self.namespaced.push(NamespaceRules {
                 namespace: namespace.to_owned(),

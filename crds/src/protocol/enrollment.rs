@@ -17,6 +17,8 @@ pub const CA_BUNDLE_KEY: &str = "ca.crt";
 pub const ADDRESS_KEY: &str = "address";
 /// The optional key in [`JOIN_CONFIG_MAP`] that holds the agent image.
 pub const AGENT_IMAGE_KEY: &str = "agentImage";
+/// The key in [`JOIN_CONFIG_MAP`] that holds the CPU architecture of the agent image, if the image has only one.
+pub const AGENT_ARCHITECTURE_KEY: &str = "agentArchitecture";
 /// The Secret in the agent's namespace on the member that the agent uses to enroll.
 pub const ENROLLMENT_SECRET: &str = "cluster-agent-enrollment";
 /// The key in [`ENROLLMENT_SECRET`] that holds the name of the `MemberCluster`.

@@ -90,6 +90,9 @@ pub struct AgentInfo {
     /// field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub has_prometheus: Option<bool>,
+    /// The agent's client certificate. Unset for a remote agent, whose certificate belongs to no member.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<crate::CertificateValidity>,
 }
 
 /// The body of `POST /v1/register`, which an agent sends at startup and whenever its information changes.

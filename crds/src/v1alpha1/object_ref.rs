@@ -35,6 +35,16 @@ impl ObjectRef {
         (self.group(), self.kind.as_str()) == ("batch", "CronJob")
     }
 
+    /// Returns true if the object is a Namespace.
+    pub fn is_namespace(&self) -> bool {
+        (self.group(), self.kind.as_str()) == ("", "Namespace")
+    }
+
+    /// Returns the namespace that the object is part of. A Namespace is part of itself.
+    pub fn scope_namespace(&self) -> &str {
+        if self.is_namespace() { &self.name } else { &self.namespace }
+    }
+
     /// Returns true if the object is a Secret.
     pub fn is_secret(&self) -> bool {
         (self.group(), self.kind.as_str()) == ("", "Secret")

@@ -19,6 +19,9 @@ image:
   tag: ""
   # Image digest (`sha256:...`). Takes precedence over the tag. Requires a digest in `agents.image` too.
   digest: ""
+  # CPU architecture, if the controller and agent images have only one. All pods then run only on such nodes, including
+  # the agents that `enroll` installs. `make publish` sets this value for a build with one architecture.
+  architecture: ""
   # Image pull policy.
   pullPolicy: IfNotPresent
 # Secrets with registry credentials, for example `[{name: registry}]`.
@@ -81,6 +84,9 @@ gates:
   allowedPrometheusOrigins: []
 
 prometheus:
+  # URL of a Prometheus that has the metrics of all members, for example `http://prometheus.monitoring:9090`. It becomes
+  # the first source, named `default`, which the default gate queries. For credentials, use `sources` instead.
+  url: ""
   # Prometheus servers for metric analysis. Each has a `name` and an `address`, and optionally `tls`, `bearerTokenFile`,
   # `basicAuth`, `secretRef`, `oauth2`, `headers`, `timeoutSeconds`, `retries`, `maxConcurrent`, `namespaces` and
   # `queryLanguage` (`PromQL`, `MetricsQL` or `Other`). Reloaded without a restart.

@@ -26,6 +26,9 @@ image:
   tag: ""
   # Image digest (`sha256:...`). Takes precedence over the tag.
   digest: ""
+  # CPU architecture, if the image has only one. Pods then run only on such nodes.
+  # `make publish` sets this value for a build with one architecture.
+  architecture: ""
   # Image pull policy.
   pullPolicy: IfNotPresent
 # Secrets with registry credentials, for example `[{name: registry}]`.
@@ -82,6 +85,16 @@ resources:
     memory: 64Mi
   limits:
     memory: 256Mi
+
+permissions:
+  # What rollouts may change. `images`: only the images of existing workloads; a new image can use its pod's Secrets and
+  # ServiceAccount. `namespaces`: also the usual kinds of a chart in `permissions.namespaces`, without `bind`,
+  # `escalate`, `impersonate`, Pod Security labels or reading Secrets; but pods can mount the Secrets and use the
+  # ServiceAccounts of their namespace, and can take over a node unless Pod Security admission prevents it.
+  # `cluster-admin`: every kind, also in `kube-system`; the agent's token, which is on every node, controls the cluster.
+  preset: images
+  # Namespaces for the preset `namespaces`, at most 50. Missing ones are created. Add further kinds with `manifests`.
+  namespaces: []
 
 workloads:
   # Namespaces in which rollouts may change images. They must exist when the chart is installed. Defaults to all except

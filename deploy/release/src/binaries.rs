@@ -7,13 +7,16 @@ use std::process::{Command, Stdio};
 use anyhow::{Context as _, Result, bail};
 use serde_json::Value;
 
+use crate::image::Architecture;
+
 /// The environment variable that enables fault injection. A binary that contains this string was built with test hooks.
 const FAULT_INJECTION_MARKER: &[u8] = b"CLUSTERROLLOUT_FAULT_FILE";
 
 /// Builds the named workspace binaries in one cargo invocation and returns their paths.
-pub fn build(repository: &Path, names: &[&str]) -> Result<BTreeMap<String, PathBuf>> {
+pub fn build(repository: &Path, names: &[&str], architecture: Architecture) -> Result<BTreeMap<String, PathBuf>> {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
-    let target = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
+    let cpu = architecture.rust_name();
+    let target = format!("{cpu}-unknown-linux-gnu");
     let mut command = Command::new(cargo);
     // With an explicit target, the flags do not apply to build scripts and proc macros, which cannot be static.
     command.args(["build", "--release", "--locked", "--workspace", "--target", &target]);
@@ -23,11 +26,15 @@ pub fn build(repository: &Path, names: &[&str]) -> Result<BTreeMap<String, PathB
     command.env("CARGO_ENCODED_RUSTFLAGS", rustflags(repository)?.join("\x1f"));
     // Debug info would be stripped anyway.
     command.args(["--config", "profile.release.debug=false"]);
+    if architecture != Architecture::HOST {
+        // The cc crate uses the same cross-compiler for C code.
+        command.args(["--config", &format!("target.{target}.linker='{cpu}-linux-gnu-gcc'")]);
+    }
     command.args(names.iter().flat_map(|name| ["--bin", name]));
     command.args(["--message-format", "json-render-diagnostics"]);
     let output = command.current_dir(repository).stderr(Stdio::inherit()).output().context("failed to run cargo")?;
     if !output.status.success() {
-        bail!("cargo failed to build {}", names.join(", "));
+        bail!("cargo failed to build {} for {target}", names.join(", "));
     }
     let messages = String::from_utf8_lossy(&output.stdout);
     let messages = messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());

@@ -27,6 +27,36 @@ const CREATED: &str = "1970-01-01T00:00:00Z";
 const LAYER: &str = "layer.tar";
 const MANIFEST: &str = "manifest.json";
 
+/// A CPU architecture that a release supports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Architecture {
+    /// 64-bit x86
+    Amd64,
+    /// 64-bit Arm
+    Arm64,
+}
+
+impl Architecture {
+    /// The architecture of this machine.
+    pub const HOST: Self = if cfg!(target_arch = "aarch64") { Self::Arm64 } else { Self::Amd64 };
+
+    /// Returns the name in OCI images and in the node label `kubernetes.io/arch`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Amd64 => "amd64",
+            Self::Arm64 => "arm64",
+        }
+    }
+
+    /// Returns the name in Rust targets.
+    pub fn rust_name(self) -> &'static str {
+        match self {
+            Self::Amd64 => "x86_64",
+            Self::Arm64 => "aarch64",
+        }
+    }
+}
+
 /// The contents of an image to build.
 #[derive(Clone, Copy, Debug)]
 pub struct Image<'a> {
@@ -34,6 +64,8 @@ pub struct Image<'a> {
     pub name: &'a str,
     /// The image's tag.
     pub tag: &'a str,
+    /// The architecture of the binary.
+    pub architecture: Architecture,
     /// The contents of the binary.
     pub binary: &'a [u8],
     /// Additional files, such as the libraries of a dynamically linked binary: paths without a leading slash, and
@@ -47,7 +79,7 @@ impl Image<'_> {
         let Self { name, tag, .. } = self;
         let layer = self.build_layer()?;
         let config = json!({
-            "architecture": architecture(),
+            "architecture": self.architecture.name(),
             "os": "linux",
             "created": CREATED,
             "config": {
@@ -58,7 +90,7 @@ impl Image<'_> {
                 "Labels": {"org.opencontainers.image.title": name, "org.opencontainers.image.version": tag},
             },
             "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{}", sha256(&layer))]},
-            "history": [{"created": CREATED, "created_by": "make images"}],
+            "history": [{"created": CREATED, "created_by": "make release"}],
         });
         let config = serde_json::to_vec(&config)?;
         let config_name = format!("{}.json", sha256(&config));
@@ -108,15 +140,6 @@ pub fn unpack(archive: &Path, into: &Path) -> Result<()> {
     anyhow::bail!("no layer found in \"{}\"", archive.display())
 }
 
-/// Returns the OCI name of this machine's CPU architecture.
-pub fn architecture() -> &'static str {
-    match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    }
-}
-
 /// Returns Mozilla's root CAs in PEM. They come from a crate, so that they are the same on every build machine.
 fn ca_bundle() -> String {
     let pem = TLS_SERVER_ROOT_CERTS.iter().map(|certificate| {
@@ -136,7 +159,8 @@ mod tests {
     fn image_is_reproducible_and_unpacks_to_its_files() {
         let dir = tempfile::tempdir().unwrap();
         let files = [("lib/libc.so".to_owned(), b"c".to_vec())];
-        let image = Image { name: "agent", tag: "1", binary: b"binary", files: &files };
+        let image =
+            Image { name: "agent", tag: "1", architecture: Architecture::Arm64, binary: b"binary", files: &files };
         let [first, second] = ["a", "b"].map(|name| dir.path().join(name));
         image.write(&first).unwrap();
         image.write(&second).unwrap();

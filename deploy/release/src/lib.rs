@@ -1,4 +1,4 @@
-//! Builds release images and artifacts without a container engine.
+//! Builds release binaries and images without a container engine. `scripts/publish` packages and pushes them.
 //!
 //! The same binaries produce the same bytes. ADR 32 describes how reproducible the binaries themselves are.
 

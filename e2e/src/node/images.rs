@@ -1,4 +1,4 @@
-//! Provides the ClusterRollout images to the pod runner, from `make images` output or from freshly compiled binaries.
+//! Provides the ClusterRollout images to the pod runner, from `make release` output or from freshly compiled binaries.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result, bail};
-use release::image::Image;
+use release::image::{Architecture, Image};
 
 use super::Images;
 use crate::binaries::ProductBinaries;
 
 /// The charts' default image registry.
 const REGISTRY: &str = "registry.example.com";
-/// Environment variable naming a directory of images built by `make images`.
+/// Environment variable naming a directory of images built by `make release`.
 const IMAGES_ENV: &str = "IMAGES";
 const TAG: &str = env!("CARGO_PKG_VERSION");
 
@@ -34,10 +34,11 @@ pub(super) async fn prepare(binaries: &ProductBinaries) -> Result<Images> {
 
 /// Returns the directory of an unpacked image. It is cached next to the binary and recreated when its source changes.
 fn ensure_unpacked(name: &str, binary: &Path) -> Result<PathBuf> {
-    let archive =
-        std::env::var_os(IMAGES_ENV).map(|image_dir| find_archive(Path::new(&image_dir), name)).transpose()?;
+    let file_name = format!("{name}-{TAG}-linux-{}.tar", Architecture::HOST.name());
+    let archive = std::env::var_os(IMAGES_ENV).map(|image_dir| Path::new(&image_dir).join(file_name));
     let source = archive.as_deref().unwrap_or(binary);
-    let stamp = format!("{} {:?}", source.display(), fs::metadata(source)?.modified()?);
+    let metadata = fs::metadata(source).with_context(|| format!("failed to read \"{}\"", source.display()))?;
+    let stamp = format!("{} {:?}", source.display(), metadata.modified()?);
     let cache_dir = std::path::absolute(binary)?.with_file_name("images");
     let (image_dir, stamp_file) = (cache_dir.join(name), cache_dir.join(format!("{name}.source")));
     fs::create_dir_all(&cache_dir)?;
@@ -56,16 +57,6 @@ fn ensure_unpacked(name: &str, binary: &Path) -> Result<PathBuf> {
     Ok(image_dir)
 }
 
-fn find_archive(image_dir: &Path, name: &str) -> Result<PathBuf> {
-    let entries = fs::read_dir(image_dir).with_context(|| format!("failed to list \"{}\"", image_dir.display()))?;
-    let mut files = entries.filter_map(|entry| Some(entry.ok()?.path()));
-    let is_match = |path: &PathBuf| {
-        let file = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        file.starts_with(name) && path.extension().is_some_and(|extension| extension == "tar")
-    };
-    files.find(is_match).with_context(|| format!("no image archive for {name} in \"{}\"", image_dir.display()))
-}
-
 /// Builds an image from a test binary. The binary is dynamically linked, so its libraries are included.
 fn build_archive(dir: &Path, name: &str, binary: &Path) -> Result<PathBuf> {
     let (archive, stripped) = (dir.join(format!("{name}.tar")), dir.join(name));
@@ -79,7 +70,7 @@ fn build_archive(dir: &Path, name: &str, binary: &Path) -> Result<PathBuf> {
         files.push((library.trim_start_matches('/').to_owned(), content));
     }
     let binary = fs::read(&stripped).context("failed to read the stripped binary")?;
-    Image { name, tag: TAG, binary: &binary, files: &files }.write(&archive)?;
+    Image { name, tag: TAG, architecture: Architecture::HOST, binary: &binary, files: &files }.write(&archive)?;
     Ok(archive)
 }
 

@@ -5,7 +5,7 @@ use e2e::control_plane::ControlPlane;
 use crate::common::installed::{InstalledFleet, MEMBERS};
 use crate::common::{assert_contains_all, eventually, rollout_of, wait_for_output};
 
-const ADD_ON: &str = include_str!("cases/add-on.yaml");
+pub const ADD_ON: &str = include_str!("cases/add-on.yaml");
 
 /// Grants the permissions for two rollouts in turn: with `--apply` on one member, and with Helm on the other.
 pub async fn printed_values_suffice_with_enroll_and_helm(fleet: &InstalledFleet) {
@@ -68,7 +68,7 @@ async fn tenant_cannot_use_the_escalation_of_the_add_on(fleet: &InstalledFleet) 
 }
 
 /// Returns the content of the agent's roles, bindings and admission policies.
-async fn read_grants(member: &ControlPlane) -> String {
+pub async fn read_grants(member: &ControlPlane) -> String {
     let kinds = "roles,rolebindings,clusterroles,clusterrolebindings,validatingadmissionpolicies";
     let content =
         r#"-o=jsonpath={range .items[*]}{.metadata.namespace}{.rules}{.roleRef}{.subjects}{.spec}{"\n"}{end}"#;

@@ -132,6 +132,18 @@ async fn pods_in_the_members_namespace_can_have_their_own_values() {
 }
 
 #[tokio::test]
+async fn single_architecture_keeps_every_pod_off_other_nodes() {
+    let objects = render_hub(&[ALL_PODS, "image.architecture=arm64,remoteAgents.nodeSelector.pool=a"]).await.unwrap();
+    for pod in pod_templates(&objects) {
+        assert_eq!(pod["spec"]["nodeSelector"]["kubernetes.io/arch"], "arm64", "{pod}");
+    }
+    let config = find(&objects, "ConfigMap", "global-controller")["data"]["config.yaml"].as_str().unwrap();
+    assert!(config.contains("agentArchitecture: arm64"), "enroll selects these nodes: {config}");
+    let error = render_hub(&[r"image.architecture=arm64,nodeSelector.kubernetes\.io/arch=amd64"]).await.unwrap_err();
+    assert!(error.to_string().contains("another architecture"), "{error}");
+}
+
+#[tokio::test]
 async fn digest_must_cover_the_agent_image() {
     let digest = format!("sha256:{}", "7".repeat(64));
     let controller = format!("image.digest={digest}");

@@ -119,12 +119,18 @@ fn every_example_is_tested_and_indexed() {
     for file in tested {
         assert!(index.contains(&format!("({file})")), "examples/README.md does not link to {file}");
     }
+    // `argo_cd.rs` and `flux.rs` in `e2e/tests` run these.
+    for repository in ["gitops/argo-cd", "gitops/flux"] {
+        assert!(index.contains(&format!("({repository})")), "examples/README.md does not link to {repository}");
+    }
 }
 
 #[test]
 fn guides_start_with_an_example() {
     let mut examples = read_files("examples");
     examples.extend(read_files("examples/templates"));
+    examples.extend(read_files("examples/gitops/argo-cd/hub"));
+    examples.extend(read_files("examples/ci"));
     let mut pages = read_files("docs/guides");
     pages.insert("README.md".to_owned(), std::fs::read_to_string(repository().join("README.md")).unwrap());
     for (name, page) in pages {

@@ -229,7 +229,7 @@ async fn plan_shows_steps_and_back_test(playground: &Playground) {
     let other = checkout(&image("v7"), "{interval: 5}").replacen("name: checkout", "name: other", 1);
     write(&other);
     let conflicted = plan(&[]).await;
-    assert!(conflicted.stdout.contains("the rollout would not start: Conflicted"), "{conflicted:?}");
+    assert!(!conflicted.success && conflicted.stdout.contains("would not start: Conflicted"), "{conflicted:?}");
     let after = (checkout_states(playground).await, status(playground, "checkout").await.unwrap().run);
     assert_eq!(after, before, "plan must not change anything");
 }

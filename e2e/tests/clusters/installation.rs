@@ -270,10 +270,9 @@ async fn reenrolled_agent_reconnects(fleet: &InstalledFleet) {
     let waiting = fleet.hub.kubectl().ok(&["-n", "rollout-enrollment", "get", "serviceaccounts"]).await.unwrap();
     assert!(!waiting.contains(member.name()), "enroll returned while the old certificate was still valid: {waiting}");
     fleet.roll_out("first", V1).await;
-    for member in &fleet.members {
-        let stdout = fleet.enroll(member, &[]).await;
-        assert!(stdout.contains("agent applied"), "the agent is updated even if it was applied manually: {stdout}");
-    }
+    let output =
+        fleet.shell().await.run(&format!("kubectl clusterrollout enroll --contexts {}", MEMBERS.join(","))).await;
+    assert_eq!(output.matches("agent applied").count(), 2, "an agent is updated even if it was applied manually");
     fleet.roll_out("first", V3).await;
     let after = member.kubectl().ok(&["get", "roas", "first", "-o", "jsonpath={.metadata.uid}"]).await.unwrap();
     assert_eq!(before, after, "the assignment object is preserved");

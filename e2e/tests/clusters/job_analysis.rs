@@ -136,7 +136,9 @@ impl<'a> Scenario<'a> {
 }
 
 async fn plan(playground: &Playground, manifest: &str) -> String {
-    playground.plugin().ok_with_input(&["plan", "-f", "-"], manifest).await.unwrap()
+    let output = playground.plugin().run_with_input(&["plan", "-f", "-"], manifest).await.unwrap();
+    assert_eq!(output.success, !output.stdout.contains("would not start: QueryRejected"), "{output:?}");
+    output.stdout
 }
 
 #[test]

@@ -18,8 +18,10 @@ fn targets(from: &str, query: &str) -> String {
 
 /// Asserts that `plan` and then the run report `reason` and the `evidence`, and that no member is updated.
 async fn assert_holds(playground: &Playground, name: &str, manifest: &str, reason: &str, evidence: &[&str]) {
-    let planned = playground.plugin().ok_with_input(&["plan", "-f", "-"], manifest).await.unwrap();
-    assert_contains_all(&planned, &[&[format!("would not start: {reason}").as_str()], evidence].concat());
+    let planned = playground.plugin().run_with_input(&["plan", "-f", "-"], manifest).await.unwrap();
+    // Only an outage ends without an edit.
+    assert_eq!(planned.success, reason == "SourceUnreachable", "{planned:?}");
+    assert_contains_all(&planned.stdout, &[&[format!("would not start: {reason}").as_str()], evidence].concat());
     apply(playground, manifest).await;
     let held = wait_for_reason(playground, name, reason).await;
     assert_eq!((held.phase, held.counts.assigned), (Some(Phase::Holding), 0));

@@ -65,7 +65,7 @@ async fn wait_for_plan(playground: &Playground, expected: &str) {
     let (file, url) = (playground.dir().join("evasive.yaml"), controllers::dashboard_url(playground));
     std::fs::write(&file, evasive(V2)).unwrap();
     eventually(expected, || async {
-        let plan = playground.plugin().ok(&["plan", "-f", file.to_str().unwrap(), "--controller", &url]).await?;
+        let plan = playground.plugin().run(&["plan", "-f", file.to_str().unwrap(), "--controller", &url]).await?.stdout;
         Ok(if plan.contains(expected) { Ok(()) } else { Err(plan) })
     })
     .await;

@@ -35,7 +35,18 @@ pub fn shell() -> Shell {
     Shell::new(&work_path(""), &[&work_path("bin")])
         .with_env("KUBECONFIG", work_path("kubeconfig"))
         .with_env("KUBECACHEDIR", work_path("kubeconfig.cache"))
-        .with_env("CHART", concat!("target/dist/rollout-hub-", env!("CARGO_PKG_VERSION"), ".tgz"))
+        .with_release()
+}
+
+/// Returns the reference of a published hub chart.
+pub fn hub_chart(version: &str) -> String {
+    replace_registry(&format!("oci://registry.example.com/charts/rollout-hub:{version}"))
+}
+
+/// Returns the version of the installed hub chart, which depends on whether the upgrade test has run.
+pub async fn installed_version() -> String {
+    let path = r"-o=jsonpath={.metadata.labels.app\.kubernetes\.io/version}";
+    kubectl().ok(&["get", "-n", "rollout-system", "statefulset", "global-controller", path]).await.unwrap()
 }
 
 /// Replaces the registry of the documentation with the one that the cluster pulls from.

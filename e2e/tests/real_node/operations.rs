@@ -3,7 +3,7 @@
 use crds::Phase;
 use serde_json::Value;
 
-use crate::cluster::{PROMETHEUS_URL, plugin, push_release, shell, wait_for_output};
+use crate::cluster::{PROMETHEUS_URL, hub_chart, installed_version, plugin, push_release, shell, wait_for_output};
 use crate::common::docs::operations_blocks;
 use crate::common::local_dashboard::LocalDashboard;
 use crate::common::{assert_contains_all, eventually};
@@ -31,12 +31,12 @@ async fn replace_agent_with_member_chart() {
     let remove = operations_blocks("clusters", "Removing the hub's agent").concat();
     shell().run(&remove.replace("mc hub", "mc prod-us-east")).await;
     let install = r#"
-        helm install rollout-member target/dist/rollout-member-*.tgz --namespace rollout-agent --create-namespace \
-          --set "image.repository=$REGISTRY/cluster-agent,prometheus.url=$PROMETHEUS" \
+        helm install rollout-member "oci://$REGISTRY/charts/rollout-member" --version "$VERSION" \
+          --namespace rollout-agent --create-namespace --set "prometheus.url=$PROMETHEUS" \
           --set 'failures.logLines=3,workloads.namespaces={shop}'
         kubectl clusterrollout enroll prod-us-east --no-agent --member-context prod-us-east --label env=prod
         kubectl -n rollout-agent rollout status daemonset/cluster-agent"#;
-    shell().with_env("PROMETHEUS", PROMETHEUS_URL).run(install).await;
+    shell().with_env("PROMETHEUS", PROMETHEUS_URL).with_env("VERSION", installed_version().await).run(install).await;
 }
 
 /// The agent runs the queries, which select by the labels of a `ServiceMonitor`.
@@ -62,7 +62,8 @@ async fn status_shows_the_container_log(workload: &Workload) {
 }
 
 async fn replicas_find_each_other_and_replace_the_leader() {
-    shell().with_env("REPLICAS", "3").run_section("store", "Scaling the store").await;
+    let chart = hub_chart(&installed_version().await);
+    shell().with_env("CHART", chart).with_env("REPLICAS", "3").run_section("store", "Scaling the store").await;
     let leader = wait_for_leader_of_three().await;
     shell().run(&format!("kubectl -n rollout-system delete pod {leader}")).await;
     let get = format!("-n rollout-system get pod {leader} -o=jsonpath={{.status.containerStatuses[0].ready}}");

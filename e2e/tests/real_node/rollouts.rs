@@ -57,8 +57,10 @@ async fn job_calls_the_service_and_its_failure_names_the_logs() {
     workload.roll_out("down", strategy, Some(analysis)).await;
     let status = workload.expect_outcome(Phase::RolledBack, "v2").await;
     assert_contains_all(&status, &["exit code 7", "kubectl logs"]);
-    let hint = &status[status.find("kubectl logs").unwrap()..];
-    let command = hint.split(['"', ')', '.', ';']).next().unwrap();
+    // Short fields of the status truncate the command.
+    let hints = status.match_indices("kubectl logs").map(|(start, _)| &status[start..]);
+    let mut commands = hints.filter_map(|hint| hint.split(['"', ')', '.', ';']).next());
+    let command = commands.find(|command| command.ends_with(" -c test")).expect(&status);
     assert_contains_all(&shell().run(command).await, &["smoke test failed", "down"]);
     workload.delete().await;
 }

@@ -62,7 +62,7 @@ pub use gate::alerts::{AlertRule, LOST_ALERTS_PREFIX, ReceivedAlert, ReceivedAle
 pub use gate::check::{CheckTemplate, with_example_values};
 pub use gate::comparison::Comparison;
 pub use gate::condition::Condition;
-pub use gate::conventions::{convention_queries, pod_name_pattern, restart_query};
+pub use gate::conventions::{convention_counter, convention_queries, pod_name_pattern, restart_query};
 pub use gate::measure::Measurement;
 pub use gate::ranges::QueryRanges;
 pub use gate::sample::{CheckProgress, GateId, QueryEvidence, Sample, SampleKey, Samples, SeriesHistory};

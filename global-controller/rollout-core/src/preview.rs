@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use crds::{
     AssignedManifests, Content, FieldValue, GateMode, IMPLICIT_STAGE, ObjectRef, Override, PlanResponse,
-    PlannedContent, PlannedGate, PlannedMetric, PlannedObject, PlannedStep, PlannedVariables, WaitingOnStatus,
+    PlannedContent, PlannedGate, PlannedMetric, PlannedObject, PlannedStep, PlannedVariables,
 };
 
 use crate::analysis::missing_source;
@@ -44,9 +44,11 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
         name: rollout.name.clone(),
         revision: rollout.payload.as_ref().map(|payload| payload.revision.clone()),
         members: members.len(),
-        waiting_on: reason_blocking_start(state, rollout, inputs),
         ..PlanResponse::default()
     };
+    if let Some(waiting) = reason_blocking_start(state, rollout, inputs) {
+        waiting.block_start(&mut plan, &with_rollout(inputs, rollout));
+    }
     plan.notes.extend(rollout.hooks.describe_excluded(usize::MAX));
     plan.warnings.clone_from(&rollout.pipeline.resolution.warnings);
     let Some(payload) = rollout.payload.as_ref().filter(|_| !members.is_empty()) else { return plan };
@@ -174,11 +176,9 @@ fn strategy_notes(state: &RolloutState, rollout: &Arc<Rollout>, waves: &[Wave], 
 
 /// Adds what a user may not expect of the stages: empty ones, unmatched members, and names that have no effect.
 fn describe_stages(run: &Run, members: &[String], inputs: &Inputs, plan: &mut PlanResponse) {
-    if let Some(stage) = run.empty_stage().filter(|_| plan.waiting_on.is_none()) {
-        plan.waiting_on = Some(
-            WaitingOn::StageEmpty { stage: stage.name.clone(), policy: stage.required_by.clone() }
-                .status(&plan.name, inputs),
-        );
+    if let Some(stage) = run.empty_stage() {
+        WaitingOn::StageEmpty { stage: stage.name.clone(), policy: stage.required_by.clone() }
+            .block_start(plan, inputs);
     }
     for (index, stage) in run.pipeline.stages.iter().enumerate() {
         let name = &stage.name;
@@ -305,16 +305,15 @@ fn unlabeled_for_overrides(payload: &Payload, members: &[String], inputs: &Input
 }
 
 /// Returns the reason the rollout could not start, as the status would show it.
-fn reason_blocking_start(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) -> Option<WaitingOnStatus> {
-    let Some(payload) = &rollout.payload else { return Some(WaitingOn::NoPayload.status(&rollout.name, inputs)) };
+fn reason_blocking_start(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) -> Option<WaitingOn> {
+    let Some(payload) = &rollout.payload else { return Some(WaitingOn::NoPayload) };
     let inputs = &Inputs { hub_fresh: true, ..with_rollout(inputs, rollout) };
     // A plan shows what remains after a rollback, and after the wait for dependencies that are applied at the same time.
     let mut settled = state.clone();
     settled.runs.retain(|run| run.phase != crate::RunPhase::RollingBack);
     settled.header.prerequisites =
         prerequisites(state, rollout, inputs).map(|one| Prerequisites { not_before: 0, ..one });
-    let waiting = may_start(NextRun::New(payload), rollout, &settled, inputs).err()?;
-    Some(waiting.status(&rollout.name, inputs))
+    may_start(NextRun::New(payload), rollout, &settled, inputs).err()
 }
 
 impl Wave {

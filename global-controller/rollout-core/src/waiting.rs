@@ -9,7 +9,7 @@ mod problems;
 
 use std::collections::BTreeMap;
 
-use crds::{Revision, Verdict, WaitingOnStatus, time_from_millis};
+use crds::{PlanResponse, Revision, Verdict, WaitingOnStatus, time_from_millis};
 
 use crate::analysis::GateEvaluation;
 use crate::{
@@ -476,6 +476,43 @@ impl WaitingOn {
     pub(crate) fn status(&self, rollout: &str, inputs: &Inputs) -> WaitingOnStatus {
         let until = self.until().map(time_from_millis);
         WaitingOnStatus { reason: self.reason().to_owned(), message: self.message_with_problem(rollout, inputs), until }
+    }
+
+    /// Adds a reason why a planned rollout would not start. Any but the first also becomes a warning.
+    pub(crate) fn block_start(&self, plan: &mut PlanResponse, inputs: &Inputs) {
+        let status = self.status(&plan.name, inputs);
+        if self.needs_edit() {
+            plan.needs_edit.get_or_insert_with(|| status.clone());
+        }
+        if plan.waiting_on.is_none() {
+            plan.waiting_on = Some(status);
+        } else {
+            self.warn_of_hold(plan, inputs);
+        }
+    }
+
+    /// Warns that a planned rollout would go on hold.
+    pub(crate) fn warn_of_hold(&self, plan: &mut PlanResponse, inputs: &Inputs) {
+        let WaitingOnStatus { reason, message, .. } = self.status(&plan.name, inputs);
+        plan.warnings.push(format!("a run would hold: {reason}: {message}"));
+    }
+
+    /// Returns whether a rollout that waits to start needs an edit, as opposed to time, an action or the end of an outage.
+    fn needs_edit(&self) -> bool {
+        match self {
+            Self::NoPayload
+            | Self::TargetMissing { .. }
+            | Self::VariantMissing { .. }
+            | Self::NoMembersSelected
+            | Self::StageEmpty { .. }
+            | Self::Conflicted { .. }
+            | Self::SourceMissing { .. }
+            // A missing dependency may be applied together with the rollout.
+            | Self::Dependency(DependencyWait::Cycle(_))
+            | Self::Preflight { finding: Finding::QueryRejected | Finding::PlaceholderUnresolved, .. } => true,
+            Self::Policy { block, .. } => block.is_hold(),
+            _ => false,
+        }
     }
 
     /// Returns the time at which the wait ends without intervention, if any.

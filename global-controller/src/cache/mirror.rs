@@ -412,9 +412,9 @@ impl Mirror {
         rollout_changed(uid)
     }
 
-    /// Applies an agent's cluster info. A change in node counts alone does not affect any rollout.
+    /// Applies an agent's cluster info. A change in node counts or the certificate does not affect any rollout.
     fn apply_info(&mut self, member: &str, info: Option<AgentInfo>) -> Vec<Notification> {
-        let without_nodes = |info: &AgentInfo| AgentInfo { nodes: 0, ready_nodes: 0, ..info.clone() };
+        let without_nodes = |info: &AgentInfo| AgentInfo { nodes: 0, ready_nodes: 0, certificate: None, ..info.clone() };
         let before = self.members.get(member).and_then(|member| member.info.as_ref()).map(without_nodes);
         let is_same = before.is_some() && before == info.as_ref().map(without_nodes);
         let notifications = self.apply_member(member, |stored| stored.info = info);

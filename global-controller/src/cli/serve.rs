@@ -176,7 +176,8 @@ pub async fn serve(
     let serving = CancellationToken::new();
     let kube_config = hub_config(&config)?;
     let dashboard_router = |access| {
-        server::api::router(&context, Arc::clone(&dashboard_view), secrets.clone(), kube_config.clone(), access)
+        let view = Arc::clone(&dashboard_view);
+        server::api::router(&context, &certificate.identity, view, secrets.clone(), kube_config.clone(), access)
     };
     let dashboard = dashboard_router(config.login.dashboard_access(config.listen.dashboard));
     let exposed = dashboard_router(config.login.exposed_access());

@@ -43,6 +43,8 @@ pub struct IssuerConfig {
     pub address: Option<String>,
     /// The agent image for enrolled clusters.
     pub agent_image: Option<String>,
+    /// The CPU architecture of the agent image, if the image has only one.
+    pub agent_architecture: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -63,6 +65,8 @@ pub(crate) struct Section {
     address: String,
     #[serde(default)]
     agent_image: String,
+    #[serde(default)]
+    agent_architecture: String,
 }
 
 fn default_certificate_seconds() -> u64 {
@@ -95,7 +99,7 @@ pub(super) fn validate(
             return Certificates::Files(PathBuf::new());
         }
     };
-    let Section { certificate_seconds, ca_seconds, address, agent_image } = section;
+    let Section { certificate_seconds, ca_seconds, address, agent_image, agent_architecture } = section;
     problems.require(certificate_seconds >= MIN_CERTIFICATE_SECONDS, "enrollment.certificateSeconds", || {
         format!("{certificate_seconds}: must be at least {MIN_CERTIFICATE_SECONDS}")
     });
@@ -113,5 +117,10 @@ pub(super) fn validate(
         ca: Duration::from_secs(ca_seconds.min(DEFAULT_CA_SECONDS * 10)),
     };
     let non_empty = |text: String| Some(text).filter(|text| !text.is_empty());
-    Certificates::Issued(IssuerConfig { lifetimes, address: non_empty(address), agent_image: non_empty(agent_image) })
+    Certificates::Issued(IssuerConfig {
+        lifetimes,
+        address: non_empty(address),
+        agent_image: non_empty(agent_image),
+        agent_architecture: non_empty(agent_architecture),
+    })
 }

@@ -7,7 +7,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result};
-use crds::{ADDRESS_KEY, AGENT_IMAGE_KEY, CA_BUNDLE_KEY, CONTROLLER_MANAGER, IssuedCertificate, JOIN_CONFIG_MAP};
+use crds::{
+    ADDRESS_KEY, AGENT_ARCHITECTURE_KEY, AGENT_IMAGE_KEY, CA_BUNDLE_KEY, CONTROLLER_MANAGER, IssuedCertificate,
+    JOIN_CONFIG_MAP,
+};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Api;
 use kube::api::{ObjectMeta, Patch, PatchParams};
@@ -148,6 +151,7 @@ impl Issuer {
             (CA_BUNDLE_KEY, Some(replica_cas.trust_bundle())),
             (ADDRESS_KEY, config.address.clone()),
             (AGENT_IMAGE_KEY, config.agent_image.clone()),
+            (AGENT_ARCHITECTURE_KEY, config.agent_architecture.clone()),
         ];
         let data = data.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?)));
         let metadata = ObjectMeta { name: Some(JOIN_CONFIG_MAP.to_owned()), ..ObjectMeta::default() };

@@ -101,7 +101,12 @@ impl Hub {
 
 async fn open(secrets: CaSecrets, id: &str) -> Arc<Issuer> {
     let address = Some("https://hub:8443".to_owned());
-    Issuer::open(secrets, id, IssuerConfig { lifetimes: LIFETIMES, address, agent_image: None }).await
+    Issuer::open(
+        secrets,
+        id,
+        IssuerConfig { lifetimes: LIFETIMES, address, agent_image: None, agent_architecture: None },
+    )
+    .await
 }
 
 /// Returns the values of the metrics `ca_secret_unusable` and `ca_secret_restores`.

@@ -8,6 +8,7 @@ pub(crate) mod alerts;
 #[cfg(test)]
 mod api_test;
 mod changes;
+mod health;
 mod history;
 mod pages;
 mod plan;
@@ -74,6 +75,7 @@ impl FromRef<RouteState> for EventStreams {
 /// Returns the routes of a dashboard listener. Tokens are checked against the hub in `hub_config`.
 pub(crate) fn router(
     context: &Context,
+    identity: &Arc<mtls::Identity>,
     view: Arc<DashboardView>,
     secrets: Secrets,
     hub_config: kube::Config,
@@ -114,6 +116,7 @@ pub(crate) fn router(
         .with_state(state)
         .route("/api/v1/plan", plan_route)
         .route("/api/v1/rollouts/{name}/runs/{run}/diff", plan::diff_route(context))
+        .merge(health::routes(context, identity))
         .merge(rollout_client::dashboard_api::routes())
         .merge(authenticator.routes())
         .layer(middleware::from_fn_with_state(Arc::clone(&user_limits), limit_fetches))

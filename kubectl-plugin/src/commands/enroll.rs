@@ -1,4 +1,4 @@
-//! `enroll`: adds a cluster to the fleet.
+//! `enroll`: adds clusters to the fleet.
 //!
 //! On the hub, this creates a `MemberCluster` and a single-use token that expires after an hour. In the member cluster,
 //! it installs the agent and a Secret with the token, the hub's address and the hub's CA bundle. Both steps use the
@@ -7,7 +7,9 @@
 mod agentless;
 mod grants;
 pub(super) mod installation;
+pub(super) mod preset;
 mod takeover;
+mod targets;
 
 use std::fmt::Write as _;
 use std::process::ExitCode;
@@ -15,9 +17,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use crds::{
-    ADDRESS_KEY, AGENT_IMAGE_KEY, CA_BUNDLE_KEY, ConnectionType, ENROLLMENT_AUDIENCE, ENROLLMENT_NAMESPACE,
-    ENROLLMENT_SECRET, HUB_KEY, JOIN_CONFIG_MAP, MEMBER_KEY, MemberCluster, MemberClusterSpec, TOKEN_KEY, short_sha256,
+    ADDRESS_KEY, AGENT_ARCHITECTURE_KEY, AGENT_IMAGE_KEY, CA_BUNDLE_KEY, ConnectionType, ENROLLMENT_AUDIENCE,
+    ENROLLMENT_NAMESPACE, ENROLLMENT_SECRET, HUB_KEY, JOIN_CONFIG_MAP, MEMBER_KEY, MemberCluster, MemberClusterSpec,
+    TOKEN_KEY, short_sha256,
 };
+use futures::{StreamExt as _, stream};
 use k8s_openapi::api::authentication::v1::{TokenRequest, TokenRequestSpec};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, Service, ServiceAccount};
 use kube::Api;
@@ -26,13 +30,17 @@ use rollout_client::{FIELD_MANAGER, HubClient, with_timeout};
 use serde_json::{Value, json};
 
 use self::installation::Installation;
+use self::preset::Permissions;
 use self::takeover::NameHolder;
+use self::targets::Target;
 use crate::arguments::{Connection, EnrollArguments};
 use crate::discovery::controller_namespace;
 use crate::kubectl::{KUBECTL_NOT_FOUND, check_output, kubectl, run_with_input};
 
 /// The agent's `DaemonSet` in kubectl notation.
 const DAEMON_SET: &str = "daemonset/cluster-agent";
+/// Selects the agent's objects.
+const AGENT_SELECTOR: &str = "app.kubernetes.io/name=cluster-agent,app.kubernetes.io/part-of=rollout";
 /// Pod annotation that holds a hash of the enrollment token.
 const ENROLLMENT_ANNOTATION: &str = "rollout.example.com/enrollment";
 /// Name of the controller's Service.
@@ -43,74 +51,188 @@ const TOKEN_SECONDS: i64 = 3_600;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Exit code when the agent does not connect in time.
 const EXIT_TIMEOUT: u8 = 3;
+/// Maximum number of clusters in progress. Each runs one kubectl process at a time.
+const MAX_CONCURRENCY: usize = 8;
+/// Timeout for the checks of one cluster, because no cluster is enrolled until all are checked.
+const CHECK_TIMEOUT: Duration = Duration::from_mins(1);
 
 pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &EnrollArguments) -> Result<ExitCode> {
-    let EnrollArguments { name, member_context, member_kubeconfig, .. } = arguments;
-    let member_access = Connection {
-        kubeconfig: member_kubeconfig.clone().or_else(|| connection.kubeconfig.clone()),
-        context: member_context.clone(),
-        as_user: None,
-        as_groups: Vec::new(),
-    };
-    let print_only = member_context.is_none() && member_kubeconfig.is_none();
+    let permissions = Permissions::from_arguments(arguments)?;
+    let targets = targets::resolve(connection, arguments).await?;
     let hub_namespace = controller_namespace(connection, arguments.controller_namespace.as_deref()).await?;
-    let installation = Installation::plan((!print_only).then_some(&member_access), &hub_namespace, arguments).await?;
-    let namespace = &installation.namespace;
     wait_for_controller(hub, &hub_namespace, arguments).await?;
-    let holder = if print_only {
-        NameHolder::Unknown
-    } else {
-        takeover::check_name(hub, &member_access, name, namespace).await?
-    };
-    if arguments.agentless {
-        if print_only {
-            bail!("--agentless requires access to the cluster: specify --member-context or --member-kubeconfig");
-        }
-        let member_connection = agentless::prepare(hub, &member_access, name, holder, &installation).await?;
-        create_or_update_member(hub, arguments, Some(member_connection)).await?;
-        println!("{name}: kubeconfig stored on the hub for a remote agent");
-        return wait_for_agent(hub, arguments, namespace).await;
+    let join_info =
+        if arguments.agentless { None } else { Some(JoinInfo::fetch(hub, &hub_namespace, arguments).await?) };
+    let enrollment = &Enrollment { hub, hub_namespace, join_info, permissions, arguments };
+
+    let checks = stream::iter(&targets).map(|target| async move {
+        let plan = tokio::time::timeout(CHECK_TIMEOUT, enrollment.plan(target)).await;
+        (target, plan.unwrap_or_else(|_| Err(anyhow!("no response from the cluster in {}s", CHECK_TIMEOUT.as_secs()))))
+    });
+    let plans: Vec<_> = checks.buffer_unordered(MAX_CONCURRENCY).collect().await;
+    let ids = plans.iter().filter_map(|(target, plan)| Some((plan.as_ref().ok()?.cluster_id.as_str(), *target)));
+    if let Some([first, second]) = targets::find_duplicate(ids) {
+        bail!(
+            "{} and {} have the same cluster ID; nothing was changed. Remove one context, or enroll clones one at a time",
+            first.name,
+            second.name
+        );
     }
-    let join_info = JoinInfo::fetch(hub, &hub_namespace, arguments).await?;
-    let manager =
-        if print_only || arguments.no_agent { None } else { external_manager(&member_access, namespace).await? };
-    let member_uid = create_or_update_member(hub, arguments, None).await?;
-    let manifests = render_manifests(
-        name,
-        &installation,
-        &join_info,
-        &create_token(hub, name, &member_uid).await?,
-        !arguments.no_agent && manager.is_none(),
-    )?;
-    if print_only {
-        print!("{manifests}");
+    let changes = stream::iter(plans).map(|(target, plan)| async move {
+        match plan {
+            Ok(plan) => (target, enrollment.apply(target, plan).await),
+            Err(error) => (target, Err(error)),
+        }
+    });
+    let mut results: Vec<_> = changes.buffer_unordered(MAX_CONCURRENCY).collect().await;
+    if arguments.name.is_some()
+        && let Some((_, result)) = results.pop()
+    {
+        return result;
+    }
+    Ok(targets::summarize(&results))
+}
+
+/// What all clusters of one command share.
+struct Enrollment<'a> {
+    hub: &'a HubClient,
+    hub_namespace: String,
+    /// `None` for agentless clusters.
+    join_info: Option<JoinInfo>,
+    /// `None` if agents keep their permissions.
+    permissions: Option<Permissions>,
+    arguments: &'a EnrollArguments,
+}
+
+/// What the checks found out about one cluster.
+struct Plan {
+    installation: Installation,
+    /// Empty if unknown.
+    cluster_id: String,
+    holder: NameHolder,
+    /// The other tool that manages the agent.
+    manager: Option<String>,
+}
+
+impl Enrollment<'_> {
+    /// Checks that the cluster can be enrolled. Changes nothing.
+    async fn plan(&self, Target { name, access }: &Target) -> Result<Plan> {
+        let mut installation = Installation::plan(name, access.as_ref(), &self.hub_namespace, self.arguments).await?;
+        if let Some(permissions) = &self.permissions {
+            installation.set_permissions(permissions)?;
+        }
+        let Some(access) = access else {
+            return Ok(Plan { installation, cluster_id: String::new(), holder: NameHolder::Unknown, manager: None });
+        };
+        let namespace = &installation.namespace;
+        let cluster_id = takeover::read_cluster_id(access).await?;
+        let holder = takeover::check_name(self.hub, access, name, namespace, &cluster_id).await?;
+        let manager = if self.arguments.no_agent { None } else { external_manager(access, namespace).await? };
+        match &manager {
+            Some(manager) if self.arguments.agentless => bail!(
+                "cluster {name} has an agent managed by {manager}, whose RBAC rules would be overwritten; uninstall it first"
+            ),
+            Some(manager) if self.permissions.is_some() => bail!(
+                "the agent is managed by {manager}; omit --permissions, and set permissions.preset in the member chart"
+            ),
+            _ => Ok(Plan { installation, cluster_id, holder, manager }),
+        }
+    }
+
+    async fn apply(&self, Target { name, access }: &Target, plan: Plan) -> Result<ExitCode> {
+        let Self { hub, arguments, .. } = *self;
+        match (access, &self.join_info) {
+            (Some(access), Some(join_info)) => self.install_agent(name, access, &plan, join_info).await?,
+            (Some(access), None) => {
+                let connection = agentless::prepare(hub, access, name, plan.holder, &plan.installation).await?;
+                create_or_update_member(hub, name, &arguments.labels, Some(connection)).await?;
+                println!("{name}: kubeconfig stored on the hub for a remote agent");
+            }
+            (None, Some(join_info)) => {
+                self.print_manifests(name, &plan, join_info).await?;
+                return Ok(ExitCode::SUCCESS);
+            }
+            (None, None) => {
+                bail!("--agentless requires access to the cluster: specify --member-context or --member-kubeconfig")
+            }
+        }
+        wait_for_agent(hub, name, arguments, &plan.installation.namespace).await
+    }
+
+    /// Creates the member and its token on the hub, and returns the manifests for the cluster.
+    async fn register(&self, name: &str, plan: &Plan, join_info: &JoinInfo) -> Result<String> {
+        let member_uid = create_or_update_member(self.hub, name, &self.arguments.labels, None).await?;
+        let token = create_token(self.hub, name, &member_uid).await?;
+        let with_agent = !self.arguments.no_agent && plan.manager.is_none();
+        render_manifests(name, &plan.installation, join_info, &token, with_agent)
+    }
+
+    async fn print_manifests(&self, name: &str, plan: &Plan, join_info: &JoinInfo) -> Result<()> {
+        let existing = with_timeout(Api::<MemberCluster>::all(self.hub.client()).get_opt(name)).await?;
+        print!("{}", self.register(name, plan, join_info).await?);
         eprintln!(
             "membercluster/{name} is ready to enroll. Within 1h, apply the manifests above in that cluster with \
             kubectl apply --server-side -f -\nWarning: the manifests contain a single-use enrollment token. Keep them secret."
         );
-        return Ok(ExitCode::SUCCESS);
-    }
-    apply_manifests(&member_access, &manifests).await?;
-    // The agent only reads its name and the hub address at startup.
-    let restart = ["--namespace", namespace, "rollout", "restart", DAEMON_SET];
-    if let Some(manager) = manager {
-        run_in_member(&member_access, &restart).await?;
-        println!(
-            "{name}: agent is managed by {manager}, so its spec and image are unchanged; restarting it to connect to {}",
-            join_info.address
-        );
-    } else if arguments.no_agent {
-        println!("{name}: enrollment Secret applied with hub address {}", join_info.address);
-        if let Some(old) = takeover::find_owner(&member_access, namespace).await?.filter(|old| old != name) {
-            match run_in_member(&member_access, &restart).await {
-                Ok(_) => println!("{name}: restarting the agent, which was enrolled as {old}"),
-                Err(error) => eprintln!("Warning: if the agent of {old} is still running, restart it: {error:#}"),
-            }
+        if existing.is_some() && !self.arguments.no_agent {
+            eprintln!(
+                "Warning: the manifests set the permissions of an existing agent to {}. To keep its permissions, add \
+                --no-agent. To narrow them, first run in that cluster: kubectl delete rolebindings,clusterrolebindings \
+                --all-namespaces --selector={AGENT_SELECTOR}",
+                plan.installation.describe_permissions()?
+            );
         }
-    } else {
-        println!("{name}: agent applied; connecting to {}", join_info.address);
+        Ok(())
     }
-    wait_for_agent(hub, arguments, namespace).await
+
+    async fn install_agent(&self, name: &str, access: &Connection, plan: &Plan, join_info: &JoinInfo) -> Result<()> {
+        let (namespace, address) = (&plan.installation.namespace, &join_info.address);
+        let manifests = self.register(name, plan, join_info).await?;
+        if self.permissions.is_some() {
+            revoke_other_grants(access, &plan.installation.objects()?).await?;
+        }
+        apply_manifests(access, &manifests).await?;
+        // The agent only reads its name and the hub address at startup.
+        let restart = ["--namespace", namespace, "rollout", "restart", DAEMON_SET];
+        if let Some(manager) = &plan.manager {
+            run_in_member(access, &restart).await?;
+            println!(
+                "{name}: agent is managed by {manager}, so its spec and image are unchanged; restarting it to connect to {address}"
+            );
+        } else if self.arguments.no_agent {
+            println!("{name}: enrollment Secret applied with hub address {address}");
+            if let Some(old) = takeover::find_owner(access, namespace).await?.filter(|old| old != name) {
+                match run_in_member(access, &restart).await {
+                    Ok(_) => println!("{name}: restarting the agent, which was enrolled as {old}"),
+                    Err(error) => eprintln!("Warning: if the agent of {old} is still running, restart it: {error:#}"),
+                }
+            }
+        } else {
+            println!("{name}: permissions: {}", plan.installation.describe_permissions()?);
+            println!("{name}: agent applied; connecting to {address}");
+        }
+        Ok(())
+    }
+}
+
+/// Deletes the roles and bindings that earlier permissions added, and that are not among the `desired` objects.
+async fn revoke_other_grants(member_access: &Connection, desired: &[Value]) -> Result<()> {
+    let kinds = "clusterrolebindings,rolebindings,clusterroles,roles";
+    let get = ["get", kinds, "--all-namespaces", "--selector", AGENT_SELECTOR, "--output=json"];
+    let list: Value = serde_json::from_slice(&run_in_member(member_access, &get).await?)?;
+    let identify = |object: &Value| {
+        [&object["kind"], &object["metadata"]["name"], &object["metadata"]["namespace"]]
+            .map(|field| field.as_str().unwrap_or_default().to_owned())
+    };
+    let desired: Vec<_> = desired.iter().map(identify).collect();
+    let live = list["items"].as_array().into_iter().flatten().map(identify);
+    for [kind, name, namespace] in live.filter(|object| !desired.contains(object)) {
+        if grants::GRANT_NAMES.contains(&name.as_str()) {
+            let delete = ["delete", &kind, &name, "--namespace", &namespace, "--ignore-not-found"];
+            run_in_member(member_access, &delete).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Waits for a newly installed controller to create the CRDs and the join `ConfigMap`.
@@ -119,7 +241,7 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &En
 async fn wait_for_controller(
     hub: &HubClient,
     namespace: &str,
-    EnrollArguments { name, wait_seconds, agentless, .. }: &EnrollArguments,
+    EnrollArguments { wait_seconds, agentless, .. }: &EnrollArguments,
 ) -> Result<()> {
     let config_maps: Api<ConfigMap> = Api::namespaced(hub.client(), namespace);
     let members: Api<MemberCluster> = Api::all(hub.client());
@@ -132,7 +254,7 @@ async fn wait_for_controller(
             return Ok(());
         }
         if elapsed_seconds == 0 {
-            eprintln!("{name}: waiting up to {wait_seconds}s for the controller to start in hub namespace {namespace}");
+            eprintln!("waiting up to {wait_seconds}s for the controller to start in hub namespace {namespace}");
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -181,6 +303,8 @@ struct JoinInfo {
     address: String,
     /// The agent's image.
     image: String,
+    /// The CPU architecture of the image, if it is known to have only one.
+    architecture: Option<String>,
 }
 
 impl JoinInfo {
@@ -199,6 +323,7 @@ impl JoinInfo {
             Some(address) => address,
             None => load_balancer_url(hub, namespace, *wait_seconds).await?,
         };
+        let architecture = if image.is_some() { None } else { published_value(AGENT_ARCHITECTURE_KEY) };
         let image = image.clone().or_else(|| published_value(AGENT_IMAGE_KEY));
         Ok(Self {
             ca_bundle: published_value(CA_BUNDLE_KEY).with_context(|| {
@@ -209,6 +334,7 @@ impl JoinInfo {
             })?,
             address,
             image: image.context("the hub does not publish an agent image; specify one with --image")?,
+            architecture,
         })
     }
 }
@@ -243,14 +369,15 @@ async fn load_balancer_url(hub: &HubClient, namespace: &str, wait_seconds: u64) 
 /// Returns the UID of the `MemberCluster`.
 async fn create_or_update_member(
     hub: &HubClient,
-    arguments: &EnrollArguments,
+    name: &str,
+    labels: &[(String, String)],
     connection: Option<crds::Connection>,
 ) -> Result<String> {
     let members: Api<MemberCluster> = Api::all(hub.client());
     let spec = MemberClusterSpec { connection: connection.clone().unwrap_or_default(), cordoned: false };
-    let mut member = MemberCluster::new(&arguments.name, spec);
-    member.metadata.labels = Some(arguments.labels.iter().cloned().collect());
-    let (name, existing) = (&arguments.name, with_timeout(members.get_opt(&arguments.name)).await?);
+    let mut member = MemberCluster::new(name, spec);
+    member.metadata.labels = Some(labels.iter().cloned().collect());
+    let existing = with_timeout(members.get_opt(name)).await?;
     let is_agentless = existing
         .as_ref()
         .is_some_and(|existing| existing.spec.connection.connection_type == ConnectionType::Kubeconfig);
@@ -264,7 +391,7 @@ async fn create_or_update_member(
         let parameters = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
         return Ok(with_timeout(members.create(&parameters, &member)).await?.metadata.uid.unwrap_or_default());
     };
-    if !arguments.labels.is_empty() || connection.is_some() {
+    if !labels.is_empty() || connection.is_some() {
         let mut patch = json!({"metadata": {"labels": member.metadata.labels}});
         if let Some(connection) = connection {
             patch["spec"] = json!({"connection": connection});
@@ -272,7 +399,7 @@ async fn create_or_update_member(
             patch["spec"]["connection"]["endpoint"] = Value::Null;
         }
         let parameters = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
-        with_timeout(members.patch(&arguments.name, &parameters, &Patch::Merge(patch))).await?;
+        with_timeout(members.patch(name, &parameters, &Patch::Merge(patch))).await?;
     }
     Ok(existing.metadata.uid.unwrap_or_default())
 }
@@ -322,7 +449,7 @@ fn render_manifests(
             MEMBER_KEY: name, HUB_KEY: join_info.address, CA_BUNDLE_KEY: join_info.ca_bundle, TOKEN_KEY: token,
         },
     });
-    let mut objects = if with_agent { agent_objects(installation, &join_info.image, token)? } else { Vec::new() };
+    let mut objects = if with_agent { agent_objects(installation, join_info, token)? } else { Vec::new() };
     objects.push(secret);
     let mut text = String::new();
     for object in objects {
@@ -331,13 +458,16 @@ fn render_manifests(
     Ok(text)
 }
 
-/// Returns the agent's objects with this image. The pod template is annotated with a hash of the token, so that each
+/// Returns the agent's objects with the hub's image. The pod template is annotated with a hash of the token, so that each
 /// enrollment restarts the pods. They only read the hub address at startup.
-fn agent_objects(installation: &Installation, image: &str, token: &str) -> Result<Vec<Value>> {
+fn agent_objects(installation: &Installation, join_info: &JoinInfo, token: &str) -> Result<Vec<Value>> {
     let mut objects = installation.objects()?;
     let daemon_set = objects.iter_mut().find(|object| object["kind"] == "DaemonSet");
     let template = &mut daemon_set.context("the agent manifests contain no DaemonSet")?["spec"]["template"];
-    template["spec"]["containers"][0]["image"] = json!(image);
+    template["spec"]["containers"][0]["image"] = json!(join_info.image);
+    if let Some(architecture) = &join_info.architecture {
+        template["spec"]["nodeSelector"]["kubernetes.io/arch"] = json!(architecture);
+    }
     template["metadata"]["annotations"][ENROLLMENT_ANNOTATION] = json!(short_sha256(token));
     Ok(objects)
 }
@@ -350,8 +480,8 @@ pub(crate) async fn apply_manifests(member_access: &Connection, manifests: &str)
     check_output(&output).map(drop).map_err(|stderr| anyhow!("failed to apply the agent manifests: {stderr}"))
 }
 
-/// Applies the permissions in the installation's values to a cluster that `enroll` set up.
-pub(super) async fn grant_permissions(member_access: &Connection, installation: &Installation) -> Result<()> {
+/// Applies the permissions in the installation's values to a cluster that `enroll` set up. Returns a note for the user.
+pub(super) async fn grant_permissions(member_access: &Connection, installation: &Installation) -> Result<&'static str> {
     let namespace = installation.namespace.as_str();
     if let Some(manager) = external_manager(member_access, namespace).await? {
         bail!("the agent is managed by {manager}; omit --apply, and pass the output to the member chart");
@@ -365,7 +495,7 @@ pub(super) async fn grant_permissions(member_access: &Connection, installation: 
         if kind == "ValidatingAdmissionPolicy"
             || kind == "ValidatingAdmissionPolicyBinding"
             || kind == "ClusterRole"
-            || name == grants::ROLE_NAME
+            || grants::GRANT_NAMES.iter().any(|grant| name == grant)
             || (kind == "Namespace" && name != namespace)
         {
             write!(manifests, "---\n{}", crds::yaml::to_string(&object)?)?;
@@ -376,16 +506,12 @@ pub(super) async fn grant_permissions(member_access: &Connection, installation: 
     apply_manifests(member_access, &manifests).await?;
     let get = ["--namespace", namespace, "get", DAEMON_SET, "--ignore-not-found", "--output=name"];
     if run_in_member(member_access, &get).await?.is_empty() {
-        println!(
-            "permissions granted; the cluster is agentless, so also pass the output of --agentless to the hub chart"
-        );
-        return Ok(());
+        return Ok("the cluster is agentless, so also pass the output of --agentless to the hub chart");
     }
     let patch = json!({"spec": {"template": {"spec": {"containers": [container]}}}}).to_string();
     let patch = ["--namespace", namespace, "patch", DAEMON_SET, "--field-manager", FIELD_MANAGER, "--patch", &patch];
     run_in_member(member_access, &patch).await?;
-    println!("permissions granted; the agent restarts if they changed");
-    Ok(())
+    Ok("the agent restarts if they changed")
 }
 
 /// Returns the manager of an existing agent if it is another tool, such as Helm.
@@ -424,8 +550,8 @@ async fn run_in_member(member_access: &Connection, arguments: &[&str]) -> Result
 }
 
 /// Waits until the agent is connected to the hub.
-async fn wait_for_agent(hub: &HubClient, arguments: &EnrollArguments, namespace: &str) -> Result<ExitCode> {
-    let EnrollArguments { name, wait_seconds, agentless, .. } = arguments;
+async fn wait_for_agent(hub: &HubClient, name: &str, arguments: &EnrollArguments, namespace: &str) -> Result<ExitCode> {
+    let EnrollArguments { wait_seconds, agentless, .. } = arguments;
     let (mut last_message, mut last_mismatch) = (None, None);
     let members: Api<MemberCluster> = Api::all(hub.client());
     let accounts: Api<ServiceAccount> = Api::namespaced(hub.client(), ENROLLMENT_NAMESPACE);
@@ -509,13 +635,20 @@ mod tests {
 
     #[test]
     fn agent_uses_the_hub_image_and_restarts_for_each_token() {
+        let join_info = JoinInfo {
+            ca_bundle: String::new(),
+            address: String::new(),
+            image: "registry/agent:1".to_owned(),
+            architecture: Some("arm64".to_owned()),
+        };
         let daemon_set_for = |token: &str| {
-            let objects = agent_objects(&Installation::on_member("elsewhere"), "registry/agent:1", token).unwrap();
+            let objects = agent_objects(&Installation::on_member("elsewhere"), &join_info, token).unwrap();
             objects.into_iter().find(|object| object["kind"] == "DaemonSet").unwrap()
         };
         let first = daemon_set_for("a");
         assert_eq!(first["metadata"]["namespace"], "elsewhere");
         assert_eq!(first["spec"]["template"]["spec"]["containers"][0]["image"], "registry/agent:1");
+        assert_eq!(first["spec"]["template"]["spec"]["nodeSelector"]["kubernetes.io/arch"], "arm64");
         assert_ne!(first["spec"]["template"]["metadata"], daemon_set_for("b")["spec"]["template"]["metadata"]);
     }
 }

@@ -73,7 +73,8 @@ pub(crate) fn format_explanation(rollout: &ClusterScopeRollout, now: Timestamp) 
     if unlisted_count > 0 {
         write_line("", &format!("and {unlisted_count} more (see kubectl describe csro {name})"));
     }
-    for (description, command) in required_steps(rollout, status).into_iter().chain(optional_steps(rollout, status)) {
+    let fixes = required_steps(rollout, status).into_iter().chain(permissions_step(&name, status));
+    for (description, command) in fixes.chain(optional_steps(rollout, status)) {
         write_line("Next:", &format!("{description}: {command}"));
     }
     if let Some(uid) = rollout.metadata.uid.as_ref().filter(|_| status.run > 0) {
@@ -149,6 +150,16 @@ pub(super) fn required_steps(rollout: &ClusterScopeRollout, status: &ClusterScop
         steps.push(("Resume the rollout".into(), format!("kubectl clusterrollout resume {name}")));
     }
     steps
+}
+
+/// Returns the command for clusters that rejected the change. The status does not say whether permissions are the cause.
+fn permissions_step(name: &str, status: &ClusterScopeRolloutStatus) -> Option<NextStep> {
+    let rejected = status.clusters.iter().filter(|member| member.state == "Rejected");
+    let contexts = rejected.map(|member| member.name.as_str()).collect::<Vec<_>>().join(",");
+    let command = format!(
+        "kubectl get csro {name} -o yaml | kubectl clusterrollout permissions -f - --apply --contexts {contexts}"
+    );
+    (!contexts.is_empty()).then(|| ("If the agent lacks permissions, grant them in these contexts".into(), command))
 }
 
 /// Returns the other actions that the user can take now.

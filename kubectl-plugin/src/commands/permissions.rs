@@ -10,23 +10,42 @@ use serde_json::{Value, json};
 
 use self::values::Requirements;
 use super::enroll::{grant_permissions, installation::Installation};
-use crate::arguments::{Connection, PermissionsArguments};
-use crate::kubectl::kubectl;
+use super::plan::files::read_objects;
+use crate::arguments::{Connection, Files, PermissionsArguments};
+use crate::kubectl::{kubectl, member_connection};
 use crate::output::sanitize_line;
-use crate::registry::configure_registry;
+use crate::registry::pull_manifests;
 
 pub(crate) async fn run(connection: &Connection, arguments: &PermissionsArguments) -> Result<()> {
-    let PermissionsArguments { member_context, member_kubeconfig, .. } = arguments;
-    let member = (member_context.is_some() || member_kubeconfig.is_some()).then(|| Connection {
-        kubeconfig: member_kubeconfig.clone().or_else(|| connection.kubeconfig.clone()),
-        context: member_context.clone(),
-        as_user: None,
-        as_groups: Vec::new(),
-    });
-    let mut requirements = Requirements::default();
-    for file in &arguments.filename {
-        add_file(&mut requirements, file, arguments).await.with_context(|| format!("in {file}"))?;
+    let PermissionsArguments { member_context: contexts, member_kubeconfig, .. } = arguments;
+    ensure!(
+        arguments.apply || contexts.len() <= 1,
+        "values are printed for one cluster; name one context, or add --apply"
+    );
+    let connect = |context: Option<&str>| member_connection(connection, member_kubeconfig.as_deref(), context);
+    let requirements = read_requirements(connection, arguments).await?;
+    if contexts.len() <= 1 {
+        let has_member = !contexts.is_empty() || member_kubeconfig.is_some();
+        let member = has_member.then(|| connect(contexts.first().map(String::as_str)));
+        return extend_permissions(&requirements, member, arguments).await;
     }
+    let mut failed = Vec::new();
+    for context in contexts {
+        if let Err(error) = extend_permissions(&requirements, Some(connect(Some(context))), arguments).await {
+            eprintln!("error: {context}: {error:#}");
+            failed.push(context.as_str());
+        }
+    }
+    ensure!(failed.is_empty(), "{} of {} clusters failed: {}", failed.len(), contexts.len(), failed.join(", "));
+    Ok(())
+}
+
+/// Prints or applies the values for one member, or prints them without a member.
+async fn extend_permissions(
+    requirements: &Requirements,
+    member: Option<Connection>,
+    arguments: &PermissionsArguments,
+) -> Result<()> {
     let mut resources = Vec::new();
     for (object, defined) in requirements.objects.kinds() {
         let resource = match defined {
@@ -55,7 +74,8 @@ pub(crate) async fn run(connection: &Connection, arguments: &PermissionsArgument
     match member.zip(installation).filter(|_| arguments.apply) {
         Some((member, mut installation)) => {
             installation.values = values;
-            grant_permissions(&member, &installation).await?;
+            let note = grant_permissions(&member, &installation).await?;
+            println!("{}: permissions granted; {note}", member.context.as_deref().unwrap_or("current context"));
         }
         None => print!("{}", crds::yaml::to_string(&values)?),
     }
@@ -67,9 +87,14 @@ fn read_file(file: &str) -> Result<String> {
     text.with_context(|| format!("failed to read {file}"))
 }
 
-/// Adds the rollouts, strategies and analysis templates in a file, and ignores its other objects.
-async fn add_file(requirements: &mut Requirements, file: &str, arguments: &PermissionsArguments) -> Result<()> {
-    let mut rollouts = oci_artifact::parse_manifests(&read_file(file)?).collect::<Result<Vec<_>, _>>()?;
+/// Reads the rollouts, strategies and analysis templates in the files, and ignores their other objects.
+async fn read_requirements(connection: &Connection, arguments: &PermissionsArguments) -> Result<Requirements> {
+    let files = Files { filename: arguments.filename.clone(), recursive: arguments.recursive, ..Files::default() };
+    let (mut rollouts, read_error) = read_objects(connection, &files).await?;
+    if let Some(error) = read_error {
+        bail!(error);
+    }
+    let mut requirements = Requirements::default();
     for manifest in &rollouts {
         requirements.jobs.add(&manifest.0);
     }
@@ -88,20 +113,14 @@ async fn add_file(requirements: &mut Requirements, file: &str, arguments: &Permi
         if spec.workload.is_none() && spec.manifests.is_empty() && spec.artifact.is_none() {
             bail!("{name} has no payload; set workload, manifests or artifact");
         }
-        requirements.add_spec(&spec)?;
+        requirements.add_spec(&spec).with_context(|| format!("in {name}"))?;
         if let Some(artifact) = &spec.artifact {
-            let registry =
-                configure_registry(&artifact.url, arguments.plain_http, arguments.ca_file.as_deref()).await?;
-            let layer = registry.pull(&artifact.url, &artifact.digest).await;
-            let bundle = oci_artifact::unpack(
-                &layer.with_context(|| format!("failed to pull {artifact} (without TLS, add --plain-http)"))?,
-            )?;
-            for manifest in bundle.manifests() {
-                requirements.add_manifest(&manifest?, &spec.variants)?;
+            for manifest in pull_manifests(artifact, arguments.plain_http, arguments.ca_file.as_deref()).await? {
+                requirements.add_manifest(&manifest, &spec.variants)?;
             }
         }
     }
-    Ok(())
+    Ok(requirements)
 }
 
 /// Returns the resource name of a kind. Built-in kinds have regular plurals. For others, the member is asked.

@@ -1,6 +1,6 @@
 //! `plan`: previews a rollout before it is applied, and optionally back-tests its gates.
 
-mod files;
+pub(super) mod files;
 mod rejection;
 
 use std::collections::BTreeSet;
@@ -17,12 +17,10 @@ use rollout_client::run::format_step;
 use crate::arguments::{Connection, Format, PlanArguments};
 use crate::commands::plan::files::AppliedObjects;
 use crate::controller;
-use crate::output::{self, align_columns};
+use crate::output::{self, align_columns, format_names};
 use crate::port_forward::{connect_to_controller, forward_to_pod};
 use crate::time::{format_age, format_duration, format_relative};
 
-/// Maximum number of cluster names listed per row.
-const MAX_NAMES: usize = 5;
 /// Maximum length of a variable's value in the table. JSON output has the whole value.
 const MAX_VALUE_CHARS: usize = 80;
 
@@ -62,6 +60,11 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Pl
         }
         (format, [plan]) => output::print(plan, format)?,
         (format, plans) => output::print(plans, format)?,
+    }
+    for plan in &plans {
+        if let Some(crds::WaitingOnStatus { reason, message, .. }) = &plan.needs_edit {
+            errors.push(output::sanitize_line(&format!("{} cannot start: {reason}: {message}", plan.name)));
+        }
     }
     ensure!(errors.is_empty(), errors.join("\n"));
     Ok(())
@@ -144,14 +147,7 @@ fn format_diff(crds::PlannedDiff { members, objects, note }: &crds::PlannedDiff)
     };
     let mut text = format!("\nDiff for {}: {summary}\n", format_names(members));
     text.extend(note.iter().map(|note| format!("Note: {note}\n")));
-    for diff in objects.iter().flatten() {
-        let change = match diff.change {
-            crds::ObjectChange::Added => "added",
-            crds::ObjectChange::Changed => "changed",
-            crds::ObjectChange::Removed => "removed from the payload",
-        };
-        let _ = write!(text, "\n{} ({change})\n{}", diff.object, *diff.text);
-    }
+    text.extend(objects.iter().flatten().map(output::format_object_diff));
     text
 }
 
@@ -243,15 +239,6 @@ fn format_objects(plan: &PlanResponse) -> String {
         }
     }
     text
-}
-
-fn format_names(names: &[String]) -> String {
-    let shown_names = names.iter().take(MAX_NAMES).cloned().collect::<Vec<_>>().join(", ");
-    match names.len().saturating_sub(MAX_NAMES) {
-        0 if names.is_empty() => "<none>".to_owned(),
-        0 => shown_names,
-        more => format!("{shown_names} and {more} more"),
-    }
 }
 
 fn is_same_gate(gate: &PlannedGate, other_gate: &PlannedGate) -> bool {

@@ -4,16 +4,20 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use crds::{
     ClusterScopeRollout, ClusterScopeRolloutStatus, IMPLICIT_STAGE, OnNewRevision, Phase, Revision, RunStatus, Stage,
     StagePhase,
 };
+use futures::TryStreamExt as _;
+use futures::stream::FuturesUnordered;
+use kube::ResourceExt as _;
 use rollout_client::HubClient;
 use rollout_client::revision::{format_revision, resolve, spec_revision};
 
-use crate::arguments::Format;
+use crate::arguments::{Connection, Files, Format};
 use crate::commands::action::EXIT_TIMEOUT;
+use crate::commands::plan::files::read_files;
 use crate::commands::watch::{RolloutEvent, RolloutWatcher, print_status};
 
 /// Exit code when another revision replaced the awaited one. Code 2 is a usage error.
@@ -58,14 +62,47 @@ pub(crate) async fn run(
     stage: Option<&str>,
     timeout: Duration,
 ) -> Result<ExitCode> {
-    let mut target = Target { requested: revision, stage, ..Target::default() };
+    wait_for_target(hub, name, Target { requested: revision, stage, ..Target::default() }, timeout).await
+}
+
+/// Waits for the revisions of all rollouts in the files. The first failure ends the wait, and a timeout outranks a
+/// superseded revision.
+pub(crate) async fn run_for_files(
+    hub: &HubClient,
+    connection: &Connection,
+    files: &Files,
+    stage: Option<&str>,
+    timeout: Duration,
+) -> Result<ExitCode> {
+    // An object with a UID is what the hub has stored. In others, it may drop, default or retain fields of the payload.
+    let applied = read_files(connection, files, |object| object.0["metadata"]["uid"].is_null()).await?;
+    ensure!(applied.errors.is_empty(), applied.errors.join("\n"));
+    let mut waits = FuturesUnordered::new();
+    for rollout in &applied.rollouts {
+        let name = rollout.name_any();
+        let target = Target::of_applied(rollout, stage).with_context(|| format!("rollout {name} has no payload"))?;
+        waits.push(async move { wait_for_target(hub, &name, target, timeout).await });
+    }
+    let mut result = ExitCode::SUCCESS;
+    while let Some(code) = waits.try_next().await? {
+        if code == ExitCode::FAILURE {
+            return Ok(code);
+        }
+        if result == ExitCode::SUCCESS || code == ExitCode::from(EXIT_TIMEOUT) {
+            result = code;
+        }
+    }
+    Ok(result)
+}
+
+async fn wait_for_target(hub: &HubClient, name: &str, mut target: Target<'_>, timeout: Duration) -> Result<ExitCode> {
     let rollout_watcher = RolloutWatcher::new(hub, Some(name)).await?;
     let Ok(outcome) = tokio::time::timeout(timeout, wait_for_outcome(rollout_watcher, name, &mut target)).await else {
         eprintln!("error: timed out waiting for rollout {name}; it is still in progress");
         return Ok(ExitCode::from(EXIT_TIMEOUT));
     };
-    let subject = format!("revision {}", target.label.as_deref().or(revision).unwrap_or_default());
-    let stage = stage.unwrap_or_default();
+    let subject = format!("revision {}", target.label.as_deref().or(target.requested).unwrap_or_default());
+    let stage = target.stage.unwrap_or_default();
     match outcome? {
         WaitResult::Succeeded => {
             // The last status line may already describe the next stage or run.
@@ -105,7 +142,14 @@ async fn wait_for_outcome(
     bail!("rollout {name} was deleted")
 }
 
-impl Target<'_> {
+impl<'a> Target<'a> {
+    /// Returns the target for the result of an apply, or `None` if it has no payload.
+    fn of_applied(rollout: &ClusterScopeRollout, stage: Option<&'a str>) -> Option<Self> {
+        // A success of the same revision from before the apply must not count.
+        let predecessor = rollout.status.as_ref().and_then(|status| status.accepted_revision.clone());
+        Some(Self { revision: Some(spec_revision(rollout)?), predecessor, stage, ..Self::default() })
+    }
+
     /// Returns the outcome, or `None` if there is none yet or the status describes an earlier spec.
     fn observe(&mut self, rollout: &ClusterScopeRollout) -> Result<Option<WaitResult>> {
         if self.requested.is_none() && self.revision.is_none() {
@@ -391,6 +435,13 @@ mod tests {
             let outcomes = updates.each_ref().map(|update| target.observe(update).unwrap());
             assert_eq!(outcomes, [None, None, Some(WaitResult::Quarantined)]);
         }
+    }
+
+    #[test]
+    fn applied_revision_that_is_replaced_before_the_wait_does_not_succeed() {
+        let status = json!({"acceptedRevision": revision(1), "rollback": {"revision": revision(1), "previousRevision": revision(2)}});
+        let mut target = Target::of_applied(&rollout(2, 1, "Succeeded", status.clone()), None).unwrap();
+        assert_eq!(target.observe(&rollout(3, 3, "Progressing", status)).unwrap(), Some(WaitResult::Superseded));
     }
 
     #[test]

@@ -60,18 +60,22 @@ pub(crate) struct TrustAnchors {
     pub(crate) roots: Arc<RootCertStore>,
     /// The client certificate verifier, or `None` if the bundle is empty.
     pub(crate) client_verifier: Option<Arc<dyn ClientCertVerifier>>,
+    /// When the last CA expires, or `None` if the bundle is empty.
+    expires: Option<SystemTime>,
 }
 
 impl TrustAnchors {
     pub(crate) fn from_pem(what: &'static str, bundle: &[u8]) -> Result<Self, Error> {
         let mut roots = RootCertStore::empty();
+        let mut expires = None;
         for trusted in parse_certificates(what, bundle)? {
+            expires = expires.max(validity(&trusted).map(|(_, not_after)| not_after));
             roots.add(trusted)?;
         }
         let roots = Arc::new(roots);
         let build_verifier = || WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider()).build();
         let client_verifier = if roots.is_empty() { None } else { Some(build_verifier()?) };
-        Ok(Self { roots, client_verifier })
+        Ok(Self { roots, client_verifier, expires })
     }
 }
 
@@ -149,6 +153,16 @@ impl Credentials {
         (remaining / lifetime.max(1.0)).clamp(0.0, 1.0)
     }
 
+    /// Returns the certificate's `notBefore` and `notAfter` times, in Unix seconds.
+    pub fn validity_seconds(&self) -> (u64, u64) {
+        (unix_seconds(self.validity_period.0), unix_seconds(self.validity_period.1))
+    }
+
+    /// Returns when one of the roles has no valid CA any more, in Unix seconds.
+    pub fn ca_expiry_seconds(&self) -> Option<u64> {
+        self.replicas.expires.into_iter().chain(self.members.expires).min().map(unix_seconds)
+    }
+
     /// Returns true if the certificate has expired.
     pub fn is_expired(&self, now: SystemTime) -> bool {
         now >= self.validity_period.1
@@ -160,6 +174,10 @@ impl Credentials {
             Role::Member | Role::RemoteAgent => &self.members,
         }
     }
+}
+
+fn unix_seconds(time: SystemTime) -> u64 {
+    time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
 fn parse_certificates(what: &'static str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Error> {

@@ -9,6 +9,7 @@
 
 pub mod action;
 pub mod dashboard_api;
+pub mod diff;
 mod hub;
 pub mod pause;
 pub mod revision;

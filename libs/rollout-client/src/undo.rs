@@ -18,13 +18,24 @@ use crate::{HubClient, write_unless_conflict};
 /// seconds apart.
 const MAX_ATTEMPTS: usize = 5;
 
-/// Writes `payload` into the spec. Retries after a concurrent status update, but fails if the spec changed.
-pub async fn write_payload(hub: &HubClient, mut rollout: ClusterScopeRollout, payload: &FullPayload) -> Result<()> {
-    let (name, generation) = (rollout.name_any(), rollout.metadata.generation);
-    // An undo must not fail only because its author cannot be named.
+/// Writes `payload` into the spec with [`write_spec`].
+pub async fn write_payload(hub: &HubClient, rollout: ClusterScopeRollout, payload: &FullPayload) -> Result<()> {
+    write_spec(hub, rollout, |current| patch(current, payload)).await
+}
+
+/// Changes the spec with a merge patch, and records the user as the author. Retries after a concurrent status update,
+/// but fails if the spec changed or the rollout was recreated.
+pub async fn write_spec(
+    hub: &HubClient,
+    mut rollout: ClusterScopeRollout,
+    build_patch: impl Fn(&ClusterScopeRollout) -> Value,
+) -> Result<()> {
+    let (name, uid, generation) = (rollout.name_any(), rollout.uid(), rollout.metadata.generation);
+    // A change must not fail only because its author cannot be named.
     let author = hub.username().await.ok();
     for _ in 0..MAX_ATTEMPTS {
-        let mut patch = patch(&rollout, payload);
+        let mut patch = build_patch(&rollout);
+        patch["metadata"]["resourceVersion"] = json!(rollout.resource_version());
         if let Some(author) = &author {
             let next = crds::author_generation(&rollout.uid().unwrap_or_default(), generation.unwrap_or_default() + 1);
             patch["metadata"]["annotations"][crds::AUTHOR_ANNOTATION] = json!(author);
@@ -34,7 +45,7 @@ pub async fn write_payload(hub: &HubClient, mut rollout: ClusterScopeRollout, pa
             return Ok(());
         }
         rollout = hub.rollout(&name).await?;
-        if rollout.metadata.generation != generation {
+        if rollout.metadata.generation != generation || rollout.uid() != uid {
             bail!("the spec of rollout {name} was modified concurrently; review it and try again");
         }
     }

@@ -38,7 +38,7 @@ impl Applier {
             let served = kind.filter(|kind| kind.check_scope(object).is_none()).map(|kind| kind.resource.plural);
             let Some(resource) = served.as_deref().or(defined) else { continue };
             let (namespace, group) = (object.namespace.as_str(), object.group());
-            if !granted.allows(namespace, group, resource)
+            if !granted.allows_object(object, resource)
                 || !self.permissions.may_create(&self.client, object, resource).await?
             {
                 missing.add(namespace, group, resource);

@@ -248,7 +248,7 @@ impl Applier {
 
     /// Writes one object, retrying conflicts as long as the relevant fields are unchanged. Returns the object before
     /// and after the write.
-    async fn write_with_retry(
+    pub(super) async fn write_with_retry(
         &self,
         ctx: &SyncContext<'_>,
         target: &DesiredObject,

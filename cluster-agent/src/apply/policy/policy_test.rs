@@ -87,13 +87,23 @@ fn rule_47_rule_enables_only_its_group_resource_and_namespace() {
     for (object, resource) in [
         (object_ref("v1", "Secret", "shop", "a"), "secrets"),
         (object_ref("example.com/v1", "ConfigMap", "shop", "a"), "configmaps"),
-        (object_ref("v1", "Namespace", "", "shop"), "namespaces"),
+        (object_ref("v1", "Namespace", "", "pay"), "namespaces"),
         (object_ref("rollout.example.com/v1alpha1", "RolloutAssignment", "", "a"), "rolloutassignments"),
         (crd("memberclusters.rollout.example.com"), "customresourcedefinitions"),
     ] {
         assert!(check(&policy, &object, resource).is_some(), "{object}");
     }
     insta::assert_snapshot!(check_config_map(&policy, "pay").unwrap(), @"ConfigMap pay/a: rollouts may not manage this kind here; add configmaps of the core API group to remoteAgents.manifests.namespaced for namespace 'pay' in the hub's chart; for the values, run kubectl clusterrollout permissions -f FILE");
+}
+
+#[test]
+fn rule_47_cluster_admin_opens_everything_but_the_reserved_namespaces() {
+    let admin = policy(&[], &json!({"clusterAdmin": true}));
+    for (namespace, is_allowed) in [("kube-system", true), ("rollout-system", false), ("rollout-members", false)] {
+        assert_eq!(check_images(&admin, namespace).is_none(), is_allowed, "{namespace}");
+        assert_eq!(check_config_map(&admin, namespace).is_none(), is_allowed, "{namespace}");
+    }
+    assert!(!admin.restricts_content(&object_ref(RBAC, "ClusterRoleBinding", "", "a")));
 }
 
 #[test]

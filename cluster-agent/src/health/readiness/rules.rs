@@ -3,7 +3,7 @@
 //! The rules follow each project's own controllers, as kstatus, Flux and Argo CD interpret them. `apps/v1` workloads
 //! are assessed separately.
 
-mod argo;
+pub(crate) mod argo;
 pub(crate) mod builtin;
 
 use serde_json::Value;

@@ -49,6 +49,7 @@ gates:
 hostAliases: []
 hubMember: hub
 image:
+  architecture: ''
   digest: ''
   pullPolicy: IfNotPresent
   repository: registry.example.com/global-controller
@@ -83,6 +84,7 @@ priorityClassName: ''
 prometheus:
   filesSecretName: ''
   sources: []
+  url: ''
 registries: []
 remoteAgents:
   affinity: {}

@@ -31,6 +31,9 @@ data:
       address: {{ . | quote }}
       {{- end }}
       agentImage: {{ include "rollout-hub.agentImage" . | quote }}
+      {{- with .Values.image.architecture }}
+      agentArchitecture: {{ . }}
+      {{- end }}
     {{- end }}
     store:
       cluster: {{ .Values.store.cluster | quote }}
@@ -82,7 +85,16 @@ data:
       {{- end }}
     prometheus:
       sources:
-        {{- toYaml .Values.prometheus.sources | nindent 8 }}
+        {{- $sources := .Values.prometheus.sources }}
+        {{- with .Values.prometheus.url }}
+        {{- range $sources }}
+        {{- if eq .name "default" }}
+        {{- fail "prometheus.url defines the source named default; remove it, or rename that entry of prometheus.sources" }}
+        {{- end }}
+        {{- end }}
+        {{- $sources = prepend $sources (dict "name" "default" "address" .) }}
+        {{- end }}
+        {{- toYaml $sources | nindent 8 }}
     web:
       sources:
         {{- toYaml .Values.web.sources | nindent 8 }}

@@ -24,6 +24,7 @@ hub:
   proxy: ''
   urls: []
 image:
+  architecture: ''
   digest: ''
   pullPolicy: IfNotPresent
   repository: registry.example.com/cluster-agent
@@ -48,6 +49,9 @@ namespace: ''
 nodeSelector: {}
 operations:
   port: 8081
+permissions:
+  namespaces: []
+  preset: images
 podAnnotations: {}
 podLabels: {}
 priorityClassName: ''

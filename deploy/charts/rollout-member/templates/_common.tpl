@@ -117,6 +117,12 @@ The template of every pod, with all values that apply to pods. Takes:
 {{- with get $overrides $key | default (get $values $key) }}{{ $_ := set $spec $key (deepCopy .) }}{{ end -}}
 {{- end -}}
 {{- include "rollout-member.fillAbsent" (list $spec (dict "nodeSelector" (dict "kubernetes.io/os" "linux"))) -}}
+{{- with $values.image.architecture -}}
+{{- if ne . (get $spec.nodeSelector "kubernetes.io/arch" | default .) -}}
+{{- fail (printf "nodeSelector selects another architecture than image.architecture (%s); remove kubernetes.io/arch from it, or use images for those nodes" .) -}}
+{{- end -}}
+{{- $_ := set $spec.nodeSelector "kubernetes.io/arch" . -}}
+{{- end -}}
 {{- range $spec.topologySpreadConstraints -}}
 {{- $_ := set . "labelSelector" (.labelSelector | default (dict "matchLabels" $selector)) -}}
 {{- end -}}

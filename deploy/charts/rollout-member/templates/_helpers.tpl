@@ -15,3 +15,35 @@
 {{- define "rollout-member.controllerNamespace" -}}
 {{ include "rollout-member.hubNamespace" . | default "rollout-system" }}
 {{- end }}
+
+{{- /* The `manifests` value together with the preset, as JSON. preset.rs in the kubectl plugin does the same for `enroll`. */ -}}
+{{- define "rollout-member.manifests" -}}
+{{- $manifests := deepCopy .Values.manifests -}}
+{{- $permissions := .Values.permissions -}}
+{{- if eq (eq $permissions.preset "namespaces") (empty $permissions.namespaces) -}}
+{{- fail "permissions.preset=namespaces and permissions.namespaces must be set together" -}}
+{{- end -}}
+{{- $rules := .Files.Get "files/namespace-preset.yaml" | fromYamlArray -}}
+{{- range $namespace := sortAlpha (deepCopy $permissions.namespaces) -}}
+{{- if eq $namespace "kube-system" -}}
+{{- fail "pods in kube-system can control the cluster; remove it from permissions.namespaces, or set permissions.preset=cluster-admin" -}}
+{{- end -}}
+{{- if has $namespace (list $.Values.namespace "rollout-system" "rollout-agent" "rollout-members" "rollout-enrollment") -}}
+{{- fail (printf "namespace %q is reserved for ClusterRollout's components; remove it from permissions.namespaces" $namespace) -}}
+{{- end -}}
+{{- $entry := dict "namespace" $namespace "rules" list -}}
+{{- range $manifests.namespaced -}}
+{{- if eq .namespace $namespace }}{{ $entry = . }}{{ end -}}
+{{- end -}}
+{{- if not $entry.rules -}}
+{{- $_ := set $manifests "namespaced" (append $manifests.namespaced $entry) -}}
+{{- end -}}
+{{- $_ := set $entry "rules" (concat $entry.rules $rules) -}}
+{{- $_ := set $manifests "createNamespaces" true -}}
+{{- end -}}
+{{- if eq $permissions.preset "cluster-admin" -}}
+{{- $_ := set $manifests "clusterAdmin" true -}}
+{{- $_ := set $manifests "podSecurityLabels" true -}}
+{{- end -}}
+{{- toJson $manifests -}}
+{{- end }}

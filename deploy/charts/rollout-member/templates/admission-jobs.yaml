@@ -1,4 +1,5 @@
 {{- include "rollout-member.completeValues" . -}}
+{{- $manifests := include "rollout-member.manifests" . | fromJson -}}
 {{- /*
 The restrictions of crds/src/permissions/jobs.rs, for a stolen token. The policy also exists while Jobs are disabled, so
 that it is in force before the agent gets the permission.
@@ -7,10 +8,13 @@ that it is in force before the agent gets the permission.
 {{- $jobs := .Values.analysis.jobs }}
 {{- $podResources := `"(/(pods|replicationcontrollers)|apps/(daemonsets|deployments|replicasets|statefulsets)|batch/(cronjobs|jobs))"` }}
 {{- $podNamespaces := list }}
-{{- range .Values.manifests.namespaced }}
+{{- range $manifests.namespaced }}
 {{- if regexMatch $podResources (include "rollout-member.resourceList" .rules) }}
 {{- $podNamespaces = append $podNamespaces .namespace }}
 {{- end }}
+{{- end }}
+{{- if $manifests.clusterAdmin }}
+{{- $podNamespaces = append $podNamespaces "kube-system" }}
 {{- end }}
 # Restricts the Jobs that the agent creates and deletes for an analysis.
 apiVersion: admissionregistration.k8s.io/v1
@@ -35,7 +39,7 @@ spec:
   - {name: jobServiceAccounts, expression: {{ toJson $jobs.serviceAccounts | quote }}}
   - {name: unrestrictedNamespaces, expression: {{ toJson $jobs.unrestrictedNamespaces | quote }}}
   - {name: podNamespaces, expression: {{ toJson $podNamespaces | quote }}}
-  - {name: hasClusterPodRule, expression: {{ regexMatch $podResources (include "rollout-member.resourceList" .Values.manifests.cluster.rules) | quote }}}
+  - {name: hasClusterPodRule, expression: {{ or $manifests.clusterAdmin (regexMatch $podResources (include "rollout-member.resourceList" $manifests.cluster.rules)) | quote }}}
   - name: manifestsCreatePods
     expression: "variables.target in variables.podNamespaces || (variables.hasClusterPodRule && variables.target != 'kube-system')"
   - name: isUnrestricted

@@ -1,8 +1,9 @@
 {{- include "rollout-member.completeValues" . -}}
+{{- $manifests := include "rollout-member.manifests" . | fromJson -}}
 {{- /* The policy also exists while web checks are disabled, so that it is in force before the agent gets the permission. */ -}}
 {{- $name := printf "%s-web-%s" (include "rollout-member.name" .) .Values.namespace }}
 {{- $listed := .Values.workloads.namespaces }}
-{{- range .Values.manifests.namespaced }}
+{{- range $manifests.namespaced }}
 {{- $listed = append $listed .namespace }}
 {{- end }}
 # Excludes the system namespaces from the agent's permission to use the service proxy.
@@ -27,7 +28,7 @@ spec:
   # `kubectl clusterrollout enroll` sets these variables by name.
   variables:
   - {name: controllerNamespace, expression: "'{{ include "rollout-member.controllerNamespace" . }}'"}
-  - {name: listsKubeSystem, expression: {{ has "kube-system" $listed | quote }}}
+  - {name: listsKubeSystem, expression: {{ or $manifests.clusterAdmin (has "kube-system" $listed) | quote }}}
   validations:
   - expression: >-
       !(request.namespace in ['rollout-members', 'rollout-enrollment', variables.controllerNamespace, request.userInfo.username.split(':')[2]])

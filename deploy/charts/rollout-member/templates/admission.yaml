@@ -1,4 +1,5 @@
 {{- include "rollout-member.completeValues" . -}}
+{{- $manifests := include "rollout-member.manifests" . | fromJson -}}
 {{- /*
 RBAC cannot restrict create by name, exclude a namespace, or restrict a patch to certain fields. These policies do, so
 that a stolen agent token is worth no more than the values allow. They must compile on Kubernetes 1.30.
@@ -10,7 +11,7 @@ cannot reject their policies, which must therefore not replace those of the hub'
 */ -}}
 {{- $fixedHubNamespaces := list "rollout-members" "rollout-enrollment" }}
 {{- $listedNamespaces := append .Values.workloads.namespaces .Values.namespace }}
-{{- range .Values.manifests.namespaced }}
+{{- range $manifests.namespaced }}
 {{- if eq .namespace $.Values.namespace }}
 {{- fail (printf "manifests.namespaced lists the agent's own namespace %q, in which rollouts may not manage objects; remove the entry" .namespace) }}
 {{- end }}
@@ -46,6 +47,7 @@ cannot reject their policies, which must therefore not replace those of the hub'
 
 {{- /* The match condition and the variables that all policies share. */ -}}
 {{- define "rollout-member.agentRequest" -}}
+{{- $manifests := include "rollout-member.manifests" . | fromJson -}}
 matchConditions:
 - name: requested-by-agent
   expression: request.userInfo.username == 'system:serviceaccount:{{ .Values.namespace }}:{{ .Values.serviceAccount.name }}'
@@ -60,11 +62,11 @@ variables:
 # True if a manifests rule names this resource in this namespace. Cluster rules do not extend to kube-system.
 - name: manifestsEnabled
   expression: >-
-    !variables.inAgentNamespace && (
-    {{- range .Values.manifests.namespaced }}
+    !variables.inAgentNamespace && ({{ if $manifests.clusterAdmin }} true ||{{ end }}
+    {{- range $manifests.namespaced }}
     (variables.target == '{{ .namespace }}' && variables.resource in {{ include "rollout-member.resourceList" .rules }}) ||
     {{- end }}
-    (variables.target != 'kube-system' && variables.resource in {{ include "rollout-member.resourceList" .Values.manifests.cluster.rules }}))
+    (variables.target != 'kube-system' && variables.resource in {{ include "rollout-member.resourceList" $manifests.cluster.rules }}))
 {{- range $field := list "labels" "annotations" }}
 - name: old{{ title $field }}
   expression: "oldObject != null && has(oldObject.metadata.{{ $field }}) ? dyn(oldObject.metadata.{{ $field }}) : dyn({})"
@@ -94,7 +96,7 @@ metadata:
   name: {{ $name }}-scope-{{ .Values.namespace }}
   annotations:
     # `kubectl clusterrollout permissions` extends these values, and `enroll` keeps them.
-    rollout.example.com/values: {{ dict "analysis" .Values.analysis "manifests" .Values.manifests "workloads" (pick .Values.workloads "namespaces") | toJson | quote }}
+    rollout.example.com/values: {{ dict "analysis" .Values.analysis "manifests" .Values.manifests "permissions" .Values.permissions "workloads" (pick .Values.workloads "namespaces") | toJson | quote }}
   labels:
     {{- include "rollout-member.labels" . | nindent 4 }}
 spec:
@@ -104,13 +106,14 @@ spec:
     # limits them to that namespace.
     resourceRules:
     {{- $builtIn := list
-      (dict "apiGroups" (list "") "resources" (list "configmaps" "pods" "secrets"))
+      (dict "apiGroups" (list "") "resources" (list "configmaps" "namespaces" "pods" "secrets"))
+      (dict "apiGroups" (list "rbac.authorization.k8s.io") "resources" (list "roles"))
       (dict "apiGroups" (list "apps") "resources" (list "daemonsets" "deployments" "statefulsets"))
       (dict "apiGroups" (list "batch") "resources" (list "cronjobs" "jobs"))
       (dict "apiGroups" (list "coordination.k8s.io") "resources" (list "leases"))
       (dict "apiGroups" (list "apiextensions.k8s.io") "resources" (list "customresourcedefinitions"))
       (dict "apiGroups" (list "rollout.example.com") "resources" (list "rolloutassignments")) }}
-    {{- range concat $builtIn .Values.manifests.cluster.rules }}
+    {{- range concat $builtIn $manifests.cluster.rules }}
     - apiGroups: {{ toJson .apiGroups }}
       apiVersions: ["*"]
       operations: [CREATE, UPDATE, DELETE]
@@ -118,8 +121,17 @@ spec:
       resources: {{ toJson .resources }}
     {{- end }}
   {{- include "rollout-member.agentRequest" . | nindent 2 }}
-  # `kubectl clusterrollout enroll` sets this variable by name.
+  {{- $guarded := list }}
+  {{- range $manifests.namespaced }}
+  {{- if and (contains `"/namespaces"` (include "rollout-member.resourceList" .rules)) (not .rbacEscalation) (not $manifests.clusterAdmin) }}
+  {{- $guarded = append $guarded .namespace }}
+  {{- end }}
+  {{- end }}
+  # `kubectl clusterrollout enroll` sets these three variables by name. The agent may patch the guarded Namespace objects.
+  - {name: guardedNamespaces, expression: {{ toJson $guarded | quote }}}
+  - {name: allowsPodSecurityLabels, expression: {{ toJson $manifests.podSecurityLabels | quote }}}
   - {name: controllerNamespace, expression: "'{{ include "rollout-member.controllerNamespace" . }}'"}
+  - {name: isGuardedNamespace, expression: "variables.resource == '/namespaces' && variables.target in variables.guardedNamespaces"}
   - name: isImageRollout
     expression: >-
       (variables.resource in ['apps/daemonsets', 'apps/deployments', 'apps/statefulsets', 'batch/cronjobs'] && request.operation == 'UPDATE')
@@ -164,6 +176,20 @@ spec:
       && !variables.newAnnotations.exists(key, key.startsWith('kubernetes.io/service-account.')))
     reason: Forbidden
     message: the agent may only create empty Secrets, without ServiceAccount annotations
+  - expression: >-
+      !variables.isGuardedNamespace || variables.allowsPodSecurityLabels || object == null
+      || [variables.oldLabels, variables.newLabels].all(labels, labels.all(key, !key.startsWith('pod-security.kubernetes.io/')
+      || (key in variables.oldLabels && key in variables.newLabels && variables.oldLabels[key] == variables.newLabels[key])))
+    reason: Forbidden
+    message: the agent may not set or remove Pod Security labels without manifests.podSecurityLabels in the rollout-member chart
+  # RBAC lets the agent pass its permissions on to another account, which these policies would not restrict.
+  - expression: >-
+      variables.resource != 'rbac.authorization.k8s.io/roles' || object == null
+      || !(variables.target in variables.guardedNamespaces)
+      || !has(dyn(object).rules) || dyn(object).rules == null || !dyn(object).rules.exists(rule, '' in rule.apiGroups
+      && rule.resources.exists(name, name in ['namespaces', 'secrets']))
+    reason: Forbidden
+    message: the agent may not grant access to namespaces or secrets without rbacEscalation in the rollout-member chart
   # A conversion webhook makes the API server call any URL. Other names could capture kubectl commands for other kinds.
   - expression: >-
       !(variables.isCrd && variables.isState) || (object != null
@@ -176,7 +202,7 @@ spec:
   # The garbage collector deletes an object whose owner does not exist, and a finalizer blocks deletion.
   {{- range list "ownerReferences" "finalizers" }}
   - expression: >-
-      object == null || !(variables.isState || (variables.isImageRollout && !variables.manifestsEnabled))
+      object == null || !(variables.isState || variables.isGuardedNamespace || (variables.isImageRollout && !variables.manifestsEnabled))
       || (has(object.metadata.{{ . }}) ? dyn(object.metadata.{{ . }}) : dyn([]))
       == (oldObject != null && has(oldObject.metadata.{{ . }}) ? dyn(oldObject.metadata.{{ . }}) : dyn([]))
     reason: Forbidden

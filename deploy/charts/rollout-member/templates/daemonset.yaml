@@ -55,7 +55,7 @@ containers:
   - --workload-namespaces={{ join "," . }}
   {{- end }}
   - --controller-namespace={{ include "rollout-member.controllerNamespace" . }}
-  - {{ printf "--manifests=%s" (toJson .Values.manifests) | squote }}
+  - {{ printf "--manifests=%s" (include "rollout-member.manifests" .) | squote }}
   - {{ printf "--analysis-jobs=%s" (toJson .Values.analysis.jobs) | squote }}
   - --analysis-web={{ .Values.analysis.web.enabled }}
   {{- if not .Values.stuckPods.delete }}

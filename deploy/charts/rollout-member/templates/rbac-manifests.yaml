@@ -1,18 +1,20 @@
 {{- include "rollout-member.completeValues" . -}}
+{{- $manifests := include "rollout-member.manifests" . | fromJson -}}
 {{- /* Permissions for rollouts with spec.manifests. Only the resources listed in the values are granted. */ -}}
 {{- $name := printf "%s-manifests" (include "rollout-member.name" .) -}}
-{{- /* Takes rules and rbacEscalation. grants.rs in the kubectl plugin renders the same for `enroll`. */ -}}
+{{- /* Takes rules, whether they are for a Role, and rbacEscalation. grants.rs in the kubectl plugin renders the same for `enroll`. */ -}}
 {{- define "rollout-member.manifestRules" -}}
 {{- range $rule := first . }}
 {{- range $group := $rule.apiGroups }}
-{{- range $rule.resources }}
+{{- /* rbac.yaml grants the Namespace object of a Role. */}}
+{{- range without $rule.resources (ternary "namespaces" "" (and (index $ 1) (eq $group ""))) }}
 - apiGroups: [{{ quote $group }}]
   resources: [{{ quote . }}]
   {{- if and (eq $group "") (eq . "secrets") }}
   # Every other verb can reveal a Secret's content.
   verbs: [create]
   {{- else }}
-  verbs: [get, list, watch, create, patch, delete]
+  verbs: [get, list, watch, create, update, patch, delete]
   {{- end }}
 {{- if and (last $) (eq $group "rbac.authorization.k8s.io") }}
 - apiGroups: [{{ quote $group }}]
@@ -30,13 +32,13 @@
 {{- end }}
 {{- $root := . -}}
 {{- $seen := dict -}}
-{{- range .Values.manifests.namespaced }}
+{{- range $manifests.namespaced }}
 {{- if hasKey $seen .namespace }}
 {{- fail (printf "manifests.namespaced lists namespace %q twice; merge its rules into one entry" .namespace) }}
 {{- end }}
 {{- $_ := set $seen .namespace true }}
 {{- $isBuiltIn := has .namespace (list "default" "kube-system" "kube-public" "kube-node-lease") }}
-{{- if and $root.Values.manifests.createNamespaces (not $isBuiltIn) (not (lookup "v1" "Namespace" "" .namespace)) }}
+{{- if and $manifests.createNamespaces (not $isBuiltIn) (not (lookup "v1" "Namespace" "" .namespace)) }}
 ---
 # The namespace leaves the release at the next upgrade, and must survive that.
 apiVersion: v1
@@ -57,7 +59,7 @@ metadata:
   labels:
     {{- include "rollout-member.labels" $root | nindent 4 }}
 rules:
-{{- include "rollout-member.manifestRules" (list .rules .rbacEscalation) }}
+{{- include "rollout-member.manifestRules" (list .rules true .rbacEscalation) }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -75,7 +77,7 @@ subjects:
   name: {{ quote $root.Values.serviceAccount.name }}
   namespace: {{ quote $root.Values.namespace }}
 {{- end }}
-{{- with .Values.manifests.cluster.rules }}
+{{- with $manifests.cluster.rules }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -84,7 +86,7 @@ metadata:
   labels:
     {{- include "rollout-member.labels" $root | nindent 4 }}
 rules:
-{{- include "rollout-member.manifestRules" (list . $root.Values.manifests.cluster.rbacEscalation) }}
+{{- include "rollout-member.manifestRules" (list . false $manifests.cluster.rbacEscalation) }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -103,4 +105,23 @@ subjects:
 - kind: ServiceAccount
   name: {{ quote $root.Values.serviceAccount.name }}
   namespace: {{ quote $root.Values.namespace }}
+{{- end }}
+{{- if $manifests.clusterAdmin }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ include "rollout-member.name" . }}-admin
+  annotations:
+    rollout.example.com/controller-namespace: {{ include "rollout-member.controllerNamespace" . | quote }}
+  labels:
+    {{- include "rollout-member.labels" . | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: cluster-admin
+subjects:
+- kind: ServiceAccount
+  name: {{ quote .Values.serviceAccount.name }}
+  namespace: {{ quote .Values.namespace }}
 {{- end }}

@@ -1,4 +1,5 @@
 {{- include "rollout-member.completeValues" . -}}
+{{- $manifests := include "rollout-member.manifests" . | fromJson -}}
 {{- /* Permissions to assess workload health, run analyses and delete stuck pods. */ -}}
 {{- define "rollout-member.healthRules" -}}
 - apiGroups: [apps]
@@ -62,7 +63,7 @@
 {{- end }}
 {{- $imageNamespaces := .Values.workloads.namespaces }}
 {{- /* Cluster-wide images or manifests require cluster-wide health checks. */ -}}
-{{- $clusterWide := or (not $imageNamespaces) .Values.manifests.cluster.rules }}
+{{- $clusterWide := or (not $imageNamespaces) $manifests.cluster.rules }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -116,6 +117,23 @@ rules:
 - apiGroups: [apiextensions.k8s.io]
   resources: [customresourcedefinitions]
   verbs: [get]
+{{- $namespaceObjects := list }}
+{{- range $manifests.namespaced }}
+{{- if contains `"/namespaces"` (include "rollout-member.resourceList" .rules) }}
+{{- $namespaceObjects = append $namespaceObjects .namespace }}
+{{- end }}
+{{- end }}
+{{- with $namespaceObjects }}
+# A payload may contain the Namespace object of an entry that names it. Unlike a Role, this rule does not let the agent
+# bind existing roles that cover all namespaces.
+- apiGroups: [""]
+  resources: [namespaces]
+  verbs: [list, watch]
+- apiGroups: [""]
+  resources: [namespaces]
+  resourceNames: {{ toJson . }}
+  verbs: [get, create, patch]
+{{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -187,7 +205,7 @@ subjects:
   namespace: {{ quote .Values.namespace }}
 {{- $namespaces := $imageNamespaces }}
 {{- if not $clusterWide }}
-{{- range .Values.manifests.namespaced }}
+{{- range $manifests.namespaced }}
 {{- $namespaces = append $namespaces .namespace }}
 {{- end }}
 {{- end }}

@@ -201,6 +201,7 @@ impl FakeAgent {
             ready_nodes: 1,
             api_level: AGENT_API_LEVEL,
             has_prometheus: Some(false),
+            certificate: None,
         };
         let request = RegisterRequest { member: self.member.clone(), info };
         loop {

@@ -24,7 +24,7 @@ pub fn operations_blocks(page: &str, heading: &str) -> Vec<String> {
     found.into_iter().map(str::to_owned).collect()
 }
 
-/// Returns the `sh` code blocks of the installation guide, from `make release` to the first rollout. They install the
+/// Returns the `sh` code blocks of the installation guide, from `make publish` to the first rollout. They install the
 /// plugin into `bin` in the current directory.
 pub fn installation_blocks() -> Vec<String> {
     let guide = std::fs::read_to_string(e2e::repository().join("docs/getting-started/installation.md")).unwrap();
@@ -37,6 +37,7 @@ pub fn installation_blocks() -> Vec<String> {
 pub struct Shell {
     dir: PathBuf,
     variables: Vec<(&'static str, OsString)>,
+    timeout: Duration,
 }
 
 impl Shell {
@@ -45,7 +46,7 @@ impl Shell {
         let mut path = std::env::join_paths(path_dirs).unwrap();
         path.push(":");
         path.push(std::env::var_os("PATH").unwrap_or_default());
-        Self { dir: dir.to_owned(), variables: vec![("PATH", path)] }
+        Self { dir: dir.to_owned(), variables: vec![("PATH", path)], timeout: Duration::from_mins(3) }
     }
 
     /// Creates a shell with kubectl, the plugin and Helm. Its home is `dir`, so it has no kubeconfig or credentials.
@@ -64,12 +65,20 @@ impl Shell {
         shell
     }
 
+    /// Returns a copy of the shell in which `make publish` and Helm reach `$REGISTRY` at `$PUSH_REGISTRY`. Its commands
+    /// may take as long as the installation guide waits for a rollout.
+    pub fn with_release(&self) -> Self {
+        let functions = e2e::repository().join("e2e/tests/clusters/common/reader.sh");
+        let shell = self.with_env("BASH_ENV", functions).with_env("REPOSITORY", e2e::repository());
+        Self { timeout: Duration::from_mins(10), ..shell }
+    }
+
     /// Runs commands and returns their combined output. Panics on failure.
     pub async fn run(&self, commands: &str) -> String {
         let mut shell = Command::new("bash");
         shell.args(["-euo", "pipefail", "-c", commands]).envs(self.variables.clone());
         let shell = shell.current_dir(&self.dir).stdin(Stdio::null()).kill_on_drop(true).output();
-        let output = tokio::time::timeout(Duration::from_mins(3), shell).await.expect(commands).unwrap();
+        let output = tokio::time::timeout(self.timeout, shell).await.expect(commands).unwrap();
         let combined =
             format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
         eprintln!("{commands}{combined}");

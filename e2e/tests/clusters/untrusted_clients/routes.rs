@@ -108,6 +108,8 @@ fn dashboard_routes(rollout: &Value) -> Vec<Route<4>> {
             "/api/v1/clusters/{cluster}",
             "/api/v1/clusters/{cluster}/changes",
             "/api/v1/decisions",
+            "/api/v1/health",
+            "/api/v1/sources",
             "/api/v1/matrix",
             "/api/v1/runs",
             "/api/v1/runs/{uid}/{run}",
@@ -306,6 +308,9 @@ pub async fn check_dashboard_and_operations_listeners(playground: &Playground) {
         .await;
     check_matrix(operations_routes(), names, async |route, caller| build_request(route, caller, &operations_url).await)
         .await;
+    let remote = client.get(format!("{url}/api/v1/sources")).header("host", "rollouts.example.com");
+    let status = remote.bearer_auth(&tokens[3]).send().await.unwrap().status();
+    assert_eq!(status, StatusCode::FORBIDDEN, "sources are only checked through a port-forward");
     for url in [&url, &operations_url] {
         let builder = client.post(format!("{url}/api/v1/alerts")).body(pending_body()).send().await.unwrap();
         assert_eq!(builder.status(), StatusCode::UNAUTHORIZED, "the request is rejected before the body is read");

@@ -61,10 +61,18 @@ fn workload_matchers(from: MeasuredFrom) -> String {
     [cluster, r#"namespace="{{namespace}}",pod=~"{{pods}}""#].concat()
 }
 
+fn find_convention(name: MetricConvention) -> &'static Convention {
+    CONVENTIONS.iter().find(|convention| convention.name == name).unwrap_or(&CONVENTIONS[0])
+}
+
+/// Returns the name of a convention's request counter.
+pub fn convention_counter(name: MetricConvention) -> &'static str {
+    find_convention(name).counter
+}
+
 /// Returns the `good` and `total` queries of a convention.
 pub fn convention_queries(name: MetricConvention, from: MeasuredFrom) -> (Template, Template) {
-    let convention = CONVENTIONS.iter().find(|convention| convention.name == name).unwrap_or(&CONVENTIONS[0]);
-    let Convention { counter, total, good, .. } = convention;
+    let Convention { counter, total, good, .. } = find_convention(name);
     let total = total.replace("PROBES", PROBE_PATHS);
     let workload = workload_matchers(from);
     let window = "{{window}}";

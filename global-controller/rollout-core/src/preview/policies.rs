@@ -12,15 +12,15 @@ use crate::{Inputs, Map, Opening, Run, WaitingOn};
 pub(super) fn add_policies(run: &Run, members: &[String], inputs: &Inputs, plan: &mut PlanResponse) {
     plan.policies = matched_policies(run, members, inputs).collect();
     let Some(waiting) = WaitingOn::for_policies(run, members, &Map::new(), inputs) else { return };
-    let status = waiting.status(&plan.name, inputs);
     let is_held = |name: &String| inputs.policy_block(run, name, None).is_some_and(|block| block.is_hold());
     let first_step = plan.steps.iter().find(|step| !step.adds.is_empty());
     if !waiting.is_hold() {
+        let status = waiting.status(&plan.name, inputs);
         plan.notes.push(format!("a run would wait now: {}: {}", status.reason, status.message));
-    } else if plan.waiting_on.is_none() && first_step.is_some_and(|step| step.adds.iter().all(is_held)) {
-        plan.waiting_on = Some(status);
+    } else if first_step.is_some_and(|step| step.adds.iter().all(is_held)) {
+        waiting.block_start(plan, inputs);
     } else {
-        plan.warnings.push(format!("a run would hold: {}: {}", status.reason, status.message));
+        waiting.warn_of_hold(plan, inputs);
     }
 }
 

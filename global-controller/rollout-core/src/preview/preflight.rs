@@ -98,11 +98,11 @@ impl StagePreflight {
         for (finding, position, text) in self.findings(samples) {
             let is_compared = has_comparison && finding == Finding::PlaceholderUnresolved && self.first_step > 0;
             let holds_start = position < self.first_step + if is_compared { MAX_COMPARED } else { 0 };
-            let waiting = WaitingOn::Preflight { finding, text }.status(&plan.name, &self.inputs);
-            if holds_start && plan.waiting_on.is_none() {
-                plan.waiting_on = Some(waiting);
+            let waiting = WaitingOn::Preflight { finding, text };
+            if holds_start {
+                waiting.block_start(plan, &self.inputs);
             } else {
-                plan.warnings.push(format!("a run would hold: {}: {}", waiting.reason, waiting.message));
+                waiting.warn_of_hold(plan, &self.inputs);
             }
         }
         plan.warnings.extend(gate_warnings(&self.run, samples, &self.inputs));

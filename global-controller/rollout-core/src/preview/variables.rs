@@ -34,11 +34,11 @@ pub(super) fn report_missing(payload: &Payload, members: &[String], inputs: &Inp
     let names: Vec<&String> = members.iter().filter(|name| problem(name).is_some()).collect();
     let Some((first, problem)) = names.first().and_then(|name| Some((*name, problem(name)?))) else { return };
     let text = format!("on {}: {problem}", format::named_clusters(&names));
-    let waiting = WaitingOn::Preflight { finding: Finding::PlaceholderUnresolved, text }.status(&plan.name, inputs);
+    let waiting = WaitingOn::Preflight { finding: Finding::PlaceholderUnresolved, text };
     let first_step = plan.steps.iter().find(|step| !step.adds.is_empty());
-    if plan.waiting_on.is_none() && first_step.is_some_and(|step| step.adds.contains(first)) {
-        plan.waiting_on = Some(waiting);
+    if first_step.is_some_and(|step| step.adds.contains(first)) {
+        waiting.block_start(plan, inputs);
     } else {
-        plan.warnings.push(format!("a run would hold: {}: {}", waiting.reason, waiting.message));
+        waiting.warn_of_hold(plan, inputs);
     }
 }

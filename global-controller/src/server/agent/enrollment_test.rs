@@ -85,7 +85,12 @@ impl Fixture {
 async fn issuer() -> Arc<Issuer> {
     let hub = FakeHub::scripted(|_, body| if body.is_null() { Err(StatusCode::NOT_FOUND) } else { Ok(body.clone()) });
     let lifetimes = Lifetimes { certificate: Duration::from_hours(1), ca: Duration::from_hours(10) };
-    Issuer::open(hub.ca_secrets().0, "c", IssuerConfig { lifetimes, address: None, agent_image: None }).await
+    Issuer::open(
+        hub.ca_secrets().0,
+        "c",
+        IssuerConfig { lifetimes, address: None, agent_image: None, agent_architecture: None },
+    )
+    .await
 }
 
 /// Returns a token for `account`, given as "namespace:name".

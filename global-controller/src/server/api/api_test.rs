@@ -44,7 +44,7 @@ async fn setup(mode: AccessMode, records: Vec<Op>) -> (TestReplica, Router) {
         AccessMode::PortForward => DashboardAccess::Loopback,
         AccessMode::Proxy(secret) => DashboardAccess::Proxy(replica.write_file("proxy", &format!("{secret}\n"))),
     };
-    let routes = router(&replica.context, view, Secrets::none(), hub_config, access);
+    let routes = router(&replica.context, &mtls::Identity::empty(), view, Secrets::none(), hub_config, access);
     (replica, routes)
 }
 

@@ -2,7 +2,6 @@
 //! and nothing is modified.
 
 mod diff;
-mod field_diff;
 mod payloads;
 mod planner;
 mod stage_diff;
@@ -238,7 +237,7 @@ async fn run_preflight(
 
 /// Allows a preflight or back-test against a source that is restricted to namespaces only if the user could run the same rollout.
 /// The hub has not admitted the submitted rollout, so its namespaces prove nothing.
-async fn authorize_source(
+pub(super) async fn authorize_source(
     caches: &Caches,
     source: &str,
     scopes: &Scopes,

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use super::installation::Installation;
 use super::takeover::{NameHolder, check_secret};
 use crate::arguments::Connection;
-use crate::commands::enroll::{apply_manifests, external_manager};
+use crate::commands::enroll::apply_manifests;
 use crate::kubectl::{KUBECTL_NOT_FOUND, check_output, kubectl};
 
 /// Names of the agent's `ServiceAccount` and of its token Secret.
@@ -44,11 +44,6 @@ pub(super) async fn prepare(
     let cluster = cluster_entry(member_access).await?;
     let secret_name = format!("{name}-kubeconfig");
     check_secret(hub, name, holder, &secret_name, &cluster).await?;
-    if let Some(manager) = external_manager(member_access, namespace).await? {
-        bail!(
-            "cluster {name} has an agent managed by {manager}, whose RBAC rules would be overwritten; uninstall it first"
-        );
-    }
     apply_manifests(member_access, &account_manifests(installation)?).await?;
     let extension = json!({"name": AGENT_EXTENSION, "extension": {"namespace": namespace}});
     let kubeconfig = json!({

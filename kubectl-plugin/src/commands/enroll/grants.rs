@@ -3,17 +3,23 @@
 //! This mirrors `rbac-manifests.yaml` and `admission.yaml` of the chart. A cluster test compares the two.
 
 use crds::permissions::jobs::JobRules;
-use crds::permissions::{ManifestRules, POD_RESOURCES, Rule, SYSTEM_NAMESPACE, rbac};
+use crds::permissions::{ManifestRules, NamespaceRules, POD_RESOURCES, Rule, SYSTEM_NAMESPACE, rbac};
 use serde_json::{Value, json};
 
 /// The annotation of the scope policy that holds the chart values for the agent's permissions, as JSON.
 pub(super) const VALUES_ANNOTATION: &str = "rollout.example.com/values";
 /// The name of the roles and bindings.
-pub(super) const ROLE_NAME: &str = "cluster-agent-manifests";
+const ROLE_NAME: &str = "cluster-agent-manifests";
+/// The name of the binding to `cluster-admin`.
+const ADMIN_BINDING: &str = "cluster-agent-admin";
+/// The names of the roles and bindings that the default values do not render.
+pub(super) const GRANT_NAMES: [&str; 2] = [ROLE_NAME, ADMIN_BINDING];
+/// The group and resource of Namespace objects.
+const NAMESPACES: (&str, &str) = ("", "namespaces");
 
 /// Adds `rules` to the objects that the chart renders with default values. The roles come last, so that they are
-/// applied after the policies that restrict them.
-pub(super) fn add_grants(objects: &mut Vec<Value>, rules: &ManifestRules) {
+/// applied after the policies that restrict them. `values` are the chart values that result in `rules`.
+pub(super) fn add_grants(objects: &mut Vec<Value>, rules: &ManifestRules, values: &Value) {
     if *rules == ManifestRules::default() {
         return;
     }
@@ -24,17 +30,13 @@ pub(super) fn add_grants(objects: &mut Vec<Value>, rules: &ManifestRules) {
         {
             *argument = json!(format!("--manifests={}", json!(rules)));
         }
-        let has_pods = |rules: &[Rule]| rules.iter().flat_map(Rule::pairs).any(|pair| POD_RESOURCES.contains(&pair));
-        let with_pods = rules.namespaced.iter().filter(|entry| has_pods(&entry.rules));
-        set_variable(object, "podNamespaces", &with_pods.map(|entry| entry.namespace.as_str()).collect());
-        let lists_system = rules.namespaced.iter().any(|entry| entry.namespace == SYSTEM_NAMESPACE);
-        set_variable(object, "listsKubeSystem", &lists_system.into());
-        set_variable(object, "hasClusterPodRule", &has_pods(&rules.cluster.rules).into());
+        set_policy_variables(object, rules);
+        add_namespace_rules(object, rules);
         for variable in list_at(object, "/spec/variables").filter(|variable| variable["name"] == "manifestsEnabled") {
             variable["expression"] = json!(enabled_expression(rules));
         }
         if object["metadata"]["annotations"].get(VALUES_ANNOTATION).is_some() {
-            object["metadata"]["annotations"][VALUES_ANNOTATION] = json!(json!({"manifests": rules}).to_string());
+            object["metadata"]["annotations"][VALUES_ANNOTATION] = json!(values.to_string());
             if let Some(Value::Array(matched)) = object.pointer_mut("/spec/matchConstraints/resourceRules") {
                 matched.extend(rules.cluster.rules.iter().map(|rule| {
                     json!({"apiGroups": rule.api_groups, "apiVersions": ["*"], "resources": rule.resources,
@@ -44,6 +46,12 @@ pub(super) fn add_grants(objects: &mut Vec<Value>, rules: &ManifestRules) {
         }
     }
     let base = objects.iter().find(|object| object["kind"] == "ClusterRoleBinding").cloned().unwrap_or_default();
+    if rules.cluster_admin {
+        let mut binding = base.clone();
+        binding["metadata"]["name"] = json!(ADMIN_BINDING);
+        binding["roleRef"]["name"] = json!("cluster-admin");
+        objects.push(binding);
+    }
     let namespaced = rules.namespaced.iter().map(|entry| (Some(&entry.namespace), &entry.rules, entry.rbac_escalation));
     let cluster = (None, &rules.cluster.rules, rules.cluster.rbac_escalation);
     for (namespace, listed, rbac_escalation) in namespaced.chain([cluster]).filter(|(_, listed, _)| !listed.is_empty())
@@ -57,11 +65,45 @@ pub(super) fn add_grants(objects: &mut Vec<Value>, rules: &ManifestRules) {
             }
         }
         let (version, kind) = (&base["apiVersion"], if namespace.is_some() { "Role" } else { "ClusterRole" });
-        let role_rules = role_rules(listed, rbac_escalation);
+        let role_rules = role_rules(listed, rbac_escalation, namespace.is_some());
         objects.push(json!({"apiVersion": version, "kind": kind, "metadata": metadata, "rules": role_rules}));
         objects.push(json!({"apiVersion": version, "kind": format!("{kind}Binding"), "metadata": metadata,
             "roleRef": {"apiGroup": rbac::GROUP, "kind": kind, "name": ROLE_NAME}, "subjects": base["subjects"]}));
     }
+}
+
+fn set_policy_variables(object: &mut Value, rules: &ManifestRules) {
+    let has_pods = |rules: &[Rule]| rules.iter().flat_map(Rule::pairs).any(|pair| POD_RESOURCES.contains(&pair));
+    let with_pods = rules.namespaced.iter().filter(|entry| has_pods(&entry.rules));
+    let system = rules.cluster_admin.then_some(SYSTEM_NAMESPACE);
+    set_variable(object, "podNamespaces", &with_pods.map(|entry| entry.namespace.as_str()).chain(system).collect());
+    let lists_system = rules.namespaced.iter().any(|entry| entry.namespace == SYSTEM_NAMESPACE);
+    set_variable(object, "listsKubeSystem", &(lists_system || rules.cluster_admin).into());
+    set_variable(object, "hasClusterPodRule", &(has_pods(&rules.cluster.rules) || rules.cluster_admin).into());
+    let guarded = with_namespace_object(rules).filter(|entry| !entry.rbac_escalation && !rules.cluster_admin);
+    set_variable(object, "guardedNamespaces", &guarded.map(|entry| entry.namespace.as_str()).collect());
+    set_variable(object, "allowsPodSecurityLabels", &rules.pod_security_labels.into());
+}
+
+/// Returns the entries that name their own Namespace object.
+fn with_namespace_object(rules: &ManifestRules) -> impl Iterator<Item = &NamespaceRules> {
+    rules.namespaced.iter().filter(|entry| entry.rules.iter().flat_map(Rule::pairs).any(|pair| pair == NAMESPACES))
+}
+
+/// Gives the agent's `ClusterRole` the permissions for the Namespace objects that entries name.
+fn add_namespace_rules(object: &mut Value, rules: &ManifestRules) {
+    let names: Vec<&String> = with_namespace_object(rules).map(|entry| &entry.namespace).collect();
+    if let Some(current) = agent_role_rules(object).filter(|_| !names.is_empty()) {
+        current.push(json!({"apiGroups": [""], "resources": ["namespaces"], "verbs": ["list", "watch"]}));
+        current.push(json!({"apiGroups": [""], "resources": ["namespaces"], "resourceNames": names,
+            "verbs": ["get", "create", "patch"]}));
+    }
+}
+
+/// Returns the object's rules if it is the agent's `ClusterRole`.
+fn agent_role_rules(object: &mut Value) -> Option<&mut Vec<Value>> {
+    let is_agent_role = object["kind"] == "ClusterRole" && object["metadata"]["name"] == "cluster-agent";
+    object.get_mut("rules").filter(|_| is_agent_role)?.as_array_mut()
 }
 
 /// Adds the `analysis.jobs` value to the objects that the chart renders without it.
@@ -97,8 +139,7 @@ fn add_analysis_value(object: &mut Value, provider: &str, value: &Value, rules: 
         values["analysis"][provider] = value.clone();
         object["metadata"]["annotations"][VALUES_ANNOTATION] = json!(values.to_string());
     }
-    let is_agent_role = object["kind"] == "ClusterRole" && object["metadata"]["name"] == "cluster-agent";
-    if let Some(Value::Array(current)) = object.get_mut("rules").filter(|_| is_agent_role && value["enabled"] == true) {
+    if let Some(current) = agent_role_rules(object).filter(|_| value["enabled"] == true) {
         current.splice(1..1, rules.iter().cloned());
     }
 }
@@ -131,12 +172,13 @@ fn enabled_expression(rules: &ManifestRules) -> String {
     };
     let namespaced = rules.namespaced.iter().map(|entry| clause(&format!("== '{}'", entry.namespace), &entry.rules));
     let clauses: Vec<String> = namespaced.chain([clause("!= 'kube-system'", &rules.cluster.rules)]).collect();
-    format!("!variables.inAgentNamespace && ( {})", clauses.join(" || "))
+    let any = if rules.cluster_admin { "true || " } else { "" };
+    format!("!variables.inAgentNamespace && ( {any}{})", clauses.join(" || "))
 }
 
-fn role_rules(rules: &[Rule], rbac_escalation: bool) -> Vec<Value> {
+fn role_rules(rules: &[Rule], rbac_escalation: bool, is_namespaced: bool) -> Vec<Value> {
     let mut granted = Vec::new();
-    for (group, resource) in rules.iter().flat_map(Rule::pairs) {
+    for (group, resource) in rules.iter().flat_map(Rule::pairs).filter(|pair| !is_namespaced || *pair != NAMESPACES) {
         let mut grant = |resources: &[&str], verbs: &[&str]| {
             granted.push(json!({"apiGroups": [group], "resources": resources, "verbs": verbs}));
         };

@@ -10,7 +10,8 @@ use crds::{ENROLLMENT_NAMESPACE, HUB_AGENT_NAMESPACE, REMOTE_AGENT_NAMESPACE};
 use serde_json::{Value, json};
 
 use super::grants::{VALUES_ANNOTATION, add_grants, add_job_grants, add_web_grants};
-use crate::arguments::{Connection, EnrollArguments};
+use super::preset::Permissions;
+use crate::arguments::{Connection, EnrollArguments, Preset};
 use crate::discovery::DEFAULT_NAMESPACE;
 use crate::kubectl::{KUBECTL_NOT_FOUND, check_output, kubectl};
 
@@ -67,6 +68,7 @@ impl Installation {
     /// Chooses the namespaces. Without `member_access`, only the name `hub` identifies the hub, and the hub's admission
     /// policy rejects manifests that were printed under another name.
     pub async fn plan(
+        name: &str,
         member_access: Option<&Connection>,
         hub_namespace: &str,
         arguments: &EnrollArguments,
@@ -77,7 +79,7 @@ impl Installation {
             Some(access) => InstalledNamespaces::find(access).await?,
             None => InstalledNamespaces::default(),
         };
-        if arguments.name == HUB_MEMBER {
+        if name == HUB_MEMBER {
             installed.controller.get_or_insert_with(|| hub_namespace.to_owned());
         }
         let requested = arguments.agent_namespace.as_deref();
@@ -134,7 +136,28 @@ impl Installation {
         Ok(Self { namespace: namespace.to_owned(), controller_namespace, values: Value::Null })
     }
 
-    /// Returns the objects that the agent's chart renders for these namespaces and the `manifests` value.
+    /// Replaces the preset, and checks that the result can be rendered. `images` promises images only, so it also drops
+    /// the other values.
+    pub fn set_permissions(&mut self, permissions: &Permissions) -> Result<()> {
+        if permissions.preset == Preset::Images || !self.values.is_object() {
+            self.values = json!({});
+        }
+        self.values["permissions"] = json!(permissions);
+        self.objects().map(drop)
+    }
+
+    /// Describes what rollouts may change.
+    pub fn describe_permissions(&self) -> Result<String> {
+        Ok(Permissions::from_values(&self.values)?.describe(&self.listed_rules()?))
+    }
+
+    /// Returns the `manifests` value.
+    fn listed_rules(&self) -> Result<ManifestRules> {
+        let Some(value) = self.values.get("manifests") else { return Ok(ManifestRules::default()) };
+        ManifestRules::parse(&value.to_string()).map_err(|error| anyhow!("manifests: {error}"))
+    }
+
+    /// Returns the objects that the agent's chart renders for these namespaces and values.
     pub fn objects(&self) -> Result<Vec<Value>> {
         let Self { namespace, controller_namespace, values } = self;
         let flag = |namespace: &str| format!("--controller-namespace={namespace}");
@@ -151,14 +174,13 @@ impl Installation {
                 variable["expression"] = json!(format!("'{controller_namespace}'"));
             }
         }
-        if let Some(value) = values.get("manifests") {
-            let rules = ManifestRules::parse(&value.to_string()).map_err(|error| anyhow!("manifests: {error}"))?;
-            let mut listed = rules.namespaced.iter().map(|entry| &entry.namespace);
-            if let Some(reserved) = listed.find(|listed| [namespace, controller_namespace].contains(listed)) {
-                bail!("namespace {reserved} is reserved for ClusterRollout's components; use another namespace");
-            }
-            add_grants(&mut objects, &rules);
+        let (permissions, listed) = (Permissions::from_values(values)?, self.listed_rules()?);
+        let rules = permissions.extend(&listed)?;
+        let mut opened = rules.namespaced.iter().map(|entry| &entry.namespace);
+        if let Some(reserved) = opened.find(|opened| [namespace, controller_namespace].contains(opened)) {
+            bail!("namespace {reserved} is reserved for ClusterRollout's components; use another namespace");
         }
+        add_grants(&mut objects, &rules, &json!({"manifests": listed, "permissions": permissions}));
         if let Some(value) = values.pointer("/analysis/jobs") {
             let jobs = JobRules::parse(&value.to_string()).map_err(|error| anyhow!("analysis.jobs: {error}"))?;
             add_job_grants(&mut objects, &jobs);

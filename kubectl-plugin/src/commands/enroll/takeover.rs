@@ -27,19 +27,24 @@ pub(super) enum NameHolder {
     Unknown,
 }
 
-/// Fails if the member `name` is bound to another cluster than the one behind `member_access`, or if the agent in that
+/// Returns the cluster's ID, which is empty if the user may not read it.
+pub(super) async fn read_cluster_id(member_access: &Connection) -> Result<String> {
+    let get = ["namespace", "kube-system", "--output=jsonpath={.metadata.uid}"];
+    Ok(sanitize_line(&get_if_permitted(member_access, &get).await?))
+}
+
+/// Fails if the member `name` is bound to another cluster than the one with the ID `actual`, or if the agent in that
 /// cluster's `namespace` serves another member.
 pub(super) async fn check_name(
     hub: &HubClient,
     member_access: &Connection,
     name: &str,
     namespace: &str,
+    actual: &str,
 ) -> Result<NameHolder> {
     let bound = find_bound_id(hub, name).await?;
-    let get = ["namespace", "kube-system", "--output=jsonpath={.metadata.uid}"];
-    let actual = sanitize_line(&get_if_permitted(member_access, &get).await?);
     if !actual.is_empty() && bound.as_deref().is_none_or(str::is_empty) {
-        check_owner(hub, member_access, namespace, &actual).await?;
+        check_owner(hub, member_access, namespace, actual).await?;
     }
     let Some(bound) = bound else { return Ok(NameHolder::NoOtherCluster) };
     if bound.is_empty() || actual.is_empty() {

@@ -6,18 +6,12 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use crds::permissions::{
     ManifestRules, POD_RESOURCES, POD_SECURITY_LABEL_PREFIX, RequiredPermissions, Rule, SYSTEM_NAMESPACE, rbac,
 };
-use crds::{
-    ClusterScopeRolloutSpec, ENROLLMENT_NAMESPACE, HUB_AGENT_NAMESPACE, Manifest, ObjectRef, REMOTE_AGENT_NAMESPACE,
-    Variant,
-};
+use crds::{ClusterScopeRolloutSpec, Manifest, ObjectRef, Variant};
 use serde_json::{Value, json};
 
 use super::jobs::JobRequirements;
+use crate::commands::enroll::preset::{Permissions, RESERVED_NAMESPACES};
 use crate::discovery::DEFAULT_NAMESPACE;
-
-/// The namespaces that no `manifests` value opens.
-const RESERVED_NAMESPACES: [&str; 4] =
-    [DEFAULT_NAMESPACE, HUB_AGENT_NAMESPACE, REMOTE_AGENT_NAMESPACE, ENROLLMENT_NAMESPACE];
 
 /// What the rollouts in the input require.
 #[derive(Debug, Default)]
@@ -84,22 +78,26 @@ impl Requirements {
         resources: &[(&ObjectRef, String)],
         agentless: bool,
     ) -> Result<Vec<String>> {
+        let permissions = Permissions::from_values(values)?;
         let manifests = value_at(values, if agentless { "remoteAgents.manifests" } else { "manifests" })?;
         let parse =
             |value: &Value| ManifestRules::parse(&value.to_string()).map_err(|error| anyhow!("manifests: {error}"));
         let mut rules = if manifests.is_null() { ManifestRules::default() } else { parse(manifests)? };
         let listed_namespaces = rules.namespaced.len();
-        for (object, resource) in resources {
+        let granted = permissions.extend(&rules)?;
+        for (object, resource) in resources.iter().filter(|(object, resource)| !granted.allows_object(object, resource))
+        {
             rules.add(&object.namespace, object.group(), resource);
         }
         rules.create_namespaces |= !agentless && rules.namespaced.len() > listed_namespaces;
-        rules.pod_security_labels |= self.objects.pod_security_labels;
+        rules.pod_security_labels |= self.objects.pod_security_labels && !granted.pod_security_labels;
+        let granted = permissions.extend(&rules)?;
         let patched = resources
             .iter()
             .map(|(object, _)| *object)
-            .filter(|object| self.patches_rbac && object.group() == rbac::GROUP);
+            .filter(|object| self.patches_rbac && object.group() == rbac::GROUP && !granted.cluster_admin);
         let payloads = [&self.objects].into_iter().chain(self.variants.values());
-        let escalating: Vec<_> = payloads.flat_map(|objects| objects.escalating(&rules)).collect();
+        let escalating: Vec<_> = payloads.flat_map(|objects| objects.escalating(&granted)).collect();
         for object in escalating.into_iter().chain(patched) {
             rules.add_escalation(object);
         }
@@ -115,10 +113,10 @@ impl Requirements {
             ));
         }
         let path = if agentless { "remoteAgents.workloadNamespaces" } else { "workloads.namespaces" };
-        warnings.extend(self.extend_image_namespaces(values, path)?);
+        warnings.extend(self.extend_image_namespaces(values, path, granted.cluster_admin)?);
         let path = if agentless { "remoteAgents.analysis.jobs" } else { "analysis.jobs" };
         let current = path.split('.').fold(&*values, |value, key| &value[key]);
-        if let Some(jobs) = self.jobs.extend(current, &rules, &mut warnings)? {
+        if let Some(jobs) = self.jobs.extend(current, &granted, &mut warnings)? {
             *value_at(values, path)? = jobs;
         }
         if self.jobs.calls_services() {
@@ -132,12 +130,12 @@ impl Requirements {
     }
 
     /// An empty list allows image changes in all ordinary namespaces, so it stays empty if possible.
-    fn extend_image_namespaces(&self, values: &mut Value, path: &str) -> Result<Option<String>> {
+    fn extend_image_namespaces(&self, values: &mut Value, path: &str, is_admin: bool) -> Result<Option<String>> {
         let current = path.split('.').fold(&*values, |value, key| &value[key]).clone();
         let listed: Option<BTreeSet<String>> =
             serde_json::from_value(current).with_context(|| format!("invalid {path}"))?;
         let listed = listed.unwrap_or_default();
-        let is_protected = |name: &String| [SYSTEM_NAMESPACE, DEFAULT_NAMESPACE].contains(&name.as_str());
+        let is_protected = |name: &String| name == DEFAULT_NAMESPACE || (name == SYSTEM_NAMESPACE && !is_admin);
         if listed.is_empty() && !self.image_namespaces.iter().any(is_protected) {
             return Ok(None);
         }
@@ -158,10 +156,9 @@ fn value_at<'a>(values: &'a mut Value, path: &str) -> Result<&'a mut Value> {
 
 /// Fails for an object that agents reject whatever their values are.
 fn check_object(object: &ObjectRef) -> Result<()> {
-    let is_namespace = object.group().is_empty() && object.kind == "Namespace";
-    let namespace = if is_namespace { &object.name } else { &object.namespace };
-    let is_reserved = RESERVED_NAMESPACES.contains(&namespace.as_str())
-        || (is_namespace && namespace == SYSTEM_NAMESPACE)
+    let namespace = object.scope_namespace();
+    let is_reserved = RESERVED_NAMESPACES.contains(&namespace)
+        || (object.is_namespace() && namespace == SYSTEM_NAMESPACE)
         || object.group() == crds::GROUP;
     ensure!(!is_reserved, "{object} belongs to ClusterRollout or to the system, so no values allow it; remove it");
     // A cluster rule for a namespaced kind would open every namespace, and the agent would still reject the object.
@@ -261,6 +258,18 @@ mod tests {
                 extend("null", &format!("variants: [{variants}], manifests: [{role}, {binding}]")).unwrap();
             assert_eq!(values.to_string().contains("rbacEscalation"), expected, "{variants}");
         }
+    }
+
+    #[test]
+    fn only_what_the_preset_lacks_is_added() {
+        let spec = "manifests: [{apiVersion: v1, kind: Namespace, metadata: {name: a}},
+            {apiVersion: v1, kind: LimitRange, metadata: {namespace: a, name: x}},
+            {apiVersion: rbac.authorization.k8s.io/v1, kind: Role, metadata: {namespace: a, name: x},
+             rules: [{apiGroups: [coordination.k8s.io], resources: [leases], verbs: [update]}]}]";
+        let added = |preset: &str| extend(&format!("permissions: {preset}"), spec).unwrap().0["manifests"].clone();
+        let limits = "{createNamespaces: true, namespaced: [{namespace: a, rules: [{apiGroups: [''], resources: [limitranges]}]}]}";
+        assert_eq!(added("{preset: namespaces, namespaces: [a]}"), yaml(limits));
+        assert_eq!(added("{preset: cluster-admin}"), json!({}));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Loads the input files of `plan`.
+//! Loads the input files of `plan`, `diff` and `wait`.
 //!
 //! kubectl reads the files and the hub dry-runs them, so that they are interpreted exactly as `kubectl apply` would.
 
@@ -20,8 +20,8 @@ const GROUP_PREFIX: &str = "rollout.example.com/";
 /// Maximum number of objects listed in the error when the files contain no rollout.
 const MAX_LISTED: usize = 5;
 /// Hint for users who can read rollouts but not write them.
-const PERMISSION_HINT: &str = "planning a file uses a server-side dry run, which requires the same permissions as kubectl apply; \
-    an existing rollout can be planned by name instead";
+const PERMISSION_HINT: &str = "a server-side dry run requires the same permissions as kubectl apply; \
+    with read access only, use diff --dry-run=client, or pass the name of an existing rollout to plan or wait";
 
 /// The objects from the files, as the hub would store them.
 #[derive(Debug, Default)]
@@ -38,18 +38,29 @@ pub(crate) struct AppliedObjects {
 
 /// Reads the files and dry-runs each object in this project's API group. Other objects are ignored.
 pub(crate) async fn dry_run_files(connection: &Connection, files: &Files) -> Result<AppliedObjects> {
+    read_files(connection, files, |_| true).await
+}
+
+/// Like [`dry_run_files`], but takes the objects that need no dry run as they are.
+pub(crate) async fn read_files(
+    connection: &Connection,
+    files: &Files,
+    needs_dry_run: impl Fn(&Manifest) -> bool,
+) -> Result<AppliedObjects> {
     let (objects, read_error) = read_objects(connection, files).await?;
     let (rollout_objects, other_objects): (Vec<_>, Vec<_>) = objects.into_iter().partition(is_in_rollout_group);
     let mut applied = AppliedObjects { errors: read_error.into_iter().collect(), ..AppliedObjects::default() };
     for object in rollout_objects {
-        let result = match dry_run(connection, files, &object).await {
+        let result =
+            if needs_dry_run(&object) { dry_run(connection, files, &object).await } else { Ok(object.0.clone()) };
+        let result = match result {
             Ok(result) => result,
             Err(error) => {
                 applied.errors.push(format!("{error:#}"));
                 continue;
             }
         };
-        let parse_error = || format!("failed to parse the dry-run result for {}", object.object());
+        let parse_error = || format!("failed to parse {}", object.object());
         match object.object().kind.as_str() {
             "ClusterScopeRollout" => applied.rollouts.push(serde_json::from_value(result).with_context(parse_error)?),
             "RolloutPolicy" => applied.policies.push(serde_json::from_value(result).with_context(parse_error)?),
@@ -86,7 +97,7 @@ fn format_other_objects(other_objects: &[Manifest]) -> String {
 /// Returns the objects of all kinds that kubectl reads, and its error output, if any.
 ///
 /// Runs `kubectl patch --local` with an empty patch, which prints the objects without contacting a server.
-async fn read_objects(connection: &Connection, files: &Files) -> Result<(Vec<Manifest>, Option<String>)> {
+pub(crate) async fn read_objects(connection: &Connection, files: &Files) -> Result<(Vec<Manifest>, Option<String>)> {
     let mut command = kubectl(connection);
     command.args(["patch", "--local", "--type=merge", "--patch={}", "--output=json"]);
     command.args(files.filename.iter().map(|file| format!("--filename={file}")));

@@ -36,8 +36,19 @@ pub(super) fn application_readiness(object: &Value) -> Readiness {
         // Resources that the source itself suspends are in their desired state.
         ("Synced", "Healthy" | "Suspended", _) => Readiness::Ready,
         ("Synced", "Degraded", _) => Readiness::Failed(format!("health is Degraded{detail}")),
+        ("Unknown", _, _) => {
+            let error = format_detail([string_at(object, "/status/conditions/0/message"), health_message]);
+            Readiness::InProgress(format!("sync status is Unknown, health is {health}{error}"))
+        }
         _ => Readiness::InProgress(format!("sync status is {sync}, health is {health}{detail}")),
     }
+}
+
+/// Returns true for an Application that has been synced, and whose current source Argo CD has not resolved.
+pub(crate) fn keeps_last_sync(object: &Value) -> bool {
+    string_at(object, "/kind") == "Application"
+        && object.pointer("/status/operationState").is_some()
+        && (is_comparison_stale(object) || string_at(object, "/status/sync/status") == "Unknown")
 }
 
 /// Formats the first message that is not empty as a suffix.

@@ -5,16 +5,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
-use crds::deletion::{Retention, allows_data_loss, allows_replacement, may_own_data};
 use crds::{
     FullPayload, Manifest, ManifestBundle, ObjectChange, ObjectDiff, ObjectRef, Override, PlannedDiff, Revision,
     has_variable,
 };
+use rollout_client::diff::{FieldDiff, compare_manifests};
 use rollout_core::manifests::render_object;
 use rollout_core::{ContentVersion, Target, Transition};
 use serde_json::Value;
-
-use super::field_diff::FieldDiff;
 
 /// The bytes of JSON that one request may parse for comparison: eight times the largest payload.
 const MAX_PARSED_BYTES: usize = 64 * 1024 * 1024;
@@ -146,7 +144,7 @@ impl<'a> Differ<'a> {
                     if let Some(ContentVersion::Values { values, .. }) = before { values.get(path) } else { None };
                 diff.compare_text(path, old.map_or("(unknown)", String::as_str), value);
             }
-            return Ok(object_diff(object.clone(), ObjectChange::Changed, diff).into_iter().collect());
+            return Ok(diff.into_object_diff(object.clone(), ObjectChange::Changed).into_iter().collect());
         }
         let sides = [self.side(before.as_ref())?, self.side(Some(after))?];
         let targets: BTreeSet<&ObjectKey> = sides.iter().flatten().flat_map(|side| side.objects.keys()).collect();
@@ -174,25 +172,11 @@ impl<'a> Differ<'a> {
             return Ok(diff.clone());
         }
         let versions = sides.map(|side| side.zip(side?.objects.get(target).map(Rc::as_ref)));
-        let mut diff = FieldDiff::default();
-        let result = match versions {
-            // An existing Secret is never updated (rule 65).
-            [Some(_), Some((_, document))] if document.object.is_secret() => None,
-            [before, Some(after)] => {
-                let old = before.map(|before| self.render(before)).transpose()?;
-                let change = if old.is_some() { ObjectChange::Changed } else { ObjectChange::Added };
-                let (old, new) = (old.unwrap_or_default(), self.render(after)?);
-                diff.compare("", &old, &new);
-                object_diff(after.1.object.to_string(), change, diff)
-                    .map(|diff| ObjectDiff { text: (describe_update(&old, &new) + &diff.text).into(), ..diff })
-            }
-            [Some(before), None] => {
-                let object = &before.1.object;
-                let text = describe_retention(object, &self.render(before)?).into();
-                Some(ObjectDiff { object: object.to_string(), change: ObjectChange::Removed, text })
-            }
-            [None, None] => None,
-        };
+        let [before, after] = versions;
+        let old = before.map(|version| self.render(version)).transpose()?;
+        let new = after.map(|version| self.render(version)).transpose()?;
+        let object = after.or(before).map(|(_, document)| &document.object);
+        let result = object.and_then(|object| compare_manifests(object, old.as_ref(), new.as_ref()));
         if !versions.iter().flatten().any(|(_, document)| document.varies) {
             self.common.insert(key, result.clone());
         }
@@ -208,33 +192,6 @@ impl<'a> Differ<'a> {
         manifest.substitute(side.variables)?;
         Ok(manifest.0)
     }
-}
-
-/// Says whether an update may delete something.
-fn describe_update(old: &Value, new: &Value) -> String {
-    match Retention::of_scaling(old, new) {
-        Some(reason) => format!("  held, because {reason}\n"),
-        None if allows_replacement(new) && !old.is_null() => {
-            "  deleted and recreated if one of these fields is immutable\n".to_owned()
-        }
-        None => String::new(),
-    }
-}
-
-/// Says whether the agents will retain an object that leaves the payload. Only they can see what it owns.
-fn describe_retention(object: &ObjectRef, manifest: &Value) -> String {
-    match Retention::of(object, manifest) {
-        Some(reason) => format!("  retained, because {reason}\n"),
-        None if may_own_data(object) && !allows_data_loss(manifest) => {
-            "  retained wherever it may own a volume claim\n".to_owned()
-        }
-        None => String::new(),
-    }
-}
-
-fn object_diff(object: String, change: ObjectChange, diff: FieldDiff) -> Option<ObjectDiff> {
-    let text = diff.finish();
-    (change != ObjectChange::Changed || !text.is_empty()).then(|| ObjectDiff { object, change, text: text.into() })
 }
 
 #[cfg(test)]

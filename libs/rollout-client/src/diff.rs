@@ -5,6 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crds::deletion::{Retention, allows_data_loss, allows_replacement, may_own_data};
+use crds::{ObjectChange, ObjectDiff, ObjectRef};
 use serde_json::Value;
 use similar::{ChangeTag, TextDiff};
 
@@ -13,9 +15,50 @@ const MAX_BYTES: usize = 64 * 1024;
 /// The time after which the comparison of two multi-line strings settles for a longer result.
 const TEXT_TIMEOUT: Duration = Duration::from_millis(200);
 
+/// Compares two versions of an object in a payload, which is `None` on the side that lacks it. Returns `None` if members
+/// would see no change.
+pub fn compare_manifests(object: &ObjectRef, old: Option<&Value>, new: Option<&Value>) -> Option<ObjectDiff> {
+    let Some(new) = new else {
+        let text = describe_retention(object, old?).into();
+        return Some(ObjectDiff { object: object.to_string(), change: ObjectChange::Removed, text });
+    };
+    // An existing Secret is never updated (rule 65).
+    if old.is_some() && object.is_secret() {
+        return None;
+    }
+    let change = if old.is_some() { ObjectChange::Changed } else { ObjectChange::Added };
+    let old = old.unwrap_or(&Value::Null);
+    let mut fields = FieldDiff::default();
+    fields.compare("", old, new);
+    let diff = fields.into_object_diff(object.to_string(), change)?;
+    Some(ObjectDiff { text: (describe_update(old, new) + &diff.text).into(), ..diff })
+}
+
+/// Says whether an update may delete something.
+fn describe_update(old: &Value, new: &Value) -> String {
+    match Retention::of_scaling(old, new) {
+        Some(reason) => format!("  held, because {reason}\n"),
+        None if allows_replacement(new) && !old.is_null() => {
+            "  deleted and recreated if one of these fields is immutable\n".to_owned()
+        }
+        None => String::new(),
+    }
+}
+
+/// Says whether the agents will retain an object that leaves the payload. Only they can see what it owns.
+fn describe_retention(object: &ObjectRef, manifest: &Value) -> String {
+    match Retention::of(object, manifest) {
+        Some(reason) => format!("  retained, because {reason}\n"),
+        None if may_own_data(object) && !allows_data_loss(manifest) => {
+            "  retained wherever it may own a volume claim\n".to_owned()
+        }
+        None => String::new(),
+    }
+}
+
 /// Lines that start with two spaces and a field path, `- ` and an old value, or `+ ` and a new value.
 #[derive(Default)]
-pub(super) struct FieldDiff(String);
+pub struct FieldDiff(String);
 
 impl FieldDiff {
     /// Adds the differences at and below `path`. Null stands for a missing value.
@@ -66,8 +109,14 @@ impl FieldDiff {
         }
     }
 
+    /// Returns the differences as those of `object`, or `None` for an object that exists on both sides and has none.
+    pub fn into_object_diff(self, object: String, change: ObjectChange) -> Option<ObjectDiff> {
+        let text = self.finish();
+        (change != ObjectChange::Changed || !text.is_empty()).then(|| ObjectDiff { object, change, text: text.into() })
+    }
+
     /// Returns the text, which is empty if nothing differs.
-    pub fn finish(mut self) -> String {
+    fn finish(mut self) -> String {
         if self.0.len() > MAX_BYTES {
             self.0.truncate(self.0.floor_char_boundary(MAX_BYTES));
             self.0.push_str("\n  (truncated after 64 KiB)\n");

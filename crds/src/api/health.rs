@@ -1,0 +1,72 @@
+//! The responses of `GET /api/v1/health` and `GET /api/v1/sources`, which `check` and `version` read.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// The period in which a certificate is valid, in Unix seconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct CertificateValidity {
+    /// The start of the period.
+    pub not_before: u64,
+    /// The end of the period.
+    pub not_after: u64,
+}
+
+impl From<(u64, u64)> for CertificateValidity {
+    fn from((not_before, not_after): (u64, u64)) -> Self {
+        Self { not_before, not_after }
+    }
+}
+
+/// The state of one controller replica.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ControllerHealth {
+    /// The release of the controller.
+    pub version: String,
+    /// The ID of the replica that responded.
+    pub replica: String,
+    /// The ID of the leader, if the replica knows one.
+    pub leader: Option<String>,
+    /// The error of a linearizable read, which needs a quorum. Unset if the read succeeded.
+    pub store_error: Option<String>,
+    /// The replica's own certificate.
+    pub certificate: Option<CertificateValidity>,
+    /// When the replicas or the members have no valid CA any more, in Unix seconds.
+    pub ca_not_after: Option<u64>,
+    /// The certificates that in-cluster agents have reported, by member.
+    pub member_certificates: BTreeMap<String, CertificateValidity>,
+}
+
+/// Whether a Prometheus source has series for the members.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SourceHealth {
+    /// The name of the source.
+    pub name: String,
+    /// Whether the default gate selects series in this source by the `cluster` label.
+    pub needs_cluster_label: bool,
+    /// The result of the queries.
+    pub data: SourceData,
+}
+
+/// The result of querying a source for the values of the `cluster` label.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub enum SourceData {
+    /// The source was not queried, for this reason.
+    Skipped(String),
+    /// A query failed with this error.
+    Failed(String),
+    /// The source responded.
+    Found {
+        /// The number of members that have series.
+        matched: usize,
+        /// The members that have none.
+        missing: Vec<String>,
+        /// Up to 100 values that name no member. The empty string stands for series without the label.
+        other_values: Vec<String>,
+    },
+}

@@ -1,0 +1,55 @@
+# .github/workflows/rollout.yaml
+name: Rollout
+
+on:
+  pull_request:
+    paths: [rollout.yaml]
+  push:
+    branches: [main]
+    paths: [rollout.yaml]
+
+permissions:
+  contents: read
+
+env:
+  KUBECONFIG: /tmp/kubeconfig
+
+jobs:
+  diff:
+    # Forks get no secrets.
+    if: github.event.pull_request.head.repo.full_name == github.repository
+    runs-on: ubuntu-24.04
+    container: registry.example.com/kubectl-clusterrollout:0.1.0
+    environment: review  # Require reviewers, unless its credential is read-only.
+    steps:
+    - uses: actions/checkout@v5
+    - run: printenv HUB_KUBECONFIG > "$KUBECONFIG"
+      env: {HUB_KUBECONFIG: "${{ secrets.HUB_KUBECONFIG }}"}
+    # Exit code 1 means that there are differences.
+    - run: kubectl clusterrollout diff -f rollout.yaml || [ $? -eq 1 ]
+
+  apply:
+    if: github.event_name == 'push'
+    runs-on: ubuntu-24.04
+    container: registry.example.com/kubectl-clusterrollout:0.1.0
+    environment: production  # Restrict it to the branch main.
+    concurrency: apply  # One apply at a time. The next one does not wait for the rollout.
+    steps:
+    - uses: actions/checkout@v5
+    - run: printenv HUB_KUBECONFIG > "$KUBECONFIG"
+      env: {HUB_KUBECONFIG: "${{ secrets.HUB_KUBECONFIG }}"}
+    - run: kubectl apply -f rollout.yaml -o json > applied.json
+    - uses: actions/upload-artifact@v4
+      with: {name: applied, path: applied.json}
+
+  wait:
+    needs: apply
+    runs-on: ubuntu-24.04
+    container: registry.example.com/kubectl-clusterrollout:0.1.0
+    environment: production
+    steps:
+    - uses: actions/download-artifact@v5
+      with: {name: applied}
+    - run: printenv HUB_KUBECONFIG > "$KUBECONFIG"
+      env: {HUB_KUBECONFIG: "${{ secrets.HUB_KUBECONFIG }}"}
+    - run: kubectl clusterrollout wait -f applied.json --timeout 2h

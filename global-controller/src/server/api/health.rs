@@ -1,0 +1,151 @@
+//! `GET /api/v1/health` and `GET /api/v1/sources`: what `check` cannot read from the hub's objects.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{ConnectInfo, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::routing::get;
+use axum::{Extension, Json, Router};
+use crds::{ControllerHealth, QueryLanguage, Scopes, SourceData, SourceHealth, truncate_middle};
+use mtls::Identity;
+use rollout_client::HubClient;
+use rollout_core::{GateSettings, convention_counter};
+use store::Store;
+use tokio::time::{Instant, timeout};
+
+use super::plan::authorize_source;
+use crate::analysis::{EvalTimes, PLAN_TENANT, QueryOutput, Sources};
+use crate::cache::Caches;
+use crate::common::{clock, keys};
+use crate::context::Context;
+use crate::server::ErrorResponse;
+use crate::server::guard::is_local;
+
+/// Timeout of the read that confirms the quorum. It outlasts an election.
+const STORE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout of all queries to one source.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum number of label values that name no member, and maximum length of each.
+const MAX_OTHER_VALUES: usize = 100;
+const MAX_VALUE_CHARS: usize = 80;
+
+#[derive(Clone)]
+struct Inspector {
+    replica_id: String,
+    caches: Arc<Caches>,
+    store: Store,
+    sources: Arc<Sources>,
+    identity: Arc<Identity>,
+}
+
+/// Returns the routes. `identity` holds this replica's certificate.
+pub(super) fn routes(context: &Context, identity: &Arc<Identity>) -> Router {
+    let inspector = Inspector {
+        replica_id: context.id.clone(),
+        caches: Arc::clone(&context.caches),
+        store: context.store.clone(),
+        sources: Arc::clone(&context.sources),
+        identity: Arc::clone(identity),
+    };
+    Router::new()
+        .route("/api/v1/health", get(get_health))
+        .route("/api/v1/sources", get(get_sources))
+        .with_state(inspector)
+}
+
+async fn get_health(State(inspector): State<Inspector>) -> Json<ControllerHealth> {
+    let Inspector { replica_id, caches, store, identity, .. } = inspector;
+    let store_error = match timeout(STORE_TIMEOUT, store.get(keys::EPOCH)).await {
+        Ok(result) => result.err().map(|error| error.to_string()),
+        Err(_) => Some(format!("a read timed out after {}s", STORE_TIMEOUT.as_secs())),
+    };
+    let leader = store.leadership().borrow().leader.clone();
+    let credentials = identity.credentials();
+    let reported_certificate = |name: &String| {
+        let certificate = caches.mirror.read().member(name)?.info.as_ref()?.certificate?;
+        Some((name.clone(), certificate))
+    };
+    Json(ControllerHealth {
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        replica: replica_id,
+        leader,
+        store_error,
+        certificate: credentials.as_ref().map(|own| own.validity_seconds().into()),
+        ca_not_after: credentials.and_then(|own| own.ca_expiry_seconds()),
+        member_certificates: caches.member_facts().keys().filter_map(reported_certificate).collect(),
+    })
+}
+
+/// Queries every source. Like a back-test, this reveals data that only the controller's credentials can read.
+async fn get_sources(
+    State(inspector): State<Inspector>,
+    ConnectInfo(client_address): ConnectInfo<SocketAddr>,
+    user_client: Option<Extension<HubClient>>,
+    headers: HeaderMap,
+) -> Result<Json<Vec<SourceHealth>>, ErrorResponse> {
+    if !is_local(client_address, &headers) {
+        return Err((StatusCode::FORBIDDEN, "sources are only checked through a port-forward".to_owned()));
+    }
+    if !inspector.caches.hub.read().is_complete() {
+        return Err((StatusCode::SERVICE_UNAVAILABLE, "this replica has not synced its hub cache yet".to_owned()));
+    }
+    let gates = inspector.caches.settings.get().gates.clone();
+    let members: BTreeSet<String> = inspector.caches.member_facts().keys().cloned().collect();
+    let checks = gates.sources.iter().map(|name| async {
+        SourceHealth {
+            name: name.clone(),
+            needs_cluster_label: gates.sources.first() == Some(name) && gates.success_rate.queries.is_none(),
+            data: inspector.query_source(name, &gates, &members, user_client.as_deref()).await,
+        }
+    });
+    Ok(Json(futures::future::join_all(checks).await))
+}
+
+impl Inspector {
+    /// Compares the values of the `cluster` label with the members, in at most two queries.
+    async fn query_source(
+        &self,
+        source: &str,
+        gates: &GateSettings,
+        members: &BTreeSet<String>,
+        user_client: Option<&HubClient>,
+    ) -> SourceData {
+        let namespaces = gates.namespaces.get(source).cloned().unwrap_or_default();
+        let scopes = Scopes { namespaces, ..Scopes::default() };
+        if let Err((_, reason)) = authorize_source(&self.caches, source, &scopes, user_client).await {
+            return SourceData::Skipped(reason);
+        }
+        if gates.query_languages.get(source) == Some(&QueryLanguage::Other) {
+            return SourceData::Skipped("its queryLanguage is Other".to_owned());
+        }
+        let deadline = Instant::now() + SOURCE_TIMEOUT;
+        let mut values = BTreeSet::new();
+        // `up` has few series, but pushed or federated metrics come without it.
+        for metric in ["up", convention_counter(gates.success_rate.convention)] {
+            let query = format!("count by (cluster) ({metric})");
+            let now = EvalTimes::At(clock::now_millis());
+            match self.sources.query_at_times(source, PLAN_TENANT, &query, now, deadline).await.pop() {
+                Some(QueryOutput::Vector(series)) => {
+                    values
+                        .extend(series.into_iter().map(|(mut labels, _)| labels.remove("cluster").unwrap_or_default()));
+                }
+                Some(QueryOutput::Failed(failure)) => return SourceData::Failed(failure.to_string()),
+                Some(QueryOutput::Scalar(_)) | None => {
+                    return SourceData::Failed(format!("{query} returned no vector"));
+                }
+            }
+            if members.is_subset(&values) {
+                break;
+            }
+        }
+        let others = values.difference(members).take(MAX_OTHER_VALUES);
+        SourceData::Found {
+            matched: members.intersection(&values).count(),
+            missing: members.difference(&values).cloned().collect(),
+            other_values: others.map(|value| truncate_middle(value, MAX_VALUE_CHARS)).collect(),
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! `check`: verifies an installation. This file gathers the evidence, and `findings` judges it.
+
+mod findings;
+
+use std::process::ExitCode;
+
+use anyhow::Result;
+use crds::{ControllerHealth, MemberCluster};
+use jiff::Timestamp;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use kube::Api;
+use kube::api::ListParams;
+use rollout_client::{HubClient, with_timeout};
+
+use self::findings::{Finding, Outcome};
+use crate::arguments::{Connection, ControllerOptions, Format};
+use crate::discovery::controller_namespace;
+use crate::port_forward::{ControllerAddress, connect_to_controller};
+use crate::{controller, output};
+
+/// Number of members per list page.
+const PAGE_SIZE: u32 = 500;
+const INSTALL_FIX: &str = "Install the rollout-hub chart, or select the hub with --context.";
+const ACCESS_FIX: &str = "Fix the error, or run the check as a hub administrator.";
+
+/// Runs all checks. Exits with 1 if one failed or could not be performed.
+pub(crate) async fn run(
+    hub: &HubClient,
+    connection: &Connection,
+    options: &ControllerOptions,
+    format: Format,
+) -> Result<ExitCode> {
+    let mut findings = Vec::new();
+    match with_timeout(hub.client().apiserver_version()).await {
+        Ok(version) => {
+            findings.push(findings::judge_kubernetes(&version.git_version));
+            findings.push(check_crds(hub).await);
+            findings.extend(check_installation(hub, connection, options).await);
+        }
+        Err(error) => findings.push(
+            Outcome::Failed.of("kubernetes", format!("{error:#}")).with_fix("Check the kubeconfig and its context."),
+        ),
+    }
+    if format == Format::Table {
+        print!("{}", findings::format_findings(&findings));
+    } else {
+        output::print(&findings, format)?;
+    }
+    let is_healthy = findings.iter().all(|finding| matches!(finding.outcome, Outcome::Passed | Outcome::Warning));
+    Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+async fn check_installation(hub: &HubClient, connection: &Connection, options: &ControllerOptions) -> Vec<Finding> {
+    let (replicas, controller, members) =
+        tokio::join!(read_replicas(hub, connection, options), read_health(connection, options), list_members(hub));
+    let mut findings = vec![match &replicas {
+        Ok((namespace, Some(counts))) => findings::judge_replicas(namespace, *counts),
+        Ok((namespace, None)) => {
+            let missing = format!("no controller StatefulSet in namespace {namespace}");
+            if controller.is_ok() {
+                Outcome::Warning.of("controller", missing).with_fix("If there is one, set --controller-namespace.")
+            } else {
+                Outcome::Failed.of("controller", missing).with_fix(INSTALL_FIX)
+            }
+        }
+        Err(error) => not_checked("controller", error),
+    }];
+    let health = controller.as_ref().ok().map(|(_, health)| health);
+    match &controller {
+        Ok((_, health)) => findings.extend(findings::judge_controller(health, Timestamp::now())),
+        Err(error) => findings.push(not_checked("store, versions, certificates and sources", error)),
+    }
+    // Only a leader updates the status of members, and a replica is ready only while there is a leader.
+    let has_ready_replica = matches!(replicas, Ok((_, Some((1.., _)))));
+    let is_status_current = health.map_or(has_ready_replica, |health| health.store_error.is_none());
+    match members {
+        Ok(members) if is_status_current => {
+            findings.extend(findings::judge_members(&members, health, Timestamp::now()))
+        }
+        Ok(_) => findings.push(
+            Outcome::NotChecked
+                .of("members", "their status may be stale, because no working controller was found")
+                .with_fix("Fix the problems above."),
+        ),
+        Err(error) => findings.push(not_checked("members", &error)),
+    }
+    if let Ok((address, _)) = &controller {
+        match controller::get_sources(&address.url).await {
+            Ok(sources) => findings.extend(findings::judge_sources(&sources)),
+            Err(error) => findings.push(not_checked("sources", &error)),
+        }
+    }
+    findings
+}
+
+fn not_checked(check: &str, error: &anyhow::Error) -> Finding {
+    Outcome::NotChecked.of(check, format!("{error:#}")).with_fix(ACCESS_FIX)
+}
+
+/// Uses discovery, which needs no permissions and lists only established CRDs.
+async fn check_crds(hub: &HubClient) -> Finding {
+    let group = format!("{}/{}", crds::GROUP, crds::VERSION);
+    let discover = async {
+        match hub.client().list_api_group_resources(&group).await {
+            Err(kube::Error::Api(status)) if status.code == 404 => Ok(Vec::new()),
+            response => response.map(|list| list.resources),
+        }
+    };
+    let served = match with_timeout(discover).await {
+        Ok(served) => served,
+        Err(error) => return not_checked("crds", &error),
+    };
+    let required = crds::hub_crds().map(|crd| crd.spec.names.plural);
+    let missing: Vec<_> = required.into_iter().filter(|plural| served.iter().all(|one| one.name != *plural)).collect();
+    if missing.is_empty() {
+        return Outcome::Passed.of("crds", format!("the hub serves {group}"));
+    }
+    let fix = if served.is_empty() { INSTALL_FIX } else { "Restart the controller, which installs its CRDs." };
+    Outcome::Failed.of("crds", format!("missing: {}", missing.join(", "))).with_fix(fix)
+}
+
+/// Returns the controller's namespace, and its ready and desired replicas if it has a `StatefulSet`.
+async fn read_replicas(
+    hub: &HubClient,
+    connection: &Connection,
+    options: &ControllerOptions,
+) -> Result<(String, Option<(i32, i32)>)> {
+    let namespace = controller_namespace(connection, options.namespace.as_deref()).await?;
+    let api: Api<StatefulSet> = Api::namespaced(hub.client(), &namespace);
+    let list =
+        with_timeout(api.list(&ListParams::default().labels("app.kubernetes.io/name=global-controller"))).await?;
+    let counts = list.items.into_iter().next().map(|set| {
+        let ready = set.status.and_then(|status| status.ready_replicas).unwrap_or(0);
+        (ready, set.spec.replicas.unwrap_or(1))
+    });
+    Ok((namespace, counts))
+}
+
+async fn read_health(
+    connection: &Connection,
+    options: &ControllerOptions,
+) -> Result<(ControllerAddress, ControllerHealth)> {
+    let address = connect_to_controller(connection, options).await?;
+    let health = controller::get_health(&address.url).await?;
+    Ok((address, health))
+}
+
+async fn list_members(hub: &HubClient) -> Result<Vec<MemberCluster>> {
+    let api: Api<MemberCluster> = Api::all(hub.client());
+    let mut members = Vec::new();
+    let mut parameters = ListParams::default().limit(PAGE_SIZE);
+    loop {
+        let page = with_timeout(api.list(&parameters)).await?;
+        members.extend(page.items);
+        match page.metadata.continue_.filter(|token| !token.is_empty()) {
+            Some(token) => parameters = parameters.continue_token(&token),
+            None => return Ok(members),
+        }
+    }
+}

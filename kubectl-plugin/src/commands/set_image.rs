@@ -1,0 +1,117 @@
+//! `set image`: changes the images in the spec of a rollout, which starts a run.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Result, bail, ensure};
+use crds::{COMMIT_ANNOTATION, ClusterScopeRollout, VERSION_ANNOTATION};
+use kube::ResourceExt as _;
+use rollout_client::HubClient;
+use rollout_client::revision::spec_revision;
+use rollout_client::undo::write_spec;
+use serde_json::json;
+
+/// The container name that stands for all containers in the spec.
+const ALL_CONTAINERS: &str = "*";
+
+/// Sets the images, given as pairs of container and image, and prints how to wait for the revision.
+pub(crate) async fn run(hub: &HubClient, name: &str, requested: Vec<(String, String)>) -> Result<()> {
+    let rollout = hub.rollout(name).await?;
+    let images = resolve_images(&rollout, &requested.into_iter().collect())?;
+    for (index, entry) in rollout.spec.overrides.iter().enumerate() {
+        for container in entry.images.keys().filter(|container| images.contains_key(*container)) {
+            eprintln!(
+                "Warning: spec.overrides[{index}] still sets the image of {container} on the clusters it selects"
+            );
+        }
+    }
+    let mut updated = rollout.clone();
+    if let Some(workload) = &mut updated.spec.workload {
+        workload.images.extend(images.clone());
+    }
+    if updated.spec == rollout.spec {
+        println!("clusterscoperollout/{name} unchanged");
+    } else {
+        // These annotations describe the previous revision.
+        let annotations =
+            json!({VERSION_ANNOTATION: null, COMMIT_ANNOTATION: null, "kubernetes.io/change-cause": null});
+        let patch = json!({"metadata": {"annotations": annotations}, "spec": {"workload": {"images": images}}});
+        write_spec(hub, rollout, |_| patch.clone()).await?;
+        println!("clusterscoperollout/{name} image updated");
+    }
+    let Some(revision) = spec_revision(&updated) else { return Ok(()) };
+    if updated.status.is_some_and(|status| status.quarantined_revisions.contains(&revision)) {
+        println!(
+            "This revision is quarantined. To roll it out, run: kubectl clusterrollout retry {name} --reason REASON"
+        );
+    } else {
+        println!("To wait for it, run: kubectl clusterrollout wait {name} --revision {}", revision.short());
+    }
+    Ok(())
+}
+
+/// Returns the requested image of each container. A container's own entry takes precedence over the wildcard.
+fn resolve_images(
+    rollout: &ClusterScopeRollout,
+    requested: &BTreeMap<String, String>,
+) -> Result<BTreeMap<String, String>> {
+    let name = rollout.name_any();
+    let current = match &rollout.spec.workload {
+        Some(workload) if !workload.images.is_empty() => &workload.images,
+        Some(_) => {
+            bail!("rollout {name} sets fields, not images. To change spec.workload.set, run: kubectl edit csro {name}")
+        }
+        None if spec_revision(rollout).is_none() => {
+            bail!("rollout {name} has no workload. To add spec.workload, run: kubectl edit csro {name}")
+        }
+        None => bail!(
+            "rollout {name} delivers manifests, so it has no spec.workload.images. Change the image in their source and apply the rollout again. For a rendered rollout, first run: kubectl clusterrollout render --update FILE"
+        ),
+    };
+    for container in requested.keys() {
+        ensure!(
+            container == ALL_CONTAINERS || current.contains_key(container),
+            "rollout {name} has no container \"{container}\"; it has: {}. To add one to spec.workload.images, run: kubectl edit csro {name}",
+            current.keys().cloned().collect::<Vec<_>>().join(", ")
+        );
+    }
+    let find_image = |container: &String| {
+        let image = requested.get(container).or_else(|| requested.get(ALL_CONTAINERS))?;
+        Some((container.clone(), image.clone()))
+    };
+    Ok(current.keys().filter_map(find_image).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+
+    fn resolve(mut spec: Value, requested: Value) -> Result<Value> {
+        spec["rolloutStrategy"] = json!({});
+        let rollout = serde_json::from_value(json!({"metadata": {"name": "r"}, "spec": spec})).unwrap();
+        resolve_images(&rollout, &serde_json::from_value(requested).unwrap()).map(|images| json!(images))
+    }
+
+    #[test]
+    fn named_container_takes_precedence_over_the_wildcard() {
+        let spec = json!({"workload": {"kind": "Deployment", "name": "a", "images": {"app": "1", "proxy": "1"}}});
+        assert_eq!(resolve(spec.clone(), json!({"app": "2"})).unwrap(), json!({"app": "2"}));
+        assert_eq!(resolve(spec, json!({"app": "2", "*": "3"})).unwrap(), json!({"app": "2", "proxy": "3"}));
+    }
+
+    #[test]
+    fn other_payloads_are_refused_with_their_own_way() {
+        for (spec, expected) in [
+            (json!({}), "add spec.workload"),
+            (
+                json!({"workload": {"kind": "Deployment", "name": "a", "set": [{"path": "a", "value": 1}]}}),
+                "workload.set",
+            ),
+            (json!({"manifests": [{"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"}}]}), "render --update"),
+        ] {
+            let error = resolve(spec, json!({"*": "2"})).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+}
