@@ -939,11 +939,11 @@ spec:
       scope: '*'
   validations:
   - expression: size(variables.withData) == 0
-    messageExpression: '''spec.manifests: Secret '' + string(variables.withData[0].?metadata.?name.orValue('''')) + '' must not have data, because anyone who can read rollouts could read it; use External Secrets, or roll out a Flux HelmRelease (see docs/guides/secrets.md)'''
+    messageExpression: '''spec.manifests: Secret '' + string(variables.withData[0].?metadata.?name.orValue('''')) + '' must not have data, because anyone who can read rollouts could read it; use External Secrets, or roll out a Flux HelmRelease (see docs/guides/helm-and-kustomize.md#secrets)'''
   - expression: size(variables.withOtherType) == 0
     messageExpression: '''spec.manifests: Secret '' + string(variables.withOtherType[0].?metadata.?name.orValue('''')) + '' must have type Opaque or kubernetes.io/tls, and no ServiceAccount annotations'''
   - expression: '!has(object.spec.overrides) || object.spec.overrides.all(entry, !has(entry.jsonPatch) || !(entry.target.kind == ''Secret'' && entry.target.?apiVersion.orValue('''') in ['''', ''v1'']) || entry.jsonPatch.all(operation, operation.path.startsWith(''/metadata/'')))'
-    message: 'spec.overrides: a patch may change only the metadata of a Secret, because anyone who can read rollouts could read it; use External Secrets, or roll out a Flux HelmRelease (see docs/guides/secrets.md)'
+    message: 'spec.overrides: a patch may change only the metadata of a Secret, because anyone who can read rollouts could read it; use External Secrets, or roll out a Flux HelmRelease (see docs/guides/helm-and-kustomize.md#secrets)'
   variables:
   - expression: '(has(object.spec.manifests) ? object.spec.manifests : []).map(item, item.kind == ''Secret'' && item.apiVersion == ''v1'', dyn(item))'
     name: secrets

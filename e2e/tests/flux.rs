@@ -56,7 +56,7 @@ impl FluxInMembers<'_> {
             json!({"apiVersion": "source.toolkit.fluxcd.io/v1", "kind": "GitRepository", "metadata": metadata,
                    "spec": {"interval": "5s", "url": self.url, "ref": {"branch": "main"}}}),
             json!({"apiVersion": "kustomize.toolkit.fluxcd.io/v1", "kind": "Kustomization", "metadata": metadata,
-                   "spec": {"interval": "5s", "prune": true, "path": path,
+                   "spec": {"interval": "15s", "prune": true, "path": path,
                             "sourceRef": {"kind": "GitRepository", "name": NAMESPACE}}}),
         ];
         let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});
@@ -206,6 +206,9 @@ impl Flux {
                     std::fs::create_dir_all(&data).unwrap();
                     launch = launch.arg("--storage-path").arg(data);
                     launch = launch.args(["--storage-addr", &storage, "--storage-adv-addr", &storage]);
+                } else {
+                    // Otherwise each rollback first waits for a health check, which takes at least 30s to fail.
+                    launch = launch.arg("--feature-gates=CancelHealthCheckOnNewRevision=true");
                 }
                 let ready = Readiness::Http { url: format!("http://{health}/readyz"), ca: None };
                 flux.parts.push(Part::new(&format!("{cluster}/{}", tool.name()), launch, &logs, ready));

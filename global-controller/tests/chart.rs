@@ -80,7 +80,8 @@ async fn default_values_have_no_source_and_read_only_the_ca_secrets() {
 async fn authentication_guide_values_grant_their_secrets_and_run_their_sidecars() {
     let dir = TestDir::new("chart-authentication").unwrap();
     let file = dir.path().join("values.yaml");
-    let guide = std::fs::read_to_string(e2e::repository().join("docs/guides/source-authentication.md")).unwrap();
+    let guide = std::fs::read_to_string(e2e::repository().join("docs/guides/metric-analysis.md")).unwrap();
+    let (_, guide) = guide.split_once("\n## Authenticate to a source\n").unwrap();
     let (mut secrets, mut sidecars) = (Vec::new(), Vec::new());
     for block in guide.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next()) {
         std::fs::write(&file, block).unwrap();

@@ -1162,7 +1162,14 @@ mod tests {
 
     #[test]
     fn enroll_rejects_invalid_names_and_labels() {
-        for line in ["enroll", "enroll a --contexts b", "enroll a --no-agent --permissions images", "enroll Prod_EU", "enroll prod-eu -l env", "enroll prod-eu -l =prod"] {
+        for line in [
+            "enroll",
+            "enroll a --contexts b",
+            "enroll a --no-agent --permissions images",
+            "enroll Prod_EU",
+            "enroll prod-eu -l env",
+            "enroll prod-eu -l =prod",
+        ] {
             assert!(parse(&format!("kubectl-clusterrollout {line}")).is_err(), "{line}");
         }
     }

@@ -50,7 +50,9 @@ async fn run(arguments: Arguments) -> Result<ExitCode> {
     match arguments.command {
         Command::Render(render) => return commands::render::run(&render).await.map(|()| ExitCode::SUCCESS),
         Command::Version { client, controller } => {
-            return commands::version::run(&arguments.connection, &controller, client).await.map(|()| ExitCode::SUCCESS);
+            return commands::version::run(&arguments.connection, &controller, client)
+                .await
+                .map(|()| ExitCode::SUCCESS);
         }
         Command::Completion => {
             print!("{}", complete::KUBECTL_SCRIPT);
@@ -130,7 +132,11 @@ async fn run(arguments: Arguments) -> Result<ExitCode> {
             let request = ActionRequest::Resume { revision: revision.as_deref() };
             return action::run(&hub, &name, request, &reason, wait).await;
         }
-        Command::Completion | Command::Version { .. } | Command::Complete { .. } | Command::Permissions(_) | Command::Render(_) => {}
+        Command::Completion
+        | Command::Version { .. }
+        | Command::Complete { .. }
+        | Command::Permissions(_)
+        | Command::Render(_) => {}
         Command::Resume { name, reason: None, .. } => println!("{}", pause::resume(&hub, &name).await?),
     }
     Ok(ExitCode::SUCCESS)

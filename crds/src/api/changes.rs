@@ -98,7 +98,8 @@ pub struct PendingChange {
 /// A reason why a list of changes may be incomplete.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeGap {
-    /// A machine-readable reason, such as "Retention" or "Unreachable". `docs/guides/cluster-changes.md` lists them.
+    /// A machine-readable reason, such as "Retention" or "Unreachable".
+    /// `docs/troubleshooting/incident-triage.md` lists them.
     pub reason: String,
     /// A human-readable message.
     pub message: String,

@@ -286,9 +286,9 @@ pub struct RolloutStrategySpec {
     #[schemars(range(min = 1, max = 86_400))]
     pub progress_deadline_seconds: i64,
     /// The time for which a cluster that was healthy in the run can be unhealthy before it fails, in seconds. It applies
-    /// when pods crash, cannot pull their image or stop being ready, and when the pods do not reveal the cause. If pods
-    /// are only pending, starting or being replaced, progressDeadlineSeconds applies instead. 1 to 86400. Defaults to
-    /// 60.
+    /// when a container cannot start or a pod stops being ready, and when the pods do not reveal the cause. If pods are
+    /// only pending, starting, restarting or being replaced, progressDeadlineSeconds applies instead. 1 to 86400.
+    /// Defaults to 60.
     #[serde(default = "default_unhealthy_grace_period")]
     #[schemars(range(min = 1, max = 86_400))]
     pub unhealthy_grace_period_seconds: i64,

@@ -7,10 +7,9 @@ use crate::common::local_dashboard::LocalDashboard;
 use crate::common::{TIMEOUT, assert_contains_all, members_with, shared};
 
 /// The pages in reading order, and the image tag that every member runs after each.
-const PAGES: [(&str, &str); 4] = [
+const PAGES: [(&str, &str); 3] = [
     ("getting-started/first-rollout.md", "v2"),
     ("getting-started/first-analysis.md", "v2"),
-    ("troubleshooting/rollout-on-hold.md", "v4"),
     ("troubleshooting/incident-triage.md", "v2"),
 ];
 

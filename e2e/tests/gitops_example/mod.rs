@@ -36,7 +36,7 @@ const TAGS: [(&str, &str); 5] = [("bad-1", BAD), (GOOD, V2), ("bad-2", BAD), ("b
 
 /// Argo CD or Flux.
 pub trait GitOpsTool {
-    /// The kind and namespace of the object that the rollout patches, and the JSONPath of the field.
+    /// The kind and namespace of the object that the rollout patches, and the path of the field.
     const SOURCE: [&'static str; 3];
     /// Returns the cluster that has a member's object, and the object's name.
     fn locate(&self, member: &str) -> (Kubectl, String);
@@ -70,7 +70,7 @@ impl<'a> Example<'a> {
         let url = serve_git(root).await;
         for file in files {
             let text = std::fs::read_to_string(dir.join(file)).unwrap().replace("https://git.example.com", &url);
-            let text = text.replace("interval: 10m", "interval: 5s").replace("timeout: 5m", "timeout: 10s");
+            let text = text.replace("interval: 10m", "interval: 20s").replace("timeout: 5m", "timeout: 30s");
             std::fs::write(dir.join(file), text).unwrap();
         }
         let rollout_file = dir.join(rollout_file);
@@ -175,7 +175,10 @@ impl<'a> Example<'a> {
         let mut rollout = self.rollout.clone();
         let spec = &mut rollout["spec"];
         spec["workload"]["set"][0]["value"] = tag.into();
-        spec["rolloutStrategy"] = json!({"progressDeadlineSeconds": 60, "canary": {"steps": [step], "soakSeconds": 5}});
+        // The test waits for the deadline of these two.
+        let deadline = if ["bad-1", "bad-2"].contains(&tag) { 60 } else { 180 };
+        spec["rolloutStrategy"] =
+            json!({"progressDeadlineSeconds": deadline, "canary": {"steps": [step], "soakSeconds": 5}});
         spec["analysis"]["interval"] = 5.into();
         if self.playground.prometheus().is_err() {
             spec["analysis"] = json!({"timerOnly": true});

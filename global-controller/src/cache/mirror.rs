@@ -414,7 +414,8 @@ impl Mirror {
 
     /// Applies an agent's cluster info. A change in node counts or the certificate does not affect any rollout.
     fn apply_info(&mut self, member: &str, info: Option<AgentInfo>) -> Vec<Notification> {
-        let without_nodes = |info: &AgentInfo| AgentInfo { nodes: 0, ready_nodes: 0, certificate: None, ..info.clone() };
+        let without_nodes =
+            |info: &AgentInfo| AgentInfo { nodes: 0, ready_nodes: 0, certificate: None, ..info.clone() };
         let before = self.members.get(member).and_then(|member| member.info.as_ref()).map(without_nodes);
         let is_same = before.is_some() && before == info.as_ref().map(without_nodes);
         let notifications = self.apply_member(member, |stored| stored.info = info);

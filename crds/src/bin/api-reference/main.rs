@@ -1,5 +1,6 @@
 //! Prints the API reference as Markdown, generated from the CRD schemas. Run by `scripts/reference`.
 
+use std::collections::HashMap;
 use std::error::Error;
 
 use crds::{
@@ -45,21 +46,25 @@ fn main() -> Result<(), Box<dyn Error>> {
     for kind in definitions.iter().map(|crd| &crd.names.kind) {
         println!("- [{kind}](#{})", kind.to_lowercase());
     }
+    let mut sections = HashMap::new();
     for (crd, example) in definitions.iter().zip(examples) {
         let kind = &crd.names.kind;
         let schema = &serde_json::to_value(crd)?["versions"][0]["schema"]["openAPIV3Schema"];
         println!("\n## {kind}\n\n```yaml\n{example}```\n\n{}", description(schema));
         for field in ["spec", "status"] {
-            print_object(&format!("{kind}.{field}"), &schema["properties"][field]);
+            print_object(&format!("{kind}.{field}"), &schema["properties"][field], &mut sections);
         }
     }
     Ok(())
 }
 
 /// Prints a table of an object's fields, followed by a section for each nested object.
-fn print_object(path: &str, schema: &Value) {
+///
+/// Objects with the same fields share a section. `sections` maps those fields to the section's path.
+fn print_object(path: &str, schema: &Value, sections: &mut HashMap<String, String>) {
     let Some(fields) = schema["properties"].as_object() else { return };
     println!("\n### {path}\n\n| Field | Type | Default | Constraints | Description |\n|---|---|---|---|---|");
+    let mut new_sections = Vec::new();
     for (name, field) in fields {
         let is_required = schema["required"].as_array().is_some_and(|names| names.iter().any(|other| other == name));
         let default = match field.get("default") {
@@ -68,14 +73,19 @@ fn print_object(path: &str, schema: &Value) {
             None => String::new(),
         };
         let mut type_name = type_name(field);
-        if innermost_schema(field).get("properties").is_some() {
-            type_name = format!("[{type_name}](#{}{})", path.replace('.', "").to_lowercase(), name.to_lowercase());
+        let nested = innermost_schema(field);
+        if let Some(properties) = nested.get("properties") {
+            let section = sections.entry(format!("{properties}{}", nested["required"])).or_insert_with(|| {
+                new_sections.push((name, nested));
+                format!("{path}.{name}")
+            });
+            type_name = format!("[{type_name}](#{})", section.replace('.', "").to_lowercase());
         }
         let cells = [format!("`{name}`"), type_name, default, constraints(field).join("<br>"), description(field)];
         println!("| {} |", cells.map(|cell| cell.replace('|', "\\|")).join(" | "));
     }
-    for (name, field) in fields {
-        print_object(&format!("{path}.{name}"), innermost_schema(field));
+    for (name, nested) in new_sections {
+        print_object(&format!("{path}.{name}"), nested, sections);
     }
 }
 

@@ -12,7 +12,7 @@ const TOKEN_ANNOTATION_PREFIX: &str = "kubernetes.io/service-account.";
 pub enum SecretError {
     /// The named field has a value that is not empty.
     #[error(
-        "{0} must be empty, because anyone who can read the payload could read it; use External Secrets, or roll out a Flux HelmRelease (see docs/guides/secrets.md)"
+        "{0} must be empty, because anyone who can read the payload could read it; use External Secrets, or roll out a Flux HelmRelease (see docs/guides/helm-and-kustomize.md#secrets)"
     )]
     Data(&'static str),
     /// The Secret has this type, as JSON.

@@ -32,7 +32,7 @@ spec:
     expression: >-
       variables.secrets.filter(secret, (has(secret.type) && secret.type != null && !(secret.type in ['', 'Opaque', 'kubernetes.io/tls']))
       || secret.?metadata.?annotations.orValue({}).exists(key, key.startsWith('kubernetes.io/service-account.')))
-  {{- $advice := "because anyone who can read rollouts could read it; use External Secrets, or roll out a Flux HelmRelease (see docs/guides/secrets.md)" }}
+  {{- $advice := "because anyone who can read rollouts could read it; use External Secrets, or roll out a Flux HelmRelease (see docs/guides/helm-and-kustomize.md#secrets)" }}
   validations:
   - expression: size(variables.withData) == 0
     messageExpression: >-

@@ -340,7 +340,7 @@ fn format_rollback_blocked(member: &str, reason: &str, rollout: &str) -> String 
 fn format_members_unreachable(members: &ShortList<String>, allowed: usize) -> String {
     let limit = if allowed == 0 { String::new() } else { format!("; maxUnreachable allows {allowed}") };
     format!(
-        "Cannot reach {}{limit}. The rollout is on hold until the connection recovers. Check the agent's logs and its connection to the hub. If a cluster has no agent, add one with kubectl clusterrollout enroll.",
+        "Cannot reach {}{limit}. The rollout is on hold until the connection recovers. Check the agent's logs and its connection to the hub. If a cluster has no agent, run kubectl clusterrollout enroll --contexts CONTEXT",
         members.format_clusters()
     )
 }

@@ -198,7 +198,7 @@ fn rule_45_invalid_manifests_are_rejected_before_any_assignment() {
         (vec![config("a"), config("a")], "spec.manifests[1]: \"ConfigMap shop/a\": must not be listed more than once"),
         (
             vec!["{apiVersion: v1, kind: Secret, metadata: {namespace: shop, name: s}, data: {a: Yg==}}".to_owned()],
-            "spec.manifests[0]: \"Secret shop/s\": data must be empty, because anyone who can read the payload could read it; use External Secrets, or roll out a Flux HelmRelease (see docs/guides/secrets.md)",
+            "spec.manifests[0]: \"Secret shop/s\": data must be empty, because anyone who can read the payload could read it; use External Secrets, or roll out a Flux HelmRelease (see docs/guides/helm-and-kustomize.md#secrets)",
         ),
         (
             vec!["{apiVersion: v1, kind: ConfigMapList, metadata: {name: l}, items: []}".to_owned()],

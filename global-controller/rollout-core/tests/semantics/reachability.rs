@@ -22,7 +22,7 @@ fn rule_37_unreachable_assigned_member_blocks_further_updates() {
     assert_eq!(
         sim.decide(),
         [
-            "Warning MemberUnreachable: Cannot reach cluster m01. The rollout is on hold until the connection recovers. Check the agent's logs and its connection to the hub. If a cluster has no agent, add one with kubectl clusterrollout enroll."
+            "Warning MemberUnreachable: Cannot reach cluster m01. The rollout is on hold until the connection recovers. Check the agent's logs and its connection to the hub. If a cluster has no agent, run kubectl clusterrollout enroll --contexts CONTEXT"
         ]
     );
     sim.send_report("m02", ReportOutcome::Healthy);
