@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+3c0d23c1
+    rollout.example.com/release: 0.1.0+b86c85a3
   name: rolloutstrategies.rollout.example.com
 spec:
   group: rollout.example.com
@@ -1011,9 +1011,9 @@ spec:
                 default: 60
                 description: |-
                   The time for which a cluster that was healthy in the run can be unhealthy before it fails, in seconds. It applies
-                  when pods crash, cannot pull their image or stop being ready, and when the pods do not reveal the cause. If pods
-                  are only pending, starting or being replaced, progressDeadlineSeconds applies instead. 1 to 86400. Defaults to
-                  60.
+                  when a container cannot start or a pod stops being ready, and when the pods do not reveal the cause. If pods are
+                  only pending, starting, restarting or being replaced, progressDeadlineSeconds applies instead. 1 to 86400.
+                  Defaults to 60.
                 format: int64
                 maximum: 86400.0
                 minimum: 1.0

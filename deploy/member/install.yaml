@@ -591,6 +591,7 @@ spec:
       - UPDATE
       - DELETE
       resources:
+      - rolebindings
       - roles
       scope: '*'
     - apiGroups:
@@ -672,6 +673,9 @@ spec:
     reason: Forbidden
   - expression: variables.resource != 'rbac.authorization.k8s.io/roles' || object == null || !(variables.target in variables.guardedNamespaces) || !has(dyn(object).rules) || dyn(object).rules == null || !dyn(object).rules.exists(rule, '' in rule.apiGroups && rule.resources.exists(name, name in ['namespaces', 'secrets']))
     message: the agent may not grant access to namespaces or secrets without rbacEscalation in the rollout-member chart
+    reason: Forbidden
+  - expression: variables.resource != 'rbac.authorization.k8s.io/rolebindings' || object == null || !(variables.target in variables.guardedNamespaces) || !(dyn(object).roleRef.name in ['cluster-agent', 'cluster-agent-manifests'])
+    message: the agent may not bind its own roles without rbacEscalation in the rollout-member chart
     reason: Forbidden
   - expression: '!(variables.isCrd && variables.isState) || (object != null && (!has(dyn(object).spec.conversion) || dyn(object).spec.conversion.strategy == ''None'') && [dyn(object).spec.names].all(names, names.kind == ''RolloutAssignment'' && names.listKind == ''RolloutAssignmentList'' && names.singular == ''rolloutassignment'' && (!has(names.shortNames) || names.shortNames.all(name, name == ''roas'')) && (!has(names.categories) || names.categories.all(name, name == ''rollouts''))))'
     message: the agent may not delete its CRD, change the CRD's names, or add a conversion webhook

@@ -114,7 +114,7 @@ async fn token_cannot_exceed_the_namespace_preset(fleet: &InstalledFleet) {
     let rule = |resource: &str, verb: &str| json!({"apiGroups": [""], "resources": [resource], "verbs": [verb]});
     let mut own_namespace = rule("namespaces", "patch");
     own_namespace["resourceNames"] = json!(["web"]);
-    let admin = json!({"metadata": {"name": "a"}, "roleRef": {"apiGroup": RBAC, "kind": "ClusterRole", "name": "cluster-admin"}});
+    let binding = |kind: &str, name: &str| json!({"metadata": {"name": "a"}, "roleRef": {"apiGroup": RBAC, "kind": kind, "name": name}});
     let token_secret = json!({"type": "kubernetes.io/service-account-token",
         "metadata": {"name": "a", "annotations": {"kubernetes.io/service-account.name": "app"}}});
     let secrets = core("web", "secrets");
@@ -122,7 +122,9 @@ async fn token_cannot_exceed_the_namespace_preset(fleet: &InstalledFleet) {
         (Create(&roles, role(rule("secrets", "get"))), "not currently held"),
         (Create(&roles, role(rule("secrets", "create"))), "may not grant access"),
         (Create(&roles, role(own_namespace)), "may not grant access"),
-        (Create(&bindings, admin), "not currently held"),
+        (Create(&bindings, binding("ClusterRole", "cluster-admin")), "not currently held"),
+        (Create(&bindings, binding("ClusterRole", "cluster-agent")), "may not bind its own roles"),
+        (Create(&bindings, binding("Role", "cluster-agent-manifests")), "may not bind its own roles"),
         (Create(&secrets, token_secret), "only write Secrets of type Opaque"),
         // The responses to these requests would contain the Secret.
         (Create(&secrets, named("app")), "already exists"),

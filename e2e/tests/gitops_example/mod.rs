@@ -28,7 +28,7 @@ pub const VENUS: &str = "prod-venus";
 /// The clusters in update order. [`MARS`] and [`VENUS`] join later.
 pub const CLUSTERS: [&str; 4] = [MARS, EAST, WEST, VENUS];
 const ROLLOUT: &str = "checkout";
-const PLACEHOLDER: &str = "set by the rollout";
+const PLACEHOLDER: &str = "set-by-the-rollout";
 /// The tag that the examples name.
 const GOOD: &str = "v1.4.2";
 /// The tags of the application's repository, and their images.
@@ -175,10 +175,7 @@ impl<'a> Example<'a> {
         let mut rollout = self.rollout.clone();
         let spec = &mut rollout["spec"];
         spec["workload"]["set"][0]["value"] = tag.into();
-        // The test waits for the deadline of these two.
-        let deadline = if ["bad-1", "bad-2"].contains(&tag) { 60 } else { 180 };
-        spec["rolloutStrategy"] =
-            json!({"progressDeadlineSeconds": deadline, "canary": {"steps": [step], "soakSeconds": 5}});
+        spec["rolloutStrategy"] = json!({"progressDeadlineSeconds": 60, "canary": {"steps": [step], "soakSeconds": 5}});
         spec["analysis"]["interval"] = 5.into();
         if self.playground.prometheus().is_err() {
             spec["analysis"] = json!({"timerOnly": true});

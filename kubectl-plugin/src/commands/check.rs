@@ -12,7 +12,7 @@ use kube::Api;
 use kube::api::ListParams;
 use rollout_client::{HubClient, with_timeout};
 
-use self::findings::{Finding, Outcome};
+use self::findings::{Finding, Verdict};
 use crate::arguments::{Connection, ControllerOptions, Format};
 use crate::discovery::controller_namespace;
 use crate::port_forward::{ControllerAddress, connect_to_controller};
@@ -38,7 +38,7 @@ pub(crate) async fn run(
             findings.extend(check_installation(hub, connection, options).await);
         }
         Err(error) => findings.push(
-            Outcome::Failed.of("kubernetes", format!("{error:#}")).with_fix("Check the kubeconfig and its context."),
+            Verdict::Failed.of("kubernetes", format!("{error:#}")).with_fix("Check the kubeconfig and its context."),
         ),
     }
     if format == Format::Table {
@@ -46,7 +46,7 @@ pub(crate) async fn run(
     } else {
         output::print(&findings, format)?;
     }
-    let is_healthy = findings.iter().all(|finding| matches!(finding.outcome, Outcome::Passed | Outcome::Warning));
+    let is_healthy = findings.iter().all(|finding| matches!(finding.outcome, Verdict::Passed | Verdict::Warning));
     Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
@@ -58,9 +58,9 @@ async fn check_installation(hub: &HubClient, connection: &Connection, options: &
         Ok((namespace, None)) => {
             let missing = format!("no controller StatefulSet in namespace {namespace}");
             if controller.is_ok() {
-                Outcome::Warning.of("controller", missing).with_fix("If there is one, set --controller-namespace.")
+                Verdict::Warning.of("controller", missing).with_fix("If there is one, set --controller-namespace.")
             } else {
-                Outcome::Failed.of("controller", missing).with_fix(INSTALL_FIX)
+                Verdict::Failed.of("controller", missing).with_fix(INSTALL_FIX)
             }
         }
         Err(error) => not_checked("controller", error),
@@ -75,10 +75,10 @@ async fn check_installation(hub: &HubClient, connection: &Connection, options: &
     let is_status_current = health.map_or(has_ready_replica, |health| health.store_error.is_none());
     match members {
         Ok(members) if is_status_current => {
-            findings.extend(findings::judge_members(&members, health, Timestamp::now()))
+            findings.extend(findings::judge_members(&members, health, Timestamp::now()));
         }
         Ok(_) => findings.push(
-            Outcome::NotChecked
+            Verdict::NotChecked
                 .of("members", "their status may be stale, because no working controller was found")
                 .with_fix("Fix the problems above."),
         ),
@@ -94,7 +94,7 @@ async fn check_installation(hub: &HubClient, connection: &Connection, options: &
 }
 
 fn not_checked(check: &str, error: &anyhow::Error) -> Finding {
-    Outcome::NotChecked.of(check, format!("{error:#}")).with_fix(ACCESS_FIX)
+    Verdict::NotChecked.of(check, format!("{error:#}")).with_fix(ACCESS_FIX)
 }
 
 /// Uses discovery, which needs no permissions and lists only established CRDs.
@@ -113,10 +113,10 @@ async fn check_crds(hub: &HubClient) -> Finding {
     let required = crds::hub_crds().map(|crd| crd.spec.names.plural);
     let missing: Vec<_> = required.into_iter().filter(|plural| served.iter().all(|one| one.name != *plural)).collect();
     if missing.is_empty() {
-        return Outcome::Passed.of("crds", format!("the hub serves {group}"));
+        return Verdict::Passed.of("crds", format!("the hub serves {group}"));
     }
     let fix = if served.is_empty() { INSTALL_FIX } else { "Restart the controller, which installs its CRDs." };
-    Outcome::Failed.of("crds", format!("missing: {}", missing.join(", "))).with_fix(fix)
+    Verdict::Failed.of("crds", format!("missing: {}", missing.join(", "))).with_fix(fix)
 }
 
 /// Returns the controller's namespace, and its ready and desired replicas if it has a `StatefulSet`.

@@ -107,7 +107,7 @@ spec:
     resourceRules:
     {{- $builtIn := list
       (dict "apiGroups" (list "") "resources" (list "configmaps" "namespaces" "pods" "secrets"))
-      (dict "apiGroups" (list "rbac.authorization.k8s.io") "resources" (list "roles"))
+      (dict "apiGroups" (list "rbac.authorization.k8s.io") "resources" (list "rolebindings" "roles"))
       (dict "apiGroups" (list "apps") "resources" (list "daemonsets" "deployments" "statefulsets"))
       (dict "apiGroups" (list "batch") "resources" (list "cronjobs" "jobs"))
       (dict "apiGroups" (list "coordination.k8s.io") "resources" (list "leases"))
@@ -190,6 +190,13 @@ spec:
       && rule.resources.exists(name, name in ['namespaces', 'secrets']))
     reason: Forbidden
     message: the agent may not grant access to namespaces or secrets without rbacEscalation in the rollout-member chart
+  # The agent's own roles grant that access too.
+  - expression: >-
+      variables.resource != 'rbac.authorization.k8s.io/rolebindings' || object == null
+      || !(variables.target in variables.guardedNamespaces)
+      || !(dyn(object).roleRef.name in ['{{ $name }}', '{{ $name }}-manifests'])
+    reason: Forbidden
+    message: the agent may not bind its own roles without rbacEscalation in the rollout-member chart
   # A conversion webhook makes the API server call any URL. Other names could capture kubectl commands for other kinds.
   - expression: >-
       !(variables.isCrd && variables.isState) || (object != null

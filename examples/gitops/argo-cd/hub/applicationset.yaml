@@ -22,8 +22,8 @@ spec:
       source:
         repoURL: https://git.example.com/checkout
         path: deploy
-        # No Git ref can have this name, so a new Application syncs and prunes nothing.
-        targetRevision: set by the rollout
+        # No tag has this name, so a new Application syncs and prunes nothing.
+        targetRevision: set-by-the-rollout
       destination:
         server: "{{.server}}"
         namespace: shop

@@ -19,7 +19,7 @@ const CERTIFICATES_PAGE: &str = "See docs/operations/certificates.md.";
 
 /// The result of one check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub(super) enum Outcome {
+pub(super) enum Verdict {
     Passed,
     /// Needs attention, but can occur in a healthy installation.
     Warning,
@@ -32,13 +32,13 @@ pub(super) enum Outcome {
 #[derive(Debug, Serialize)]
 pub(super) struct Finding {
     check: String,
-    pub outcome: Outcome,
+    pub outcome: Verdict,
     message: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     fix: String,
 }
 
-impl Outcome {
+impl Verdict {
     pub fn of(self, check: &str, message: impl Into<String>) -> Finding {
         Finding { check: check.to_owned(), outcome: self, message: message.into(), fix: String::new() }
     }
@@ -47,7 +47,7 @@ impl Outcome {
 impl Finding {
     /// Adds the next step, unless the check passed.
     pub fn with_fix(self, fix: impl Into<String>) -> Self {
-        if self.outcome == Outcome::Passed { self } else { Self { fix: fix.into(), ..self } }
+        if self.outcome == Verdict::Passed { self } else { Self { fix: fix.into(), ..self } }
     }
 }
 
@@ -57,10 +57,10 @@ pub(super) fn format_findings(findings: &[Finding]) -> String {
     // Writing to a `String` cannot fail.
     for Finding { check, outcome, message, fix } in findings {
         let (symbol, prefix) = match outcome {
-            Outcome::Passed => ('✔', ""),
-            Outcome::Warning => ('!', ""),
-            Outcome::NotChecked => ('?', "not checked: "),
-            Outcome::Failed => ('✖', ""),
+            Verdict::Passed => ('✔', ""),
+            Verdict::Warning => ('!', ""),
+            Verdict::NotChecked => ('?', "not checked: "),
+            Verdict::Failed => ('✖', ""),
         };
         let _ = writeln!(text, "{symbol} {}", sanitize_line(&format!("{check}: {prefix}{message}")));
         if !fix.is_empty() {
@@ -68,7 +68,7 @@ pub(super) fn format_findings(findings: &[Finding]) -> String {
         }
     }
     let [passed, warnings, not_checked, failed] =
-        [Outcome::Passed, Outcome::Warning, Outcome::NotChecked, Outcome::Failed]
+        [Verdict::Passed, Verdict::Warning, Verdict::NotChecked, Verdict::Failed]
             .map(|outcome| findings.iter().filter(|finding| finding.outcome == outcome).count());
     let _ = writeln!(text, "\n{passed} passed, {warnings} with warnings, {failed} failed, {not_checked} not checked");
     text
@@ -89,12 +89,12 @@ fn kubernetes_fix() -> String {
 }
 
 pub(super) fn judge_kubernetes(version: &str) -> Finding {
-    let outcome = if is_supported_kubernetes(version) { Outcome::Passed } else { Outcome::Failed };
+    let outcome = if is_supported_kubernetes(version) { Verdict::Passed } else { Verdict::Failed };
     outcome.of("kubernetes", format!("the hub runs {version}")).with_fix(kubernetes_fix())
 }
 
 pub(super) fn judge_replicas(namespace: &str, (ready, desired): (i32, i32)) -> Finding {
-    let outcome = if ready >= desired.max(1) { Outcome::Passed } else { Outcome::Failed };
+    let outcome = if ready >= desired.max(1) { Verdict::Passed } else { Verdict::Failed };
     let fix = if desired == 0 {
         "Restore replicaCount in the rollout-hub chart.".to_owned()
     } else {
@@ -109,25 +109,25 @@ pub(super) fn judge_replicas(namespace: &str, (ready, desired): (i32, i32)) -> F
 pub(super) fn judge_controller(health: &ControllerHealth, now: Timestamp) -> [Finding; 4] {
     let ControllerHealth { version, replica, leader, store_error, certificate, ca_not_after, .. } = health;
     let store = match (store_error, leader) {
-        (None, Some(leader)) => Outcome::Passed.of("store", format!("has a quorum, and {leader} is the leader")),
-        (None, None) => Outcome::Failed.of("store", format!("{replica} knows no leader")),
-        (Some(error), _) => Outcome::Failed.of("store", format!("{replica} cannot reach a quorum: {error}")),
+        (None, Some(leader)) => Verdict::Passed.of("store", format!("has a quorum, and {leader} is the leader")),
+        (None, None) => Verdict::Failed.of("store", format!("{replica} knows no leader")),
+        (Some(error), _) => Verdict::Failed.of("store", format!("{replica} cannot reach a quorum: {error}")),
     };
     let plugin = env!("CARGO_PKG_VERSION");
-    let skew = if parse_version(plugin) == parse_version(version) { Outcome::Passed } else { Outcome::Warning };
+    let skew = if parse_version(plugin) == parse_version(version) { Verdict::Passed } else { Verdict::Warning };
     let own = match certificate {
         Some(validity) => {
-            let outcome = if is_renewal_overdue(*validity, now) { Outcome::Failed } else { Outcome::Passed };
+            let outcome = if is_renewal_overdue(*validity, now) { Verdict::Failed } else { Verdict::Passed };
             outcome
                 .of("certificates", format!("the certificate of {replica} {}", format_expiry(validity.not_after, now)))
         }
-        None => Outcome::Failed.of("certificates", format!("{replica} has no certificate")),
+        None => Verdict::Failed.of("certificates", format!("{replica} has no certificate")),
     };
     let ca_not_after = ca_not_after.unwrap_or(0);
     let ca = match remaining_seconds(ca_not_after, now) {
-        0 => Outcome::Failed,
-        1..CA_WARNING_SECONDS => Outcome::Warning,
-        _ => Outcome::Passed,
+        0 => Verdict::Failed,
+        1..CA_WARNING_SECONDS => Verdict::Warning,
+        _ => Verdict::Passed,
     };
     [
         store.with_fix("Start a majority of the replicas, and check that they reach each other, or etcd if that is the store. See docs/operations/store.md."),
@@ -166,7 +166,7 @@ pub(super) fn judge_members(
 ) -> Vec<Finding> {
     if members.is_empty() {
         let fix = "To add one, run: kubectl clusterrollout enroll --contexts CONTEXT";
-        return vec![Outcome::Warning.of("members", "no cluster is enrolled").with_fix(fix)];
+        return vec![Verdict::Warning.of("members", "no cluster is enrolled").with_fix(fix)];
     }
     let mut groups = BTreeMap::new();
     for member in members {
@@ -179,7 +179,7 @@ pub(super) fn judge_members(
             groups.entry((order, finding.outcome, kind)).or_insert((finding, Vec::new())).1.push(name.clone());
         }
     }
-    let merge = |((_, _, kind), (first, names)): ((usize, Outcome, String), (Finding, Vec<String>))| {
+    let merge = |((_, _, kind), (first, names)): ((usize, Verdict, String), (Finding, Vec<String>))| {
         let mut message = format!("{kind} on {} of {} ({})", names.len(), members.len(), format_names(&names));
         if let (Some(name), false) = (names.first(), first.message.is_empty()) {
             let _ = write!(message, ". {name}: {}", first.message);
@@ -194,20 +194,20 @@ fn judge_connection(member: &MemberCluster) -> MemberFinding {
     let mut conditions = member.status.iter().flat_map(|status| &status.conditions);
     let blocked = conditions.clone().find(|condition| condition.type_ == BLOCKED_CONDITION);
     let Some(condition) = blocked.or_else(|| conditions.find(|condition| condition.type_ == "Reachable")) else {
-        return ("no status yet".to_owned(), Outcome::Warning.of("members", "").with_fix("Run the check again."));
+        return ("no status yet".to_owned(), Verdict::Warning.of("members", "").with_fix("Run the check again."));
     };
     let is_registered = member.status.as_ref().is_some_and(|status| status.agent_version.is_some());
     let mut fix = format!("For details, read the agent's log, and run: kubectl describe membercluster {name}");
     let outcome = match (condition.status.as_str(), condition.reason.as_str()) {
-        ("True", _) if blocked.is_none() => return ("reachable".to_owned(), Outcome::Passed.of("members", "")),
+        ("True", _) if blocked.is_none() => return ("reachable".to_owned(), Verdict::Passed.of("members", "")),
         // A cluster that rollouts reach only through `location: Hub` never has an agent.
         (_, "NeverConnected" | "Unknown") if !is_registered => {
             fix = format!("Unless it is only used with location: Hub, run: kubectl clusterrollout enroll {name}");
-            Outcome::Warning
+            Verdict::Warning
         }
-        (_, "DuplicateIgnored") => Outcome::Warning,
-        _ if member.spec.cordoned => Outcome::Warning,
-        _ => Outcome::Failed,
+        (_, "DuplicateIgnored") => Verdict::Warning,
+        _ if member.spec.cordoned => Verdict::Warning,
+        _ => Verdict::Failed,
     };
     let state = if blocked.is_some() { "blocked" } else { "unreachable" };
     (format!("{state} ({})", condition.reason), outcome.of("members", &condition.message).with_fix(fix))
@@ -221,22 +221,22 @@ fn judge_versions(member: &MemberCluster, controller: &str) -> Option<MemberFind
         "Run version {controller} of the agent. Always upgrade the hub first. See docs/operations/upgrades.md."
     );
     let (outcome, kind, fix) = match parse_version(agent).zip(parse_version(controller)) {
-        _ if !is_supported_kubernetes(kubernetes) => (Outcome::Failed, "unsupported Kubernetes", kubernetes_fix()),
-        None => (Outcome::Warning, "unknown agent version", align),
+        _ if !is_supported_kubernetes(kubernetes) => (Verdict::Failed, "unsupported Kubernetes", kubernetes_fix()),
+        None => (Verdict::Warning, "unknown agent version", align),
         Some((own, hub)) if own.0 != hub.0 || own.1.abs_diff(hub.1) > 1 => {
-            (Outcome::Failed, "agent more than one minor version from the controller", align)
+            (Verdict::Failed, "agent more than one minor version from the controller", align)
         }
-        Some((own, hub)) if own > hub => (Outcome::Warning, "agent newer than the controller", align),
-        Some(_) => return Some(("supported agent and Kubernetes".to_owned(), Outcome::Passed.of("versions", ""))),
+        Some((own, hub)) if own > hub => (Verdict::Warning, "agent newer than the controller", align),
+        Some(_) => return Some(("supported agent and Kubernetes".to_owned(), Verdict::Passed.of("versions", ""))),
     };
     Some((kind.to_owned(), outcome.of("versions", format!("agent {agent}, Kubernetes {kubernetes}")).with_fix(fix)))
 }
 
 fn judge_member_certificate(name: &str, validity: CertificateValidity, now: Timestamp) -> MemberFinding {
     if !is_renewal_overdue(validity, now) {
-        return ("current".to_owned(), Outcome::Passed.of("agent certificates", ""));
+        return ("current".to_owned(), Verdict::Passed.of("agent certificates", ""));
     }
-    let finding = Outcome::Failed.of("agent certificates", format_expiry(validity.not_after, now));
+    let finding = Verdict::Failed.of("agent certificates", format_expiry(validity.not_after, now));
     let fix =
         format!("Search the agent's log for \"certificate\". To replace it, run: kubectl clusterrollout enroll {name}");
     ("not renewed".to_owned(), finding.with_fix(fix))
@@ -244,7 +244,7 @@ fn judge_member_certificate(name: &str, validity: CertificateValidity, now: Time
 
 pub(super) fn judge_sources(sources: &[SourceHealth]) -> Vec<Finding> {
     if sources.is_empty() {
-        let finding = Outcome::Warning.of("sources", "none is configured, so the hub cannot measure a rollout");
+        let finding = Verdict::Warning.of("sources", "none is configured, so the hub cannot measure a rollout");
         return vec![finding.with_fix("Set prometheus.url or prometheus.sources in the rollout-hub chart.")];
     }
     sources.iter().map(judge_source).collect()
@@ -256,16 +256,16 @@ fn judge_source(SourceHealth { name, needs_cluster_label, data }: &SourceHealth)
         SourceData::Found { matched, missing, other_values } => (*matched, missing, other_values),
         SourceData::Skipped(reason) => {
             let fix = "Test it with a rollout that uses it: kubectl clusterrollout plan -f FILE";
-            let finding = Outcome::Warning.of(&check, format!("not checked: {reason}"));
+            let finding = Verdict::Warning.of(&check, format!("not checked: {reason}"));
             return finding.with_fix(format!("For a login, set CLUSTERROLLOUT_TOKEN to a hub token. {fix}"));
         }
         SourceData::Failed(error) => {
             let fix = "Check the source's address and credentials in the rollout-hub chart, and that the controller's pods can reach it.";
-            return Outcome::Failed.of(&check, error).with_fix(fix);
+            return Verdict::Failed.of(&check, error).with_fix(fix);
         }
     };
     if missing.is_empty() {
-        return Outcome::Passed.of(&check, format!("responds, and has series for {matched} of {matched} members"));
+        return Verdict::Passed.of(&check, format!("responds, and has series for {matched} of {matched} members"));
     }
     let values: Vec<String> = other_values.iter().filter(|value| !value.is_empty()).cloned().collect();
     let evidence = match (values.is_empty(), other_values.is_empty()) {
@@ -276,7 +276,7 @@ fn judge_source(SourceHealth { name, needs_cluster_label, data }: &SourceHealth)
     // A source may serve only some members, and a new member may have no series yet. But if the default gate can find
     // none of the series that exist, the labels are wrong.
     let is_mislabeled = *needs_cluster_label && matched == 0 && !other_values.is_empty();
-    let outcome = if is_mislabeled { Outcome::Failed } else { Outcome::Warning };
+    let outcome = if is_mislabeled { Verdict::Failed } else { Verdict::Warning };
     let counts = format!("{} of {} members", missing.len(), missing.len() + matched);
     outcome.of(&check, format!("no series for {counts} ({}). {evidence}", format_names(missing))).with_fix(
         "Give each cluster's series the label cluster=MEMBER_NAME: with externalLabels if they are sent to this server, or with relabeling if it scrapes them.",
@@ -304,26 +304,26 @@ mod tests {
     #[test]
     fn only_adjacent_minor_versions_are_supported() {
         for (agent, expected) in [
-            ("0.5.9", Outcome::Passed),
-            ("0.4.0", Outcome::Passed),
-            ("0.6.0", Outcome::Warning),
-            ("dev", Outcome::Warning),
-            ("0.3.0", Outcome::Failed),
-            ("1.5.0", Outcome::Failed),
+            ("0.5.9", Verdict::Passed),
+            ("0.4.0", Verdict::Passed),
+            ("0.6.0", Verdict::Warning),
+            ("dev", Verdict::Warning),
+            ("0.3.0", Verdict::Failed),
+            ("1.5.0", Verdict::Failed),
         ] {
             let (_, finding) = judge_versions(&member("m", Some(agent), ("Reachable", "True", "")), "0.5.0").unwrap();
             assert_eq!(finding.outcome, expected, "{agent}");
         }
-        assert_eq!(judge_kubernetes("v1.29.9").outcome, Outcome::Failed);
+        assert_eq!(judge_kubernetes("v1.29.9").outcome, Verdict::Failed);
     }
 
     #[test]
     fn member_fails_unless_it_is_expected_to_be_absent() {
         for (agent, condition, expected) in [
-            (Some("0.1.0"), ("Reachable", "False", "HeartbeatTimeout"), Outcome::Failed),
-            (None, ("Blocked", "True", "EnrollmentFailed"), Outcome::Failed),
-            (None, ("Reachable", "False", "NeverConnected"), Outcome::Warning),
-            (Some("0.1.0"), ("Reachable", "False", "DuplicateIgnored"), Outcome::Warning),
+            (Some("0.1.0"), ("Reachable", "False", "HeartbeatTimeout"), Verdict::Failed),
+            (None, ("Blocked", "True", "EnrollmentFailed"), Verdict::Failed),
+            (None, ("Reachable", "False", "NeverConnected"), Verdict::Warning),
+            (Some("0.1.0"), ("Reachable", "False", "DuplicateIgnored"), Verdict::Warning),
         ] {
             assert_eq!(judge_connection(&member("m", agent, condition)).1.outcome, expected, "{condition:?}");
         }
@@ -335,10 +335,10 @@ mod tests {
         let health =
             ControllerHealth { certificate: Some(certificate), ca_not_after: Some(100 * DAY), ..Default::default() };
         for (today, leaf, ca) in [
-            (65, Outcome::Passed, Outcome::Passed),
-            (73, Outcome::Failed, Outcome::Passed),
-            (87, Outcome::Failed, Outcome::Warning),
-            (101, Outcome::Failed, Outcome::Failed),
+            (65, Verdict::Passed, Verdict::Passed),
+            (73, Verdict::Failed, Verdict::Passed),
+            (87, Verdict::Failed, Verdict::Warning),
+            (101, Verdict::Failed, Verdict::Failed),
         ] {
             let [_, _, own, authority] = judge_controller(&health, day(today));
             let (_, agent) = judge_member_certificate("m", certificate, day(today));
@@ -361,11 +361,11 @@ mod tests {
     #[test]
     fn source_fails_only_if_the_default_gate_can_match_none_of_its_series() {
         for (needs_cluster_label, matched, others, expected) in [
-            (true, 0, vec![""], Outcome::Failed),
-            (true, 0, vec!["prod_eu"], Outcome::Failed),
-            (true, 0, vec![], Outcome::Warning),
-            (true, 1, vec!["prod_eu"], Outcome::Warning),
-            (false, 0, vec!["prod_eu"], Outcome::Warning),
+            (true, 0, vec![""], Verdict::Failed),
+            (true, 0, vec!["prod_eu"], Verdict::Failed),
+            (true, 0, vec![], Verdict::Warning),
+            (true, 1, vec!["prod_eu"], Verdict::Warning),
+            (false, 0, vec!["prod_eu"], Verdict::Warning),
         ] {
             let other_values = others.iter().map(ToString::to_string).collect();
             let data = SourceData::Found { matched, missing: vec!["prod-eu".into()], other_values };

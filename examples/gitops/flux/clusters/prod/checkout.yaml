@@ -9,8 +9,8 @@ spec:
   interval: 10m
   url: https://git.example.com/checkout
   ref:
-    # No Git ref can have this name, so Flux applies and prunes nothing from a new source.
-    tag: set by the rollout
+    # No tag has this name, so Flux applies and prunes nothing from a new source.
+    tag: set-by-the-rollout
 ---
 apiVersion: kustomize.toolkit.fluxcd.io/v1
 kind: Kustomization
