@@ -505,6 +505,22 @@ fn shrunk_scenarios_satisfy_the_oracle() {
                 RollbackVersion(7),
             ],
         ),
+        (
+            Variants,
+            &[
+                RequireAnalysis(true),
+                Release(2),
+                Finish,
+                SetPlan(Plan::SlowStages),
+                Release(3),
+                Wait(35),
+                Wait(35),
+                Join("prod3"),
+                Wait(35),
+                Degrade(3),
+                Select("prod3", false),
+            ],
+        ),
     ];
     for (kind, events) in scenarios {
         Fleet::run(*kind, &[&[CheckDecisions, Log], *events].concat()).check_recovery();
