@@ -47,7 +47,8 @@ spec:
       - name: prometheus
         image: registry.example.com/prometheus:1
         args: [--config.file=/config/prometheus.yaml, --storage.tsdb.path=/data]
-        resources: {requests: {cpu: 200m}}
+        # Three controllers and the agent request 850m of the only core.
+        resources: {requests: {cpu: 100m}}
         readinessProbe: {httpGet: {path: /-/ready, port: 9090}, timeoutSeconds: 5}
         volumeMounts: [{name: config, mountPath: /config}, {name: data, mountPath: /data}]
       volumes: [{name: config, configMap: {name: prometheus}}, {name: data, emptyDir: {}}]
