@@ -711,6 +711,7 @@ impl Verb {
 /// Arguments of `permissions`.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("member").multiple(true).args(["member_context", "member_kubeconfig"]))]
+#[expect(clippy::struct_excessive_bools, reason = "independent command-line flags")]
 pub(crate) struct PermissionsArguments {
     /// File, directory or URL that contains rollouts, or - for stdin. Can be repeated
     #[arg(short, long, value_name = "FILE", required = true)]

@@ -36,7 +36,7 @@ async fn main() -> ExitCode {
     // The kube client uses the process-wide crypto provider, and several may be compiled in.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let is_diff = matches!(arguments.command, Command::Diff(_));
-    match run(arguments).await {
+    match Box::pin(run(arguments)).await {
         Ok(code) => code,
         Err(error) => {
             eprintln!("error: {error:#}");
