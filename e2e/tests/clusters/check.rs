@@ -35,8 +35,8 @@ fn healthy_installation_passes_and_missing_permissions_do_not() {
 
         let denied = plugin.run(&["check", "--as=nobody", "-o=json"]).await.unwrap();
         let findings: Vec<Value> = serde_json::from_str(&denied.stdout).unwrap();
-        let outcomes: Vec<&str> = findings.iter().map(|finding| finding["outcome"].as_str().unwrap()).collect();
-        assert_eq!(outcomes, ["Passed", "Passed", "NotChecked", "NotChecked", "NotChecked"], "{denied:?}");
+        let verdicts: Vec<&str> = findings.iter().map(|finding| finding["verdict"].as_str().unwrap()).collect();
+        assert_eq!(verdicts, ["Passed", "Passed", "NotChecked", "NotChecked", "NotChecked"], "{denied:?}");
         assert_eq!(denied.code, Some(1));
     });
 }

@@ -42,7 +42,7 @@ pub trait GitOpsTool {
     fn locate(&self, member: &str) -> (Kubectl, String);
     /// Labels a cluster `env: prod`, so that the tool creates its object.
     async fn add_cluster(&self, member: &str);
-    /// Tells the tool about a commit, like a webhook.
+    /// Notifies the tool of a commit, like a webhook.
     async fn notify(&self) {}
     /// Waits until the tool reports this health for the rollout, if the example has a health check.
     async fn wait_for_health(&self, _health: &str) {}
@@ -241,7 +241,7 @@ async fn serve_git(root: PathBuf) -> String {
     url
 }
 
-/// Passes a request to Git's CGI program.
+/// Passes a request to Git's CGI backend.
 async fn run_git_backend(
     State(root): State<PathBuf>,
     method: Method,

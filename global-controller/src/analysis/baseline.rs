@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use rollout_core::{CompletedMeasurement, MeasurementRequest, Millis, RolloutState, Run, Samples, build_round};
-use store::Op;
+use store::TermFence;
 
 use super::providers::{Measurer, run_requests};
+use crate::common::logging::with_causes;
 use crate::status::history;
 
 /// The number of earlier times, and the maximum number of series that are measured at each.
@@ -16,8 +17,8 @@ const POINTS: Millis = 3;
 const MAX_SERIES: usize = 8;
 /// The bounds of the time between two points. Within them, it is the time from the update to the first measurement.
 const SPACING_MILLIS: (Millis, Millis) = (1_000, 300_000);
-/// The rollout's next round waits for the baseline.
-const TIMEOUT: Duration = Duration::from_secs(3);
+/// A third of the default interval, because the rollout's next round waits for the baseline.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The series of the member that a run updated first.
 pub(super) struct Baseline {
@@ -49,13 +50,22 @@ impl Baseline {
         })
     }
 
-    /// Returns the operations that add the values to the run's history. There are none if the source is slow.
-    pub async fn measure(&self, measurer: &Measurer, tenant: &str, uid: &str) -> Vec<Op> {
-        let Some(first) = self.requests.first() else { return Vec::new() };
+    /// Adds the values to the run's history, unless the source is slow.
+    pub async fn record(&self, measurer: &Measurer, term_fence: TermFence, tenant: &str, uid: &str) {
+        let Some(first) = self.requests.first() else { return };
         let spacing = (first.at - self.updated_at).clamp(SPACING_MILLIS.0, SPACING_MILLIS.1);
         let rounds = (0..POINTS).map(|point| self.measure_at(measurer, tenant, self.updated_at - point * spacing));
         let rounds = tokio::time::timeout(TIMEOUT, join_all(rounds)).await.unwrap_or_default();
-        rounds.iter().flatten().filter_map(|round| history::record_baseline(uid, first.gate.run, round).ok()).collect()
+        let to_operation = |round| history::record_baseline(uid, first.gate.run, round).ok();
+        let operations: Vec<_> = rounds.iter().flatten().filter_map(to_operation).collect();
+        if operations.is_empty() {
+            return;
+        }
+        // The write has no precondition, because a failed first measurement changes the rollout at this very moment.
+        // Unlike samples, history expires by itself.
+        if let Err(error) = measurer.store.txn(Some(term_fence), Vec::new(), operations).await {
+            tracing::warn!(uid, error = with_causes(&error), "failed to write a baseline");
+        }
     }
 
     async fn measure_at(&self, measurer: &Measurer, tenant: &str, at: Millis) -> Option<crds::MeasurementRound> {

@@ -185,9 +185,7 @@ async fn run_round(measurer: Arc<Measurer>, term_fence: TermFence, uid: String, 
     let label = if outcome == WriteOutcome::Written { "ok" } else { "error" };
     measurer.metrics.observe("measure", label, started);
     if let Some(baseline) = baseline.filter(|_| outcome == WriteOutcome::Written) {
-        let operations = baseline.measure(&measurer, &tenant, &uid).await;
-        // Only a chart depends on this write.
-        write_samples(&measurer.caches.mirror, &measurer.store, term_fence, &uid, operations).await;
+        baseline.record(&measurer, term_fence, &tenant, &uid).await;
     }
     outcome
 }

@@ -46,7 +46,7 @@ pub(crate) async fn run(
     } else {
         output::print(&findings, format)?;
     }
-    let is_healthy = findings.iter().all(|finding| matches!(finding.outcome, Verdict::Passed | Verdict::Warning));
+    let is_healthy = findings.iter().all(|finding| matches!(finding.verdict, Verdict::Passed | Verdict::Warning));
     Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 

@@ -188,6 +188,7 @@ impl Enrollment<'_> {
     async fn install_agent(&self, name: &str, access: &Connection, plan: &Plan, join_info: &JoinInfo) -> Result<()> {
         let (namespace, address) = (&plan.installation.namespace, &join_info.address);
         let manifests = self.register(name, plan, join_info).await?;
+        // Old grants go first, because the new admission policies no longer restrict them.
         if self.permissions.is_some() {
             revoke_other_grants(access, &plan.installation.objects()?).await?;
         }

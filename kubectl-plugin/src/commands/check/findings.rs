@@ -32,7 +32,7 @@ pub(super) enum Verdict {
 #[derive(Debug, Serialize)]
 pub(super) struct Finding {
     check: String,
-    pub outcome: Verdict,
+    pub verdict: Verdict,
     message: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     fix: String,
@@ -40,14 +40,14 @@ pub(super) struct Finding {
 
 impl Verdict {
     pub fn of(self, check: &str, message: impl Into<String>) -> Finding {
-        Finding { check: check.to_owned(), outcome: self, message: message.into(), fix: String::new() }
+        Finding { check: check.to_owned(), verdict: self, message: message.into(), fix: String::new() }
     }
 }
 
 impl Finding {
     /// Adds the next step, unless the check passed.
     pub fn with_fix(self, fix: impl Into<String>) -> Self {
-        if self.outcome == Verdict::Passed { self } else { Self { fix: fix.into(), ..self } }
+        if self.verdict == Verdict::Passed { self } else { Self { fix: fix.into(), ..self } }
     }
 }
 
@@ -55,8 +55,8 @@ impl Finding {
 pub(super) fn format_findings(findings: &[Finding]) -> String {
     let mut text = String::new();
     // Writing to a `String` cannot fail.
-    for Finding { check, outcome, message, fix } in findings {
-        let (symbol, prefix) = match outcome {
+    for Finding { check, verdict, message, fix } in findings {
+        let (symbol, prefix) = match verdict {
             Verdict::Passed => ('✔', ""),
             Verdict::Warning => ('!', ""),
             Verdict::NotChecked => ('?', "not checked: "),
@@ -69,7 +69,7 @@ pub(super) fn format_findings(findings: &[Finding]) -> String {
     }
     let [passed, warnings, not_checked, failed] =
         [Verdict::Passed, Verdict::Warning, Verdict::NotChecked, Verdict::Failed]
-            .map(|outcome| findings.iter().filter(|finding| finding.outcome == outcome).count());
+            .map(|verdict| findings.iter().filter(|finding| finding.verdict == verdict).count());
     let _ = writeln!(text, "\n{passed} passed, {warnings} with warnings, {failed} failed, {not_checked} not checked");
     text
 }
@@ -89,12 +89,12 @@ fn kubernetes_fix() -> String {
 }
 
 pub(super) fn judge_kubernetes(version: &str) -> Finding {
-    let outcome = if is_supported_kubernetes(version) { Verdict::Passed } else { Verdict::Failed };
-    outcome.of("kubernetes", format!("the hub runs {version}")).with_fix(kubernetes_fix())
+    let verdict = if is_supported_kubernetes(version) { Verdict::Passed } else { Verdict::Failed };
+    verdict.of("kubernetes", format!("the hub runs {version}")).with_fix(kubernetes_fix())
 }
 
 pub(super) fn judge_replicas(namespace: &str, (ready, desired): (i32, i32)) -> Finding {
-    let outcome = if ready >= desired.max(1) { Verdict::Passed } else { Verdict::Failed };
+    let verdict = if ready >= desired.max(1) { Verdict::Passed } else { Verdict::Failed };
     let fix = if desired == 0 {
         "Restore replicaCount in the rollout-hub chart.".to_owned()
     } else {
@@ -102,7 +102,7 @@ pub(super) fn judge_replicas(namespace: &str, (ready, desired): (i32, i32)) -> F
             "To find the cause, run: kubectl -n {namespace} describe pods -l app.kubernetes.io/name=global-controller"
         )
     };
-    outcome.of("controller", format!("{ready} of {desired} replicas are ready in namespace {namespace}")).with_fix(fix)
+    verdict.of("controller", format!("{ready} of {desired} replicas are ready in namespace {namespace}")).with_fix(fix)
 }
 
 /// Judges the store, the plugin's version and the hub's certificates.
@@ -117,8 +117,8 @@ pub(super) fn judge_controller(health: &ControllerHealth, now: Timestamp) -> [Fi
     let skew = if parse_version(plugin) == parse_version(version) { Verdict::Passed } else { Verdict::Warning };
     let own = match certificate {
         Some(validity) => {
-            let outcome = if is_renewal_overdue(*validity, now) { Verdict::Failed } else { Verdict::Passed };
-            outcome
+            let verdict = if is_renewal_overdue(*validity, now) { Verdict::Failed } else { Verdict::Passed };
+            verdict
                 .of("certificates", format!("the certificate of {replica} {}", format_expiry(validity.not_after, now)))
         }
         None => Verdict::Failed.of("certificates", format!("{replica} has no certificate")),
@@ -176,7 +176,7 @@ pub(super) fn judge_members(
         let certificate = certificate.map(|validity| judge_member_certificate(&name, *validity, now));
         for (order, found) in [Some(judge_connection(member)), versions, certificate].into_iter().enumerate() {
             let Some((kind, finding)) = found else { continue };
-            groups.entry((order, finding.outcome, kind)).or_insert((finding, Vec::new())).1.push(name.clone());
+            groups.entry((order, finding.verdict, kind)).or_insert((finding, Vec::new())).1.push(name.clone());
         }
     }
     let merge = |((_, _, kind), (first, names)): ((usize, Verdict, String), (Finding, Vec<String>))| {
@@ -198,7 +198,7 @@ fn judge_connection(member: &MemberCluster) -> MemberFinding {
     };
     let is_registered = member.status.as_ref().is_some_and(|status| status.agent_version.is_some());
     let mut fix = format!("For details, read the agent's log, and run: kubectl describe membercluster {name}");
-    let outcome = match (condition.status.as_str(), condition.reason.as_str()) {
+    let verdict = match (condition.status.as_str(), condition.reason.as_str()) {
         ("True", _) if blocked.is_none() => return ("reachable".to_owned(), Verdict::Passed.of("members", "")),
         // A cluster that rollouts reach only through `location: Hub` never has an agent.
         (_, "NeverConnected" | "Unknown") if !is_registered => {
@@ -210,7 +210,7 @@ fn judge_connection(member: &MemberCluster) -> MemberFinding {
         _ => Verdict::Failed,
     };
     let state = if blocked.is_some() { "blocked" } else { "unreachable" };
-    (format!("{state} ({})", condition.reason), outcome.of("members", &condition.message).with_fix(fix))
+    (format!("{state} ({})", condition.reason), verdict.of("members", &condition.message).with_fix(fix))
 }
 
 /// Applies the skew policy in `docs/reference/versioning.md`. Returns `None` if no agent has registered.
@@ -220,7 +220,7 @@ fn judge_versions(member: &MemberCluster, controller: &str) -> Option<MemberFind
     let align = format!(
         "Run version {controller} of the agent. Always upgrade the hub first. See docs/operations/upgrades.md."
     );
-    let (outcome, kind, fix) = match parse_version(agent).zip(parse_version(controller)) {
+    let (verdict, kind, fix) = match parse_version(agent).zip(parse_version(controller)) {
         _ if !is_supported_kubernetes(kubernetes) => (Verdict::Failed, "unsupported Kubernetes", kubernetes_fix()),
         None => (Verdict::Warning, "unknown agent version", align),
         Some((own, hub)) if own.0 != hub.0 || own.1.abs_diff(hub.1) > 1 => {
@@ -229,7 +229,7 @@ fn judge_versions(member: &MemberCluster, controller: &str) -> Option<MemberFind
         Some((own, hub)) if own > hub => (Verdict::Warning, "agent newer than the controller", align),
         Some(_) => return Some(("supported agent and Kubernetes".to_owned(), Verdict::Passed.of("versions", ""))),
     };
-    Some((kind.to_owned(), outcome.of("versions", format!("agent {agent}, Kubernetes {kubernetes}")).with_fix(fix)))
+    Some((kind.to_owned(), verdict.of("versions", format!("agent {agent}, Kubernetes {kubernetes}")).with_fix(fix)))
 }
 
 fn judge_member_certificate(name: &str, validity: CertificateValidity, now: Timestamp) -> MemberFinding {
@@ -264,6 +264,10 @@ fn judge_source(SourceHealth { name, needs_cluster_label, data }: &SourceHealth)
             return Verdict::Failed.of(&check, error).with_fix(fix);
         }
     };
+    if missing.is_empty() && matched == 0 {
+        let finding = Verdict::Warning.of(&check, "responds, but there is no member whose series could be checked");
+        return finding.with_fix("Enroll a cluster, and run the check again.");
+    }
     if missing.is_empty() {
         return Verdict::Passed.of(&check, format!("responds, and has series for {matched} of {matched} members"));
     }
@@ -276,9 +280,9 @@ fn judge_source(SourceHealth { name, needs_cluster_label, data }: &SourceHealth)
     // A source may serve only some members, and a new member may have no series yet. But if the default gate can find
     // none of the series that exist, the labels are wrong.
     let is_mislabeled = *needs_cluster_label && matched == 0 && !other_values.is_empty();
-    let outcome = if is_mislabeled { Verdict::Failed } else { Verdict::Warning };
+    let verdict = if is_mislabeled { Verdict::Failed } else { Verdict::Warning };
     let counts = format!("{} of {} members", missing.len(), missing.len() + matched);
-    outcome.of(&check, format!("no series for {counts} ({}). {evidence}", format_names(missing))).with_fix(
+    verdict.of(&check, format!("no series for {counts} ({}). {evidence}", format_names(missing))).with_fix(
         "Give each cluster's series the label cluster=MEMBER_NAME: with externalLabels if they are sent to this server, or with relabeling if it scrapes them.",
     )
 }
@@ -312,9 +316,9 @@ mod tests {
             ("1.5.0", Verdict::Failed),
         ] {
             let (_, finding) = judge_versions(&member("m", Some(agent), ("Reachable", "True", "")), "0.5.0").unwrap();
-            assert_eq!(finding.outcome, expected, "{agent}");
+            assert_eq!(finding.verdict, expected, "{agent}");
         }
-        assert_eq!(judge_kubernetes("v1.29.9").outcome, Verdict::Failed);
+        assert_eq!(judge_kubernetes("v1.29.9").verdict, Verdict::Failed);
     }
 
     #[test]
@@ -325,7 +329,7 @@ mod tests {
             (None, ("Reachable", "False", "NeverConnected"), Verdict::Warning),
             (Some("0.1.0"), ("Reachable", "False", "DuplicateIgnored"), Verdict::Warning),
         ] {
-            assert_eq!(judge_connection(&member("m", agent, condition)).1.outcome, expected, "{condition:?}");
+            assert_eq!(judge_connection(&member("m", agent, condition)).1.verdict, expected, "{condition:?}");
         }
     }
 
@@ -340,9 +344,9 @@ mod tests {
             (87, Verdict::Failed, Verdict::Warning),
             (101, Verdict::Failed, Verdict::Failed),
         ] {
-            let [_, _, own, authority] = judge_controller(&health, day(today));
+            let [_, _, own, issuer] = judge_controller(&health, day(today));
             let (_, agent) = judge_member_certificate("m", certificate, day(today));
-            assert_eq!((own.outcome, agent.outcome, authority.outcome), (leaf, leaf, ca), "day {today}");
+            assert_eq!((own.verdict, agent.verdict, issuer.verdict), (leaf, leaf, ca), "day {today}");
         }
     }
 
@@ -370,7 +374,10 @@ mod tests {
             let other_values = others.iter().map(ToString::to_string).collect();
             let data = SourceData::Found { matched, missing: vec!["prod-eu".into()], other_values };
             let finding = judge_source(&SourceHealth { name: "central".into(), needs_cluster_label, data });
-            assert_eq!(finding.outcome, expected, "{finding:?}");
+            assert_eq!(finding.verdict, expected, "{finding:?}");
         }
+        let data = SourceData::Found { matched: 0, missing: Vec::new(), other_values: Vec::new() };
+        let without_members = judge_source(&SourceHealth { name: "central".into(), needs_cluster_label: true, data });
+        assert_eq!(without_members.verdict, Verdict::Warning);
     }
 }
