@@ -69,7 +69,7 @@ fn release_annotation(crd: &CustomResourceDefinition) -> &str {
 /// Parses a release into comparable version numbers. A CRD without a release yields an empty list, which sorts as the
 /// oldest.
 fn parse_version(release: &str) -> Vec<u64> {
-    let numbers = release.split('+').next().unwrap_or_default().split('.');
+    let numbers = release.split(['+', '-']).next().unwrap_or_default().split('.');
     numbers.map_while(|number| number.parse().ok()).collect()
 }
 
@@ -91,6 +91,8 @@ mod tests {
             ("0.9.9+b", "0.10.0+a", false),
             ("0.1.0+a", "0.1.0+a", false),
             ("0.1.0+a", "0.1.0+b", true),
+            ("0.1.1-rc.1+a", "0.1.0+b", true),
+            ("0.1.0+b", "0.1.1-rc.1+a", false),
             ("0.1.0+a", "", true),
         ] {
             assert_eq!(

@@ -909,7 +909,7 @@ spec:
     name: current
   - expression: request.operation == 'UPDATE' && variables.claimed.matches('^[^/]+/[0-9]{1,18}$') && variables.claimed.split('/')[0] == dyn(object.metadata).uid && int(variables.claimed.split('/')[1]) > object.metadata.generation
     name: isFuture
-  - expression: request.operation == 'CREATE' || dyn(object.spec).?workload.?images != dyn(oldObject.spec).?workload.?images || dyn(object.spec).?workload.?set != dyn(oldObject.spec).?workload.?set || dyn(object.spec).?artifact.?digest != dyn(oldObject.spec).?artifact.?digest || dyn(object.spec).?overrides != dyn(oldObject.spec).?overrides || dyn(object.spec).?substitute != dyn(oldObject.spec).?substitute || dyn(object.spec).?healthCheckExprs != dyn(oldObject.spec).?healthCheckExprs || dyn(object.spec).?manifests != dyn(oldObject.spec).?manifests
+  - expression: request.operation == 'CREATE' || dyn(object.spec).?workload.?images != dyn(oldObject.spec).?workload.?images || dyn(object.spec).?workload.?set != dyn(oldObject.spec).?workload.?set || dyn(object.spec).?artifact.?digest != dyn(oldObject.spec).?artifact.?digest || dyn(object.spec).?variants != dyn(oldObject.spec).?variants || dyn(object.spec).?overrides != dyn(oldObject.spec).?overrides || dyn(object.spec).?substitute != dyn(oldObject.spec).?substitute || dyn(object.spec).?healthCheckExprs != dyn(oldObject.spec).?healthCheckExprs || dyn(object.spec).?manifests != dyn(oldObject.spec).?manifests
     name: changesPayload
 ---
 apiVersion: admissionregistration.k8s.io/v1

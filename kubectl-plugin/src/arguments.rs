@@ -147,7 +147,8 @@ pub(crate) enum Command {
     /// Wait for a rollout, a revision or a stage to finish
     ///
     /// Exits with 0 on success, 3 on timeout, and 4 if the revision was superseded or dropped from the queue. Exits with 1
-    /// if the rollout was rolled back, failed, is invalid or was deleted, or if the stage is unknown or was skipped.
+    /// if the rollout was rolled back, failed, is invalid or was deleted, or if the stage is unknown or was skipped. Exits with
+    /// 2 if the outcome is unknown because of an error, such as an expired credential.
     ///
     /// With files, waits for the revision of each rollout in them. The output of kubectl apply -o json is used as it is. Other
     /// files get a server-side dry run, which requires the same permissions as kubectl apply.
@@ -201,8 +202,8 @@ pub(crate) enum Command {
     Render(Box<RenderArguments>),
     /// Preview a rollout without applying it, and optionally back-test its gates
     ///
-    /// Exits with 1 if a rollout is invalid or needs an edit before it can start. Approvals, deployment windows, freezes and
-    /// outages do not change the exit code.
+    /// Exits with 1 if a rollout is invalid or needs an edit before it can start. Approvals, deployment windows, freezes,
+    /// outages and a quarantine do not change the exit code.
     #[command(after_help = "Examples:
   # Show the steps and gates of the rollout in rollout.yaml
   kubectl clusterrollout plan -f rollout.yaml
@@ -384,7 +385,7 @@ Examples:
         #[arg(long)]
         stage: Option<String>,
         /// Only approve if the rollout is still at this step. Steps start at 1 in each stage, and step 0 is the approval
-        /// before a stage
+        /// before a stage. Required to approve the current step before it waits for approval
         #[arg(long, value_parser = clap::value_parser!(i32).range(0..=33))]
         step: Option<i32>,
         /// The revision to approve: its version, or at least 7 characters of its hash. Required if several await approval.

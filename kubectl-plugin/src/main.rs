@@ -17,7 +17,7 @@ mod time;
 
 use std::process::ExitCode;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use clap::{CommandFactory as _, FromArgMatches as _};
 use jiff::Timestamp;
 
@@ -25,7 +25,7 @@ use arguments::{Arguments, Command, SetCommand};
 use commands::{action, can_i, complete, dashboard, enroll, explain, get, history, plan, rebind, runs, wait, watch};
 use port_forward::connect_to_controller;
 use rollout_client::action::ActionRequest;
-use rollout_client::pause;
+use rollout_client::{HubClient, UnauthenticatedError, pause};
 
 #[tokio::main]
 async fn main() -> ExitCode {
@@ -35,12 +35,13 @@ async fn main() -> ExitCode {
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     // The kube client uses the process-wide crypto provider, and several may be compiled in.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let is_diff = matches!(arguments.command, Command::Diff(_));
+    // For these commands, 1 is a result: there are differences, or the rollout failed.
+    let error_code = if matches!(arguments.command, Command::Diff(_) | Command::Wait { .. }) { 2 } else { 1 };
     match Box::pin(run(arguments)).await {
         Ok(code) => code,
         Err(error) => {
             eprintln!("error: {error:#}");
-            ExitCode::from(if is_diff { commands::diff::EXIT_ERROR } else { 1 })
+            ExitCode::from(error_code)
         }
     }
 }
@@ -65,6 +66,18 @@ async fn run(arguments: Arguments) -> Result<ExitCode> {
         _ => {}
     }
     let hub = hub::connect(&arguments.connection).await?;
+    match run_on_hub(hub.clone(), arguments).await {
+        Err(error) if error.is::<UnauthenticatedError>() => {
+            Err(error.context("the hub rejected the credential in the kubeconfig, which may have expired"))
+        }
+        Err(error) if hub::lacks_rollout_api(&hub).await => {
+            bail!("{error:#}\nThis cluster is not a hub: it has no ClusterScopeRollout API. {}", hub::INSTALL_FIX)
+        }
+        result => result,
+    }
+}
+
+async fn run_on_hub(hub: HubClient, arguments: Arguments) -> Result<ExitCode> {
     match arguments.command {
         Command::Get { name, output } => get::run(&hub, name.as_deref(), output).await?,
         Command::Watch { name, output } => watch::run(&hub, name.as_deref(), output).await?,

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+5bcbaff3
+    rollout.example.com/release: 0.1.0+3cc7518a
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -826,7 +826,7 @@ spec:
               forceConflicts:
                 description: |-
                   Whether to take ownership of conflicting fields from other field managers, as kubectl apply --server-side
-                  --force-conflicts does. If false, a cluster with a conflict is left unchanged and fails with a message that
+                  --force-conflicts does. If false, a cluster with a conflict is left unchanged and Rejected, with a message that
                   names the field and manager. Applies only to manifests. This field is not part of the payload, so changing it
                   does not start a run. Defaults to false.
                 type: boolean

@@ -97,7 +97,7 @@ pub struct ClusterScopeRolloutSpec {
     #[x_kube(validation = Rule::new("self.all(a, self.exists_one(b, a.name == b.name))").message("variant names must be unique").reason(Reason::FieldValueInvalid))]
     pub variants: Vec<Variant>,
     /// Whether to take ownership of conflicting fields from other field managers, as kubectl apply --server-side
-    /// --force-conflicts does. If false, a cluster with a conflict is left unchanged and fails with a message that
+    /// --force-conflicts does. If false, a cluster with a conflict is left unchanged and Rejected, with a message that
     /// names the field and manager. Applies only to manifests. This field is not part of the payload, so changing it
     /// does not start a run. Defaults to false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -91,7 +91,10 @@ async fn cluster_without_an_installation_fails() {
     let dir = TestDir::new("check").unwrap();
     let cluster = common::cluster(&dir, "bare", Role::Bare).await;
     let binaries = ProductBinaries::ensure(dir.path(), &Progress::stderr()).await.unwrap();
-    let report =
-        wait_for_report(&cluster.kubectl().plugin(&binaries.plugin), &[], 1, &["✖ crds", "✖ controller"]).await;
-    assert_contains_all(&report, &["Install the rollout-hub chart"]);
+    let plugin = cluster.kubectl().plugin(&binaries.plugin);
+    let report = wait_for_report(&plugin, &[], 1, &["✖ crds", "✖ controller"]).await;
+    assert_contains_all(&report, &["install the rollout-hub chart"]);
+    for arguments in [&["get"][..], &["status", "checkout"], &["history", "checkout"]] {
+        common::assert_fails(&plugin.run(arguments).await.unwrap(), &["This cluster is not a hub", "--context"]);
+    }
 }

@@ -35,7 +35,7 @@ async fn rule_47_presets_grant_what_they_describe_in_several_contexts() {
     let connected = ["prod-us-east: agent connected", "prod-us-west: agent connected"];
     let output = run_failing(&shell, &enroll).await;
     assert_contains_all(&output, &connected);
-    assert_contains_all(&output, &["error: dead: ", "2 of 3 clusters succeeded", "--contexts dead=dead"]);
+    assert_contains_all(&output, &["error: dead: ", "2 of 3 clusters succeeded", "--contexts dead"]);
 
     chart_installs(&fleet).await;
     token_cannot_exceed_the_namespace_preset(&fleet).await;

@@ -3,7 +3,8 @@
 use crds::{COMMIT_ANNOTATION, Phase, VERSION_ANNOTATION};
 
 use crate::common::{
-    EAST, V1, V2, apply, assert_contains_all, assert_fails, rollout, shared, status, wait_for_image, wait_for_phase,
+    EAST, V1, V2, apply, assert_contains_all, assert_fails, assert_wait_exits, rollout, shared, status, wait_for_image,
+    wait_for_phase,
 };
 
 const STRATEGY: &str = "{canary: {steps: [{setWeight: 100}]}}";
@@ -15,6 +16,7 @@ fn set_image_starts_a_run_that_status_follows() {
         let manifest = rollout("checkout", &format!("targetClusters: [{EAST}]"), V1, STRATEGY);
         let typo = plugin.run_with_input(&["plan", "-f", "-"], &manifest.replace(EAST, "typo")).await.unwrap();
         assert_fails(&typo, &["checkout cannot start: TargetMissing"]);
+        assert_wait_exits(playground, &["no-such-rollout"], 2).await;
         apply(playground, &manifest).await;
         let stale = [format!("{VERSION_ANNOTATION}=old"), format!("{COMMIT_ANNOTATION}=0a1b2c3")];
         hub.ok(&["annotate", "csro", "checkout", &stale[0], &stale[1]]).await.unwrap();

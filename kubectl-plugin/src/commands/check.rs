@@ -15,12 +15,12 @@ use rollout_client::{HubClient, with_timeout};
 use self::findings::{Finding, Verdict};
 use crate::arguments::{Connection, ControllerOptions, Format};
 use crate::discovery::controller_namespace;
+use crate::hub::{INSTALL_FIX, has_rollouts, served_resources};
 use crate::port_forward::{ControllerAddress, connect_to_controller};
 use crate::{controller, output};
 
 /// Number of members per list page.
 const PAGE_SIZE: u32 = 500;
-const INSTALL_FIX: &str = "Install the rollout-hub chart, or select the hub with --context.";
 const ACCESS_FIX: &str = "Fix the error, or run the check as a hub administrator.";
 
 /// Runs all checks. Exits with 1 if one failed or could not be performed.
@@ -97,25 +97,18 @@ fn not_checked(check: &str, error: &anyhow::Error) -> Finding {
     Verdict::NotChecked.of(check, format!("{error:#}")).with_fix(ACCESS_FIX)
 }
 
-/// Uses discovery, which needs no permissions and lists only established CRDs.
 async fn check_crds(hub: &HubClient) -> Finding {
     let group = format!("{}/{}", crds::GROUP, crds::VERSION);
-    let discover = async {
-        match hub.client().list_api_group_resources(&group).await {
-            Err(kube::Error::Api(status)) if status.code == 404 => Ok(Vec::new()),
-            response => response.map(|list| list.resources),
-        }
-    };
-    let served = match with_timeout(discover).await {
+    let served = match served_resources(hub).await {
         Ok(served) => served,
         Err(error) => return not_checked("crds", &error),
     };
     let required = crds::hub_crds().map(|crd| crd.spec.names.plural);
-    let missing: Vec<_> = required.into_iter().filter(|plural| served.iter().all(|one| one.name != *plural)).collect();
+    let missing: Vec<_> = required.into_iter().filter(|plural| !served.contains(plural)).collect();
     if missing.is_empty() {
         return Verdict::Passed.of("crds", format!("the hub serves {group}"));
     }
-    let fix = if served.is_empty() { INSTALL_FIX } else { "Restart the controller, which installs its CRDs." };
+    let fix = if has_rollouts(&served) { "Restart the controller, which installs its CRDs." } else { INSTALL_FIX };
     Verdict::Failed.of("crds", format!("missing: {}", missing.join(", "))).with_fix(fix)
 }
 

@@ -19,8 +19,6 @@ use crate::commands::plan::files::{AppliedObjects, read_files};
 use crate::output::{format_health, format_object_diff, print_sanitized};
 use crate::registry::pull_manifests;
 
-/// Exit code for any error, because 1 means that there are differences.
-pub(crate) const EXIT_ERROR: u8 = 2;
 /// The annotations that kubectl and the hub maintain.
 const IGNORED_ANNOTATIONS: [&str; 3] =
     ["kubectl.kubernetes.io/last-applied-configuration", crds::AUTHOR_ANNOTATION, crds::AUTHOR_GENERATION_ANNOTATION];

@@ -255,7 +255,9 @@ async fn wait_for_controller(
             return Ok(());
         }
         if elapsed_seconds == 0 {
-            eprintln!("waiting up to {wait_seconds}s for the controller to start in hub namespace {namespace}");
+            eprintln!(
+                "waiting up to {wait_seconds}s for the controller to start in hub namespace {namespace}. If the current context is not the hub, select it with --context"
+            );
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -451,7 +453,9 @@ fn render_manifests(
         },
     });
     let mut objects = if with_agent { agent_objects(installation, join_info, token)? } else { Vec::new() };
-    objects.push(secret);
+    // A pod that starts before the Secret is updated would find the new token only at its next periodic check.
+    let daemon_set = objects.iter().position(|object| object["kind"] == "DaemonSet");
+    objects.insert(daemon_set.unwrap_or_default(), secret);
     let mut text = String::new();
     for object in objects {
         write!(text, "---\n{}", crds::yaml::to_string(&object)?)?;
@@ -611,6 +615,16 @@ async fn wait_for_agent(hub: &HubClient, name: &str, arguments: &EnrollArguments
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn token_is_applied_before_the_pods_that_read_it() {
+        let join_info =
+            JoinInfo { ca_bundle: "ca".into(), address: "hub".into(), image: "agent".into(), architecture: None };
+        let text = render_manifests("a", &Installation::on_member("agents"), &join_info, "token", true).unwrap();
+        let objects: Vec<Value> = crds::yaml::documents(&text).unwrap();
+        let position = |kind: &str| objects.iter().position(|object| object["kind"] == kind).unwrap();
+        assert!(position("Namespace") < position("Secret") && position("Secret") < position("DaemonSet"));
+    }
 
     #[test]
     fn unready_controller_is_explained() {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use crds::{
     ClusterScopeRollout, ClusterScopeRolloutStatus, IMPLICIT_STAGE, OnNewRevision, Phase, Revision, RunStatus, Stage,
     StagePhase,
@@ -20,7 +20,7 @@ use crate::commands::action::EXIT_TIMEOUT;
 use crate::commands::plan::files::read_files;
 use crate::commands::watch::{RolloutEvent, RolloutWatcher, print_status};
 
-/// Exit code when another revision replaced the awaited one. Code 2 is a usage error.
+/// Exit code when another revision replaced the awaited one. Code 2 is an error.
 const EXIT_SUPERSEDED: u8 = 4;
 
 /// Why the wait ended.
@@ -29,6 +29,7 @@ enum WaitResult {
     Succeeded,
     /// The status line gives the cause.
     Failed,
+    Deleted,
     Quarantined,
     Superseded,
     StageUnknown,
@@ -97,13 +98,13 @@ pub(crate) async fn run_for_files(
 
 async fn wait_for_target(hub: &HubClient, name: &str, mut target: Target<'_>, timeout: Duration) -> Result<ExitCode> {
     let rollout_watcher = RolloutWatcher::new(hub, Some(name)).await?;
-    let Ok(outcome) = tokio::time::timeout(timeout, wait_for_outcome(rollout_watcher, name, &mut target)).await else {
+    let Ok(outcome) = tokio::time::timeout(timeout, wait_for_outcome(rollout_watcher, &mut target)).await else {
         eprintln!("error: timed out waiting for rollout {name}; it is still in progress");
         return Ok(ExitCode::from(EXIT_TIMEOUT));
     };
     let subject = format!("revision {}", target.label.as_deref().or(target.requested).unwrap_or_default());
     let stage = target.stage.unwrap_or_default();
-    match outcome? {
+    let failure = match outcome? {
         WaitResult::Succeeded => {
             // The last status line may already describe the next stage or run.
             if stage.is_empty() {
@@ -111,27 +112,26 @@ async fn wait_for_target(hub: &HubClient, name: &str, mut target: Target<'_>, ti
             } else {
                 println!("{name}: {subject} passed stage {stage}");
             }
-            Ok(ExitCode::SUCCESS)
+            return Ok(ExitCode::SUCCESS);
         }
-        WaitResult::Failed => Ok(ExitCode::FAILURE),
+        WaitResult::Failed => return Ok(ExitCode::FAILURE),
         WaitResult::Superseded => {
             eprintln!("error: {subject} was superseded, or has not been applied to rollout {name}");
-            Ok(ExitCode::from(EXIT_SUPERSEDED))
+            return Ok(ExitCode::from(EXIT_SUPERSEDED));
         }
-        WaitResult::Quarantined => bail!("{subject} was rolled back and is quarantined"),
-        WaitResult::StageUnknown => bail!("rollout {name} has no stage \"{stage}\""),
-        WaitResult::StageSkipped => bail!("stage {stage} was skipped because it had no clusters"),
-        WaitResult::StageUnconfirmed => bail!(
+        WaitResult::Deleted => format!("rollout {name} was deleted"),
+        WaitResult::Quarantined => format!("{subject} was rolled back and is quarantined"),
+        WaitResult::StageUnknown => format!("rollout {name} has no stage \"{stage}\""),
+        WaitResult::StageSkipped => format!("stage {stage} was skipped because it had no clusters"),
+        WaitResult::StageUnconfirmed => format!(
             "{subject} succeeded, but the status does not show that stage {stage} ran. To find the run, use: kubectl clusterrollout history {name}"
         ),
-    }
+    };
+    eprintln!("error: {failure}");
+    Ok(ExitCode::FAILURE)
 }
 
-async fn wait_for_outcome(
-    mut rollout_watcher: RolloutWatcher,
-    name: &str,
-    target: &mut Target<'_>,
-) -> Result<WaitResult> {
+async fn wait_for_outcome(mut rollout_watcher: RolloutWatcher, target: &mut Target<'_>) -> Result<WaitResult> {
     let mut last_lines = BTreeMap::new();
     while let Some(RolloutEvent::Applied(rollout)) = rollout_watcher.next().await {
         print_status(&rollout, Format::Table, &mut last_lines)?;
@@ -139,7 +139,7 @@ async fn wait_for_outcome(
             return Ok(outcome);
         }
     }
-    bail!("rollout {name} was deleted")
+    Ok(WaitResult::Deleted)
 }
 
 impl<'a> Target<'a> {

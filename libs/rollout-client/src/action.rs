@@ -181,7 +181,25 @@ impl ActionRequest<'_> {
             reason: String::new(),
         };
         self.check_position(&spec)?;
+        if let Some(run) = status.runs.iter().find(|run| run.run == spec.run) {
+            self.check_early_approval(&spec.rollout.name, run)?;
+        }
         Ok(spec)
+    }
+
+    /// Fails if an approval that does not name its step would be given in advance. Otherwise, repeating the command would
+    /// approve the next step.
+    fn check_early_approval(self, name: &str, run: &RunStatus) -> Result<()> {
+        let Self::Approve { stage, step, .. } = self else { return Ok(()) };
+        let names_step = step.is_some() || (stage.is_some() && run.step == 0);
+        ensure!(
+            names_step || run.approval.is_none() || run.waiting_on.reason == "Approval",
+            "{} is not waiting for approval, but on {}; nothing was approved. To approve this step in advance, run: {}",
+            run::format_run(run),
+            run.waiting_on.reason,
+            run::format_command(name, ActionKind::Approve, run)
+        );
+        Ok(())
     }
 
     /// Fails if an approval is for another stage or step than that of the run.
@@ -351,6 +369,24 @@ mod tests {
         let approve = |revision| approve(None, revision).to_spec(&rollout, None);
         assert_eq!(approve(Some("bbbbbbb")).unwrap().revision.as_str(), "bbbbbbbb");
         assert!(approve(Some("aaaaaaa")).is_err() && approve(Some("")).is_err());
+    }
+
+    #[test]
+    fn rule_44_approval_in_advance_must_name_its_step() {
+        let at_step = |step: i32, reason: &str| {
+            let mut rollout = pipeline(&[("prod", reason)]);
+            let run = &mut rollout.status.as_mut().unwrap().runs[0];
+            (run.step, run.approval) = (step, Some(crds::Approval::Required));
+            rollout
+        };
+        for request in [approve(None, None), approve(None, Some("v1")), approve(Some("prod"), None)] {
+            assert!(request.to_spec(&at_step(2, "Approval"), None).is_ok());
+            let error = request.to_spec(&at_step(2, "MemberHealth"), None).unwrap_err().to_string();
+            assert!(error.contains("approve checkout --stage prod --step 2 --revision 1111111"), "{error}");
+        }
+        let named = ActionRequest::Approve { stage: None, step: Some(2), revision: None };
+        assert!(named.to_spec(&at_step(2, "MemberHealth"), None).is_ok());
+        assert!(approve(Some("prod"), None).to_spec(&at_step(0, "StageBusy"), None).is_ok());
     }
 
     #[test]

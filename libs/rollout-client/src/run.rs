@@ -9,13 +9,14 @@ use crds::{ActionKind, ClusterScopeRolloutStatus, RunStatus};
 ///
 /// `RollbackIncomplete` is excluded, because a retry would roll out a revision that some members could not be rolled
 /// back from.
-pub const RETRIABLE_REASONS: [&str; 8] = [
+pub const RETRIABLE_REASONS: [&str; 9] = [
     "Quarantined",
     "StageFailed",
     "CatchUpHeld",
     "ProgressDeadlineExceeded",
     "MemberFailed",
     "GateFailed",
+    "PolicyAnalysisFailed",
     "DegradedAfterSuccess",
     "ManagedByGitOps",
 ];

@@ -8,7 +8,7 @@ author-generation annotation names, so clients that leave both alone are neither
 {{- $generation := "rollout.example.com/author-generation" }}
 {{- define "rollout-hub.changesPayload" -}}
 request.operation == 'CREATE'
-{{- range list "workload.?images" "workload.?set" "artifact.?digest" "overrides" "substitute" "healthCheckExprs" "manifests" }}
+{{- range list "workload.?images" "workload.?set" "artifact.?digest" "variants" "overrides" "substitute" "healthCheckExprs" "manifests" }}
 || dyn(object.spec).?{{ . }} != dyn(oldObject.spec).?{{ . }}
 {{- end }}
 {{- end }}

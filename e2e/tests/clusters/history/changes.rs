@@ -135,10 +135,10 @@ pub async fn rule_78_mutating_policy_names_only_who_changed_the_payload(playgrou
         charts::template(&assets, "rollout-hub", &[&api, "--show-only=templates/admission-authors.yaml"]).await;
     let crd = std::fs::read_to_string(e2e::repository().join("deploy/crds/clusterscoperollouts.yaml")).unwrap();
     kubectl.apply_unvalidated(&(crd + &policies.unwrap())).await.unwrap();
+    let output = r"-o=jsonpath={.metadata.annotations.rollout\.example\.com/author}";
     let apply_as = async |user: &str, image: &str, target: &str, dry_run: &str| {
         let manifest =
             rollout("checkout", &format!("targetClusters: [{target}]"), image, "{canary: {steps: [{setWeight: 100}]}}");
-        let output = r"-o=jsonpath={.metadata.annotations.rollout\.example\.com/author}";
         kubectl
             .run_with_input(&["apply", "--server-side", "-f-", "--as", user, ADMINS, dry_run, output], &manifest)
             .await
@@ -154,5 +154,20 @@ pub async fn rule_78_mutating_policy_names_only_who_changed_the_payload(playgrou
     {
         let output = apply_as(user, image, target, "--dry-run=none").await;
         assert_eq!(output.stdout, author, "{}", output.stderr);
+    }
+    for (user, environment) in [("ann", "staging"), ("bob", "prod")] {
+        let manifest = serde_json::json!({
+            "apiVersion": "rollout.example.com/v1alpha1",
+            "kind": "ClusterScopeRollout",
+            "metadata": {"name": "variants"},
+            "spec": {
+                "targetClusters": ["a"],
+                "manifests": [{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"namespace": "shop", "name": "a"}}],
+                "variants": [{"name": "only", "clusterSelector": {"matchLabels": {"env": environment}}}],
+                "rolloutStrategy": {"canary": {"steps": [{"setWeight": 100}]}},
+            },
+        });
+        let arguments = ["apply", "--server-side", "-f-", "--as", user, ADMINS, output];
+        assert_eq!(kubectl.ok_with_input(&arguments, &manifest.to_string()).await.unwrap(), user);
     }
 }

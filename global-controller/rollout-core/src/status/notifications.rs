@@ -33,9 +33,9 @@ pub enum NotificationEvent {
     Succeeded,
     /// The rollout cannot start or continue without an operator or a fix.
     OnHold,
-    /// All reachable members have rolled back.
+    /// All members have rolled back.
     RolledBack,
-    /// A run ended without success, and reachable members may still run its revision.
+    /// A run ended without success, and members may still run its revision.
     Failed,
 }
 

@@ -260,7 +260,7 @@ fn judge_source(SourceHealth { name, needs_cluster_label, data }: &SourceHealth)
             return finding.with_fix(format!("For a login, set CLUSTERROLLOUT_TOKEN to a hub token. {fix}"));
         }
         SourceData::Failed(error) => {
-            let fix = "Check the source's address and credentials in the rollout-hub chart, and that the controller's pods can reach it.";
+            let fix = "Check the source's address and credentials in the rollout-hub chart (prometheus.url or prometheus.sources), and that the controller's pods can reach it.";
             return Verdict::Failed.of(&check, error).with_fix(fix);
         }
     };

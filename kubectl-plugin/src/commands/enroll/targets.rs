@@ -91,11 +91,12 @@ pub(super) fn summarize(results: &[(&Target, Result<ExitCode>)]) -> ExitCode {
                 exit_code = ExitCode::FAILURE;
             }
         }
-        remaining.push(format!("{}={}", target.name, target.context()));
+        let (name, context) = (&target.name, target.context());
+        remaining.push(if name == derive_name(context) { context.to_owned() } else { format!("{name}={context}") });
     }
     println!("{} of {} clusters succeeded", results.len() - remaining.len(), results.len());
-    if !remaining.is_empty() {
-        eprintln!("To retry the others, run the command again with --contexts {}", remaining.join(","));
+    if !remaining.is_empty() && remaining.len() < results.len() {
+        eprintln!("Fix the errors above, and run the command again with --contexts {}", remaining.join(","));
     }
     exit_code
 }
