@@ -10,7 +10,7 @@ fn main() {
     if is_glibc && is_static {
         // The linker is invoked through the C compiler, which compiles the file first.
         let source = format!("{}/static_nss.c", variable("CARGO_MANIFEST_DIR"));
-        for argument in ["-fPIE", &source, "-lc"] {
+        for argument in ["-fPIE", &source, "-l:libc.a"] {
             println!("cargo::rustc-link-arg-bins={argument}");
         }
     }

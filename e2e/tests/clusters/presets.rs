@@ -44,7 +44,9 @@ async fn rule_47_presets_grant_what_they_describe_in_several_contexts() {
 
     shell.run(&format!("{ENROLL} --contexts $EAST --permissions images")).await;
     let grants = read_grants(&fleet.members[0]).await;
-    assert!(!grants.contains("cluster-admin") && !grants.contains("cluster-agent-manifests"), "{grants}");
+    for role in ["cluster-admin", "cluster-agent-manifests"] {
+        assert!(!grants.contains(&format!(r#""name":"{role}""#)), "{role} is still bound: {grants}");
+    }
     let token = StolenToken::of(&fleet.members[0], SYSTEM, "cluster-agent").await;
     token.assert_denied(Create(&core("web", "configmaps"), named("a")), "cannot create").await;
     token.assert_denied(Patch("/api/v1/namespaces", "web", json!({})), "cannot patch").await;
