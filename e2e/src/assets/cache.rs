@@ -39,8 +39,10 @@ impl CacheEntry {
             digest.update(text);
         }
         digest.update(golang::flags(origin, &tools).join(" "));
-        digest.update(packages::package_names(&tools).join(" "));
-        digest.update([u8::from(is_source_build_forced())]);
+        let package_names = packages::package_names(&tools);
+        digest.update(package_names.join(" "));
+        // Tools without a package are built from source either way.
+        digest.update([u8::from(is_source_build_forced() && !package_names.is_empty())]);
         let name = format!("{}-{}", origin.module(), hex::encode(&digest.finalize()[..8]));
         Ok(Self { origin, registry, tools, source, path: cache_dir()?.join(name) })
     }
