@@ -270,7 +270,8 @@ async fn payload_objects(rollout: &str) -> Vec<Manifest> {
     spec.manifests.into_iter().filter(|manifest| manifest.hook().is_none()).collect()
 }
 
-/// Asserts that every member has the objects. Returns the live objects without their status and volatile metadata.
+/// Asserts that every member has the objects. Returns the live objects without their status, volatile metadata and
+/// schemas.
 async fn assert_applied(playground: &Playground, manifests: &[Manifest]) -> BTreeMap<String, Value> {
     let list = json!({"apiVersion": "v1", "kind": "List", "items": manifests}).to_string();
     let mut objects = BTreeMap::new();
@@ -282,6 +283,10 @@ async fn assert_applied(playground: &Playground, manifests: &[Manifest]) -> BTre
             live["status"] = manifest.0["status"].clone();
             assert_contains_fields(&live, &manifest.0, &format!("{name}: "));
             live["metadata"] = json!({"uid": live["metadata"]["uid"], "labels": live["metadata"]["labels"]});
+            // A rollback widens the schemas of a CRD (rule 20). Those of the manifest were checked above.
+            for version in live.pointer_mut("/spec/versions").and_then(Value::as_array_mut).into_iter().flatten() {
+                version["schema"].take();
+            }
             objects.insert(name, live);
         }
     }
