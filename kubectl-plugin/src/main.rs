@@ -37,7 +37,7 @@ async fn main() -> ExitCode {
     let _ = rustls::crypto::ring::default_provider().install_default();
     // For these commands, 1 is a result: there are differences, or the rollout failed.
     let error_code = if matches!(arguments.command, Command::Diff(_) | Command::Wait { .. }) { 2 } else { 1 };
-    match Box::pin(run(arguments)).await {
+    match run(arguments).await {
         Ok(code) => code,
         Err(error) => {
             eprintln!("error: {error:#}");
@@ -66,7 +66,7 @@ async fn run(arguments: Arguments) -> Result<ExitCode> {
         _ => {}
     }
     let hub = hub::connect(&arguments.connection).await?;
-    match run_on_hub(hub.clone(), arguments).await {
+    match Box::pin(run_on_hub(hub.clone(), arguments)).await {
         Err(error) if error.is::<UnauthenticatedError>() => {
             Err(error.context("the hub rejected the credential in the kubeconfig, which may have expired"))
         }
