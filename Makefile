@@ -12,13 +12,17 @@ THIRD_PARTY_TESTS := --test addons --test flux --test argo_cd --test collector -
 # are unified as in the tests and no dependency is compiled twice.
 GENERATORS := --bin crdgen --bin api-reference --bin kubectl-clusterrollout --bin global-controller --bin cluster-agent
 
+# Without these package managers, the demo compiles Kubernetes or Prometheus.
+CONDA = $(shell command -v micromamba || command -v mamba || command -v conda)
+WITHOUT_PACKAGES = $(if $(CONDA),, Without micromamba or conda, add 8 minutes.)$(if $(shell command -v apt-get),, Without apt-get, add 6 minutes.)
+
 # Makes rustc's allocator request transparent huge pages, which many Linux kernels provide only on request.
 ifneq ($(wildcard /sys/kernel/mm/transparent_hugepage),)
 export MALLOC_CONF ?= thp:always,metadata_thp:always
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-long test-real test-others test-release verify fix docs screenshots release publish bases fuzz deny \
+.PHONY: help demo test test-e2e test-long test-real test-others test-release verify fix docs screenshots recording release publish bases fuzz deny \
 	bench bench-store bench-journal bench-decide bench-gates bench-rounds bench-scale bench-agent
 
 help: ## List the targets
@@ -26,12 +30,16 @@ help: ## List the targets
 
 # Builds only the demo binary, which then builds the other binaries and the cluster tools in parallel.
 demo: ## Run a live rollout across real local clusters (ONCE=1 exits afterward)
-	@echo "Building the demo. On two cores, the first run takes up to 17 minutes, and longer without micromamba or conda."
+	@scripts/prerequisites
+	@test -x $(TARGET)/debug/demo || echo "First start: on two cores, the first rollout begins in about 14 minutes.$(WITHOUT_PACKAGES)"
 	$(CARGO) build --workspace --bin demo --locked
 	$(if $(ONCE),ONCE='$(ONCE)') $(TARGET)/debug/demo $(ARGS)
 
-test: ## Run the main tests, including real API servers and a browser (QUICK=1 skips the cluster tests)
-	QUICK='$(QUICK)' scripts/test $(FILTER)
+test: ## Run the unit and semantics tests, and a dozen journeys on real API servers (10 minutes once built)
+	@scripts/test $(FILTER)
+
+test-e2e: ## Run the other tests of CI: the store's fault tests, a browser, and features on real API servers (30 minutes)
+	@scripts/test-e2e $(FILTER)
 
 test-long: ## Run the slow tests: large fleets, CA rotation, model checks, random scenarios and fuzzing
 	scripts/test-long $(FILTER)
@@ -75,6 +83,9 @@ screenshots: ## Regenerate run.png and pipeline.png in docs/images (all pages, t
 	cp target/screenshots/run.png docs/images
 	cp target/screenshots/pipeline-light-wide.png docs/images/pipeline.png
 
+recording: ## Regenerate the README's recording of a rollback from the demo
+	$(MAKE) demo ONCE=1 ARGS="--record docs/images/rollback.svg"
+
 release: ## Build the image archives, the plugin and the SBOM in target/artifacts (ARCHITECTURES="amd64 arm64"; default: this machine's)
 	@rm -rf target/artifacts
 	$(CARGO) build --quiet --locked --workspace --bin release
@@ -102,7 +113,7 @@ bench: ## Run bench-decide, bench-gates and bench-store (20 minutes)
 bench-store: ## Compare the store with etcd and update docs/development/benchmarks/store.json (15 minutes; QUICK=1: 5)
 	$(CARGO) build --release --workspace --bins --locked
 	@mkdir -p target/bench
-	etcd="$$($(TARGET)/release/assets | grep '/etcd$$')" && \
+	etcd="$$($(TARGET)/release/assets --all | sed -n 's/^Etcd: //p')" && \
 	$(CARGO) build --release --locked --workspace --example bench_store && \
 	TMPDIR='$(CURDIR)/target/bench' ETCD="$$etcd" $(if $(QUICK),QUICK='$(QUICK)') \
 		'$(TARGET)/release/examples/bench_store' $(ARGS)

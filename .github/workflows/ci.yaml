@@ -21,7 +21,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [verify, docs, test]
+        target: [verify, docs, test, test-e2e]
     steps:
       - uses: actions/checkout@v5
         with:

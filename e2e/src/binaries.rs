@@ -14,6 +14,8 @@ use crate::{disk, repository};
 /// Environment variable naming a directory of prebuilt binaries, such as a release's. Skips the build.
 const PREBUILT_DIR_ENV: &str = "PROGRAMS";
 const DESCRIPTION: &str = "global-controller, cluster-agent and the kubectl plugin";
+/// The binaries to build. The demo suggests commands of `playground`.
+const BINARIES: [&str; 4] = ["global-controller", "cluster-agent", "kubectl-clusterrollout", "playground"];
 
 /// Paths of the ClusterRollout binaries.
 #[derive(Clone, Debug)]
@@ -36,7 +38,7 @@ impl ProductBinaries {
 
 /// Builds the binaries with the current executable's profile. If nothing changed, cargo only reports their paths.
 ///
-/// Builds the whole workspace, as the Makefile does. Features are unified across the selected packages, so a different
+/// Selects the whole workspace, as the Makefile does. Features are unified across the selected packages, so a different
 /// selection would rebuild half of the dependencies.
 async fn build(logs: &Path, progress: &Progress) -> Result<ProductBinaries> {
     if let Some(dir) = std::env::var_os(PREBUILT_DIR_ENV).map(PathBuf::from) {
@@ -50,7 +52,8 @@ async fn build(logs: &Path, progress: &Progress) -> Result<ProductBinaries> {
     }
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
     let launch = Launch::new(cargo)
-        .args(["build", "--profile", &profile(), "--workspace", "--bins", "--locked"])
+        .args(["build", "--profile", &profile(), "--workspace", "--locked"])
+        .args(BINARIES.map(|name| format!("--bin={name}")))
         .args(["--message-format", "json-render-diagnostics"])
         .without_cargo_env()
         .dir(repository());

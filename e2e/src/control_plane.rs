@@ -231,7 +231,7 @@ fn parts(
     kubeconfig: &Path,
 ) -> Vec<Arc<Part>> {
     let part = |name: &str, launch, ready| Part::new(&format!("{}/{name}", spec.name), launch, &spec.logs, ready);
-    let etcd_ready = Readiness::Http { url: format!("http://127.0.0.1:{}/readyz", port_numbers.etcd), ca: None };
+    let etcd_ready = Readiness::Http { url: format!("http://127.0.0.1:{}/health", port_numbers.etcd), ca: None };
     let api_ready = Readiness::Http { url: format!("{}/readyz", server.url), ca: Some(server.ca.clone()) };
     let mut parts = vec![
         part("etcd", commands::etcd(assets, &spec.dir, port_numbers), etcd_ready),

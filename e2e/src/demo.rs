@@ -1,5 +1,6 @@
 //! Implements `make demo`: runs rollouts in a playground and displays their progress.
 
+mod recording;
 mod scenario;
 mod screen;
 mod snapshot;
@@ -34,7 +35,8 @@ const TRAFFIC_TIMEOUT: Duration = Duration::from_secs(30);
 /// Applies the scenario's rollout, displays progress until it finishes, awaits approval or times out, and
 /// prints a summary.
 ///
-/// Returns true if it ended as expected according to both the hub and every member's API server.
+/// Returns true if it ended as expected according to both the hub and every member's API server. In that case, it
+/// also writes the scenario's recording, if one was requested.
 pub async fn run_scenario(playground: &Playground, scenario: &Scenario, screen: &Screen) -> Result<bool> {
     let file = playground.dir().join(format!("{NAME}.yaml"));
     disk::write(&file, &scenario.manifest)?;
@@ -48,11 +50,19 @@ pub async fn run_scenario(playground: &Playground, scenario: &Scenario, screen: 
     screen.line("");
     let observer = Observer::new(playground, scenario).await?;
     let started = Instant::now();
-    let last = watch_rollout(&observer, screen, started).await;
+    let snapshots = watch_rollout(&observer, screen, started).await;
+    let last = snapshots.last().context("the rollout was not observed")?;
     screen.finish();
     let elapsed = started.elapsed();
-    print_summary(playground, scenario, &last, elapsed, screen).await?;
-    Ok(last.matches_expected(scenario))
+    print_summary(playground, scenario, last, elapsed, screen).await?;
+    if !last.matches_expected(scenario) {
+        return Ok(false);
+    }
+    if let Some(file) = &scenario.recording {
+        let title = format!("$ kubectl apply -f {NAME}.yaml   # {}", scenario.new_image);
+        disk::write(file, &recording::render_svg(&title, &snapshots)?)?;
+    }
+    Ok(true)
 }
 
 /// Waits until Prometheus has seen requests on every member. A rollout applied earlier would start on hold, and that
@@ -66,18 +76,20 @@ async fn wait_for_traffic(playground: &Playground) -> Result<()> {
     Ok(())
 }
 
-async fn watch_rollout(observer: &Observer, screen: &Screen, started: Instant) -> Snapshot {
-    let mut previous: Option<Snapshot> = None;
+/// Displays the rollout until it stops, and returns every snapshot. `DEADLINE` limits them to 1,200.
+async fn watch_rollout(observer: &Observer, screen: &Screen, started: Instant) -> Vec<Snapshot> {
+    let mut snapshots = Vec::new();
     loop {
         let snapshot = observer.snapshot(started.elapsed()).await;
         screen.show(
             &view::render_table(&snapshot, screen.color_mode()),
-            &view::render_changes(previous.as_ref(), &snapshot),
+            &view::render_changes(snapshots.last(), &snapshot),
         );
-        if snapshot.is_finished || snapshot.awaits_approval() || started.elapsed() > DEADLINE {
-            return snapshot;
+        let has_stopped = snapshot.is_finished || snapshot.awaits_approval();
+        snapshots.push(snapshot);
+        if has_stopped || started.elapsed() > DEADLINE {
+            return snapshots;
         }
-        previous = Some(snapshot);
         sleep(REFRESH_INTERVAL).await;
     }
 }

@@ -196,7 +196,7 @@ struct Etcd {
 
 impl Etcd {
     async fn start(dir: &Path) -> Result<Self> {
-        let assets = Assets::ensure(&Tool::CLUSTERS, &Progress::stderr()).await?;
+        let assets = Assets::ensure(&[Tool::Etcd], &Progress::stderr()).await?;
         let ports = [Port::reserve()?, Port::reserve()?];
         let [url, peer] = ports.each_ref().map(|port| format!("http://127.0.0.1:{}", port.number()));
         let launch = Launch::new(assets.path(Tool::Etcd))

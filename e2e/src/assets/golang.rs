@@ -43,7 +43,10 @@ pub(super) async fn build(
         );
     };
     let command = |arguments: &[&str]| {
-        let launch = Launch::new(&go).args(arguments).env("CGO_ENABLED", "0").env("GOWORK", "off").dir(source);
+        // Cargo's build, which may run at the same time, ends with a chain of large crates. At a lower priority, Go uses
+        // the core that this chain leaves idle, instead of delaying its start.
+        let launch = Launch::new("nice").args(["-n", "19"]).arg(&go).args(arguments);
+        let launch = launch.env("CGO_ENABLED", "0").env("GOWORK", "off").dir(source);
         // These modules need a newer Go toolchain, which Go downloads automatically.
         let launch = if matches!(origin, Origin::Flux | Origin::VictoriaMetrics) {
             launch.env("GOTOOLCHAIN", "auto")
@@ -52,9 +55,9 @@ pub(super) async fn build(
         };
         GC_ENV.iter().fold(launch, |launch, (key, value)| launch.env(key, value))
     };
-    let cores = std::thread::available_parallelism().map_or(1, |cores| u32::try_from(cores.get()).unwrap_or(1));
-    let minutes = origin.core_minutes(tools).div_ceil(cores);
-    progress.line(format!("Building {names} from source (first run only, about {minutes}m on {cores} cores)"));
+    // The elapsed time depends on the cores, and on what Cargo builds at the same time.
+    let minutes = origin.core_minutes(tools);
+    progress.line(format!("Building {names} from source (first run only, about {minutes}m of CPU time)"));
     if tools.contains(&Tool::KubeApiserver)
         && Registry::for_tool(Tool::KubeApiserver).is_none()
         && !is_source_build_forced()
@@ -88,8 +91,10 @@ pub(super) async fn build(
 
 /// Returns the `go list` and `go build` flags for the given tools, excluding the version flags.
 pub(super) fn flags(origin: Origin, tools: &[Tool]) -> Vec<String> {
-    let excluded = origin.tools().filter(|tool| !tools.contains(tool));
-    let mut tags: Vec<String> = excluded.map(|tool| format!("without_{}", tool.name().replace('-', "_"))).collect();
+    let in_module = Origin::ALL.into_iter().filter(|other| other.module() == origin.module()).flat_map(Origin::tools);
+    let excluded = in_module.map(Tool::name).filter(|name| tools.iter().all(|tool| tool.name() != *name));
+    let mut tags: Vec<String> = excluded.map(|name| format!("without_{}", name.replace('-', "_"))).collect();
+    tags.dedup();
     if origin == Origin::Prometheus {
         // Dropping cloud service discovery removes a third of the packages.
         tags.push("remove_all_sd".to_owned());
@@ -101,7 +106,7 @@ pub(super) fn flags(origin: Origin, tools: &[Tool]) -> Vec<String> {
 
 fn packages(origin: Origin) -> &'static [&'static str] {
     match origin {
-        Origin::Kubernetes | Origin::ArgoCd | Origin::Collector => &["."],
+        Origin::Kubernetes | Origin::Etcd | Origin::ArgoCd | Origin::Collector => &["."],
         Origin::Prometheus => {
             &["github.com/prometheus/prometheus/cmd/prometheus", "github.com/prometheus/prometheus/cmd/promtool"]
         }
@@ -140,5 +145,11 @@ mod tests {
         let found = [Tool::Kubectl, Tool::KubeScheduler];
         let rest: Vec<Tool> = Origin::Kubernetes.tools().filter(|tool| !found.contains(tool)).collect();
         assert!(flags(Origin::Kubernetes, &rest).contains(&"without_kube_scheduler,without_kubectl".to_owned()));
+    }
+
+    #[test]
+    fn etcd_is_built_without_the_other_tools_of_its_module() {
+        let flags = flags(Origin::Etcd, &[Tool::Etcd]).join(" ");
+        assert!(flags.contains("without_kube_apiserver") && !flags.contains("without_etcd"), "{flags}");
     }
 }

@@ -20,6 +20,10 @@ impl Registry {
     /// Returns the registry that can supply a tool on this machine, or `None` if the tool must be built from source.
     pub(super) fn for_tool(tool: Tool) -> Option<Self> {
         let (registry, _) = tool.package()?;
+        // Debian's etcd is only tested with the packaged API server, which is older than the one in the Go module.
+        if tool == Tool::ClusterEtcd && Self::for_tool(Tool::KubeApiserver).is_none() {
+            return None;
+        }
         (!is_source_build_forced() && registry.package_manager().is_some()).then_some(registry)
     }
 
@@ -77,9 +81,13 @@ pub async fn conda_package(package: &str, target: &Path) -> Result<PathBuf> {
 async fn unpack_debian(package_manager: &str, packages: &[&str], target: &Path) -> Result<PathBuf> {
     let download = [&["download"], packages].concat();
     if run_command(package_manager, &download, target).await.is_err() {
-        // The package index is missing or stale. Updating it requires root, and other users get that error here.
-        run_command(package_manager, &["update"], target).await?;
-        run_command(package_manager, &download, target).await?;
+        // The system's package index is missing or stale. A private index needs no root, and leaves the system as it is.
+        let index = tempfile::tempdir_in(target).context("failed to create a temporary directory")?;
+        let lists = format!("Dir::State::Lists={}", index.path().display());
+        let cache = format!("Dir::Cache={}", index.path().display());
+        let options = ["-o", &lists, "-o", &cache];
+        run_command(package_manager, &[&options[..], &["update"]].concat(), target).await?;
+        run_command(package_manager, &[&options[..], &download].concat(), target).await?;
     }
     let files: Vec<PathBuf> = std::fs::read_dir(target)?.filter_map(|entry| Some(entry.ok()?.path())).collect();
     for file in files {
@@ -93,7 +101,10 @@ async fn unpack_conda_forge(package_manager: &str, packages: &[&str], target: &P
     // Skip dependencies: the binaries are static, and the packages would pull in a kubelet.
     let create = ["create", "--yes", "--quiet", "--no-deps", "--prefix", "./unpacked"];
     let channel = ["--override-channels", "--channel", "conda-forge"];
-    run_command(package_manager, &[&create[..], &channel, packages].concat(), target).await?;
+    // Keep the downloads out of the user's package cache, and the temporary prefix out of the list of environments.
+    let downloads = format!("CONDA_PKGS_DIRS={}", std::path::absolute(target)?.join("downloads").display());
+    let command = [&downloads, "CONDA_REGISTER_ENVS=false", package_manager];
+    run_command("env", &[&command[..], &create, &channel, packages].concat(), target).await?;
     Ok(target.join("unpacked/bin"))
 }
 

@@ -13,7 +13,9 @@ pub(super) enum Registry {
 /// A third-party tool needed by control planes, monitoring or tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Tool {
-    /// The API server's datastore.
+    /// The API server's datastore. Debian's old version is enough.
+    ClusterEtcd,
+    /// A current etcd, as the controller's store.
     Etcd,
     /// The Kubernetes API server.
     KubeApiserver,
@@ -58,7 +60,7 @@ pub enum Tool {
 impl Tool {
     /// The tools needed by clusters and charts.
     pub const CLUSTERS: [Self; 7] = [
-        Self::Etcd,
+        Self::ClusterEtcd,
         Self::KubeApiserver,
         Self::KubeControllerManager,
         Self::KubeScheduler,
@@ -81,7 +83,7 @@ impl Tool {
     /// Returns the file name of the binary.
     pub fn name(self) -> &'static str {
         match self {
-            Self::Etcd => "etcd",
+            Self::ClusterEtcd | Self::Etcd => "etcd",
             Self::KubeApiserver => "kube-apiserver",
             Self::KubeControllerManager => "kube-controller-manager",
             Self::KubeScheduler => "kube-scheduler",
@@ -107,6 +109,7 @@ impl Tool {
     /// Returns the minimum accepted version (major, minor) of an installed tool. Older versions are untested.
     pub(crate) fn min_version(self) -> (u32, u32) {
         match self {
+            Self::ClusterEtcd => (3, 4),
             Self::Etcd => (3, 6),
             Self::KubeApiserver | Self::KubeControllerManager | Self::KubeScheduler | Self::Kubectl => (1, 34),
             Self::Kwok => (0, 8),
@@ -135,14 +138,15 @@ impl Tool {
         }
     }
 
-    /// Returns the package with a prebuilt binary, if any. The etcd packages are too old for the API server, kwok has
-    /// no package, and Debian's Alertmanager runs only when installed.
+    /// Returns the package with a prebuilt binary, if any. kwok has no package, and Debian's Alertmanager runs only
+    /// when installed.
     pub(super) fn package(self) -> Option<(Registry, String)> {
         match self {
             Self::KubeApiserver | Self::KubeControllerManager | Self::KubeScheduler => {
                 let version = self.selected_version().unwrap_or_else(|| "1.34.3".to_owned());
                 Some((Registry::CondaForge, format!("kubernetes-server={version}")))
             }
+            Self::ClusterEtcd => Some((Registry::Debian, "etcd-server".to_owned())),
             Self::Kubectl => Some((Registry::CondaForge, "kubernetes-client=1.34.3".to_owned())),
             Self::Helm => Some((Registry::CondaForge, "kubernetes-helm=4.2.0".to_owned())),
             Self::Prometheus | Self::Promtool => Some((Registry::Debian, "prometheus".to_owned())),
@@ -159,12 +163,14 @@ impl Tool {
     }
 }
 
-/// A group of tools that are obtained together. Each origin is a separate Go module in `e2e/tools`, because their
-/// dependencies conflict.
+/// A group of tools that are obtained together, from one Go module in `e2e/tools`. There are several modules, because
+/// their dependencies conflict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
     /// One multi-call binary for all cluster tools, dispatched by file name.
     Kubernetes,
+    /// The same binary with only etcd.
+    Etcd,
     /// Prometheus and promtool.
     Prometheus,
     Alertmanager,
@@ -180,10 +186,11 @@ pub(crate) enum Origin {
 
 impl Origin {
     /// All origins, fastest to obtain first.
-    pub(crate) const ALL: [Self; 8] = [
+    pub(crate) const ALL: [Self; 9] = [
         Self::DockerRegistry,
         Self::Prometheus,
         Self::Alertmanager,
+        Self::Etcd,
         Self::VictoriaMetrics,
         Self::Collector,
         Self::ArgoCd,
@@ -195,6 +202,7 @@ impl Origin {
     pub(crate) fn tools(self) -> impl Iterator<Item = Tool> {
         let tools: &[Tool] = match self {
             Self::Kubernetes => &Tool::CLUSTERS,
+            Self::Etcd => &[Tool::Etcd],
             Self::Prometheus => &[Tool::Prometheus, Tool::Promtool],
             Self::Alertmanager => &[Tool::Alertmanager],
             Self::DockerRegistry => &[Tool::DockerRegistry],
@@ -209,7 +217,7 @@ impl Origin {
     /// Returns the directory name of the Go module.
     pub(crate) fn module(self) -> &'static str {
         match self {
-            Self::Kubernetes => "kubernetes",
+            Self::Kubernetes | Self::Etcd => "kubernetes",
             Self::Prometheus => "prometheus",
             Self::Alertmanager => "alertmanager",
             Self::DockerRegistry => "docker-registry",
@@ -231,7 +239,7 @@ impl Origin {
             Self::Kubernetes if tools.contains(&Tool::KubeApiserver) => 14,
             Self::Kubernetes | Self::DockerRegistry => 4,
             Self::Prometheus => 7,
-            Self::Alertmanager | Self::VictoriaMetrics => 2,
+            Self::Alertmanager | Self::Etcd | Self::VictoriaMetrics => 2,
             Self::Flux => 12,
             Self::ArgoCd => 10,
             Self::Collector => 5,

@@ -3,8 +3,17 @@
 use std::process::ExitCode;
 
 use anyhow::Result;
+use clap::Parser;
 use e2e::assets::{Assets, Tool};
 use e2e::progress::Progress;
+
+/// Download or build the tools of `make demo` and `make test`, and print their paths.
+#[derive(Parser)]
+struct Arguments {
+    /// Include the tools of `make test-e2e` and `make test-long`.
+    #[arg(long)]
+    all: bool,
+}
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
@@ -12,12 +21,14 @@ async fn main() -> ExitCode {
 }
 
 async fn run() -> Result<ExitCode> {
-    // The remaining tools are slow to build and only used by `make test-others`.
-    let tools =
-        [&Tool::CLUSTERS[..], &[Tool::Prometheus, Tool::Promtool, Tool::Alertmanager, Tool::DockerRegistry]].concat();
+    let mut tools = [&Tool::CLUSTERS[..], &[Tool::Prometheus, Tool::Promtool, Tool::DockerRegistry]].concat();
+    if Arguments::parse().all {
+        // The remaining tools are slow to build and only used by `make test-others`.
+        tools.extend([Tool::Alertmanager, Tool::Etcd]);
+    }
     let assets = Assets::ensure(&tools, &Progress::stderr()).await?;
     for tool in tools {
-        println!("{}", assets.path(tool).display());
+        println!("{tool:?}: {}", assets.path(tool).display());
     }
     Ok(ExitCode::SUCCESS)
 }

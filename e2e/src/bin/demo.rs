@@ -29,6 +29,9 @@ struct Arguments {
     /// Exit after the rollouts. The exit code is 0 only if every rollout ended as expected on every cluster.
     #[arg(long, env = "ONCE", value_parser = FalseyValueParser::new())]
     once: bool,
+    /// Save the rollback by Prometheus analysis in this file, as an animated SVG image.
+    #[arg(long, value_name = "FILE")]
+    record: Option<PathBuf>,
 }
 
 #[tokio::main]
@@ -37,7 +40,7 @@ async fn main() -> ExitCode {
 }
 
 async fn run() -> Result<ExitCode> {
-    let Arguments { members, controllers, dir, once } = Arguments::parse();
+    let Arguments { members, controllers, dir, once, record } = Arguments::parse();
     let mut signals = Signals::new()?;
     let screen = Screen::new();
     let lines = screen.clone();
@@ -52,7 +55,7 @@ async fn run() -> Result<ExitCode> {
         }
     };
     let outcome = tokio::select! {
-        outcome = run_scenarios(&playground, &screen) => Some(outcome),
+        outcome = run_scenarios(&playground, &screen, record) => Some(outcome),
         () = signals.recv() => None,
     };
     screen.finish();
@@ -72,9 +75,11 @@ async fn run() -> Result<ExitCode> {
 }
 
 /// Runs the scenarios in order, each starting from the previous one's state. Returns true if all ended as expected.
-async fn run_scenarios(playground: &Playground, screen: &Screen) -> Result<bool> {
+async fn run_scenarios(playground: &Playground, screen: &Screen, recording: Option<PathBuf>) -> Result<bool> {
     let mut as_expected = true;
-    for scenario in [Scenario::good(), Scenario::never_ready(), Scenario::failing_requests(), Scenario::pipeline()] {
+    for scenario in
+        [Scenario::good(), Scenario::never_ready(), Scenario::failing_requests(recording), Scenario::pipeline()]
+    {
         as_expected &= run_scenario(playground, &scenario, screen).await?;
     }
     Ok(as_expected)

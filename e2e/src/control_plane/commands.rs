@@ -30,13 +30,13 @@ pub(super) struct Ports {
 pub(super) fn etcd(assets: &Assets, dir: &Path, ports: &Ports) -> Launch {
     let client = format!("http://127.0.0.1:{}", ports.etcd);
     let peer = format!("http://127.0.0.1:{}", ports.etcd_peer);
-    Launch::new(assets.path(Tool::Etcd))
+    Launch::new(assets.path(Tool::ClusterEtcd))
         .arg("--data-dir")
         .arg(dir.join("etcd"))
         .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
         .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
         .args(["--initial-cluster", &format!("default={peer}")])
-        .args(["--log-level", "warn", "--unsafe-no-fsync"])
+        .args(["--logger", "zap", "--log-level", "warn", "--unsafe-no-fsync"])
 }
 
 /// File name of the API server's tracing configuration.

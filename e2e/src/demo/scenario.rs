@@ -1,5 +1,7 @@
 //! The demo scenarios.
 
+use std::path::PathBuf;
+
 use crds::Phase;
 
 use crate::playground::samples;
@@ -20,6 +22,8 @@ pub struct Scenario {
     pub phase: Phase,
     /// Image that the rollout deploys.
     pub new_image: String,
+    /// SVG file to record the rollout in.
+    pub(super) recording: Option<PathBuf>,
     /// Image of the last rollout that is expected to succeed.
     accepted_image: String,
 }
@@ -34,6 +38,7 @@ impl Scenario {
             manifest: canary_manifest(&image, ""),
             phase: Phase::Succeeded,
             new_image: image.clone(),
+            recording: None,
             accepted_image: image,
         }
     }
@@ -53,8 +58,9 @@ impl Scenario {
         }
     }
 
-    /// Returns the scenario whose pods are ready but fail some requests. Runs after [`Self::good`].
-    pub fn failing_requests() -> Self {
+    /// Returns the scenario whose pods are ready but fail some requests. Runs after [`Self::good`]. With a
+    /// `recording`, the rollout is also saved in that SVG file.
+    pub fn failing_requests(recording: Option<PathBuf>) -> Self {
         let image = samples::image("checkout", "v3-e20");
         Self {
             explanation: "Scenario 3 of 4: pods are ready, but 2% of requests fail. Prometheus analysis of \
@@ -63,6 +69,7 @@ impl Scenario {
             manifest: canary_manifest(&image, ""),
             phase: Phase::RolledBack,
             new_image: image,
+            recording,
             ..Self::good()
         }
     }
@@ -142,7 +149,7 @@ mod tests {
         let parse =
             |scenario: &Scenario| crds::yaml::from_str::<crds::ClusterScopeRollout>(&scenario.manifest).unwrap();
         let (good, bad) = (parse(&Scenario::good()), parse(&Scenario::never_ready()));
-        assert_eq!(good.metadata.name, parse(&Scenario::failing_requests()).metadata.name);
+        assert_eq!(good.metadata.name, parse(&Scenario::failing_requests(None)).metadata.name);
         assert_eq!(good.spec.rollout_strategy.as_ref().unwrap().progress_deadline_seconds, 600);
         assert_eq!(bad.spec.rollout_strategy.as_ref().unwrap().progress_deadline_seconds, 15);
         assert_eq!(good.metadata.name, bad.metadata.name, "both scenarios must use the same rollout");

@@ -17,7 +17,7 @@ pub enum ColorMode {
 }
 
 impl ColorMode {
-    fn paint(self, code: &str, text: &str) -> String {
+    pub(super) fn paint(self, code: &str, text: &str) -> String {
         match self {
             Self::Plain => text.to_owned(),
             Self::Ansi => format!("\x1b[{code}m{text}\x1b[0m"),
@@ -27,14 +27,25 @@ impl ColorMode {
 
 /// Renders the full frame, one string per line.
 pub(super) fn render_table(snapshot: &Snapshot, colors: ColorMode) -> Vec<String> {
-    let mut lines = vec![render_headline(snapshot, colors), format!("  {}", render_bar(snapshot, colors))];
-    lines.push(match waiting(snapshot) {
+    let mut lines = render_progress(snapshot, colors).to_vec();
+    lines.push(match describe_wait(snapshot) {
         Some(text) => format!("  {}", colors.paint("33", &text)),
         None => String::new(),
     });
     lines.push(String::new());
+    lines.extend(render_members(snapshot, colors));
+    lines
+}
+
+/// Renders the headline and the progress bar.
+pub(super) fn render_progress(snapshot: &Snapshot, colors: ColorMode) -> [String; 2] {
+    [render_headline(snapshot, colors), format!("  {}", render_bar(snapshot, colors))]
+}
+
+/// Renders a header and one line per member.
+pub(super) fn render_members(snapshot: &Snapshot, colors: ColorMode) -> Vec<String> {
     let width = snapshot.rows.iter().map(|row| row.member.len()).max().unwrap_or(0).max("CLUSTER".len());
-    lines.push(colors.paint("2", &format!("  {:width$}  {:18}  {:>5}  STATE", "CLUSTER", "IMAGE", "READY")));
+    let mut lines = vec![colors.paint("2", &format!("  {:width$}  {:18}  {:>5}  STATE", "CLUSTER", "IMAGE", "READY"))];
     for row in &snapshot.rows {
         let (state, color) = state_and_color(row, &snapshot.image);
         let image = row.workload.as_ref().map_or("?", |view| short_image(&view.image));
@@ -53,7 +64,7 @@ pub(super) fn render_changes(before: Option<&Snapshot>, now: &Snapshot) -> Vec<S
         (snapshot.phase.clone(), snapshot.step.clone(), snapshot.healthy, reason)
     };
     if before.map(progress_key) != Some(progress_key(now)) {
-        let wait = waiting(now).map_or(String::new(), |text| format!(" - {text}"));
+        let wait = describe_wait(now).map_or(String::new(), |text| format!(" - {text}"));
         lines.push(format!("{}{wait}", render_headline(now, ColorMode::Plain)));
     }
     for (index, row) in now.rows.iter().enumerate() {
@@ -124,7 +135,8 @@ fn render_bar(snapshot: &Snapshot, colors: ColorMode) -> String {
     format!("{done}{pending}{}", "░".repeat(BAR_WIDTH - allowed))
 }
 
-fn waiting(snapshot: &Snapshot) -> Option<String> {
+/// Returns what the rollout waits for, with the time left.
+pub(super) fn describe_wait(snapshot: &Snapshot) -> Option<String> {
     let waiting = snapshot.waiting.as_ref()?;
     let left = waiting.seconds_left.map_or(String::new(), |left| format!(" ({} left)", format_countdown(left)));
     Some(format!("{}{left}: {}", waiting.reason, waiting.message))
@@ -196,7 +208,7 @@ mod tests {
         let queries = vec!["good".to_owned(), "total".to_owned()];
         let measured_at = Some(crds::micro_time_from_millis(1_500));
         last.gate = Some(crds::GateStatus { message, queries, measured_at, ..Default::default() });
-        let lines = render_summary(&last, &Scenario::failing_requests());
+        let lines = render_summary(&last, &Scenario::failing_requests(None));
         let shown: Vec<&str> = lines.iter().map(String::as_str).skip(2).take(4).collect();
         let heading = "  Prometheus queries evaluated at 1970-01-01T00:00:01.5Z:";
         let metrics = "  Analysis: metric success-rate failed on cluster member-1 (98%, minimum 99.5%, 750 requests)";

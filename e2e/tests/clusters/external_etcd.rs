@@ -9,10 +9,11 @@ use e2e::assets::{Assets, Tool};
 use e2e::part::{Part, Readiness};
 use e2e::ports::Port;
 use e2e::process::Launch;
+use e2e::progress::Progress;
 
 use crate::common::docs::Shell;
 use crate::common::installed::{InstalledFleet, SYSTEM};
-use crate::common::{V1, V2, V3, assets, eventually, wait_for_output};
+use crate::common::{V1, V2, V3, eventually, wait_for_output};
 
 const MEMBERS: usize = 3;
 const PLATFORM: &str = "platform";
@@ -38,7 +39,8 @@ struct Etcd {
 }
 
 impl Etcd {
-    async fn start(assets: &Assets, dir: &Path) -> Self {
+    async fn start(dir: &Path) -> Self {
+        let assets = Assets::ensure(&[Tool::Etcd], &Progress::stderr()).await.unwrap();
         let ports: Vec<[Port; 2]> =
             (0..MEMBERS).map(|_| [Port::reserve().unwrap(), Port::reserve().unwrap()]).collect();
         let url = |port: &Port| format!("http://127.0.0.1:{}", port.number());
@@ -67,7 +69,7 @@ impl Etcd {
 async fn rollouts_survive_controller_and_etcd_member_failures() {
     let mut fleet = InstalledFleet::empty("etcd", &["prod-us-east"]).await;
     fleet.namespace = PLATFORM;
-    let etcd = Etcd::start(&assets().await, fleet.dir()).await;
+    let etcd = Etcd::start(fleet.dir()).await;
     let shell = fleet.shell().await;
     shell.with_env("ENDPOINTS", &etcd.endpoints).run(INSTALL).await;
     fleet.wait_for_controllers().await;

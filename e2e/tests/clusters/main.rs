@@ -1,7 +1,8 @@
 //! Tests on real control planes, run concurrently up to the machine's capacity. They form one binary, because each
 //! separate test binary would add a minute of build time.
 //!
-//! `make test` runs the tests without `#[ignore]`, and `make test-long` the others. See `CONTRIBUTING.md`.
+//! `make test` runs the tests in `journeys.txt`, `make test-long` those with `#[ignore]`, and `make test-e2e` all others.
+//! See `CONTRIBUTING.md`.
 //!
 //! Tests named `rule_NN_…` verify the numbered rules in `docs/development/rules.md`.
 
@@ -30,6 +31,7 @@ mod control_planes;
 mod crashes;
 mod dashboard;
 mod data_safety;
+mod default_gate;
 mod deploy_charts;
 mod disconnected;
 mod disruptions;

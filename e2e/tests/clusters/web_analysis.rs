@@ -215,7 +215,7 @@ async fn wait_for_history(playground: &Playground, name: &str, verdict: &str, ev
     .await;
 }
 
-/// The test has its own fleet, because no shared fleet has an agentless member.
+/// The test has its own fleet, because no shared fleet allows web checks.
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_69_web_checks_pass_and_fail_only_on_evidence() {
     let dir = TestDir::new("web-analysis").unwrap();

@@ -63,6 +63,10 @@ pub static FAKES: SharedFleet =
 /// Two numbered members and Prometheus.
 pub static TWO_WITH_PROMETHEUS: SharedFleet =
     SharedFleet::new("measured-two", |dir| Options::new(dir, 2, 1).with_prometheus());
+/// Two members and Prometheus. The first member is agentless.
+pub static HALF_AGENTLESS: SharedFleet = SharedFleet::new("half-agentless", |dir| {
+    Options::new(dir, 2, 1).named(&[EAST, WEST]).with_agentless(&[EAST], 1).with_prometheus()
+});
 /// Three members, three controllers and Prometheus.
 pub static THREE_WITH_PROMETHEUS: SharedFleet =
     SharedFleet::new("measured-three", |dir| Options::new(dir, 3, 3).named(&[EAST, WEST, MARS]).with_prometheus());
