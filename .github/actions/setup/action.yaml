@@ -16,7 +16,7 @@ runs:
       with:
         go-version: stable
         cache: false
-    - name: Install the test prerequisites
+    - name: Install the prerequisites of make test-e2e
       shell: bash
       run: |
         sudo apt-get update --quiet
