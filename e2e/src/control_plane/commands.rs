@@ -67,6 +67,9 @@ pub(super) fn apiserver(assets: &Assets, spec: &ControlPlaneSpec, ports: &Ports)
             // not-ready, and `StorageObjectInUseProtection` adds a finalizer to volumes.
             "--disable-admission-plugins=ServiceAccount,TaintNodesByCondition,StorageObjectInUseProtection".to_owned(),
             "--profiling=false".to_owned(),
+            // Debian's etcd cannot serve streaming lists. The API server would fail each one after it has started, and
+            // clients such as kwok would retry it instead of watching.
+            "--feature-gates=WatchList=false".to_owned(),
         ])
         // The service proxy refuses loopback addresses, and the addresses of simulated pods are not on this machine.
         .env("HTTP_PROXY", &format!("http://127.0.0.1:{}", ports.pod_network))
