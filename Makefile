@@ -31,7 +31,7 @@ help: ## List the targets
 # Builds only the demo binary, which then builds the other binaries and the cluster tools in parallel.
 demo: ## Run a live rollout across real local clusters (ONCE=1 exits afterward)
 	@scripts/prerequisites
-	@test -x $(TARGET)/debug/demo || echo "First start: on two cores, the first rollout begins in about 14 minutes.$(WITHOUT_PACKAGES)"
+	@test -x $(TARGET)/debug/demo || echo "First start: on two cores, the first rollout begins in 12 to 15 minutes.$(WITHOUT_PACKAGES)"
 	$(CARGO) build --workspace --bin demo --locked
 	$(if $(ONCE),ONCE='$(ONCE)') $(TARGET)/debug/demo $(ARGS)
 

@@ -17,7 +17,7 @@ const WIDTH: usize = COLUMNS * 17 / 2 + 2 * MARGIN;
 /// Lines reserved for the status message, so that the table below it does not move.
 const MESSAGE_LINES: usize = 3;
 /// The recording plays this many times faster than the rollout ran.
-const SPEED: u32 = 2;
+const SPEED: u32 = 5;
 /// How long the result stays on screen before the recording restarts.
 const FINAL_PAUSE: Duration = Duration::from_secs(6);
 /// The classes are named after the ANSI codes in [`view`].
@@ -112,7 +112,7 @@ mod tests {
         last.elapsed *= 2;
         last.waiting.as_mut().unwrap().message = "value < 1".to_owned();
         let svg = render_svg("$ kubectl apply", &[example(), last]).unwrap();
-        for expected in [r#"class="c1 c36">Verifying<"#, r#"class="c1 c31">RolledBack<"#, "value &lt; 1", "53.85%{"] {
+        for expected in [r#"class="c1 c36">Verifying<"#, r#"class="c1 c31">RolledBack<"#, "value &lt; 1", "31.82%{"] {
             assert!(svg.contains(expected), "{expected} not found in {svg}");
         }
         assert!(!svg.contains('\x1b'), "{svg}");
