@@ -35,7 +35,7 @@ demo: ## Run a live rollout across real local clusters (ONCE=1 exits afterward)
 	$(CARGO) build --workspace --bin demo --locked
 	$(if $(ONCE),ONCE='$(ONCE)') $(TARGET)/debug/demo $(ARGS)
 
-test: ## Run the unit and semantics tests, and a dozen journeys on real API servers (10 minutes once built)
+test: ## Run the unit and semantics tests, and about a dozen journeys on real API servers (10 minutes once built)
 	@scripts/test $(FILTER)
 
 test-e2e: ## Run the other tests of CI: the store's fault tests, a browser, and features on real API servers (30 minutes)
