@@ -18,4 +18,4 @@ spec:
     interval: 30
     successRate:
       minimum: "99%"
-      convention: Prometheus  # or OpenTelemetry, Micrometer, Istio or Linkerd
+      maxSlowdown: 2x  # of the mean request duration; the default is 1.5x

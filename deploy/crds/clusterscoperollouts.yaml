@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+3cc7518a
+    rollout.example.com/release: 0.1.0+d90943d4
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -538,7 +538,8 @@ spec:
                   successRate:
                     description: |-
                       The required request success rate. If the analysis measures nothing else, the controller's default gate
-                      applies (gates.successRate, at least 99.5% unless configured otherwise).
+                      applies (gates.successRate, at least 99.5% unless configured otherwise). Unless good and total are set, each
+                      workload's client errors, traffic and request duration are also compared with those before the update.
                     nullable: true
                     properties:
                       convention:
@@ -547,6 +548,7 @@ spec:
                         - Prometheus
                         - OpenTelemetry
                         - Micrometer
+                        - Grpc
                         - Istio
                         - Linkerd
                         nullable: true
@@ -561,6 +563,16 @@ spec:
                         maxLength: 2048
                         minLength: 1
                         nullable: true
+                        type: string
+                      maxSlowdown:
+                        description: |-
+                          The factor by which a workload's mean request duration may exceed its baseline, which is measured in each cluster
+                          before the update. From "1.1x" to "999x" with up to one decimal place, or Unlimited to turn the check off. A
+                          revision that stays slower on at least half of the updated clusters is rolled back. A rise of up to 5ms always
+                          passes. Defaults to "1.5x".
+                        maxLength: 9
+                        nullable: true
+                        pattern: ^(Unlimited|(1[.][1-9]|([2-9]|[1-9][0-9]{1,2})([.][0-9])?)x)$
                         type: string
                       minRequests:
                         description: |-
@@ -632,6 +644,10 @@ spec:
                       message: good and total must be set together; omit both to use the controller's default queries
                       reason: FieldValueInvalid
                       rule: has(self.good) == has(self.total)
+                    - fieldPath: .maxSlowdown
+                      message: maxSlowdown needs the queries of a convention; with good and total, check the duration in analysis.metrics
+                      reason: FieldValueInvalid
+                      rule: '!(has(self.maxSlowdown) && has(self.good))'
                     - fieldPath: .convention
                       message: set either convention, or good and total
                       reason: FieldValueInvalid
@@ -681,9 +697,9 @@ spec:
                   reason: FieldValueInvalid
                   rule: '!(has(self.timerOnly) && self.timerOnly && (has(self.templates) || has(self.successRate) || has(self.compare) || has(self.metrics) || has(self.alerts)))'
                 - fieldPath: .metrics
-                  message: the names success-rate and success-rate-drop are reserved for analysis.successRate and analysis.compare
+                  message: the names success-rate, success-rate-drop and mean-duration are reserved for analysis.successRate and analysis.compare
                   reason: FieldValueInvalid
-                  rule: '!(has(self.successRate) || has(self.compare)) || !has(self.metrics) || !self.metrics.exists(metric, metric.name in [''success-rate'', ''success-rate-drop''])'
+                  rule: '!(has(self.successRate) || has(self.compare)) || !has(self.metrics) || !self.metrics.exists(metric, metric.name in [''success-rate'', ''success-rate-drop'', ''mean-duration''])'
               artifact:
                 description: |-
                   An OCI artifact with the objects to apply, for payloads that are too large for manifests. Publish it with kubectl
@@ -1818,7 +1834,8 @@ spec:
                             successRate:
                               description: |-
                                 The required request success rate. If the analysis measures nothing else, the controller's default gate
-                                applies (gates.successRate, at least 99.5% unless configured otherwise).
+                                applies (gates.successRate, at least 99.5% unless configured otherwise). Unless good and total are set, each
+                                workload's client errors, traffic and request duration are also compared with those before the update.
                               nullable: true
                               properties:
                                 convention:
@@ -1827,6 +1844,7 @@ spec:
                                   - Prometheus
                                   - OpenTelemetry
                                   - Micrometer
+                                  - Grpc
                                   - Istio
                                   - Linkerd
                                   nullable: true
@@ -1841,6 +1859,16 @@ spec:
                                   maxLength: 2048
                                   minLength: 1
                                   nullable: true
+                                  type: string
+                                maxSlowdown:
+                                  description: |-
+                                    The factor by which a workload's mean request duration may exceed its baseline, which is measured in each cluster
+                                    before the update. From "1.1x" to "999x" with up to one decimal place, or Unlimited to turn the check off. A
+                                    revision that stays slower on at least half of the updated clusters is rolled back. A rise of up to 5ms always
+                                    passes. Defaults to "1.5x".
+                                  maxLength: 9
+                                  nullable: true
+                                  pattern: ^(Unlimited|(1[.][1-9]|([2-9]|[1-9][0-9]{1,2})([.][0-9])?)x)$
                                   type: string
                                 minRequests:
                                   description: |-
@@ -1912,6 +1940,10 @@ spec:
                                 message: good and total must be set together; omit both to use the controller's default queries
                                 reason: FieldValueInvalid
                                 rule: has(self.good) == has(self.total)
+                              - fieldPath: .maxSlowdown
+                                message: maxSlowdown needs the queries of a convention; with good and total, check the duration in analysis.metrics
+                                reason: FieldValueInvalid
+                                rule: '!(has(self.maxSlowdown) && has(self.good))'
                               - fieldPath: .convention
                                 message: set either convention, or good and total
                                 reason: FieldValueInvalid
@@ -1961,9 +1993,9 @@ spec:
                             reason: FieldValueInvalid
                             rule: '!(has(self.timerOnly) && self.timerOnly && (has(self.templates) || has(self.successRate) || has(self.compare) || has(self.metrics) || has(self.alerts)))'
                           - fieldPath: .metrics
-                            message: the names success-rate and success-rate-drop are reserved for analysis.successRate and analysis.compare
+                            message: the names success-rate, success-rate-drop and mean-duration are reserved for analysis.successRate and analysis.compare
                             reason: FieldValueInvalid
-                            rule: '!(has(self.successRate) || has(self.compare)) || !has(self.metrics) || !self.metrics.exists(metric, metric.name in [''success-rate'', ''success-rate-drop''])'
+                            rule: '!(has(self.successRate) || has(self.compare)) || !has(self.metrics) || !self.metrics.exists(metric, metric.name in [''success-rate'', ''success-rate-drop'', ''mean-duration''])'
                         approvalBefore:
                           description: Whether a step needs manual approval.
                           enum:
@@ -2720,10 +2752,10 @@ spec:
                   queries:
                     description: |-
                       The latest Prometheus queries for the series in message, if it is not passing. For a success rate, these are the
-                      good and total queries. After a gate has failed, they are the queries that failed it. Each is truncated to 1024
+                      good and total queries. After a gate has failed, they are the queries that failed it. Each is truncated to 2048
                       characters.
                     items:
-                      maxLength: 1024
+                      maxLength: 2048
                       type: string
                     maxItems: 2
                     type: array

@@ -537,7 +537,7 @@ Examples:
         #[arg(long)]
         reason: Option<String>,
         /// The revision of the run: its version, or at least 7 characters of its hash. Required if several runs are on hold
-        /// with RollbackBlocked
+        /// for reasons of their own, such as TrafficDropped
         #[allow(clippy::doc_markdown)] // This is help text, not Markdown.
         #[arg(long, requires = "reason")]
         revision: Option<String>,

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+b86c85a3
+    rollout.example.com/release: 0.1.0+2f3d3e1f
   name: rolloutstrategies.rollout.example.com
 spec:
   group: rollout.example.com
@@ -684,7 +684,8 @@ spec:
                         successRate:
                           description: |-
                             The required request success rate. If the analysis measures nothing else, the controller's default gate
-                            applies (gates.successRate, at least 99.5% unless configured otherwise).
+                            applies (gates.successRate, at least 99.5% unless configured otherwise). Unless good and total are set, each
+                            workload's client errors, traffic and request duration are also compared with those before the update.
                           nullable: true
                           properties:
                             convention:
@@ -693,6 +694,7 @@ spec:
                               - Prometheus
                               - OpenTelemetry
                               - Micrometer
+                              - Grpc
                               - Istio
                               - Linkerd
                               nullable: true
@@ -707,6 +709,16 @@ spec:
                               maxLength: 2048
                               minLength: 1
                               nullable: true
+                              type: string
+                            maxSlowdown:
+                              description: |-
+                                The factor by which a workload's mean request duration may exceed its baseline, which is measured in each cluster
+                                before the update. From "1.1x" to "999x" with up to one decimal place, or Unlimited to turn the check off. A
+                                revision that stays slower on at least half of the updated clusters is rolled back. A rise of up to 5ms always
+                                passes. Defaults to "1.5x".
+                              maxLength: 9
+                              nullable: true
+                              pattern: ^(Unlimited|(1[.][1-9]|([2-9]|[1-9][0-9]{1,2})([.][0-9])?)x)$
                               type: string
                             minRequests:
                               description: |-
@@ -778,6 +790,10 @@ spec:
                             message: good and total must be set together; omit both to use the controller's default queries
                             reason: FieldValueInvalid
                             rule: has(self.good) == has(self.total)
+                          - fieldPath: .maxSlowdown
+                            message: maxSlowdown needs the queries of a convention; with good and total, check the duration in analysis.metrics
+                            reason: FieldValueInvalid
+                            rule: '!(has(self.maxSlowdown) && has(self.good))'
                           - fieldPath: .convention
                             message: set either convention, or good and total
                             reason: FieldValueInvalid
@@ -827,9 +843,9 @@ spec:
                         reason: FieldValueInvalid
                         rule: '!(has(self.timerOnly) && self.timerOnly && (has(self.templates) || has(self.successRate) || has(self.compare) || has(self.metrics) || has(self.alerts)))'
                       - fieldPath: .metrics
-                        message: the names success-rate and success-rate-drop are reserved for analysis.successRate and analysis.compare
+                        message: the names success-rate, success-rate-drop and mean-duration are reserved for analysis.successRate and analysis.compare
                         reason: FieldValueInvalid
-                        rule: '!(has(self.successRate) || has(self.compare)) || !has(self.metrics) || !self.metrics.exists(metric, metric.name in [''success-rate'', ''success-rate-drop''])'
+                        rule: '!(has(self.successRate) || has(self.compare)) || !has(self.metrics) || !self.metrics.exists(metric, metric.name in [''success-rate'', ''success-rate-drop'', ''mean-duration''])'
                     approvalBefore:
                       description: Whether a step needs manual approval.
                       enum:

@@ -75,6 +75,11 @@ impl QueryResult {
             Self::Running(_) | Self::Finished(..) => Err("the provider returned no values"),
         }
     }
+
+    /// Returns the first value of a metric query, unless there is none or it is not finite.
+    pub fn first_number(&self) -> Option<f64> {
+        self.values().ok()?.first().copied().filter(|value| value.is_finite())
+    }
 }
 
 mod as_strings {

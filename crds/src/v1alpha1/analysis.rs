@@ -19,7 +19,7 @@ use super::metric::Metric;
 #[x_kube(validation = Rule::new("!(has(self.from) && self.from == 'Member' && has(self.prometheus))").message("prometheus must not be set when from is Member; each agent queries its own --prometheus-url").reason(Reason::FieldValueInvalid).field_path(".prometheus"))]
 #[x_kube(validation = Rule::new("!(has(self.from) && self.from == 'Member' && has(self.compare))").message("compare must not be set when from is Member; it requires one Prometheus with metrics for both groups").reason(Reason::FieldValueInvalid).field_path(".compare"))]
 #[x_kube(validation = Rule::new("!(has(self.timerOnly) && self.timerOnly && (has(self.templates) || has(self.successRate) || has(self.compare) || has(self.metrics) || has(self.alerts)))").message("timerOnly must not be combined with templates, successRate, compare, metrics or alerts").reason(Reason::FieldValueInvalid).field_path(".timerOnly"))]
-#[x_kube(validation = Rule::new("!(has(self.successRate) || has(self.compare)) || !has(self.metrics) || !self.metrics.exists(metric, metric.name in ['success-rate', 'success-rate-drop'])").message("the names success-rate and success-rate-drop are reserved for analysis.successRate and analysis.compare").reason(Reason::FieldValueInvalid).field_path(".metrics"))]
+#[x_kube(validation = Rule::new("!(has(self.successRate) || has(self.compare)) || !has(self.metrics) || !self.metrics.exists(metric, metric.name in ['success-rate', 'success-rate-drop', 'mean-duration'])").message("the names success-rate, success-rate-drop and mean-duration are reserved for analysis.successRate and analysis.compare").reason(Reason::FieldValueInvalid).field_path(".metrics"))]
 pub struct Analysis {
     /// The RolloutAnalysisTemplates that are measured in addition to the metrics here. Their metrics are named
     /// TEMPLATE.METRIC. If set here, interval, initialDelay, failureLimit, minSamples, onNoData and maxPause
@@ -51,7 +51,8 @@ pub struct Analysis {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub query_language: Option<QueryLanguage>,
     /// The required request success rate. If the analysis measures nothing else, the controller's default gate
-    /// applies (gates.successRate, at least 99.5% unless configured otherwise).
+    /// applies (gates.successRate, at least 99.5% unless configured otherwise). Unless good and total are set, each
+    /// workload's client errors, traffic and request duration are also compared with those before the update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub success_rate: Option<SuccessRate>,
     /// Compares the success rate of the updated clusters with that of a control group over the same period. A revision
@@ -234,6 +235,7 @@ pub struct PrometheusRef {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("has(self.good) == has(self.total)").message("good and total must be set together; omit both to use the controller's default queries").reason(Reason::FieldValueInvalid).field_path(".good"))]
+#[x_kube(validation = Rule::new("!(has(self.maxSlowdown) && has(self.good))").message("maxSlowdown needs the queries of a convention; with good and total, check the duration in analysis.metrics").reason(Reason::FieldValueInvalid).field_path(".maxSlowdown"))]
 #[x_kube(validation = Rule::new("!(has(self.convention) && has(self.good))").message("set either convention, or good and total").reason(Reason::FieldValueInvalid).field_path(".convention"))]
 pub struct SuccessRate {
     /// The minimum success rate, from "0%" to "100%" with up to four decimal places. Defaults to the controller's
@@ -258,8 +260,16 @@ pub struct SuccessRate {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000_000_000))]
     pub min_requests: Option<i64>,
-    /// The instrumentation whose metric and label names the queries use: Prometheus, OpenTelemetry, Micrometer, Istio or
-    /// Linkerd. Defaults to the controller's configured value, which is Prometheus unless overridden.
+    /// The factor by which a workload's mean request duration may exceed its baseline, which is measured in each cluster
+    /// before the update. From "1.1x" to "999x" with up to one decimal place, or Unlimited to turn the check off. A
+    /// revision that stays slower on at least half of the updated clusters is rolled back. A rise of up to 5ms always
+    /// passes. Defaults to "1.5x".
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 9), regex(pattern = "^(Unlimited|(1[.][1-9]|([2-9]|[1-9][0-9]{1,2})([.][0-9])?)x)$"))]
+    pub max_slowdown: Option<String>,
+    /// Restricts the search for each workload's request metrics to one convention: Prometheus, OpenTelemetry, Micrometer,
+    /// Grpc, Istio or Linkerd. Defaults to the controller's configured value. If that is unset too, each workload is
+    /// measured with the convention that has its requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub convention: Option<MetricConvention>,
     /// The workloads whose requests are measured, each separately. All of them must serve requests. Defaults to those
@@ -307,15 +317,16 @@ pub enum ControlGroup {
 }
 
 /// The metric and label names with which a workload's requests are counted.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum MetricConvention {
-    /// The counter `http_requests_total`, with the label `code`.
-    #[default]
+    /// `http_requests_total`, `http_request_duration_seconds`, and the names that web frameworks give them.
     Prometheus,
     /// The histogram `http_server_request_duration_seconds`.
     OpenTelemetry,
     /// The timer `http_server_requests_seconds` of Spring Boot and Quarkus.
     Micrometer,
+    /// `grpc_server_handled_total`, and the gRPC histograms of OpenTelemetry and Micrometer.
+    Grpc,
     /// The counter `istio_requests_total` of the sidecar.
     Istio,
     /// The counter `response_total` of the proxy.

@@ -385,10 +385,10 @@ pub struct GateStatus {
     #[schemars(length(max = 512))]
     pub message: String,
     /// The latest Prometheus queries for the series in message, if it is not passing. For a success rate, these are the
-    /// good and total queries. After a gate has failed, they are the queries that failed it. Each is truncated to 1024
+    /// good and total queries. After a gate has failed, they are the queries that failed it. Each is truncated to 2048
     /// characters.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 2), inner(length(max = 1024)), extend("x-kubernetes-list-type" = "atomic"))]
+    #[schemars(length(max = 2), inner(length(max = 2048)), extend("x-kubernetes-list-type" = "atomic"))]
     pub queries: Vec<String>,
     /// The evaluation time of the queries. Evaluating them at this time reproduces the result.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -75,8 +75,8 @@ gates:
   # What happens at the end of a pause if no metric source is configured: `Hold` puts the rollout on hold, and
   # `TimerOnly` continues without analysis.
   whenUnconfigured: Hold
-  # Default analysis for rollouts that define none: `{minimum: "99.5%", minRequests: 100, convention: Prometheus}`. The
-  # other conventions are `OpenTelemetry`, `Micrometer`, `Istio` and `Linkerd`. `good` and `total` replace the built-in
+  # Default analysis for rollouts that define none: `{minimum: "99.5%", minRequests: 100}`. `convention` restricts the search
+  # for metrics to `Prometheus`, `OpenTelemetry`, `Micrometer`, `Grpc`, `Istio` or `Linkerd`. `good` and `total` replace the built-in
   # queries. They count requests, and run against the first entry of `prometheus.sources`.
   successRate: {}
   # Prometheus origins that rollouts may reference by address, for example `["https://prometheus.example.com:9090"]`.

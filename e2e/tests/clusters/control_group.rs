@@ -13,7 +13,7 @@ const MEMBERS: [&str; 3] = [CANARY, "prod-us-west", "prod-mars"];
 /// The tag suffix `-e4.5` makes the simulated traffic fail 4.5 of every 1,000 requests.
 const WORSE: &str = "registry.example.com/checkout:v3-e4.5";
 /// High traffic, so that a few measurements are significant.
-const BASELINE_TRAFFIC: Rule = Rule { rps: Some(20_000.0), error_permille: None, silent: None };
+const BASELINE_TRAFFIC: Rule = Rule { rps: Some(20_000.0), ..Rule::NONE };
 
 /// Returns a rollout of `image` to all three members, canary first.
 fn checkout(image: &str) -> String {

@@ -158,10 +158,10 @@ fn rule_74_regions_wait_for_office_hours_and_an_alert_rolls_back_at_night() {
     });
 }
 
-/// Posts an alert about the first wave to the controller's webhook, as Alertmanager would.
+/// Posts an alert about the last wave to the controller's webhook, as Alertmanager would.
 async fn send_alert(playground: &Playground, status: &str, started_at: Timestamp) {
     let ends_at = Timestamp::now() + SignedDuration::from_mins(if status == "firing" { 5 } else { 0 });
-    let alert = json!({"status": status, "labels": {"alertname": "Errors", "severity": "critical", "cluster": EAST},
+    let alert = json!({"status": status, "labels": {"alertname": "Errors", "severity": "critical", "cluster": MARS},
                        "fingerprint": "00000000000000a1", "startsAt": started_at.to_string(), "endsAt": ends_at.to_string()});
     let url = format!("{}/api/v1/alerts", controllers::dashboard_url(playground));
     let request = reqwest::Client::new().post(url).bearer_auth("playground").json(&json!({"alerts": [alert]}));

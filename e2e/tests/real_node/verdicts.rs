@@ -32,7 +32,7 @@ macro_rules! releases {
 releases! {
     failing_requests: "--error-ratio=0.1", 5, unchanged => Expected::RolledBack("success-rate failed");
     late_failures: "--error-ratio=0.02,--errors-after=100s", 20, unchanged => Expected::RolledBack("success-rate failed");
-    no_metrics: "--no-metrics", 5, unchanged => Expected::Held("GateNoData");
+    no_metrics: "--no-metrics", 5, unchanged => Expected::Held("TrafficDropped");
     crashes_every_20s: "--exit-code=2,--exit-after=20s", 5, unchanged => Expected::RolledBack("exit code 2");
     exits_at_once: "--exit-code=3", 5, without_probe => Expected::RolledBack("exit code 3");
     killed_by_liveness_probe: "--unready", 5, with_only_liveness_probe => Expected::RolledBack("crashing repeatedly");

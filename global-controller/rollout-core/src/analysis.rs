@@ -8,9 +8,12 @@
 //!
 //! Only evidence can pass or fail a gate. Empty results, errors and non-numeric values do neither (rule 27).
 
+pub(crate) mod baselines;
 mod cancel;
 pub(crate) mod control_group;
 pub(crate) mod curve;
+pub(crate) mod evidence;
+pub(crate) mod holds;
 pub(crate) mod live_images;
 pub(crate) mod preflight;
 mod received_alerts;

@@ -4,6 +4,7 @@
 
 pub(crate) mod address;
 pub(crate) mod alerts;
+pub(crate) mod baseline;
 pub(crate) mod check;
 pub(crate) mod comparison;
 pub(crate) mod condition;
@@ -18,18 +19,24 @@ pub(crate) mod success_rate;
 pub(crate) mod template;
 mod wilson;
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{GateMode, MeasuredFrom, MeasuredWorkload, MetricConvention, OnNoData, Percentage, QueryLanguage};
 use serde::{Deserialize, Serialize};
 
-use crate::{Address, AlertRule, CheckTemplate, Condition, Origin, QueryTarget, Template};
+use baseline::Discovery;
+
+use crate::{Address, AlertRule, CheckTemplate, Condition, Instrumentation, Origin, QueryTarget, Template};
 
 /// The name of the metric defined by `analysis.successRate` or by the controller configuration.
 pub const SUCCESS_RATE: &str = "success-rate";
 
 /// The name of the metric defined by `analysis.compare`.
 pub const SUCCESS_RATE_DROP: &str = "success-rate-drop";
+
+/// The name of the metric that compares the request duration with its baseline.
+pub const MEAN_DURATION: &str = "mean-duration";
 
 /// The name of the metric that counts restarts where no agent sees the pods.
 pub(crate) const CONTAINER_RESTARTS: &str = "container-restarts";
@@ -68,9 +75,9 @@ pub struct GateSettings {
 pub struct DefaultRate {
     /// The minimum fraction of requests that must succeed.
     pub minimum: Percentage,
-    /// The convention of the built-in queries.
+    /// The only convention that the built-in queries may use.
     #[serde(default)]
-    pub convention: MetricConvention,
+    pub convention: Option<MetricConvention>,
     /// The `good` and `total` queries that replace the built-in ones for the hub's sources.
     pub queries: Option<(Template, Template)>,
     /// The minimum number of requests for a measurement to count as evidence.
@@ -89,28 +96,30 @@ pub struct GateDefaults {
 
 impl Default for DefaultRate {
     fn default() -> Self {
-        Self {
-            minimum: Percentage::DEFAULT_MINIMUM,
-            convention: MetricConvention::default(),
-            queries: None,
-            min_requests: 100,
-        }
+        Self { minimum: Percentage::DEFAULT_MINIMUM, convention: None, queries: None, min_requests: 100 }
     }
 }
 
 impl DefaultRate {
-    fn to_rule(&self, overrides: &RateRule, from: MeasuredFrom) -> Rule {
-        let (good, total) = match (&overrides.queries, overrides.convention, &self.queries) {
-            (Some(queries), ..) => queries.clone(),
-            (None, None, Some(queries)) if from.is_hub() => queries.clone(),
-            (None, convention, _) => conventions::convention_queries(convention.unwrap_or(self.convention), from),
+    fn to_metric(&self, overrides: RateRule, from: MeasuredFrom, schedule: AnalysisSchedule) -> Metric {
+        let custom = match (overrides.queries, overrides.convention) {
+            (None, None) if from.is_hub() => self.queries.clone(),
+            (queries, _) => queries,
         };
-        Rule::SuccessRate {
+        let convention = overrides.convention.or(self.convention);
+        let built_in = custom.is_none().then_some(BuiltIn { convention });
+        let (good, total) = custom.unwrap_or_else(|| {
+            let queries = Instrumentation::most_common(convention).queries(from);
+            (queries.good.clone(), queries.total.clone())
+        });
+        let rule = Rule::SuccessRate {
             good,
             total,
             minimum: overrides.minimum.unwrap_or(self.minimum),
             min_requests: overrides.min_requests.unwrap_or(self.min_requests),
-        }
+        };
+        let source = MetricSource::default();
+        Metric { name: SUCCESS_RATE.to_owned(), rule, built_in, workloads: overrides.workloads, source, schedule }
     }
 }
 
@@ -202,7 +211,7 @@ impl Analysis {
         let rate = rate.map(|(name, query)| (format!("{field}.successRate.{name}"), query));
         let metrics = self.metrics.iter().enumerate().filter_map(|(index, metric)| match &metric.rule {
             Rule::Values { query, .. } => Some((format!("{field}.metrics[{index}].query"), query)),
-            Rule::SuccessRate { .. } | Rule::Drop { .. } | Rule::Check { .. } => None,
+            Rule::SuccessRate { .. } | Rule::Drop { .. } | Rule::Duration { .. } | Rule::Check { .. } => None,
         });
         rate.chain(metrics).collect()
     }
@@ -225,13 +234,10 @@ impl Analysis {
         let name = address.or_else(|| self.source.clone()).unwrap_or_else(|| defaults.source.clone());
         let source = MetricSource { name: self.from.is_hub().then_some(name), query_language: self.query_language };
         let overrides = self.success_rate.clone().unwrap_or_default();
-        let success_rate = self.has_success_rate().then(|| Metric {
-            name: SUCCESS_RATE.to_owned(),
-            rule: defaults.success_rate.to_rule(&overrides, self.from),
-            workloads: overrides.workloads,
-            source: MetricSource::default(),
-            schedule: self.schedule,
-        });
+        let max_slowdown = overrides.max_slowdown.unwrap_or_default();
+        let success_rate =
+            self.has_success_rate().then(|| defaults.success_rate.to_metric(overrides, self.from, self.schedule));
+        let duration = success_rate.as_ref().and_then(|rate| rate.duration_metric(max_slowdown, self.from));
         let comparison =
             success_rate.as_ref().zip(self.max_drop).and_then(|(rate, max_drop)| rate.comparison_metric(max_drop));
         let with_source = |metric: Metric| {
@@ -241,7 +247,13 @@ impl Analysis {
             };
             Metric { source: metric.rule.check().map_or_else(|| source.clone(), of_check), ..metric }
         };
-        success_rate.into_iter().chain(comparison).chain(self.metrics.iter().cloned()).map(with_source).collect()
+        success_rate
+            .into_iter()
+            .chain(duration)
+            .chain(comparison)
+            .chain(self.metrics.iter().cloned())
+            .map(with_source)
+            .collect()
     }
 
     /// Returns whether the analysis queries a configured Prometheus source.
@@ -265,10 +277,52 @@ pub struct RateRule {
     pub queries: Option<(Template, Template)>,
     /// The minimum number of requests for a measurement to count as evidence.
     pub min_requests: Option<u32>,
-    /// The convention of the built-in queries.
+    /// The only convention that the built-in queries may use.
     pub convention: Option<MetricConvention>,
+    /// The limit of the request duration.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_slowdown: Option<MaxSlowdown>,
     /// The workloads to measure instead of those of the payload.
     pub workloads: Vec<MeasuredWorkload>,
+}
+
+/// The factor by which the mean request duration may exceed its baseline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MaxSlowdown {
+    /// The factor in tenths, above 10.
+    Tenths(u32),
+    /// The duration is not checked.
+    Unlimited,
+}
+
+impl Default for MaxSlowdown {
+    /// On the recorded traffic, 1.5 rolls back no more good releases than no check does.
+    fn default() -> Self {
+        Self::Tenths(15)
+    }
+}
+
+impl std::str::FromStr for MaxSlowdown {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let parse_tenths = || {
+            let number = text.strip_suffix('x')?;
+            let (whole, tenths) = number.split_once('.').unwrap_or((number, "0"));
+            format!("{whole}{tenths}").parse().ok().filter(|factor| tenths.len() == 1 && (11..10_000).contains(factor))
+        };
+        match text {
+            "Unlimited" => Ok(Self::Unlimited),
+            _ => parse_tenths().map(Self::Tenths).ok_or("must be a factor from 1.1x to 999x, or Unlimited"),
+        }
+    }
+}
+
+/// Marks a metric whose queries depend on each workload's [`Instrumentation`]. Its rule has those of the most common one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BuiltIn {
+    /// The only convention that may be used.
+    pub convention: Option<MetricConvention>,
 }
 
 /// When and how often measurements are taken, and how many must pass.
@@ -357,6 +411,9 @@ pub struct Metric {
     pub name: String,
     /// The queries and pass criteria.
     pub rule: Rule,
+    /// Set unless a user wrote the queries.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub built_in: Option<BuiltIn>,
     /// The workloads that the metric measures instead of those of the payload.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub workloads: Vec<MeasuredWorkload>,
@@ -393,6 +450,13 @@ pub enum Rule {
         min_requests: u32,
         /// The maximum allowed drop of the success rate relative to the control group.
         max_drop: Percentage,
+    },
+    /// The mean request duration compared with its baseline.
+    Duration {
+        /// The query for the mean, in seconds.
+        query: Template,
+        /// The allowed ratio of the two in tenths, above 10.
+        max_slowdown_tenths: u32,
     },
     /// Values that must meet a condition.
     Values {
@@ -432,15 +496,25 @@ impl Rule {
         matches!(self, Self::Drop { .. })
     }
 
-    /// Returns whether the rule counts good and total requests.
+    /// Returns whether the rule reads a short window of each workload's requests, and accumulates its own evidence.
     pub(crate) fn counts_requests(&self) -> bool {
-        matches!(self, Self::SuccessRate { .. } | Self::Drop { .. })
+        matches!(self, Self::SuccessRate { .. } | Self::Drop { .. } | Self::Duration { .. })
+    }
+
+    pub(crate) fn is_success_rate(&self) -> bool {
+        matches!(self, Self::SuccessRate { .. })
+    }
+
+    /// Returns the allowed ratio to the baseline, if the rule checks the request duration.
+    pub(crate) fn max_slowdown(&self) -> Option<f64> {
+        let Self::Duration { max_slowdown_tenths, .. } = self else { return None };
+        Some(f64::from(*max_slowdown_tenths) / 10.0)
     }
 
     /// Returns whether each query of the rule must return a single series.
     pub(crate) fn requires_one_series(&self) -> bool {
         match self {
-            Self::SuccessRate { .. } | Self::Drop { .. } => true,
+            Self::SuccessRate { .. } | Self::Drop { .. } | Self::Duration { .. } => true,
             Self::Values { condition, .. } => condition.requires_one_series(),
             Self::Check { .. } => false,
         }
@@ -450,7 +524,7 @@ impl Rule {
     pub(crate) fn templates(&self) -> Vec<&Template> {
         match self {
             Self::SuccessRate { good, total, .. } | Self::Drop { good, total, .. } => vec![good, total],
-            Self::Values { query, .. } => vec![query],
+            Self::Values { query, .. } | Self::Duration { query, .. } => vec![query],
             Self::Check { .. } => Vec::new(),
         }
     }
@@ -469,8 +543,7 @@ impl Metric {
     /// Returns the metric that fails at the third restart of a container, or `None` unless this metric is a success rate
     /// with built-in queries (rule 28).
     pub(crate) fn restart_metric(&self) -> Option<Self> {
-        let Rule::SuccessRate { total, .. } = &self.rule else { return None };
-        let query = conventions::restart_query(total, self.measured_from())?;
+        let query = self.instrumentation(Discovery::default())?.queries(self.measured_from()).restarts.clone();
         Some(Self {
             name: format!("{}{CONTAINER_RESTARTS}", self.name.strip_suffix(SUCCESS_RATE)?),
             rule: Rule::Values { query, condition: "value <= 2".parse().ok()? },
@@ -481,6 +554,58 @@ impl Metric {
             },
             ..self.clone()
         })
+    }
+
+    /// Returns the metric that compares the request duration with its baseline, or `None` unless this success rate has
+    /// built-in queries.
+    fn duration_metric(&self, max_slowdown: MaxSlowdown, from: MeasuredFrom) -> Option<Self> {
+        let MaxSlowdown::Tenths(max_slowdown_tenths) = max_slowdown else { return None };
+        let query = self.instrumentation(Discovery::default())?.queries(from).duration.clone();
+        let rule = Rule::Duration { query, max_slowdown_tenths };
+        Some(Self { name: MEAN_DURATION.to_owned(), rule, ..self.clone() })
+    }
+
+    /// Returns the name of the success rate that this metric is derived from, or else its own name.
+    pub(crate) fn rate_name(&self) -> Cow<'_, str> {
+        let mut prefixes = [MEAN_DURATION, SUCCESS_RATE_DROP, CONTAINER_RESTARTS].into_iter();
+        match prefixes.find_map(|suffix| self.name.strip_suffix(suffix)) {
+            Some(prefix) if self.built_in.is_some() => format!("{prefix}{SUCCESS_RATE}").into(),
+            _ => self.name.as_str().into(),
+        }
+    }
+
+    /// Returns the instrumentation to query, or `None` if a user wrote the queries.
+    pub(crate) fn instrumentation(&self, discovery: Discovery) -> Option<Instrumentation> {
+        let convention = self.built_in?.convention;
+        let found = discovery.found.filter(|found| convention.is_none_or(|allowed| found.convention() == allowed));
+        Some(found.unwrap_or_else(|| Instrumentation::most_common(convention)))
+    }
+
+    /// Returns whether what an earlier search found is of a convention that this metric may use.
+    pub(crate) fn accepts(&self, discovery: Discovery) -> bool {
+        let found = discovery.found.unwrap_or_else(|| Instrumentation::most_common(None));
+        self.instrumentation(discovery).is_none_or(|used| used == found)
+    }
+
+    /// Returns the query templates for a workload.
+    pub(crate) fn templates(&self, discovery: Discovery) -> Vec<&Template> {
+        let Some(instrumentation) = self.instrumentation(discovery) else { return self.rule.templates() };
+        let queries = instrumentation.queries(self.measured_from());
+        match self.rule {
+            Rule::SuccessRate { .. } | Rule::Drop { .. } => vec![&queries.good, &queries.total],
+            Rule::Duration { .. } => vec![&queries.duration],
+            Rule::Values { .. } | Rule::Check { .. } => vec![&queries.restarts],
+        }
+    }
+
+    /// Returns the queries that search for a workload's instrumentation. Empty once it is known.
+    pub(crate) fn discovery_queries(&self, discovery: Discovery) -> Vec<&'static Template> {
+        match self.built_in {
+            Some(BuiltIn { convention }) if self.rule.is_success_rate() && !discovery.is_confirmed => {
+                Instrumentation::discovery_queries(convention, self.measured_from())
+            }
+            _ => Vec::new(),
+        }
     }
 
     /// Returns which side runs the queries.

@@ -11,6 +11,7 @@ pub(crate) mod rollback;
 
 use crds::GateMode;
 
+use crate::analysis::holds::{GateHold, find_gate_hold, find_stopped_member};
 use crate::analysis::required::{holds_step, pending_result};
 use crate::analysis::{GateEvaluation, find_blocked_jobs, find_step_delay, missing_source, missing_source_in_run};
 use crate::planning::approvals::has_irreplaceable_member;
@@ -187,8 +188,11 @@ pub(crate) fn may_update(view: RunView<'_>) -> Result<(), WaitingOn> {
     {
         return Err(WaitingOn::RollbackBlocked { member: member.clone(), reason: reason.clone() });
     }
-    match GateEvaluation::find_failure(run, state, inputs) {
-        Some(failed) => Err(gate_reason(&failed, inputs.now)),
+    if let Some(failed) = GateEvaluation::find_failure(run, state, inputs) {
+        return Err(gate_reason(&failed, inputs.now));
+    }
+    match find_gate_hold(run, state, inputs) {
+        Some((hold, text)) => Err(WaitingOn::GateHold { hold, text }),
         None => Ok(()),
     }
 }
@@ -206,6 +210,12 @@ pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
         Some(gate) if gate.needs_retry => return Err(WaitingOn::CheckInconclusive { text: gate.text.clone() }),
         Some(gate) if gate.failure().is_some() => return Err(gate_reason(gate, inputs.now)),
         _ => {}
+    }
+    // This reads all records, so it waits for the end of the wave.
+    if view.count(Category::Applying) + view.count(Category::Ready) == 0
+        && let Some(text) = find_stopped_member(run, state, inputs)
+    {
+        return Err(WaitingOn::GateHold { hold: GateHold::TrafficDropped, text });
     }
     check_timer(view)?;
     members::check_updates(view)?;

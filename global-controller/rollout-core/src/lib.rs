@@ -50,6 +50,7 @@ mod validate;
 mod waiting;
 
 pub use analysis::curve::{CompletedMeasurement, build_round};
+pub use analysis::holds::GateHold;
 pub use analysis::live_images::{ImageLookup, image_lookups};
 pub use analysis::preflight::Finding;
 pub use analysis::request::{DueMeasurements, MeasurementRequest};
@@ -59,10 +60,11 @@ pub use common::short_list::{MAX_CLUSTERS_IN_STATUS, ShortList};
 pub use decide::{Decider, decide};
 pub use gate::address::{Address, AddressError, Origin};
 pub use gate::alerts::{AlertRule, LOST_ALERTS_PREFIX, ReceivedAlert, ReceivedAlerts, WatchdogRule};
+pub use gate::baseline::Baseline;
 pub use gate::check::{CheckTemplate, with_example_values};
 pub use gate::comparison::Comparison;
 pub use gate::condition::Condition;
-pub use gate::conventions::{convention_counter, convention_queries, pod_name_pattern, restart_query};
+pub use gate::conventions::{BuiltInQueries, Instrumentation, pod_name_pattern};
 pub use gate::measure::Measurement;
 pub use gate::ranges::QueryRanges;
 pub use gate::sample::{CheckProgress, GateId, QueryEvidence, Sample, SampleKey, Samples, SeriesHistory};
@@ -70,8 +72,8 @@ pub use gate::sequential::{DropTest, Requests};
 pub use gate::success_rate::{RateLimits, RateTest};
 pub use gate::template::{MEMBER_MARK, MemberPattern, Query, QueryTarget, Template, TemplateError};
 pub use gate::{
-    Analysis, AnalysisSchedule, DefaultRate, Gate, GateDefaults, GateSettings, MAX_METRICS, Metric, MetricSource,
-    RateRule, Rule, SUCCESS_RATE, SUCCESS_RATE_DROP,
+    Analysis, AnalysisSchedule, BuiltIn, DefaultRate, Gate, GateDefaults, GateSettings, MAX_METRICS, MEAN_DURATION,
+    MaxSlowdown, Metric, MetricSource, RateRule, Rule, SUCCESS_RATE, SUCCESS_RATE_DROP,
 };
 pub use lint::{lint, lint_decision};
 pub use model::actions::{ActionInfo, ActionLog, HandledAction, find_action_mismatch};
@@ -93,7 +95,7 @@ pub use model::problem::{Problem, ProblemScope};
 pub use model::required_analysis::{RequiredAnalysis, Verification, VerificationPhase};
 pub use model::retained::{PayloadKind, RetainedState, RetainedStates};
 pub use model::rollout::{OnConflict, Payload, Rollout};
-pub use model::run::{Acceptance, Cause, Clock, Effect, Failure, GateProgress, RollbackCheck, Run, RunPhase};
+pub use model::run::{Acceptance, Cause, Clock, Effect, Failure, GateProgress, RollbackCheck, Run, RunPhase, Waivers};
 pub use model::size::{FIELDS_LIMIT, FieldLimit, JsonSize, MANIFESTS_LIMIT, OVERRIDES_LIMIT, STAGES_LIMIT};
 pub use model::stability::Stability;
 pub use model::stage_progress::StageProgress;

@@ -395,6 +395,7 @@ impl Wave {
             _ => 1,
         };
         let planned_metric = |metric: &Metric| {
+            // A duration has no request until there is a baseline.
             let own = requests.iter().filter(|request| request.metric().is_some_and(|own| own.name == metric.name));
             PlannedMetric {
                 name: metric.name.clone(),
@@ -452,6 +453,9 @@ fn describe_criteria(rule: &Rule) -> String {
         }
         Rule::Drop { max_drop, min_requests, .. } => {
             format!("success rate at most {max_drop} below the control group over at least {min_requests} requests")
+        }
+        Rule::Duration { .. } => {
+            format!("mean duration at most {}x the baseline, if there is one", rule.max_slowdown().unwrap_or_default())
         }
         Rule::Values { condition, .. } => condition.as_str().to_owned(),
         Rule::Check { check } => check.spec().criteria().to_owned(),

@@ -13,8 +13,8 @@ use crds::{PlanResponse, Revision, Verdict, WaitingOnStatus, time_from_millis};
 
 use crate::analysis::GateEvaluation;
 use crate::{
-    DependencyWait, Finding, Inputs, MemberProblem, Millis, MissingSource, Opening, PolicyBlock, Problem, Run,
-    ShortList, TemplateProblem,
+    DependencyWait, Finding, GateHold, Inputs, MemberProblem, Millis, MissingSource, Opening, PolicyBlock, Problem,
+    Run, ShortList, TemplateProblem,
 };
 
 /// The text shown for a member whose agent has not reported on its assignment.
@@ -334,6 +334,13 @@ pub enum WaitingOn {
         /// Whether the run is on hold because the gate failed or has been undecided for too long.
         is_hold: bool,
     },
+    /// The evidence is bad, but the revision may not be the cause.
+    GateHold {
+        /// The kind of evidence.
+        hold: GateHold,
+        /// A description of the evidence.
+        text: String,
+    },
     /// The preflight is running or has failed, so the next members are not updated yet.
     Preflight {
         /// What the preflight found.
@@ -463,6 +470,10 @@ impl WaitingOn {
             Self::Preflight { finding: Finding::SourceUnreachable, .. } => "SourceUnreachable",
             Self::Preflight { finding: Finding::QueryRejected, .. } => "QueryRejected",
             Self::Preflight { finding: Finding::PlaceholderUnresolved, .. } => "PlaceholderUnresolved",
+            Self::Preflight { finding: Finding::NoRequestMetrics, .. } => "NoRequestMetrics",
+            Self::GateHold { hold: GateHold::TrafficDropped, .. } => "TrafficDropped",
+            Self::GateHold { hold: GateHold::SlowerThanBaseline, .. } => "SlowerThanBaseline",
+            Self::GateHold { hold: GateHold::EarlierStageFailing, .. } => "EarlierStageFailing",
             Self::ControlGroupDegraded { .. } => "ControlGroupDegraded",
             Self::GateUnconfigured => "GateUnconfigured",
             Self::PolicyAnalysis { verdict: None, .. } => "PolicyAnalysis",
@@ -558,6 +569,7 @@ impl WaitingOn {
             | Self::SourceMissing { .. }
             | Self::ControlGroupDegraded { .. }
             | Self::CheckInconclusive { .. }
+            | Self::GateHold { .. }
             | Self::StageEmpty { .. }
             | Self::DegradedAfterSuccess { .. }
             | Self::GateUnconfigured => true,

@@ -28,7 +28,17 @@ impl AgentQueries<'_> {
     pub async fn run(&self, queries: &[(&str, &Query)], at: Millis) -> Vec<QueryResult> {
         let mut results = BTreeMap::new();
         let mut by_member: BTreeMap<&str, Vec<(usize, ProviderQuery)>> = BTreeMap::new();
+        // Many series can ask the same of one control member. Each query gets the result of its first copy.
+        let (mut first_copies, mut sources) = (BTreeMap::new(), Vec::new());
         for (index, (member, query)) in queries.iter().enumerate() {
+            let source = match query.check {
+                Some(_) => index,
+                None => *first_copies.entry((*member, &query.text)).or_insert(index),
+            };
+            sources.push(source);
+            if source != index {
+                continue;
+            }
             let mirror = self.caches.mirror.read();
             match to_agent_query(query, mirror.member(member).and_then(|stored| stored.info.as_ref())) {
                 Ok(query) => by_member.entry(member).or_default().push((index, query)),
@@ -44,7 +54,7 @@ impl AgentQueries<'_> {
             indices.into_iter().zip(results)
         });
         results.extend(futures::future::join_all(batches).await.into_iter().flatten());
-        results.into_values().collect()
+        sources.iter().filter_map(|source| results.get(source).cloned()).collect()
     }
 
     /// Sends one message to a member, and returns the results as its agent sent them.

@@ -266,7 +266,7 @@ async fn confirm_failed_rates(
         unconfirmed.retain_mut(|(_, results)| {
             // An outage does not cancel a failure.
             let has_value = |result: &QueryResult| matches!(result, QueryResult::Values(values) if !values.is_empty());
-            let new = new_results.next().filter(|new| new.iter().all(has_value) && new != *results);
+            let new = new_results.next().filter(|new| new.iter().take(2).all(has_value) && new != *results);
             new.map(|new| **results = new).is_some()
         });
     }

@@ -61,7 +61,7 @@ pub(super) fn validate(
     let language = source_configs.first().map(|source| source.query_language).unwrap_or_default();
     let success_rate = DefaultRate {
         minimum: parse_field::<Percentage>("minimum", minimum.as_deref(), problems).unwrap_or(default.minimum),
-        convention: convention.unwrap_or_default(),
+        convention,
         queries: check_query("good", good.as_deref(), language, problems).zip(check_query(
             "total",
             total.as_deref(),
@@ -145,7 +145,7 @@ mod tests {
         assert_eq!(problems, "");
         let DefaultRate { minimum, min_requests, convention, queries } = settings.success_rate;
         assert_eq!((minimum.to_string().as_str(), min_requests), ("99.5%", 100));
-        assert_eq!((convention, queries), (MetricConvention::Prometheus, None));
+        assert_eq!((convention, queries), (None, None));
     }
 
     #[test]
@@ -156,7 +156,7 @@ mod tests {
         let DefaultRate { minimum, min_requests, convention, queries } = settings.success_rate;
         assert_eq!((minimum.to_string().as_str(), min_requests), ("99%", 7));
         let (good, total) = queries.unwrap();
-        assert_eq!((convention, good.as_str(), total.as_str()), (MetricConvention::Istio, "a", "b"));
+        assert_eq!((convention, good.as_str(), total.as_str()), (Some(MetricConvention::Istio), "a", "b"));
     }
 
     #[test]

@@ -2,10 +2,10 @@
 
 use std::fmt::Write as _;
 
-use crds::{MeasuredFrom, MeasuredWorkload, MetricConvention};
+use crds::{MeasuredFrom, MeasuredWorkload, MetricConvention, QueryResult};
 use e2e::harness::TestDir;
 use global_controller::analysis::{EvalTimes, SourceQuery, Sources, run_queries};
-use rollout_core::{MEMBER_MARK, MemberPattern, Query, Template, convention_queries, pod_name_pattern, restart_query};
+use rollout_core::{Instrumentation, MEMBER_MARK, MemberPattern, Query, Template, pod_name_pattern};
 
 use super::common::{config, run_query, sources, values};
 use super::templates::{END, start_backfilled};
@@ -123,21 +123,82 @@ async fn rule_28_restarts_are_counted_with_and_without_kube_state_metrics() {
     let dir = TestDir::new("restarts").unwrap();
     let prometheus = start_backfilled(&dir, &(text + "# EOF\n")).await;
     let sources = sources(config(prometheus.url()));
-    let (_, total) = convention_queries(MetricConvention::Prometheus, MeasuredFrom::Hub);
-    let query = restart_query(&total, MeasuredFrom::Hub).unwrap();
+    let query = &Instrumentation::most_common(None).queries(MeasuredFrom::Hub).restarts;
     for (name, expected) in [("crashing", "3"), ("bare", "3"), ("old", "0"), ("large", "0")] {
-        assert_eq!(count(&sources, &query, "StatefulSet", name).await, expected, "{name}");
+        assert_eq!(count(&sources, query, "StatefulSet", name).await, expected, "{name}");
+    }
+}
+
+/// Each file is the `/metrics` output of a real server after 6 successful requests of 50 ms, 3 client errors, 1 server error
+/// and 5 probes. Here, it gets those requests every 120s.
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_26_recorded_instrumentations_are_found_and_measured() {
+    let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/prometheus/instrumentations");
+    let (mut text, mut names) = (String::new(), Vec::new());
+    for file in std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()) {
+        let name = file.file_stem().unwrap().to_str().unwrap().to_owned();
+        let output = std::fs::read_to_string(&file).unwrap();
+        for line in output.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+            let (series, value) = line.rsplit_once(' ').unwrap();
+            let (metric, labels) = series
+                .split_once('{')
+                .map_or((series, ""), |(metric, rest)| (metric, rest.trim_end_matches([',', '}'])));
+            let separator = if labels.is_empty() { "" } else { "," };
+            for (step, at) in (10..).zip((END - 600..=END).step_by(30)) {
+                let value = value.parse::<f64>().unwrap() * f64::from(step) / 4.0;
+                writeln!(
+                    text,
+                    r#"{metric}{{cluster="east",namespace="a",pod="{name}-0"{separator}{labels}}} {value} {at}"#
+                )
+                .unwrap();
+            }
+        }
+        names.push(name);
+    }
+    assert!(names.len() >= 8, "{names:?}");
+    let dir = TestDir::new("instrumentations").unwrap();
+    let prometheus = start_backfilled(&dir, &(text + "# EOF\n")).await;
+    let sources = sources(config(prometheus.url()));
+    for name in names {
+        let run = async |template: &Template| evaluate(&sources, template, "StatefulSet", &name).await;
+        let mut results = Vec::new();
+        for template in Instrumentation::discovery_queries(None, MeasuredFrom::Hub) {
+            results.push(QueryResult::Values(run(template).await));
+        }
+        let found = Instrumentation::discover(results.iter()).unwrap_or_else(|| panic!("nothing found for {name}"));
+        let queries = found.queries(MeasuredFrom::Hub);
+        let mut counts = Vec::new();
+        for template in [&queries.successful, &queries.good, &queries.total] {
+            counts.push(run(template).await[0].round().to_string());
+        }
+        assert_eq!(counts, ["6", "9", "10"], "{name}: {found}");
+        assert!(run(&queries.current_rate).await[0] > 0.0, "{name}: {found}");
+        let duration = run(&queries.duration).await[0];
+        // The requests to podinfo returned at once.
+        let expected = if name == "podinfo" { 0.0..0.025 } else { 0.025..0.25 };
+        assert!(expected.contains(&duration), "{name}: {found} took {duration}s");
+        let slowdown = run(&found.slowdown_query(MeasuredFrom::Hub, 300, 200)).await[0];
+        assert!((slowdown - 1.0).abs() < 0.01, "{name}: {found} slowed down by {slowdown}");
     }
 }
 
 /// Returns "GOOD of TOTAL".
 async fn count_requests(sources: &Sources, convention: MetricConvention, kind: &str, name: &str) -> String {
-    let (good, total) = convention_queries(convention, MeasuredFrom::Hub);
-    format!("{} of {}", count(sources, &good, kind, name).await, count(sources, &total, kind, name).await)
+    let queries = Instrumentation::most_common(Some(convention)).queries(MeasuredFrom::Hub);
+    format!(
+        "{} of {}",
+        count(sources, &queries.good, kind, name).await,
+        count(sources, &queries.total, kind, name).await
+    )
 }
 
-/// Returns the rounded value of a query, which must be batched with that of another cluster.
+/// Returns the rounded value of a query.
 async fn count(sources: &Sources, template: &Template, kind: &str, name: &str) -> String {
+    evaluate(sources, template, kind, name).await[0].round().to_string()
+}
+
+/// Returns the values of a query, which must be batched with that of another cluster.
+async fn evaluate(sources: &Sources, template: &Template, kind: &str, name: &str) -> Vec<f64> {
     let pods =
         pod_name_pattern(&MeasuredWorkload { kind: kind.into(), namespace: "a".into(), name: name.into() }).unwrap();
     let text = template.as_str().replace("{{namespace}}", "a").replace("{{window}}", "120s").replace("{{pods}}", &pods);
@@ -146,7 +207,7 @@ async fn count(sources: &Sources, template: &Template, kind: &str, name: &str) -
         member_pattern: Some(MemberPattern { marked: text.replace("{{cluster}}", MEMBER_MARK), value: cluster.into() }),
         ..Query::default()
     });
-    let single = values(&run_query(sources, &queries[0].text).await)[0];
+    let single = values(&run_query(sources, &queries[0].text).await);
     // Without their own text, the queries succeed only as a batch.
     let queries = queries.map(|query| Query { text: String::new(), ..query });
     let times = EvalTimes::At(i64::try_from(END).unwrap() * 1000 + 250);
@@ -155,6 +216,6 @@ async fn count(sources: &Sources, template: &Template, kind: &str, name: &str) -
         &queries.each_ref().map(|query| SourceQuery { source: "central", tenant: "", query, times }),
     )
     .await;
-    assert_eq!(values(&batched[0][0]), [single]);
-    single.round().to_string()
+    assert_eq!(values(&batched[0][0]), single);
+    single
 }

@@ -7,6 +7,7 @@ mod common;
 mod conventions;
 mod exporter;
 mod fakes;
+mod native_histograms;
 mod real;
 mod secrets;
 mod templates;

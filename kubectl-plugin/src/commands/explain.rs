@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use kube::ResourceExt as _;
 use rollout_client::revision::{find_info, format_revision};
 use rollout_client::rollback;
-use rollout_client::run::{RETRIABLE_REASONS, format_command, format_step, has_earlier_runs};
+use rollout_client::run::{RESUMABLE_REASONS, RETRIABLE_REASONS, format_command, format_step, has_earlier_runs};
 
 use crate::output::{
     format_health, format_notes, format_stage, format_title, format_waiting, format_waiting_run, other_runs,
@@ -141,6 +141,9 @@ pub(super) fn required_steps(rollout: &ClusterScopeRollout, status: &ClusterScop
     let mut reasons = status.runs.iter().map(|run| &run.waiting_on).chain(&status.waiting_on);
     if reasons.any(|waiting| waiting.reason == "EarlierRevisionRejected") {
         steps.push(("Resume if the held revisions are not affected".into(), resume_command()));
+    }
+    if RESUMABLE_REASONS.iter().any(|reason| is_waiting_on(status, reason)) {
+        steps.push(("Accept this and continue".into(), resume_command()));
     }
     if is_waiting_on(status, "VariantMissing") {
         let command = "kubectl get memberclusters --show-labels";

@@ -128,7 +128,7 @@ impl ActionRequest<'_> {
                 run::runs_waiting_on(status, &run::RETRIABLE_REASONS)
             }
             // The other holds are released for all runs at once.
-            Self::Resume { .. } => run::runs_waiting_on(status, &["RollbackBlocked"]),
+            Self::Resume { .. } => run::runs_waiting_on(status, &run::RESUMABLE_REASONS),
             _ => Vec::new(),
         };
         run::select_only(&name, self.kind(), &candidates)

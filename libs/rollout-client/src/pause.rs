@@ -4,6 +4,7 @@ use anyhow::{Result, bail};
 use kube::ResourceExt as _;
 use serde_json::json;
 
+use crate::run::RESUMABLE_REASONS;
 use crate::{HubClient, with_timeout};
 
 /// Resumes a paused rollout. Fails during a hold that only an action with a reason releases.
@@ -13,9 +14,12 @@ pub async fn resume(hub: &HubClient, name: &str) -> Result<String> {
     if let Some(hold @ ("StoreRebuilt" | "EarlierRevisionRejected")) = waiting.map(|waiting| waiting.reason.as_str()) {
         bail!("rollout {name} is on hold ({hold}); resuming it requires --reason");
     }
-    let mut runs = rollout.status.iter().flat_map(|status| &status.runs);
-    if !rollout.spec.paused && runs.any(|run| run.waiting_on.reason == "EarlierRevisionRejected") {
-        bail!("a run of rollout {name} is on hold (EarlierRevisionRejected); resuming it requires --reason");
+    let runs = rollout.status.iter().flat_map(|status| &status.runs);
+    let needs_reason = |reason: &&str| *reason == "EarlierRevisionRejected" || RESUMABLE_REASONS.contains(reason);
+    if !rollout.spec.paused
+        && let Some(hold) = runs.map(|run| run.waiting_on.reason.as_str()).find(needs_reason)
+    {
+        bail!("a run of rollout {name} is on hold ({hold}); resuming it requires --reason");
     }
     set_paused(hub, name, false).await
 }

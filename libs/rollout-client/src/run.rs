@@ -21,6 +21,10 @@ pub const RETRIABLE_REASONS: [&str; 9] = [
     "ManagedByGitOps",
 ];
 
+/// The waiting reasons of a single run that a `Resume` action releases.
+pub const RESUMABLE_REASONS: [&str; 5] =
+    ["RollbackBlocked", "NoRequestMetrics", "TrafficDropped", "SlowerThanBaseline", "EarlierStageFailing"];
+
 /// Returns whether a run other than the latest is in progress.
 pub fn has_earlier_runs(status: &ClusterScopeRolloutStatus) -> bool {
     status.runs.iter().any(|run| run.run != status.run)

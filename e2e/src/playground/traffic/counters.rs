@@ -9,7 +9,7 @@ use rand::{Rng as _, SeedableRng as _};
 
 use super::super::samples;
 use super::pods::Pods;
-use super::rules::{NEIGHBORS, Rules, behavior};
+use super::rules::{Behavior, NEIGHBORS, Rules, behavior};
 
 /// Request counts by member, workload and pod. Only the pods that served at the last update have an entry.
 #[derive(Debug)]
@@ -29,17 +29,25 @@ struct Count {
     /// Fractional, so that low rates accumulate.
     total: f64,
     failed: f64,
+    /// Fractional, like `total`.
+    client_errors: f64,
+    /// The sum of the durations in seconds.
+    seconds: f64,
 }
 
 impl Count {
     /// Adds requests that fail independently. Draws the gaps between failures, so the work does not grow with the rate.
-    fn add(&mut self, requests: f64, success_ratio: f64, random: &mut SmallRng) {
-        let mut remaining = (self.total + requests).floor() - self.total.floor();
+    fn add(&mut self, requests: f64, behavior: Behavior, random: &mut SmallRng) {
+        let (success_ratio, failed_before) = (behavior.success_ratio, self.failed);
+        let whole_requests = (self.total + requests).floor() - self.total.floor();
+        let mut remaining = whole_requests;
         self.total += requests;
         while success_ratio < 1.0 && remaining > 0.0 {
             remaining -= (1.0 - random.random::<f64>()).log(success_ratio).floor() + 1.0;
             self.failed += f64::from(remaining >= 0.0);
         }
+        self.client_errors += (whole_requests - (self.failed - failed_before)) * behavior.client_error_ratio;
+        self.seconds += whole_requests * behavior.latency_seconds;
     }
 }
 
@@ -60,7 +68,7 @@ impl Counters {
                     }
                     let key = [member, workload, pod].map(String::clone);
                     let mut count = before.remove(&key).unwrap_or_default();
-                    count.add(behavior.requests_per_second * share, behavior.success_ratio, &mut self.random);
+                    count.add(behavior.requests_per_second * share, behavior, &mut self.random);
                     self.counts.insert(key, count);
                 }
             }
@@ -72,21 +80,25 @@ impl Counters {
         let mut text = "# HELP http_requests_total Requests simulated by the playground.\n\
                         # TYPE http_requests_total counter\n"
             .to_owned();
+        let mut durations = "# TYPE http_request_duration_seconds summary\n".to_owned();
         for ([member, workload, pod], count) in &self.counts {
-            for (code, requests) in [("200", count.total.floor() - count.failed), ("500", count.failed)] {
+            let labels =
+                format!(r#"cluster="{member}",namespace="{}",workload="{workload}",pod="{pod}""#, samples::NAMESPACE);
+            let (total, client_errors) = (count.total.floor(), count.client_errors.floor());
+            let successful = total - count.failed - client_errors;
+            for (code, requests) in [("200", successful), ("404", client_errors), ("500", count.failed)] {
                 if requests < 1.0 {
                     continue;
                 }
                 // Writing to a String cannot fail.
-                let _ = writeln!(
-                    text,
-                    "http_requests_total{{cluster=\"{member}\",namespace=\"{}\",workload=\"{workload}\",\
-                     pod=\"{pod}\",code=\"{code}\"}} {requests}",
-                    samples::NAMESPACE,
-                );
+                let _ = writeln!(text, "http_requests_total{{{labels},code=\"{code}\"}} {requests}");
+            }
+            if total >= 1.0 {
+                let _ = writeln!(durations, "http_request_duration_seconds_sum{{{labels}}} {}", count.seconds);
+                let _ = writeln!(durations, "http_request_duration_seconds_count{{{labels}}} {total}");
             }
         }
-        text
+        text + &durations
     }
 }
 
@@ -102,7 +114,11 @@ mod tests {
 
     /// Returns the successful and the failed requests of each pod.
     fn rendered_values(counters: &Counters) -> Vec<u32> {
-        counters.render().lines().filter_map(|line| line.split_once("} ")?.1.parse().ok()).collect()
+        let text = counters.render();
+        text.lines()
+            .filter(|line| line.starts_with("http_requests_total"))
+            .filter_map(|line| line.split_once("} ")?.1.parse().ok())
+            .collect()
     }
 
     #[test]

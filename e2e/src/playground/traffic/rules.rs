@@ -11,11 +11,15 @@ const REQUESTS_PER_SECOND: f64 = 50.0;
 const MAX_REQUESTS_PER_SECOND: f64 = 1e6;
 /// Default failures per 1,000 requests: a good service, with a success rate of 99.95%.
 const DEFAULT_ERROR_PERMILLE: f64 = 0.5;
+/// Default duration of a request.
+const DEFAULT_LATENCY_MS: f64 = 20.0;
+/// Maximum duration of a request: an hour.
+const MAX_LATENCY_MS: f64 = 3.6e6;
 /// Other teams' workloads on each member, which no rule affects. A gate that included the first would fail good releases,
 /// and one that included the second would pass bad ones.
 pub(super) const NEIGHBORS: [(&str, Behavior); 2] = [
-    ("checkout-legacy", Behavior { requests_per_second: 10.0, success_ratio: 0.5, silent: false }),
-    ("search", Behavior { requests_per_second: 5000.0, success_ratio: 1.0, silent: false }),
+    ("checkout-legacy", Behavior { requests_per_second: 10.0, success_ratio: 0.5, ..Behavior::DEFAULT }),
+    ("search", Behavior { requests_per_second: 5000.0, success_ratio: 1.0, ..Behavior::DEFAULT }),
 ];
 /// Rule key that matches every member without its own rule.
 pub const ALL_MEMBERS: &str = "*";
@@ -30,6 +34,13 @@ pub struct Rule {
     /// Failures per 1,000 requests, from 0 to 1000. Defaults to the tag's suffix (`-e8` means 8), or else 0.5.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error_permille: Option<f64>,
+    /// Responses with the status 404 per 1,000 requests that do not fail, from 0 to 1000. Defaults to the tag's suffix (`-c8`
+    /// means 8), or else 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_error_permille: Option<f64>,
+    /// The duration of a request in milliseconds, up to an hour. Defaults to the tag's suffix (`-l200` means 200), or else 20.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub latency_ms: Option<f64>,
     /// Requests per second to each workload, from 0 to 1,000,000, split evenly across its pods. Defaults to 50.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rps: Option<f64>,
@@ -38,29 +49,53 @@ pub struct Rule {
     pub silent: Option<bool>,
 }
 
+impl Rule {
+    /// The rule that overrides nothing.
+    pub const NONE: Self =
+        Self { error_permille: None, client_error_permille: None, latency_ms: None, rps: None, silent: None };
+}
+
 /// Effective traffic behavior of one pod.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Behavior {
     pub(super) requests_per_second: f64,
     pub(super) success_ratio: f64,
+    pub(super) client_error_ratio: f64,
+    pub(super) latency_seconds: f64,
     pub(super) silent: bool,
+}
+
+impl Behavior {
+    const DEFAULT: Self = Self {
+        requests_per_second: REQUESTS_PER_SECOND,
+        success_ratio: 1.0 - DEFAULT_ERROR_PERMILLE / 1000.0,
+        client_error_ratio: 0.0,
+        latency_seconds: DEFAULT_LATENCY_MS / 1000.0,
+        silent: false,
+    };
 }
 
 /// Returns the behavior of a pod on `member` that runs `tag`.
 pub(super) fn behavior(rules: &Rules, member: &str, tag: &str) -> Behavior {
-    let Rule { error_permille, rps, silent } =
+    let Rule { error_permille, client_error_permille, latency_ms, rps, silent } =
         rules.get(member).or(rules.get(ALL_MEMBERS)).copied().unwrap_or_default();
     Behavior {
         requests_per_second: rps.unwrap_or(REQUESTS_PER_SECOND),
         success_ratio: 1.0 - error_permille.unwrap_or_else(|| error_permille_of(tag)) / 1000.0,
+        client_error_ratio: client_error_permille.or(read_suffix(tag, "-c", 1000.0)).unwrap_or(0.0) / 1000.0,
+        latency_seconds: latency_ms.or(read_suffix(tag, "-l", MAX_LATENCY_MS)).unwrap_or(DEFAULT_LATENCY_MS) / 1000.0,
         silent: silent.unwrap_or(false),
     }
 }
 
-/// Parses the number after the last `-e` in a tag, as in `v2-e8` or `v2-e0.5`.
 fn error_permille_of(tag: &str) -> f64 {
-    let number = tag.rsplit_once("-e").and_then(|(_, number)| number.parse::<f64>().ok());
-    number.filter(|permille| (0.0..=1000.0).contains(permille)).unwrap_or(DEFAULT_ERROR_PERMILLE)
+    read_suffix(tag, "-e", 1000.0).unwrap_or(DEFAULT_ERROR_PERMILLE)
+}
+
+/// Parses the number after the last `prefix` in a tag, as in `v2-e8` or `v2-e0.5-l200`, if it is from 0 to `max`.
+fn read_suffix(tag: &str, prefix: &str, max: f64) -> Option<f64> {
+    let number = tag.rsplit_once(prefix)?.1.split('-').next()?.parse().ok()?;
+    (0.0..=max).contains(&number).then_some(number)
 }
 
 /// Reloads the rules file when it changes.
@@ -106,6 +141,9 @@ fn parse(text: &str) -> Result<Rules, String> {
     for (member, rule) in &rules {
         check_range(rule.rps, MAX_REQUESTS_PER_SECOND).map_err(|problem| format!("{member}.rps: {problem}"))?;
         check_range(rule.error_permille, 1000.0).map_err(|problem| format!("{member}.error_permille: {problem}"))?;
+        check_range(rule.client_error_permille, 1000.0)
+            .map_err(|problem| format!("{member}.client_error_permille: {problem}"))?;
+        check_range(rule.latency_ms, MAX_LATENCY_MS).map_err(|problem| format!("{member}.latency_ms: {problem}"))?;
     }
     Ok(rules)
 }
@@ -133,6 +171,13 @@ mod tests {
     }
 
     #[test]
+    fn tag_suffixes_combine() {
+        let Behavior { success_ratio, client_error_ratio, latency_seconds, .. } =
+            behavior(&Rules::new(), "m", "v2-l250-e500-c100");
+        assert_eq!((success_ratio, client_error_ratio, latency_seconds), (0.5, 0.1, 0.25));
+    }
+
+    #[test]
     fn member_rule_overrides_wildcard_and_falls_back_to_tag() {
         let rules = parse(
             r#"{"member-1": {"error_permille": 8, "rps": 2.5, "silent": false},
@@ -140,15 +185,15 @@ mod tests {
         )
         .unwrap();
         let resolve = |member: &str, tag: &str| behavior(&rules, member, tag);
-        let first = Behavior { requests_per_second: 2.5, success_ratio: 0.992, silent: false };
+        let first = Behavior { requests_per_second: 2.5, success_ratio: 0.992, ..Behavior::DEFAULT };
         assert_eq!(resolve("member-1", "v2-e30"), first);
         assert_eq!(
             resolve("member-2", "v2-e30"),
-            Behavior { requests_per_second: 50.0, success_ratio: 0.97, silent: true }
+            Behavior { requests_per_second: 50.0, success_ratio: 0.97, silent: true, ..Behavior::DEFAULT }
         );
         assert_eq!(
             resolve("member-3", "v2"),
-            Behavior { requests_per_second: 20.0, success_ratio: 0.9995, silent: false }
+            Behavior { requests_per_second: 20.0, success_ratio: 0.9995, ..Behavior::DEFAULT }
         );
     }
 

@@ -47,7 +47,7 @@ pub const V4: &str = "registry.example.com/checkout:v4";
 pub const BAD: &str = "registry.example.com/checkout:never-ready-3";
 
 /// Enough requests for a verdict after a few seconds.
-pub const HIGH_TRAFFIC: Rule = Rule { rps: Some(1_000.0), error_permille: None, silent: None };
+pub const HIGH_TRAFFIC: Rule = Rule { rps: Some(1_000.0), ..Rule::NONE };
 
 pub const EAST: &str = "prod-us-east";
 pub const WEST: &str = "prod-us-west";

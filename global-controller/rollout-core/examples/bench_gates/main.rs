@@ -5,8 +5,12 @@
 //!
 //! Prints the tables and writes them to `gates.md` and `gates.json` in the directory named by `OUT`.
 
-#![allow(clippy::print_stdout, clippy::unwrap_used, missing_docs)]
+#![allow(clippy::print_stdout, clippy::unwrap_used, clippy::expect_used, clippy::panic, missing_docs)]
 
+mod recorded;
+#[allow(unused_imports)]
+#[path = "../../tests/simulation/mod.rs"]
+mod simulation;
 mod success_rate;
 #[path = "../../tests/traffic/mod.rs"]
 mod traffic;
@@ -116,6 +120,9 @@ fn rounded(percent: f64) -> f64 {
 }
 
 fn main() {
+    let default = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs/development/benchmarks");
+    let out = std::env::var_os("OUT").map_or(default, PathBuf::from);
+    recorded::write_report(&out);
     let mut random = Random(20);
     let allowed = |name, members, failure_rate: f64, interval| Case {
         name,
@@ -143,8 +150,6 @@ fn main() {
     let detections: Vec<Value> = cases.map(|case| measure_detection(case, &mut random)).collect();
     let text = format_tables(&alarms, &detections);
     print!("{text}");
-    let default = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs/development/benchmarks");
-    let out = std::env::var_os("OUT").map_or(default, PathBuf::from);
     success_rate::write_report(&out);
     std::fs::write(out.join("gates.md"), text).unwrap();
     let all: Vec<Value> = alarms.into_iter().chain(detections).collect();

@@ -52,3 +52,19 @@ pub(crate) fn compared_members(
     let updated = last_updated.take(MAX_COMPARED).map(|(name, since)| group_member(name, Group::Updated, *since));
     control.chain(updated).collect()
 }
+
+/// Returns a few reachable members without the run's revision that have not been updated since `since`. Those of the run's
+/// next steps come first.
+pub(super) fn unchanged_members<'a>(
+    run: &Run,
+    since: Millis,
+    state: &'a RolloutState,
+    inputs: &Inputs,
+) -> Vec<&'a str> {
+    /// The median of five ignores two clusters that have problems of their own.
+    const COUNT: usize = 5;
+    let is_unchanged =
+        |record: &crate::MemberRecord| record.assigned_at < since && record.revision.as_ref() != Some(&run.revision);
+    let unchanged = state.plan.iter().filter(|name| state.members.get(*name).is_none_or(is_unchanged));
+    unchanged.filter(|name| inputs.is_reachable(name)).take(COUNT).map(String::as_str).collect()
+}

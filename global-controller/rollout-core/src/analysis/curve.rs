@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use crds::{CheckResult, MeasurementRound, MetricRound, QueryResult, Verdict};
 
 use super::request::MeasurementRequest;
+use crate::gate::baseline::DurationMeasurement;
 use crate::gate::measure::parse_request_counts;
 use crate::gate::sample::CheckPhase;
 use crate::{Rule, Sample, SampleKey};
@@ -65,6 +66,12 @@ pub fn build_round(completed: &[CompletedMeasurement<'_>]) -> Option<Measurement
         if let (Some(control), Rule::Drop { max_drop, .. }) = (control, &metric.rule) {
             metric_round.at_least = Some(control - max_drop.ratio());
         }
+        let baseline = item.request.context.baseline.and_then(|baseline| baseline.duration);
+        if let Some((baseline, max_slowdown)) = baseline.zip(metric.rule.max_slowdown()) {
+            // Each member has its own limit. A value above the line is above all of them.
+            let limit = DurationMeasurement::limit(baseline, max_slowdown);
+            metric_round.at_most = Some(metric_round.at_most.map_or(limit, |other| other.max(limit)));
+        }
         let member = key.member.clone().unwrap_or_default();
         values.entry(&metric.name).or_default().push((member, value, sample.verdict));
     }
@@ -93,7 +100,7 @@ fn empty_round(rule: &Rule) -> MetricRound {
         Rule::SuccessRate { minimum, .. } => {
             MetricRound { is_share: true, at_least: Some(minimum.ratio()), ..MetricRound::default() }
         }
-        Rule::Check { .. } => MetricRound::default(),
+        Rule::Duration { .. } | Rule::Check { .. } => MetricRound::default(),
         // The threshold depends on the control group.
         Rule::Drop { .. } => MetricRound { is_share: true, ..MetricRound::default() },
         Rule::Values { condition, .. } => {
@@ -114,7 +121,8 @@ fn chart_values(completed: &CompletedMeasurement<'_>, sample: &Sample) -> Option
             let (updated, control) = sample.comparison.as_ref()?.success_rates()?;
             (updated, Some(control))
         }
-        (Rule::Values { condition, .. }, [QueryResult::Values(values)]) if !values.is_empty() => {
+        (Rule::Duration { .. }, [duration, ..]) => (duration.first_number()?, None),
+        (Rule::Values { condition, .. }, [QueryResult::Values(values), ..]) if !values.is_empty() => {
             (condition.value(values), None)
         }
         _ => return None,
@@ -133,6 +141,7 @@ mod tests {
         let metric = Metric {
             name: "errors".to_owned(),
             rule,
+            built_in: None,
             workloads: Vec::new(),
             source: crate::MetricSource::default(),
             schedule: crate::AnalysisSchedule::default(),
@@ -149,6 +158,8 @@ mod tests {
             is_ambiguous: false,
             revision: Revision("7a".into()),
             queries: Vec::new(),
+            extra_roles: Vec::new(),
+            context: crate::analysis::request::SeriesContext::default(),
             at: 9000,
             window_seconds: 9,
             range_violation: None,

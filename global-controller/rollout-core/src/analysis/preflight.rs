@@ -3,20 +3,26 @@
 //! The preflight has no state in the run. Each member has one sample, which counts while it is recent and its hash
 //! matches the member's current queries. A corrected query, label or source therefore ends a hold without an action.
 
-use crds::{Verdict, short_sha256};
+use crds::{MeasuredWorkload, Verdict, short_sha256};
 
+use super::baselines::{BaselineProbe, PREFLIGHT_SERIES, TrustedState, preflight_key};
 use super::control_group::{MAX_COMPARED, control_group_candidates};
 use super::missing_source_in_run;
-use super::request::{DueMeasurements, MeasurementRequest, PreflightCheck, PreflightMetric, RequestPurpose};
+use super::request::{DueMeasurements, MeasurementRequest, PreflightCheck, PreflightMetric, QueryRole, RequestPurpose};
+use super::series::series_name;
+use crate::gate::baseline::Discovery;
 use crate::model::placeholders::QueryScope;
 use crate::progress::category::Category;
 use crate::progress::reports::current_report;
 use crate::progress::tally::Tally;
 use crate::progress::view::{RolloutView, RunView};
-use crate::{Gate, GateId, Inputs, MemberPhase, Millis, Query, RolloutState, Rule, Run, Sample, SampleKey};
+use crate::{
+    Baseline, Gate, GateId, Inputs, MemberPhase, Metric, Millis, Query, RolloutState, Rule, Run, Sample, Template,
+};
 
-/// The metric name in the keys of preflight samples. It is not a DNS label, so no metric has it.
-pub(crate) const SERIES: &str = "_preflight";
+pub(crate) const SERIES: &str = PREFLIGHT_SERIES;
+/// The number of members on which a run looks for request metrics before it holds. They fit in one batched query.
+const MAX_SEARCHED: usize = 100;
 /// The value of `{{window}}`, in seconds. It covers several scrapes of a slow Prometheus.
 pub(crate) const WINDOW_SECONDS: i64 = 300;
 /// The first delay before a failed preflight is repeated. It grows with each attempt, up to [`REFRESH_MILLIS`].
@@ -32,6 +38,8 @@ const VALID_MILLIS: Millis = 2 * REFRESH_MILLIS;
 pub enum Finding {
     /// The queries have no recent result.
     Pending,
+    /// The workload is healthy, but no selected member has request metrics for it.
+    NoRequestMetrics,
     /// The source is unreachable, and the member's workload is healthy.
     SourceUnreachable,
     /// The source rejected a query, or the gate could not evaluate its result.
@@ -133,7 +141,53 @@ impl<'a> Preflight<'a> {
             };
             Some((finding, name, sample))
         });
-        findings.min_by_key(|(finding, ..)| std::cmp::Reverse(*finding))
+        match findings.min_by_key(|(finding, ..)| std::cmp::Reverse(*finding)) {
+            // A late refresh must not interrupt the hold and its alert.
+            pending @ (None | Some((Finding::Pending, ..))) => self.check_request_metrics(view).or(pending),
+            worst => worst,
+        }
+    }
+
+    /// Returns the first member if the default gate would have nothing to measure after the first change of a stage.
+    fn find_blind_member<'t>(&self, view: RunView<'t>) -> Option<&'t String> {
+        let counts = view.stage(self.stage);
+        let is_waived = self.run.gating.waivers.missing_metrics || self.run.stage_at(self.stage).is_expedited;
+        if self.gate.is_none() || is_waived || counts.assigned + counts.failed > 0 {
+            return None;
+        }
+        let lacks_metrics =
+            |name: &String| self.sample(name).is_some_and(|sample| sample.total_is_empty) && !self.is_down(name);
+        if !self.next_members(view, usize::MAX).all(lacks_metrics) {
+            return None;
+        }
+        let has_metrics = |(key, sample): (&crate::SampleKey, &Sample)| {
+            let is_complete_preflight = key.metric == SERIES && !sample.preflight_hash.is_empty();
+            let has_series = sample.baselines.values().any(|baseline| baseline.discovery.is_confirmed);
+            // A workload that is listed in `successRate.workloads` needs series of its own.
+            let has_all_series = is_complete_preflight && has_series && !sample.total_is_empty;
+            sample.gate.run >= self.run.id && (has_all_series || sample.history.discovery.is_confirmed)
+        };
+        if self.inputs.samples.iter().any(has_metrics) { None } else { self.next_members(view, 1).next() }
+    }
+
+    /// Returns the members of later steps that have not been searched for request metrics yet.
+    fn unsearched_members(&self) -> impl Iterator<Item = &'a String> {
+        let is_updating = |record: &crate::MemberRecord| {
+            record.phase.is_assigned() && self.state.active_runs().any(|run| run.id == record.run)
+        };
+        self.state.plan.iter().take(MAX_SEARCHED).filter(move |name| {
+            self.inputs.is_reachable(name)
+                && !self.state.members.get(*name).is_some_and(is_updating)
+                && self.sample(name).is_none()
+                && self.hash(name).is_some()
+        })
+    }
+
+    fn check_request_metrics<'t>(&self, view: RunView<'t>) -> Option<(Finding, &'t String, Option<&'a Sample>)> {
+        let member = self.find_blind_member(view)?;
+        let is_pending = self.unsearched_members().next().is_some()
+            || self.next_members(view, usize::MAX).any(|name| self.is_serving(name).is_none());
+        Some((if is_pending { Finding::Pending } else { Finding::NoRequestMetrics }, member, self.sample(member)))
     }
 
     /// Adds the preflights that are due. They cover twice as many members as can be updated at once, so that a member
@@ -152,6 +206,9 @@ impl<'a> Preflight<'a> {
             self.gates(name).next()?;
             self.sample(name).map_or(Some(now), |sample| can_update.then(|| repeat_at(sample)))
         };
+        if self.find_blind_member(view).is_some() {
+            due.requests.extend(self.unsearched_members().filter_map(|name| self.request(name)));
+        }
         let Some(at) = self.next_members(view, concurrency).filter_map(due_at).min() else { return };
         if at <= now {
             let members =
@@ -184,67 +241,192 @@ impl<'a> Preflight<'a> {
     }
 
     /// Returns the member's sample, if it is for the member's current queries.
-    fn sample(&self, member: &str) -> Option<&'a Sample> {
-        let sample = Sample::if_in_gate(self.inputs.samples.get(&key(member)), self.gate_id(), &self.run.revision)?;
-        (sample.preflight_hash == self.hash(member, &self.queries(member)?.1)).then_some(sample)
+    pub fn sample(&self, member: &str) -> Option<&'a Sample> {
+        let sample =
+            Sample::if_in_gate(self.inputs.samples.get(&preflight_key(member)), self.gate_id(), &self.run.revision)?;
+        (sample.preflight_hash == self.hash(member)?).then_some(sample)
     }
 
     fn gate_id(&self) -> GateId {
         GateId { run: self.run.number, step: 0, started_at: 0 }
     }
 
-    fn hash(&self, member: &str, queries: &[Query]) -> String {
+    /// Returns the metrics that the preflight of a member checks, each with whether a policy requires it.
+    fn metrics(&self, member: &str) -> impl Iterator<Item = (&'a Metric, bool)> + use<'a> {
+        let is_expedited = self.run.stage_at(self.stage).is_expedited;
+        let metrics = self
+            .gates(member)
+            .flat_map(|(gate, is_required)| gate.metrics.iter().map(move |metric| (metric, is_required)));
+        // A comparison and a duration share the queries of their success rate, and an expedited run has no pause for a Job.
+        metrics.filter(move |(Metric { rule, .. }, is_required)| {
+            let is_skipped = rule.is_comparison() || (rule.runs_once() && is_expedited);
+            rule.max_slowdown().is_none() && (*is_required || !is_skipped)
+        })
+    }
+
+    fn scope<'s>(&self, metric: &Metric, is_required: bool, member: &'s str) -> QueryScope<'s>
+    where
+        'a: 's,
+    {
+        QueryScope {
+            rollout: self.inputs.desired.rollout().map_or("", |rollout| &rollout.name),
+            member: (is_required || metric.is_per_member()).then_some(member),
+            window_seconds: WINDOW_SECONDS,
+            gate: None,
+        }
+    }
+
+    /// Identifies the sources and the queries of a member, regardless of what a preflight discovers. Returns `None` if a
+    /// placeholder has no value.
+    fn hash(&self, member: &str) -> Option<String> {
         let watchdogs: Vec<_> = self
             .gates(member)
             .flat_map(|(gate, _)| &gate.alerts)
             .filter_map(|rule| Some((&rule.cluster_label, rule.watchdog.as_ref()?)))
             .collect();
-        let texts: Vec<_> = queries.iter().map(|query| (&query.text, &query.check)).collect();
-        let sources: Vec<_> =
-            self.gates(member).flat_map(|(gate, _)| &gate.metrics).map(|metric| &metric.source.name).collect();
-        // Serializing plain data cannot fail.
-        short_sha256(&serde_json::to_string(&(sources, watchdogs, texts)).unwrap_or_default())
-    }
-
-    /// Returns the metrics and the queries for a member, or `None` if a placeholder has no value.
-    fn queries(&self, member: &str) -> Option<(Vec<PreflightMetric>, Vec<Query>)> {
-        // A comparison repeats the queries of the success rate, and an expedited run has no pause for a Job.
-        let is_skipped =
-            |rule: &Rule| rule.is_comparison() || (rule.runs_once() && self.run.stage_at(self.stage).is_expedited);
-        let metrics = self
-            .gates(member)
-            .flat_map(|(gate, is_required)| gate.metrics.iter().map(move |metric| (metric, is_required)));
-        let (mut owners, mut queries) = (Vec::new(), Vec::new());
-        for (metric, is_required) in metrics.filter(|(metric, is_required)| *is_required || !is_skipped(&metric.rule)) {
-            let scope = QueryScope {
-                rollout: self.inputs.desired.rollout().map_or("", |rollout| &rollout.name),
-                member: (is_required || metric.is_per_member()).then_some(member),
-                window_seconds: WINDOW_SECONDS,
-                gate: None,
-            };
-            queries.extend(self.run.render_metric(metric, scope, self.inputs).ok()?);
-            let requires_one_series = metric.rule.requires_one_series();
-            let workloads = self.run.workloads_of(metric, self.run.measured_variant(scope.member, self.inputs));
-            let has_optional_workloads = metric.workloads.is_empty() && workloads.len() > 1;
-            owners.resize(
-                queries.len(),
-                PreflightMetric { name: metric.name.clone(), requires_one_series, has_optional_workloads },
-            );
+        let mut metrics = Vec::new();
+        for (metric, is_required) in self.metrics(member) {
+            let queries = self.run.render_metric(metric, self.scope(metric, is_required, member), self.inputs).ok()?;
+            let texts: Vec<_> = queries.into_iter().map(|query| (query.text, query.check)).collect();
+            metrics.push((&metric.source.name, texts));
         }
-        Some((owners, queries))
+        // Serializing plain data cannot fail.
+        Some(short_sha256(&serde_json::to_string(&(watchdogs, metrics)).unwrap_or_default()))
     }
 
     /// Returns the request for a member's preflight, or `None` if a placeholder has no value.
     pub fn request(&self, member: &str) -> Option<MeasurementRequest> {
-        let (metrics, queries) = self.queries(member)?;
         let missing_watchdog = self
             .gates(member)
             .flat_map(|(gate, _)| &gate.alerts)
             .find_map(|rule| rule.missing_watchdog([member].into_iter(), self.inputs));
-        let purpose =
-            RequestPurpose::Preflight(PreflightCheck { hash: self.hash(member, &queries), metrics, missing_watchdog });
-        let request = MeasurementRequest::new(self.run, key(member), self.gate_id(), purpose, self.inputs.now);
+        let check = PreflightCheck {
+            hash: self.hash(member)?,
+            metrics: Vec::new(),
+            missing_watchdog,
+            probes: Vec::new(),
+            default_gate: 0..0,
+        };
+        let trusted = TrustedState::of(member, self.state, self.inputs.now);
+        let mut builder =
+            RequestBuilder { run: self.run, inputs: self.inputs, member, trusted, check, queries: Vec::new() };
+        for (metric, is_required) in self.metrics(member) {
+            let scope = self.scope(metric, is_required, member);
+            let first_probe = builder.check.probes.len();
+            let workloads = self.run.workloads_of(metric, self.run.measured_variant(scope.member, self.inputs));
+            for workload in &workloads {
+                let series =
+                    PreflightSeries { metric, workload: workload.as_ref(), has_siblings: workloads.len() > 1, scope };
+                builder.add_series(series)?;
+            }
+            if metric.built_in.is_some() && metric.rule.is_success_rate() && !is_required {
+                builder.check.default_gate = first_probe..builder.check.probes.len();
+            }
+        }
+        let RequestBuilder { check, queries, .. } = builder;
+        let purpose = RequestPurpose::Preflight(check);
+        let request =
+            MeasurementRequest::new(self.run, preflight_key(member), self.gate_id(), purpose, self.inputs.now);
         Some(MeasurementRequest { queries, window_seconds: WINDOW_SECONDS, ..request })
+    }
+}
+
+/// One metric and workload in the preflight of a member.
+#[derive(Clone, Copy)]
+struct PreflightSeries<'a> {
+    metric: &'a Metric,
+    workload: Option<&'a MeasuredWorkload>,
+    has_siblings: bool,
+    scope: QueryScope<'a>,
+}
+
+/// Collects the queries of one member's preflight.
+struct RequestBuilder<'a> {
+    run: &'a Run,
+    inputs: &'a Inputs,
+    member: &'a str,
+    trusted: TrustedState,
+    check: PreflightCheck,
+    queries: Vec<Query>,
+}
+
+impl RequestBuilder<'_> {
+    /// Adds the queries of a series. Returns `None` if a placeholder has no value.
+    fn add_series(&mut self, series: PreflightSeries<'_>) -> Option<()> {
+        let metric = series.metric;
+        let name = series_name(&metric.rate_name(), if series.has_siblings { series.workload } else { None });
+        let stored =
+            self.inputs.samples.get(&preflight_key(self.member)).and_then(|sample| sample.baselines.get(&name));
+        let stored = match stored {
+            Some(stored) if metric.accepts(stored.discovery) => stored.carry_over(&self.trusted, self.inputs.now),
+            _ => Baseline::unknown(&self.trusted),
+        };
+        match &metric.rule {
+            Rule::SuccessRate { min_requests, .. } if series.scope.member.is_some() => {
+                return self.add_probe(series, name, stored, *min_requests);
+            }
+            Rule::Values { query, .. } => {
+                self.add_queries(series, &metric.templates(stored.discovery), None)?;
+                if let Some(denominator) = query.denominator() {
+                    self.add_queries(series, &[&denominator], Some(QueryRole::Denominator))?;
+                }
+            }
+            _ => self.add_queries(series, &metric.templates(Discovery::default()), None)?,
+        }
+        Some(())
+    }
+
+    /// Adds the queries of a success rate, which also take its baseline.
+    fn add_probe(
+        &mut self,
+        mut series: PreflightSeries<'_>,
+        name: String,
+        stored: Baseline,
+        min_requests: u32,
+    ) -> Option<()> {
+        let metric = series.metric;
+        let instrumentation = metric.instrumentation(stored.discovery);
+        // A user's query may be expensive.
+        let longest = if instrumentation.is_some() { i64::MAX } else { WINDOW_SECONDS };
+        let seconds = self.trusted.seconds.map(|seconds| seconds.min(longest));
+        series.scope.window_seconds = seconds.unwrap_or(WINDOW_SECONDS);
+        let first = self.queries.len();
+        self.add_queries(series, &metric.templates(stored.discovery), None)?;
+        if let Some(instrumentation) = instrumentation {
+            let all = instrumentation.queries(metric.measured_from());
+            let templates = [&all.successful, &all.current_rate, &all.timed, &all.duration];
+            self.add_queries(series, &templates, Some(QueryRole::Successful))?;
+        }
+        let first_discovery = self.queries.len();
+        self.add_queries(series, &metric.discovery_queries(stored.discovery), Some(QueryRole::Discovery))?;
+        self.check.probes.push(BaselineProbe {
+            series: name,
+            queries: first..first_discovery,
+            discovery: first_discovery..self.queries.len(),
+            instrumentation,
+            seconds,
+            min_requests,
+            stored,
+        });
+        Some(())
+    }
+
+    fn add_queries(
+        &mut self,
+        series: PreflightSeries<'_>,
+        templates: &[&Template],
+        role: Option<QueryRole>,
+    ) -> Option<()> {
+        let PreflightSeries { metric, workload, has_siblings, scope } = series;
+        self.queries.extend(self.run.render_series(metric, workload, templates, scope, self.inputs).ok()?);
+        let owner = PreflightMetric {
+            name: metric.name.clone(),
+            requires_one_series: metric.rule.requires_one_series(),
+            has_optional_workloads: metric.workloads.is_empty() && has_siblings,
+            role,
+        };
+        self.check.metrics.resize(self.queries.len(), owner);
+        Some(())
     }
 }
 
@@ -253,8 +435,4 @@ fn repeat_at(sample: &Sample) -> Millis {
     let attempts = i64::from(sample.failed) + i64::from(sample.unknown);
     let retry = Finding::of(sample.verdict).map(|_| (attempts * RETRY_MILLIS).min(REFRESH_MILLIS));
     sample.at + retry.unwrap_or(REFRESH_MILLIS)
-}
-
-fn key(member: &str) -> SampleKey {
-    SampleKey::new(SERIES, Some(member))
 }

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 
 use crds::{ObjectRef, Verdict};
 
-use super::run::Subject;
 use super::{AMBIGUOUS_SUFFIX, AnalysisRun};
 use crate::common::format;
 use crate::{AlertKind, AlertRule, Inputs, LOST_ALERTS_PREFIX, Millis, ReceivedAlert, RolloutState, Run, WatchdogRule};
@@ -122,15 +121,20 @@ fn deploys_to(payload: &crds::Payload, namespace: &str) -> bool {
         || payload.objects().iter().any(is_in_namespace)
 }
 
-/// Returns the message if matching alerts fail the run's gate.
+/// Returns the message if matching alerts fail the gate of a stage whose index `is_wanted`.
 ///
 /// An alert for a member counts if it started after that member was assigned the revision. An alert for the rollout
 /// counts if it started after the run. An older alert may be the very problem that the run fixes (rule 29).
-pub(crate) fn alert_failure(run: &Run, subject: Subject, state: &RolloutState, inputs: &Inputs) -> Option<String> {
+pub(crate) fn alert_failure(
+    run: &Run,
+    is_wanted: impl Fn(usize) -> bool,
+    state: &RolloutState,
+    inputs: &Inputs,
+) -> Option<String> {
     let mut stages = (0..run.stages.len()).filter(|index| {
         let has_alerts =
             run.pipeline.analysis_of(*index).is_some_and(|one| one.parts().any(|part| part.alerts.is_some()));
-        has_alerts && run.subject_of(*index) == Some(subject)
+        has_alerts && is_wanted(*index)
     });
     stages.find_map(|index| {
         run.gate_of(index)?.alerts.iter().find_map(|rule| stage_alert_failure(run, index, rule, state, inputs))

@@ -2,16 +2,22 @@
 
 use crds::{Check, QueryResult, Revision, Verdict};
 
-use crate::gate::comparison::{COMPARISON_REQUIREMENT, ComparisonLimits, GroupMember, millis_to_f64};
+use super::baselines::BaselineProbe;
+use crate::gate::baseline::{Discovery, Traffic, TrafficFinding};
+use crate::gate::comparison::{COMPARISON_REQUIREMENT, ComparisonLimits, GroupMember};
 use crate::gate::measure::parse_request_counts;
-use crate::gate::sample::CheckPhase;
+use crate::gate::sample::{CheckPhase, RECOVERY_PASSES};
 use crate::{
-    CheckProgress, GateId, Measurement, Metric, Millis, Query, RateLimits, RateTest, Rule, Run, Sample, SampleKey,
+    CheckProgress, GateId, Measurement, Metric, Millis, Query, RateLimits, Rule, Run, RunId, Sample, SampleKey,
     Samples, SeriesHistory, Template,
 };
 
+/// Ends the evidence of a ratio that is empty although its denominator is not.
+const EMPTY_NUMERATOR: &str =
+    "the denominator has data, so write (NUMERATOR or vector(0)) / DENOMINATOR if a missing series means zero";
+
 /// The measurements to take now, and the time at which the next one is due.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct DueMeasurements {
     /// The measurements to take now.
     pub requests: Vec<MeasurementRequest>,
@@ -29,7 +35,7 @@ impl DueMeasurements {
 }
 
 /// A request to take one measurement.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct MeasurementRequest {
     /// The series.
     pub key: SampleKey,
@@ -52,6 +58,9 @@ pub struct MeasurementRequest {
 
     /// The queries to run. The measurement needs one result per query.
     pub queries: Vec<Query>,
+    /// The purposes of the last queries, which follow those of the metric's rule.
+    pub(crate) extra_roles: Vec<QueryRole>,
+    pub(crate) context: SeriesContext,
     /// The evaluation time of the queries.
     pub at: Millis,
     /// The seconds for which the revision has been measurable. A longer query range would include earlier data.
@@ -66,8 +75,43 @@ pub struct MeasurementRequest {
     pub(crate) unresolved: Option<String>,
 }
 
+/// The purpose of a query that only some measurements need.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum QueryRole {
+    /// Counts the requests without a client or server error.
+    Successful,
+    /// Counts the requests of the last day.
+    Lookback,
+    /// Searches for the workload's instrumentation.
+    Discovery,
+    /// Returns the slowdown of a cluster without the revision.
+    Control,
+    /// Evaluates the denominator of a ratio that was empty.
+    Denominator,
+}
+
+/// What a measurement needs to know about its series.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+// The flags are independent facts.
+#[allow(clippy::struct_excessive_bools)]
+pub(crate) struct SeriesContext {
+    pub run: RunId,
+    pub discovery: Discovery,
+    pub baseline: Option<Traffic>,
+    /// The time of the member's update.
+    pub assigned_at: Millis,
+    /// Whether a drop in traffic holds the run.
+    pub may_hold: bool,
+    /// Whether the member has passed, and nothing waits for its verdict, so that a short burst is tolerated (rule 83).
+    pub has_passed: bool,
+    /// Whether a failure only holds the run, and therefore ends when the series recovers (rule 83).
+    pub can_recover: bool,
+    /// Whether the workload is slow on at least half of the measured members.
+    pub is_widespread: bool,
+}
+
 /// What the results of a request are used for.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) enum RequestPurpose {
     Measure(Box<Metric>),
     /// The results are not compared with a condition.
@@ -77,7 +121,7 @@ pub(crate) enum RequestPurpose {
 }
 
 /// What the preflight of one member checks.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct PreflightCheck {
     /// Identifies the source and the queries, so that a result for other queries does not count.
     pub hash: String,
@@ -85,15 +129,20 @@ pub(crate) struct PreflightCheck {
     pub metrics: Vec<PreflightMetric>,
     /// Why alerts for the member could be missed, if its watchdog is overdue.
     pub missing_watchdog: Option<String>,
+    pub probes: Vec<BaselineProbe>,
+    /// The indices in `probes` of the default gate's workloads.
+    pub default_gate: std::ops::Range<usize>,
 }
 
 /// The metric that a query of a preflight belongs to.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct PreflightMetric {
     pub name: String,
     pub requires_one_series: bool,
     /// Whether the metric measures several workloads, of which only one has to serve requests.
     pub has_optional_workloads: bool,
+    /// The purpose of the query, unless it is one of the metric's rule. Only those are expected to return series.
+    pub role: Option<QueryRole>,
 }
 
 impl PreflightMetric {
@@ -102,6 +151,10 @@ impl PreflightMetric {
     fn find_problem(&self, result: &QueryResult) -> Option<(Verdict, String)> {
         let name = &self.name;
         match result {
+            // The denominator is cut out of the query's text, so it may be no valid query.
+            _ if self.role == Some(QueryRole::Denominator) => None,
+            // A source that rejects these queries leaves the member without a baseline, but can still measure it.
+            QueryResult::Values(_) | QueryResult::Failed(_) if self.role.is_some() => None,
             QueryResult::Failed(reason) => Some((Verdict::Fail, format!("{name}: {reason}"))),
             QueryResult::Unavailable(reason) => Some((Verdict::Inconclusive, format!("{name}: {reason}"))),
             QueryResult::Running(_) | QueryResult::Finished(..) => None,
@@ -117,10 +170,21 @@ impl PreflightMetric {
 }
 
 impl PreflightCheck {
+    /// Returns whether the default gate would lack series for a workload that it needs.
+    fn lacks_series(&self, results: &[QueryResult]) -> bool {
+        let mut probes = self.probes.get(self.default_gate.clone()).unwrap_or_default().iter();
+        let Some(first) = probes.clone().next() else { return false };
+        if self.metrics.get(first.queries.start).is_some_and(|metric| metric.has_optional_workloads) {
+            return probes.all(|probe| probe.has_no_series(results));
+        }
+        probes.any(|probe| probe.has_no_series(results))
+    }
+
     /// Returns the worst result and the index of the first query that has it.
     fn measure(&self, results: &[QueryResult]) -> (Measurement, Option<usize>) {
         let has_series = |name: &String| {
-            let mut own = results.iter().zip(&self.metrics).filter(|(_, metric)| metric.name == *name);
+            let mut own =
+                results.iter().zip(&self.metrics).filter(|(_, metric)| metric.name == *name && metric.role.is_none());
             own.any(|(result, _)| result.values().is_ok_and(|values| !values.is_empty()))
         };
         let find = |wanted: Verdict| {
@@ -129,7 +193,12 @@ impl PreflightCheck {
                 if verdict == Verdict::NoData && metric.has_optional_workloads && has_series(&metric.name) {
                     return None;
                 }
-                (verdict == wanted).then(|| (index, format!("metric {detail}")))
+                let is_denominator = |next: &PreflightMetric| next.role == Some(QueryRole::Denominator);
+                let has_denominator = verdict == Verdict::NoData
+                    && self.metrics.get(index + 1).is_some_and(is_denominator)
+                    && results.get(index + 1).and_then(QueryResult::first_number).is_some();
+                let hint = if has_denominator { format!("; {EMPTY_NUMERATOR}") } else { String::new() };
+                (verdict == wanted).then(|| (index, format!("metric {detail}{hint}")))
             });
             let (indices, mut details): (Vec<usize>, Vec<String>) = found.unzip();
             details.dedup();
@@ -159,6 +228,8 @@ impl MeasurementRequest {
             is_ambiguous: false,
             revision: run.revision.clone(),
             queries: Vec::new(),
+            extra_roles: Vec::new(),
+            context: SeriesContext { run: run.id, ..SeriesContext::default() },
             at,
             window_seconds: 0,
             range_violation: None,
@@ -171,6 +242,16 @@ impl MeasurementRequest {
     /// Returns the metric, unless the request is a preflight or a cancellation.
     pub(crate) fn metric(&self) -> Option<&Metric> {
         if let RequestPurpose::Measure(metric) = &self.purpose { Some(metric) } else { None }
+    }
+
+    /// Returns the results of the queries with this role.
+    pub(super) fn results_of<'r>(
+        &'r self,
+        role: QueryRole,
+        results: &'r [QueryResult],
+    ) -> impl Iterator<Item = &'r QueryResult> {
+        let extra = results.iter().skip(self.queries.len().saturating_sub(self.extra_roles.len()));
+        extra.zip(&self.extra_roles).filter(move |(_, other)| **other == role).map(|(result, _)| result)
     }
 
     /// Returns the sample of the series, updated with the results of all queries. `None` if a canceled check has none.
@@ -195,10 +276,21 @@ impl MeasurementRequest {
                 results,
             );
         }
-        let history = self.history(before);
+        let mut history = self.history(before);
+        if let Some(max_slowdown) = metric.rule.max_slowdown() {
+            let measured = self.measure_duration(metric, max_slowdown, &mut history, results);
+            return self.next_sample(before, history, measured).with_undecided();
+        }
         let Some(limits) = ComparisonLimits::of(&metric.rule) else {
             let check = self.check_progress(results).filter(|_| metric.rule.runs_once());
-            return Sample { check, ..self.next_sample(before, history, metric.rule.measure(results)) };
+            let own = results.get(..results.len().saturating_sub(self.extra_roles.len())).unwrap_or_default();
+            let mut measured = metric.rule.measure(own);
+            let has_denominator =
+                self.results_of(QueryRole::Denominator, results).any(|one| one.first_number().is_some());
+            if has_denominator && own == [QueryResult::Values(Vec::new())] {
+                measured.detail = format!("{}; {EMPTY_NUMERATOR}", measured.detail);
+            }
+            return Sample { check, ..self.next_sample(before, history, measured) };
         };
         if !metric.rule.templates().into_iter().all(Template::is_comparable) {
             let measured = Measurement::inconclusive(&format!("good and total {COMPARISON_REQUIREMENT}"));
@@ -211,44 +303,48 @@ impl MeasurementRequest {
         Sample { comparison: Some(comparison), ..self.next_sample(before, history, measured) }
     }
 
-    /// A third result, if there is one, counts the requests of the last day.
     fn record_rate(&self, metric: &Metric, limits: RateLimits, before: &Samples, results: &[QueryResult]) -> Sample {
         let mut history = self.history(before);
-        if let Some(QueryResult::Values(lookback)) = results.get(2) {
-            history.is_serving = Some(lookback.iter().sum::<f64>() >= f64::from(limits.min_requests));
+        let (measured, is_burst) = self.measure_rate(metric, limits, &mut history, results);
+        let mut sample = self.count_sample(before, history, measured, is_burst);
+        if history.traffic.finding == TrafficFinding::Refused && sample.verdict == Verdict::Fail {
+            // `good` includes client errors, so it does not show this failure.
+            let queries: Vec<Query> = self.queries.iter().skip(1).take(2).rev().cloned().collect();
+            sample.queries = Sample::store_queries(&queries);
         }
-        let window = match parse_request_counts(results) {
-            Ok(window) => window,
-            Err(measured) => return self.next_sample(before, history, measured),
-        };
-        let full_millis = metric.schedule.rate_window_seconds() * 1000;
-        let measurable_millis = self.window_seconds * 1000 - metric.schedule.initial_delay_millis();
-        let mut new_millis = (self.at - history.counted_at).min(measurable_millis).clamp(0, full_millis);
-        if !metric.rule.any_template(Template::has_window) {
-            // The overlap of the measurements is unknown, so their requests cannot be added up.
-            history.rate = RateTest::default();
-            new_millis = full_millis;
-        }
-        let measured = history.rate.measure(window, millis_to_f64(new_millis) / millis_to_f64(full_millis), limits);
-        history.counted_at = self.at;
-        if measured.verdict != Verdict::NoData {
-            history.is_serving = Some(true);
-        }
-        let mut sample = self.next_sample(before, history, measured);
-        if window.total > 0.0 && matches!(sample.verdict, Verdict::Inconclusive | Verdict::NoData) {
-            sample.undecided = sample.undecided.saturating_add(1);
-        }
-        sample
+        let has_no_requests = parse_request_counts(results).is_ok_and(|window| window.total <= 0.0);
+        if has_no_requests { sample } else { sample.with_undecided() }
     }
 
     fn history(&self, before: &Samples) -> SeriesHistory {
-        let latest = Sample::if_in_analysis(before.get(&self.key), self.analysis, &self.revision);
-        latest.map_or(SeriesHistory { analysis: self.analysis, ..SeriesHistory::default() }, |latest| latest.history)
+        let stored = before.get(&self.key);
+        if let Some(latest) = Sample::if_in_analysis(stored, self.analysis, &self.revision) {
+            return latest.history;
+        }
+        // If the analysis restarts at night, the traffic of the day is no longer the usual one.
+        let same_update =
+            stored.filter(|sample| sample.revision == self.revision && sample.gate.run >= self.context.run);
+        let traffic = same_update.map(|sample| sample.history.traffic).unwrap_or_default();
+        SeriesHistory { analysis: self.analysis, traffic, ..SeriesHistory::default() }
     }
 
-    fn next_sample(&self, before: &Samples, mut history: SeriesHistory, measured: Measurement) -> Sample {
-        let is_excused = self.is_ambiguous || self.at < history.passed_at + self.blip_seconds * 1000;
-        if measured.verdict != Verdict::Fail || !is_excused {
+    fn next_sample(&self, before: &Samples, history: SeriesHistory, measured: Measurement) -> Sample {
+        let is_blip = self.at < history.passed_at + self.blip_seconds * 1000;
+        self.count_sample(before, history, measured, is_blip)
+    }
+
+    /// Returns the sample with one more measurement. A failure that `is_excused` does not count against the limit.
+    fn count_sample(
+        &self,
+        before: &Samples,
+        mut history: SeriesHistory,
+        measured: Measurement,
+        is_excused: bool,
+    ) -> Sample {
+        if self.context.can_recover && history.passes + 1 >= RECOVERY_PASSES && measured.verdict == Verdict::Pass {
+            history.failures = 0;
+        }
+        if measured.verdict != Verdict::Fail || !(is_excused || self.is_ambiguous) {
             history.count(measured.verdict, self.at, self.metric().map_or(0, Metric::failure_limit));
         }
         if measured.verdict == Verdict::Inconclusive && history.counted_at != self.at {
@@ -288,8 +384,19 @@ impl MeasurementRequest {
         // The counts are those of consecutive attempts with one result.
         let is_repeated = |sample: &&Sample| sample.preflight_hash == check.hash && sample.verdict == measured.verdict;
         let before = before.get(&self.key).filter(is_repeated);
-        let sample = Sample::with_measurement(before, (self.gate, &self.revision), measured, (query, self.at));
-        Sample { preflight_hash: check.hash.clone(), ..sample }
+        let mut sample = Sample::with_measurement(before, (self.gate, &self.revision), measured, (query, self.at));
+        sample.preflight_hash.clone_from(&check.hash);
+        sample.total_is_empty = check.lacks_series(results);
+        let has_error = matches!(sample.verdict, Verdict::Fail | Verdict::Inconclusive);
+        for probe in &check.probes {
+            let (baseline, needs_repeat) =
+                if has_error { (probe.stored.clone(), false) } else { probe.read(results, self.at) };
+            sample.baselines.insert(probe.series.clone(), baseline);
+            if needs_repeat {
+                sample.preflight_hash.clear();
+            }
+        }
+        sample
     }
 
     /// Returns the sample updated with a precomputed measurement, for when no query was sent.

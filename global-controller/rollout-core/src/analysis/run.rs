@@ -10,6 +10,8 @@ use crate::{Gate, GateId, Metric, Millis, RequiredAnalysis, Run, RunPhase};
 
 /// The time after which a pause, or its hold, is likely to contain a blip that the revision did not cause.
 const LONG_PAUSE_MILLIS: Millis = 3_600_000;
+/// The time after which a member that no pause has judged counts as having passed.
+const SETTLED_MILLIS: Millis = 900_000;
 
 /// A gate that is being measured.
 #[derive(Clone, Debug)]
@@ -60,6 +62,11 @@ impl Run {
             return self.window_ends_at().map(|_| Subject::Window);
         }
         self.is_progressing().then_some(Subject::Run)
+    }
+
+    /// Returns whether a failure in the stage with this index rejects `subject`.
+    pub(super) fn can_reject(&self, index: usize, subject: Subject) -> bool {
+        self.subject_of(index) == Some(subject) && !self.has_later_evidence(index)
     }
 }
 
@@ -127,6 +134,13 @@ impl<'a> AnalysisRun<'a> {
     pub fn is_waiting(&self, now: Millis) -> bool {
         let is_long = now > self.id.started_at + LONG_PAUSE_MILLIS;
         is_long || self.ends_at.is_none() || (self.policy.is_none() && self.run.phase == RunPhase::AwaitingApproval)
+    }
+
+    /// Returns whether a member that has been measurable `since` then has passed, and its stage is neither being updated nor
+    /// in a pause or soak (rule 83).
+    pub(super) fn has_passed(&self, since: Millis, now: Millis) -> bool {
+        let is_resting = self.run.stage_at(self.stage).has_succeeded() || self.run.phase == RunPhase::AwaitingApproval;
+        self.policy.is_none() && is_resting && (since < self.run.gating.passed_at || now > since + SETTLED_MILLIS)
     }
 
     /// Returns whether the gate's timer has expired.

@@ -1,21 +1,23 @@
 //! Computes which measurements are due, and when.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use crate::gate::sample::CheckPhase;
-use crds::{Check, CheckOperation};
+use crds::{Check, CheckOperation, Verdict};
 
 use super::AnalysisRun;
 use super::cancel::{add_cancellations, awaits_cancellation};
-use super::control_group::compared_members;
-use super::request::{DueMeasurements, MeasurementRequest, RequestPurpose};
+use super::control_group::{compared_members, unchanged_members};
+use super::request::{DueMeasurements, MeasurementRequest, QueryRole, RequestPurpose, SeriesContext};
 use super::required::verified_members;
 use super::series::Series;
 use super::{live_images, preflight};
+use crate::gate::baseline::{BASELINE_SECONDS, Discovery};
 use crate::gate::comparison::GroupMember;
 use crate::gate::ranges::Timing;
 use crate::model::placeholders::QueryScope;
-use crate::{GateId, Inputs, Metric, Millis, Query, QueryRanges, RolloutState, Rule, Run, Sample, SampleKey};
+use crate::{GateId, Inputs, Metric, Millis, Query, QueryRanges, RolloutState, Rule, Run, Sample, SampleKey, Template};
 
 /// The lowest limit of `{{window}}`. It covers two scrapes at the default interval of Prometheus.
 const MIN_WINDOW_SECONDS: u32 = 120;
@@ -45,6 +47,10 @@ pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurement
     }
     add_policy_measurements(state, inputs, &mut measured, &mut due);
     let is_old = |key: &SampleKey, sample: &Sample| match key.metric.as_str() {
+        // The next run may need the baselines of a preflight.
+        preflight::SERIES if !sample.baselines.is_empty() => {
+            key.member.as_ref().is_none_or(|member| !inputs.members.contains_key(member))
+        }
         // The status shows the warnings of a preflight until the next run.
         preflight::SERIES => state.live_runs().chain([run]).all(|run| run.number != sample.gate.run),
         live_images::SERIES => key.member.as_ref().is_none_or(|member| state.members.contains_key(member)),
@@ -91,9 +97,10 @@ fn add_series(
 ) {
     let (mut ranges, now) = (BTreeMap::new(), inputs.now);
     let all_series = active.series(state, inputs);
-    let rates = all_series.iter().filter(|series| matches!(series.metric.rule, Rule::SuccessRate { .. }));
+    let rates = all_series.iter().filter(|series| series.metric.rule.is_success_rate());
     let rate_count =
         u32::try_from(rates.count().max(active.run.stages.iter().map(|stage| stage.reached).sum())).unwrap_or(u32::MAX);
+    let slowdowns = Slowdown::list(&all_series, state, inputs);
     for series in all_series {
         // A run and the rollback window of the one before can have the same series for the rollout as a whole.
         if measured.insert(series.key.clone(), active.id).is_some()
@@ -110,7 +117,7 @@ fn add_series(
         if at <= now {
             let metric = series.metric;
             let scan = || metric.rule.templates().into_iter().map(QueryRanges::of).collect::<Vec<_>>();
-            let request = build_request(&series, active, state, inputs);
+            let request = build_request(&series, active, slowdowns.get(&series.key.metric), state, inputs);
             let ranges = ranges.entry(&metric.name).or_insert_with(scan);
             let range_violation = check_ranges(ranges, &request, active, state, inputs);
             let blip_seconds = blip_seconds(ranges, active, metric, now);
@@ -124,6 +131,50 @@ fn add_series(
             });
         }
     }
+}
+
+/// The members on which one workload is slower than its baseline allows.
+struct Slowdown<'a> {
+    /// Whether they are at least half of the members that have a baseline for the duration.
+    is_widespread: bool,
+    /// The seconds since the first of them was updated.
+    seconds: i64,
+    /// Members that have not changed in that time. All slow series query the same ones, so the queries are sent once.
+    controls: Vec<&'a str>,
+}
+
+impl<'a> Slowdown<'a> {
+    /// Returns the slowdowns among these series, by the `metric` of their keys.
+    fn list(all_series: &[Series<'_>], state: &'a RolloutState, inputs: &Inputs) -> BTreeMap<String, Self> {
+        let mut slow: BTreeMap<&str, Vec<&Series<'_>>> = BTreeMap::new();
+        for series in all_series.iter().filter(|one| one.latest.is_some_and(|latest| latest.history.slowness.is_some()))
+        {
+            slow.entry(&series.key.metric).or_default().push(series);
+        }
+        let to_slowdown = |(name, slow): (&str, Vec<&Series<'_>>)| {
+            let first = slow.first()?;
+            let rate_name = first.metric.rate_name();
+            let is_timed = |one: &&Series<'_>| one.baseline.is_some_and(|baseline| baseline.duration.is_some());
+            let measured = all_series
+                .iter()
+                .filter(is_timed)
+                .filter(|one| one.metric.name == rate_name && one.workload == first.workload);
+            let updated_at = slow.iter().map(|series| assigned_at(series, state)).min()?;
+            let slowdown = Self {
+                is_widespread: 2 * slow.len() >= measured.count(),
+                seconds: ((inputs.now - updated_at) / 1000).max(1),
+                controls: unchanged_members(first.run, updated_at, state, inputs),
+            };
+            Some((name.to_owned(), slowdown))
+        };
+        slow.into_iter().filter_map(to_slowdown).collect()
+    }
+}
+
+/// Returns the time of the update of a series' member, or 0 for a series of all members.
+fn assigned_at(series: &Series<'_>, state: &RolloutState) -> Millis {
+    let record = series.key.member.as_ref().and_then(|member| state.members.get(member));
+    record.map_or(0, |record| record.assigned_at)
 }
 
 /// Returns for how long one blip stays in the range of a query, if the default `failureLimit` excuses that (rule 23).
@@ -192,6 +243,7 @@ fn next_measurement_at(active: &AnalysisRun<'_>, series: &Series<'_>, previous_a
 fn build_request(
     series: &Series<'_>,
     active: &AnalysisRun<'_>,
+    slowdown: Option<&Slowdown<'_>>,
     state: &RolloutState,
     inputs: &Inputs,
 ) -> MeasurementRequest {
@@ -199,40 +251,62 @@ fn build_request(
     let now = inputs.now;
     let seconds_since = |since: Millis| now.saturating_sub(since).max(0) / 1000;
     let window_since = |since: Millis| seconds_since(since + metric.schedule.initial_delay_millis());
-    let render = |member: Option<&str>, window_seconds: i64| {
-        let queries = run.render_series(
-            metric,
-            series.workload.as_ref(),
-            QueryScope { rollout: &state.header.name, member, window_seconds, gate: Some(active.id) },
-            inputs,
-        );
+    let render = |templates: &[&Template], member: Option<&str>, window_seconds: i64| {
+        let scope = QueryScope { rollout: &state.header.name, member, window_seconds, gate: Some(active.id) };
+        let queries = run.render_series(metric, series.workload.as_ref(), templates, scope, inputs);
         queries.map_err(|unresolved| unresolved.describe(member.unwrap_or_default()))
     };
     let (member, mut compared) = (series.key.member.as_deref(), Vec::new());
+    let mut discovery = member.map(|member| series.discovery(member, state, inputs)).unwrap_or_default();
+    let mut extra_roles = Vec::new();
     let started = sample.and_then(|sample| sample.check.as_ref()).filter(|check| check.phase != CheckPhase::Starting);
     let queries = if let Some(started) = started {
         let poll = Check { operation: CheckOperation::Poll, ..started.handle.clone() };
         Ok(vec![Query::of_check(metric.target(member.unwrap_or_default()), poll)])
     } else if metric.rule.is_comparison() {
-        compared =
-            compared_members(run, active.id.started_at, &active.measurable_members(state, inputs), state, inputs);
+        let updated = active.measurable_members(state, inputs);
+        compared = compared_members(run, active.id.started_at, &updated, state, inputs);
+        // The control group has had no preflight, so it is expected to have the instrumentation of the updated members.
+        let mut known = updated.keys().map(|member| series.discovery(member, state, inputs));
+        discovery = known.find(|known| known.is_confirmed).unwrap_or_default();
         // Cumulative counts must use the same start time in every measurement, so the window is not rounded.
-        let of_member = |member: &GroupMember| render(Some(&member.name), window_since(member.since));
+        let of_member = |member: &GroupMember| {
+            let own = Some(series.discovery(&member.name, state, inputs)).filter(|own| own.is_confirmed);
+            render(&metric.templates(own.unwrap_or(discovery)), Some(&member.name), window_since(member.since))
+        };
         compared.iter().map(of_member).collect::<Result<Vec<_>, _>>().map(|queries| queries.concat())
     } else {
         let limit = max_window_seconds(active, metric, now);
         let window = if window_since(since) < limit { round_window(window_since(since)) } else { limit };
-        // A workload that serves requests has had the time to show it, and is spared the long query.
-        let needs_lookback = series.is_optional()
-            && (window == limit || active.is_expired(now))
-            && series.latest.is_none_or(|latest| latest.history.is_serving != Some(true));
-        let lookback = needs_lookback.then(|| render(member, SERVING_LOOKBACK_SECONDS).ok()?.pop()).flatten();
-        render(member, window).map(|queries| queries.into_iter().chain(lookback).collect())
+        let has_had_time = window == limit || active.is_expired(now);
+        render(&metric.templates(discovery), member, window).map(|mut queries| {
+            for ExtraQuery { role, template, control } in list_extra_queries(series, discovery, slowdown, has_had_time)
+            {
+                let window = if role == QueryRole::Lookback { SERVING_LOOKBACK_SECONDS } else { window };
+                for query in render(&[&template], control.or(member), window).unwrap_or_default() {
+                    queries.push(query);
+                    extra_roles.push(role);
+                }
+            }
+            queries
+        })
+    };
+    let context = SeriesContext {
+        run: run.id,
+        discovery,
+        baseline: series.baseline,
+        assigned_at: assigned_at(series, state),
+        may_hold: active.policy.is_none() && !series.is_waived,
+        has_passed: active.has_passed(since, now),
+        can_recover: active.policy.is_none() && run.has_later_evidence(active.stage),
+        is_widespread: slowdown.is_some_and(|slowdown| slowdown.is_widespread),
     };
     MeasurementRequest {
         analysis: active.analysis_id(),
         unresolved: queries.as_ref().err().cloned(),
         queries: queries.unwrap_or_default(),
+        extra_roles,
+        context,
         window_seconds: seconds_since(since),
         compared,
         ..MeasurementRequest::new(
@@ -243,6 +317,58 @@ fn build_request(
             now,
         )
     }
+}
+
+/// A query that follows those of a metric's rule.
+struct ExtraQuery<'a> {
+    role: QueryRole,
+    template: Cow<'a, Template>,
+    /// The member to query instead of that of the series.
+    control: Option<&'a str>,
+}
+
+/// Returns the queries that the next measurement of a series needs in addition to those of its rule. `has_had_time` is whether
+/// a workload that serves requests would have shown that by now.
+fn list_extra_queries<'a>(
+    series: &Series<'a>,
+    discovery: Discovery,
+    slowdown: Option<&Slowdown<'a>>,
+    has_had_time: bool,
+) -> Vec<ExtraQuery<'a>> {
+    let Series { metric, latest, baseline, .. } = *series;
+    let own = |role, template: &'a Template| ExtraQuery { role, template: Cow::Borrowed(template), control: None };
+    let instrumentation = metric.instrumentation(discovery);
+    let mut extra = Vec::new();
+    match &metric.rule {
+        Rule::SuccessRate { .. } => {
+            if let Some(instrumentation) = instrumentation
+                && baseline.is_some_and(|baseline| baseline.successful_rate > 0.0)
+            {
+                extra.push(own(QueryRole::Successful, &instrumentation.queries(metric.measured_from()).successful));
+            }
+            // A workload that serves requests is spared the long query.
+            if series.is_optional() && has_had_time && latest.is_none_or(|one| one.history.is_serving != Some(true)) {
+                extra.extend(metric.templates(discovery).pop().map(|total| own(QueryRole::Lookback, total)));
+            }
+            extra.extend(metric.discovery_queries(discovery).into_iter().map(|query| own(QueryRole::Discovery, query)));
+        }
+        Rule::Duration { .. } => {
+            let is_slow = latest.is_some_and(|latest| latest.history.slowness.is_some());
+            if is_slow && let Some((slowdown, instrumentation)) = slowdown.zip(instrumentation) {
+                let query = instrumentation.slowdown_query(metric.measured_from(), BASELINE_SECONDS, slowdown.seconds);
+                for control in &slowdown.controls {
+                    let template = Cow::Owned(query.clone());
+                    extra.push(ExtraQuery { role: QueryRole::Control, template, control: Some(control) });
+                }
+            }
+        }
+        Rule::Values { query, .. } if latest.is_some_and(|latest| latest.verdict == Verdict::NoData) => {
+            let template = query.denominator().map(Cow::Owned);
+            extra.extend(template.map(|template| ExtraQuery { role: QueryRole::Denominator, template, control: None }));
+        }
+        Rule::Values { .. } | Rule::Drop { .. } | Rule::Check { .. } => {}
+    }
+    extra
 }
 
 /// Returns the limit of `{{window}}`. Hours of good data would hide a new failure, so a query reads no more than the

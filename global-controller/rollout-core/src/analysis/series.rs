@@ -4,13 +4,18 @@ use std::collections::BTreeMap;
 
 use crds::MeasuredWorkload;
 
+use super::baselines::find_baseline;
 use super::{AnalysisRun, control_group};
 use crate::common::format;
+use crate::gate::baseline::{Discovery, Traffic};
 use crate::gate::conventions::shorten_query;
 use crate::{Inputs, MemberPhase, MemberRecord, Metric, Millis, RolloutState, Run, Sample, SampleKey, Template};
 
 /// The maximum length of a query quoted in a message. `status.gate` has the full query.
 const MAX_QUERY_CHARS: usize = 400;
+/// How long after its update a member's request duration is compared with the baseline. Later, the time of day can explain a
+/// slowdown.
+const DURATION_CHECK_MILLIS: Millis = 3_600_000;
 
 /// One series of an active gate.
 #[derive(Debug)]
@@ -34,12 +39,67 @@ pub(crate) struct Series<'a> {
     pub sample: Option<&'a Sample>,
     /// The latest sample of the series in any gate of this analysis.
     pub latest: Option<&'a Sample>,
+    /// What the workload did on the member before its update.
+    pub baseline: Option<Traffic>,
+    /// Whether a user has accepted that the member differs from its baseline.
+    pub is_waived: bool,
+}
+
+/// Returns the `metric` of a series' key. Only one of several workloads needs its name in it.
+pub(crate) fn series_name(metric: &str, workload: Option<&MeasuredWorkload>) -> String {
+    match workload {
+        Some(MeasuredWorkload { kind, namespace, name }) => [metric, kind, namespace, name].join(":"),
+        None => metric.to_owned(),
+    }
 }
 
 impl Series<'_> {
     /// Returns whether the workload is one of several in the payload, and may therefore serve no requests (rule 26).
     pub(super) fn is_optional(&self) -> bool {
         self.has_siblings && self.metric.workloads.is_empty()
+    }
+
+    /// Returns the `metric` in the key of the success rate series of this workload.
+    fn rate_series(&self) -> String {
+        let workload = if self.has_siblings { self.workload.as_ref() } else { None };
+        series_name(&self.metric.rate_name(), workload)
+    }
+
+    /// Returns what is known about the workload's instrumentation on an updated member.
+    pub(super) fn discovery(&self, member: &str, state: &RolloutState, inputs: &Inputs) -> Discovery {
+        if self.metric.built_in.is_none() {
+            return Discovery::default();
+        }
+        let name = self.rate_series();
+        let measured = inputs.samples.get(&SampleKey::new(&name, Some(member)));
+        let measured = measured.filter(|sample| sample.gate.run >= self.run.id).map(|sample| sample.history.discovery);
+        let before = find_baseline(self.run, member, &name, state, inputs).map(|baseline| baseline.discovery);
+        let is_usable = |found: &Discovery| *found != Discovery::default() && self.metric.accepts(*found);
+        measured.into_iter().chain(before).find(is_usable).unwrap_or_default()
+    }
+
+    /// Returns the traffic before the member's update, if the same queries measured it.
+    fn find_baseline(&self, state: &RolloutState, inputs: &Inputs) -> Option<Traffic> {
+        if !self.metric.rule.counts_requests() {
+            return None;
+        }
+        let member = self.key.member.as_ref()?;
+        let baseline = find_baseline(self.run, member, &self.rate_series(), state, inputs)?;
+        let is_same = self.metric.instrumentation(baseline.discovery)
+            == self.metric.instrumentation(self.discovery(member, state, inputs));
+        baseline.traffic.filter(|_| is_same && self.metric.accepts(baseline.discovery))
+    }
+
+    /// Returns whether the series has something to measure. A duration needs a baseline that still applies.
+    fn is_measurable(&self, record: Option<&MemberRecord>, now: Millis) -> bool {
+        if self.metric.rule.max_slowdown().is_none() {
+            return true;
+        }
+        // `since` moves whenever a pod is briefly unready, but the baseline gets no younger.
+        let converged_at = record.and_then(|record| record.converged_at).unwrap_or(self.since);
+        let is_settled = now > converged_at + self.metric.schedule.initial_delay_millis() + DURATION_CHECK_MILLIS
+            && self.latest.is_none_or(|latest| latest.history.slowness.is_none());
+        self.baseline.is_some_and(|baseline| baseline.duration.is_some()) && !self.is_waived && !is_settled
     }
 
     /// Formats the message for a query that finds no requests to a healthy workload.
@@ -86,12 +146,15 @@ impl<'a> AnalysisRun<'a> {
                 let healthy_at = if member.is_some() { since } else { first_healthy_at };
                 let first_at =
                     if self.is_outside_pause { self.id.started_at.max(healthy_at) } else { self.id.started_at };
+                let record = member.and_then(|member| state.members.get(member));
+                // A rollout's users cannot waive the analysis of a policy.
+                let is_waived = self.policy.is_none() && record.is_some_and(|one| self.run.gating.waivers.covers(one));
                 for workload in workloads.iter().cloned() {
                     let key = self.key(metric, workload.as_ref().filter(|_| has_siblings), member);
                     let stored = inputs.samples.get(&key);
                     let sample = Sample::if_in_gate(stored, self.id, &self.run.revision);
                     let latest = sample.or(Sample::if_in_analysis(stored, self.analysis_id(), &self.run.revision));
-                    all_series.push(Series {
+                    let mut series = Series {
                         run: self.run,
                         metric,
                         key,
@@ -103,7 +166,13 @@ impl<'a> AnalysisRun<'a> {
                         first_at,
                         sample,
                         latest,
-                    });
+                        baseline: None,
+                        is_waived,
+                    };
+                    series.baseline = series.find_baseline(state, inputs);
+                    if series.is_measurable(record, inputs.now) {
+                        all_series.push(series);
+                    }
                 }
             }
         }
@@ -134,14 +203,9 @@ impl<'a> AnalysisRun<'a> {
     /// Returns the key of a series. Stages are measured concurrently, so a series without a member names its stage.
     fn key(&self, metric: &Metric, workload: Option<&MeasuredWorkload>, member: Option<&str>) -> SampleKey {
         let stage = &self.run.stage_at(self.stage).name;
-        let mut key = SampleKey::new(&metric.name, member);
-        if member.is_none() && !stage.is_empty() {
-            key.metric = format!("{stage}.{}", metric.name);
-        }
-        if let Some(MeasuredWorkload { kind, namespace, name }) = workload {
-            key.metric.extend([":", kind, ":", namespace, ":", name]);
-        }
-        key
+        let name = series_name(&metric.name, workload);
+        let metric = if member.is_none() && !stage.is_empty() { format!("{stage}.{name}") } else { name };
+        SampleKey { metric, member: member.map(str::to_owned) }
     }
 
     /// Returns the stage's updated members that are healthy or only disrupted, reachable and scaled above zero (rule 19).

@@ -8,6 +8,7 @@ use super::received_alerts::alert_failure;
 use super::run::Subject;
 use super::series::{Series, format_workload};
 use super::{AMBIGUOUS_SUFFIX, AnalysisRun, UNDECIDED_GRACE_MILLIS};
+use crate::gate::baseline::TrafficFinding;
 use crate::gate::comparison::{ComparisonLimits, ControlHealth};
 use crate::gate::sample::CheckPhase;
 use crate::progress::crashes::find_recent_crash;
@@ -44,7 +45,8 @@ impl GateEvaluation {
     /// Evaluates the gate of a run in progress. Returns `None` if no pause or soak is being measured and no alert or series
     /// has failed.
     pub fn of(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<Self> {
-        if let Some(text) = alert_failure(run, Subject::Run, state, inputs) {
+        let can_reject = |stage: usize| run.can_reject(stage, Subject::Run);
+        if let Some(text) = alert_failure(run, can_reject, state, inputs) {
             return Some(Self::failed(text, QueryEvidence::default()));
         }
         let evaluation = AnalysisRun::of_pause(run).map(|pause| Self::evaluate_active(&pause, state, inputs));
@@ -52,7 +54,7 @@ impl GateEvaluation {
         if evaluation.as_ref().is_some_and(|evaluation| evaluation.is_fleet_wide || evaluation.failure().is_some()) {
             return evaluation;
         }
-        Self::failure_outside_pause(run, Subject::Run, state, inputs)
+        Self::failure_outside_pause(run, can_reject, state, inputs)
             .or_else(|| Some(evaluation?.with_earlier_stages(run, state, inputs)))
     }
 
@@ -64,7 +66,10 @@ impl GateEvaluation {
     /// Withholds a pass while a series of an earlier stage may be about to fail.
     fn with_earlier_stages(self, run: &Run, state: &RolloutState, inputs: &Inputs) -> Self {
         let Some(current) = AnalysisRun::of_pause(run).filter(|_| self.passes()) else { return self };
-        for earlier in AnalysisRun::of_stages(run).iter().filter(|other| other.stage != current.stage) {
+        let is_waived = |stage: usize| run.gating.waivers.earlier_stages && run.has_later_evidence(stage);
+        for earlier in
+            AnalysisRun::of_stages(run).iter().filter(|one| one.stage != current.stage && !is_waived(one.stage))
+        {
             for series in earlier.series(state, inputs) {
                 if series.is_undecided() && !series.metric.rule.is_comparison() {
                     let verdict = (!series.is_within_grace(&current)).then_some(Verdict::Inconclusive);
@@ -75,10 +80,27 @@ impl GateEvaluation {
         self
     }
 
-    /// Returns the failed evaluation if a series of a stage that is in no pause has exceeded its failure limit.
-    pub(super) fn failure_outside_pause(
+    /// Returns the failed evaluation of a stage whose evidence a later stage outweighs (rule 83).
+    pub(super) fn failure_in_earlier_stage(
         run: &Run,
         subject: Subject,
+        state: &RolloutState,
+        inputs: &Inputs,
+    ) -> Option<Self> {
+        if !run.has_later_evidence(0) {
+            return None;
+        }
+        let is_outweighed = |stage: usize| run.subject_of(stage) == Some(subject) && run.has_later_evidence(stage);
+        let alert = alert_failure(run, is_outweighed, state, inputs);
+        let alert = alert.map(|text| Self::failed(text, QueryEvidence::default()));
+        alert.or_else(|| Self::failure_outside_pause(run, is_outweighed, state, inputs))
+    }
+
+    /// Returns the failed evaluation if a series has exceeded its failure limit in a stage that is in no pause, and whose index
+    /// `is_wanted`.
+    pub(super) fn failure_outside_pause(
+        run: &Run,
+        is_wanted: impl Fn(usize) -> bool,
         state: &RolloutState,
         inputs: &Inputs,
     ) -> Option<Self> {
@@ -86,7 +108,7 @@ impl GateEvaluation {
         let id = run.analysis_id();
         inputs.samples.values().find(|sample| sample.history.has_failed && sample.history.analysis == id)?;
         let stages = AnalysisRun::of_stages(run);
-        stages.iter().filter(|active| active.is_outside_pause && active.subject() == subject).find_map(|active| {
+        stages.iter().filter(|active| active.is_outside_pause && is_wanted(active.stage)).find_map(|active| {
             let all_series = active.series(state, inputs);
             let controls = ControlGroup::list(&all_series);
             if controls.iter().any(ControlGroup::is_degraded) {
@@ -111,6 +133,9 @@ impl GateEvaluation {
         let is_expired = active.is_expired(now);
         let SeriesVerdict { verdict, text, is_fleet_wide, evidence } = if active.gate.metrics.is_empty() {
             evaluate_alerts_only(active, state, inputs, is_expired)
+        } else if all_series.is_empty() && active.is_waived(state, inputs) {
+            let text = "no updated cluster has requests, which a user has accepted".to_owned();
+            SeriesVerdict::without_series(is_expired.then_some(Verdict::Pass), text)
         } else {
             evaluate_series(active, &all_series, (is_expired, now))
         };
@@ -299,8 +324,21 @@ impl<'a> AnalysisRun<'a> {
                 ignored.insert(comparison.key.clone());
             }
         }
-        all_series.retain(|series| !ignored.contains(&series.key));
+        all_series.retain(|series| !ignored.contains(&series.key) && !series.is_accepted_without_data());
         all_series
+    }
+
+    /// Returns whether a user has accepted the loss of traffic on every updated member of the stage.
+    fn is_waived(&self, state: &RolloutState, inputs: &Inputs) -> bool {
+        let mut updated = state
+            .records_in(self.run)
+            .filter(|(name, record)| {
+                record.phase.is_assigned() && inputs.stage_of(self.run, name, Some(record)) == self.stage
+            })
+            .peekable();
+        self.policy.is_none()
+            && updated.peek().is_some()
+            && updated.all(|(_, record)| self.run.gating.waivers.covers(record))
     }
 
     /// Returns whether the gate has a comparison metric, even if there is no control group.
@@ -385,16 +423,18 @@ fn evaluate_alerts_only(
     SeriesVerdict::without_series(is_expired.then_some(Verdict::Pass), "no matching alert is firing".to_owned())
 }
 
-/// Formats the message for a gate in which all series passed, quoting the first series.
+/// Formats the message for a gate in which all series passed, quoting the first series and the first duration.
 fn describe_pass(active: &AnalysisRun<'_>, all_series: &[Series<'_>]) -> String {
-    let first = all_series.first().map(Series::describe).unwrap_or_default();
+    let duration = all_series.iter().find(|series| series.metric.rule.max_slowdown().is_some());
+    let quoted: Vec<String> = all_series.first().into_iter().chain(duration).map(Series::describe).collect();
+    let first = quoted.join("; ");
     let lacks_control_group = active.has_comparison() && ControlGroup::list(all_series).is_empty();
     let no_comparison_suffix =
         if lacks_control_group { "; no control group comparison because all clusters are updated" } else { "" };
     let suffix = format!("{no_comparison_suffix}{}", describe_idle_workloads(active, all_series));
-    match all_series.len() {
-        1 => format!("{first}{suffix}"),
-        count => format!("{first}; {} more series passed{suffix}", count - 1),
+    match all_series.len() - quoted.len() {
+        0 => format!("{first}{suffix}"),
+        count => format!("{first}; {count} more series passed{suffix}"),
     }
 }
 
@@ -440,6 +480,14 @@ impl Series<'_> {
         let Some(Sample { verdict: Verdict::NoData, history, at, .. }) = self.sample else { return false };
         let has_some_requests = history.counted_at == *at && history.rate.has_traffic();
         self.is_optional() && !history.rate.is_over_budget() && (has_some_requests || history.is_serving == Some(false))
+    }
+
+    /// Returns whether the workload lost its requests with the update, and a user has accepted that.
+    fn is_accepted_without_data(&self) -> bool {
+        self.is_waived
+            && self.latest.is_some_and(|latest| {
+                latest.verdict == Verdict::NoData && latest.history.traffic.finding == TrafficFinding::Dropped
+            })
     }
 
     /// Returns whether the series has data, and needs only more measurements to pass or to fail.
@@ -520,6 +568,13 @@ impl Series<'_> {
         let is_excused = self.is_ambiguous && sample.verdict == Verdict::Fail;
         let doubt = if is_excused { AMBIGUOUS_SUFFIX } else { "" };
         format!("metric {name} {outcome}{location} ({}){doubt}", sample.detail)
+    }
+
+    /// Formats the latest measurement in any gate, without its verdict: "metric mean-duration on cluster staging (mean 40ms,
+    /// baseline 20ms)".
+    pub(super) fn describe_latest(&self) -> String {
+        let detail = self.latest.map_or("", |latest| &latest.detail);
+        format!("metric {}{} ({detail})", self.metric.name, self.format_location())
     }
 
     /// Formats a series that exceeded its failure limit: "metric success-rate failed on cluster staging (96.96%,

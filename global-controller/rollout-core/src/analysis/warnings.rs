@@ -39,7 +39,11 @@ pub(crate) fn gate_warnings(run: &Run, samples: &Samples, inputs: &Inputs) -> Ve
     warnings.extend(gate.and_then(|gate| range_warning(run, gate)));
     let mut empty: BTreeMap<&str, (Vec<&str>, &Sample)> = BTreeMap::new();
     for (key, sample) in samples.iter() {
-        if key.metric == SERIES && sample.gate.run == run.number && sample.verdict == Verdict::NoData {
+        if key.metric == SERIES
+            && sample.gate.run == run.number
+            && sample.verdict == Verdict::NoData
+            && !sample.preflight_hash.is_empty()
+        {
             empty.entry(&sample.detail).or_insert((Vec::new(), sample)).0.extend(key.member.as_deref());
         }
     }

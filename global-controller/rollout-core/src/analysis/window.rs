@@ -15,15 +15,28 @@ pub(crate) fn window_failure(state: &RolloutState, inputs: &Inputs) -> Option<Ga
     if let Some(text) = find_crash_loop(run, state, inputs) {
         return Some(GateEvaluation::failed(text, QueryEvidence::default()));
     }
-    match alert_failure(run, Subject::Window, state, inputs) {
+    let can_reject = |stage: usize| run.can_reject(stage, Subject::Window);
+    match alert_failure(run, can_reject, state, inputs) {
         Some(text) => {
             Some(GateEvaluation::failed(format!("{text} during the rollback window"), QueryEvidence::default()))
         }
-        None => GateEvaluation::failure_outside_pause(run, Subject::Window, state, inputs),
+        None => GateEvaluation::failure_outside_pause(run, can_reject, state, inputs),
     }
 }
 
-/// Returns why a failure in the rollback window is only reported, or `None` if it starts a rollback.
+/// Returns a failure in the rollback window that is only reported, and why.
+pub(crate) fn reported_failure(state: &RolloutState, inputs: &Inputs) -> Option<(GateEvaluation, &'static str)> {
+    let run = state.run_in_window()?;
+    if let Some(reason) = manual_rollback_reason(state, inputs)
+        && let Some(failed) = window_failure(state, inputs)
+    {
+        return Some((failed, reason));
+    }
+    let failed = GateEvaluation::failure_in_earlier_stage(run, Subject::Window, state, inputs)?;
+    Some((failed, "only an earlier stage fails"))
+}
+
+/// Returns why every failure in the rollback window is only reported, or `None` if one can start a rollback.
 pub(crate) fn manual_rollback_reason(state: &RolloutState, inputs: &Inputs) -> Option<&'static str> {
     let run = state.successful_run()?;
     let rules = inputs.desired.rollout().map_or(run.rules, |rollout| rollout.failures);
@@ -38,7 +51,7 @@ pub(crate) fn manual_rollback_reason(state: &RolloutState, inputs: &Inputs) -> O
 /// Returns the verdict, the description and the queries of the worst result in an open rollback window.
 pub(crate) fn window_result(state: &RolloutState, inputs: &Inputs) -> Option<(Option<Verdict>, String, QueryEvidence)> {
     let run = state.run_in_window()?;
-    if let Some(failure) = window_failure(state, inputs) {
+    if let Some(failure) = window_failure(state, inputs).or_else(|| Some(reported_failure(state, inputs)?.0)) {
         return Some((failure.verdict, failure.text, failure.evidence));
     }
     let without_queries = |verdict, text: &str| (Some(verdict), text.to_owned(), QueryEvidence::default());

@@ -206,6 +206,7 @@ fn record_pass(draft: &mut Draft<'_>, id: RunId) {
     draft.emit_run_event(id, EventKind::Normal, "GatePassed", &format!("Gate passed: {}", gate.text));
     if let Some(run) = draft.state.find_run_mut(id) {
         run.gating.pass_evidence = gate.text;
+        run.gating.passed_at = draft.inputs.now;
     }
 }
 

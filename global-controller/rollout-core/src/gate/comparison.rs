@@ -89,7 +89,7 @@ impl ComparisonLimits {
             Rule::Drop { minimum, min_requests, max_drop, .. } => {
                 Some(Self { minimum: *minimum, min_requests: *min_requests, max_drop: *max_drop })
             }
-            Rule::SuccessRate { .. } | Rule::Values { .. } | Rule::Check { .. } => None,
+            Rule::SuccessRate { .. } | Rule::Duration { .. } | Rule::Values { .. } | Rule::Check { .. } => None,
         }
     }
 }

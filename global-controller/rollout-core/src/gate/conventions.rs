@@ -1,59 +1,219 @@
-//! The built-in queries of the success rate, and the pod names by which they select a workload (rule 26).
+//! The built-in queries of the default gate, and the pod names by which they select a workload (rule 26).
 //!
 //! Prometheus Operator adds `namespace` and `pod` to every series that it scrapes from a pod. No other label identifies
 //! a workload without extra relabeling ([ADR 81](../../../../docs/adr/0081-default-gate.md)).
 
-use crds::{MeasuredFrom, MeasuredWorkload, MetricConvention};
+mod table;
 
+use std::fmt;
+use std::sync::OnceLock;
+
+use crds::{MeasuredFrom, MeasuredWorkload, MetricConvention, QueryResult};
+
+use super::serde_text::as_text;
 use super::template::Template;
+use table::{ROWS, Row};
 
-/// How one kind of instrumentation counts requests.
-pub(crate) struct Convention {
-    pub name: MetricConvention,
-    counter: &'static str,
-    /// Selects all requests. It requires the label that `good` reads, so that a series without it is no evidence.
-    total: &'static str,
-    /// Selects the successful requests among them.
-    good: &'static str,
+/// All conventions. If several count a workload's requests, the earlier one is preferred, because an application knows
+/// its routes better than a proxy does.
+const CONVENTIONS: [MetricConvention; 6] = [
+    MetricConvention::Prometheus,
+    MetricConvention::OpenTelemetry,
+    MetricConvention::Micrometer,
+    MetricConvention::Grpc,
+    MetricConvention::Istio,
+    MetricConvention::Linkerd,
+];
+
+/// Results have no labels, so a discovery query returns `requests * ROW_FACTOR + row index`.
+const ROW_FACTOR: u32 = 64;
+const _: () = assert!(ROWS.len() <= ROW_FACTOR as usize);
+/// The range of the discovery queries. It covers several scrapes of a slow Prometheus.
+const DISCOVERY_RANGE: &str = "[300s]";
+const WINDOW: &str = "[{{window}}]";
+
+/// The metric and label names with which one workload reports its requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Instrumentation {
+    /// The index in `ROWS`.
+    row: usize,
+    /// Whether the workload has native histograms. Other servers may reject the functions that read them.
+    is_native: bool,
 }
 
-/// The usual paths of probes and scrapes, which succeed even if no user reaches the workload. Replaces `PROBES`.
-const PROBE_PATHS: &str = "/(healthz?|livez|readyz?|metrics)";
+/// The queries of one [`Instrumentation`]. Each returns at most one series.
+#[derive(Debug)]
+pub struct BuiltInQueries {
+    /// Counts the requests without a server error.
+    pub good: Template,
+    /// Counts all requests.
+    pub total: Template,
+    /// Counts the requests without a server or client error.
+    pub successful: Template,
+    /// The successful requests per second between the last two scrapes.
+    pub current_rate: Template,
+    /// The mean duration in seconds. It is exact, however coarse a histogram's buckets are.
+    pub duration: Template,
+    /// Counts the requests behind `duration`.
+    pub timed: Template,
+    /// Counts the restarts of the containers. The worst twentieth of the pods is ignored (rule 28).
+    pub restarts: Template,
+}
 
-pub(crate) const CONVENTIONS: [Convention; 5] = [
-    Convention {
-        name: MetricConvention::Prometheus,
-        counter: "http_requests_total",
-        total: r#"code=~"[1-5]..",handler!~"PROBES",path!~"PROBES""#,
-        good: r#"code!~"5..""#,
-    },
-    Convention {
-        name: MetricConvention::OpenTelemetry,
-        counter: "http_server_request_duration_seconds_count",
-        total: r#"http_response_status_code=~"[1-5]..",http_route!~"PROBES""#,
-        good: r#"http_response_status_code!~"5..""#,
-    },
-    Convention {
-        name: MetricConvention::Micrometer,
-        counter: "http_server_requests_seconds_count",
-        total: r#"status=~"[1-5]..",uri!~"/actuator.*""#,
-        good: r#"status!~"5..""#,
-    },
-    Convention {
-        name: MetricConvention::Istio,
-        counter: "istio_requests_total",
-        total: r#"reporter="destination",response_code=~"[1-5]..""#,
-        // gRPC reports a server error with HTTP 200. These are the server errors in OpenTelemetry's RPC conventions.
-        good: r#"response_code!~"5..",grpc_response_status!~"2|4|12|13|14|15""#,
-    },
-    Convention {
-        name: MetricConvention::Linkerd,
-        counter: "response_total",
-        // 4191 is the admin port of the proxy.
-        total: r#"direction="inbound",classification=~".+",route_name!="probe",target_port!="4191""#,
-        good: r#"classification="success""#,
-    },
-];
+impl Instrumentation {
+    /// Returns the most common instrumentation of a convention, or of all conventions.
+    pub fn most_common(convention: Option<MetricConvention>) -> Self {
+        let convention = convention.unwrap_or(MetricConvention::Prometheus);
+        let row = ROWS.iter().position(|row| row.convention == convention && row.is_most_common).unwrap_or(0);
+        Self { row, is_native: false }
+    }
+
+    fn row(self) -> &'static Row {
+        ROWS.get(self.row).unwrap_or(&ROWS[0])
+    }
+
+    /// Returns the convention that the names belong to.
+    pub fn convention(self) -> MetricConvention {
+        self.row().convention
+    }
+
+    /// Returns the name of the request counter.
+    pub fn counter(self) -> &'static str {
+        self.row().counter
+    }
+
+    /// Returns the queries for the hub's sources, or for a member's own Prometheus.
+    pub fn queries(self, from: MeasuredFrom) -> &'static BuiltInQueries {
+        // Every measurement needs these, so each set is parsed only once.
+        static CACHE: [OnceLock<BuiltInQueries>; ROWS.len() * 4] = [const { OnceLock::new() }; ROWS.len() * 4];
+        let index = self.row * 4 + usize::from(self.is_native) * 2 + usize::from(from.is_hub());
+        CACHE.get(index).unwrap_or(&CACHE[0]).get_or_init(|| self.build_queries(from))
+    }
+
+    fn build_queries(self, from: MeasuredFrom) -> BuiltInQueries {
+        let row = self.row();
+        let workload = workload_matchers(from);
+        let total = [row.status.any(), row.ignored.to_owned()].join(",");
+        let successful = format!("{total},{}", row.status.successful());
+        let series = format!("{}{{{workload},{successful}}}", row.counter);
+        // The range also has the pods that have been deleted since.
+        let mut current_rate = format!("sum(irate({series}{DISCOVERY_RANGE}) and {series})");
+        if self.is_native && row.counts_with_histogram() {
+            // In older versions of Prometheus, `irate` ignores native histograms.
+            let series = format!("{}{{{workload},{successful}}}", row.histogram);
+            current_rate = format!("{current_rate} or sum(histogram_count(rate({series}[2m]) and {series}))");
+        }
+        let restarts =
+            format!("max by (pod) (changes(kube_pod_container_status_restarts_total{{{workload}}}{WINDOW}))");
+        // Without kube-state-metrics, a restart still resets the request counter.
+        let resets = format!("max by (pod) (resets({}{{{workload}}}{WINDOW}))", row.counter);
+        BuiltInQueries {
+            good: self.count_requests(&workload, &format!("{total},{}", row.status.good())),
+            total: self.count_requests(&workload, &total),
+            successful: self.count_requests(&workload, &successful),
+            current_rate: Template::builtin(&current_rate),
+            duration: Template::builtin(&self.mean_duration(from, WINDOW)),
+            timed: Template::builtin(&self.sum_histogram("count", from, WINDOW)),
+            restarts: Template::builtin(&format!("quantile(0.95, {restarts} or {resets})")),
+        }
+    }
+
+    fn count_requests(self, workload: &str, matchers: &str) -> Template {
+        let row = self.row();
+        let increase = |name: &str| {
+            let series = format!("{name}{{{workload},{matchers}}}");
+            // `increase` misses the first value of a series, and clients create one at the first error of each pod and route.
+            // It counts only if the pod was already scraped, or it could include errors from before the pod was ready.
+            let offset = "offset {{window}}";
+            let new = format!("({series} unless {series} {offset}) and on (pod) {name}{{{workload}}} {offset}");
+            format!("({new}) or increase({series}{WINDOW})")
+        };
+        let classic = format!("sum({})", increase(row.counter));
+        if self.is_native && row.counts_with_histogram() {
+            return Template::builtin(&format!("{classic} or sum(histogram_count({}))", increase(row.histogram)));
+        }
+        Template::builtin(&classic)
+    }
+
+    /// Returns the increase of the histogram's `sum` or `count`, without requests that are known to have failed. Errors
+    /// are often much faster than other requests.
+    fn sum_histogram(self, part: &str, from: MeasuredFrom, range: &str) -> String {
+        let Row { histogram, ignored, status, .. } = self.row();
+        let series = format!("{{{},{ignored},{}}}{range}", workload_matchers(from), status.timed());
+        let classic = format!("sum(increase({histogram}_{part}{series}))");
+        if self.is_native {
+            return format!("({classic} or sum(histogram_{part}(increase({histogram}{series}))))");
+        }
+        classic
+    }
+
+    fn mean_duration(self, from: MeasuredFrom, range: &str) -> String {
+        let scale = if self.row().is_in_milliseconds() { " / 1000" } else { "" };
+        format!("{} / {}{scale}", self.sum_histogram("sum", from, range), self.sum_histogram("count", from, range))
+    }
+
+    /// Returns the query for the factor by which the mean duration has risen since the `seconds` that ended
+    /// `offset_seconds` ago.
+    pub fn slowdown_query(self, from: MeasuredFrom, seconds: i64, offset_seconds: i64) -> Template {
+        let before = self.mean_duration(from, &format!("[{seconds}s] offset {offset_seconds}s"));
+        Template::builtin(&format!("({}) / ({before})", self.mean_duration(from, WINDOW)))
+    }
+
+    /// Returns the queries that find a workload's instrumentation, in one convention or in all. [`Self::discover`] reads
+    /// their results.
+    pub fn discovery_queries(convention: Option<MetricConvention>, from: MeasuredFrom) -> Vec<&'static Template> {
+        static CACHE: [OnceLock<(Template, Vec<Template>)>; 2] = [const { OnceLock::new() }; 2];
+        let [for_hub, for_member] = &CACHE;
+        let (native, by_convention) = if from.is_hub() { for_hub } else { for_member }.get_or_init(|| {
+            (build_native_query(from), CONVENTIONS.iter().map(|one| build_discovery_query(*one, from)).collect())
+        });
+        let is_wanted = |one: MetricConvention| convention.is_none_or(|convention| convention == one);
+        let wanted = CONVENTIONS.into_iter().zip(by_convention).filter(|(one, _)| is_wanted(*one));
+        std::iter::once(native).chain(wanted.map(|(_, query)| query)).collect()
+    }
+
+    /// Returns the instrumentation that the results of [`Self::discovery_queries`] show, or `None` if the workload has no
+    /// request metrics.
+    ///
+    /// A gRPC service may also count the requests to its HTTP admin port, so a convention is used only if it has at
+    /// least half as many requests as the busiest one.
+    pub fn discover<'r>(mut results: impl Iterator<Item = &'r QueryResult>) -> Option<Self> {
+        let is_native = results.next()?.first_number().is_some();
+        let factor = f64::from(ROW_FACTOR);
+        let values: Vec<f64> = results.filter_map(QueryResult::first_number).collect();
+        let busiest = values.iter().map(|value| (value / factor).floor()).reduce(f64::max)?;
+        let chosen = values.iter().find(|value| (*value / factor).floor() >= busiest / 2.0)?;
+        let (row, _) =
+            (0..ROWS.len()).zip(0_u32..).find(|(_, index)| (chosen % factor - f64::from(*index)).abs() < 0.5)?;
+        Some(Self { row, is_native })
+    }
+}
+
+/// Returns the query for the first row of a convention that has series. Probes count, because a histogram that has seen
+/// only probes is better than a counter that cannot distinguish them.
+fn build_discovery_query(convention: MetricConvention, from: MeasuredFrom) -> Template {
+    let workload = workload_matchers(from);
+    let mut terms = Vec::new();
+    for (index, row) in ROWS.iter().enumerate().filter(|(_, row)| row.convention == convention) {
+        let matchers = format!("{{{workload},{}}}", row.status.any());
+        let requests = format!("floor(sum(increase({}{matchers}{DISCOVERY_RANGE})))", row.counter);
+        terms.push(format!("{requests} * {ROW_FACTOR} + {index}"));
+        if row.counts_with_histogram() {
+            terms.push(format!("count({}{matchers}) * {ROW_FACTOR} + {index}", row.histogram));
+        }
+    }
+    Template::builtin(&terms.join(" or "))
+}
+
+/// Returns the query for native histograms. Their series have the bare name, like the quantiles of a summary.
+fn build_native_query(from: MeasuredFrom) -> Template {
+    let mut names: Vec<&str> = ROWS.iter().map(|row| row.histogram).collect();
+    names.dedup();
+    let workload = workload_matchers(from);
+    // Google's managed Prometheus rejects a regular expression for `__name__`.
+    let terms: Vec<String> = names.iter().map(|name| format!(r#"count({name}{{{workload},quantile=""}})"#)).collect();
+    Template::builtin(&terms.join(" or "))
+}
 
 /// Returns the matchers that select a workload's pods. A member's own Prometheus has no `cluster` label.
 fn workload_matchers(from: MeasuredFrom) -> String {
@@ -61,43 +221,26 @@ fn workload_matchers(from: MeasuredFrom) -> String {
     [cluster, r#"namespace="{{namespace}}",pod=~"{{pods}}""#].concat()
 }
 
-fn find_convention(name: MetricConvention) -> &'static Convention {
-    CONVENTIONS.iter().find(|convention| convention.name == name).unwrap_or(&CONVENTIONS[0])
+/// Formats the instrumentation as it is stored: `http_requests_total by code`. Unlike an index, that stays valid when the
+/// table gains a row.
+impl fmt::Display for Instrumentation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let native = if self.is_native { " (native)" } else { "" };
+        write!(f, "{} by {}{native}", self.counter(), self.row().status.label())
+    }
 }
 
-/// Returns the name of a convention's request counter.
-pub fn convention_counter(name: MetricConvention) -> &'static str {
-    find_convention(name).counter
+impl std::str::FromStr for Instrumentation {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (names, is_native) = text.strip_suffix(" (native)").map_or((text, false), |names| (names, true));
+        let row = ROWS.iter().position(|row| names.split_once(" by ") == Some((row.counter, row.status.label())));
+        row.map(|row| Self { row, is_native }).ok_or_else(|| format!("unknown instrumentation \"{text}\""))
+    }
 }
 
-/// Returns the `good` and `total` queries of a convention.
-pub fn convention_queries(name: MetricConvention, from: MeasuredFrom) -> (Template, Template) {
-    let Convention { counter, total, good, .. } = find_convention(name);
-    let total = total.replace("PROBES", PROBE_PATHS);
-    let workload = workload_matchers(from);
-    let window = "{{window}}";
-    let count = |matchers: &str| {
-        let series = format!("{counter}{{{workload},{matchers}}}");
-        // `increase` misses the first value of a series, and clients create one at the first error of each pod and route.
-        // It counts only if the pod was already scraped, or it could include errors from before the pod was ready.
-        let scraped = format!("{counter}{{{workload}}} offset {window}");
-        let new = format!("({series} unless {series} offset {window}) and on (pod) {scraped}");
-        Template::builtin(&format!("sum(({new}) or increase({series}[{window}]))"))
-    };
-    (count(&format!("{total},{good}")), count(&total))
-}
-
-/// Returns the query for the restarts of the containers that a built-in `total` query measures, or `None` for any other
-/// query. The worst twentieth of the pods is ignored (rule 28).
-///
-/// Without kube-state-metrics, a restart still resets the request counter.
-pub fn restart_query(total: &Template, from: MeasuredFrom) -> Option<Template> {
-    let Convention { counter, .. } = CONVENTIONS.iter().find(|one| convention_queries(one.name, from).1 == *total)?;
-    let range = format!("{{{}}}[{{{{window}}}}]", workload_matchers(from));
-    let restarts = format!("max by (pod) (changes(kube_pod_container_status_restarts_total{range}))");
-    let resets = format!("max by (pod) (resets({counter}{range}))");
-    Some(Template::builtin(&format!("quantile(0.95, {restarts} or {resets})")))
-}
+as_text!(Instrumentation);
 
 /// Returns the series selector of a built-in query, which is the part that a reader can check, or any other query as is.
 pub(crate) fn shorten_query(query: &str) -> &str {
@@ -149,7 +292,33 @@ mod tests {
 
     #[test]
     fn built_in_query_is_shortened_to_its_selector() {
-        let (_, total) = convention_queries(MetricConvention::Istio, MeasuredFrom::default());
+        let total = &Instrumentation::most_common(Some(MetricConvention::Istio)).queries(MeasuredFrom::Hub).total;
         assert!(shorten_query(total.as_str()).starts_with("istio_requests_total{"), "{total}");
+    }
+
+    #[test]
+    fn every_instrumentation_has_its_own_text() {
+        for row in 0..ROWS.len() {
+            let instrumentation = Instrumentation { row, is_native: row % 2 == 0 };
+            assert_eq!(instrumentation.to_string().parse(), Ok(instrumentation));
+        }
+    }
+
+    #[test]
+    fn rule_26_earlier_convention_is_preferred_unless_it_misses_most_requests() {
+        let discover = |http_requests: u32, grpc_requests: u32| {
+            let result = |convention, requests: u32| {
+                let row = u32::try_from(Instrumentation::most_common(Some(convention)).row).unwrap();
+                QueryResult::Values(vec![f64::from(requests * ROW_FACTOR + row)])
+            };
+            let results = [
+                QueryResult::Values(Vec::new()),
+                result(MetricConvention::Prometheus, http_requests),
+                result(MetricConvention::Grpc, grpc_requests),
+            ];
+            Instrumentation::discover(results.iter()).map(Instrumentation::convention)
+        };
+        assert_eq!(discover(600, 1000), Some(MetricConvention::Prometheus));
+        assert_eq!(discover(30, 1000), Some(MetricConvention::Grpc));
     }
 }

@@ -181,7 +181,7 @@ fn format_percent(rate: f64, decimals: i32) -> String {
     format!("{}%", trim_zeros(&format!("{:.4}", (rate * 100.0 * scale + 1e-6).floor() / scale)))
 }
 
-fn format_number(value: f64) -> String {
+pub(crate) fn format_number(value: f64) -> String {
     if value != 0.0 && !(1e-3..1e15).contains(&value.abs()) {
         return format!("{value:e}");
     }

@@ -1,11 +1,14 @@
 //! The persisted measurements of one series: the latest measurement, and the counts of each verdict in its gate.
 
+use std::collections::BTreeMap;
+
 use crds::{Check, QueryResult, Revision, Verdict};
 use serde::{Deserialize, Serialize};
 
+use super::baseline::{Baseline, Discovery, Slowness, TrafficTest};
 use super::comparison::Comparison;
 use super::measure::Measurement;
-use super::success_rate::RateTest;
+use super::success_rate::{Bursts, RateTest};
 use super::template::Query;
 use crate::common::format;
 use crate::{Map, Millis};
@@ -13,10 +16,10 @@ use crate::{Map, Millis};
 /// The maximum number of queries stored for display: both queries of a success rate, or the first two of a comparison.
 const MAX_STORED_QUERIES: usize = 2;
 /// The maximum length of a stored query, as set by the status schema.
-const MAX_QUERY_CHARS: usize = 1024;
+const MAX_QUERY_CHARS: usize = 2048;
 /// The number of consecutive passes after which earlier failures no longer count. Otherwise unrelated blips would add up
 /// during a long wait.
-const RECOVERY_PASSES: u32 = 10;
+pub(crate) const RECOVERY_PASSES: u32 = 10;
 
 /// Identifies a series: a metric and, for per-member metrics, a member.
 ///
@@ -94,7 +97,8 @@ pub struct Sample {
     pub verdict: Verdict,
     /// The human-readable evidence from the latest measurement.
     pub detail: String,
-    /// Whether the `total` query of the latest measurement returned no series.
+    /// Whether the `total` query of the latest measurement returned no series. In a preflight, whether the default gate
+    /// would have nothing to measure.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub total_is_empty: bool,
     /// The number of measurements that passed.
@@ -118,6 +122,9 @@ pub struct Sample {
     /// The hash of the source and the queries that a preflight checked. Empty for other samples.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub preflight_hash: String,
+    /// What a preflight found, by the `metric` of each success rate series on the member. Empty for other samples.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub baselines: BTreeMap<String, Baseline>,
     /// The check that runs once in this gate, until its provider has released it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub check: Option<Box<CheckProgress>>,
@@ -144,6 +151,19 @@ pub struct SeriesHistory {
     pub(crate) counted_at: Millis,
     /// Whether the workload serves requests or did so recently, if that is known.
     pub(crate) is_serving: Option<bool>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) bursts: Bursts,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) discovery: Discovery,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) traffic: TrafficTest,
+    /// Set while the request duration is above its limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) slowness: Option<Slowness>,
+}
+
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 impl SeriesHistory {
@@ -217,8 +237,6 @@ impl Sample {
         (queries, at): (&[Query], Millis),
     ) -> Self {
         let before = Self::if_in_gate(before, gate, revision);
-        let stored =
-            queries.iter().take(MAX_STORED_QUERIES).map(|query| format::truncate_middle(&query.text, MAX_QUERY_CHARS));
         let counted = |field: fn(&Self) -> u32, counts: bool| before.map_or(0, field).saturating_add(u32::from(counts));
         let verdict = measured.verdict;
         Self {
@@ -234,10 +252,25 @@ impl Sample {
             undecided: before.map_or(0, |before| before.undecided),
             history: SeriesHistory::default(),
             comparison: before.and_then(|before| before.comparison.clone()),
-            queries: if verdict == Verdict::Pass { Vec::new() } else { stored.collect() },
+            queries: if verdict == Verdict::Pass { Vec::new() } else { Self::store_queries(queries) },
             preflight_hash: String::new(),
+            baselines: BTreeMap::new(),
             check: before.and_then(|before| before.check.clone()),
         }
+    }
+
+    /// Returns the texts to keep for display.
+    pub(crate) fn store_queries(queries: &[Query]) -> Vec<String> {
+        let stored = queries.iter().take(MAX_STORED_QUERIES);
+        stored.map(|query| format::truncate_middle(&query.text, MAX_QUERY_CHARS)).collect()
+    }
+
+    /// Counts the latest measurement as one with data, if it read requests but neither passed nor failed.
+    pub(crate) fn with_undecided(mut self) -> Self {
+        if self.history.counted_at == self.at && matches!(self.verdict, Verdict::Inconclusive | Verdict::NoData) {
+            self.undecided = self.undecided.saturating_add(1);
+        }
+        self
     }
 
     pub(crate) fn check_phase(&self) -> Option<CheckPhase> {

@@ -10,6 +10,7 @@ use crds::{Percentage, Verdict};
 use serde::{Deserialize, Serialize};
 
 use super::sequential::Requests;
+use crate::Millis;
 
 /// The intended chance that any series fails although its true rate meets the minimum.
 const FALSE_FAILURE_RATE: f64 = 0.01;
@@ -28,6 +29,58 @@ const SILENCE_REQUESTS: f64 = 10.0;
 const FALLING_SHARE: f64 = 0.85;
 /// A fraction of a request that is a rounding error.
 const EPSILON: f64 = 1e-4;
+
+/// How long a member that has passed may fail, unless that is an outage (rule 83).
+pub(crate) const BURST_MILLIS: Millis = 600_000;
+/// The failure rate above which no burst is tolerated.
+const OUTAGE_FAILURE_RATE: f64 = 0.05;
+/// A failure this soon after the end of a burst shows that the burst has not ended.
+const RELAPSE_MILLIS: Millis = 300_000;
+/// The number of bursts that are tolerated, and the time without one after which they are forgotten.
+const MAX_BURSTS: u32 = 2;
+const BURST_MEMORY_MILLIS: Millis = 3_600_000;
+
+/// The recent failures of a series whose member has passed (rule 83).
+///
+/// The test stays failed long after a burst has ended, so its verdict does not show how long that lasted. The test
+/// therefore starts again, with the requests from ten minutes after it first failed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Bursts {
+    /// The time at which the latest burst failed the test, or 0.
+    failed_at: Millis,
+    /// The time at which the test last started again, or 0.
+    restarted_at: Millis,
+    count: u32,
+}
+
+impl Bursts {
+    fn is_open(&self) -> bool {
+        self.failed_at > self.restarted_at
+    }
+
+    /// Returns whether the test must start again now, because a tolerated burst would have ended before `window_start`.
+    pub fn has_ended(&mut self, window_start: Millis, now: Millis) -> bool {
+        let has_ended = self.is_open() && window_start >= self.failed_at + BURST_MILLIS;
+        if has_ended {
+            self.restarted_at = now - 1;
+        }
+        has_ended
+    }
+
+    /// Records a failed measurement, and returns whether a burst explains it.
+    pub fn excuses(&mut self, now: Millis) -> bool {
+        if !self.is_open() {
+            self.count = match now {
+                _ if now <= self.restarted_at + RELAPSE_MILLIS => MAX_BURSTS + 1,
+                _ if now <= self.failed_at + BURST_MEMORY_MILLIS => self.count.saturating_add(1),
+                _ => 1,
+            };
+            self.failed_at = now;
+        }
+        self.count <= MAX_BURSTS
+    }
+}
 
 /// What a success rate must meet.
 #[derive(Clone, Copy, Debug)]
@@ -134,6 +187,12 @@ impl RateTest {
     /// Returns whether there have been requests, and no unusually long time without any.
     pub(crate) fn has_traffic(&self) -> bool {
         self.usual_total > 0.0 && self.missed < SILENCE_REQUESTS
+    }
+
+    /// Returns whether the recent requests fail too often for a burst to be tolerated, and chance does not explain that.
+    pub(crate) fn is_outage(&self, window: Requests) -> bool {
+        let evidence = window.evidence(OUTAGE_FAILURE_RATE).max(self.excursion.evidence(OUTAGE_FAILURE_RATE));
+        window.exceeds(OUTAGE_FAILURE_RATE) && (-evidence).exp() < FALSE_FAILURE_RATE
     }
 
     /// Returns whether failures currently exceed the error budget, however few the requests are.

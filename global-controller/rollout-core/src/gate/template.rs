@@ -316,6 +316,30 @@ impl Template {
         self
     }
 
+    /// Returns what follows the outermost `/`, unless the query already has a fallback for an empty numerator.
+    pub(crate) fn denominator(&self) -> Option<Self> {
+        let (mut depth, mut quote, mut is_escaped) = (0_i32, None, false);
+        let mut code = Vec::new();
+        for (at, char) in self.text.char_indices() {
+            match (quote, char) {
+                (Some(open), _) if char == open && !is_escaped => quote = None,
+                (None, '"' | '\'' | '`') => quote = Some(char),
+                // The key of a label placeholder can contain a slash.
+                (None, '(' | '{') => depth += 1,
+                (None, ')' | '}') => depth -= 1,
+                _ => {}
+            }
+            is_escaped = char == '\\' && !is_escaped;
+            code.extend(quote.is_none().then_some((at, char, depth)));
+        }
+        let &(slash, _, level) = code.iter().filter(|(_, char, _)| *char == '/').min_by_key(|(.., depth)| *depth)?;
+        let end =
+            code.iter().find(|(at, _, depth)| *at > slash && *depth < level).map_or(self.text.len(), |(at, ..)| *at);
+        let denominator = self.text.get(slash + 1..end)?.trim();
+        let is_query = denominator.contains(char::is_alphabetic) && *self.without_fallbacks() == *self;
+        is_query.then(|| Self::builtin(denominator))
+    }
+
     /// Returns the first placeholder that has no value.
     fn find_unresolved(&self, values: PlaceholderValues<'_>) -> Option<UnresolvedPlaceholder> {
         // The remedy for the pods also supplies the namespace.

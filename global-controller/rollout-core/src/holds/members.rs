@@ -5,6 +5,7 @@ use crds::{RollbackMode, Verdict};
 use crate::analysis::warnings::describe_preflight;
 use crate::analysis::{Finding, Preflight};
 use crate::common::format;
+use crate::gate::conventions::shorten_query;
 use crate::model::stability::Instability;
 use crate::planning::claims::ClaimAvailability;
 use crate::progress::category::{Category, describe_unhealthy, progress_deadline};
@@ -80,6 +81,14 @@ pub(crate) fn check_preflights(view: RunView<'_>) -> Result<(), WaitingOn> {
         }
         if let Some((finding, member, sample)) = preflight.worst_finding(view) {
             let text = match sample {
+                Some(sample) if finding == Finding::NoRequestMetrics => {
+                    let query = sample.queries.first().map_or("", |query| shorten_query(query));
+                    let workload = format::workload(&view.run.payload);
+                    let query = format::truncate_middle(query, 300);
+                    format!(
+                        "for {workload} on cluster {member} or any other selected cluster (tried, among others: {query})"
+                    )
+                }
                 Some(sample) if finding != Finding::Pending => describe_preflight(&[member], sample),
                 _ => format!("on cluster {member}"),
             };

@@ -2,6 +2,7 @@
 
 use crds::{CLUSTER_PLACEHOLDER, Check, CheckOperation, Content, MeasuredWorkload, ObjectRef, Payload, short_sha256};
 
+use crate::gate::baseline::Discovery;
 use crate::gate::conventions::pod_name_pattern;
 use crate::gate::template::{PlaceholderValues, UnresolvedPlaceholder};
 use crate::{GateId, Inputs, MemberRecord, Metric, Query, Rule, Run, Template};
@@ -45,7 +46,13 @@ impl Run {
     ) -> Result<Vec<Query>, UnresolvedPlaceholder> {
         let mut queries = Vec::new();
         for workload in self.workloads_of(metric, self.measured_variant(scope.member, inputs)) {
-            queries.extend(self.render_series(metric, workload.as_ref(), scope, inputs)?);
+            queries.extend(self.render_series(
+                metric,
+                workload.as_ref(),
+                &metric.templates(Discovery::default()),
+                scope,
+                inputs,
+            )?);
         }
         Ok(queries)
     }
@@ -55,11 +62,12 @@ impl Run {
         member.and_then(|member| inputs.variant_of(&self.payload, member)).unwrap_or_default()
     }
 
-    /// Renders the queries of one series. For a preflight, queries have no fallbacks, and a check is a dry run.
+    /// Renders `templates` for one series, or the metric's check. For a preflight, queries have no fallbacks, and a check is a dry run.
     pub(crate) fn render_series(
         &self,
         metric: &Metric,
         measured: Option<&MeasuredWorkload>,
+        templates: &[&Template],
         QueryScope { rollout, member, window_seconds, gate }: QueryScope<'_>,
         inputs: &Inputs,
     ) -> Result<Vec<Query>, UnresolvedPlaceholder> {
@@ -110,7 +118,7 @@ impl Run {
             let member_pattern = query.member_pattern.filter(|_| is_promql);
             Ok(Query { target: metric.target(cluster), member_pattern, ..query })
         };
-        metric.rule.templates().into_iter().map(render).collect()
+        templates.iter().copied().map(render).collect()
     }
 
     /// Returns whether the payloads allow a check (rule 67). A run that lost its pipeline with the store has the analysis of the
@@ -146,7 +154,8 @@ impl Run {
         if is_return || self.pipeline.stage_at(index).longest_pause() == 0 {
             return None;
         }
-        self.gate_of(index)?.metrics.iter().find_map(|metric| {
+        // The duration has the placeholders of its success rate.
+        self.gate_of(index)?.metrics.iter().filter(|metric| metric.rule.max_slowdown().is_none()).find_map(|metric| {
             let scope = QueryScope {
                 rollout: "",
                 member: (metric.rule.is_comparison() || metric.is_per_member()).then_some(member),

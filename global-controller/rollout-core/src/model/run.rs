@@ -138,12 +138,37 @@ pub struct GateProgress {
     pub degraded_until: Millis,
     /// The time at which the analysis of the run started or last restarted.
     pub measured_since: Millis,
+    /// The time at which a pause or soak last passed, or 0.
+    pub passed_at: Millis,
+    /// The holds of the gate that a user has released.
+    #[serde(skip_serializing_if = "crate::gate::sample::is_default")]
+    pub waivers: Waivers,
     /// The policies whose analysis a member has passed in this run.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub passed_policies: BTreeSet<String>,
     /// Why a member that was catching up failed the analysis of a policy. The catch-up holds until a user retries.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy_failure: Option<String>,
+}
+
+/// What a user has accepted with `resume`. A failure is never waived.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Waivers {
+    /// Whether members are updated although no workload has request metrics yet (rule 26).
+    pub missing_metrics: bool,
+    /// The members that were updated before this time may be slower or have less traffic than before (rule 82). 0 for none.
+    pub baselines_before: Millis,
+    /// Whether the run continues although the analysis of an earlier stage fails (rule 83).
+    pub earlier_stages: bool,
+}
+
+impl Waivers {
+    /// Returns whether an updated member may differ from its baseline.
+    pub(crate) fn covers(self, record: &MemberRecord) -> bool {
+        // The decision that resumes may also start the next wave, whose evidence the user has not seen.
+        self.baselines_before > 0 && record.assigned_at < self.baselines_before
+    }
 }
 
 /// Why a run was rejected.
@@ -420,6 +445,22 @@ impl Run {
     /// Returns whether any stage has succeeded.
     pub(crate) fn has_passed_any(&self) -> bool {
         self.stages.iter().any(StageProgress::has_succeeded)
+    }
+
+    /// Returns whether a stage after the one with this index has passed a measured pause or soak. Its evidence outweighs a
+    /// failure that only the earlier stage shows, such as that of a load test in staging (rule 83).
+    pub(crate) fn has_later_evidence(&self, index: usize) -> bool {
+        (index + 1..self.stages.len()).any(|later| {
+            let (progress, stage) = (self.stage_at(later), self.pipeline.stage_at(later));
+            let passed_steps = self.step + usize::from(self.phase == RunPhase::AwaitingApproval);
+            let has_passed_pause = if progress.has_succeeded() {
+                stage.longest_pause() > 0
+            } else {
+                later == self.stage_index && stage.steps.iter().take(passed_steps).any(|step| step.pause_seconds > 0)
+            };
+            let is_timer = self.pipeline.analysis_of(later).is_some_and(|analysis| analysis.timer_only);
+            has_passed_pause && progress.reached > 0 && !progress.is_expedited && !is_timer
+        })
     }
 
     /// Names the revision for users: "v2 (ccaf0e5)".

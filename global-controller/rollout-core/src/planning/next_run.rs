@@ -172,7 +172,9 @@ fn continue_from(base: &Run, run: &mut Run) {
     run.first_failure.clone_from(&base.first_failure);
     run.gating.passed_policies.clone_from(&base.gating.passed_policies);
     run.gating.policy_failure.clone_from(&base.gating.policy_failure);
+    run.gating.passed_at = base.gating.passed_at;
     if base.is_progressing() {
+        run.gating.waivers = base.gating.waivers;
         run.started_at = base.started_at;
         run.effect = base.effect;
         run.expedited_by.clone_from(&base.expedited_by);

@@ -5,11 +5,14 @@ use std::sync::Arc;
 
 use crds::Verdict;
 
+use crate::analysis::baselines::{PREFLIGHT_SERIES, preflight_key};
+use crate::analysis::series::series_name;
 use crate::analysis::{GateEvaluation, MAX_COMPARED};
+use crate::gate::baseline::Discovery;
 use crate::{
-    Claims, Clock, DesiredState, DueMeasurements, Gate, HubInfo, Inputs, Map, Measurement, MeasurementRequest,
-    MemberInfo, MemberPhase, MemberRecord, Metric, Millis, Pipeline, Reachability, ReceivedAlerts, RolloutState, Run,
-    RunPhase, Sample, SampleKey, Samples, StageProgress, Template, measurements_due,
+    Baseline, Claims, Clock, DesiredState, DueMeasurements, Gate, GateId, HubInfo, Inputs, Map, Measurement,
+    MeasurementRequest, MemberInfo, MemberPhase, MemberRecord, Metric, Millis, Pipeline, Reachability, ReceivedAlerts,
+    RolloutState, Run, RunPhase, Sample, SampleKey, Samples, StageProgress, Template, measurements_due,
 };
 
 /// The maximum number of members retained beyond the step's wave, which is the maximum size of a control group.
@@ -73,6 +76,7 @@ impl GateBacktest {
             problem: None,
         };
         let entry = |name: &String| Some((name.clone(), as_reachable(inputs.members.get(name)?)));
+        let preflights = inputs.samples.clone();
         let inputs = minimal_inputs(members.iter().filter_map(entry).collect(), inputs);
         // Only the pause itself is simulated, so the run has no other stage.
         run.pipeline = Arc::new(Pipeline { stages: vec![run.stage_spec().clone()], ..Pipeline::clone(&run.pipeline) });
@@ -82,7 +86,34 @@ impl GateBacktest {
         let plan = Arc::new(members);
         let backtest =
             Self { run, plan, inputs, updated: end, interval_seconds: 0, has_alerts, skipped_metrics: Vec::new() };
-        (backtest.run.pause_seconds() > 0).then_some(backtest)
+        (backtest.run.pause_seconds() > 0).then(|| backtest.with_preflights(&preflights))
+    }
+
+    /// Uses the instrumentations that the preflights among `samples` have found, and otherwise the most common one. The queries
+    /// must not depend on earlier results, so a simulated pause neither searches nor has a baseline.
+    #[must_use]
+    pub fn with_preflights(mut self, samples: &Samples) -> Self {
+        let other = samples.iter().find(|(key, _)| key.metric == PREFLIGHT_SERIES).map(|(_, sample)| sample);
+        let mut pinned = Samples::new();
+        for member in self.plan.iter() {
+            let gate = GateId { run: self.run.number, ..GateId::default() };
+            let measured = Measurement::new(Verdict::Pass, "");
+            let mut sample = Sample::with_measurement(None, (gate, &self.run.revision), measured, (&[], 0));
+            for metric in self.metrics().filter(|metric| metric.built_in.is_some() && metric.rule.is_success_rate()) {
+                let workloads = self.run.workloads_of(metric, self.run.measured_variant(Some(member), &self.inputs));
+                for workload in &workloads {
+                    let name = series_name(&metric.name, if workloads.len() > 1 { workload.as_ref() } else { None });
+                    let candidates = samples.get(&preflight_key(member)).into_iter().chain(other);
+                    let mut known = candidates.filter_map(|one| Some(one.baselines.get(&name)?.discovery));
+                    let found = metric.instrumentation(known.find(|one| one.is_confirmed).unwrap_or_default());
+                    let discovery = Discovery { found, is_confirmed: true };
+                    sample.baselines.insert(name, Baseline { discovery, ..Baseline::default() });
+                }
+            }
+            pinned.insert(preflight_key(member), sample);
+        }
+        self.inputs.samples = pinned;
+        self
     }
 
     /// Keeps only the metrics whose history the hub can query, and widens their intervals so that each has at most
@@ -156,7 +187,7 @@ impl GateBacktest {
     pub(crate) fn first_requests(&self, now: Millis) -> Vec<MeasurementRequest> {
         let first_measurements = self.metrics().map(|metric| metric.first_measurement_seconds(self.pause_seconds()));
         let started_at = now - i64::from(first_measurements.max().unwrap_or(0)) * 1000;
-        self.due(&self.simulated_state(started_at), &Samples::new(), now).requests
+        self.due(&self.simulated_state(started_at), &self.inputs.samples, now).requests
     }
 
     /// Returns all measurement requests of a pause that starts at `started_at`.
@@ -178,7 +209,7 @@ impl GateBacktest {
     ) -> BacktestOutcome {
         let state = self.simulated_state(started_at);
         let ends_at = started_at + i64::from(self.pause_seconds()) * 1000;
-        let (mut samples, mut now) = (Samples::new(), started_at);
+        let (mut samples, mut now) = (self.inputs.samples.clone(), started_at);
         loop {
             let due = self.due(&state, &samples, now);
             for request in &due.requests {

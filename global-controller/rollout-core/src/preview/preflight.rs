@@ -1,6 +1,7 @@
 //! The preflight of a plan. It uses the requests and the messages of a run's preflight (rule 26).
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use crds::{PlanResponse, PlannedStep};
 
@@ -10,14 +11,18 @@ use crate::analysis::warnings::{describe_preflight, gate_warnings};
 use crate::analysis::{Finding, MAX_COMPARED, Preflight, missing_source};
 use crate::common::format;
 use crate::planning::next_run::{NextRun, build_run};
-use crate::{Inputs, MeasurementRequest, Rollout, RolloutState, Run, Samples, WaitingOn};
+use crate::{Baseline, Inputs, Instrumentation, MeasurementRequest, Rollout, RolloutState, Run, Samples, WaitingOn};
 
 /// The maximum number of members that a plan queries. They fit in one batched query.
 const MAX_QUERIED: usize = 100;
 
 /// The preflight of a rollout that has not started.
 #[derive(Clone, Debug)]
-pub struct PlanPreflight(Vec<StagePreflight>);
+pub struct PlanPreflight {
+    stages: Vec<StagePreflight>,
+    state: RolloutState,
+    rollout: Arc<Rollout>,
+}
 
 /// The preflight of one stage.
 #[derive(Clone, Debug)]
@@ -34,6 +39,9 @@ struct StagePreflight {
 }
 
 impl PlanPreflight {
+    /// One round finds each workload's instrumentation, one queries it, and one measures the running version.
+    pub const MAX_ROUNDS: usize = 3;
+
     /// Returns the preflight for a `plan` from [`super::preview`], or `None` if the rollout could not run one.
     pub fn of(plan: &PlanResponse, state: &RolloutState, rollout: &Rollout, inputs: &Inputs) -> Option<Self> {
         let payload = rollout.payload.as_ref().filter(|_| missing_source(rollout, &inputs.gates).is_none())?;
@@ -53,20 +61,38 @@ impl PlanPreflight {
                 inputs: inputs.clone(),
             })
         };
-        Some(Self(stages.iter().filter_map(for_stage).collect()))
+        Some(Self {
+            stages: stages.iter().filter_map(for_stage).collect(),
+            state: state.clone(),
+            rollout: Arc::new(rollout.clone()),
+        })
     }
 
-    /// Returns the queries to run, for up to 100 members from the start of the stages. Unreachable agents are not asked.
-    pub fn requests(&self) -> Vec<MeasurementRequest> {
-        self.0.iter().flat_map(StagePreflight::requests).collect()
+    /// Returns the queries to run next, given the `samples` so far. They cover up to 100 members from the start of the stages.
+    /// Unreachable agents are not asked.
+    ///
+    /// Call this until it returns none, which takes at most [`Self::MAX_ROUNDS`] rounds.
+    pub fn requests(&self, samples: &Samples) -> Vec<MeasurementRequest> {
+        self.stages.iter().flat_map(|stage| stage.with_samples(samples).requests()).collect()
     }
 
     /// Adds the findings to the plan. `samples` are the results of [`Self::requests`], if those ran.
     pub fn report(&self, samples: &Samples, plan: &mut PlanResponse) {
-        for stage in &self.0 {
+        let is_uncommon =
+            |baseline: &Baseline| baseline.discovery.found.is_some_and(|one| one != Instrumentation::most_common(None));
+        if let Some(stage) = self.stages.first()
+            && samples.values().flat_map(|sample| sample.baselines.values()).any(is_uncommon)
+        {
+            // Show the queries that the run would send.
+            let found = super::preview(&self.state, &self.rollout, &stage.with_samples(samples).inputs);
+            for (step, found) in plan.steps.iter_mut().zip(found.steps) {
+                step.gate = found.gate;
+            }
+        }
+        for stage in &self.stages {
             let own =
                 samples.iter().filter(|(key, _)| key.member.as_ref().is_some_and(|name| stage.members.contains(name)));
-            stage.report(&own.map(|(key, sample)| (key.clone(), sample.clone())).collect(), plan);
+            stage.with_samples(samples).report(&own.map(|(key, sample)| (key.clone(), sample.clone())).collect(), plan);
         }
         let mut seen = BTreeSet::new();
         plan.warnings.retain(|warning| seen.insert(warning.clone()));
@@ -74,17 +100,24 @@ impl PlanPreflight {
 }
 
 impl StagePreflight {
+    fn with_samples(&self, samples: &Samples) -> Self {
+        Self { inputs: Inputs { samples: samples.clone(), ..self.inputs.clone() }, ..self.clone() }
+    }
+
     fn requests(&self) -> Vec<MeasurementRequest> {
         let state = crate::RolloutState::new("", "");
         let Some(preflight) = Preflight::of(&self.run, self.run.stage_index, &state, &self.inputs) else {
             return Vec::new();
         };
         let can_run = |query: &crate::Query| !matches!(&query.target, crate::QueryTarget::Member(name) if !self.inputs.is_reachable(name));
-        let requests = self.members.iter().take(self.queried).filter_map(|name| preflight.request(name));
+        let pending = self.members.iter().take(self.queried).filter(|name| preflight.sample(name).is_none());
+        let mut requests: Vec<_> = pending.filter_map(|name| preflight.request(name)).collect();
+        requests.retain(|request| request.queries.iter().all(can_run));
+        if requests.is_empty() {
+            requests = self.running_version().requests();
+            requests.retain(|one| one.queries.iter().all(can_run) && !self.inputs.samples.contains_key(&one.key));
+        }
         requests
-            .chain(self.running_version().requests())
-            .filter(|request| request.queries.iter().all(can_run))
-            .collect()
     }
 
     fn running_version(&self) -> RunningVersion<'_> {
@@ -104,6 +137,11 @@ impl StagePreflight {
             } else {
                 waiting.warn_of_hold(plan, &self.inputs);
             }
+        }
+        let mut preflights = samples.iter().filter(|(key, _)| key.metric == SERIES).peekable();
+        if preflights.peek().is_some() && preflights.all(|(_, sample)| sample.total_is_empty) {
+            let text = format!("for {}, unless it is not running yet", format::workload(&self.run.payload));
+            WaitingOn::Preflight { finding: Finding::NoRequestMetrics, text }.warn_of_hold(plan, &self.inputs);
         }
         plan.warnings.extend(gate_warnings(&self.run, samples, &self.inputs));
         plan.warnings.extend(self.running_version().warnings(samples));

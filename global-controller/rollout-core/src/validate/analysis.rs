@@ -12,8 +12,9 @@ use crate::gate::comparison::COMPARISON_REQUIREMENT;
 use crate::gate::template::find_variable;
 use crate::model::placeholders::MAX_WORKLOADS;
 use crate::{
-    Address, AlertRule, Analysis, AnalysisSchedule, Condition, FieldLimit, JsonSize, MAX_METRICS, Metric, MetricSource,
-    QueryRanges, RateRule, Rule, SUCCESS_RATE, SUCCESS_RATE_DROP, Stage, Step, Template, WatchdogRule,
+    Address, AlertRule, Analysis, AnalysisSchedule, Condition, FieldLimit, JsonSize, MAX_METRICS, MEAN_DURATION,
+    Metric, MetricSource, QueryRanges, RateRule, Rule, SUCCESS_RATE, SUCCESS_RATE_DROP, Stage, Step, Template,
+    WatchdogRule,
 };
 
 /// The maximum number of labels in an alert matcher.
@@ -29,7 +30,7 @@ pub(super) fn check_analysis(path: &str, analysis: &crds::Analysis, problems: &m
     let (source, address) =
         prometheus.as_ref().map_or((None, None), |prometheus| check_prometheus(path, prometheus, problems));
     problems.check_count(&format!("{path}.metrics"), metrics.len(), 0..=MAX_METRICS, "must have at most 16 metrics");
-    let mut names = BTreeSet::from([SUCCESS_RATE, SUCCESS_RATE_DROP, CONTAINER_RESTARTS]);
+    let mut names = BTreeSet::from([SUCCESS_RATE, SUCCESS_RATE_DROP, MEAN_DURATION, CONTAINER_RESTARTS]);
     names.retain(|_| success_rate.is_some() || compare.is_some());
     let mut parsed = Vec::new();
     let schedule = check_schedule(path, analysis, problems);
@@ -176,7 +177,14 @@ fn check_metric(
         failure_limit: failure_limit.or(defaults.failure_limit),
         ..defaults
     };
-    Some(Metric { name: metric.name.clone(), rule, workloads: Vec::new(), source: MetricSource::default(), schedule })
+    Some(Metric {
+        name: metric.name.clone(),
+        rule,
+        built_in: None,
+        workloads: Vec::new(),
+        source: MetricSource::default(),
+        schedule,
+    })
 }
 
 fn check_values_rule(field: &str, query: &str, text: &str, problems: &mut Problems) -> Option<Rule> {
@@ -219,7 +227,11 @@ fn check_alerts(path: &str, alerts: &crds::AlertGate, problems: &mut Problems) -
 
 fn check_rate(path: &str, rate: &crds::SuccessRate, problems: &mut Problems) -> RateRule {
     let field = |name: &str| format!("{path}.successRate.{name}");
-    let crds::SuccessRate { minimum, good, total, min_requests, convention, workloads } = rate;
+    let crds::SuccessRate { minimum, good, total, min_requests, max_slowdown, convention, workloads } = rate;
+    let message = "needs the queries of a convention; with good and total, check the duration in analysis.metrics";
+    let text = max_slowdown.as_deref().unwrap_or_default();
+    problems.require(max_slowdown.is_none() || good.is_none(), &field("maxSlowdown"), text, message);
+    let max_slowdown = max_slowdown.as_ref().and_then(|text| parse(&field("maxSlowdown"), text, problems));
     problems.require(
         convention.is_none() || good.is_none(),
         &field("convention"),
@@ -243,7 +255,14 @@ fn check_rate(path: &str, rate: &crds::SuccessRate, problems: &mut Problems) -> 
         problems.check_range(&field("minRequests"), requests, 1, 1_000_000_000);
     }
     let min_requests = min_requests.and_then(|requests| u32::try_from(requests).ok());
-    RateRule { minimum: *minimum, queries, min_requests, convention: *convention, workloads: workloads.clone() }
+    RateRule {
+        minimum: *minimum,
+        queries,
+        min_requests,
+        max_slowdown,
+        convention: *convention,
+        workloads: workloads.clone(),
+    }
 }
 
 fn check_schedule(path: &str, analysis: &crds::Analysis, problems: &mut Problems) -> AnalysisSchedule {

@@ -40,6 +40,7 @@ impl WaitingOn {
             | Self::MemberHealth { members, .. }
             | Self::ManualPodDeletion { members } => (members, "had not become healthy"),
             Self::Gate { verdict: Some(_), text, .. }
+            | Self::GateHold { text, .. }
             | Self::ControlGroupDegraded { text }
             | Self::CheckInconclusive { text } => {
                 return Some(text.clone());
@@ -214,7 +215,8 @@ impl WaitingOn {
                 "Gate inconclusive: {text}. To restart the pause and its Jobs, run: kubectl clusterrollout retry {rollout} --reason REASON"
             ),
             Self::PolicyAnalysis { verdict, text, .. } => format_policy_analysis(*verdict, text, rollout),
-Self::Preflight { finding, text } => format_preflight(*finding, text),
+            Self::Preflight { finding, text } => format_preflight(*finding, text, rollout),
+            Self::GateHold { hold, text } => format_gate_hold(*hold, text, rollout),
             Self::ControlGroupDegraded { text } => format!(
                 "Control group degraded along with the updated clusters: {text}. The failures are not attributed to the revision, so the rollout is on hold without a rollback. The pause restarts when the control group recovers. Look for an incident that affects both groups."
             ),
@@ -261,8 +263,24 @@ fn format_dependency(wait: &DependencyWait) -> String {
 }
 
 /// Returns the message for a preflight that is running or has failed.
-fn format_preflight(finding: Finding, text: &str) -> String {
+fn format_gate_hold(hold: crate::GateHold, text: &str, rollout: &str) -> String {
+    let (summary, next_step) = match hold {
+        crate::GateHold::TrafficDropped => ("Traffic dropped with the update", "If that is expected"),
+        crate::GateHold::SlowerThanBaseline => ("Slower than before the update", "If the revision is not the cause"),
+        crate::GateHold::EarlierStageFailing => {
+            ("Failing only in an earlier stage", "If the revision is not the cause")
+        }
+    };
+    format!(
+        "{summary}: {text}. {next_step}, run: kubectl clusterrollout resume {rollout} --reason REASON; to roll back, run: kubectl clusterrollout abort {rollout} --reason REASON"
+    )
+}
+
+fn format_preflight(finding: Finding, text: &str, rollout: &str) -> String {
     match finding {
+        Finding::NoRequestMetrics => format!(
+            "No request metrics {text}. Check that Prometheus scrapes the workload. If it serves no requests, set spec.analysis.timerOnly: true, or add a query or a Job to spec.analysis.metrics. If this revision adds the metrics, run: kubectl clusterrollout resume {rollout} --reason REASON"
+        ),
         Finding::Pending => format!("Running the preflight of the analysis {text}"),
         Finding::SourceUnreachable => format!(
             "Source unreachable in the preflight {text}. Only clusters whose workload is absent or unhealthy are updated. Restore the source, or correct spec.analysis; the run then continues."

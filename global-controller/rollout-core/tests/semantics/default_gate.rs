@@ -1,10 +1,11 @@
 //! The default gate: which workloads it measures, and how it judges their requests.
 
 use crds::{Phase, QueryResult};
-use rollout_core::{DefaultRate, PlanPreflight, Samples, preview};
+use rollout_core::DefaultRate;
 
 use crate::simulation::Simulation;
-use crate::simulation::metrics::{canaries, no_series, of_thousand, single_value};
+use crate::simulation::metrics::{canaries, no_series, of_thousand, plan, single_value};
+use crate::simulation::service::Load;
 
 const ALL: [&str; 4] = ["m1", "m2", "m3", "m4"];
 const WEB: &str = "success-rate:Deployment:shop:web";
@@ -115,20 +116,14 @@ fn rule_23_undecided_rate_alerts_only_if_that_lasts() {
 }
 
 #[test]
-fn rule_26_plan_names_the_convention_with_data_and_a_failing_running_version() {
-    let warnings = |sim: &Simulation| {
-        let (rollout, inputs) = (sim.rollout().unwrap(), sim.inputs());
-        let mut plan = preview(&sim.state, rollout, &inputs);
-        let preflight = PlanPreflight::of(&plan, &sim.state, rollout, &inputs).unwrap();
-        let samples = preflight.requests().into_iter().filter_map(|request| {
-            let results = if request.queries[0].text.contains("istio") { of_thousand(990.0) } else { no_series() };
-            request.record_results(&Samples::new(), &results)
-        });
-        preflight.report(&samples.collect(), &mut plan);
-        plan.warnings.join("\n")
-    };
-    let mut sim = with_objects(&["apps/v1 Deployment web"]);
-    assert!(warnings(&sim).contains("These conventions have data: Istio."), "{}", warnings(&sim));
-    sim.set_analysis("{successRate: {convention: Istio}}");
-    assert!(warnings(&sim).starts_with("The running version would fail"), "{}", warnings(&sim));
+fn rule_26_plan_shows_the_convention_with_data_and_a_failing_running_version() {
+    let mut sim = canaries(60, "");
+    sim.start_service(|_| Load::new(50.0, 100.0).failing(0.01));
+    sim.service.as_mut().unwrap().counter = "istio_requests_total";
+    let preview = |sim: &Simulation| plan(sim, |query| sim.service.as_ref().unwrap().evaluate(query, sim.now).unwrap());
+    let found = preview(&sim);
+    assert!(found.steps[0].gate.as_ref().unwrap().metrics[0].queries[0].contains("istio_requests_total"));
+    assert!(found.warnings.concat().starts_with("The running version would fail"), "{:?}", found.warnings);
+    sim.edit(|spec| spec.analysis = Some("{successRate: {convention: Linkerd}}".to_owned()));
+    assert!(preview(&sim).warnings.concat().contains("NoRequestMetrics"), "{:?}", preview(&sim).warnings);
 }

@@ -116,9 +116,9 @@ fn rule_57_rollback_and_window_survive_runs_that_only_confirm_the_revision() {
     extended.set_stages(&[("dev", "soak: 30"), ("eu", ""), ("us", "soak: 10")]);
     extended.join("us1");
     extended.run_for(10);
-    for (sim, run, tags) in [(&mut reverted, 4, "v2 v2"), (&mut extended, 3, "v2 v2 v1")] {
+    for (sim, run, last, tags) in [(&mut reverted, 4, "eu1", "v2 v2"), (&mut extended, 3, "us1", "v2 v2 v1")] {
         assert_eq!((sim.reason(), sim.status.run), ("done", run));
-        sim.degrade("eu1");
+        sim.degrade(last);
         sim.run_for(20);
         sim.assert_fleet("Quarantined", tags);
     }
@@ -143,28 +143,37 @@ fn rule_58_failed_series_or_alert_rolls_back_the_fleet() {
     let mut alerted = sim.clone();
     alerted.fire_alert("1", &[("alertname", "Leak"), ("cluster", "dev1")], 0);
     alerted.settle();
+    // A failure in an earlier stage is only reported (rule 83).
+    alerted.assert_fleet("DegradedAfterSuccess", "v3 v3");
+    alerted.fire_alert("2", &[("alertname", "Leak"), ("cluster", "eu1")], 0);
+    alerted.settle();
     alerted.assert_fleet("Quarantined", "v2 v2");
-    sim.degrade("dev1");
+    sim.degrade("eu1");
     sim.run_for(10);
     sim.assert_fleet("Quarantined", "v2 v2");
 }
 
 #[test]
 fn rule_58_window_measures_through_changes_to_the_fleet_the_spec_and_the_store() {
-    let assert_rolls_back = |member: &str, case: &str, change: fn(&mut Simulation)| {
+    let assert_notices = |member: &str, case: &str, change: fn(&mut Simulation)| {
         let mut sim = succeeded(WINDOW);
         change(&mut sim);
         sim.run_for(10);
         assert_eq!(sim.count_running("v3"), sim.agents.len(), "{case}");
         sim.degrade(member);
         sim.run_for(10);
-        assert_eq!(sim.count_running("v2"), sim.agents.len(), "{case}");
+        if member == "dev1" {
+            // A failure in an earlier stage is only reported (rule 83).
+            assert!(sim.alert(AlertKind::GateFailed).description.contains("dev1"), "{case}");
+        } else {
+            assert_eq!(sim.count_running("v2"), sim.agents.len(), "{case}");
+        }
     };
-    assert_rolls_back("dev1", "unhealthy", |sim| sim.agents.get_mut("dev1").unwrap().never_healthy = true);
-    assert_rolls_back("us1", "joiner", |sim| sim.join("us1"));
-    assert_rolls_back("dev1", "observed", |sim| start_observing(sim, "v4"));
-    assert_rolls_back("dev1", "invalid spec", |sim| sim.set_stages(&[("unmatched", "")]));
-    assert_rolls_back("eu1", "store loss", |sim| drop(sim.lose_and_adopt()));
+    assert_notices("eu1", "unhealthy", |sim| sim.agents.get_mut("eu1").unwrap().never_healthy = true);
+    assert_notices("us1", "joiner", |sim| sim.join("us1"));
+    assert_notices("dev1", "observed", |sim| start_observing(sim, "v4"));
+    assert_notices("dev1", "invalid spec", |sim| sim.set_stages(&[("unmatched", "")]));
+    assert_notices("eu1", "store loss", |sim| drop(sim.lose_and_adopt()));
 }
 
 #[test]
@@ -182,7 +191,7 @@ fn rule_58_stage_is_measured_with_its_own_queries_failure_limit_and_range() {
     sim.run_for(9);
     sim.assert_fleet("done", "v2 v2");
     sim.run_for(1);
-    sim.assert_fleet("Quarantined", "v1 v1");
+    sim.assert_fleet("DegradedAfterSuccess", "v2 v2");
 }
 
 #[test]

@@ -12,6 +12,7 @@ mod agent_deadline;
 mod alert_gates;
 mod alerts;
 mod approval;
+mod baseline;
 mod binding;
 mod budgets;
 mod catch_up;

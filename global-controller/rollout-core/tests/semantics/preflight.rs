@@ -1,7 +1,6 @@
 //! The preflight of the analysis, and placeholders that have no value.
 
 use crds::{Phase, PlanResponse, QueryResult};
-use rollout_core::{PlanPreflight, Samples, preview};
 
 use crate::simulation::metrics::{canaries, configured};
 use crate::simulation::{Simulation, Spec};
@@ -42,14 +41,7 @@ fn assert_state(sim: &mut Simulation, seconds: i64, reason: &str, updated: usize
 
 /// Returns the plan, where every query has this result.
 fn plan(sim: &Simulation, result: &QueryResult) -> PlanResponse {
-    let (rollout, inputs) = (sim.rollout().unwrap(), sim.inputs());
-    let mut plan = preview(&sim.state, rollout, &inputs);
-    let preflight = PlanPreflight::of(&plan, &sim.state, rollout, &inputs).unwrap();
-    let record = |request: &rollout_core::MeasurementRequest| {
-        request.record_results(&Samples::new(), &vec![result.clone(); request.queries.len()])
-    };
-    preflight.report(&preflight.requests().iter().filter_map(record).collect(), &mut plan);
-    plan
+    crate::simulation::metrics::plan(sim, |_| result.clone())
 }
 
 #[test]
@@ -193,7 +185,7 @@ fn rule_26_empty_result_is_a_warning_even_behind_a_fallback() {
     for analysis in [String::new(), analysis("Hub", BY_LABEL)] {
         let (mut sim, empty) = (fleet(&analysis, &ALL), QueryResult::Values(Vec::new()));
         let planned = plan(&sim, &empty);
-        assert_eq!((planned.waiting_on, planned.warnings.len()), (None, if analysis.is_empty() { 2 } else { 1 }));
+        assert_eq!((planned.waiting_on, planned.warnings.len()), (None, 1));
         sim.stub_preflight("m2", empty);
         assert_state(&mut sim, 200, "done", 4);
         let [warning] = sim.summary().status.gate.unwrap().warnings.try_into().unwrap();

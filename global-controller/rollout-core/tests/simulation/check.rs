@@ -153,8 +153,15 @@ impl Simulation {
             .collect();
         assert!(!samples.is_empty(), "advanced without any measurement");
         for (key, sample) in samples {
-            let passed = sample.verdict == crds::Verdict::Pass && (sample.at >= ends_at || sample.check.is_some());
-            assert!(passed, "advanced although {key} is {sample:?}");
+            // A Job runs once, and a duration is no longer measured once its baseline has ceased to apply.
+            let may_be_older = sample.check.is_some() || key.metric == rollout_core::MEAN_DURATION;
+            let passed = sample.verdict == crds::Verdict::Pass && (sample.at >= ends_at || may_be_older);
+            // A user has resumed the run although this member lost its traffic or is slow.
+            let record = key.member.as_ref().and_then(|member| self.state.members.get(member));
+            let is_waived = record.is_some_and(|record| record.assigned_at < after.gating.waivers.baselines_before)
+                && after.gating.waivers.baselines_before > 0
+                && (sample.verdict == crds::Verdict::NoData || key.metric == rollout_core::MEAN_DURATION);
+            assert!(passed || is_waived, "advanced although {key} is {sample:?}");
         }
     }
 

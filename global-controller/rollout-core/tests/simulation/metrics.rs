@@ -1,7 +1,10 @@
 //! A fake Prometheus. It returns the results that a test stubs, and passing results otherwise.
 
 use crds::{GateMode, QueryResult};
-use rollout_core::{DefaultRate, GateSettings, MeasurementRequest, Millis, Sample, SampleKey, measurements_due};
+use rollout_core::{
+    DefaultRate, GateSettings, MeasurementRequest, Millis, PlanPreflight, Sample, SampleKey, Samples, measurements_due,
+    preview,
+};
 
 use super::Simulation;
 
@@ -58,6 +61,23 @@ pub struct Traffic {
     from: Millis,
     per_second: f64,
     failure_rate: f64,
+}
+
+/// Returns the plan for the simulation's spec. `answer` returns the result of each query of its preflight.
+pub fn plan(sim: &Simulation, answer: impl Fn(&str) -> QueryResult) -> crds::PlanResponse {
+    let (rollout, inputs) = (sim.rollout().expect("the spec is valid"), sim.inputs());
+    let mut plan = preview(&sim.state, rollout, &inputs);
+    let preflight = PlanPreflight::of(&plan, &sim.state, rollout, &inputs).expect("the plan has a preflight");
+    let mut samples = Samples::new();
+    for _ in 0..PlanPreflight::MAX_ROUNDS {
+        for request in preflight.requests(&samples) {
+            let results: Vec<_> = request.queries.iter().map(|query| answer(&query.text)).collect();
+            samples.extend(request.record_results(&Samples::new(), &results));
+        }
+    }
+    assert_eq!(preflight.requests(&samples), []);
+    preflight.report(&samples, &mut plan);
+    plan
 }
 
 /// Returns the query results for a member without traffic: no series at all.
@@ -130,6 +150,11 @@ impl Simulation {
     }
 
     fn take_samples(&self, measurement: &MeasurementRequest) -> Option<(SampleKey, Sample)> {
+        if let Some(service) = &self.service {
+            let evaluate = |query: &rollout_core::Query| service.evaluate(&query.text, measurement.at);
+            let results: Option<Vec<_>> = measurement.queries.iter().map(evaluate).collect();
+            return measurement.record_results(&self.samples, &results.expect("the queries are built in"));
+        }
         if measurement.is_preflight() {
             let result = self.stubbed_results.get(&measurement.key).cloned().unwrap_or_else(|| single_value(1.0));
             let results: Vec<_> = result.into_iter().cycle().take(measurement.queries.len()).collect();

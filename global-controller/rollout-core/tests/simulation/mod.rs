@@ -17,6 +17,7 @@ pub mod policies;
 mod recovery;
 mod render;
 pub mod scenarios;
+pub mod service;
 mod spec;
 pub mod stages;
 pub mod strategies;
@@ -61,6 +62,8 @@ pub struct Simulation {
     pub stubbed_results: BTreeMap<SampleKey, Vec<QueryResult>>,
     /// The traffic history of each member that has traffic.
     pub traffic: BTreeMap<String, Vec<metrics::Traffic>>,
+    /// The source of the results of built-in queries, unless they are stubbed.
+    pub service: Option<service::Service>,
     pub hub_fresh: bool,
     pub batch_size: usize,
     pub judging_since: Millis,
@@ -110,6 +113,7 @@ impl Simulation {
             received_alerts: ReceivedAlerts::new(),
             stubbed_results: BTreeMap::new(),
             traffic: BTreeMap::new(),
+            service: None,
             hub_fresh: true,
             batch_size: rollout_core::MIN_BATCH_SIZE,
             judging_since: 0,

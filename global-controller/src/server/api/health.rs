@@ -12,7 +12,7 @@ use axum::{Extension, Json, Router};
 use crds::{ControllerHealth, QueryLanguage, Scopes, SourceData, SourceHealth, truncate_middle};
 use mtls::Identity;
 use rollout_client::HubClient;
-use rollout_core::{GateSettings, convention_counter};
+use rollout_core::{GateSettings, Instrumentation};
 use store::Store;
 use tokio::time::{Instant, timeout};
 
@@ -124,7 +124,7 @@ impl Inspector {
         let deadline = Instant::now() + SOURCE_TIMEOUT;
         let mut values = BTreeSet::new();
         // `up` has few series, but pushed or federated metrics come without it.
-        for metric in ["up", convention_counter(gates.success_rate.convention)] {
+        for metric in ["up", Instrumentation::most_common(gates.success_rate.convention).counter()] {
             let query = format!("count by (cluster) ({metric})");
             let now = EvalTimes::At(clock::now_millis());
             match self.sources.query_at_times(source, PLAN_TENANT, &query, now, deadline).await.pop() {

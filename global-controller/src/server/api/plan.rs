@@ -137,7 +137,7 @@ async fn build_plan(
         Ok((step, scopes, seconds))
     };
     let (step, scopes, seconds) = planner.pool.run(&[], parse).await?;
-    let Preview { mut response, preflight, gates, .. } = match step {
+    let Preview { mut response, preflight, mut gates, .. } = match step {
         Break(preview) => preview,
         Continue(request) => {
             let reader = planner.reader(user_client, is_local);
@@ -151,6 +151,7 @@ async fn build_plan(
             Samples::new()
         });
         preflight.report(&samples, &mut response);
+        gates = gates.into_iter().map(|(step, gate)| (step, gate.with_preflights(&samples))).collect();
     }
     if let Some(seconds) = seconds {
         for source in gates.iter().flat_map(|(_, gate)| gate.sources()).collect::<BTreeSet<_>>() {
@@ -197,7 +198,7 @@ async fn run_preflight(
     (scopes, user_client): (&Scopes, Option<&HubClient>),
     leader: &mut Option<String>,
 ) -> Result<Samples, String> {
-    let (measurer, requests) = (&planner.measurer, preflight.requests());
+    let (measurer, requests) = (&planner.measurer, preflight.requests(&Samples::new()));
     if requests.is_empty() {
         return Ok(Samples::new());
     }
@@ -223,16 +224,17 @@ async fn run_preflight(
     }
     let run = async {
         let _permit = planner.preflight_permits.acquire().await;
-        run_requests(measurer, PLAN_TENANT, &requests).await
+        let mut samples = Samples::new();
+        for _ in 0..PlanPreflight::MAX_ROUNDS {
+            let requests = preflight.requests(&samples);
+            let results = run_requests(measurer, PLAN_TENANT, &requests).await;
+            let answered = requests.iter().zip(&results);
+            samples.extend(answered.filter_map(|(request, results)| request.record_results(&Samples::new(), results)));
+        }
+        samples
     };
     let timed_out = |_| format!("timed out after {}s", PREFLIGHT_TIMEOUT.as_secs());
-    let results = timeout(PREFLIGHT_TIMEOUT, run).await.map_err(timed_out)?;
-    let before = Samples::new();
-    Ok(requests
-        .iter()
-        .zip(&results)
-        .filter_map(|(request, results)| request.record_results(&before, results))
-        .collect())
+    timeout(PREFLIGHT_TIMEOUT, run).await.map_err(timed_out)
 }
 
 /// Allows a preflight or back-test against a source that is restricted to namespaces only if the user could run the same rollout.

@@ -9,6 +9,10 @@ const FINISHED = new Set(["Succeeded", "RolledBack", "Failed"]);
 const RESUME_TEXTS = {
   StoreRebuilt: "Resumes the run that was recovered after the controller's store was lost.",
   EarlierRevisionRejected: "Resumes the revisions that were submitted before an earlier one was rejected. They may have the same defect.",
+  NoRequestMetrics: "Updates the first clusters although the workload has no request metrics. The gate passes only if this revision adds them.",
+  TrafficDropped: "Accepts that the clusters that are updated so far have less traffic than before. Errors still fail the run.",
+  SlowerThanBaseline: "Accepts that the clusters that are updated so far are slower than before. Errors still fail the run.",
+  EarlierStageFailing: "Continues the run, and ignores failures that only earlier stages show.",
 };
 const resumeText = (data) => [data, ...data.runs].map(({ waitingOn }) => RESUME_TEXTS[waitingOn?.reason]).find(Boolean);
 

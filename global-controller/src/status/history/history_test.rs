@@ -56,6 +56,7 @@ fn sample(step: usize, at: Millis) -> (SampleKey, Sample) {
         unknown: 0,
         undecided: 0,
         history: rollout_core::SeriesHistory::default(),
+        baselines: std::collections::BTreeMap::new(),
         comparison: None,
         queries: Vec::new(),
     };

@@ -1,13 +1,14 @@
-//! The `Resume` action continues a run that is on hold, after a store loss, after an earlier revision was rejected, or
-//! because a member reported that it would be unable to roll back.
+//! The `Resume` action continues a run that is on hold, after a store loss, after an earlier revision was rejected,
+//! because a member reported that it would be unable to roll back, or because the gate leaves the decision to a user.
 
 use super::{
     ActionProgress, ActionResult, Rejection, check_not_deleted, check_revision, check_rollout, format_author,
     hold_to_release, target_run,
 };
 use crate::decide::draft::Draft;
+use crate::holds::may_end_phase;
 use crate::model::decision::EventKind;
-use crate::{ActionInfo, RollbackCheck};
+use crate::{ActionInfo, Finding, GateHold, RollbackCheck, WaitingOn};
 
 pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
     check_not_deleted(draft)?;
@@ -30,14 +31,7 @@ pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> Actio
             return Ok(ActionProgress::Applied(effect));
         }
         let number = action.spec.run;
-        if let Some(run) = draft
-            .state
-            .runs
-            .iter_mut()
-            .find(|run| run.number == number && matches!(run.rollback_check, RollbackCheck::Rejected { .. }))
-        {
-            run.rollback_check = RollbackCheck::Waived;
-            let effect = "The run continues. A rollback will leave behind any changes that cannot be reverted.";
+        if let Some(effect) = waive_rollback_check(draft, number).or_else(|| waive_gate_hold(draft, number)) {
             draft.emit_event(
                 EventKind::Normal,
                 "Resumed",
@@ -57,4 +51,35 @@ pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> Actio
         &format!("Run {number} resumed {}. {effect}", format_author(action)),
     );
     Ok(ActionProgress::Applied(effect.to_owned()))
+}
+
+/// Accepts that a member of the run with this number could not roll back. Returns the effect, if that held the run.
+fn waive_rollback_check(draft: &mut Draft<'_>, number: i64) -> Option<&'static str> {
+    let mut runs = draft.state.runs.iter_mut();
+    let run = runs.find(|run| run.number == number && matches!(run.rollback_check, RollbackCheck::Rejected { .. }))?;
+    run.rollback_check = RollbackCheck::Waived;
+    Some("The run continues. A rollback will leave behind any changes that cannot be reverted.")
+}
+
+/// Accepts the evidence on which the gate holds the run with this number. Returns the effect, if there is such a hold.
+fn waive_gate_hold(draft: &mut Draft<'_>, number: i64) -> Option<&'static str> {
+    let id = draft.state.active_runs().find(|run| run.number == number && run.is_progressing())?.id;
+    let reason = may_end_phase(draft.run_view(id)?).err()?;
+    let now = draft.inputs.now;
+    let waivers = &mut draft.state.find_run_mut(id)?.gating.waivers;
+    match reason {
+        WaitingOn::Preflight { finding: Finding::NoRequestMetrics, .. } => {
+            waivers.missing_metrics = true;
+            Some("The run continues. Its gate passes only if the revision adds request metrics.")
+        }
+        WaitingOn::GateHold { hold: GateHold::TrafficDropped | GateHold::SlowerThanBaseline, .. } => {
+            waivers.baselines_before = now;
+            Some("The clusters that are updated so far may be slower and have less traffic. Errors still fail the run.")
+        }
+        WaitingOn::GateHold { hold: GateHold::EarlierStageFailing, .. } => {
+            waivers.earlier_stages = true;
+            Some("The run continues, and ignores failures that only earlier stages show.")
+        }
+        _ => None,
+    }
 }

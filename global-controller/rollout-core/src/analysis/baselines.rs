@@ -1,0 +1,161 @@
+//! Takes the baselines in a member's preflight, and finds them again for its measurements (rule 82).
+
+use std::ops::Range;
+
+use crds::{QueryResult, Revision};
+
+use crate::gate::baseline::{BASELINE_SECONDS, Discovery, Traffic};
+use crate::gate::comparison::millis_to_f64;
+use crate::gate::measure::parse_request_counts;
+use crate::{Baseline, Inputs, Instrumentation, Millis, RolloutState, Run, Sample, SampleKey, UpdateStatus};
+
+/// The metric name in the keys of preflight samples. It is not a DNS label, so no metric has it.
+pub(crate) const PREFLIGHT_SERIES: &str = "_preflight";
+/// The lengths that a baseline can have, in seconds. With few of them, members can share batched queries.
+const PERIODS: [i64; 6] = [BASELINE_SECONDS, 480, 240, 120, 60, 30];
+/// The age at which a baseline no longer says anything about a workload.
+const MAX_AGE_MILLIS: Millis = 86_400_000;
+/// The fewest requests that make a baseline.
+const MIN_REQUESTS: f64 = 10.0;
+/// The share of the timed requests that must have succeeded. Errors are often fast, so their fix would look slow.
+const MIN_SUCCESSFUL_SHARE: f64 = 0.75;
+/// Below this many requests per second, the time between two scrapes has too few to show that traffic has fallen.
+const MIN_CURRENT_RATE: f64 = 1.0;
+
+pub(crate) fn preflight_key(member: &str) -> SampleKey {
+    SampleKey::new(PREFLIGHT_SERIES, Some(member))
+}
+
+/// Returns the preflight that has the baselines for a member's update by `run`.
+pub(crate) fn find_preflight<'a>(run: &Run, member: &str, inputs: &'a Inputs) -> Option<&'a Sample> {
+    inputs.samples.get(&preflight_key(member)).filter(|sample| sample.gate.run >= run.id)
+}
+
+/// Returns the baseline of a success rate series on an updated member. `series` is the `metric` of its key.
+pub(crate) fn find_baseline<'a>(
+    run: &Run,
+    member: &str,
+    series: &str,
+    state: &RolloutState,
+    inputs: &'a Inputs,
+) -> Option<&'a Baseline> {
+    let baseline = find_preflight(run, member, inputs)?.baselines.get(series)?;
+    // The preflight of a later run measures this run's revision.
+    let assigned_at = state.members.get(member).map_or(Millis::MAX, |record| record.assigned_at);
+    baseline.traffic.is_none_or(|traffic| traffic.at <= assigned_at).then_some(baseline)
+}
+
+/// The state of a member that its next update is compared with.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct TrustedState {
+    /// The revision, or `None` for what the member ran before the rollout.
+    revision: Option<Revision>,
+    /// The longest period until now in which the member ran only that state. `None` if it is too short.
+    pub seconds: Option<i64>,
+}
+
+impl TrustedState {
+    /// Returns the state that a rollback of the member's next update would restore.
+    pub fn of(member: &str, state: &RolloutState, now: Millis) -> Self {
+        let Some(record) = state.members.get(member) else {
+            return Self { revision: None, seconds: Some(BASELINE_SECONDS) };
+        };
+        let is_rejected = record.revision.as_ref().is_some_and(|revision| state.is_rejected(revision));
+        if record.updated != UpdateStatus::No || is_rejected {
+            let revision = record.previous.as_ref().and_then(|previous| previous.revision.clone());
+            return Self { revision, seconds: None };
+        }
+        let settled_seconds = match (record.converged_at, &record.revision) {
+            (Some(at), _) => (now - at) / 1000,
+            (None, Some(_)) => 0,
+            (None, None) => BASELINE_SECONDS,
+        };
+        Self { revision: record.revision.clone(), seconds: PERIODS.into_iter().find(|one| *one <= settled_seconds) }
+    }
+}
+
+/// The queries of a preflight that take the baseline of one success rate series.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct BaselineProbe {
+    /// The `metric` of the series' key.
+    pub series: String,
+    /// The indices of `good` and `total`. For built-in queries, `successful`, `current_rate`, `timed` and `duration` follow.
+    pub queries: Range<usize>,
+    /// The indices of the discovery queries. Empty if the instrumentation is known.
+    pub discovery: Range<usize>,
+    /// The instrumentation of the queries, if they are built in.
+    pub instrumentation: Option<Instrumentation>,
+    /// The range of the queries in seconds, unless it includes an untrusted revision.
+    pub seconds: Option<i64>,
+    pub min_requests: u32,
+    /// What earlier preflights found, as far as it still applies.
+    pub stored: Baseline,
+}
+
+impl Baseline {
+    /// Returns what remains valid for a member whose update is compared with `trusted`.
+    pub(super) fn carry_over(&self, trusted: &TrustedState, now: Millis) -> Self {
+        let is_valid = |traffic: &Traffic| self.revision == trusted.revision && now < traffic.at + MAX_AGE_MILLIS;
+        Self { discovery: self.discovery, traffic: self.traffic.filter(is_valid), revision: trusted.revision.clone() }
+    }
+
+    /// Returns the empty baseline of a member whose update is compared with `trusted`.
+    pub(super) fn unknown(trusted: &TrustedState) -> Self {
+        Self { revision: trusted.revision.clone(), ..Self::default() }
+    }
+}
+
+impl BaselineProbe {
+    /// Returns whether the `total` query found no series.
+    pub fn has_no_series(&self, results: &[QueryResult]) -> bool {
+        results.get(self.queries.start + 1).is_some_and(|total| total.values().is_ok_and(<[f64]>::is_empty))
+    }
+
+    /// Returns the baseline, and whether the preflight must be repeated with other queries.
+    pub fn read(&self, results: &[QueryResult], at: Millis) -> (Baseline, bool) {
+        let mut baseline = self.stored.clone();
+        let own = results.get(self.queries.clone()).unwrap_or_default();
+        let requests = parse_request_counts(own).ok().filter(|requests| requests.total > 0.0);
+        if self.instrumentation.is_some() {
+            let found = Instrumentation::discover(results.get(self.discovery.clone()).unwrap_or_default().iter());
+            let has_changed = found.is_some() && found != self.instrumentation;
+            baseline.discovery = Discovery {
+                found: found.or(baseline.discovery.found),
+                is_confirmed: requests.is_some() && !has_changed,
+            };
+            if has_changed {
+                // Two conventions do not time the same thing.
+                return (Baseline { traffic: None, ..baseline }, true);
+            }
+            if self.discovery.is_empty() && requests.is_none() {
+                return (baseline, true);
+            }
+        }
+        // Shortly after a rollback, the baseline from before the rejected revision covers more time.
+        let is_better = |seconds: &i64| baseline.traffic.is_none_or(|stored| stored.seconds <= *seconds);
+        if let Some(seconds) = self.seconds.filter(is_better) {
+            let requests = requests.filter(|requests| requests.total >= MIN_REQUESTS);
+            baseline.traffic = requests
+                .map(|requests| self.read_traffic(Traffic { at, seconds, requests, ..Traffic::default() }, own));
+        }
+        (baseline, false)
+    }
+
+    /// Adds what only the built-in queries measure.
+    fn read_traffic(&self, traffic: Traffic, results: &[QueryResult]) -> Traffic {
+        let [_, _, successful, current_rate, timed, duration] = results else { return traffic };
+        let seconds = millis_to_f64(traffic.seconds * 1000) / 1000.0;
+        let successful = successful.first_number().unwrap_or(0.0);
+        let timed = timed.first_number().unwrap_or(0.0);
+        let client_errors = (traffic.requests.total - traffic.requests.failed - successful).max(0.0);
+        // Traffic that has fallen just before the update did not fall because of it.
+        let current_rate = current_rate.first_number().unwrap_or(0.0).max(MIN_CURRENT_RATE);
+        let is_timed = timed >= f64::from(self.min_requests) && successful >= MIN_SUCCESSFUL_SHARE * timed;
+        Traffic {
+            successful_rate: if successful >= MIN_REQUESTS { current_rate.min(successful / seconds) } else { 0.0 },
+            client_error_rate: client_errors / seconds,
+            duration: duration.first_number().filter(|duration| is_timed && *duration > 0.0),
+            ..traffic
+        }
+    }
+}

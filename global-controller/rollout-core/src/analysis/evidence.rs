@@ -1,0 +1,214 @@
+//! Turns the results of the default gate's queries into measurements: errors, traffic and duration (rules 23, 82 and 83).
+
+use crds::{QueryResult, Verdict};
+
+use super::request::{MeasurementRequest, QueryRole};
+use crate::gate::baseline::{DurationMeasurement, Responses, Slowness, Traffic, TrafficFinding, TrafficTest};
+use crate::gate::comparison::millis_to_f64;
+use crate::gate::measure::{format_number, format_rate, parse_request_counts};
+use crate::gate::success_rate::BURST_MILLIS;
+use crate::{Instrumentation, Measurement, Metric, Millis, RateLimits, RateTest, Requests, SeriesHistory, Template};
+
+/// The number of intervals for which a slowdown may be a warm-up, and the shortest and the longest such time.
+const WARM_UP_INTERVALS: i64 = 10;
+const WARM_UP_MILLIS: [Millis; 2] = [120_000, 300_000];
+/// The age of a baseline at which the time of day can explain any drop in traffic.
+const STALE_TRAFFIC_MILLIS: Millis = 3_600_000;
+/// How long after a request Prometheus may first see it.
+const SCRAPE_MILLIS: Millis = 60_000;
+/// Ends the evidence of a success rate that only the minimum applies to.
+pub(crate) const NO_BASELINE: &str = "; no baseline";
+
+impl MeasurementRequest {
+    /// Measures a success rate. Returns whether a failure is excused as a possible burst.
+    pub(super) fn measure_rate(
+        &self,
+        metric: &Metric,
+        limits: RateLimits,
+        history: &mut SeriesHistory,
+        results: &[QueryResult],
+    ) -> (Measurement, bool) {
+        if let Some(Ok(lookback)) = self.results_of(QueryRole::Lookback, results).next().map(QueryResult::values) {
+            history.is_serving = Some(lookback.iter().sum::<f64>() >= f64::from(limits.min_requests));
+        }
+        history.discovery = self.context.discovery;
+        let found = Instrumentation::discover(self.results_of(QueryRole::Discovery, results));
+        if let Some(found) = found.filter(|found| Some(*found) != metric.instrumentation(history.discovery)) {
+            history.discovery.found = Some(found);
+            history.traffic = TrafficTest::default();
+            history.counted_at = self.at;
+            return (Measurement::inconclusive(&format!("found {found}, which is measured from now on")), false);
+        }
+        let window = parse_request_counts(results);
+        let (mut measured, is_excused) = match &window {
+            Ok(window) => self.measure_errors(metric, limits, history, *window),
+            Err(measured) => (measured.clone(), false),
+        };
+        let window = match window {
+            Ok(window) => window,
+            Err(measured) if measured.total_is_empty => {
+                // The revision may have renamed its metrics.
+                history.discovery.is_confirmed = false;
+                Requests::default()
+            }
+            Err(_) => return (measured, false),
+        };
+        history.discovery.is_confirmed |= window.total > 0.0;
+        if window.total > 0.0 {
+            measured.detail.push_str(&describe_baseline(metric, self.context.baseline.as_ref(), limits));
+        }
+        match self.measure_traffic(metric, history, window, results) {
+            Some(traffic) if traffic.verdict == Verdict::Fail => (traffic, false),
+            Some(traffic) if measured.verdict == Verdict::Pass => (traffic, false),
+            // The message of a hold needs the comparison more than that of a missing series.
+            Some(traffic)
+                if history.traffic.finding == TrafficFinding::Dropped && measured.verdict != Verdict::Fail =>
+            {
+                (Measurement { verdict: measured.verdict, ..traffic }, false)
+            }
+            _ => (measured, is_excused),
+        }
+    }
+
+    fn measure_errors(
+        &self,
+        metric: &Metric,
+        limits: RateLimits,
+        history: &mut SeriesHistory,
+        window: Requests,
+    ) -> (Measurement, bool) {
+        let full_millis = metric.schedule.rate_window_seconds() * 1000;
+        let mut new_millis = (self.at - history.counted_at).min(self.window_millis(metric));
+        if !metric.rule.any_template(Template::has_window) {
+            // The overlap of the measurements is unknown, so their requests cannot be added up.
+            history.rate = RateTest::default();
+            new_millis = full_millis;
+        }
+        if self.context.has_passed && history.bursts.has_ended(self.at - full_millis - SCRAPE_MILLIS, self.at) {
+            history.rate = RateTest::default();
+        }
+        let weight = millis_to_f64(new_millis.max(0)) / millis_to_f64(full_millis);
+        let mut measured = history.rate.measure(window, weight, limits);
+        history.counted_at = self.at;
+        if measured.verdict != Verdict::NoData {
+            history.is_serving = Some(true);
+        }
+        let is_excused = measured.verdict == Verdict::Fail
+            && self.context.has_passed
+            && history.bursts.excuses(self.at)
+            && !history.rate.is_outage(window);
+        if is_excused {
+            measured.detail.push_str("; tolerated unless it lasts over 10m, recurs or falls below 95%");
+        }
+        (measured, is_excused)
+    }
+
+    /// Compares the successful requests with the usual ones. Returns a measurement if they are missing.
+    fn measure_traffic(
+        &self,
+        metric: &Metric,
+        history: &mut SeriesHistory,
+        window: Requests,
+        results: &[QueryResult],
+    ) -> Option<Measurement> {
+        let baseline = self.context.baseline.as_ref()?;
+        let successful = self.results_of(QueryRole::Successful, results).next()?;
+        if let Err(reason) = successful.values() {
+            return Some(Measurement::inconclusive(reason));
+        }
+        let successful = successful.first_number().unwrap_or(0.0);
+        let seconds = millis_to_f64(self.window_millis(metric).max(1000)) / 1000.0;
+        let client_errors = (window.total - window.failed - successful).max(0.0);
+        let responses = Responses { seconds, total: window.total, successful, client_errors };
+        history.traffic.has_served |= self.context.assigned_at > baseline.at + STALE_TRAFFIC_MILLIS;
+        history.traffic.observe(responses, seconds.min(f64::from(metric.schedule.interval_seconds)), baseline);
+        let rate = |per_second: f64| format_number((per_second * 100.0).round() / 100.0);
+        let comparison = format!(
+            "{} successful requests per second, baseline {}",
+            rate(successful / seconds),
+            rate(history.traffic.usual_rate)
+        );
+        match history.traffic.finding {
+            TrafficFinding::Refused => {
+                let share = format_rate(client_errors / window.total);
+                let detail = format!("{share} of {} requests got client errors; {comparison}", window.total.round());
+                Some(Measurement::new(Verdict::Fail, &detail))
+            }
+            TrafficFinding::Doubtful | TrafficFinding::Dropped if self.context.may_hold => {
+                Some(Measurement::inconclusive(&comparison))
+            }
+            TrafficFinding::Doubtful | TrafficFinding::Dropped | TrafficFinding::Usual => None,
+        }
+    }
+
+    /// Returns the length of a success rate's window.
+    fn window_millis(&self, metric: &Metric) -> Millis {
+        let measurable_millis = self.window_seconds * 1000 - metric.schedule.initial_delay_millis();
+        measurable_millis.clamp(0, metric.schedule.rate_window_seconds() * 1000)
+    }
+
+    /// Compares the mean request duration with its baseline.
+    pub(super) fn measure_duration(
+        &self,
+        metric: &Metric,
+        max_slowdown: f64,
+        history: &mut SeriesHistory,
+        results: &[QueryResult],
+    ) -> Measurement {
+        // A control member that cannot be queried is left out.
+        if let Some(Err(reason)) = results.first().map(QueryResult::values) {
+            return Measurement::inconclusive(reason);
+        }
+        history.counted_at = self.at;
+        let baseline = self.context.baseline.and_then(|baseline| baseline.duration);
+        let Some((duration, baseline)) = results.first().and_then(QueryResult::first_number).zip(baseline) else {
+            // The success rate decides whether the workload has enough requests.
+            let verdict = if history.slowness.is_some() { Verdict::Inconclusive } else { Verdict::Pass };
+            return Measurement::new(verdict, "not checked: no requests were timed");
+        };
+        let mut controls: Vec<f64> =
+            self.results_of(QueryRole::Control, results).filter_map(QueryResult::first_number).collect();
+        controls.sort_by(f64::total_cmp);
+        let control_slowdown = controls.get(controls.len() / 2).copied();
+        let measured = DurationMeasurement { at: self.at, duration, baseline, max_slowdown, control_slowdown };
+        let patience_millis = if self.context.has_passed {
+            BURST_MILLIS + metric.schedule.rate_window_seconds() * 1000 + SCRAPE_MILLIS
+        } else {
+            (WARM_UP_INTERVALS * metric.schedule.interval_millis()).clamp(WARM_UP_MILLIS[0], WARM_UP_MILLIS[1])
+        };
+        history.slowness = Slowness::after(history.slowness, &measured, patience_millis);
+        let summary = format!("mean {}, baseline {}", format_seconds(duration), format_seconds(baseline));
+        let Some(slowness) = history.slowness else { return Measurement::new(Verdict::Pass, &summary) };
+        let summary = format!("{summary}, analysis.successRate.maxSlowdown is {max_slowdown}x");
+        let doubt = if measured.is_shared() {
+            "clusters without the revision are slower too"
+        } else if !slowness.is_own(self.at, patience_millis) {
+            "this may be a warm-up"
+        } else if !self.context.is_widespread {
+            "most updated clusters are not slower"
+        } else {
+            return Measurement::new(Verdict::Fail, &summary);
+        };
+        Measurement::inconclusive(&format!("{summary}; {doubt}"))
+    }
+}
+
+/// Describes the success rate before the update, as a suffix for the evidence.
+fn describe_baseline(metric: &Metric, baseline: Option<&Traffic>, limits: RateLimits) -> String {
+    let Some(Traffic { requests, duration, .. }) = baseline else {
+        return if metric.built_in.is_some() { NO_BASELINE } else { "" }.to_owned();
+    };
+    let is_below = requests.exceeds(1.0 - limits.minimum.ratio());
+    let missed = if is_below { ", so the previous version missed the minimum too" } else { "" };
+    let untimed = if metric.built_in.is_some() && duration.is_none() { "; no baseline for the duration" } else { "" };
+    format!("; baseline {}{missed}{untimed}", format_rate(requests.success_rate()))
+}
+
+/// Formats a duration as "97.5ms" or "1.25s".
+fn format_seconds(seconds: f64) -> String {
+    if seconds < 1.0 {
+        format!("{}ms", format_number((seconds * 1e4).round() / 10.0))
+    } else {
+        format!("{}s", format_number((seconds * 100.0).round() / 100.0))
+    }
+}

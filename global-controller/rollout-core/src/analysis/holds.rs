@@ -1,0 +1,78 @@
+//! Evidence that stops a run without rejecting it, because the revision may not be the cause. `resume` accepts it (rules 82
+//! and 83).
+
+use super::AnalysisRun;
+use super::baselines::find_preflight;
+use super::run::Subject;
+use super::verdict::GateEvaluation;
+use crate::gate::baseline::TrafficFinding;
+use crate::{Inputs, MemberRecord, RolloutState, Run, Sample, SampleKey};
+
+/// Why a gate holds a run until the evidence changes or a user resumes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GateHold {
+    /// A workload lost its successful requests or its pods with the update.
+    TrafficDropped,
+    /// A workload stays slow, but so do clusters without the revision, or most updated clusters are not slow.
+    SlowerThanBaseline,
+    /// The analysis of an earlier stage has failed, although a later stage has passed a pause.
+    EarlierStageFailing,
+}
+
+/// Returns the hold that the measurements or alerts of a run in progress cause, with its evidence.
+pub(crate) fn find_gate_hold(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<(GateHold, String)> {
+    // An expedited run is a fix, and waits for no evidence.
+    if run.stage().is_expedited {
+        return None;
+    }
+    if !run.gating.waivers.earlier_stages
+        && let Some(failed) = GateEvaluation::failure_in_earlier_stage(run, Subject::Run, state, inputs)
+    {
+        return Some((GateHold::EarlierStageFailing, failed.text));
+    }
+    // Every decision asks, and listing the series is far more work than this.
+    inputs.samples.values().find(|sample| sample.gate.run == run.number && hold_of(sample).is_some())?;
+    AnalysisRun::of_stages(run).iter().filter(|active| active.subject() == Subject::Run).find_map(|active| {
+        active.series(state, inputs).iter().filter(|series| !series.is_waived).find_map(|series| {
+            let hold = hold_of(series.latest?)?;
+            let is_in_grace = hold == GateHold::TrafficDropped && inputs.now < active.grace_ends_at();
+            (!is_in_grace).then(|| (hold, series.describe_latest()))
+        })
+    })
+}
+
+fn hold_of(sample: &Sample) -> Option<GateHold> {
+    if sample.history.traffic.finding == TrafficFinding::Dropped {
+        return Some(GateHold::TrafficDropped);
+    }
+    sample.history.slowness.is_some_and(|slowness| slowness.is_persistent).then_some(GateHold::SlowerThanBaseline)
+}
+
+/// Describes a member that served requests before its update, and has had no pods since. Such a member is not measured.
+pub(crate) fn find_stopped_member(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<String> {
+    if run.gating.gate.is_none() || run.stage().is_expedited {
+        return None;
+    }
+    let is_candidate = |(_, record): &(&String, &MemberRecord)| {
+        record.idle && run.can_undo(record) && !run.gating.waivers.covers(record)
+    };
+    state.records_in(run).filter(is_candidate).find_map(|(name, _)| {
+        let baselines = &find_preflight(run, name, inputs)?.baselines;
+        // An autoscaler may remove the pods of a revision that has served requests.
+        let has_served = |series: &String| {
+            let sample = inputs.samples.get(&SampleKey::new(series, Some(name)));
+            sample.is_some_and(|sample| {
+                sample.gate.run >= run.id && (sample.history.passed_at > 0 || sample.history.traffic.has_served)
+            })
+        };
+        if baselines.keys().any(has_served) {
+            return None;
+        }
+        let traffic = baselines.values().find_map(|baseline| baseline.traffic)?;
+        Some(format!(
+            "cluster {name} has had no pods since its update, but served {} requests in the {} before it",
+            traffic.requests.total.round(),
+            crate::common::format::duration(traffic.seconds)
+        ))
+    })
+}

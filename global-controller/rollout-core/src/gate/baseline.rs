@@ -1,0 +1,203 @@
+//! What a workload did in one cluster before its update, and the tests that compare a revision with that (rule 82,
+//! [ADR 90](../../../../docs/adr/0090-baseline.md)).
+
+use crds::Revision;
+use serde::{Deserialize, Serialize};
+
+use super::conventions::Instrumentation;
+use super::sequential::Requests;
+use crate::Millis;
+
+/// The longest period that a baseline covers. On the recorded traffic, longer ones were no better.
+pub(crate) const BASELINE_SECONDS: i64 = 600;
+
+/// The share of the usual successful requests below which traffic has collapsed.
+const COLLAPSED_SHARE: f64 = 0.2;
+/// The number of expected requests whose absence is no coincidence. Chance leaves fewer than 4 of 20 once in 300,000 times.
+const SIGNIFICANT_REQUESTS: f64 = 20.0;
+/// How long a collapse must last. Until Prometheus has scraped a new pod twice, its requests are invisible.
+const COLLAPSE_SECONDS: f64 = 120.0;
+/// The time constant with which the usual traffic follows a change, so that a night is not a collapse.
+const FOLLOW_SECONDS: f64 = 600.0;
+/// The least rise of the mean duration that counts, in seconds. Users do not notice a rise from 2 to 4 ms.
+const MIN_SLOWDOWN_SECONDS: f64 = 0.005;
+/// A slow workload is still warming up if its duration falls below this share of the earlier one.
+const WARM_UP_SHARE: f64 = 0.8;
+
+/// What the preflight found out about one workload in one cluster.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Baseline {
+    pub(crate) discovery: Discovery,
+    /// `None` without requests, or if the cluster has run an untrusted revision too recently.
+    pub(crate) traffic: Option<Traffic>,
+    /// The revision that served the traffic. `None` for what the cluster ran before the rollout.
+    pub(crate) revision: Option<Revision>,
+}
+
+/// The search for a workload's instrumentation.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct Discovery {
+    pub found: Option<Instrumentation>,
+    /// Whether the queries have counted requests. The search then ends.
+    pub is_confirmed: bool,
+}
+
+/// The requests to a workload before its update.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Traffic {
+    /// The end of the period.
+    pub at: Millis,
+    /// The length of the period.
+    pub seconds: i64,
+    /// All requests, and the server errors among them.
+    pub requests: Requests,
+    /// The requests per second without any error, or 0 if the queries do not distinguish client errors.
+    pub successful_rate: f64,
+    /// The client errors per second.
+    pub client_error_rate: f64,
+    /// The mean duration in seconds, if enough requests were timed.
+    pub duration: Option<f64>,
+}
+
+/// The requests in the latest window of a series.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Responses {
+    pub seconds: f64,
+    pub total: f64,
+    pub successful: f64,
+    pub client_errors: f64,
+}
+
+/// How the successful requests compare with the usual ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum TrafficFinding {
+    #[default]
+    Usual,
+    /// Successful requests are missing, but not yet for long.
+    Doubtful,
+    /// Successful requests have been missing since the update. Something else may have moved the users away.
+    Dropped,
+    /// Users still arrive, but get client errors.
+    Refused,
+}
+
+/// Detects that a revision serves no users, although it causes no server errors.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct TrafficTest {
+    pub finding: TrafficFinding,
+    /// Whether the revision has had the usual traffic for a whole window. A later drop did not come with the update.
+    pub has_served: bool,
+    /// The usual successful requests per second. 0 until the first measurement.
+    pub usual_rate: f64,
+    /// The requests since the collapse began.
+    collapsed: Responses,
+}
+
+impl TrafficTest {
+    /// Adds the latest `window`, whose last `new_seconds` no earlier one has covered.
+    pub fn observe(&mut self, window: Responses, new_seconds: f64, baseline: &Traffic) {
+        if self.usual_rate <= 0.0 {
+            self.usual_rate = baseline.successful_rate;
+        }
+        let expected = self.usual_rate * window.seconds;
+        let has_collapsed = window.successful < COLLAPSED_SHARE * expected;
+        // A scanner's 404s are also the majority on a drained cluster, but they have not taken the place of the users.
+        let is_refusing = window.client_errors > window.total / 2.0
+            && window.client_errors > 1.5 * baseline.client_error_rate * window.seconds
+            && window.client_errors > COLLAPSED_SHARE / 2.0 * expected;
+        if !has_collapsed || (self.has_served && !is_refusing) {
+            let share = (new_seconds / FOLLOW_SECONDS).min(0.5);
+            self.usual_rate += (window.successful / window.seconds - self.usual_rate) * share;
+            self.has_served |= window.seconds >= COLLAPSE_SECONDS;
+            self.collapsed = Responses::default();
+            self.finding = TrafficFinding::Usual;
+            return;
+        }
+        self.collapsed.seconds += new_seconds;
+        self.collapsed.client_errors += window.client_errors * new_seconds / window.seconds;
+        let has_lasted = self.collapsed.seconds >= COLLAPSE_SECONDS;
+        // Missing scrapes hide successful requests and client errors alike, so they cannot explain this.
+        let is_total = window.successful < window.client_errors / 1000.0;
+        // At night, a scanner may be the only client.
+        let misses_users = self.usual_rate * self.collapsed.seconds >= SIGNIFICANT_REQUESTS;
+        let is_significant = misses_users && self.collapsed.client_errors >= SIGNIFICANT_REQUESTS;
+        self.finding = if is_refusing && is_significant && (has_lasted || is_total) {
+            TrafficFinding::Refused
+        } else if !is_refusing && has_lasted && misses_users {
+            TrafficFinding::Dropped
+        } else {
+            TrafficFinding::Doubtful
+        };
+    }
+}
+
+/// How long a workload has been slower than its baseline allows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Slowness {
+    /// The time of the first slow measurement, or of the last one that was clearly faster than those before.
+    since: Millis,
+    /// The mean duration at that time, in seconds.
+    duration: f64,
+    /// The last time at which the clusters without the revision were slower too, or 0.
+    shared_at: Millis,
+    /// Whether the slowdown has outlasted any warm-up.
+    pub is_persistent: bool,
+}
+
+/// One measurement of the mean request duration.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DurationMeasurement {
+    pub at: Millis,
+    /// The mean duration in seconds.
+    pub duration: f64,
+    /// The mean duration before the update, in seconds.
+    pub baseline: f64,
+    /// The allowed ratio of the two, above 1.
+    pub max_slowdown: f64,
+    /// The median of that ratio on clusters without the revision.
+    pub control_slowdown: Option<f64>,
+}
+
+impl DurationMeasurement {
+    /// Returns the longest mean duration that passes, in seconds.
+    pub fn limit(baseline: f64, max_slowdown: f64) -> f64 {
+        (baseline * max_slowdown).max(baseline + MIN_SLOWDOWN_SECONDS)
+    }
+
+    /// Returns whether the control group has slowed down clearly too, by enough to explain this measurement.
+    pub fn is_shared(&self) -> bool {
+        self.control_slowdown.is_some_and(|control| {
+            control >= self.max_slowdown.sqrt() && self.duration <= self.baseline * control * self.max_slowdown
+        })
+    }
+}
+
+impl Slowness {
+    /// Returns the state after a measurement, or `None` if that is within its limit.
+    pub fn after(before: Option<Self>, measured: &DurationMeasurement, patience_millis: Millis) -> Option<Self> {
+        let DurationMeasurement { at, duration, baseline, max_slowdown, .. } = *measured;
+        if duration <= DurationMeasurement::limit(baseline, max_slowdown) {
+            return None;
+        }
+        let mut next = match before {
+            Some(before) if duration >= WARM_UP_SHARE * before.duration => before,
+            _ => Self { since: at, duration, ..before.unwrap_or_default() },
+        };
+        if measured.is_shared() {
+            next.shared_at = at;
+        }
+        next.is_persistent = at >= next.since + patience_millis;
+        Some(next)
+    }
+
+    /// Returns whether the slowdown is persistent, and the control group has not shared it for as long.
+    pub fn is_own(&self, at: Millis, patience_millis: Millis) -> bool {
+        self.is_persistent && at >= self.shared_at + patience_millis
+    }
+}

@@ -1,0 +1,189 @@
+//! A fake Prometheus for the built-in queries. It counts the requests that a scenario sends to whatever each member runs.
+
+use std::collections::BTreeMap;
+
+use crds::QueryResult;
+use rollout_core::{DefaultRate, Millis};
+
+use super::Simulation;
+use super::metrics::configured;
+
+/// The scrape interval in seconds.
+pub const TICK: i64 = 10;
+
+/// The requests to one member in one tick, or their running totals.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Load {
+    pub requests: f64,
+    pub server_errors: f64,
+    pub client_errors: f64,
+    /// The sum of the durations of the successful requests, in seconds.
+    pub seconds: f64,
+}
+
+impl Load {
+    /// Returns a tick of successful requests.
+    pub fn new(per_second: f64, milliseconds: f64) -> Self {
+        let requests = per_second * 10.0;
+        Self { requests, seconds: requests * milliseconds / 1000.0, ..Self::default() }
+    }
+
+    /// Turns this fraction of the requests into server errors.
+    pub fn failing(self, share: f64) -> Self {
+        Self { server_errors: self.requests * share, seconds: self.seconds * (1.0 - share), ..self }
+    }
+
+    /// Adds requests that get a client error.
+    pub fn with_client_errors(self, per_second: f64) -> Self {
+        Self { requests: self.requests + per_second * 10.0, client_errors: per_second * 10.0, ..self }
+    }
+
+    fn successful(self) -> f64 {
+        (self.requests - self.server_errors - self.client_errors).max(0.0)
+    }
+
+    fn combine(self, other: Self, sign: f64) -> Self {
+        Self {
+            requests: self.requests + sign * other.requests,
+            server_errors: self.server_errors + sign * other.server_errors,
+            client_errors: self.client_errors + sign * other.client_errors,
+            seconds: self.seconds + sign * other.seconds,
+        }
+    }
+}
+
+/// What a member runs during a tick.
+#[derive(Clone, Copy, Debug)]
+pub struct Pods<'a> {
+    pub member: &'a str,
+    pub tag: &'a str,
+    /// The seconds for which the member has run this tag.
+    pub age: i64,
+    /// The seconds since the first request.
+    pub elapsed: i64,
+}
+
+/// The metrics of the workload on all members.
+#[derive(Clone, Debug)]
+pub struct Service {
+    /// The name of the request counter.
+    pub counter: &'static str,
+    /// The queries that contain this text are rejected.
+    pub rejected: Option<&'static str>,
+    started_at: Millis,
+    /// Each member's totals at the start, and at the end of each tick.
+    totals: BTreeMap<String, Vec<Load>>,
+    /// Each member's tag, and the elapsed seconds when it got it.
+    tags: BTreeMap<String, (String, i64)>,
+}
+
+impl Service {
+    /// Evaluates a built-in query, or returns `None` for any other.
+    pub fn evaluate(&self, query: &str, at: Millis) -> Option<QueryResult> {
+        let (member, _) = query.split_once("cluster=\"")?.1.split_once("\",namespace=")?;
+        if self.rejected.is_some_and(|text| query.contains(text)) {
+            return Some(QueryResult::Failed("unsupported".to_owned()));
+        }
+        let number_after = |text: &str, prefix: &str| -> Option<i64> {
+            let (_, rest) = text.split_once(prefix)?;
+            rest.split(|char: char| !char.is_ascii_digit()).next()?.parse().ok()
+        };
+        let read = |seconds, offset: i64| self.increase(member, at - offset * 1000, seconds);
+        let mean = |load: Load| load.seconds / load.successful();
+        let Some(window) = number_after(query, "}[") else { return Some(QueryResult::Values(Vec::new())) };
+        let load = read(window, 0);
+        let has_counter = query.contains(&format!("{}{{", self.counter));
+        let value = if query.contains(") / (") {
+            Some(mean(load) / mean(read(600, number_after(query, "s] offset ")?)))
+        } else if query.contains("_sum{") {
+            Some(mean(load))
+        } else if query.starts_with("sum(increase(") {
+            Some(load.successful())
+        } else if !has_counter {
+            None
+        } else if query.starts_with("floor(") {
+            let row = number_after(query.split_once(&format!("({}{{", self.counter))?.1, "* 64 + ")?;
+            Some(load.requests.floor() * 64.0 + f64::from(u8::try_from(row).ok()?))
+        } else if query.contains("irate(") {
+            Some(read(TICK, 0).successful() / 10.0)
+        } else if query.contains("[45]..") {
+            Some(load.successful())
+        } else if query.contains("!~\"5..\"") {
+            Some(load.requests - load.server_errors)
+        } else {
+            Some(load.requests)
+        };
+        // A series appears with its first request.
+        let has_series = self.totals.get(member).and_then(|totals| totals.last()).is_some_and(|all| all.requests > 0.0);
+        Some(QueryResult::Values(if has_series { value.into_iter().collect() } else { Vec::new() }))
+    }
+
+    fn increase(&self, member: &str, until: Millis, seconds: i64) -> Load {
+        let Some(totals) = self.totals.get(member) else { return Load::default() };
+        let total_at = |at: Millis| {
+            let tick = usize::try_from((at - self.started_at) / 1000 / TICK).unwrap_or(0);
+            totals[tick.min(totals.len() - 1)]
+        };
+        // Like `increase`, extrapolate from whole scrapes to the range.
+        let scraped = (seconds / TICK * TICK).max(TICK);
+        let factor = f64::from(u32::try_from(seconds).unwrap()) / f64::from(u32::try_from(scraped).unwrap());
+        Load::default().combine(total_at(until).combine(total_at(until - scraped * 1000), -1.0), factor)
+    }
+}
+
+impl Simulation {
+    /// Switches to the shipped default gate, and serves ten minutes of requests before the rollout is applied.
+    pub fn start_service(&mut self, mut load: impl FnMut(Pods<'_>) -> Load) {
+        self.gates = configured();
+        self.gates.success_rate = DefaultRate::default();
+        let (totals, tags) = Default::default();
+        self.service =
+            Some(Service { counter: "http_requests_total", rejected: None, started_at: self.now, totals, tags });
+        for _ in 0..600 / TICK {
+            self.serve_tick(&mut load);
+        }
+    }
+
+    /// Serves requests for `seconds`, and measures and decides whenever due.
+    pub fn serve(&mut self, seconds: i64, load: impl FnMut(Pods<'_>) -> Load) {
+        self.serve_until(seconds, |_| false, load);
+    }
+
+    /// Like [`Self::serve`], but stops after a decision for which `is_done`. Returns the seconds that have passed.
+    pub fn serve_until(
+        &mut self,
+        seconds: i64,
+        is_done: impl Fn(&Self) -> bool,
+        mut load: impl FnMut(Pods<'_>) -> Load,
+    ) -> i64 {
+        self.settle();
+        for tick in 1..=seconds / TICK {
+            self.serve_tick(&mut load);
+            if !self.measure().is_empty() || self.wake_at.is_some_and(|at| at <= self.now) {
+                self.settle();
+                if is_done(self) {
+                    return tick * TICK;
+                }
+            }
+        }
+        seconds
+    }
+
+    fn serve_tick(&mut self, load: &mut impl FnMut(Pods<'_>) -> Load) {
+        let service = self.service.as_mut().expect("the service has started");
+        let elapsed = (self.now - service.started_at) / 1000;
+        for (member, agent) in &self.agents {
+            let image = agent.live_images.as_ref().and_then(|images| images.get("app"));
+            let tag = image.and_then(|image| image.strip_prefix("shop:")).unwrap_or_default();
+            let running = service.tags.entry(member.clone()).or_default();
+            if running.0 != tag {
+                *running = (tag.to_owned(), elapsed);
+            }
+            let pods = Pods { member, tag, age: elapsed - running.1, elapsed };
+            let new = if agent.desired > 0 { load(pods) } else { Load::default() };
+            let totals = service.totals.entry(member.clone()).or_insert_with(|| vec![Load::default()]);
+            totals.push(totals[totals.len() - 1].combine(new, 1.0));
+        }
+        self.advance(TICK);
+    }
+}
