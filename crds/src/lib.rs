@@ -29,8 +29,8 @@ pub use api::plan::{
     PlannedObject, PlannedStep, PlannedVariables,
 };
 pub use api::runs::{
-    CheckResult, DecisionRecord, EarlierRun, HistoryGaps, MeasurementRound, MetricRound, RecordedEvent, RunDetails,
-    RunList, RunRecord,
+    CheckResult, DecisionRecord, EarlierRun, HistoryGaps, MeasurementRound, MetricRound, MetricUnit, RecordedEvent,
+    RunDetails, RunList, RunRecord,
 };
 pub use common::api_level::{
     AGENT_API_LEVEL, CHANGE_LOG_API_LEVEL, CHECKS_API_LEVEL, FIELDS_API_LEVEL, FIRST_API_LEVEL, HUB_API_LEVEL,

@@ -23,7 +23,7 @@ use crate::progress::format_duration;
 use scenario::NAME;
 use snapshot::{Observer, Snapshot};
 
-/// Timeout of one rollout on a busy machine. Each normally takes about a minute.
+/// Timeout of one rollout on a busy machine. Each normally takes less than three minutes.
 const DEADLINE: Duration = Duration::from_mins(10);
 /// Refresh interval of the display, short enough for a smooth countdown.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(500);

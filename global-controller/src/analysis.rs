@@ -10,7 +10,6 @@
 //! takes. A result is plain data. Every failure has a reason and is never represented as a number.
 
 pub(crate) mod backtest;
-mod baseline;
 mod live_images;
 pub(crate) mod member_queries;
 mod members;

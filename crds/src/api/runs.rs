@@ -154,8 +154,7 @@ pub struct RunDetails {
     pub trace_id: String,
     /// The decisions, in order. If there are very many, only the latest are included.
     pub decisions: Vec<DecisionRecord>,
-    /// The gate measurements, in order, after any [baseline](MeasurementRound::is_baseline). If there are very many, only a
-    /// sample and the failed ones are included.
+    /// The gate measurements, in order. If there are very many, only a sample and the failed ones are included.
     pub rounds: Vec<MeasurementRound>,
     /// The history that is missing from this response.
     #[serde(flatten)]
@@ -178,12 +177,6 @@ pub struct MeasurementRound {
 }
 
 impl MeasurementRound {
-    /// Returns true if the round has values from before the run's first update. It has no verdicts.
-    pub fn is_baseline(&self) -> bool {
-        let mut metrics = self.metrics.values();
-        metrics.any(|metric| metric.spread.is_some() && metric.passed + metric.failed + metric.unknown == 0)
-    }
-
     /// Returns true if any measurement in the round failed.
     pub fn has_failure(&self) -> bool {
         self.metrics.values().any(|metric| metric.failed > 0)
@@ -194,9 +187,9 @@ impl MeasurementRound {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MetricRound {
-    /// Whether the values are ratios, where 1 means 100%.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_share: bool,
+    /// The unit of the values. Unset for a custom metric.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unit: Option<MetricUnit>,
     /// The minimum passing value, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at_least: Option<f64>,
@@ -212,6 +205,9 @@ pub struct MetricRound {
     /// The minimum, median and maximum of the values. Unset if there are no values.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spread: Option<[f64; 3]>,
+    /// The median of the measured members' values before their updates. Unset if none has a baseline.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub baseline: Option<f64>,
     /// The value of the control group, if the gate compares against one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub control: Option<f64>,
@@ -221,6 +217,15 @@ pub struct MetricRound {
     /// The results of a Job or web check, which has no values. At most 10, with failures first and passes last.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub checks: Vec<CheckResult>,
+}
+
+/// The unit of a built-in metric.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MetricUnit {
+    /// A fraction, where 1 means 100%.
+    Ratio,
+    /// A duration in seconds.
+    Seconds,
 }
 
 /// The result of a Job or web check.

@@ -1,5 +1,5 @@
-// The sample application of `make test-real`. It serves requests on port 8080, counts them, and misbehaves as its flags
-// say. A test makes a bad release by pushing a tag whose default arguments are such flags.
+// The sample application of `make test-real`. It serves requests on port 8080, counts and times them, and misbehaves
+// as its flags say. A test makes a bad release by pushing a tag whose default arguments are such flags.
 package main
 
 import (
@@ -16,9 +16,16 @@ import (
 	"time"
 )
 
+// The duration of a normal request. A busy emulated node delays requests by tenths of a second, which must not look like
+// a release that is 1.5 times slower.
+const baseLatency = time.Second
+
 var (
 	errorRatio    = flag.Float64("error-ratio", 0, "fail this share of requests, from 0 to 1, in a seeded random order")
 	errorsAfter   = flag.Duration("errors-after", 0, "time to serve requests before --error-ratio applies")
+	errorCode     = flag.Int("error-code", http.StatusInternalServerError, "the HTTP status of a failed request")
+	extraLatency  = flag.Duration("extra-latency", 0, "make each request take this much longer")
+	warmUp        = flag.Duration("warm-up", 0, "time after which --extra-latency ends; 0 means never")
 	noMetrics     = flag.Bool("no-metrics", false, "export no series")
 	startDelay    = flag.Duration("start-delay", 0, "time before the server listens")
 	exitOnce      = flag.Bool("exit-once", false, "apply --exit-code only to the pod's first container, using a file in /state")
@@ -34,15 +41,17 @@ var (
 
 var (
 	started = time.Now()
-	client  = http.Client{Timeout: 30 * time.Second}
+	// Keeps the connections of concurrent requests, because opening one is costly under emulation.
+	client = http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 100}}
 	// Global, so that the garbage collector keeps it.
 	allocated []byte
 
-	// Guards random and requestsByCode.
+	// Guards random, requestsByCode and durationByCode.
 	mutex  sync.Mutex
 	random = rand.New(rand.NewSource(1))
 	// As in the Prometheus client libraries, a series appears with its first request.
 	requestsByCode = map[int]int{}
+	durationByCode = map[int]time.Duration{}
 )
 
 func main() {
@@ -99,13 +108,20 @@ func exit() {
 }
 
 func serveRequest(w http.ResponseWriter, _ *http.Request) {
+	received := time.Now()
+	latency := baseLatency
+	if *warmUp == 0 || time.Since(started) < *warmUp {
+		latency += *extraLatency
+	}
+	time.Sleep(latency)
 	mutex.Lock()
 	defer mutex.Unlock()
 	code := http.StatusOK
 	if random.Float64() < *errorRatio && time.Since(started) >= *errorsAfter {
-		code = http.StatusInternalServerError
+		code = *errorCode
 	}
 	requestsByCode[code]++
+	durationByCode[code] += time.Since(received)
 	w.WriteHeader(code)
 }
 
@@ -119,14 +135,19 @@ func serveMetrics(w http.ResponseWriter, _ *http.Request) {
 	for code, count := range requestsByCode {
 		fmt.Fprintf(w, "http_requests_total{code=\"%d\"} %d\n", code, count)
 	}
+	fmt.Fprintln(w, "# TYPE http_request_duration_seconds summary")
+	for code, count := range requestsByCode {
+		fmt.Fprintf(w, "http_request_duration_seconds_sum{code=\"%d\"} %f\n", code, durationByCode[code].Seconds())
+		fmt.Fprintf(w, "http_request_duration_seconds_count{code=\"%d\"} %d\n", code, count)
+	}
 }
 
 // sendRequests stands in for the pod's users. It sends one batch per second, because timers are costly under emulation.
 func sendRequests(rate int) {
 	for range time.Tick(time.Second) {
 		for range rate {
-			// The server counts the failures.
-			_, _ = get("http://127.0.0.1:8080/")
+			// Concurrent, so that a slow release gets as many requests. The server counts the failures.
+			go get("http://127.0.0.1:8080/")
 		}
 	}
 }

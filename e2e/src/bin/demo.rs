@@ -1,4 +1,4 @@
-//! Starts a local fleet, rolls out one good and two bad images with live progress, and ends with a pipeline that awaits
+//! Starts a local fleet, rolls out one good and three bad images with live progress, and ends with a pipeline that awaits
 //! approval.
 
 use std::path::PathBuf;
@@ -13,8 +13,8 @@ use e2e::progress::Progress;
 use e2e::repository;
 use e2e::signals::Signals;
 
-/// Run four rollouts across real local clusters. The first succeeds. The next two are rolled back automatically: one
-/// never becomes ready, and one fails Prometheus analysis. The last passes staging and awaits your approval.
+/// Run five rollouts across real local clusters. The first succeeds. The next three are rolled back automatically: one
+/// is slow, one never becomes ready, and one fails requests. The last passes staging and awaits your approval.
 #[derive(Parser)]
 struct Arguments {
     /// Number of member clusters, at least 2.
@@ -29,7 +29,7 @@ struct Arguments {
     /// Exit after the rollouts. The exit code is 0 only if every rollout ended as expected on every cluster.
     #[arg(long, env = "ONCE", value_parser = FalseyValueParser::new())]
     once: bool,
-    /// Save the rollback by Prometheus analysis in this file, as an animated SVG image.
+    /// Save the rollback of the image that fails requests in this file, as an animated SVG image.
     #[arg(long, value_name = "FILE")]
     record: Option<PathBuf>,
 }
@@ -77,9 +77,13 @@ async fn run() -> Result<ExitCode> {
 /// Runs the scenarios in order, each starting from the previous one's state. Returns true if all ended as expected.
 async fn run_scenarios(playground: &Playground, screen: &Screen, recording: Option<PathBuf>) -> Result<bool> {
     let mut as_expected = true;
-    for scenario in
-        [Scenario::good(), Scenario::never_ready(), Scenario::failing_requests(recording), Scenario::pipeline()]
-    {
+    for scenario in [
+        Scenario::good(),
+        Scenario::slow_requests(),
+        Scenario::never_ready(),
+        Scenario::failing_requests(recording),
+        Scenario::pipeline(),
+    ] {
         as_expected &= run_scenario(playground, &scenario, screen).await?;
     }
     Ok(as_expected)

@@ -14,8 +14,6 @@ const COLUMNS: usize = 100;
 const LINE_HEIGHT: usize = 19;
 const MARGIN: usize = 16;
 const WIDTH: usize = COLUMNS * 17 / 2 + 2 * MARGIN;
-/// Lines reserved for the status message, so that the table below it does not move.
-const MESSAGE_LINES: usize = 3;
 /// The recording plays this many times faster than the rollout ran.
 const SPEED: u32 = 5;
 /// How long the result stays on screen before the recording restarts.
@@ -67,22 +65,10 @@ fn render_frame(title: &str, snapshot: &Snapshot) -> Vec<String> {
     let mut lines = vec![title.to_owned(), String::new()];
     lines.extend(view::render_progress(snapshot, colors));
     let message = view::describe_wait(snapshot).unwrap_or_default();
-    let mut wrapped = wrap(&message, COLUMNS - 2);
-    wrapped.resize(MESSAGE_LINES, String::new());
+    let mut wrapped = view::wrap(&message, COLUMNS - 2);
+    wrapped.resize(view::MESSAGE_LINES, String::new());
     lines.extend(wrapped.iter().map(|line| format!("  {}", colors.paint("33", line))));
     lines.extend(view::render_members(snapshot, colors));
-    lines
-}
-
-/// Splits text at spaces into lines of at most `columns` characters.
-fn wrap(text: &str, columns: usize) -> Vec<String> {
-    let mut lines: Vec<String> = Vec::new();
-    for word in text.split(' ') {
-        match lines.last_mut() {
-            Some(line) if line.len() + word.len() < columns => *line = format!("{line} {word}"),
-            _ => lines.push(word.to_owned()),
-        }
-    }
     lines
 }
 

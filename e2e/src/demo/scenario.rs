@@ -33,7 +33,7 @@ impl Scenario {
     pub fn good() -> Self {
         let image = samples::image("checkout", "v2");
         Self {
-            explanation: "Scenario 1 of 4: a successful rollout. Update all clusters from checkout:v1 to checkout:v2 \
+            explanation: "Scenario 1 of 5: a successful rollout. Update all clusters from checkout:v1 to checkout:v2 \
                           in canary steps.",
             manifest: canary_manifest(&image, ""),
             phase: Phase::Succeeded,
@@ -43,12 +43,30 @@ impl Scenario {
         }
     }
 
+    /// Returns the scenario whose requests succeed, but slowly.
+    ///
+    /// Runs directly after [`Self::good`]. A baseline needs 30s of the previous revision (rule 82), and the canary has run
+    /// that revision for a pause and a soak of 15s each.
+    pub fn slow_requests() -> Self {
+        let image = samples::image("checkout", "v3-l200");
+        let analysis = "  analysis: {interval: 5}   # roll back a slow release after 2 minutes instead of 5\n";
+        Self {
+            explanation: "Scenario 2 of 5: requests succeed, but take 200ms instead of 20ms. The analysis gives \
+                          checkout:v3-l200 two minutes to warm up. It stays slow, so the canary cluster is \
+                          automatically rolled back to checkout:v2.",
+            manifest: canary_manifest(&image, "") + analysis,
+            phase: Phase::RolledBack,
+            new_image: image,
+            ..Self::good()
+        }
+    }
+
     /// Returns the scenario whose pods never become ready. Runs after [`Self::good`].
     pub fn never_ready() -> Self {
         let image = samples::image("checkout", "never-ready-3");
         let deadline = "    progressDeadlineSeconds: 15   # roll back if a cluster is not healthy within 15s\n";
         Self {
-            explanation: "Scenario 2 of 4: pods never become ready. The canary cluster misses its progress deadline \
+            explanation: "Scenario 3 of 5: pods never become ready. The canary cluster misses its progress deadline \
                           with checkout:never-ready-3 and is automatically rolled back to checkout:v2. No other \
                           cluster is updated.",
             manifest: canary_manifest(&image, deadline),
@@ -63,7 +81,7 @@ impl Scenario {
     pub fn failing_requests(recording: Option<PathBuf>) -> Self {
         let image = samples::image("checkout", "v3-e20");
         Self {
-            explanation: "Scenario 3 of 4: pods are ready, but 2% of requests fail. Prometheus analysis of \
+            explanation: "Scenario 4 of 5: pods are ready, but 2% of requests fail. Prometheus analysis of \
                           checkout:v3-e20 fails in the first step, and the canary cluster is \
                           automatically rolled back to checkout:v2.",
             manifest: canary_manifest(&image, ""),
@@ -91,7 +109,7 @@ impl Scenario {
 "
         );
         Self {
-            explanation: "Scenario 4 of 4: a release pipeline. checkout:v4 passes the staging stage. The other \
+            explanation: "Scenario 5 of 5: a release pipeline. checkout:v4 passes the staging stage. The other \
                           clusters keep checkout:v2 until you approve.",
             manifest: manifest(&image, &strategy),
             phase: Phase::Holding,
@@ -153,6 +171,7 @@ mod tests {
         assert_eq!(good.spec.rollout_strategy.as_ref().unwrap().progress_deadline_seconds, 600);
         assert_eq!(bad.spec.rollout_strategy.as_ref().unwrap().progress_deadline_seconds, 15);
         assert_eq!(good.metadata.name, bad.metadata.name, "both scenarios must use the same rollout");
+        assert!(parse(&Scenario::slow_requests()).spec.analysis.is_some());
         assert_eq!(parse(&Scenario::pipeline()).spec.rollout_strategy.unwrap().stages.len(), 2);
     }
 }

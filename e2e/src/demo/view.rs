@@ -6,6 +6,10 @@ use crate::progress::format_duration;
 
 /// Width of the progress bar, in characters.
 const BAR_WIDTH: usize = 30;
+/// Width of the status message. With its indent, it fits a terminal of 80 columns, which would cut off a longer line.
+const MESSAGE_COLUMNS: usize = 78;
+/// Lines reserved for the status message, so that the table below it does not move.
+pub(super) const MESSAGE_LINES: usize = 3;
 
 /// Color support of the output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,11 +32,9 @@ impl ColorMode {
 /// Renders the full frame, one string per line.
 pub(super) fn render_table(snapshot: &Snapshot, colors: ColorMode) -> Vec<String> {
     let mut lines = render_progress(snapshot, colors).to_vec();
-    lines.push(match describe_wait(snapshot) {
-        Some(text) => format!("  {}", colors.paint("33", &text)),
-        None => String::new(),
-    });
-    lines.push(String::new());
+    let message = describe_wait(snapshot).map(|text| wrap(&text, MESSAGE_COLUMNS)).unwrap_or_default();
+    lines.extend(message.iter().map(|line| format!("  {}", colors.paint("33", line))));
+    lines.extend(std::iter::repeat_n(String::new(), MESSAGE_LINES.saturating_sub(message.len())));
     lines.extend(render_members(snapshot, colors));
     lines
 }
@@ -142,6 +144,18 @@ pub(super) fn describe_wait(snapshot: &Snapshot) -> Option<String> {
     Some(format!("{}{left}: {}", waiting.reason, waiting.message))
 }
 
+/// Splits text at spaces into lines of at most `columns` characters.
+pub(super) fn wrap(text: &str, columns: usize) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split(' ') {
+        match lines.last_mut() {
+            Some(line) if line.len() + word.len() < columns => *line = format!("{line} {word}"),
+            _ => lines.push(word.to_owned()),
+        }
+    }
+    lines
+}
+
 /// Formats seconds as "12s", "10m" or "9m58s".
 fn format_countdown(seconds: i64) -> String {
     match (seconds / 60, seconds % 60) {
@@ -179,10 +193,20 @@ mod tests {
   ███████████████░░░░░░░░░░░░░░░
   Pause (12s left): step 1 is healthy
 
+
   CLUSTER   IMAGE               READY  STATE
   member-1  checkout:v2           3/3  ● Updated
   member-2  checkout:v1           3/3  ○ Previous image"
         );
+    }
+
+    #[test]
+    fn long_message_fits_a_narrow_terminal() {
+        let mut snapshot = example();
+        snapshot.waiting.as_mut().unwrap().message = "slow ".repeat(80) + "warm-up";
+        let lines = render_table(&snapshot, ColorMode::Plain);
+        assert!(lines.iter().all(|line| line.chars().count() <= 80), "{lines:#?}");
+        assert!(lines.iter().any(|line| line.ends_with("warm-up")), "{lines:#?}");
     }
 
     #[test]

@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use crds::{ClusterScopeRolloutStatus, Phase, Verdict};
+use crds::{ClusterScopeRolloutStatus, Phase, Verdict, WorkloadKind};
 use e2e::harness::wait_for;
+use e2e::playground::{Playground, Rule, samples};
 use serde_json::{Value, json};
 
 use crate::common::{
-    EAST, WEST, apply, assert_contains_all, assert_only_rolled_back, checkout_states, eventually, members_with, shared,
-    status, wait_for_describe, wait_for_phase, wait_for_status,
+    EAST, V2, WEST, apply, assert_contains_all, assert_only_rolled_back, checkout_states, delete_and_withdraw,
+    eventually, kubectl_on, member_kubectl, members_with, shared, status, wait_for_describe, wait_for_image,
+    wait_for_phase, wait_for_reason, wait_for_status,
 };
 
 /// Returns the README's rollout with another image. Only the pauses are shorter.
@@ -21,6 +23,17 @@ fn readme_example(image: &str) -> String {
         step["pause"] = json!(15);
     }
     rollout.to_string()
+}
+
+/// Waits until `checkout` has served enough requests for a baseline on both members.
+async fn wait_for_baseline(playground: &Playground) {
+    let prometheus = playground.prometheus().unwrap();
+    eventually("enough requests for a baseline", || async {
+        let query = r#"sum by (cluster) (increase(http_requests_total{workload="checkout"}[10m])) > 1000"#;
+        let members = prometheus.query(query).await?.len();
+        Ok(if members == 2 { Ok(()) } else { Err(format!("{members} members have them")) })
+    })
+    .await;
 }
 
 #[test]
@@ -51,13 +64,7 @@ fn bad_release_is_rolled_back_on_an_agentless_canary() {
 fn rule_82_releases_that_refuse_users_or_are_slow_are_rolled_back() {
     shared::HALF_AGENTLESS.run(async |playground| {
         let before = checkout_states(playground).await;
-        let prometheus = playground.prometheus().unwrap();
-        eventually("enough requests for a baseline", || async {
-            let query = r#"sum by (cluster) (increase(http_requests_total{workload="checkout"}[10m])) > 1000"#;
-            let members = prometheus.query(query).await?.len();
-            Ok(if members == 2 { Ok(()) } else { Err(format!("{members} members have them")) })
-        })
-        .await;
+        wait_for_baseline(playground).await;
         apply(playground, &readme_example("registry.example.com/checkout:v2-c1000")).await;
         let refused = wait_for_phase(playground, "checkout", Phase::RolledBack).await.gate.unwrap();
         assert_contains_all(&refused.message, &["success-rate failed", "got client errors"]);
@@ -80,5 +87,69 @@ fn rule_82_releases_that_refuse_users_or_are_slow_are_rolled_back() {
         .await
         .unwrap();
         assert_eq!(members_with(playground, slow).await, [""; 0]);
+        let history = playground.plugin().ok(&["history", "checkout", "--run", "2"]).await.unwrap();
+        let durations = history.lines().find(|line| line.starts_with("Metric mean-duration")).unwrap();
+        assert_contains_all(durations, &[", baseline 0.0"]);
     });
+}
+
+#[test]
+#[ignore = "make test-long"]
+fn rule_82_resume_ends_holds_for_missing_metrics_and_dropped_traffic() {
+    shared::HALF_AGENTLESS.run(async |playground| {
+        missing_metrics_hold_until_resumed(playground).await;
+        dropped_traffic_holds_until_resumed(playground).await;
+    });
+}
+
+async fn missing_metrics_hold_until_resumed(playground: &Playground) {
+    // Only pods with the label `app` get simulated traffic.
+    let worker = samples::workload(WorkloadKind::Deployment, "worker", "v1").replace("app: worker", "role: worker");
+    for member in [EAST, WEST] {
+        member_kubectl(playground, member).apply_unvalidated(&worker).await.unwrap();
+        kubectl_on(playground, member, &["-n", "shop", "rollout", "status", "deployment/worker"]).await;
+    }
+    apply(playground, &readme_example(V2).replace("checkout", "worker")).await;
+    wait_for_reason(playground, "worker", "NoRequestMetrics").await;
+    assert_worker_tags(playground, ["v1", "v1"]).await;
+
+    playground.plugin().ok(&["resume", "worker", "--reason", "v2 adds metrics"]).await.unwrap();
+    // The revision adds no metrics after all, so it gets no further than the canary.
+    wait_for_reason(playground, "worker", "GateNoData").await;
+    assert_worker_tags(playground, ["v2", "v1"]).await;
+    delete_and_withdraw(playground, "worker").await;
+    for member in [EAST, WEST] {
+        kubectl_on(playground, member, &["-n", "shop", "delete", "deployment/worker"]).await;
+    }
+}
+
+async fn assert_worker_tags(playground: &Playground, tags: [&str; 2]) {
+    let get = ["-n", "shop", "get", "deployment/worker", "-o=jsonpath={.spec.template.spec.containers[0].image}"];
+    for (member, tag) in [EAST, WEST].into_iter().zip(tags) {
+        assert_eq!(kubectl_on(playground, member, &get).await, samples::image("worker", tag), "{member}");
+    }
+}
+
+async fn dropped_traffic_holds_until_resumed(playground: &Playground) {
+    wait_for_baseline(playground).await;
+    let mut rollout: Value = serde_json::from_str(&readme_example(V2)).unwrap();
+    // The delay excludes the requests between the update and the moment at which the test stops the traffic.
+    rollout["spec"]["analysis"] = json!({"interval": 5, "initialDelay": "10s"});
+    apply(playground, &rollout.to_string()).await;
+    wait_for_image(playground, EAST, V2).await;
+    playground.set_traffic_rules(&[(EAST, Rule { rps: Some(0.0), ..Rule::NONE })]).unwrap();
+    // The drop must last two minutes.
+    wait_for("the hold", Duration::from_mins(5), || async {
+        let waiting = status(playground, "checkout").await?.waiting_on;
+        let is_held = waiting.as_ref().is_some_and(|waiting| waiting.reason == "TrafficDropped");
+        Ok(if is_held { Ok(()) } else { Err(format!("{waiting:?}")) })
+    })
+    .await
+    .unwrap();
+    assert_eq!(members_with(playground, V2).await, [EAST]);
+
+    playground.plugin().ok(&["resume", "checkout", "--reason", "the cluster is drained"]).await.unwrap();
+    wait_for_image(playground, WEST, V2).await;
+    wait_for_phase(playground, "checkout", Phase::Succeeded).await;
+    assert_eq!(members_with(playground, V2).await, [EAST, WEST]);
 }

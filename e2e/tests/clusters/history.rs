@@ -53,17 +53,12 @@ async fn run_history_has_metrics_and_events_and_outlives_rollout() {
     assert_eq!(good.record.payload, [format!("app={GOOD}")]);
     let (first, last) = (reasons(&good)[0], *reasons(&good).last().unwrap());
     assert_eq!((first, last), ("RunStarted", "Succeeded"));
-    // The rollback does not wait for the baseline.
-    let bad = eventually("the baseline", || async {
-        let bad = run_details(&playground, &uid, 2).await;
-        Ok(if bad.rounds[0].is_baseline() { Ok(bad) } else { Err(format!("{:?}", bad.rounds)) })
-    })
-    .await;
+    let bad = run_details(&playground, &uid, 2).await;
     assert!(reasons(&bad).contains(&"RollbackStarted"), "{:?}", reasons(&bad));
     assert!(!bad.record.run.info.version.is_empty(), "{bad:?}");
     let failed = bad.rounds.iter().map(|round| &round.metrics["success-rate"]).find(|measured| measured.failed > 0);
     let failed = failed.expect("no failed round");
-    assert_eq!((failed.is_share, failed.at_least), (true, Some(0.995)));
+    assert_eq!((failed.unit, failed.at_least), (Some(crds::MetricUnit::Ratio), Some(0.995)));
     assert!(failed.spread.unwrap()[0] < 0.95 && failed.members.len() == 1, "{failed:?}");
 
     let mut violations = Vec::new();

@@ -141,7 +141,9 @@ async fn demo_succeeds_and_leaves_no_processes() {
     let text = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{text}");
     assert!(text.contains("checkout finished as expected: Succeeded"), "{text}");
-    assert_eq!(text.matches("checkout finished as expected: RolledBack").count(), 2, "{text}");
+    assert_eq!(text.matches("checkout finished as expected: RolledBack").count(), 3, "{text}");
+    assert!(text.contains("this may be a warm-up"), "{text}");
+    assert!(text.contains("Status: Rolled back: metric mean-duration failed"), "{text}");
     let status =
         text.lines().find(|line| line.contains("Status: Rolled back: metric success-rate failed")).expect(&text);
     assert!(status.contains("%, minimum 99.5%, ") && status.contains(" requests). Revision "), "{text}");

@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use e2e::harness::wait_for;
 use e2e::kubectl::Kubectl;
+use serde_json::Value;
 
 use crate::common::docs::Shell;
 
-/// Timeout of one step. Under emulation, a pod can take a minute to start, and a crash can delay a verdict.
-const TIMEOUT: Duration = Duration::from_mins(10);
+/// Timeout of one step. Under emulation, an update and its rollback can take 80s each, and the verdict on a slow release
+/// takes six minutes.
+const TIMEOUT: Duration = Duration::from_mins(15);
 /// A name that resolves only through the pod's search domains, which tests the resolver of the static binaries.
 pub const PROMETHEUS_URL: &str = "http://prometheus.monitoring:9090";
 
@@ -62,6 +64,14 @@ pub async fn apply(manifest: &str) {
 pub async fn push_release(tag: &str, flags: &str) {
     let repository = "$PUSH_REGISTRY/checkout";
     shell().run(&format!("crane mutate {repository}:v1 --cmd='{flags}' --tag {repository}:{tag}")).await;
+}
+
+/// Waits until a PromQL query returns a series.
+pub async fn wait_for_series(query: &str) {
+    let url = reqwest::Url::parse_with_params(PROMETHEUS_URL, [("query", query)]).unwrap();
+    let proxy = "/api/v1/namespaces/monitoring/services/prometheus:9090/proxy";
+    let get = format!("get --raw {proxy}/api/v1/query?{}", url.query().unwrap());
+    wait_for_output(&get, |json| serde_json::from_str::<Value>(json).unwrap()["data"]["result"][0].is_object()).await;
 }
 
 /// Repeats a kubectl command with space-separated arguments until its output satisfies the predicate, and returns it.

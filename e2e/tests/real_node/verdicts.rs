@@ -1,6 +1,6 @@
 //! Releases under the README's example, with only the pauses shortened.
 
-use crds::Phase;
+use crds::{ClusterScopeRolloutStatus, Phase};
 
 use crate::cluster::{push_release, shell};
 use crate::common::assert_contains_all;
@@ -11,6 +11,8 @@ const STRATEGY: &str = "{canary: {steps: [{setWeight: 10, pause: 60}, {setWeight
 
 enum Expected {
     Succeeded,
+    /// The gate finds the release slower than its baseline, and the run succeeds later.
+    SucceededAfterWarmUp,
     /// The run succeeds, and the workload fails later.
     Degraded,
     /// The status contains this text.
@@ -32,6 +34,9 @@ macro_rules! releases {
 releases! {
     failing_requests: "--error-ratio=0.1", 5, unchanged => Expected::RolledBack("success-rate failed");
     late_failures: "--error-ratio=0.02,--errors-after=100s", 20, unchanged => Expected::RolledBack("success-rate failed");
+    not_found: "--error-ratio=1,--error-code=404", 5, unchanged => Expected::RolledBack("client errors");
+    slow_requests: "--extra-latency=2s", 5, unchanged => Expected::RolledBack("mean-duration failed");
+    slow_first_minute: "--extra-latency=4s,--warm-up=60s", 5, unchanged => Expected::SucceededAfterWarmUp;
     no_metrics: "--no-metrics", 5, unchanged => Expected::Held("TrafficDropped");
     crashes_every_20s: "--exit-code=2,--exit-after=20s", 5, unchanged => Expected::RolledBack("exit code 2");
     exits_at_once: "--exit-code=3", 5, without_probe => Expected::RolledBack("exit code 3");
@@ -62,12 +67,21 @@ fn with_only_liveness_probe(manifest: &str) -> String {
     manifest.replace("readinessProbe", "livenessProbe").replace("periodSeconds: 5", "periodSeconds: 10")
 }
 
+fn is_warming_up(status: &ClusterScopeRolloutStatus) -> bool {
+    status.gate.as_ref().is_some_and(|gate| gate.message.contains("may be a warm-up"))
+}
+
 async fn check(name: &'static str, flags: &str, rate: u32, edit: fn(&str) -> String, expected: Expected) {
     push_release(name, flags).await;
     let workload = Workload::create_edited("Deployment", name, rate, edit).await;
     workload.roll_out(name, STRATEGY, None).await;
     match expected {
         Expected::Succeeded => drop(workload.expect_outcome(Phase::Succeeded, name).await),
+        Expected::SucceededAfterWarmUp => {
+            let status = workload.wait_for_status(|status| is_warming_up(status) || status.finished_at.is_some()).await;
+            assert!(is_warming_up(&status), "the gate never found the release slow: {status:#?}");
+            workload.expect_outcome(Phase::Succeeded, name).await;
+        }
         Expected::Degraded => {
             workload.expect_outcome(Phase::Succeeded, name).await;
             shell().run(&format!("kubectl wait csro {name} --for=condition=Degraded --timeout=280s")).await;

@@ -9,6 +9,8 @@ use crate::common::rollout_of;
 pub const HEALTH_ONLY: &str = "{progressDeadlineSeconds: 150, canary: {steps: [{setWeight: 100}]}}";
 /// One step whose pause has two measurements at the default interval.
 pub const ONE_PAUSE: &str = "{canary: {steps: [{setWeight: 100, pause: 60}], soakSeconds: 0}}";
+/// Twice the requests that a baseline needs, both to have a duration and to show a drop in traffic within two minutes.
+const BASELINE_REQUESTS: u32 = 200;
 
 pub struct Workload {
     pub kind: &'static str,
@@ -21,7 +23,7 @@ impl Workload {
         Self::create("Deployment", name, 0).await
     }
 
-    /// Creates the workload and its Service in `shop`, and waits until it runs `v1`.
+    /// Creates the workload and its Service in `shop`, and waits until it runs `v1`. With traffic, also waits for a baseline.
     pub async fn create(kind: &'static str, name: &'static str, requests_per_second: u32) -> Self {
         Self::create_edited(kind, name, requests_per_second, str::to_owned).await
     }
@@ -40,7 +42,16 @@ impl Workload {
         apply(&edit(&manifest)).await;
         let workload = Self { kind, name };
         workload.wait_until_running("v1").await;
+        if requests_per_second > 0 {
+            workload.wait_for_baseline().await;
+        }
         workload
+    }
+
+    /// Waits until Prometheus has enough timed requests for a baseline (rule 82).
+    async fn wait_for_baseline(&self) {
+        let series = format!(r#"http_request_duration_seconds_count{{service="{}"}}"#, self.name);
+        cluster::wait_for_series(&format!("sum(increase({series}[10m])) >= {BASELINE_REQUESTS}")).await;
     }
 
     /// Applies a rollout of a tag. `strategy` and `analysis` are flow-style YAML.

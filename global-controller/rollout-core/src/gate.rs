@@ -368,6 +368,11 @@ impl AnalysisSchedule {
         2 * i64::from(self.interval_seconds.max(60))
     }
 
+    /// Returns the seconds for which a slowdown may be a warm-up: ten intervals, and two to five minutes.
+    pub(crate) fn slow_start_seconds(self) -> u32 {
+        self.interval_seconds.saturating_mul(10).clamp(120, 300)
+    }
+
     pub(crate) fn initial_delay_millis(self) -> i64 {
         i64::from(self.initial_delay_seconds) * 1000
     }
@@ -627,6 +632,11 @@ impl Metric {
             None if self.rule.counts_requests() => 0,
             None => DEFAULT_FAILURE_LIMIT,
         }
+    }
+
+    /// Returns whether this is a custom query or a web check whose author has left its tolerance to the defaults.
+    pub(crate) fn tolerates_blips(&self) -> bool {
+        self.schedule.failure_limit.is_none() && !self.rule.counts_requests() && !self.rule.runs_once()
     }
 
     /// Returns whether the metric is measured separately for each member.

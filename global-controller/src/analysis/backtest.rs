@@ -193,6 +193,9 @@ fn gate_notes(step: usize, gate: &GateBacktest, window_seconds: i64) -> Vec<Stri
     if gate.selects_revision() {
         notes.push(format!("{label}: a query uses {{{{revision}}}}, which was not running then; expect no data"));
     }
+    if gate.ignores_baseline() {
+        notes.push(format!("{label}: traffic and duration were not compared with a baseline"));
+    }
     if gate.ignores_alerts() {
         notes.push(format!("{label}: alerts were skipped because no alert history is available"));
     }

@@ -19,7 +19,6 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
-use super::baseline::Baseline;
 use super::live_images;
 use super::providers::{Measurer, run_requests};
 use super::samples::{WriteOutcome, sample_ops, write_samples};
@@ -174,19 +173,12 @@ impl RoundScheduler {
 async fn run_round(measurer: Arc<Measurer>, term_fence: TermFence, uid: String, due: DueMeasurements) -> WriteOutcome {
     let started = std::time::Instant::now();
     let DueMeasurements { requests: due_requests, obsolete, next_at: _ } = due;
-    let baseline = {
-        let mirror = measurer.caches.mirror.read();
-        mirror.rollout(&uid).and_then(|stored| Baseline::find(&stored.state, &mirror.samples(&uid), &due_requests))
-    };
     let tenant = measurer.caches.hub.read().rollout_by_uid(&uid).map(|rollout| rollout.tenant()).unwrap_or_default();
     let (samples, history_ops) = measure(&measurer, &tenant, &uid, due_requests).await;
     let operations = history_ops.into_iter().chain(sample_ops(&uid, &samples, &obsolete)).collect();
     let outcome = write_samples(&measurer.caches.mirror, &measurer.store, term_fence, &uid, operations).await;
     let label = if outcome == WriteOutcome::Written { "ok" } else { "error" };
     measurer.metrics.observe("measure", label, started);
-    if let Some(baseline) = baseline.filter(|_| outcome == WriteOutcome::Written) {
-        baseline.record(&measurer, term_fence, &tenant, &uid).await;
-    }
     outcome
 }
 

@@ -218,23 +218,3 @@ async fn rule_54_same_query_gets_the_result_of_its_own_target() {
     assert_eq!(has_values, [false, false, true], "{results:?}");
     replica.close().await;
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn first_round_of_a_run_records_a_baseline_without_verdicts() {
-    let replica = replica_with_two_members().await;
-    replica
-        .put(keys::history("u"), &serde_json::json!([{"number": 1, "revision": "7a", "generation": 1, "startedAt": 1}]))
-        .await;
-    let due = due_measurements(&replica);
-    run_one_round(&replica, due.clone()).await;
-    let details = history::run_details(&replica.caches.mirror, &replica.store, "u", 1).await.unwrap().unwrap();
-    let kinds: Vec<_> = details.rounds.iter().map(crds::MeasurementRound::is_baseline).collect();
-    assert_eq!(kinds, [true, true, true, false]);
-    {
-        let mirror = replica.caches.mirror.read();
-        let state = &mirror.rollout("u").unwrap().state;
-        assert_eq!(details.rounds[2].at, state.members["m000"].assigned_at);
-        assert!(Baseline::find(state, &mirror.samples("u"), &due.requests).is_none());
-    }
-    replica.close().await;
-}

@@ -127,13 +127,6 @@ pub(crate) fn record_decision(uid: &str, record: &DecisionRecord) -> Result<Vec<
     Ok(operations)
 }
 
-/// Returns the operation that records a [baseline](MeasurementRound::is_baseline) of a run.
-pub(crate) fn record_baseline(uid: &str, run: i64, round: &MeasurementRound) -> Result<Op, serde_json::Error> {
-    let name = rounds_partition(uid, run);
-    let partition = JournalPartition { retention: Retention::Long, name: &name };
-    records::put(partition.key(journal_time(round.at), "baseline"), round)
-}
-
 /// Returns the operations that record one round of measurements.
 ///
 /// Every round is retained for a few weeks. The first round of each minute and every failed round are retained

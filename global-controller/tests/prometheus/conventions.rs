@@ -137,20 +137,24 @@ async fn rule_26_recorded_instrumentations_are_found_and_measured() {
     let (mut text, mut names) = (String::new(), Vec::new());
     for file in std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()) {
         let name = file.file_stem().unwrap().to_str().unwrap().to_owned();
-        let output = std::fs::read_to_string(&file).unwrap();
+        let mut output = std::fs::read_to_string(&file).unwrap();
+        if name == "grpc-go" {
+            // The probes on an admin port can outnumber the calls.
+            output += r#"http_requests_total{code="200",handler="/healthz"} 100"#;
+        }
         for line in output.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
             let (series, value) = line.rsplit_once(' ').unwrap();
             let (metric, labels) = series
                 .split_once('{')
                 .map_or((series, ""), |(metric, rest)| (metric, rest.trim_end_matches([',', '}'])));
             let separator = if labels.is_empty() { "" } else { "," };
+            // Prometheus Operator sets `endpoint` to the name of the port, which must not be taken for a probe's route.
+            let labels = labels.replace("endpoint=", "exported_endpoint=");
+            let labels = format!(r#"endpoint="metrics"{separator}{labels}"#);
             for (step, at) in (10..).zip((END - 600..=END).step_by(30)) {
                 let value = value.parse::<f64>().unwrap() * f64::from(step) / 4.0;
-                writeln!(
-                    text,
-                    r#"{metric}{{cluster="east",namespace="a",pod="{name}-0"{separator}{labels}}} {value} {at}"#
-                )
-                .unwrap();
+                writeln!(text, r#"{metric}{{cluster="east",namespace="a",pod="{name}-0",{labels}}} {value} {at}"#)
+                    .unwrap();
             }
         }
         names.push(name);

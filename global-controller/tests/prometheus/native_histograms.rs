@@ -83,9 +83,14 @@ async fn rule_26_native_histogram_is_found_and_measured() {
     );
 
     let (dir, port) = (TestDir::new("native-histograms").unwrap(), Port::reserve().unwrap());
-    let config = json!({"global": {"scrape_interval": "1s"}, "scrape_configs": [job]});
-    std::fs::write(dir.path().join("prometheus.yml"), config.to_string()).unwrap();
     let assets = Assets::ensure(&[Tool::Prometheus], &Progress::stderr()).await.unwrap();
+    let mut config = json!({"global": {"scrape_interval": "1s"}, "scrape_configs": [job]});
+    // Current versions have a setting in place of the feature flag, and Prometheus 2 rejects it.
+    let version = std::process::Command::new(assets.path(Tool::Prometheus)).arg("--version").output().unwrap();
+    if !String::from_utf8_lossy(&[version.stdout, version.stderr].concat()).contains("version 2.") {
+        config["global"]["scrape_native_histograms"] = json!(true);
+    }
+    std::fs::write(dir.path().join("prometheus.yml"), config.to_string()).unwrap();
     let address = format!("127.0.0.1:{}", port.number());
     let url = format!("http://{address}");
     let launch = Launch::new(assets.path(Tool::Prometheus))

@@ -155,7 +155,7 @@ fn format_details(details: &RunDetails, now: Timestamp) -> String {
     let metrics: BTreeSet<_> =
         rounds.iter().flat_map(|round| round.metrics.keys().map(move |metric| (&round.stage, metric))).collect();
     for (stage, metric) in metrics {
-        let stage_rounds = rounds.iter().filter(|round| round.stage == *stage && !round.is_baseline());
+        let stage_rounds = rounds.iter().filter(|round| round.stage == *stage);
         let measurements: Vec<_> = stage_rounds.filter_map(|round| round.metrics.get(metric)).collect();
         let suffix = if stage.is_empty() { String::new() } else { format!(" (stage {stage})") };
         let failed_rounds = measurements.iter().filter(|round| round.failed > 0).count();
@@ -164,7 +164,12 @@ fn format_details(details: &RunDetails, now: Timestamp) -> String {
             measurements.iter().filter_map(|round| Some(round.spread?[2])).fold(f64::NEG_INFINITY, f64::max);
         let range =
             if min_value <= max_value { format!(", range {min_value:.4} to {max_value:.4}") } else { String::new() };
-        write_line(&format!("Metric {metric}{suffix}: {} rounds, {failed_rounds} failed{range}", measurements.len()));
+        let baseline = measurements.iter().rev().find_map(|round| round.baseline);
+        let baseline = baseline.map(|value| format!(", baseline {value:.4}")).unwrap_or_default();
+        write_line(&format!(
+            "Metric {metric}{suffix}: {} rounds, {failed_rounds} failed{range}{baseline}",
+            measurements.len()
+        ));
         // Failures, and the latest other result of each member.
         let checks = measurements.iter().flat_map(|round| &round.checks);
         let latest: BTreeMap<_, _> =

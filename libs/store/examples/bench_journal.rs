@@ -185,7 +185,7 @@ fn round(run: u64, number: u64, at: u64) -> Value {
     let value = |member: u64| 1.0 - ((run * 31 + number * 7 + member * 13) % 1000) as f64 / 250_000.0;
     let members: serde_json::Map<String, Value> =
         (0..MEMBERS).map(|member| (format!("member-{member:03}"), json!(value(member)))).collect();
-    json!({"at": at, "step": 2, "metrics": {"success-rate": {"isShare": true, "atLeast": 0.995, "passed": MEMBERS,
+    json!({"at": at, "step": 2, "metrics": {"success-rate": {"unit": "Ratio", "atLeast": 0.995, "passed": MEMBERS,
         "failed": 0, "unknown": 0, "spread": [0.9961, 0.998, 1.0], "members": members}}})
 }
 

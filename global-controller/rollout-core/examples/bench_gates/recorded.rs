@@ -292,6 +292,10 @@ the README's, on ten clusters. `TRACES=DIR` replays other recordings. The source
 reimplementation of its example: five minutes below 99% or above 500 ms, applied to the recorded mean or 90th percentile instead
 of the 99th. A release is *held* if it is undecided 30 minutes after its planned end.
 
+A *burst* is a recorded fault, replayed in a rollback window of one hour. The rule is the same in every hour of a longer one. In the
+included recordings, two healthy series have an incident of 50 minutes at 97%. It causes the rollbacks of whole days, and most of
+those of good releases, because each of the ten clusters replays another part.
+
 No recording has a warm-up or a daily cycle, so these are simulated. `initialDelay` covers a longer warm-up.
 
 {}",

@@ -4,10 +4,10 @@ use std::ops::Range;
 
 use crds::{QueryResult, Revision};
 
-use crate::gate::baseline::{BASELINE_SECONDS, Discovery, Traffic};
+use crate::gate::baseline::{BASELINE_SECONDS, BaselinePeriod, COMPARABLE_MILLIS, Discovery};
 use crate::gate::comparison::millis_to_f64;
 use crate::gate::measure::parse_request_counts;
-use crate::{Baseline, Inputs, Instrumentation, Millis, RolloutState, Run, Sample, SampleKey, UpdateStatus};
+use crate::{Baseline, Condition, Inputs, Instrumentation, Millis, RolloutState, Run, Sample, SampleKey, UpdateStatus};
 
 /// The metric name in the keys of preflight samples. It is not a DNS label, so no metric has it.
 pub(crate) const PREFLIGHT_SERIES: &str = "_preflight";
@@ -31,7 +31,7 @@ pub(crate) fn find_preflight<'a>(run: &Run, member: &str, inputs: &'a Inputs) ->
     inputs.samples.get(&preflight_key(member)).filter(|sample| sample.gate.run >= run.id)
 }
 
-/// Returns the baseline of a success rate series on an updated member. `series` is the `metric` of its key.
+/// Returns the baseline of a series on an updated member. `series` is the `metric` of its key.
 pub(crate) fn find_baseline<'a>(
     run: &Run,
     member: &str,
@@ -42,7 +42,7 @@ pub(crate) fn find_baseline<'a>(
     let baseline = find_preflight(run, member, inputs)?.baselines.get(series)?;
     // The preflight of a later run measures this run's revision.
     let assigned_at = state.members.get(member).map_or(Millis::MAX, |record| record.assigned_at);
-    baseline.traffic.is_none_or(|traffic| traffic.at <= assigned_at).then_some(baseline)
+    baseline.period.is_none_or(|period| period.at <= assigned_at).then_some(baseline)
 }
 
 /// The state of a member that its next update is compared with.
@@ -74,12 +74,12 @@ impl TrustedState {
     }
 }
 
-/// The queries of a preflight that take the baseline of one success rate series.
+/// The queries of a preflight that take the baseline of one series.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct BaselineProbe {
     /// The `metric` of the series' key.
     pub series: String,
-    /// The indices of `good` and `total`. For built-in queries, `successful`, `current_rate`, `timed` and `duration` follow.
+    /// The indices of the metric's queries. For built-in ones, `successful`, `current_rate`, `timed` and `duration` follow.
     pub queries: Range<usize>,
     /// The indices of the discovery queries. Empty if the instrumentation is known.
     pub discovery: Range<usize>,
@@ -87,16 +87,25 @@ pub(crate) struct BaselineProbe {
     pub instrumentation: Option<Instrumentation>,
     /// The range of the queries in seconds, unless it includes an untrusted revision.
     pub seconds: Option<i64>,
-    pub min_requests: u32,
+    pub kind: ProbeKind,
     /// What earlier preflights found, as far as it still applies.
     pub stored: Baseline,
+}
+
+/// How the results of a probe are read.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum ProbeKind {
+    /// As the requests of a success rate.
+    Requests { min_requests: u32 },
+    /// As the value that this condition checks.
+    Value(Condition),
 }
 
 impl Baseline {
     /// Returns what remains valid for a member whose update is compared with `trusted`.
     pub(super) fn carry_over(&self, trusted: &TrustedState, now: Millis) -> Self {
-        let is_valid = |traffic: &Traffic| self.revision == trusted.revision && now < traffic.at + MAX_AGE_MILLIS;
-        Self { discovery: self.discovery, traffic: self.traffic.filter(is_valid), revision: trusted.revision.clone() }
+        let is_valid = |period: &BaselinePeriod| self.revision == trusted.revision && now < period.at + MAX_AGE_MILLIS;
+        Self { discovery: self.discovery, period: self.period.filter(is_valid), revision: trusted.revision.clone() }
     }
 
     /// Returns the empty baseline of a member whose update is compared with `trusted`.
@@ -115,6 +124,9 @@ impl BaselineProbe {
     pub fn read(&self, results: &[QueryResult], at: Millis) -> (Baseline, bool) {
         let mut baseline = self.stored.clone();
         let own = results.get(self.queries.clone()).unwrap_or_default();
+        if own.iter().take(2).any(|result| result.values().is_err()) {
+            return (baseline, false);
+        }
         let requests = parse_request_counts(own).ok().filter(|requests| requests.total > 0.0);
         if self.instrumentation.is_some() {
             let found = Instrumentation::discover(results.get(self.discovery.clone()).unwrap_or_default().iter());
@@ -125,37 +137,51 @@ impl BaselineProbe {
             };
             if has_changed {
                 // Two conventions do not time the same thing.
-                return (Baseline { traffic: None, ..baseline }, true);
+                return (Baseline { period: None, ..baseline }, true);
             }
             if self.discovery.is_empty() && requests.is_none() {
                 return (baseline, true);
             }
         }
         // Shortly after a rollback, the baseline from before the rejected revision covers more time.
-        let is_better = |seconds: &i64| baseline.traffic.is_none_or(|stored| stored.seconds <= *seconds);
+        let is_better = |seconds: &i64| {
+            baseline.period.is_none_or(|stored| stored.seconds <= *seconds || at > stored.at + COMPARABLE_MILLIS)
+        };
         if let Some(seconds) = self.seconds.filter(is_better) {
-            let requests = requests.filter(|requests| requests.total >= MIN_REQUESTS);
-            baseline.traffic = requests
-                .map(|requests| self.read_traffic(Traffic { at, seconds, requests, ..Traffic::default() }, own));
+            let period = BaselinePeriod { at, seconds, ..BaselinePeriod::default() };
+            baseline.period = match &self.kind {
+                ProbeKind::Requests { min_requests } => requests
+                    .filter(|requests| requests.total >= MIN_REQUESTS)
+                    .map(|requests| read_traffic(BaselinePeriod { requests, ..period }, own, *min_requests)),
+                ProbeKind::Value(condition) => {
+                    read_value(condition, own).map(|value| BaselinePeriod { value: Some(value), ..period })
+                }
+            };
         }
         (baseline, false)
     }
+}
 
-    /// Adds what only the built-in queries measure.
-    fn read_traffic(&self, traffic: Traffic, results: &[QueryResult]) -> Traffic {
-        let [_, _, successful, current_rate, timed, duration] = results else { return traffic };
-        let seconds = millis_to_f64(traffic.seconds * 1000) / 1000.0;
-        let successful = successful.first_number().unwrap_or(0.0);
-        let timed = timed.first_number().unwrap_or(0.0);
-        let client_errors = (traffic.requests.total - traffic.requests.failed - successful).max(0.0);
-        // Traffic that has fallen just before the update did not fall because of it.
-        let current_rate = current_rate.first_number().unwrap_or(0.0).max(MIN_CURRENT_RATE);
-        let is_timed = timed >= f64::from(self.min_requests) && successful >= MIN_SUCCESSFUL_SHARE * timed;
-        Traffic {
-            successful_rate: if successful >= MIN_REQUESTS { current_rate.min(successful / seconds) } else { 0.0 },
-            client_error_rate: client_errors / seconds,
-            duration: duration.first_number().filter(|duration| is_timed && *duration > 0.0),
-            ..traffic
-        }
+/// Returns the value that a condition checks in the first result, if it is finite.
+pub(super) fn read_value(condition: &Condition, results: &[QueryResult]) -> Option<f64> {
+    let values = results.first()?.values().ok().filter(|values| !values.is_empty())?;
+    Some(condition.value(values)).filter(|value| value.is_finite())
+}
+
+/// Adds what only the built-in queries measure.
+fn read_traffic(period: BaselinePeriod, results: &[QueryResult], min_requests: u32) -> BaselinePeriod {
+    let [_, _, successful, current_rate, timed, duration] = results else { return period };
+    let seconds = millis_to_f64(period.seconds * 1000) / 1000.0;
+    let successful = successful.first_number().unwrap_or(0.0);
+    let timed = timed.first_number().unwrap_or(0.0);
+    let client_errors = (period.requests.total - period.requests.failed - successful).max(0.0);
+    // Traffic that has fallen just before the update did not fall because of it.
+    let current_rate = current_rate.first_number().unwrap_or(0.0).max(MIN_CURRENT_RATE);
+    let is_timed = timed >= f64::from(min_requests) && successful >= MIN_SUCCESSFUL_SHARE * timed;
+    BaselinePeriod {
+        successful_rate: if successful >= MIN_REQUESTS { current_rate.min(successful / seconds) } else { 0.0 },
+        client_error_rate: client_errors / seconds,
+        duration: duration.first_number().filter(|duration| is_timed && *duration > 0.0),
+        ..period
     }
 }

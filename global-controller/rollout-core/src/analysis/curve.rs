@@ -4,10 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use crds::{CheckResult, MeasurementRound, MetricRound, QueryResult, Verdict};
+use crds::{CheckResult, MeasurementRound, MetricRound, MetricUnit, QueryResult, Verdict};
 
+use super::baselines::read_value;
 use super::request::MeasurementRequest;
-use crate::gate::baseline::DurationMeasurement;
+use crate::gate::baseline::{DurationMeasurement, median};
 use crate::gate::measure::parse_request_counts;
 use crate::gate::sample::CheckPhase;
 use crate::{Rule, Sample, SampleKey};
@@ -40,6 +41,7 @@ pub fn build_round(completed: &[CompletedMeasurement<'_>]) -> Option<Measurement
     let first = completed.iter().find(|item| item.recorded_sample().is_some())?;
     let step = i64::try_from(first.request.step_number).unwrap_or(i64::MAX);
     let mut values: BTreeMap<&str, Vec<(String, f64, Verdict)>> = BTreeMap::new();
+    let mut baselines: BTreeMap<&str, Vec<f64>> = BTreeMap::new();
     let mut round =
         MeasurementRound { at: first.request.at, stage: first.request.stage.clone(), step, metrics: BTreeMap::new() };
     for item in completed {
@@ -66,7 +68,12 @@ pub fn build_round(completed: &[CompletedMeasurement<'_>]) -> Option<Measurement
         if let (Some(control), Rule::Drop { max_drop, .. }) = (control, &metric.rule) {
             metric_round.at_least = Some(control - max_drop.ratio());
         }
-        let baseline = item.request.context.baseline.and_then(|baseline| baseline.duration);
+        let baseline = item.request.context.baseline.and_then(|baseline| match metric.rule {
+            Rule::SuccessRate { .. } => Some(baseline.requests.success_rate()),
+            Rule::Duration { .. } => baseline.duration,
+            _ => baseline.value,
+        });
+        baselines.entry(&metric.name).or_default().extend(baseline);
         if let Some((baseline, max_slowdown)) = baseline.zip(metric.rule.max_slowdown()) {
             // Each member has its own limit. A value above the line is above all of them.
             let limit = DurationMeasurement::limit(baseline, max_slowdown);
@@ -77,6 +84,7 @@ pub fn build_round(completed: &[CompletedMeasurement<'_>]) -> Option<Measurement
     }
     for (metric, mut values) in values {
         let Some(metric_round) = round.metrics.get_mut(metric) else { continue };
+        metric_round.baseline = baselines.remove(metric).and_then(median);
         values.sort_by(|(_, item, _), (_, other, _)| item.total_cmp(other));
         let value_at = |index: usize| values.get(index).map_or(0.0, |(_, value, _)| *value);
         metric_round.spread = Some([value_at(0), value_at(values.len() / 2), value_at(values.len() - 1)]);
@@ -98,11 +106,12 @@ pub fn build_round(completed: &[CompletedMeasurement<'_>]) -> Option<Measurement
 fn empty_round(rule: &Rule) -> MetricRound {
     match rule {
         Rule::SuccessRate { minimum, .. } => {
-            MetricRound { is_share: true, at_least: Some(minimum.ratio()), ..MetricRound::default() }
+            MetricRound { unit: Some(MetricUnit::Ratio), at_least: Some(minimum.ratio()), ..MetricRound::default() }
         }
-        Rule::Duration { .. } | Rule::Check { .. } => MetricRound::default(),
+        Rule::Duration { .. } => MetricRound { unit: Some(MetricUnit::Seconds), ..MetricRound::default() },
+        Rule::Check { .. } => MetricRound::default(),
         // The threshold depends on the control group.
-        Rule::Drop { .. } => MetricRound { is_share: true, ..MetricRound::default() },
+        Rule::Drop { .. } => MetricRound { unit: Some(MetricUnit::Ratio), ..MetricRound::default() },
         Rule::Values { condition, .. } => {
             let (at_least, at_most) = condition.bounds();
             MetricRound { at_least, at_most, ..MetricRound::default() }
@@ -122,9 +131,7 @@ fn chart_values(completed: &CompletedMeasurement<'_>, sample: &Sample) -> Option
             (updated, Some(control))
         }
         (Rule::Duration { .. }, [duration, ..]) => (duration.first_number()?, None),
-        (Rule::Values { condition, .. }, [QueryResult::Values(values), ..]) if !values.is_empty() => {
-            (condition.value(values), None)
-        }
+        (Rule::Values { condition, .. }, results) => (read_value(condition, results)?, None),
         _ => return None,
     };
     value.is_finite().then_some((value, control))
@@ -191,7 +198,7 @@ mod tests {
         assert_eq!((round.at, round.step), (9000, 2));
         let errors = &round.metrics["errors"];
         assert_eq!((errors.passed, errors.failed, errors.unknown), (125, 25, 0));
-        assert_eq!((errors.at_least, errors.at_most, errors.is_share), (None, Some(0.25), false));
+        assert_eq!((errors.at_least, errors.at_most, errors.unit), (None, Some(0.25), None));
         assert_eq!(errors.spread, Some([0.0, 0.15, 0.298]));
         assert_eq!(errors.members.len(), 100);
         assert!(errors.members.contains_key("m149") && errors.members.contains_key("m050"));

@@ -3,17 +3,18 @@
 use crds::{QueryResult, Verdict};
 
 use super::request::{MeasurementRequest, QueryRole};
-use crate::gate::baseline::{DurationMeasurement, Responses, Slowness, Traffic, TrafficFinding, TrafficTest};
+use crate::gate::baseline::{BaselinePeriod, DurationMeasurement, Responses, Slowness, TrafficFinding, median};
 use crate::gate::comparison::millis_to_f64;
 use crate::gate::measure::{format_number, format_rate, parse_request_counts};
 use crate::gate::success_rate::BURST_MILLIS;
 use crate::{Instrumentation, Measurement, Metric, Millis, RateLimits, RateTest, Requests, SeriesHistory, Template};
 
-/// The number of intervals for which a slowdown may be a warm-up, and the shortest and the longest such time.
-const WARM_UP_INTERVALS: i64 = 10;
-const WARM_UP_MILLIS: [Millis; 2] = [120_000, 300_000];
-/// The age of a baseline at which the time of day can explain any drop in traffic.
-const STALE_TRAFFIC_MILLIS: Millis = 3_600_000;
+/// The share of the members that may become slow some time after their update. In a large fleet, one always does.
+const ROUTINE_SLOW_SHARE: f64 = 0.05;
+/// The share of the members that must be slow for a rollback.
+const WIDESPREAD_SLOW_SHARE: f64 = 0.5;
+/// The time after an update at which a window no longer has the requests that the old pods served while they drained.
+const SERVED_SECONDS: i64 = 180;
 /// How long after a request Prometheus may first see it.
 const SCRAPE_MILLIS: Millis = 60_000;
 /// Ends the evidence of a success rate that only the minimum applies to.
@@ -35,13 +36,12 @@ impl MeasurementRequest {
         let found = Instrumentation::discover(self.results_of(QueryRole::Discovery, results));
         if let Some(found) = found.filter(|found| Some(*found) != metric.instrumentation(history.discovery)) {
             history.discovery.found = Some(found);
-            history.traffic = TrafficTest::default();
             history.counted_at = self.at;
             return (Measurement::inconclusive(&format!("found {found}, which is measured from now on")), false);
         }
         let window = parse_request_counts(results);
         let (mut measured, is_excused) = match &window {
-            Ok(window) => self.measure_errors(metric, limits, history, *window),
+            Ok(window) => self.measure_errors(metric, limits, history, *window, results),
             Err(measured) => (measured.clone(), false),
         };
         let window = match window {
@@ -76,6 +76,7 @@ impl MeasurementRequest {
         limits: RateLimits,
         history: &mut SeriesHistory,
         window: Requests,
+        results: &[QueryResult],
     ) -> (Measurement, bool) {
         let full_millis = metric.schedule.rate_window_seconds() * 1000;
         let mut new_millis = (self.at - history.counted_at).min(self.window_millis(metric));
@@ -84,8 +85,11 @@ impl MeasurementRequest {
             history.rate = RateTest::default();
             new_millis = full_millis;
         }
-        if self.context.has_passed && history.bursts.has_ended(self.at - full_millis - SCRAPE_MILLIS, self.at) {
+        if self.context.has_passed && history.bursts.end_if_over(self.at - full_millis - SCRAPE_MILLIS, self.at) {
             history.rate = RateTest::default();
+        }
+        if !window.exceeds(1.0 - limits.minimum.ratio()) {
+            history.bursts.record_recovery();
         }
         let weight = millis_to_f64(new_millis.max(0)) / millis_to_f64(full_millis);
         let mut measured = history.rate.measure(window, weight, limits);
@@ -96,11 +100,18 @@ impl MeasurementRequest {
         let is_excused = measured.verdict == Verdict::Fail
             && self.context.has_passed
             && history.bursts.excuses(self.at)
-            && !history.rate.is_outage(window);
+            && !history.rate.is_outage(window, self.recent_requests(window, results));
         if is_excused {
             measured.detail.push_str("; tolerated unless it lasts over 10m, recurs or falls below 95%");
         }
         (measured, is_excused)
+    }
+
+    /// Returns the requests in the later half of the `window`, or all of it if they are unknown.
+    fn recent_requests(&self, window: Requests, results: &[QueryResult]) -> Requests {
+        let results: Vec<_> = self.results_of(QueryRole::Recent, results).cloned().collect();
+        // A range with only one scrape counts only new series, which are those of errors.
+        parse_request_counts(&results).ok().filter(|recent| recent.total >= window.total / 4.0).unwrap_or(window)
     }
 
     /// Compares the successful requests with the usual ones. Returns a measurement if they are missing.
@@ -120,8 +131,10 @@ impl MeasurementRequest {
         let seconds = millis_to_f64(self.window_millis(metric).max(1000)) / 1000.0;
         let client_errors = (window.total - window.failed - successful).max(0.0);
         let responses = Responses { seconds, total: window.total, successful, client_errors };
-        history.traffic.has_served |= self.context.assigned_at > baseline.at + STALE_TRAFFIC_MILLIS;
+        history.traffic.has_served |= self.context.is_baseline_stale;
         history.traffic.observe(responses, seconds.min(f64::from(metric.schedule.interval_seconds)), baseline);
+        history.traffic.has_served |=
+            history.traffic.finding == TrafficFinding::Usual && self.window_seconds >= SERVED_SECONDS;
         let rate = |per_second: f64| format_number((per_second * 100.0).round() / 100.0);
         let comparison = format!(
             "{} successful requests per second, baseline {}",
@@ -163,28 +176,43 @@ impl MeasurementRequest {
         let baseline = self.context.baseline.and_then(|baseline| baseline.duration);
         let Some((duration, baseline)) = results.first().and_then(QueryResult::first_number).zip(baseline) else {
             // The success rate decides whether the workload has enough requests.
-            let verdict = if history.slowness.is_some() { Verdict::Inconclusive } else { Verdict::Pass };
-            return Measurement::new(verdict, "not checked: no requests were timed");
+            history.slowness = None;
+            return Measurement::new(Verdict::Pass, "not checked: no requests were timed");
         };
-        let mut controls: Vec<f64> =
-            self.results_of(QueryRole::Control, results).filter_map(QueryResult::first_number).collect();
-        controls.sort_by(f64::total_cmp);
-        let control_slowdown = controls.get(controls.len() / 2).copied();
-        let measured = DurationMeasurement { at: self.at, duration, baseline, max_slowdown, control_slowdown };
-        let patience_millis = if self.context.has_passed {
+        let control_slowdown =
+            median(self.results_of(QueryRole::Control, results).filter_map(QueryResult::first_number).collect());
+        let has_passed = self.context.has_passed;
+        let measured =
+            DurationMeasurement { at: self.at, duration, baseline, max_slowdown, control_slowdown, has_passed };
+        let patience_millis = if has_passed {
             BURST_MILLIS + metric.schedule.rate_window_seconds() * 1000 + SCRAPE_MILLIS
         } else {
-            (WARM_UP_INTERVALS * metric.schedule.interval_millis()).clamp(WARM_UP_MILLIS[0], WARM_UP_MILLIS[1])
+            i64::from(metric.schedule.slow_start_seconds()) * 1000
         };
         history.slowness = Slowness::after(history.slowness, &measured, patience_millis);
         let summary = format!("mean {}, baseline {}", format_seconds(duration), format_seconds(baseline));
-        let Some(slowness) = history.slowness else { return Measurement::new(Verdict::Pass, &summary) };
+        let Some(slowness) = history.slowness else {
+            history.has_met_baseline = true;
+            return Measurement::new(Verdict::Pass, &summary);
+        };
+        if history.has_met_baseline && self.context.slow_share <= ROUTINE_SLOW_SHARE {
+            return Measurement::new(
+                Verdict::Pass,
+                &format!("{summary}; few clusters are slower, and this one was not at first"),
+            );
+        }
         let summary = format!("{summary}, analysis.successRate.maxSlowdown is {max_slowdown}x");
-        let doubt = if measured.is_shared() {
+        let doubt = if !measured.is_slow() {
+            "it was above that a moment ago"
+        } else if measured.is_shared() {
             "clusters without the revision are slower too"
+        } else if slowness.is_late && control_slowdown.is_none() {
+            "this began after the cluster had passed, and there is no control group"
+        } else if self.context.is_baseline_stale && control_slowdown.is_none() {
+            "the baseline is from another time of day"
         } else if !slowness.is_own(self.at, patience_millis) {
             "this may be a warm-up"
-        } else if !self.context.is_widespread {
+        } else if self.context.slow_share < WIDESPREAD_SLOW_SHARE {
             "most updated clusters are not slower"
         } else {
             return Measurement::new(Verdict::Fail, &summary);
@@ -194,8 +222,8 @@ impl MeasurementRequest {
 }
 
 /// Describes the success rate before the update, as a suffix for the evidence.
-fn describe_baseline(metric: &Metric, baseline: Option<&Traffic>, limits: RateLimits) -> String {
-    let Some(Traffic { requests, duration, .. }) = baseline else {
+fn describe_baseline(metric: &Metric, baseline: Option<&BaselinePeriod>, limits: RateLimits) -> String {
+    let Some(BaselinePeriod { requests, duration, .. }) = baseline else {
         return if metric.built_in.is_some() { NO_BASELINE } else { "" }.to_owned();
     };
     let is_below = requests.exceeds(1.0 - limits.minimum.ratio());

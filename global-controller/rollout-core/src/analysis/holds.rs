@@ -1,6 +1,8 @@
 //! Evidence that stops a run without rejecting it, because the revision may not be the cause. `resume` accepts it (rules 82
 //! and 83).
 
+use crds::Verdict;
+
 use super::AnalysisRun;
 use super::baselines::find_preflight;
 use super::run::Subject;
@@ -15,7 +17,7 @@ pub enum GateHold {
     TrafficDropped,
     /// A workload stays slow, but so do clusters without the revision, or most updated clusters are not slow.
     SlowerThanBaseline,
-    /// The analysis of an earlier stage has failed, although a later stage has passed a pause.
+    /// The analysis or a member of an earlier stage has failed, although a later stage has passed a pause.
     EarlierStageFailing,
 }
 
@@ -26,26 +28,41 @@ pub(crate) fn find_gate_hold(run: &Run, state: &RolloutState, inputs: &Inputs) -
         return None;
     }
     if !run.gating.waivers.earlier_stages
-        && let Some(failed) = GateEvaluation::failure_in_earlier_stage(run, Subject::Run, state, inputs)
+        && let Some(failed) = GateEvaluation::failure_in_earlier_stage(run, state, inputs)
     {
         return Some((GateHold::EarlierStageFailing, failed.text));
     }
+    find_series_hold(run, Subject::Run, state, inputs)
+}
+
+/// Returns a series of `subject` that differs from its baseline without failing, with its evidence.
+pub(super) fn find_series_hold(
+    run: &Run,
+    subject: Subject,
+    state: &RolloutState,
+    inputs: &Inputs,
+) -> Option<(GateHold, String)> {
     // Every decision asks, and listing the series is far more work than this.
     inputs.samples.values().find(|sample| sample.gate.run == run.number && hold_of(sample).is_some())?;
-    AnalysisRun::of_stages(run).iter().filter(|active| active.subject() == Subject::Run).find_map(|active| {
-        active.series(state, inputs).iter().filter(|series| !series.is_waived).find_map(|series| {
-            let hold = hold_of(series.latest?)?;
-            let is_in_grace = hold == GateHold::TrafficDropped && inputs.now < active.grace_ends_at();
-            (!is_in_grace).then(|| (hold, series.describe_latest()))
+    AnalysisRun::of_stages(run)
+        .iter()
+        .filter(|active| active.subject() == subject && !run.ignores_failures_in(active.stage))
+        .find_map(|active| {
+            active.series(state, inputs).iter().filter(|series| !series.is_waived).find_map(|series| {
+                let hold = hold_of(series.latest?)?;
+                let is_in_grace = hold == GateHold::TrafficDropped && inputs.now < active.grace_ends_at();
+                let hold = if run.has_later_evidence(active.stage) { GateHold::EarlierStageFailing } else { hold };
+                (!is_in_grace).then(|| (hold, series.describe_latest()))
+            })
         })
-    })
 }
 
 fn hold_of(sample: &Sample) -> Option<GateHold> {
     if sample.history.traffic.finding == TrafficFinding::Dropped {
         return Some(GateHold::TrafficDropped);
     }
-    sample.history.slowness.is_some_and(|slowness| slowness.is_persistent).then_some(GateHold::SlowerThanBaseline)
+    let is_persistent = sample.history.slowness.is_some_and(|slowness| slowness.is_persistent);
+    (is_persistent && sample.verdict != Verdict::Pass).then_some(GateHold::SlowerThanBaseline)
 }
 
 /// Describes a member that served requests before its update, and has had no pods since. Such a member is not measured.
@@ -54,7 +71,7 @@ pub(crate) fn find_stopped_member(run: &Run, state: &RolloutState, inputs: &Inpu
         return None;
     }
     let is_candidate = |(_, record): &(&String, &MemberRecord)| {
-        record.idle && run.can_undo(record) && !run.gating.waivers.covers(record)
+        record.idle && run.can_undo(record) && !run.gating.waivers.traffic.covers(record)
     };
     state.records_in(run).filter(is_candidate).find_map(|(name, _)| {
         let baselines = &find_preflight(run, name, inputs)?.baselines;
@@ -65,10 +82,11 @@ pub(crate) fn find_stopped_member(run: &Run, state: &RolloutState, inputs: &Inpu
                 sample.gate.run >= run.id && (sample.history.passed_at > 0 || sample.history.traffic.has_served)
             })
         };
-        if baselines.keys().any(has_served) {
+        let mut rates = baselines.iter().filter(|(_, one)| one.period.is_some_and(|one| one.value.is_none()));
+        if rates.any(|(series, _)| has_served(series)) {
             return None;
         }
-        let traffic = baselines.values().find_map(|baseline| baseline.traffic)?;
+        let traffic = baselines.values().filter_map(|baseline| baseline.period).find(|one| one.requests.total > 0.0)?;
         Some(format!(
             "cluster {name} has had no pods since its update, but served {} requests in the {} before it",
             traffic.requests.total.round(),

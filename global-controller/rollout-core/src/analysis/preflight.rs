@@ -5,7 +5,7 @@
 
 use crds::{MeasuredWorkload, Verdict, short_sha256};
 
-use super::baselines::{BaselineProbe, PREFLIGHT_SERIES, TrustedState, preflight_key};
+use super::baselines::{BaselineProbe, PREFLIGHT_SERIES, ProbeKind, TrustedState, find_preflight, preflight_key};
 use super::control_group::{MAX_COMPARED, control_group_candidates};
 use super::missing_source_in_run;
 use super::request::{DueMeasurements, MeasurementRequest, PreflightCheck, PreflightMetric, QueryRole, RequestPurpose};
@@ -17,12 +17,15 @@ use crate::progress::reports::current_report;
 use crate::progress::tally::Tally;
 use crate::progress::view::{RolloutView, RunView};
 use crate::{
-    Baseline, Gate, GateId, Inputs, MemberPhase, Metric, Millis, Query, RolloutState, Rule, Run, Sample, Template,
+    Baseline, Condition, Gate, GateId, Inputs, MemberPhase, Metric, Millis, Query, RolloutState, Rule, Run, Sample,
+    Template,
 };
 
 pub(crate) const SERIES: &str = PREFLIGHT_SERIES;
-/// The number of members on which a run looks for request metrics before it holds. They fit in one batched query.
+/// The number of members on which a run looks for request metrics before it holds.
 const MAX_SEARCHED: usize = 100;
+/// The number of members whose instrumentation the later ones try first. Some of them may be idle or unreachable.
+const MAX_CONSULTED: usize = 10;
 /// The value of `{{window}}`, in seconds. It covers several scrapes of a slow Prometheus.
 pub(crate) const WINDOW_SECONDS: i64 = 300;
 /// The first delay before a failed preflight is repeated. It grows with each attempt, up to [`REFRESH_MILLIS`].
@@ -63,10 +66,23 @@ impl Finding {
 pub(crate) struct Preflight<'a> {
     run: &'a Run,
     stage: usize,
-    /// The rollout's own gate. A catch-up has only the gates of policies.
+    /// The rollout's own gate, if the update will wait for it. A catch-up has only the gates of policies.
     gate: Option<&'a Gate>,
+    /// The rollout's own gate, if no pause or soak follows the update. Its metrics need baselines, but hold no member.
+    unawaited_gate: Option<&'a Gate>,
     state: &'a RolloutState,
     inputs: &'a Inputs,
+}
+
+/// Why a metric is in a preflight.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum MetricUse {
+    /// A pause or soak of the rollout will wait for it.
+    Gate,
+    /// A policy requires it.
+    Policy,
+    /// It needs a baseline, and its errors do not matter yet.
+    Baseline,
 }
 
 /// Adds the preflights that are due.
@@ -79,7 +95,9 @@ pub(super) fn add_due(state: &RolloutState, inputs: &Inputs, due: &mut DueMeasur
                 return;
             }
             let tally = tally.get_or_insert_with(|| Tally::of(state, inputs));
-            if preflight.gate.is_none() || missing_source_in_run(run, &inputs.gates).is_none() {
+            if preflight.gate.or(preflight.unawaited_gate).is_none()
+                || missing_source_in_run(run, &inputs.gates).is_none()
+            {
                 preflight.add_due(RolloutView::new(state, inputs, tally).of(run), due);
             }
         }
@@ -89,21 +107,32 @@ pub(super) fn add_due(state: &RolloutState, inputs: &Inputs, due: &mut DueMeasur
 impl<'a> Preflight<'a> {
     /// Returns the preflight of a run's stage with this index, or `None` if it needs none.
     pub fn of(run: &'a Run, stage: usize, state: &'a RolloutState, inputs: &'a Inputs) -> Option<Self> {
-        let is_measured = run.is_progressing() && stage == run.stage_index && run.measures_from(run.step);
-        let gate = run.gating.gate.as_ref().filter(|gate| {
-            is_measured && (!gate.metrics.is_empty() || gate.alerts.iter().any(|rule| rule.watchdog.is_some()))
+        let is_current = run.is_progressing() && stage == run.stage_index;
+        let own = run.gating.gate.as_ref().filter(|gate| {
+            is_current && (!gate.metrics.is_empty() || gate.alerts.iter().any(|rule| rule.watchdog.is_some()))
         });
+        let has_window = inputs.desired.rollout().is_some_and(|rollout| rollout.window_seconds > 0);
+        let mut preflight = Self { run, stage, gate: None, unawaited_gate: None, state, inputs };
+        if run.measures_from(run.step) {
+            preflight.gate = own;
+        } else if has_window || run.pipeline.longest_pause() > 0 {
+            preflight.unawaited_gate = own;
+        }
         let has_policy = inputs.hub.policies.analyses_for(run).next().is_some();
-        (gate.is_some() || has_policy).then_some(Self { run, stage, gate, state, inputs })
+        (preflight.gate.or(preflight.unawaited_gate).is_some() || has_policy).then_some(preflight)
     }
 
-    /// Returns the gates that will measure a member, each with whether a policy requires it.
-    fn gates(&self, member: &str) -> impl Iterator<Item = (&'a Gate, bool)> + use<'a> {
+    /// Returns the gates that a member's update will wait for.
+    fn gates(&self, member: &str) -> impl Iterator<Item = (&'a Gate, MetricUse)> + use<'a> {
         let required = self.inputs.required_analyses(self.run, member, self.state.members.get(member));
         self.gate
-            .map(|gate| (gate, false))
+            .map(|gate| (gate, MetricUse::Gate))
             .into_iter()
-            .chain(required.into_iter().map(|(_, analysis)| (&analysis.gate, true)))
+            .chain(required.into_iter().map(|(_, analysis)| (&analysis.gate, MetricUse::Policy)))
+    }
+
+    fn is_needed(&self, member: &str) -> bool {
+        self.gates(member).next().is_some() || self.metrics(member).next().is_some()
     }
 
     /// Returns a message if a placeholder has no value for a member of the control group.
@@ -129,7 +158,9 @@ impl<'a> Preflight<'a> {
         // One decision assigns no more members than this.
         let count = self.run.stage_at(self.stage).concurrency_limit().min(self.inputs.batch_size + 1);
         let findings = self.next_members(view, count).filter_map(|name| {
-            self.gates(name).next()?;
+            if !self.is_needed(name) {
+                return None;
+            }
             let sample = self.sample(name);
             let finding = match sample.map(|sample| (Finding::of(sample.verdict), sample.at)) {
                 Some((None, at)) if self.inputs.now < at + VALID_MILLIS => return None,
@@ -203,7 +234,9 @@ impl<'a> Preflight<'a> {
         // A run that waits for something else does not repeat its preflights.
         let can_update = view.can_update(self.stage) && !(self.run.is_progressing() && view.has_problems());
         let due_at = |name: &String| {
-            self.gates(name).next()?;
+            if !self.is_needed(name) {
+                return None;
+            }
             self.sample(name).map_or(Some(now), |sample| can_update.then(|| repeat_at(sample)))
         };
         if self.find_blind_member(view).is_some() {
@@ -213,7 +246,11 @@ impl<'a> Preflight<'a> {
         if at <= now {
             let members =
                 self.next_members(view, 2 * concurrency).filter(|name| due_at(name).is_some_and(|at| at <= now));
-            due.requests.extend(members.filter_map(|name| self.request(name)));
+            // The search for a workload's metrics is long, so the first members do it for the others.
+            let is_first_round =
+                view.total().assigned == 0 && self.next_members(view, 1).all(|name| self.sample(name).is_none());
+            let limit = if is_first_round { MAX_SEARCHED } else { usize::MAX };
+            due.requests.extend(members.take(limit).filter_map(|name| self.request(name)));
             due.obsolete.retain(|key| key.metric != SERIES);
         }
         let next_at = if at <= now { now + RETRY_MILLIS } else { at };
@@ -251,26 +288,31 @@ impl<'a> Preflight<'a> {
         GateId { run: self.run.number, step: 0, started_at: 0 }
     }
 
-    /// Returns the metrics that the preflight of a member checks, each with whether a policy requires it.
-    fn metrics(&self, member: &str) -> impl Iterator<Item = (&'a Metric, bool)> + use<'a> {
+    /// Returns the metrics in the preflight of a member.
+    fn metrics(&self, member: &str) -> impl Iterator<Item = (&'a Metric, MetricUse)> {
         let is_expedited = self.run.stage_at(self.stage).is_expedited;
-        let metrics = self
-            .gates(member)
-            .flat_map(|(gate, is_required)| gate.metrics.iter().map(move |metric| (metric, is_required)));
+        let gates = self.gates(member).chain(self.unawaited_gate.map(|gate| (gate, MetricUse::Baseline)));
+        let metrics = gates.flat_map(|(gate, usage)| gate.metrics.iter().map(move |metric| (metric, usage)));
         // A comparison and a duration share the queries of their success rate, and an expedited run has no pause for a Job.
-        metrics.filter(move |(Metric { rule, .. }, is_required)| {
-            let is_skipped = rule.is_comparison() || (rule.runs_once() && is_expedited);
-            rule.max_slowdown().is_none() && (*is_required || !is_skipped)
+        metrics.filter(move |(metric @ Metric { rule, .. }, usage)| match usage {
+            _ if rule.max_slowdown().is_some() => false,
+            MetricUse::Policy => true,
+            MetricUse::Gate => !(rule.is_comparison() || (rule.runs_once() && is_expedited)),
+            MetricUse::Baseline => {
+                rule.is_success_rate()
+                    && metric.is_per_member()
+                    && self.run.render_metric(metric, self.scope(metric, *usage, member), self.inputs).is_ok()
+            }
         })
     }
 
-    fn scope<'s>(&self, metric: &Metric, is_required: bool, member: &'s str) -> QueryScope<'s>
+    fn scope<'s>(&self, metric: &Metric, usage: MetricUse, member: &'s str) -> QueryScope<'s>
     where
         'a: 's,
     {
         QueryScope {
             rollout: self.inputs.desired.rollout().map_or("", |rollout| &rollout.name),
-            member: (is_required || metric.is_per_member()).then_some(member),
+            member: (usage == MetricUse::Policy || metric.is_per_member()).then_some(member),
             window_seconds: WINDOW_SECONDS,
             gate: None,
         }
@@ -285,8 +327,8 @@ impl<'a> Preflight<'a> {
             .filter_map(|rule| Some((&rule.cluster_label, rule.watchdog.as_ref()?)))
             .collect();
         let mut metrics = Vec::new();
-        for (metric, is_required) in self.metrics(member) {
-            let queries = self.run.render_metric(metric, self.scope(metric, is_required, member), self.inputs).ok()?;
+        for (metric, usage) in self.metrics(member) {
+            let queries = self.run.render_metric(metric, self.scope(metric, usage, member), self.inputs).ok()?;
             let texts: Vec<_> = queries.into_iter().map(|query| (query.text, query.check)).collect();
             metrics.push((&metric.source.name, texts));
         }
@@ -308,18 +350,30 @@ impl<'a> Preflight<'a> {
             default_gate: 0..0,
         };
         let trusted = TrustedState::of(member, self.state, self.inputs.now);
-        let mut builder =
-            RequestBuilder { run: self.run, inputs: self.inputs, member, trusted, check, queries: Vec::new() };
-        for (metric, is_required) in self.metrics(member) {
-            let scope = self.scope(metric, is_required, member);
+        let mut builder = RequestBuilder {
+            run: self.run,
+            plan: &self.state.plan,
+            inputs: self.inputs,
+            member,
+            trusted,
+            check,
+            queries: Vec::new(),
+        };
+        for (metric, usage) in self.metrics(member) {
+            let scope = self.scope(metric, usage, member);
             let first_probe = builder.check.probes.len();
             let workloads = self.run.workloads_of(metric, self.run.measured_variant(scope.member, self.inputs));
             for workload in &workloads {
-                let series =
-                    PreflightSeries { metric, workload: workload.as_ref(), has_siblings: workloads.len() > 1, scope };
+                let series = PreflightSeries {
+                    metric,
+                    workload: workload.as_ref(),
+                    has_siblings: workloads.len() > 1,
+                    scope,
+                    usage,
+                };
                 builder.add_series(series)?;
             }
-            if metric.built_in.is_some() && metric.rule.is_success_rate() && !is_required {
+            if metric.built_in.is_some() && metric.rule.is_success_rate() && usage == MetricUse::Gate {
                 builder.check.default_gate = first_probe..builder.check.probes.len();
             }
         }
@@ -338,11 +392,13 @@ struct PreflightSeries<'a> {
     workload: Option<&'a MeasuredWorkload>,
     has_siblings: bool,
     scope: QueryScope<'a>,
+    usage: MetricUse,
 }
 
 /// Collects the queries of one member's preflight.
 struct RequestBuilder<'a> {
     run: &'a Run,
+    plan: &'a [String],
     inputs: &'a Inputs,
     member: &'a str,
     trusted: TrustedState,
@@ -355,20 +411,18 @@ impl RequestBuilder<'_> {
     fn add_series(&mut self, series: PreflightSeries<'_>) -> Option<()> {
         let metric = series.metric;
         let name = series_name(&metric.rate_name(), if series.has_siblings { series.workload } else { None });
-        let stored =
-            self.inputs.samples.get(&preflight_key(self.member)).and_then(|sample| sample.baselines.get(&name));
-        let stored = match stored {
-            Some(stored) if metric.accepts(stored.discovery) => stored.carry_over(&self.trusted, self.inputs.now),
-            _ => Baseline::unknown(&self.trusted),
-        };
+        let first = self.queries.len();
         match &metric.rule {
             Rule::SuccessRate { min_requests, .. } if series.scope.member.is_some() => {
-                return self.add_probe(series, name, stored, *min_requests);
+                self.add_rate_probe(series, name, *min_requests)?;
             }
-            Rule::Values { query, .. } => {
-                self.add_queries(series, &metric.templates(stored.discovery), None)?;
+            Rule::Values { query, condition } => {
+                self.add_queries(series, &metric.templates(self.stored_baseline(metric, &name).discovery), None)?;
                 if let Some(denominator) = query.denominator() {
                     self.add_queries(series, &[&denominator], Some(QueryRole::Denominator))?;
+                }
+                if metric.built_in.is_none() && !query.selects_revision() {
+                    self.add_value_probe(series, name, condition, first)?;
                 }
             }
             _ => self.add_queries(series, &metric.templates(Discovery::default()), None)?,
@@ -376,15 +430,67 @@ impl RequestBuilder<'_> {
         Some(())
     }
 
-    /// Adds the queries of a success rate, which also take its baseline.
-    fn add_probe(
+    /// Returns what earlier preflights found for a series, as far as it still applies.
+    fn stored_baseline(&self, metric: &Metric, name: &str) -> Baseline {
+        let stored = self.inputs.samples.get(&preflight_key(self.member)).and_then(|sample| {
+            let stored = sample.baselines.get(name)?;
+            let has_same_queries = if metric.built_in.is_some() {
+                metric.accepts(stored.discovery) && stored.period.is_none_or(|period| period.value.is_none())
+            } else {
+                sample.preflight_hash == self.check.hash
+            };
+            has_same_queries.then(|| stored.carry_over(&self.trusted, self.inputs.now))
+        });
+        stored.unwrap_or_else(|| Baseline {
+            discovery: self.discovery_elsewhere(metric, name),
+            ..Baseline::unknown(&self.trusted)
+        })
+    }
+
+    /// Returns the instrumentation that the run has found on its first members. If it counts no requests on this one, the
+    /// preflight is repeated with a search.
+    fn discovery_elsewhere(&self, metric: &Metric, name: &str) -> Discovery {
+        let first = self.plan.iter().take(MAX_CONSULTED);
+        let mut found = first
+            .filter_map(|member| Some(find_preflight(self.run, member, self.inputs)?.baselines.get(name)?.discovery));
+        found.find(|found| found.is_confirmed && metric.accepts(*found)).unwrap_or_default()
+    }
+
+    /// Takes the baseline of a custom query, whose check has the index `checked`.
+    fn add_value_probe(
         &mut self,
         mut series: PreflightSeries<'_>,
         name: String,
-        stored: Baseline,
-        min_requests: u32,
+        condition: &Condition,
+        checked: usize,
     ) -> Option<()> {
+        let seconds = self.trusted.seconds.map(|seconds| seconds.min(WINDOW_SECONDS));
+        series.scope.window_seconds = seconds.unwrap_or(WINDOW_SECONDS);
+        // Unlike the check, the baseline keeps fallbacks such as `or vector(0)`, as a measurement does.
+        series.scope.gate = Some(GateId::default());
+        let mut index = self.queries.len();
+        self.add_queries(series, &series.metric.rule.templates(), Some(QueryRole::Baseline))?;
+        if self.queries.get(index) == self.queries.get(checked) {
+            self.queries.pop();
+            self.check.metrics.pop();
+            index = checked;
+        }
+        self.check.probes.push(BaselineProbe {
+            stored: self.stored_baseline(series.metric, &name),
+            series: name,
+            queries: index..index + 1,
+            discovery: 0..0,
+            instrumentation: None,
+            seconds,
+            kind: ProbeKind::Value(condition.clone()),
+        });
+        Some(())
+    }
+
+    /// Adds the queries of a success rate, which also take its baseline.
+    fn add_rate_probe(&mut self, mut series: PreflightSeries<'_>, name: String, min_requests: u32) -> Option<()> {
         let metric = series.metric;
+        let stored = self.stored_baseline(metric, &name);
         let instrumentation = metric.instrumentation(stored.discovery);
         // A user's query may be expensive.
         let longest = if instrumentation.is_some() { i64::MAX } else { WINDOW_SECONDS };
@@ -405,7 +511,7 @@ impl RequestBuilder<'_> {
             discovery: first_discovery..self.queries.len(),
             instrumentation,
             seconds,
-            min_requests,
+            kind: ProbeKind::Requests { min_requests },
             stored,
         });
         Some(())
@@ -417,13 +523,13 @@ impl RequestBuilder<'_> {
         templates: &[&Template],
         role: Option<QueryRole>,
     ) -> Option<()> {
-        let PreflightSeries { metric, workload, has_siblings, scope } = series;
+        let PreflightSeries { metric, workload, has_siblings, scope, usage } = series;
         self.queries.extend(self.run.render_series(metric, workload, templates, scope, self.inputs).ok()?);
         let owner = PreflightMetric {
             name: metric.name.clone(),
             requires_one_series: metric.rule.requires_one_series(),
             has_optional_workloads: metric.workloads.is_empty() && has_siblings,
-            role,
+            role: if usage == MetricUse::Baseline { Some(QueryRole::Baseline) } else { role },
         };
         self.check.metrics.resize(self.queries.len(), owner);
         Some(())

@@ -3,9 +3,9 @@
 use crds::{Check, QueryResult, Revision, Verdict};
 
 use super::baselines::BaselineProbe;
-use crate::gate::baseline::{Discovery, Traffic, TrafficFinding};
+use crate::gate::baseline::{BaselinePeriod, Discovery, TrafficFinding};
 use crate::gate::comparison::{COMPARISON_REQUIREMENT, ComparisonLimits, GroupMember};
-use crate::gate::measure::parse_request_counts;
+use crate::gate::measure::{format_number, parse_request_counts};
 use crate::gate::sample::{CheckPhase, RECOVERY_PASSES};
 use crate::{
     CheckProgress, GateId, Measurement, Metric, Millis, Query, RateLimits, Rule, Run, RunId, Sample, SampleKey,
@@ -88,6 +88,10 @@ pub(crate) enum QueryRole {
     Control,
     /// Evaluates the denominator of a ratio that was empty.
     Denominator,
+    /// Counts the good requests, and then all requests, in the later half of the window.
+    Recent,
+    /// Takes a baseline that no update waits for.
+    Baseline,
 }
 
 /// What a measurement needs to know about its series.
@@ -97,17 +101,17 @@ pub(crate) enum QueryRole {
 pub(crate) struct SeriesContext {
     pub run: RunId,
     pub discovery: Discovery,
-    pub baseline: Option<Traffic>,
-    /// The time of the member's update.
-    pub assigned_at: Millis,
+    pub baseline: Option<BaselinePeriod>,
+    /// Whether the baseline was so old at the update that the time of day can explain any difference.
+    pub is_baseline_stale: bool,
     /// Whether a drop in traffic holds the run.
     pub may_hold: bool,
     /// Whether the member has passed, and nothing waits for its verdict, so that a short burst is tolerated (rule 83).
     pub has_passed: bool,
     /// Whether a failure only holds the run, and therefore ends when the series recovers (rule 83).
     pub can_recover: bool,
-    /// Whether the workload is slow on at least half of the measured members.
-    pub is_widespread: bool,
+    /// The share of the members with a baseline on which the workload is slow, if it is on this one. From 0 to 1.
+    pub slow_share: f64,
 }
 
 /// What the results of a request are used for.
@@ -153,6 +157,7 @@ impl PreflightMetric {
         match result {
             // The denominator is cut out of the query's text, so it may be no valid query.
             _ if self.role == Some(QueryRole::Denominator) => None,
+            _ if self.role == Some(QueryRole::Baseline) => None,
             // A source that rejects these queries leaves the member without a baseline, but can still measure it.
             QueryResult::Values(_) | QueryResult::Failed(_) if self.role.is_some() => None,
             QueryResult::Failed(reason) => Some((Verdict::Fail, format!("{name}: {reason}"))),
@@ -290,6 +295,11 @@ impl MeasurementRequest {
             if has_denominator && own == [QueryResult::Values(Vec::new())] {
                 measured.detail = format!("{}; {EMPTY_NUMERATOR}", measured.detail);
             }
+            if let Some(value) = self.context.baseline.and_then(|baseline| baseline.value)
+                && matches!(measured.verdict, Verdict::Pass | Verdict::Fail)
+            {
+                measured.detail = format!("{}; baseline {}", measured.detail, format_number(value));
+            }
             return Sample { check, ..self.next_sample(before, history, measured) };
         };
         if !metric.rule.templates().into_iter().all(Template::is_comparable) {
@@ -328,9 +338,17 @@ impl MeasurementRequest {
         SeriesHistory { analysis: self.analysis, traffic, ..SeriesHistory::default() }
     }
 
-    fn next_sample(&self, before: &Samples, history: SeriesHistory, measured: Measurement) -> Sample {
+    fn next_sample(&self, before: &Samples, mut history: SeriesHistory, measured: Measurement) -> Sample {
         let is_blip = self.at < history.passed_at + self.blip_seconds * 1000;
-        self.count_sample(before, history, measured, is_blip)
+        let mut is_burst = false;
+        if self.context.has_passed && self.metric().is_some_and(Metric::tolerates_blips) {
+            if measured.verdict == Verdict::Pass {
+                history.bursts.record_recovery();
+            }
+            history.bursts.end_if_over(self.at, self.at);
+            is_burst = measured.verdict == Verdict::Fail && history.bursts.excuses(self.at);
+        }
+        self.count_sample(before, history, measured, is_blip || is_burst)
     }
 
     /// Returns the sample with one more measurement. A failure that `is_excused` does not count against the limit.

@@ -113,7 +113,12 @@ impl VerifiedMember<'_> {
                 id: GateId { run, step: analysis.version as usize, started_at: since },
                 ends_at: (phase == VerificationPhase::Measuring).then_some(ends_at),
                 is_outside_pause: false,
-                policy: Some(PolicyScope { member: self.name, assigned_at: self.assigned_at(), analysis }),
+                policy: Some(PolicyScope {
+                    member: self.name,
+                    assigned_at: self.assigned_at(),
+                    has_passed: phase == VerificationPhase::Passed,
+                    analysis,
+                }),
             };
             Some((*policy, active))
         })

@@ -34,6 +34,8 @@ pub(crate) struct AnalysisRun<'a> {
 pub(crate) struct PolicyScope<'a> {
     pub member: &'a str,
     pub assigned_at: Millis,
+    /// Whether the member has passed the analysis.
+    pub has_passed: bool,
     pub analysis: &'a RequiredAnalysis,
 }
 
@@ -62,11 +64,6 @@ impl Run {
             return self.window_ends_at().map(|_| Subject::Window);
         }
         self.is_progressing().then_some(Subject::Run)
-    }
-
-    /// Returns whether a failure in the stage with this index rejects `subject`.
-    pub(super) fn can_reject(&self, index: usize, subject: Subject) -> bool {
-        self.subject_of(index) == Some(subject) && !self.has_later_evidence(index)
     }
 }
 
@@ -139,8 +136,11 @@ impl<'a> AnalysisRun<'a> {
     /// Returns whether a member that has been measurable `since` then has passed, and its stage is neither being updated nor
     /// in a pause or soak (rule 83).
     pub(super) fn has_passed(&self, since: Millis, now: Millis) -> bool {
+        if let Some(policy) = self.policy {
+            return policy.has_passed && self.run.is_finished();
+        }
         let is_resting = self.run.stage_at(self.stage).has_succeeded() || self.run.phase == RunPhase::AwaitingApproval;
-        self.policy.is_none() && is_resting && (since < self.run.gating.passed_at || now > since + SETTLED_MILLIS)
+        is_resting && (since < self.run.gating.passed_at || now > since + SETTLED_MILLIS)
     }
 
     /// Returns whether the gate's timer has expired.

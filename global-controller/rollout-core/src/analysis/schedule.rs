@@ -100,7 +100,7 @@ fn add_series(
     let rates = all_series.iter().filter(|series| series.metric.rule.is_success_rate());
     let rate_count =
         u32::try_from(rates.count().max(active.run.stages.iter().map(|stage| stage.reached).sum())).unwrap_or(u32::MAX);
-    let slowdowns = Slowdown::list(&all_series, state, inputs);
+    let slowdowns = Slowdown::list(active.run, &all_series, state, inputs);
     for series in all_series {
         // A run and the rollback window of the one before can have the same series for the rollout as a whole.
         if measured.insert(series.key.clone(), active.id).is_some()
@@ -117,7 +117,7 @@ fn add_series(
         if at <= now {
             let metric = series.metric;
             let scan = || metric.rule.templates().into_iter().map(QueryRanges::of).collect::<Vec<_>>();
-            let request = build_request(&series, active, slowdowns.get(&series.key.metric), state, inputs);
+            let request = build_request(&series, active, slowdowns.get(&series.rate_series()), state, inputs);
             let ranges = ranges.entry(&metric.name).or_insert_with(scan);
             let range_violation = check_ranges(ranges, &request, active, state, inputs);
             let blip_seconds = blip_seconds(ranges, active, metric, now);
@@ -134,52 +134,42 @@ fn add_series(
 }
 
 /// The members on which one workload is slower than its baseline allows.
+#[derive(Default)]
 struct Slowdown<'a> {
-    /// Whether they are at least half of the members that have a baseline for the duration.
-    is_widespread: bool,
-    /// The seconds since the first of them was updated.
+    /// Their number.
+    slow: u32,
+    /// The number of members that have a baseline for the duration.
+    timed: u32,
+    /// The age of the oldest baseline of a slow member, in seconds.
     seconds: i64,
     /// Members that have not changed in that time. All slow series query the same ones, so the queries are sent once.
     controls: Vec<&'a str>,
 }
 
 impl<'a> Slowdown<'a> {
-    /// Returns the slowdowns among these series, by the `metric` of their keys.
-    fn list(all_series: &[Series<'_>], state: &'a RolloutState, inputs: &Inputs) -> BTreeMap<String, Self> {
-        let mut slow: BTreeMap<&str, Vec<&Series<'_>>> = BTreeMap::new();
-        for series in all_series.iter().filter(|one| one.latest.is_some_and(|latest| latest.history.slowness.is_some()))
-        {
-            slow.entry(&series.key.metric).or_default().push(series);
+    /// Returns the slowdown of each workload in the series of a run, by its [`Series::rate_series`].
+    fn list(run: &Run, all_series: &[Series<'_>], state: &'a RolloutState, inputs: &Inputs) -> BTreeMap<String, Self> {
+        let mut slowdowns: BTreeMap<String, Self> = BTreeMap::new();
+        for series in all_series {
+            let Some(baseline) = series.baseline.filter(|baseline| baseline.duration.is_some()) else { continue };
+            let slowdown = slowdowns.entry(series.rate_series()).or_default();
+            // The duration of a member is measured only for an hour, but its success rate remains.
+            slowdown.timed += u32::from(series.metric.rule.is_success_rate());
+            if series.latest.is_some_and(|latest| latest.history.slowness.is_some()) {
+                slowdown.slow += 1;
+                slowdown.seconds = slowdown.seconds.max((inputs.now - baseline.at) / 1000).max(1);
+            }
         }
-        let to_slowdown = |(name, slow): (&str, Vec<&Series<'_>>)| {
-            let first = slow.first()?;
-            let rate_name = first.metric.rate_name();
-            let is_timed = |one: &&Series<'_>| one.baseline.is_some_and(|baseline| baseline.duration.is_some());
-            let measured = all_series
-                .iter()
-                .filter(is_timed)
-                .filter(|one| one.metric.name == rate_name && one.workload == first.workload);
-            let updated_at = slow.iter().map(|series| assigned_at(series, state)).min()?;
-            let slowdown = Self {
-                is_widespread: 2 * slow.len() >= measured.count(),
-                seconds: ((inputs.now - updated_at) / 1000).max(1),
-                controls: unchanged_members(first.run, updated_at, state, inputs),
-            };
-            Some((name.to_owned(), slowdown))
-        };
-        slow.into_iter().filter_map(to_slowdown).collect()
+        for slowdown in slowdowns.values_mut().filter(|slowdown| slowdown.slow > 0) {
+            slowdown.controls = unchanged_members(run, inputs.now - slowdown.seconds * 1000, state, inputs);
+        }
+        slowdowns
     }
-}
-
-/// Returns the time of the update of a series' member, or 0 for a series of all members.
-fn assigned_at(series: &Series<'_>, state: &RolloutState) -> Millis {
-    let record = series.key.member.as_ref().and_then(|member| state.members.get(member));
-    record.map_or(0, |record| record.assigned_at)
 }
 
 /// Returns for how long one blip stays in the range of a query, if the default `failureLimit` excuses that (rule 23).
 fn blip_seconds(ranges: &[QueryRanges], active: &AnalysisRun<'_>, metric: &Metric, now: Millis) -> i64 {
-    if !active.is_waiting(now) || metric.schedule.failure_limit.is_some() || metric.rule.counts_requests() {
+    if !active.is_waiting(now) || !metric.tolerates_blips() {
         return 0;
     }
     let longest = ranges.iter().map(|ranges| ranges.longest_range(max_window_seconds(active, metric, now))).max();
@@ -279,10 +269,19 @@ fn build_request(
         let limit = max_window_seconds(active, metric, now);
         let window = if window_since(since) < limit { round_window(window_since(since)) } else { limit };
         let has_had_time = window == limit || active.is_expired(now);
+        let mut extra = list_extra_queries(series, discovery, slowdown, has_had_time);
+        // If 10% of the requests start to fail, the whole window stays above 95% for another minute.
+        if active.has_passed(since, now) && series.latest.is_some_and(|latest| latest.history.rate.is_over_budget()) {
+            extra
+                .extend(metric.templates(discovery).into_iter().map(|query| ExtraQuery::own(QueryRole::Recent, query)));
+        }
         render(&metric.templates(discovery), member, window).map(|mut queries| {
-            for ExtraQuery { role, template, control } in list_extra_queries(series, discovery, slowdown, has_had_time)
-            {
-                let window = if role == QueryRole::Lookback { SERVING_LOOKBACK_SECONDS } else { window };
+            for ExtraQuery { role, template, control } in extra {
+                let window = match role {
+                    QueryRole::Lookback => SERVING_LOOKBACK_SECONDS,
+                    QueryRole::Recent => window.min(limit / 2),
+                    _ => window,
+                };
                 for query in render(&[&template], control.or(member), window).unwrap_or_default() {
                     queries.push(query);
                     extra_roles.push(role);
@@ -295,11 +294,11 @@ fn build_request(
         run: run.id,
         discovery,
         baseline: series.baseline,
-        assigned_at: assigned_at(series, state),
+        is_baseline_stale: series.is_baseline_stale(state),
         may_hold: active.policy.is_none() && !series.is_waived,
         has_passed: active.has_passed(since, now),
         can_recover: active.policy.is_none() && run.has_later_evidence(active.stage),
-        is_widespread: slowdown.is_some_and(|slowdown| slowdown.is_widespread),
+        slow_share: slowdown.map_or(1.0, |slowdown| f64::from(slowdown.slow.max(1)) / f64::from(slowdown.timed.max(1))),
     };
     MeasurementRequest {
         analysis: active.analysis_id(),
@@ -327,6 +326,13 @@ struct ExtraQuery<'a> {
     control: Option<&'a str>,
 }
 
+impl<'a> ExtraQuery<'a> {
+    /// Returns a query for the member of the series.
+    fn own(role: QueryRole, template: &'a Template) -> Self {
+        Self { role, template: Cow::Borrowed(template), control: None }
+    }
+}
+
 /// Returns the queries that the next measurement of a series needs in addition to those of its rule. `has_had_time` is whether
 /// a workload that serves requests would have shown that by now.
 fn list_extra_queries<'a>(
@@ -336,7 +342,7 @@ fn list_extra_queries<'a>(
     has_had_time: bool,
 ) -> Vec<ExtraQuery<'a>> {
     let Series { metric, latest, baseline, .. } = *series;
-    let own = |role, template: &'a Template| ExtraQuery { role, template: Cow::Borrowed(template), control: None };
+    let own = ExtraQuery::own;
     let instrumentation = metric.instrumentation(discovery);
     let mut extra = Vec::new();
     match &metric.rule {
@@ -350,7 +356,14 @@ fn list_extra_queries<'a>(
             if series.is_optional() && has_had_time && latest.is_none_or(|one| one.history.is_serving != Some(true)) {
                 extra.extend(metric.templates(discovery).pop().map(|total| own(QueryRole::Lookback, total)));
             }
-            extra.extend(metric.discovery_queries(discovery).into_iter().map(|query| own(QueryRole::Discovery, query)));
+            // The worker in a chart never has request metrics, so it is searched only in every tenth measurement.
+            let is_skipped =
+                |sample: &Sample| sample.history.is_serving == Some(false) && !sample.unknown.is_multiple_of(10);
+            if !series.sample.is_some_and(is_skipped) {
+                extra.extend(
+                    metric.discovery_queries(discovery).into_iter().map(|query| own(QueryRole::Discovery, query)),
+                );
+            }
         }
         Rule::Duration { .. } => {
             let is_slow = latest.is_some_and(|latest| latest.history.slowness.is_some());

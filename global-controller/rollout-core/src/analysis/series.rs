@@ -4,18 +4,15 @@ use std::collections::BTreeMap;
 
 use crds::MeasuredWorkload;
 
-use super::baselines::find_baseline;
+use super::baselines::{find_baseline, find_preflight};
 use super::{AnalysisRun, control_group};
 use crate::common::format;
-use crate::gate::baseline::{Discovery, Traffic};
+use crate::gate::baseline::{BaselinePeriod, COMPARABLE_MILLIS, Discovery};
 use crate::gate::conventions::shorten_query;
 use crate::{Inputs, MemberPhase, MemberRecord, Metric, Millis, RolloutState, Run, Sample, SampleKey, Template};
 
 /// The maximum length of a query quoted in a message. `status.gate` has the full query.
 const MAX_QUERY_CHARS: usize = 400;
-/// How long after its update a member's request duration is compared with the baseline. Later, the time of day can explain a
-/// slowdown.
-const DURATION_CHECK_MILLIS: Millis = 3_600_000;
 
 /// One series of an active gate.
 #[derive(Debug)]
@@ -40,7 +37,7 @@ pub(crate) struct Series<'a> {
     /// The latest sample of the series in any gate of this analysis.
     pub latest: Option<&'a Sample>,
     /// What the workload did on the member before its update.
-    pub baseline: Option<Traffic>,
+    pub baseline: Option<BaselinePeriod>,
     /// Whether a user has accepted that the member differs from its baseline.
     pub is_waived: bool,
 }
@@ -60,7 +57,7 @@ impl Series<'_> {
     }
 
     /// Returns the `metric` in the key of the success rate series of this workload.
-    fn rate_series(&self) -> String {
+    pub(super) fn rate_series(&self) -> String {
         let workload = if self.has_siblings { self.workload.as_ref() } else { None };
         series_name(&self.metric.rate_name(), workload)
     }
@@ -78,16 +75,28 @@ impl Series<'_> {
         measured.into_iter().chain(before).find(is_usable).unwrap_or_default()
     }
 
-    /// Returns the traffic before the member's update, if the same queries measured it.
-    fn find_baseline(&self, state: &RolloutState, inputs: &Inputs) -> Option<Traffic> {
+    /// Returns what was measured before a member's update, if the same queries measured it.
+    fn find_baseline(&self, member: &str, state: &RolloutState, inputs: &Inputs) -> Option<BaselinePeriod> {
+        let baseline = find_baseline(self.run, member, &self.rate_series(), state, inputs)?;
+        let has_value = baseline.period?.value.is_some();
         if !self.metric.rule.counts_requests() {
+            // A successor may have another query.
+            let is_own = find_preflight(self.run, member, inputs)?.gate.run == self.run.number;
+            return if has_value && is_own { baseline.period } else { None };
+        }
+        if has_value || self.key.member.is_none() || !self.metric.accepts(baseline.discovery) {
             return None;
         }
-        let member = self.key.member.as_ref()?;
-        let baseline = find_baseline(self.run, member, &self.rate_series(), state, inputs)?;
         let is_same = self.metric.instrumentation(baseline.discovery)
             == self.metric.instrumentation(self.discovery(member, state, inputs));
-        baseline.traffic.filter(|_| is_same && self.metric.accepts(baseline.discovery))
+        // If a sidecar refuses all users, only its metrics remain. They count the same requests, but time something else.
+        baseline.period.map(|period| if is_same { period } else { BaselinePeriod { duration: None, ..period } })
+    }
+
+    /// Returns whether the baseline was already old at the member's update, as when that replaced a revision on hold.
+    pub(super) fn is_baseline_stale(&self, state: &RolloutState) -> bool {
+        let record = self.key.member.as_ref().and_then(|member| state.members.get(member));
+        record.zip(self.baseline).is_some_and(|(record, baseline)| record.assigned_at > baseline.at + COMPARABLE_MILLIS)
     }
 
     /// Returns whether the series has something to measure. A duration needs a baseline that still applies.
@@ -97,7 +106,7 @@ impl Series<'_> {
         }
         // `since` moves whenever a pod is briefly unready, but the baseline gets no younger.
         let converged_at = record.and_then(|record| record.converged_at).unwrap_or(self.since);
-        let is_settled = now > converged_at + self.metric.schedule.initial_delay_millis() + DURATION_CHECK_MILLIS
+        let is_settled = now > converged_at + self.metric.schedule.initial_delay_millis() + COMPARABLE_MILLIS
             && self.latest.is_none_or(|latest| latest.history.slowness.is_none());
         self.baseline.is_some_and(|baseline| baseline.duration.is_some()) && !self.is_waived && !is_settled
     }
@@ -120,7 +129,9 @@ impl<'a> AnalysisRun<'a> {
         let updated = self.measurable_members(state, inputs);
         // Without any healthy updated member, even fleet-wide series are not measured (rule 24).
         let Some(last_healthy_at) = updated.values().copied().max() else { return Vec::new() };
-        let first_healthy_at = updated.values().copied().min().unwrap_or(last_healthy_at);
+        let Some((&first_member, &first_healthy_at)) = updated.iter().min_by_key(|(_, since)| **since) else {
+            return Vec::new();
+        };
         let mut all_series = Vec::new();
         for metric in self.gate.metrics.iter().filter(|metric| self.measures(metric)) {
             let members: Vec<(Option<&str>, Millis)> = if metric.rule.is_comparison() {
@@ -148,7 +159,9 @@ impl<'a> AnalysisRun<'a> {
                     if self.is_outside_pause { self.id.started_at.max(healthy_at) } else { self.id.started_at };
                 let record = member.and_then(|member| state.members.get(member));
                 // A rollout's users cannot waive the analysis of a policy.
-                let is_waived = self.policy.is_none() && record.is_some_and(|one| self.run.gating.waivers.covers(one));
+                let waivers = self.run.gating.waivers;
+                let waiver = if metric.rule.max_slowdown().is_some() { waivers.duration } else { waivers.traffic };
+                let is_waived = self.policy.is_none() && record.is_some_and(|record| waiver.covers(record));
                 for workload in workloads.iter().cloned() {
                     let key = self.key(metric, workload.as_ref().filter(|_| has_siblings), member);
                     let stored = inputs.samples.get(&key);
@@ -169,7 +182,7 @@ impl<'a> AnalysisRun<'a> {
                         baseline: None,
                         is_waived,
                     };
-                    series.baseline = series.find_baseline(state, inputs);
+                    series.baseline = series.find_baseline(member.unwrap_or(first_member), state, inputs);
                     if series.is_measurable(record, inputs.now) {
                         all_series.push(series);
                     }

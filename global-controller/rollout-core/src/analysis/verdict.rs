@@ -45,7 +45,7 @@ impl GateEvaluation {
     /// Evaluates the gate of a run in progress. Returns `None` if no pause or soak is being measured and no alert or series
     /// has failed.
     pub fn of(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<Self> {
-        let can_reject = |stage: usize| run.can_reject(stage, Subject::Run);
+        let can_reject = |stage: usize| run.subject_of(stage) == Some(Subject::Run) && !run.has_later_evidence(stage);
         if let Some(text) = alert_failure(run, can_reject, state, inputs) {
             return Some(Self::failed(text, QueryEvidence::default()));
         }
@@ -66,9 +66,9 @@ impl GateEvaluation {
     /// Withholds a pass while a series of an earlier stage may be about to fail.
     fn with_earlier_stages(self, run: &Run, state: &RolloutState, inputs: &Inputs) -> Self {
         let Some(current) = AnalysisRun::of_pause(run).filter(|_| self.passes()) else { return self };
-        let is_waived = |stage: usize| run.gating.waivers.earlier_stages && run.has_later_evidence(stage);
-        for earlier in
-            AnalysisRun::of_stages(run).iter().filter(|one| one.stage != current.stage && !is_waived(one.stage))
+        for earlier in AnalysisRun::of_stages(run)
+            .iter()
+            .filter(|one| one.stage != current.stage && !run.ignores_failures_in(one.stage))
         {
             for series in earlier.series(state, inputs) {
                 if series.is_undecided() && !series.metric.rule.is_comparison() {
@@ -81,16 +81,11 @@ impl GateEvaluation {
     }
 
     /// Returns the failed evaluation of a stage whose evidence a later stage outweighs (rule 83).
-    pub(super) fn failure_in_earlier_stage(
-        run: &Run,
-        subject: Subject,
-        state: &RolloutState,
-        inputs: &Inputs,
-    ) -> Option<Self> {
+    pub(super) fn failure_in_earlier_stage(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<Self> {
         if !run.has_later_evidence(0) {
             return None;
         }
-        let is_outweighed = |stage: usize| run.subject_of(stage) == Some(subject) && run.has_later_evidence(stage);
+        let is_outweighed = |stage: usize| run.subject_of(stage) == Some(Subject::Run) && run.has_later_evidence(stage);
         let alert = alert_failure(run, is_outweighed, state, inputs);
         let alert = alert.map(|text| Self::failed(text, QueryEvidence::default()));
         alert.or_else(|| Self::failure_outside_pause(run, is_outweighed, state, inputs))
@@ -325,6 +320,11 @@ impl<'a> AnalysisRun<'a> {
             }
         }
         all_series.retain(|series| !ignored.contains(&series.key) && !series.is_accepted_without_data());
+        // A duration passes without requests, so it is no evidence by itself.
+        if all_series.iter().all(|one| one.metric.rule.max_slowdown().is_some() && one.verdict() == Some(Verdict::Pass))
+        {
+            all_series.clear();
+        }
         all_series
     }
 
@@ -338,7 +338,7 @@ impl<'a> AnalysisRun<'a> {
             .peekable();
         self.policy.is_none()
             && updated.peek().is_some()
-            && updated.all(|(_, record)| self.run.gating.waivers.covers(record))
+            && updated.all(|(_, record)| self.run.gating.waivers.traffic.covers(record))
     }
 
     /// Returns whether the gate has a comparison metric, even if there is no control group.
@@ -425,7 +425,7 @@ fn evaluate_alerts_only(
 
 /// Formats the message for a gate in which all series passed, quoting the first series and the first duration.
 fn describe_pass(active: &AnalysisRun<'_>, all_series: &[Series<'_>]) -> String {
-    let duration = all_series.iter().find(|series| series.metric.rule.max_slowdown().is_some());
+    let duration = all_series.iter().skip(1).find(|series| series.metric.rule.max_slowdown().is_some());
     let quoted: Vec<String> = all_series.first().into_iter().chain(duration).map(Series::describe).collect();
     let first = quoted.join("; ");
     let lacks_control_group = active.has_comparison() && ControlGroup::list(all_series).is_empty();

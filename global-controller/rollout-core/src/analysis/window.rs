@@ -3,41 +3,57 @@
 use crds::{RollbackMode, Verdict};
 
 use super::AnalysisRun;
+use super::holds::find_series_hold;
 use super::received_alerts::alert_failure;
 use super::run::Subject;
 use super::verdict::GateEvaluation;
 use crate::progress::crashes::find_crash_loop;
-use crate::{Inputs, QueryEvidence, RolloutState};
+use crate::{Inputs, QueryEvidence, RolloutState, Run};
 
-/// Returns the failed evaluation if the rollback window is open and a container, an alert or a series has failed in it.
-pub(crate) fn window_failure(state: &RolloutState, inputs: &Inputs) -> Option<GateEvaluation> {
+/// A container, an alert or a series that has failed in the rollback window.
+pub(crate) struct WindowFailure {
+    pub evaluation: GateEvaluation,
+    /// Why the failure is only reported, or `None` if it starts a rollback.
+    pub no_rollback_reason: Option<&'static str>,
+}
+
+/// Returns the most serious failure in an open rollback window.
+pub(crate) fn window_failure(state: &RolloutState, inputs: &Inputs) -> Option<WindowFailure> {
     let run = state.run_in_window()?;
-    if let Some(text) = find_crash_loop(run, state, inputs) {
+    if let Some(evaluation) = failure_in(run, |stage| !run.has_later_evidence(stage), state, inputs) {
+        return Some(WindowFailure { evaluation, no_rollback_reason: manual_rollback_reason(state, inputs) });
+    }
+    if run.has_later_evidence(0)
+        && let Some(evaluation) = failure_in(run, |stage| run.has_later_evidence(stage), state, inputs)
+    {
+        return Some(WindowFailure { evaluation, no_rollback_reason: Some("only an earlier stage fails") });
+    }
+    let (_, text) = find_series_hold(run, Subject::Window, state, inputs)?;
+    let evaluation = GateEvaluation::failed(text, QueryEvidence::default());
+    Some(WindowFailure { evaluation, no_rollback_reason: Some("the revision may not be the cause") })
+}
+
+/// Returns a failure in a stage whose index `is_wanted`.
+fn failure_in(
+    run: &Run,
+    is_wanted: impl Fn(usize) -> bool,
+    state: &RolloutState,
+    inputs: &Inputs,
+) -> Option<GateEvaluation> {
+    if let Some(text) = find_crash_loop(run, &is_wanted, state, inputs) {
         return Some(GateEvaluation::failed(text, QueryEvidence::default()));
     }
-    let can_reject = |stage: usize| run.can_reject(stage, Subject::Window);
-    match alert_failure(run, can_reject, state, inputs) {
+    let is_judged = |stage: usize| run.subject_of(stage) == Some(Subject::Window) && is_wanted(stage);
+    match alert_failure(run, is_judged, state, inputs) {
         Some(text) => {
             Some(GateEvaluation::failed(format!("{text} during the rollback window"), QueryEvidence::default()))
         }
-        None => GateEvaluation::failure_outside_pause(run, can_reject, state, inputs),
+        None => GateEvaluation::failure_outside_pause(run, is_judged, state, inputs),
     }
-}
-
-/// Returns a failure in the rollback window that is only reported, and why.
-pub(crate) fn reported_failure(state: &RolloutState, inputs: &Inputs) -> Option<(GateEvaluation, &'static str)> {
-    let run = state.run_in_window()?;
-    if let Some(reason) = manual_rollback_reason(state, inputs)
-        && let Some(failed) = window_failure(state, inputs)
-    {
-        return Some((failed, reason));
-    }
-    let failed = GateEvaluation::failure_in_earlier_stage(run, Subject::Window, state, inputs)?;
-    Some((failed, "only an earlier stage fails"))
 }
 
 /// Returns why every failure in the rollback window is only reported, or `None` if one can start a rollback.
-pub(crate) fn manual_rollback_reason(state: &RolloutState, inputs: &Inputs) -> Option<&'static str> {
+fn manual_rollback_reason(state: &RolloutState, inputs: &Inputs) -> Option<&'static str> {
     let run = state.successful_run()?;
     let rules = inputs.desired.rollout().map_or(run.rules, |rollout| rollout.failures);
     if rules.mode == RollbackMode::Manual {
@@ -51,7 +67,7 @@ pub(crate) fn manual_rollback_reason(state: &RolloutState, inputs: &Inputs) -> O
 /// Returns the verdict, the description and the queries of the worst result in an open rollback window.
 pub(crate) fn window_result(state: &RolloutState, inputs: &Inputs) -> Option<(Option<Verdict>, String, QueryEvidence)> {
     let run = state.run_in_window()?;
-    if let Some(failure) = window_failure(state, inputs).or_else(|| Some(reported_failure(state, inputs)?.0)) {
+    if let Some(WindowFailure { evaluation: failure, .. }) = window_failure(state, inputs) {
         return Some((failure.verdict, failure.text, failure.evidence));
     }
     let without_queries = |verdict, text: &str| (Some(verdict), text.to_owned(), QueryEvidence::default());

@@ -202,12 +202,14 @@ fn describe_step(run: &Run, added: usize) -> String {
 /// Records the evidence on which a pause or soak has ended.
 fn record_pass(draft: &mut Draft<'_>, id: RunId) {
     let Some(run) = draft.state.find_run(id).filter(|run| run.phase.clock().is_some()) else { return };
-    let Some(gate) = GateEvaluation::of(run, &draft.state, draft.inputs) else { return };
-    draft.emit_run_event(id, EventKind::Normal, "GatePassed", &format!("Gate passed: {}", gate.text));
-    if let Some(run) = draft.state.find_run_mut(id) {
-        run.gating.pass_evidence = gate.text;
-        run.gating.passed_at = draft.inputs.now;
-    }
+    let gate = GateEvaluation::of(run, &draft.state, draft.inputs);
+    let Some(run) = draft.state.find_run_mut(id) else { return };
+    run.gating.passed_in_stage = run.stage_name().to_owned();
+    let Some(gate) = gate else { return };
+    let message = format!("Gate passed: {}", gate.text);
+    run.gating.pass_evidence = gate.text;
+    run.gating.passed_at = draft.inputs.now;
+    draft.emit_run_event(id, EventKind::Normal, "GatePassed", &message);
 }
 
 fn request_approval(draft: &mut Draft<'_>, id: RunId) {

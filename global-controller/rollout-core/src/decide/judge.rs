@@ -33,7 +33,8 @@ fn failed_members(view: RunView<'_>) -> Vec<(MemberProblem, String)> {
     let RunView { run, rollout } = view;
     let mut failed = Vec::new();
     for category in [Category::Overdue, Category::UnhealthyTooLong] {
-        let records = view.members(category).filter_map(|name| rollout.state.members.get_key_value(name));
+        let names = view.members(category).filter(|name| category == Category::Overdue || !view.is_outweighed(name));
+        let records = names.filter_map(|name| rollout.state.members.get_key_value(name));
         for (name, record) in records.filter(|(_, record)| run.rolls_back(record)).take(rollout.inputs.batch_size + 1) {
             let problem = view.problem_of(name);
             let timed_out =

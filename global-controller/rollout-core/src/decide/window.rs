@@ -2,20 +2,25 @@
 
 use super::draft::Draft;
 use super::reject;
-use crate::analysis::window::{manual_rollback_reason, window_failure, window_result};
+use crate::analysis::window::{WindowFailure, window_failure, window_result};
 use crate::common::format;
-use crate::{Cause, EventKind, Inputs, Run};
+use crate::{Cause, EventKind, Inputs, Metric, Run};
 
 /// The time for the last measurement of a policy's analysis to arrive. It covers two query timeouts.
 const VERDICT_SECONDS: u32 = 60;
 
-/// Returns the shortest rollback window of a run in seconds. An expedited run can succeed before its first measurement.
+/// Returns the shortest rollback window of a run in seconds. An expedited run can succeed before its first measurement, and a
+/// slowdown fails only after a few measurements and a warm-up.
 pub(super) fn min_seconds(run: &Run, inputs: &Inputs) -> u32 {
     if run.expedited_by.is_none() {
         return 0;
     }
     let required = inputs.hub.policies.analyses_for(run).map(|analysis| analysis.expected_seconds() + VERDICT_SECONDS);
-    required.fold(run.pipeline.longest_pause() + run.pipeline.longest_warm_up(), u32::max)
+    let metrics = run.gating.gate.iter().flat_map(|gate| &gate.metrics);
+    let durations = metrics.filter(|metric| metric.rule.max_slowdown().is_some()).map(|Metric { schedule, .. }| {
+        schedule.initial_delay_seconds + schedule.slow_start_seconds() + 4 * schedule.interval_seconds + VERDICT_SECONDS
+    });
+    required.chain(durations).fold(run.pipeline.longest_pause() + run.pipeline.longest_warm_up(), u32::max)
 }
 
 /// Opens the rollback window, or adapts its length to the spec of the same revision.
@@ -50,9 +55,7 @@ pub(super) fn check_window(draft: &mut Draft<'_>) {
     if draft.has_more {
         return;
     }
-    if manual_rollback_reason(state, inputs).is_none()
-        && let Some(failed) = window_failure(state, inputs)
-    {
+    if let Some(WindowFailure { evaluation: failed, no_rollback_reason: None }) = window_failure(state, inputs) {
         reject::reject_accepted(draft, run.id, Cause::Analysis(failed.evidence), &failed.text);
     } else if run.window_ends_at().is_some_and(|ends_at| ends_at <= inputs.now) {
         let result = window_result(state, inputs).map(|(_, text, _)| text).unwrap_or_default();

@@ -10,9 +10,13 @@ use crate::Millis;
 
 /// The longest period that a baseline covers. On the recorded traffic, longer ones were no better.
 pub(crate) const BASELINE_SECONDS: i64 = 600;
+/// The time after which a daily cycle can explain a difference from the baseline.
+pub(crate) const COMPARABLE_MILLIS: Millis = 3_600_000;
 
 /// The share of the usual successful requests below which traffic has collapsed.
 const COLLAPSED_SHARE: f64 = 0.2;
+/// That share if client errors have been the majority since the update. Probes on an unknown path keep succeeding.
+const REFUSED_SHARE: f64 = 0.5;
 /// The number of expected requests whose absence is no coincidence. Chance leaves fewer than 4 of 20 once in 300,000 times.
 const SIGNIFICANT_REQUESTS: f64 = 20.0;
 /// How long a collapse must last. Until Prometheus has scraped a new pod twice, its requests are invisible.
@@ -23,14 +27,16 @@ const FOLLOW_SECONDS: f64 = 600.0;
 const MIN_SLOWDOWN_SECONDS: f64 = 0.005;
 /// A slow workload is still warming up if its duration falls below this share of the earlier one.
 const WARM_UP_SHARE: f64 = 0.8;
+/// How long a slow workload must stay just within its limit to have recovered. Otherwise one lucky window would pass it.
+const RECOVERY_MILLIS: Millis = 90_000;
 
-/// What the preflight found out about one workload in one cluster.
+/// What the preflight found out about one metric and workload in one cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Baseline {
     pub(crate) discovery: Discovery,
     /// `None` without requests, or if the cluster has run an untrusted revision too recently.
-    pub(crate) traffic: Option<Traffic>,
+    pub(crate) period: Option<BaselinePeriod>,
     /// The revision that served the traffic. `None` for what the cluster ran before the rollout.
     pub(crate) revision: Option<Revision>,
 }
@@ -44,10 +50,10 @@ pub(crate) struct Discovery {
     pub is_confirmed: bool,
 }
 
-/// The requests to a workload before its update.
+/// What a metric measured just before the update: the requests of a success rate, or the `value` of a custom query.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Traffic {
+pub(crate) struct BaselinePeriod {
     /// The end of the period.
     pub at: Millis,
     /// The length of the period.
@@ -60,6 +66,9 @@ pub(crate) struct Traffic {
     pub client_error_rate: f64,
     /// The mean duration in seconds, if enough requests were timed.
     pub duration: Option<f64>,
+    /// The result of a custom query. It is shown beside the verdicts, and does not affect them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value: Option<f64>,
 }
 
 /// The requests in the latest window of a series.
@@ -90,7 +99,7 @@ pub(crate) enum TrafficFinding {
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct TrafficTest {
     pub finding: TrafficFinding,
-    /// Whether the revision has had the usual traffic for a whole window. A later drop did not come with the update.
+    /// Whether the revision has had the usual traffic for three minutes. A later drop did not come with the update.
     pub has_served: bool,
     /// The usual successful requests per second. 0 until the first measurement.
     pub usual_rate: f64,
@@ -100,20 +109,20 @@ pub(crate) struct TrafficTest {
 
 impl TrafficTest {
     /// Adds the latest `window`, whose last `new_seconds` no earlier one has covered.
-    pub fn observe(&mut self, window: Responses, new_seconds: f64, baseline: &Traffic) {
+    pub fn observe(&mut self, window: Responses, new_seconds: f64, baseline: &BaselinePeriod) {
         if self.usual_rate <= 0.0 {
             self.usual_rate = baseline.successful_rate;
         }
         let expected = self.usual_rate * window.seconds;
-        let has_collapsed = window.successful < COLLAPSED_SHARE * expected;
         // A scanner's 404s are also the majority on a drained cluster, but they have not taken the place of the users.
         let is_refusing = window.client_errors > window.total / 2.0
             && window.client_errors > 1.5 * baseline.client_error_rate * window.seconds
             && window.client_errors > COLLAPSED_SHARE / 2.0 * expected;
+        let least_share = if is_refusing && !self.has_served { REFUSED_SHARE } else { COLLAPSED_SHARE };
+        let has_collapsed = window.successful < least_share * expected;
         if !has_collapsed || (self.has_served && !is_refusing) {
             let share = (new_seconds / FOLLOW_SECONDS).min(0.5);
             self.usual_rate += (window.successful / window.seconds - self.usual_rate) * share;
-            self.has_served |= window.seconds >= COLLAPSE_SECONDS;
             self.collapsed = Responses::default();
             self.finding = TrafficFinding::Usual;
             return;
@@ -144,10 +153,14 @@ pub(crate) struct Slowness {
     since: Millis,
     /// The mean duration at that time, in seconds.
     duration: f64,
+    /// The time of the last slow measurement.
+    slow_at: Millis,
     /// The last time at which the clusters without the revision were slower too, or 0.
     shared_at: Millis,
     /// Whether the slowdown has outlasted any warm-up.
     pub is_persistent: bool,
+    /// Whether the slowdown began after the member had passed, and therefore did not come with the update.
+    pub is_late: bool,
 }
 
 /// One measurement of the mean request duration.
@@ -162,12 +175,19 @@ pub(crate) struct DurationMeasurement {
     pub max_slowdown: f64,
     /// The median of that ratio on clusters without the revision.
     pub control_slowdown: Option<f64>,
+    /// Whether the member has passed (rule 83).
+    pub has_passed: bool,
 }
 
 impl DurationMeasurement {
     /// Returns the longest mean duration that passes, in seconds.
     pub fn limit(baseline: f64, max_slowdown: f64) -> f64 {
         (baseline * max_slowdown).max(baseline + MIN_SLOWDOWN_SECONDS)
+    }
+
+    /// Returns whether the duration is above its limit.
+    pub fn is_slow(&self) -> bool {
+        self.duration > Self::limit(self.baseline, self.max_slowdown)
     }
 
     /// Returns whether the control group has slowed down clearly too, by enough to explain this measurement.
@@ -179,19 +199,22 @@ impl DurationMeasurement {
 }
 
 impl Slowness {
-    /// Returns the state after a measurement, or `None` if that is within its limit.
+    /// Returns the state after a measurement, or `None` if the workload is not slow or has recovered.
     pub fn after(before: Option<Self>, measured: &DurationMeasurement, patience_millis: Millis) -> Option<Self> {
         let DurationMeasurement { at, duration, baseline, max_slowdown, .. } = *measured;
-        if duration <= DurationMeasurement::limit(baseline, max_slowdown) {
-            return None;
+        if !measured.is_slow() {
+            let is_near_limit = duration > DurationMeasurement::limit(baseline, max_slowdown.sqrt());
+            return before.filter(|before| is_near_limit && at < before.slow_at + RECOVERY_MILLIS);
         }
         let mut next = match before {
             Some(before) if duration >= WARM_UP_SHARE * before.duration => before,
-            _ => Self { since: at, duration, ..before.unwrap_or_default() },
+            Some(before) => Self { since: at, duration, ..before },
+            None => Self { since: at, duration, is_late: measured.has_passed, ..Self::default() },
         };
         if measured.is_shared() {
             next.shared_at = at;
         }
+        next.slow_at = at;
         next.is_persistent = at >= next.since + patience_millis;
         Some(next)
     }
@@ -200,4 +223,10 @@ impl Slowness {
     pub fn is_own(&self, at: Millis, patience_millis: Millis) -> bool {
         self.is_persistent && at >= self.shared_at + patience_millis
     }
+}
+
+/// Returns the middle value, or the higher of the two in the middle.
+pub(crate) fn median(mut values: Vec<f64>) -> Option<f64> {
+    values.sort_by(f64::total_cmp);
+    values.get(values.len() / 2).copied()
 }

@@ -61,6 +61,11 @@ pub struct BuiltInQueries {
 }
 
 impl Instrumentation {
+    /// Returns every known instrumentation, with classic and with native histograms.
+    pub fn all() -> impl Iterator<Item = Self> {
+        (0..ROWS.len()).flat_map(|row| [false, true].map(|is_native| Self { row, is_native }))
+    }
+
     /// Returns the most common instrumentation of a convention, or of all conventions.
     pub fn most_common(convention: Option<MetricConvention>) -> Self {
         let convention = convention.unwrap_or(MetricConvention::Prometheus);
@@ -189,17 +194,22 @@ impl Instrumentation {
     }
 }
 
-/// Returns the query for the first row of a convention that has series. Probes count, because a histogram that has seen
-/// only probes is better than a counter that cannot distinguish them.
+/// Returns the query for the first row of a convention that has series. It counts no probes, which may outnumber the
+/// calls to a quiet gRPC service.
 fn build_discovery_query(convention: MetricConvention, from: MeasuredFrom) -> Template {
     let workload = workload_matchers(from);
     let mut terms = Vec::new();
     for (index, row) in ROWS.iter().enumerate().filter(|(_, row)| row.convention == convention) {
         let matchers = format!("{{{workload},{}}}", row.status.any());
-        let requests = format!("floor(sum(increase({}{matchers}{DISCOVERY_RANGE})))", row.counter);
+        let of_users = format!("{{{workload},{},{}}}", row.status.any(), row.ignored);
+        let requests = format!("floor(sum(increase({}{of_users}{DISCOVERY_RANGE})))", row.counter);
         terms.push(format!("{requests} * {ROW_FACTOR} + {index}"));
         if row.counts_with_histogram() {
             terms.push(format!("count({}{matchers}) * {ROW_FACTOR} + {index}", row.histogram));
+            // A histogram that has seen only probes is better than a later counter that cannot distinguish them.
+            if ROWS.iter().skip(index).any(|later| later.histogram == row.histogram && later.counter != row.counter) {
+                terms.push(format!("count({}{matchers}) * 0 + {index}", row.counter));
+            }
         }
     }
     Template::builtin(&terms.join(" or "))
@@ -208,6 +218,7 @@ fn build_discovery_query(convention: MetricConvention, from: MeasuredFrom) -> Te
 /// Returns the query for native histograms. Their series have the bare name, like the quantiles of a summary.
 fn build_native_query(from: MeasuredFrom) -> Template {
     let mut names: Vec<&str> = ROWS.iter().map(|row| row.histogram).collect();
+    names.sort_unstable();
     names.dedup();
     let workload = workload_matchers(from);
     // Google's managed Prometheus rejects a regular expression for `__name__`.
@@ -298,8 +309,7 @@ mod tests {
 
     #[test]
     fn every_instrumentation_has_its_own_text() {
-        for row in 0..ROWS.len() {
-            let instrumentation = Instrumentation { row, is_native: row % 2 == 0 };
+        for instrumentation in Instrumentation::all() {
             assert_eq!(instrumentation.to_string().parse(), Ok(instrumentation));
         }
     }

@@ -122,7 +122,7 @@ pub struct Sample {
     /// The hash of the source and the queries that a preflight checked. Empty for other samples.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub preflight_hash: String,
-    /// What a preflight found, by the `metric` of each success rate series on the member. Empty for other samples.
+    /// What a preflight found, by the `metric` of each series on the member. Empty for other samples.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub baselines: BTreeMap<String, Baseline>,
     /// The check that runs once in this gate, until its provider has released it.
@@ -157,6 +157,9 @@ pub struct SeriesHistory {
     pub(crate) discovery: Discovery,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) traffic: TrafficTest,
+    /// Whether a measured request duration has been within its limit.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) has_met_baseline: bool,
     /// Set while the request duration is above its limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) slowness: Option<Slowness>,

@@ -34,6 +34,8 @@ const EPSILON: f64 = 1e-4;
 pub(crate) const BURST_MILLIS: Millis = 600_000;
 /// The failure rate above which no burst is tolerated.
 const OUTAGE_FAILURE_RATE: f64 = 0.05;
+/// The number of times that one burst is tested for being an outage: three periods, at 20 measurements.
+const OUTAGE_LOOKS: f64 = 60.0;
 /// A failure this soon after the end of a burst shows that the burst has not ended.
 const RELAPSE_MILLIS: Millis = 300_000;
 /// The number of bursts that are tolerated, and the time without one after which they are forgotten.
@@ -52,6 +54,8 @@ pub(crate) struct Bursts {
     /// The time at which the test last started again, or 0.
     restarted_at: Millis,
     count: u32,
+    /// Whether a window has met the minimum since `failed_at`, so that the next failure is another burst.
+    has_recovered: bool,
 }
 
 impl Bursts {
@@ -59,8 +63,8 @@ impl Bursts {
         self.failed_at > self.restarted_at
     }
 
-    /// Returns whether the test must start again now, because a tolerated burst would have ended before `window_start`.
-    pub fn has_ended(&mut self, window_start: Millis, now: Millis) -> bool {
+    /// Ends a burst whose tolerated time was over before `window_start`. Returns whether the test must start again now.
+    pub fn end_if_over(&mut self, window_start: Millis, now: Millis) -> bool {
         let has_ended = self.is_open() && window_start >= self.failed_at + BURST_MILLIS;
         if has_ended {
             self.restarted_at = now - 1;
@@ -68,15 +72,21 @@ impl Bursts {
         has_ended
     }
 
+    /// Records that the latest window had no failure beyond the error budget.
+    pub fn record_recovery(&mut self) {
+        self.has_recovered = self.failed_at > 0;
+    }
+
     /// Records a failed measurement, and returns whether a burst explains it.
     pub fn excuses(&mut self, now: Millis) -> bool {
         if !self.is_open() {
             self.count = match now {
-                _ if now <= self.restarted_at + RELAPSE_MILLIS => MAX_BURSTS + 1,
+                _ if now <= self.restarted_at + RELAPSE_MILLIS && !self.has_recovered => MAX_BURSTS + 1,
                 _ if now <= self.failed_at + BURST_MEMORY_MILLIS => self.count.saturating_add(1),
                 _ => 1,
             };
             self.failed_at = now;
+            self.has_recovered = false;
         }
         self.count <= MAX_BURSTS
     }
@@ -190,9 +200,11 @@ impl RateTest {
     }
 
     /// Returns whether the recent requests fail too often for a burst to be tolerated, and chance does not explain that.
-    pub(crate) fn is_outage(&self, window: Requests) -> bool {
-        let evidence = window.evidence(OUTAGE_FAILURE_RATE).max(self.excursion.evidence(OUTAGE_FAILURE_RATE));
-        window.exceeds(OUTAGE_FAILURE_RATE) && (-evidence).exp() < FALSE_FAILURE_RATE
+    /// `recent` is the later part of the `window`.
+    pub(crate) fn is_outage(&self, window: Requests, recent: Requests) -> bool {
+        let is_proven =
+            |requests: Requests| (-requests.evidence(OUTAGE_FAILURE_RATE)).exp() * OUTAGE_LOOKS < FALSE_FAILURE_RATE;
+        is_proven(recent) || is_proven(window) || (window.exceeds(OUTAGE_FAILURE_RATE) && is_proven(self.excursion))
     }
 
     /// Returns whether failures currently exceed the error budget, however few the requests are.

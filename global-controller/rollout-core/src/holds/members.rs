@@ -11,7 +11,7 @@ use crate::planning::claims::ClaimAvailability;
 use crate::progress::category::{Category, describe_unhealthy, progress_deadline};
 use crate::progress::reports::member_problem;
 use crate::progress::view::{RolloutView, RunView};
-use crate::{Inputs, MemberPhase, MemberProblem, Millis, Rollout, ShortList, WaitingOn, select_members};
+use crate::{GateHold, Inputs, MemberPhase, MemberProblem, Millis, Rollout, ShortList, WaitingOn, select_members};
 
 /// Fails with `reason` if the list has any member.
 fn require_none<T>(members: ShortList<T>, reason: impl FnOnce(ShortList<T>) -> WaitingOn) -> Result<(), WaitingOn> {
@@ -22,7 +22,7 @@ fn require_none<T>(members: ShortList<T>, reason: impl FnOnce(ShortList<T>) -> W
 pub(super) fn check_health(view: RunView<'_>) -> Result<(), WaitingOn> {
     let RunView { run, rollout: RolloutView { state, .. } } = view;
     check_deadlines(view)?;
-    require_none(view.problems(Category::UnhealthyTooLong), |members| {
+    require_none(view.decisive_problems(Category::UnhealthyTooLong), |members| {
         let first = members.first.first().and_then(|member| state.members.get(&member.name));
         match run.rules.mode {
             RollbackMode::Automatic => WaitingOn::Decision,
@@ -30,11 +30,25 @@ pub(super) fn check_health(view: RunView<'_>) -> Result<(), WaitingOn> {
         }
     })?;
     check_obstacles(view)?;
-    require_none(view.problems(Category::Unhealthy), |members| no_longer_healthy(view, members))?;
+    require_none(view.decisive_problems(Category::Unhealthy), |members| no_longer_healthy(view, members))?;
     if view.count(Category::UnreachableAssigned) > run.unreachable_limit() {
         return Err(unreachable_reason(view, view.names(Category::UnreachableAssigned)));
     }
-    Ok(())
+    if run.gating.waivers.earlier_stages { Ok(()) } else { check_earlier_stages(view) }
+}
+
+/// Checks for unhealthy members, given that a later stage outweighs all of them (rule 83).
+fn check_earlier_stages(view: RunView<'_>) -> Result<(), WaitingOn> {
+    require_none(view.problems(Category::UnhealthyTooLong), |members| {
+        let text = format!("workload no longer healthy on {}: {}", members.subject(), members.format_causes());
+        WaitingOn::GateHold { hold: GateHold::EarlierStageFailing, text }
+    })?;
+    require_none(view.problems(Category::Unhealthy), |members| match no_longer_healthy(view, members) {
+        WaitingOn::MemberDisrupted { members, until, .. } => {
+            WaitingOn::MemberDisrupted { members, until, auto_rollback: false }
+        }
+        reason => reason,
+    })
 }
 
 /// Checks for members that have missed their progress deadline and are not rolled back.

@@ -140,6 +140,9 @@ pub struct GateProgress {
     pub measured_since: Millis,
     /// The time at which a pause or soak last passed, or 0.
     pub passed_at: Millis,
+    /// The name of the last stage in which a pause or soak has passed. A successor keeps it.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub passed_in_stage: String,
     /// The holds of the gate that a user has released.
     #[serde(skip_serializing_if = "crate::gate::sample::is_default")]
     pub waivers: Waivers,
@@ -157,17 +160,23 @@ pub struct GateProgress {
 pub struct Waivers {
     /// Whether members are updated although no workload has request metrics yet (rule 26).
     pub missing_metrics: bool,
-    /// The members that were updated before this time may be slower or have less traffic than before (rule 82). 0 for none.
-    pub baselines_before: Millis,
-    /// Whether the run continues although the analysis of an earlier stage fails (rule 83).
+    /// The members that may have less traffic than their baseline (rule 82).
+    pub traffic: UpdatedBefore,
+    /// The members that may be slower than their baseline (rule 82).
+    pub duration: UpdatedBefore,
+    /// Whether the run continues although an earlier stage fails (rule 83).
     pub earlier_stages: bool,
 }
 
-impl Waivers {
-    /// Returns whether an updated member may differ from its baseline.
+/// The members that were updated before a time. None if that is 0.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdatedBefore(pub Millis);
+
+impl UpdatedBefore {
+    /// Returns whether an updated member is one of them.
     pub(crate) fn covers(self, record: &MemberRecord) -> bool {
         // The decision that resumes may also start the next wave, whose evidence the user has not seen.
-        self.baselines_before > 0 && record.assigned_at < self.baselines_before
+        self.0 > 0 && record.assigned_at < self.0
     }
 }
 
@@ -452,15 +461,20 @@ impl Run {
     pub(crate) fn has_later_evidence(&self, index: usize) -> bool {
         (index + 1..self.stages.len()).any(|later| {
             let (progress, stage) = (self.stage_at(later), self.pipeline.stage_at(later));
-            let passed_steps = self.step + usize::from(self.phase == RunPhase::AwaitingApproval);
             let has_passed_pause = if progress.has_succeeded() {
                 stage.longest_pause() > 0
             } else {
-                later == self.stage_index && stage.steps.iter().take(passed_steps).any(|step| step.pause_seconds > 0)
+                later == self.stage_index && self.gating.passed_in_stage == progress.name
             };
-            let is_timer = self.pipeline.analysis_of(later).is_some_and(|analysis| analysis.timer_only);
-            has_passed_pause && progress.reached > 0 && !progress.is_expedited && !is_timer
+            let is_timer = |stage| self.pipeline.analysis_of(stage).is_some_and(|analysis| analysis.timer_only);
+            let checks_less = is_timer(later) && !is_timer(index);
+            has_passed_pause && progress.reached > 0 && !progress.is_expedited && !checks_less
         })
+    }
+
+    /// Returns whether a user has resumed the run in spite of failures in the stage with this index (rule 83).
+    pub(crate) fn ignores_failures_in(&self, index: usize) -> bool {
+        self.is_progressing() && self.gating.waivers.earlier_stages && self.has_later_evidence(index)
     }
 
     /// Names the revision for users: "v2 (ccaf0e5)".

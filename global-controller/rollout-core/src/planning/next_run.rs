@@ -174,6 +174,7 @@ fn continue_from(base: &Run, run: &mut Run) {
     run.gating.policy_failure.clone_from(&base.gating.policy_failure);
     run.gating.passed_at = base.gating.passed_at;
     if base.is_progressing() {
+        run.gating.passed_in_stage.clone_from(&base.gating.passed_in_stage);
         run.gating.waivers = base.gating.waivers;
         run.started_at = base.started_at;
         run.effect = base.effect;

@@ -173,6 +173,11 @@ impl GateBacktest {
         &self.skipped_metrics
     }
 
+    /// Returns whether a real run would also compare traffic and duration with a baseline.
+    pub fn ignores_baseline(&self) -> bool {
+        self.run.gating.gate.iter().flat_map(|gate| &gate.metrics).any(|metric| metric.built_in.is_some())
+    }
+
     /// Returns whether the gate checks alerts, which the simulation ignores.
     pub fn ignores_alerts(&self) -> bool {
         self.has_alerts

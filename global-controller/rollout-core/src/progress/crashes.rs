@@ -19,6 +19,7 @@ pub(crate) fn find_recent_crash(run: &Run, state: &RolloutState, inputs: &Inputs
         let observed = current_report(run, name, record.phase, inputs).and_then(|(_, report)| report.workload.as_ref());
         crashes.extend(observed.and_then(|observed| Some((name, observed.recent_crash.as_ref()?))));
     }
+    crashes.retain(|(name, _)| !run.ignores_failures_in(inputs.stage_of(run, name, state.members.get(*name))));
     let (name, crash) = crashes.iter().max_by_key(|(_, crash)| crash.count)?;
     let is_routine = crash.count <= 1 && crashes.len() * ROUTINE_MEMBERS_PER_CRASH <= members;
     match crash.count {
@@ -29,8 +30,14 @@ pub(crate) fn find_recent_crash(run: &Run, state: &RolloutState, inputs: &Inputs
     }
 }
 
-/// Returns a description if more members of a successful run keep crashing than `maxFailures` allows.
-pub(crate) fn find_crash_loop(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<String> {
+/// Returns a description if more members of a successful run keep crashing than `maxFailures` allows, in a stage whose
+/// index `is_wanted`.
+pub(crate) fn find_crash_loop(
+    run: &Run,
+    is_wanted: impl Fn(usize) -> bool,
+    state: &RolloutState,
+    inputs: &Inputs,
+) -> Option<String> {
     // This runs in every decision, and is much cheaper than looking up each member.
     let mut observed = inputs.reports.values().filter_map(|report| report.workload.as_ref());
     if observed.all(|workload| workload.recent_crash.is_none()) {
@@ -46,7 +53,7 @@ pub(crate) fn find_crash_loop(run: &Run, state: &RolloutState, inputs: &Inputs) 
         let index = inputs.stage_of(run, name, Some(record));
         let failures = by_stage.entry(index).or_insert(run.stage_at(index).failures);
         *failures += 1;
-        (*failures > run.stage_at(index).failure_limit())
+        (is_wanted(index) && *failures > run.stage_at(index).failure_limit())
             .then(|| format!("cluster {name} was crashing repeatedly during the rollback window ({crash})"))
     })
 }

@@ -106,6 +106,20 @@ impl<'a> RunView<'a> {
         ShortList { first: first.iter().map(|name| self.problem_of(name)).collect(), total }
     }
 
+    /// Returns whether a later stage than that of a member has passed a pause (rule 83).
+    pub fn is_outweighed(&self, name: &str) -> bool {
+        self.rollout.tally.progress_of(name).is_some_and(|progress| self.run.has_later_evidence(progress.stage))
+    }
+
+    /// Like [`Self::problems`], without the members that a later stage outweighs.
+    pub fn decisive_problems(&self, category: Category) -> ShortList<MemberProblem> {
+        if !self.run.has_later_evidence(0) {
+            return self.problems(category);
+        }
+        let ShortList { first, total } = self.members(category).filter(|name| !self.is_outweighed(name)).collect();
+        ShortList { first: first.into_iter().map(|name| self.problem_of(name)).collect(), total }
+    }
+
     /// Returns a member with its agent's report on its assignment in the run.
     pub fn problem_of(&self, name: &str) -> MemberProblem {
         let phase = self.rollout.state.phase_in(self.run, name);

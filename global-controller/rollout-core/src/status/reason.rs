@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use crate::analysis::required::pending_result;
-use crate::analysis::window::reported_failure;
+use crate::analysis::window::window_failure;
 use crate::holds::members::{
     check_claims, check_deadlines, check_obstacles, check_policies, check_preflights, check_updates, no_members,
 };
@@ -193,6 +193,7 @@ fn cluster_mismatch(view: RolloutView<'_>) -> Option<WaitingOn> {
 /// Returns the waiting reason for a failure in the rollback window that does not start a rollback.
 pub(crate) fn degraded_after_success(state: &RolloutState, inputs: &Inputs) -> Option<WaitingOn> {
     let run = state.run_in_window()?;
-    let (failed, reason) = reported_failure(state, inputs)?;
-    Some(WaitingOn::DegradedAfterSuccess { revision: run.revision.clone(), cause: failed.text, reason })
+    let failure = window_failure(state, inputs)?;
+    let reason = failure.no_rollback_reason?;
+    Some(WaitingOn::DegradedAfterSuccess { revision: run.revision.clone(), cause: failure.evaluation.text, reason })
 }

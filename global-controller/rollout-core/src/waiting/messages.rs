@@ -262,7 +262,6 @@ fn format_dependency(wait: &DependencyWait) -> String {
     }
 }
 
-/// Returns the message for a preflight that is running or has failed.
 fn format_gate_hold(hold: crate::GateHold, text: &str, rollout: &str) -> String {
     let (summary, next_step) = match hold {
         crate::GateHold::TrafficDropped => ("Traffic dropped with the update", "If that is expected"),
@@ -276,6 +275,7 @@ fn format_gate_hold(hold: crate::GateHold, text: &str, rollout: &str) -> String 
     )
 }
 
+/// Returns the message for a preflight that is running or has failed.
 fn format_preflight(finding: Finding, text: &str, rollout: &str) -> String {
     match finding {
         Finding::NoRequestMetrics => format!(
@@ -574,7 +574,7 @@ impl PayloadDescription {
 
 impl ShortList<MemberProblem> {
     /// Formats the members as "cluster m1" or "3 clusters".
-    fn subject(&self) -> String {
+    pub(crate) fn subject(&self) -> String {
         match self.first.as_slice() {
             [one] if self.total == 1 => format!("cluster {}", one.name),
             _ => format::clusters(self.total),
@@ -582,7 +582,7 @@ impl ShortList<MemberProblem> {
     }
 
     /// Formats the causes that follow [`Self::subject`]. Names are included only if there are several members.
-    fn format_causes(&self) -> String {
+    pub(crate) fn format_causes(&self) -> String {
         match self.first.as_slice() {
             [one] if self.total == 1 => one.format_cause(format::MAX_PROBLEMS * format::MAX_PROBLEM_CHARS),
             _ => self.format_names_with_causes(),

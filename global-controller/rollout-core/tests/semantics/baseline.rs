@@ -3,10 +3,10 @@
 use crds::{ActionKind, Phase, QueryResult};
 use rollout_core::AlertKind;
 
-use crate::simulation::Simulation;
 use crate::simulation::metrics::{canaries, single_value};
 use crate::simulation::service::{Load, Pods};
 use crate::simulation::stages::staged;
+use crate::simulation::{Simulation, Spec};
 
 const README_STEPS: &str = "[{setWeight: 10, pause: 300}, {setWeight: 50, pause: 300}]";
 const UNCHANGED: &str = "v1 v1 v1 v1";
@@ -130,6 +130,60 @@ fn rule_82_client_errors_in_place_of_users_roll_back() {
 }
 
 #[test]
+fn rule_82_client_errors_roll_back_beside_probes_and_if_only_a_sidecar_counts_them() {
+    for (counter, probes) in [("http_requests_total", 15.0), ("istio_requests_total", 0.0)] {
+        let mut sim = rollout(usual());
+        sim.settle();
+        sim.service.as_mut().unwrap().counter = counter;
+        sim.serve(300, release(usual(), Load::new(probes, 100.0).with_client_errors(35.0)));
+        sim.assert_fleet("Quarantined", UNCHANGED);
+    }
+}
+
+#[test]
+fn rule_82_one_lucky_window_does_not_pass_a_slow_release() {
+    let mut sim = rollout(usual());
+    let duration = |age: i64| if (180..300).contains(&age) { 148.0 } else { 180.0 };
+    sim.serve(360, |pods| if pods.tag == "v1" { usual() } else { Load::new(50.0, duration(pods.age)) });
+    sim.assert_fleet("Quarantined", UNCHANGED);
+}
+
+#[test]
+fn rule_82_large_fleet_passes_although_some_cluster_is_always_slow() {
+    let mut sim = Simulation::with_fleet(40, Spec::selecting("[{setWeight: 100, pause: 300}]"));
+    sim.is_thorough = false;
+    sim.edit(|spec| (spec.max_concurrency, spec.soak_seconds) = (Some("40".to_owned()), Some(0)));
+    sim.start_service(|_| usual());
+    let is_slow = |pods: Pods<'_>| pods.member == format!("m{:02}", pods.age / 120);
+    sim.serve(330, |pods| if is_slow(pods) { Load::new(50.0, 400.0) } else { usual() });
+    assert_eq!(sim.phase(), Phase::Succeeded, "{}", sim.message());
+}
+
+#[test]
+fn rule_82_accepting_a_drained_cluster_does_not_accept_a_slowdown() {
+    let mut sim = rollout(usual());
+    let load = |pods: Pods<'_>| match (pods.member, pods.tag) {
+        ("m2", "v2") => Load::default(),
+        ("m1", "v2") if pods.age >= 300 => Load::new(50.0, 1000.0),
+        _ => usual(),
+    };
+    sim.serve(450, load);
+    sim.assert_fleet("TrafficDropped", "v2 v2 v1 v1");
+    resume(&mut sim);
+    sim.serve(300, load);
+    sim.assert_fleet("Quarantined", UNCHANGED);
+}
+
+#[test]
+fn rule_82_expedited_release_that_stays_slower_is_rolled_back() {
+    let mut sim = rollout(usual());
+    sim.settle();
+    sim.apply_action(ActionKind::Expedite, "v2");
+    sim.serve(600, release(usual(), Load::new(50.0, 1000.0)));
+    sim.assert_fleet("Quarantined", UNCHANGED);
+}
+
+#[test]
 fn rule_82_scanner_and_nightfall_change_nothing() {
     let night = |pods: Pods<'_>| 50.0 * (-f64::from(u32::try_from(pods.elapsed - 600).unwrap()) / 300.0).exp();
     let scanner = |_: Pods<'_>| usual().with_client_errors(500.0);
@@ -176,8 +230,8 @@ fn rule_82_unready_pod_does_not_revive_an_old_baseline() {
     sim.start_service(|_| usual());
     sim.serve(4200, |_| usual());
     for is_healthy in [false, true] {
-        sim.agents.get_mut("m1").unwrap().healthy = is_healthy;
-        sim.serve(60, |_| usual());
+        sim.agents.get_mut("m1").unwrap().never_healthy = !is_healthy;
+        sim.serve(30, |_| usual());
     }
     sim.serve(900, release(usual(), Load::new(50.0, 300.0)));
     sim.assert_fleet("Pause", "v2 v1");
@@ -251,6 +305,57 @@ fn rule_82_baseline_is_never_that_of_a_rejected_or_superseded_revision() {
 }
 
 #[test]
+fn rule_82_baseline_from_another_time_of_day_does_not_roll_back() {
+    for weight in [25, 100] {
+        let steps = format!("[{{setWeight: {weight}, pause: 300, approval: Required}}]");
+        let mut sim = Simulation::with_targets(&["m1", "m2", "m3", "m4"], &steps);
+        sim.is_thorough = false;
+        sim.start_service(|_| usual());
+        sim.serve(4000, |_| usual());
+        let peak = |_: Pods<'_>| Load::new(50.0, 300.0);
+        sim.serve(900, peak);
+        sim.release_image("v3");
+        sim.serve(600, peak);
+        assert_eq!(sim.reason(), "SlowerThanBaseline", "{}", sim.message());
+    }
+}
+
+/// Returns a rollout whose last wave is followed only by the rollback window.
+fn without_soak() -> Simulation {
+    let mut sim = rollout(usual());
+    sim.is_thorough = false;
+    sim.edit(|spec| (spec.soak_seconds, spec.rollback) = (Some(0), Some("{window: 24h}".to_owned())));
+    sim
+}
+
+#[test]
+fn rule_82_last_wave_without_a_soak_has_a_baseline() {
+    for after in [Load::default().with_client_errors(50.0), Load::new(50.0, 1000.0)] {
+        let mut sim = without_soak();
+        sim.serve(1200, |pods| if pods.member >= "m3" && pods.tag == "v2" { after } else { usual() });
+        sim.assert_fleet("Quarantined", UNCHANGED);
+    }
+}
+
+#[test]
+fn rule_82_baseline_that_no_pause_needs_does_not_hold_an_update() {
+    let mut sim = without_soak();
+    sim.service.as_mut().unwrap().rejected = Some(r#"cluster="m4""#);
+    sim.serve(630, |_| usual());
+    sim.assert_fleet("done", UPDATED);
+}
+
+#[test]
+fn rule_82_custom_metric_shows_its_baseline() {
+    for query in [r#"lag{cluster="{{cluster}}"}"#, "(errors or vector(0)) / total"] {
+        let mut sim = canaries(60, &format!("{{metrics: [{{name: lag, query: '{query}', condition: value < 1}}]}}"));
+        sim.stub_preflight("m1", QueryResult::Values(vec![0.25]));
+        sim.run_for(60);
+        assert!(gate_message(&sim).contains("(0.1, expected value < 1; baseline 0.25)"), "{}", gate_message(&sim));
+    }
+}
+
+#[test]
 fn rule_82_accepted_revision_becomes_the_baseline() {
     let mut sim = rollout(usual());
     let load = release(usual(), Load::new(50.0, 1000.0));
@@ -291,6 +396,16 @@ fn rule_26_convention_is_found_before_the_update_or_once_the_workload_has_reques
         sim.serve_until(300, has_ended, release(before, usual().failing(0.1)));
         sim.assert_fleet("Quarantined", UNCHANGED);
     }
+}
+
+#[test]
+fn rule_26_later_waves_use_the_convention_of_the_first_without_a_search() {
+    let mut sim = rollout(usual());
+    sim.service.as_mut().unwrap().counter = "istio_requests_total";
+    sim.settle();
+    sim.service.as_mut().unwrap().rejected = Some("floor(");
+    sim.serve(900, |_| usual());
+    sim.assert_fleet("done", UPDATED);
 }
 
 #[test]
@@ -351,7 +466,7 @@ fn rule_83_member_that_has_passed_fails_only_if_that_lasts_recurs_or_is_an_outag
         (0.02, 86_400, 86_400, Some(1080)),
         (0.045, 120, 1500, Some(3200)),
         (1.0, 60, 86_400, Some(30)),
-        (0.1, 600, 86_400, Some(90)),
+        (0.1, 600, 86_400, Some(60)),
     ] {
         for mut sim in waiting_rollouts() {
             let is_burst = |pods: Pods<'_>| pods.tag == "v2" && (pods.elapsed - 1200) % period < length;
@@ -414,4 +529,91 @@ fn rule_83_hold_for_an_earlier_stage_ends_when_it_recovers_or_a_user_resumes() {
     let mut sim = in_production(330);
     sim.serve(120, |_| usual().failing(0.2));
     sim.assert_fleet("Quarantined", "v1 v1 v1");
+}
+
+#[test]
+fn rule_83_crashes_in_staging_roll_back_only_until_production_has_passed_a_pause() {
+    for (seconds, reason, tags) in [
+        (60, "Quarantined", "v1 v1 v1"),
+        (330, "EarlierStageFailing", "v2 v2 v2"),
+        (630, "DegradedAfterSuccess", "v2 v2 v2"),
+    ] {
+        for recovers in [true, false] {
+            let mut sim = in_production(seconds);
+            set_crashing(&mut sim, true);
+            sim.serve(600, |_| usual());
+            sim.assert_fleet(reason, tags);
+            assert!(sim.alerts().iter().any(|alert| alert.until.is_none() && alert.description.contains("staging1")));
+            if reason == "EarlierStageFailing" {
+                if recovers {
+                    set_crashing(&mut sim, false)
+                } else {
+                    resume(&mut sim)
+                }
+                sim.serve(60, |_| usual());
+                assert_eq!(sim.phase(), Phase::Succeeded, "{}", sim.message());
+            }
+        }
+    }
+}
+
+fn set_crashing(sim: &mut Simulation, is_crashing: bool) {
+    let agent = sim.agents.get_mut("staging1").unwrap();
+    agent.never_healthy = is_crashing;
+    agent.pod_state = is_crashing.then_some(crds::PodState::CrashLooping);
+    agent.recent_crash = is_crashing.then_some(3);
+}
+
+#[test]
+fn rule_83_slowdown_of_all_clusters_after_the_success_only_alerts() {
+    let mut sim = in_production(900);
+    sim.serve(1200, |_| Load::new(50.0, 200.0));
+    sim.assert_fleet("DegradedAfterSuccess", "v2 v2 v2");
+    assert!(sim.alerts().iter().any(|alert| alert.until.is_none() && alert.description.contains("baseline 100ms")));
+    sim.serve(180, |_| usual());
+    sim.assert_fleet("done", "v2 v2 v2");
+}
+
+#[test]
+fn rule_83_custom_metric_that_has_passed_fails_only_after_ten_minutes_unless_it_has_a_failure_limit() {
+    for (limit, seconds, tags) in [("", 600, UPDATED), ("", 720, UNCHANGED), ("failureLimit: 2,", 90, UNCHANGED)] {
+        let metric = r#"{name: lag, query: 'lag{cluster="{{cluster}}"}', condition: value < 1}"#;
+        let mut sim = canaries(60, &format!("{{{limit} metrics: [{metric}]}}"));
+        sim.edit(|spec| spec.rollback = Some("{window: 24h}".to_owned()));
+        sim.run_for(120);
+        for (value, seconds) in [(5.0, seconds), (0.1, 120)] {
+            sim.stub_metric("lag", Some("m1"), single_value(value));
+            sim.run_for(seconds);
+        }
+        assert_eq!(sim.running_tags(), tags, "{limit} {seconds}s");
+    }
+}
+
+#[test]
+fn rule_83_second_burst_is_tolerated_whenever_it_comes() {
+    for gap in [300, 600, 720, 900] {
+        let [mut sim, _] = waiting_rollouts();
+        for _ in 0..2 {
+            sim.serve(180, |_| usual().failing(0.04));
+            sim.serve(gap, |_| usual());
+        }
+        sim.assert_fleet("done", "v2");
+    }
+}
+
+#[test]
+fn rule_83_staging_that_falls_silent_after_a_slow_load_test_does_not_block_production() {
+    let mut sim = in_production(0);
+    for (seconds, staging) in [(120, Load::new(50.0, 1000.0)), (600, Load::default())] {
+        sim.serve(seconds, |pods| if pods.member == "staging1" { staging } else { usual() });
+    }
+    sim.assert_fleet("done", "v2 v2 v2");
+}
+
+#[test]
+fn rule_83_edit_to_production_keeps_its_evidence() {
+    let mut sim = in_production(330);
+    sim.set_stages(&[("staging", "soak: 300"), ("prod", "steps: [{setWeight: 50, pause: 600}], soak: 300")]);
+    sim.serve(300, load_test);
+    sim.assert_fleet("EarlierStageFailing", "v2 v2 v2");
 }

@@ -286,7 +286,7 @@ fn rule_23_failing_measurement_in_an_earlier_stage_delays_the_pass() {
     let mut recovered = sim.clone();
     recovered.stub_metric("lag", Some("dev1"), single_value(0.5));
     recovered.assert_ends("done", "v2 v2");
-    sim.run_for(300);
+    sim.run_for(620);
     sim.assert_fleet("Quarantined", "v1 v1");
 }
 

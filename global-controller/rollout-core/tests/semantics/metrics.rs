@@ -274,9 +274,9 @@ fn rule_23_query_without_a_member_is_measured_once() {
     sim.advance(10);
     let lines = sim.measure();
     let expected = [
-        "errors: Pass 0.1, expected value < 1",
-        "lag on m1: Pass 0.1, expected value < 1",
-        "lag on m2: Pass 0.1, expected value < 1",
+        "errors: Pass 0.1, expected value < 1; baseline 1",
+        "lag on m1: Pass 0.1, expected value < 1; baseline 1",
+        "lag on m2: Pass 0.1, expected value < 1; baseline 1",
     ];
     assert_eq!(lines, expected, "without successRate, only the listed metrics are measured");
     sim.stub_metric("errors", None, single_value(1.0));

@@ -240,6 +240,19 @@ fn rule_76_rollback_window_ignores_manual_mode() {
 }
 
 #[test]
+fn rule_83_member_that_has_passed_a_policy_may_have_a_burst_in_the_rollback_window() {
+    for (failure_rate, reason, tags) in [(0.04, "done", "v2 v2 v2"), (0.5, "Quarantined", "v1 v1 v1")] {
+        let mut sim = evasive();
+        sim.set_policies([requiring("successRate: {}")]);
+        sim.edit(|spec| spec.rollback = Some("{mode: Manual, window: 1h}".to_owned()));
+        sim.start_traffic(&["prod1", "prod2"], 50.0, 0.0);
+        after(&mut sim, 1000, "done", "v2 v2 v2");
+        sim.start_traffic(&["prod1"], 50.0, failure_rate);
+        after(&mut sim, 300, reason, tags);
+    }
+}
+
+#[test]
 fn rule_76_deletion_waits_for_the_verdict_within_a_bound() {
     let outage = vec![QueryResult::Unavailable("down".to_owned())];
     for (results, tag) in [(single_value(0.0), "v2"), (single_value(5.0), "v1"), (outage, "v1")] {

@@ -158,9 +158,12 @@ impl Simulation {
             let passed = sample.verdict == crds::Verdict::Pass && (sample.at >= ends_at || may_be_older);
             // A user has resumed the run although this member lost its traffic or is slow.
             let record = key.member.as_ref().and_then(|member| self.state.members.get(member));
-            let is_waived = record.is_some_and(|record| record.assigned_at < after.gating.waivers.baselines_before)
-                && after.gating.waivers.baselines_before > 0
-                && (sample.verdict == crds::Verdict::NoData || key.metric == rollout_core::MEAN_DURATION);
+            let waived_before = match sample.verdict {
+                _ if key.metric == rollout_core::MEAN_DURATION => after.gating.waivers.duration.0,
+                crds::Verdict::NoData => after.gating.waivers.traffic.0,
+                _ => 0,
+            };
+            let is_waived = record.is_some_and(|record| record.assigned_at < waived_before);
             assert!(passed || is_waived, "advanced although {key} is {sample:?}");
         }
     }

@@ -354,10 +354,34 @@ fn with_label(mut names: Names, label: String) -> Names {
 
 #[cfg(test)]
 mod tests {
+    use crds::MeasuredFrom;
+    use rollout_core::{BuiltInQueries, Instrumentation, Template};
+
     use super::*;
 
     fn query(marked: &str) -> Option<String> {
         BatchQuery::build(&marked.replace('$', MEMBER_MARK), &["a", "b.c"]).map(|batch| batch.query)
+    }
+
+    fn assert_batched(template: &Template) {
+        let text = template.as_str().replace("{{cluster}}", MEMBER_MARK).replace("{{namespace}}", "shop");
+        let text = text.replace("{{pods}}", "shop-[0-9]+").replace("{{window}}", "120s");
+        assert!(query(&text).is_some(), "{text}: syntax check returned {:?}", promql::check_syntax(&text));
+    }
+
+    #[test]
+    fn built_in_queries_are_batched() {
+        for template in Instrumentation::discovery_queries(None, MeasuredFrom::Hub) {
+            assert_batched(template);
+        }
+        for instrumentation in Instrumentation::all() {
+            let BuiltInQueries { good, total, successful, current_rate, duration, timed, restarts } =
+                instrumentation.queries(MeasuredFrom::Hub);
+            let slowdown = instrumentation.slowdown_query(MeasuredFrom::Hub, 600, 300);
+            for template in [good, total, successful, current_rate, duration, timed, restarts, &slowdown] {
+                assert_batched(template);
+            }
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use futures::{FutureExt as _, StreamExt as _, stream};
 use prometheus_query::{EvalTimes, QueryFailure, QueryOutput};
-use rollout_core::Query;
+use rollout_core::{MEMBER_MARK, Query};
 use tokio::time::{Duration, Instant};
 
 use super::batch::BatchQuery;
@@ -18,6 +18,8 @@ const MAX_CONCURRENT_REQUESTS: usize = 64;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of members per batched query. Larger batches make the query long for little gain.
 const MAX_BATCH_SIZE: usize = 100;
+/// Maximum length of a batched query, with room for its `by` clauses. VictoriaMetrics rejects more than 16 KiB by default.
+const MAX_BATCH_BYTES: usize = 15_000;
 
 /// A query to run against a source.
 #[derive(Clone, Copy, Debug)]
@@ -64,7 +66,7 @@ async fn plan_requests<'a>(input: &[SourceQuery<'a>]) -> Vec<PlannedRequest<'a>>
         }
     }
     for ((_, _, marked), group) in groups {
-        for chunk in group.chunks(MAX_BATCH_SIZE) {
+        for chunk in group.chunks(batch_size(marked, &group)) {
             match build_batch(marked, chunk).await {
                 Some(batch) => requests.push(PlannedRequest::Batched(batch, chunk.to_vec())),
                 None => requests.extend(chunk.iter().copied().map(PlannedRequest::Single)),
@@ -72,6 +74,13 @@ async fn plan_requests<'a>(input: &[SourceQuery<'a>]) -> Vec<PlannedRequest<'a>>
         }
     }
     requests
+}
+
+/// Returns how many of `queries` fit in one batch. Each selector of their `template` lists all members.
+fn batch_size(template: &str, queries: &[IndexedQuery<'_>]) -> usize {
+    let longest_value = queries.iter().map(|(_, entry)| member_value(entry).len()).max().unwrap_or(0);
+    let bytes_per_member = template.matches(MEMBER_MARK).count().max(1) * (longest_value + 1);
+    (MAX_BATCH_BYTES.saturating_sub(template.len()) / bytes_per_member).clamp(1, MAX_BATCH_SIZE)
 }
 
 /// Returns one query for all of `queries`, if there are several and their `template` allows it.

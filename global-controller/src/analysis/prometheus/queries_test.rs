@@ -81,3 +81,10 @@ async fn different_sources_or_times_are_not_batched() {
     };
     assert_eq!([count("central", 1).await, count("other", 1).await, count("central", 2).await], [1, 2, 2]);
 }
+
+#[tokio::test]
+async fn batch_with_long_names_stays_within_the_length_that_servers_accept() {
+    let queries: Vec<Query> = (0..100).map(|index| query(&format!("{index:0200}"))).collect();
+    let to_input = |query| SourceQuery { source: "central", tenant: "", query, times: EvalTimes::At(1) };
+    assert_eq!(plan_requests(&queries.iter().map(to_input).collect::<Vec<_>>()).await.len(), 2);
+}

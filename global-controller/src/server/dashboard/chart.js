@@ -1,5 +1,5 @@
-// Analysis charts: a metric's values on the updated members, its thresholds, and the control group. Each chart has a caption
-// and a table with the same data, for screen readers. A Job or web check has no values, so its results are listed instead.
+// Analysis charts: a metric's values on the updated members, its baseline, its thresholds and the control group. Each chart has a
+// caption and a table with the same data, for screen readers. A Job or web check has no values, so its results are listed instead.
 
 import { absoluteTime, color, element, group, plural, sentenceCase, setText, theme, timeOfDay } from "./common.js";
 
@@ -15,20 +15,19 @@ const LONG_RUN_MILLIS = 20 * 60 * 60 * 1000;
 
 const panels = new Map(); // metric name -> its elements, chart and data
 
-// A point from before the update has values, but no verdicts.
-export const isBaseline = ({ passed, failed, unknown }) => passed + failed + unknown === 0;
-
-export function formatValue(number, isShare) {
+export function formatValue(number, unit) {
   if (number === null || number === undefined) return "";
   // Truncate instead of rounding, so that a value just below a threshold is not shown as equal to it.
-  if (isShare) return `${Math.floor(number * 1e4 + 1e-6) / 100}%`;
+  if (unit === "Ratio") return `${Math.floor(number * 1e4 + 1e-6) / 100}%`;
+  if (unit === "Seconds") return number < 1 ? `${formatValue(number * 1000)} ms` : `${formatValue(number)} s`;
   return String(Number(number.toPrecision(4)));
 }
 
-export function thresholdText({ atLeast, atMost, isShare }) {
+export function thresholdText({ atLeast, atMost, baseline, unit }) {
   const parts = [];
-  if (atLeast !== undefined) parts.push(`minimum ${formatValue(atLeast, isShare)}`);
-  if (atMost !== undefined) parts.push(`maximum ${formatValue(atMost, isShare)}`);
+  if (atLeast !== undefined) parts.push(`minimum ${formatValue(atLeast, unit)}`);
+  if (atMost !== undefined) parts.push(`maximum ${formatValue(atMost, unit)}`);
+  if (baseline !== undefined) parts.push(`baseline ${formatValue(baseline, unit)}`);
   return parts.map((part) => `, ${part}`).join("");
 }
 
@@ -86,11 +85,9 @@ function fillPanel(panel) {
   const { name, points } = panel;
   const last = points.at(-1);
   const failed = points.filter((point) => point.failed > 0).length;
-  const control = last.control === undefined ? "" : `, control group ${formatValue(last.control, last.isShare)}`;
-  const latest = `${last.spread ? `latest ${formatValue(last.spread[1], last.isShare)}` : "no data in the latest measurement"}${thresholdText(last)}${control}`;
-  const baseline = points.findLast(isBaseline);
-  const before = baseline ? `, ${formatValue(baseline.spread[1], baseline.isShare)} before the update` : "";
-  setText(panel.caption, `${name}: ${latest}${before}. ${plural(points.filter((point) => !isBaseline(point)).length, "measurement")}${failed ? `, ${failed} failed` : ""}.`);
+  const control = last.control === undefined ? "" : `, control group ${formatValue(last.control, last.unit)}`;
+  const latest = `${last.spread ? `latest ${formatValue(last.spread[1], last.unit)}` : "no data in the latest measurement"}${thresholdText(last)}${control}`;
+  setText(panel.caption, `${name}: ${latest}. ${plural(points.length, "measurement")}${failed ? `, ${failed} failed` : ""}.`);
   panel.plot.setAttribute("aria-label", panel.caption.textContent);
   panel.plot.hidden = points.every((point) => point.checks);
   panel.checks.hidden = !panel.plot.hidden;
@@ -110,27 +107,27 @@ function draw(panel) {
   panel.chart = null;
   // The run page is hidden, or the metric has no values.
   if (plot.clientWidth === 0) return;
-  const { isShare } = points[0];
+  const { unit } = points[0];
   const column = (read, [first, last] = [null, null]) => [first, ...points.map((point) => read(point) ?? null), last];
   // Threshold lines span the whole run, however few measurements there are.
   const threshold = (read) => column(read, [read(points[0]) ?? null, read(points.at(-1)) ?? null]);
-  const measured = (index) => column((point) => (isBaseline(point) ? null : point.spread?.[index]));
+  const measured = (index) => column((point) => point.spread?.[index]);
   const series = [{ value: (_, at) => (at ? timeOfDay(at * 1000) : "") }];
   const data = [[span[0], ...points.map((point) => point.at), span[1]].map((at) => at / 1000)];
   const add = (label, values, options) => {
     if (values.every((entry) => entry === null)) return;
-    series.push({ label, value: (_, number) => formatValue(number, isShare), points: { show: points.length < 40 }, ...options });
+    series.push({ label, value: (_, number) => formatValue(number, unit), points: { show: points.length < 40 }, ...options });
     data.push(values);
   };
   const [accent, muted, bad] = [color("accent"), color("muted"), color("bad")];
   // `spread` is [lowest, median, highest]. The band is omitted if all members have the same value.
-  if (points.some((point) => !isBaseline(point) && point.spread && point.spread[0] !== point.spread[2])) {
+  if (points.some((point) => point.spread && point.spread[0] !== point.spread[2])) {
     add("highest", measured(2), { stroke: accent, width: 0.5, points: { show: false } });
     add("lowest", measured(0), { stroke: accent, width: 0.5, points: { show: false } });
   }
   const bands = series.length === 3 ? [{ series: [1, 2], fill: `${accent}33` }] : [];
   add(series.length === 3 ? "median" : "measured", measured(1), { stroke: accent, width: 2 });
-  add("before the update", column((point) => (isBaseline(point) ? point.spread[1] : null)), { stroke: muted, width: 2 });
+  add("baseline", threshold(({ baseline }) => baseline), { stroke: muted, width: 1.5, points: { show: false } });
   const worst = ({ failed, spread, atLeast }) => (failed > 0 ? spread?.[spread[0] < atLeast ? 0 : 2] : null);
   add("failed", column(worst), { stroke: bad, paths: () => null, points: { show: true, size: 10, fill: bad } });
   add("control group", column(({ control }) => control), { stroke: muted, width: 2, dash: [8, 4] });
@@ -147,7 +144,7 @@ function draw(panel) {
     scales: { y: { range: paddedRange } },
     axes: [
       { ...axis, values: (_, ticks) => ticks.map(formatTick), space: isLongRun ? 130 : 70 },
-      { ...axis, size: 70, values: (_, ticks) => ticks.map((tick) => formatValue(tick, isShare)) },
+      { ...axis, size: 70, values: (_, ticks) => ticks.map((tick) => formatValue(tick, unit)) },
     ],
     hooks: { draw: [(chart) => markSteps(chart, steps, muted)] },
   }, data, plot);
@@ -170,8 +167,7 @@ function markSteps(chart, steps, stroke) {
   for (const { at, label } of steps) {
     const x = Math.round(chart.valToPos(at / 1000, "x", true));
     if (x < box.left || x > box.left + box.width) continue;
-    // The first step is the update.
-    context.setLineDash(at === steps[0].at ? [] : [2, 3]);
+    context.setLineDash([2, 3]);
     context.beginPath();
     context.moveTo(x, box.top);
     context.lineTo(x, box.top + box.height);
@@ -188,16 +184,16 @@ function table(name, points) {
   const values = points.every((point) => point.checks) ? [] : ["Lowest", "Median", "Highest"];
   const head = ["Time", "Passed", "Failed", "Unknown", ...values, "Clusters"];
   const cells = (tag, texts) => group("tr", "", ...texts.map((text) => element(tag, "", String(text))));
-  const listMembers = ({ members = {}, isShare, atLeast, atMost }) => {
+  const listMembers = ({ members = {}, unit, atLeast, atMost }) => {
     // Worst first: the furthest beyond a threshold, or else the closest to one.
     const margin = (number) => (atMost === undefined ? number : Math.min(atMost - number, number - (atLeast ?? -Infinity)));
     const all = Object.entries(members).sort(([, left], [, right]) => margin(left) - margin(right));
-    const listed = all.slice(0, MAX_MEMBERS).map(([member, number]) => `${member} ${formatValue(number, isShare)}`);
+    const listed = all.slice(0, MAX_MEMBERS).map(([member, number]) => `${member} ${formatValue(number, unit)}`);
     return listed.join(", ") + (all.length > MAX_MEMBERS ? `, and ${all.length - MAX_MEMBERS} more` : "");
   };
   const rows = points.map((point) => cells("td", [
-    `${absoluteTime(point.at)}${isBaseline(point) ? " (before the update)" : ""}`, point.passed, point.failed, point.unknown,
-    ...values.map((_, index) => formatValue(point.spread?.[index], point.isShare)),
+    absoluteTime(point.at), point.passed, point.failed, point.unknown,
+    ...values.map((_, index) => formatValue(point.spread?.[index], point.unit)),
     point.checks?.map(describeCheck).join("; ") ?? listMembers(point),
   ]));
   const node = group("table", "", element("caption", "visually-hidden", `Measurements of ${name}`), group("thead", "", cells("th", head)), group("tbody", "", ...rows));

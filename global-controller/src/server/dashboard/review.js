@@ -1,6 +1,6 @@
 // What an approver needs to know: the changes to the clusters of the stage, and how the revision has fared so far.
 
-import { formatValue, isBaseline, thresholdText } from "./chart.js";
+import { formatValue, thresholdText } from "./chart.js";
 import { byId, element, findRevision, group, link, plural, relativeTime, revisionDetails, revisionName, withAttributes } from "./common.js";
 import { runLink } from "./run.js";
 
@@ -63,11 +63,10 @@ function evidence(details, prefix) {
 
 function metricLines(rounds) {
   const points = rounds.flatMap(({ stage, metrics }) => Object.entries(metrics).map(([name, point]) => ({ label: stage ? `${stage}, ${name}` : name, ...point })));
-  const measured = points.filter((point) => !isBaseline(point));
-  return [...new Set(measured.map(({ label }) => label))].map((label) => {
-    const own = measured.filter((point) => point.label === label);
+  return [...new Set(points.map(({ label }) => label))].map((label) => {
+    const own = points.filter((point) => point.label === label);
     const [values, last] = [own.flatMap(({ spread }) => spread ?? []), own.at(-1)];
-    const range = [...new Set([Math.min(...values), Math.max(...values)])].map((value) => formatValue(value, last.isShare)).join(" to ");
+    const range = [...new Set([Math.min(...values), Math.max(...values)])].map((value) => formatValue(value, last.unit)).join(" to ");
     const failed = own.filter((point) => point.failed > 0).length;
     const result = failed > 0 ? element("b", "tone-bad", `${plural(failed, "measurement")} failed`) : "no measurement failed";
     return group("li", "", `${label}: ${values.length > 0 ? `${range}${thresholdText(last)}; ` : ""}`, result);

@@ -1,7 +1,7 @@
 // The run page: a run's timeline, analysis charts and events. The URL identifies the run by rollout UID and run number, so
 // links keep working after the rollout is deleted.
 
-import { drawCharts, isBaseline, redraw } from "./chart.js";
+import { drawCharts, redraw } from "./chart.js";
 import {
   absoluteTime, byId, duration, element, group, plural, relativeTime, revisionDetails, sentenceCase, setNote, setText,
   timeElement, versionOf, viewLink,
@@ -104,13 +104,10 @@ function draw(details) {
   setText(byId("run-trace"), details.traceId ? `Trace ${details.traceId}` : "");
   setText(byId("run-gaps"), describeGaps(details));
   drawTimeline(details.decisions, [started, end]);
-  // The baseline can precede the run, and measurements continue after it during a rollback window.
-  const span = [Math.min(started, details.rounds[0]?.at ?? started), Math.max(end, details.rounds.at(-1)?.at ?? 0)];
+  // Measurements continue after the run, during a rollback window.
+  const span = [started, Math.max(end, details.rounds.at(-1)?.at ?? 0)];
   const stepStarts = details.decisions.filter(({ events }) => events.some(({ reason }) => reason === "StepStarted"));
   const steps = stepStarts.map(({ at, stage, step }) => ({ at, label: stepLabel(stage, step) }));
-  // The baseline ends at the first update, which can be long after its step has started.
-  const updatedAt = details.rounds.findLast(({ metrics }) => Object.values(metrics).every(isBaseline))?.at ?? 0;
-  if (steps.length > 0) steps[0] = { at: Math.max(steps[0].at, updatedAt), label: `update: ${steps[0].label}` };
   byId("run-charts-note").hidden = drawCharts(byId("run-charts"), details.rounds, steps, span) > 0;
   drawEvents(details.decisions, started);
 }

@@ -333,7 +333,6 @@ async fn read_rounds(store: &Store, uid: &str, run: i64) -> Result<Vec<Measureme
         let checks = round.metrics.iter().filter(|(_, measured)| !measured.checks.is_empty());
         checks.map(|(metric, _)| ((&round.stage, round.step, metric), round.at))
     });
-    kept_times.extend(rounds.values().take_while(|round| round.is_baseline()).map(|round| round.at));
     kept_times.extend(series.collect::<BTreeMap<_, _>>().into_values().take(MAX_ROUNDS.1));
     let last = rounds.len().saturating_sub(1);
     let sampled = rounds

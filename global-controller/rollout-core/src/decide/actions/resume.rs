@@ -8,6 +8,7 @@ use super::{
 use crate::decide::draft::Draft;
 use crate::holds::may_end_phase;
 use crate::model::decision::EventKind;
+use crate::model::run::UpdatedBefore;
 use crate::{ActionInfo, Finding, GateHold, RollbackCheck, WaitingOn};
 
 pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
@@ -72,9 +73,13 @@ fn waive_gate_hold(draft: &mut Draft<'_>, number: i64) -> Option<&'static str> {
             waivers.missing_metrics = true;
             Some("The run continues. Its gate passes only if the revision adds request metrics.")
         }
-        WaitingOn::GateHold { hold: GateHold::TrafficDropped | GateHold::SlowerThanBaseline, .. } => {
-            waivers.baselines_before = now;
-            Some("The clusters that are updated so far may be slower and have less traffic. Errors still fail the run.")
+        WaitingOn::GateHold { hold: GateHold::TrafficDropped, .. } => {
+            waivers.traffic = UpdatedBefore(now);
+            Some("The clusters that are updated so far may have less traffic. Errors still fail the run.")
+        }
+        WaitingOn::GateHold { hold: GateHold::SlowerThanBaseline, .. } => {
+            waivers.duration = UpdatedBefore(now);
+            Some("The clusters that are updated so far may be slower. Errors still fail the run.")
         }
         WaitingOn::GateHold { hold: GateHold::EarlierStageFailing, .. } => {
             waivers.earlier_stages = true;

@@ -7,7 +7,7 @@ use super::{
     target_run,
 };
 use crate::analysis::GateEvaluation;
-use crate::analysis::window::{reported_failure, window_failure};
+use crate::analysis::window::window_failure;
 use crate::common::format;
 use crate::decide::draft::Draft;
 use crate::decide::{build_assignment, gate, verify};
@@ -99,9 +99,7 @@ fn retry_run(draft: &mut Draft<'_>, id: RunId, rollout: &Rollout, is_rebuilt: bo
             Ok(format!("Run {} starts once nothing blocks it.", run.number + 1))
         }
         _ if run.is_progressing() => describe_retry_in_run(view),
-        _ if window_failure(view.rollout.state, view.rollout.inputs).is_some()
-            || reported_failure(view.rollout.state, view.rollout.inputs).is_some() =>
-        {
+        _ if window_failure(view.rollout.state, view.rollout.inputs).is_some() => {
             draft.update_run(id, |run, _| run.gating.measured_since = now);
             return Ok("The measurements of the rollback window restart.".to_owned());
         }

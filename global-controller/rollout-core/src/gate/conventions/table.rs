@@ -38,6 +38,18 @@ const HTTP_PROBES: &str = concat!(
     r#"path!~"/?(healthz?|livez|readyz?|metrics)/?","#,
     r#"route!~"/?(healthz?|livez|readyz?|metrics)/?""#
 );
+/// Adds the `endpoint` label of prometheus-net, chi and axum. Prometheus Operator renames it to `exported_endpoint` and sets
+/// `endpoint` to the name of the scraped port. That name is often `metrics`, so `endpoint` must match only with a slash.
+const ENDPOINT_PROBES: &str = concat!(
+    r#"handler!~"/?(healthz?|livez|readyz?|metrics)/?","#,
+    r#"path!~"/?(healthz?|livez|readyz?|metrics)/?","#,
+    r#"route!~"/?(healthz?|livez|readyz?|metrics)/?","#,
+    r#"endpoint!~"(GET )?/(healthz?|livez|readyz?|metrics)/?","#,
+    r#"exported_endpoint!~"(GET )?/?(healthz?|livez|readyz?|metrics)/?""#
+);
+const URL_PROBES: &str = r#"url!~"/(healthz?|livez|readyz?|metrics)/?""#;
+const STARLETTE_PROBES: &str = r#"path_template!~"/(healthz?|livez|readyz?|metrics)/?""#;
+const RAILS_PROBES: &str = r#"controller!~"(.*/)?health(_checks?)?""#;
 const DJANGO_PROBES: &str = r#"view!~"prometheus-django-metrics|(.*[.:])?(health.*|livez|readyz?)""#;
 const OTEL_PROBES: &str =
     r#"http_route!~"/(healthz?|livez|readyz?|metrics)/?",http_target!~"/(healthz?|livez|readyz?|metrics)/?""#;
@@ -62,22 +74,37 @@ const fn most_common(row: Row) -> Row {
 /// Within a convention, the first row that has series is used. A histogram comes before `http_requests_total`, which
 /// has no route in podinfo, and therefore includes probes.
 #[rustfmt::skip]
-pub(super) const ROWS: [Row; 19] = [
-    row(Prometheus, "http_request_duration_seconds_count", DURATION, Status::Http("code"), HTTP_PROBES),
-    row(Prometheus, "http_request_duration_seconds_count", DURATION, Status::Http("status"), HTTP_PROBES),
-    row(Prometheus, "http_request_duration_seconds_count", DURATION, Status::Http("status_code"), HTTP_PROBES),
+pub(super) const ROWS: [Row; 32] = [
+    row(Prometheus, "http_request_duration_seconds_count", DURATION, Status::Http("code"), ENDPOINT_PROBES),
+    row(Prometheus, "http_request_duration_seconds_count", DURATION, Status::Http("status"), ENDPOINT_PROBES),
+    row(Prometheus, "http_request_duration_seconds_count", DURATION, Status::Http("status_code"), ENDPOINT_PROBES),
+    row(Prometheus, "http_requests_duration_seconds_count", "http_requests_duration_seconds", Status::Http("status"), ENDPOINT_PROBES),
     most_common(row(Prometheus, "http_requests_total", DURATION, Status::Http("code"), HTTP_PROBES)),
-    row(Prometheus, "http_requests_total", DURATION, Status::Http("status"), HTTP_PROBES),
-    row(Prometheus, "http_requests_total", DURATION, Status::Http("status_code"), HTTP_PROBES),
+    row(Prometheus, "http_requests_total", DURATION, Status::Http("status"), ENDPOINT_PROBES),
+    row(Prometheus, "http_requests_total", DURATION, Status::Http("status_code"), ENDPOINT_PROBES),
+    row(Prometheus, "http_requests_total", DURATION, Status::Http("statusCode"), ENDPOINT_PROBES),
+    row(Prometheus, "http_requests_total", DURATION, Status::Http("http_status"), ENDPOINT_PROBES),
     row(Prometheus, "http_server_requests_total", "http_server_request_duration_seconds", Status::Http("code"), HTTP_PROBES),
     row(Prometheus, "flask_http_request_duration_seconds_count", "flask_http_request_duration_seconds", Status::Http("status"), HTTP_PROBES),
     row(Prometheus, "starlette_request_duration_seconds_count", "starlette_request_duration_seconds", Status::Http("status_code"), HTTP_PROBES),
     row(Prometheus, "django_http_responses_total_by_status_view_method_total", "django_http_requests_latency_seconds_by_view_method", Status::Http("status"), DJANGO_PROBES),
+    row(Prometheus, "starlette_responses_total", "starlette_requests_processing_time_seconds", Status::Http("status_code"), STARLETTE_PROBES),
+    row(Prometheus, "echo_requests_total", "echo_request_duration_seconds", Status::Http("code"), URL_PROBES),
+    row(Prometheus, "gin_requests_total", "gin_request_duration_seconds", Status::Http("code"), URL_PROBES),
+    row(Prometheus, "axum_http_requests_total", "axum_http_requests_duration_seconds", Status::Http("status"), ENDPOINT_PROBES),
+    row(Prometheus, "rails_requests_total", "rails_request_duration_seconds", Status::Http("status"), RAILS_PROBES),
     most_common(row(OpenTelemetry, "http_server_request_duration_seconds_count", "http_server_request_duration_seconds", Status::Http("http_response_status_code"), OTEL_PROBES)),
     row(OpenTelemetry, "http_server_duration_milliseconds_count", "http_server_duration_milliseconds", Status::Http("http_status_code"), OTEL_PROBES),
+    // The JavaScript exporter does not append the unit.
+    row(OpenTelemetry, "http_server_request_duration_count", "http_server_request_duration", Status::Http("http_response_status_code"), OTEL_PROBES),
+    row(OpenTelemetry, "http_server_duration_count", "http_server_duration", Status::Http("http_status_code"), OTEL_PROBES),
     most_common(row(Micrometer, "http_server_requests_seconds_count", "http_server_requests_seconds", Status::Http("status"), MICROMETER_PROBES)),
+    row(Micrometer, "vertx_http_server_response_time_seconds_count", "vertx_http_server_response_time_seconds", Status::Http("code"), HTTP_PROBES),
+    // java-grpc-prometheus also sets `grpc_code`, but lacks the histogram of the next row.
+    row(Grpc, "grpc_server_handled_total", "grpc_server_handled_latency_seconds", Status::Grpc("code"), GRPC_PROBES),
     most_common(row(Grpc, "grpc_server_handled_total", "grpc_server_handling_seconds", Status::Grpc("grpc_code"), GRPC_PROBES)),
     row(Grpc, "grpc_server_call_duration_seconds_count", "grpc_server_call_duration_seconds", Status::Grpc("grpc_status"), r#"grpc_method!~"grpc.health.v1.Health/.*""#),
+    row(Grpc, "rpc_server_call_duration_seconds_count", "rpc_server_call_duration_seconds", Status::Grpc("rpc_response_status_code"), r#"rpc_method!~"/?grpc.health.v1.Health/.*""#),
     row(Grpc, "rpc_server_duration_milliseconds_count", "rpc_server_duration_milliseconds", Status::Grpc("rpc_grpc_status_code"), r#"rpc_service!="grpc.health.v1.Health""#),
     row(Grpc, "grpc_server_processing_duration_seconds_count", "grpc_server_processing_duration_seconds", Status::Grpc("statusCode"), r#"service!="grpc.health.v1.Health""#),
     most_common(row(Istio, "istio_requests_total", "istio_request_duration_milliseconds", Status::IstioResponse, r#"reporter="destination""#)),
@@ -92,7 +119,8 @@ impl Row {
     }
 
     pub fn is_in_milliseconds(&self) -> bool {
-        self.histogram.ends_with("_milliseconds") || self.histogram.ends_with("_ms")
+        let name = self.histogram;
+        name.ends_with("_milliseconds") || name.ends_with("_ms") || name == "http_server_duration"
     }
 }
 
@@ -141,7 +169,7 @@ impl Status {
     pub fn timed(self) -> String {
         let streams = match self {
             Self::Http(_) | Self::IstioResponse => format!(r#",{}!="101""#, self.label()),
-            Self::Grpc(_) => r#",grpc_type!~".*stream""#.to_owned(),
+            Self::Grpc(_) => r#",grpc_type!~"(?i).*stream(ing)?""#.to_owned(),
             Self::LinkerdClassification => String::new(),
         };
         self.successful() + &streams
