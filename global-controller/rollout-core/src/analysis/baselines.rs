@@ -13,6 +13,8 @@ use crate::{Baseline, Condition, Inputs, Instrumentation, Millis, RolloutState, 
 pub(crate) const PREFLIGHT_SERIES: &str = "_preflight";
 /// The lengths that a baseline can have, in seconds. With few of them, members can share batched queries.
 const PERIODS: [i64; 6] = [BASELINE_SECONDS, 480, 240, 120, 60, 30];
+/// The end of the period whose traffic counts if it is above the average, as that of a workload that is only minutes old.
+pub(super) const RECENT_SECONDS: i64 = 60;
 /// The age at which a baseline no longer says anything about a workload.
 const MAX_AGE_MILLIS: Millis = 86_400_000;
 /// The fewest requests that make a baseline.
@@ -79,7 +81,8 @@ impl TrustedState {
 pub(crate) struct BaselineProbe {
     /// The `metric` of the series' key.
     pub series: String,
-    /// The indices of the metric's queries. For built-in ones, `successful`, `current_rate`, `timed` and `duration` follow.
+    /// The indices of the metric's queries. For built-in ones, `successful`, `current_rate`, `timed`, `duration` and the
+    /// recent `successful` follow.
     pub queries: Range<usize>,
     /// The indices of the discovery queries. Empty if the instrumentation is known.
     pub discovery: Range<usize>,
@@ -170,10 +173,18 @@ pub(super) fn read_value(condition: &Condition, results: &[QueryResult]) -> Opti
 
 /// Adds what only the built-in queries measure.
 fn read_traffic(period: BaselinePeriod, results: &[QueryResult], min_requests: u32) -> BaselinePeriod {
-    let [_, _, successful, current_rate, timed, duration] = results else { return period };
+    let [_, _, successful, current_rate, timed, duration, recent] = results else { return period };
     let seconds = millis_to_f64(period.seconds * 1000) / 1000.0;
     let successful = successful.first_number().unwrap_or(0.0);
     let timed = timed.first_number().unwrap_or(0.0);
+    let recent_seconds = millis_to_f64(RECENT_SECONDS.min(period.seconds) * 1000) / 1000.0;
+    let seconds = match recent.first_number() {
+        // The time in which the requests of the period would have arrived at the recent rate.
+        Some(recent) if recent >= f64::from(min_requests).max(MIN_REQUESTS) => {
+            seconds.min(recent_seconds * (successful / recent).max(1.0))
+        }
+        _ => seconds,
+    };
     let client_errors = (period.requests.total - period.requests.failed - successful).max(0.0);
     // Traffic that has fallen just before the update did not fall because of it.
     let current_rate = current_rate.first_number().unwrap_or(0.0).max(MIN_CURRENT_RATE);

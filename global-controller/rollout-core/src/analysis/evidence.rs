@@ -3,6 +3,7 @@
 use crds::{QueryResult, Verdict};
 
 use super::request::{MeasurementRequest, QueryRole};
+use crate::common::format;
 use crate::gate::baseline::{BaselinePeriod, DurationMeasurement, Responses, Slowness, TrafficFinding, median};
 use crate::gate::comparison::millis_to_f64;
 use crate::gate::measure::{format_number, format_rate, parse_request_counts};
@@ -55,7 +56,12 @@ impl MeasurementRequest {
         };
         history.discovery.is_confirmed |= window.total > 0.0;
         if window.total > 0.0 {
-            measured.detail.push_str(&describe_baseline(metric, self.context.baseline.as_ref(), limits));
+            measured.detail.push_str(&describe_baseline(
+                metric,
+                self.context.baseline.as_ref(),
+                limits,
+                measured.verdict,
+            ));
         }
         match self.measure_traffic(metric, history, window, results) {
             Some(traffic) if traffic.verdict == Verdict::Fail => (traffic, false),
@@ -136,17 +142,17 @@ impl MeasurementRequest {
         history.traffic.has_served |=
             history.traffic.finding == TrafficFinding::Usual && self.window_seconds >= SERVED_SECONDS;
         let rate = |per_second: f64| format_number((per_second * 100.0).round() / 100.0);
-        let comparison = format!(
+        let mut comparison = format!(
             "{} successful requests per second, baseline {}",
             rate(successful / seconds),
             rate(history.traffic.usual_rate)
         );
+        if client_errors > successful {
+            let share = format_rate(client_errors / window.total);
+            comparison = format!("{share} of {} requests got client errors; {comparison}", window.total.round());
+        }
         match history.traffic.finding {
-            TrafficFinding::Refused => {
-                let share = format_rate(client_errors / window.total);
-                let detail = format!("{share} of {} requests got client errors; {comparison}", window.total.round());
-                Some(Measurement::new(Verdict::Fail, &detail))
-            }
+            TrafficFinding::Refused => Some(Measurement::new(Verdict::Fail, &comparison)),
             TrafficFinding::Doubtful | TrafficFinding::Dropped if self.context.may_hold => {
                 Some(Measurement::inconclusive(&comparison))
             }
@@ -202,6 +208,7 @@ impl MeasurementRequest {
             );
         }
         let summary = format!("{summary}, analysis.successRate.maxSlowdown is {max_slowdown}x");
+        let remaining_millis = slowness.tolerated_until(patience_millis) - self.at;
         let doubt = if !measured.is_slow() {
             "it was above that a moment ago"
         } else if measured.is_shared() {
@@ -210,23 +217,33 @@ impl MeasurementRequest {
             "this began after the cluster had passed, and there is no control group"
         } else if self.context.is_baseline_stale && control_slowdown.is_none() {
             "the baseline is from another time of day"
-        } else if !slowness.is_own(self.at, patience_millis) {
-            "this may be a warm-up"
+        } else if remaining_millis > 0 {
+            let cause = if slowness.is_late { "temporary" } else { "a warm-up" };
+            &format!(
+                "this may be {cause}, and is tolerated for another {}",
+                format::duration((remaining_millis + 999) / 1000)
+            )
         } else if self.context.slow_share < WIDESPREAD_SLOW_SHARE {
             "most updated clusters are not slower"
         } else {
-            return Measurement::new(Verdict::Fail, &summary);
+            let advice = "raise that if this is intended, or set initialDelay for a long warm-up";
+            return Measurement::new(Verdict::Fail, &format!("{summary}; {advice}"));
         };
         Measurement::inconclusive(&format!("{summary}; {doubt}"))
     }
 }
 
 /// Describes the success rate before the update, as a suffix for the evidence.
-fn describe_baseline(metric: &Metric, baseline: Option<&BaselinePeriod>, limits: RateLimits) -> String {
+fn describe_baseline(
+    metric: &Metric,
+    baseline: Option<&BaselinePeriod>,
+    limits: RateLimits,
+    verdict: Verdict,
+) -> String {
     let Some(BaselinePeriod { requests, duration, .. }) = baseline else {
         return if metric.built_in.is_some() { NO_BASELINE } else { "" }.to_owned();
     };
-    let is_below = requests.exceeds(1.0 - limits.minimum.ratio());
+    let is_below = verdict != Verdict::Pass && requests.exceeds(1.0 - limits.minimum.ratio());
     let missed = if is_below { ", so the previous version missed the minimum too" } else { "" };
     let untimed = if metric.built_in.is_some() && duration.is_none() { "; no baseline for the duration" } else { "" };
     format!("; baseline {}{missed}{untimed}", format_rate(requests.success_rate()))

@@ -5,7 +5,9 @@
 
 use crds::{MeasuredWorkload, Verdict, short_sha256};
 
-use super::baselines::{BaselineProbe, PREFLIGHT_SERIES, ProbeKind, TrustedState, find_preflight, preflight_key};
+use super::baselines::{
+    BaselineProbe, PREFLIGHT_SERIES, ProbeKind, RECENT_SECONDS, TrustedState, find_preflight, preflight_key,
+};
 use super::control_group::{MAX_COMPARED, control_group_candidates};
 use super::missing_source_in_run;
 use super::request::{DueMeasurements, MeasurementRequest, PreflightCheck, PreflightMetric, QueryRole, RequestPurpose};
@@ -502,6 +504,8 @@ impl RequestBuilder<'_> {
             let all = instrumentation.queries(metric.measured_from());
             let templates = [&all.successful, &all.current_rate, &all.timed, &all.duration];
             self.add_queries(series, &templates, Some(QueryRole::Successful))?;
+            let scope = QueryScope { window_seconds: RECENT_SECONDS.min(series.scope.window_seconds), ..series.scope };
+            self.add_queries(PreflightSeries { scope, ..series }, &[&all.successful], Some(QueryRole::Successful))?;
         }
         let first_discovery = self.queries.len();
         self.add_queries(series, &metric.discovery_queries(stored.discovery), Some(QueryRole::Discovery))?;

@@ -47,10 +47,11 @@ pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurement
     }
     add_policy_measurements(state, inputs, &mut measured, &mut due);
     let is_old = |key: &SampleKey, sample: &Sample| match key.metric.as_str() {
-        // The next run may need the baselines of a preflight.
-        preflight::SERIES if !sample.baselines.is_empty() => {
-            key.member.as_ref().is_none_or(|member| !inputs.members.contains_key(member))
-        }
+        // The next run may need the baselines of a preflight. A new leader may not have listed the members yet.
+        preflight::SERIES if !sample.baselines.is_empty() => key
+            .member
+            .as_ref()
+            .is_none_or(|member| !inputs.members.contains_key(member) && !state.members.contains_key(member)),
         // The status shows the warnings of a preflight until the next run.
         preflight::SERIES => state.live_runs().chain([run]).all(|run| run.number != sample.gate.run),
         live_images::SERIES => key.member.as_ref().is_none_or(|member| state.members.contains_key(member)),

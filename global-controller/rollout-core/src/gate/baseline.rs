@@ -219,9 +219,9 @@ impl Slowness {
         Some(next)
     }
 
-    /// Returns whether the slowdown is persistent, and the control group has not shared it for as long.
-    pub fn is_own(&self, at: Millis, patience_millis: Millis) -> bool {
-        self.is_persistent && at >= self.shared_at + patience_millis
+    /// Returns the time at which the slowdown is persistent, and the control group has not shared it for as long.
+    pub fn tolerated_until(&self, patience_millis: Millis) -> Millis {
+        self.since.max(self.shared_at) + patience_millis
     }
 }
 

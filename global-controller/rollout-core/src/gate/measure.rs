@@ -183,7 +183,8 @@ fn format_percent(rate: f64, decimals: i32) -> String {
 
 pub(crate) fn format_number(value: f64) -> String {
     if value != 0.0 && !(1e-3..1e15).contains(&value.abs()) {
-        return format!("{value:e}");
+        let rounded: f64 = format!("{value:.3e}").parse().unwrap_or(value);
+        return format!("{rounded:e}");
     }
     trim_zeros(&format!("{value:.4}"))
 }

@@ -52,7 +52,7 @@ fn rule_82_release_that_stays_slower_is_rolled_back() {
     assert_eq!(seconds, 330);
     sim.assert_fleet("Quarantined", UNCHANGED);
     let expected =
-        "mean-duration failed on cluster m1 (mean 160ms, baseline 100ms, analysis.successRate.maxSlowdown is 1.5x)";
+        "mean-duration failed on cluster m1 (mean 160ms, baseline 100ms, analysis.successRate.maxSlowdown is 1.5x;";
     assert!(sim.message().contains(expected), "{}", sim.message());
 }
 
@@ -138,6 +138,35 @@ fn rule_82_client_errors_roll_back_beside_probes_and_if_only_a_sidecar_counts_th
         sim.serve(300, release(usual(), Load::new(probes, 100.0).with_client_errors(35.0)));
         sim.assert_fleet("Quarantined", UNCHANGED);
     }
+}
+
+#[test]
+fn rule_82_traffic_that_began_a_minute_before_the_update_is_the_usual_traffic() {
+    for (client_errors, reason, tags) in [(0.0, "TrafficDropped", "v2 v1 v1 v1"), (45.0, "Quarantined", UNCHANGED)] {
+        let mut sim = Simulation::with_targets(&["m1", "m2", "m3", "m4"], README_STEPS);
+        sim.start_service(|pods| if pods.elapsed < 540 { Load::default() } else { usual() });
+        sim.serve(330, release(usual(), Load::new(5.0, 100.0).with_client_errors(client_errors)));
+        sim.assert_fleet(reason, tags);
+    }
+}
+
+#[test]
+fn rule_82_leader_that_has_not_listed_the_members_yet_keeps_their_baselines() {
+    let mut sim = rollout(usual());
+    sim.serve(60, |_| usual());
+    let inputs = rollout_core::Inputs { members: rollout_core::Map::new(), ..sim.inputs() };
+    assert_eq!(rollout_core::measurements_due(&sim.state, &inputs).obsolete, []);
+}
+
+#[test]
+fn rule_82_failure_says_that_the_previous_version_missed_the_minimum_too() {
+    let mut sim = rollout(usual().failing(0.02));
+    sim.serve(300, |_| usual().failing(0.02));
+    assert!(
+        sim.message().contains("baseline 98%, so the previous version missed the minimum too"),
+        "{}",
+        sim.message()
+    );
 }
 
 #[test]
@@ -371,7 +400,7 @@ fn rule_82_accepted_revision_becomes_the_baseline() {
 fn rule_82_verdict_shows_the_baseline_or_says_that_there_is_none() {
     for (before, expected) in [
         (usual(), "baseline 100%); metric mean-duration passed on cluster m1 (mean 100ms, baseline 100ms)"),
-        (usual().failing(0.02), "baseline 98%, so the previous version missed the minimum too"),
+        (usual().failing(0.02), "baseline 98%)"),
         (Load::new(0.1, 100.0), "no baseline for the duration"),
         (Load::new(0.01, 100.0), "; no baseline)"),
     ] {

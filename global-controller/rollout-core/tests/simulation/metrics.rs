@@ -123,12 +123,18 @@ impl Simulation {
 
     /// Takes all measurements that are due and returns them as text.
     pub fn measure(&mut self) -> Vec<String> {
-        let queries = self.due_measurements().requests;
+        let rollout_core::DueMeasurements { requests: queries, obsolete, .. } = self.due_measurements();
         let mut lines = Vec::new();
         for measurement in &queries {
             if let Some((key, sample)) = self.take_samples(measurement) {
                 lines.push(format!("{key}: {} {}", sample.verdict.as_str(), sample.detail));
                 self.samples.insert(key, sample);
+            }
+        }
+        // A baseline must outlive the controller's cleanup.
+        if self.service.is_some() {
+            for key in &obsolete {
+                self.samples.remove(key);
             }
         }
         lines
