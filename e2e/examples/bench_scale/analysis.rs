@@ -2,7 +2,8 @@
 
 use anyhow::Result;
 use crds::{ActionKind, Phase};
-use e2e::playground::Options;
+use e2e::playground::fakes::Behavior;
+use e2e::playground::{ALL_MEMBERS, Options};
 use serde_json::json;
 
 use crate::fleet::Fleet;
@@ -54,6 +55,9 @@ async fn measure_gated_services(fleet: &Fleet) -> Result<()> {
         "good": r#"sum(increase(http_requests_total{cluster="{{cluster}}",workload="checkout",code!~"5.."}[{{window}}]))"#,
         "total": r#"sum(increase(http_requests_total{cluster="{{cluster}}",workload="checkout"}[{{window}}]))"#,
     }});
+    // Nothing reads the services' own series. Simulating and scraping 200,000 of them would take one of two cores.
+    let behavior = Behavior { frozen_traffic: true, delay_millis: fleet.arguments.delay_millis, ..Behavior::default() };
+    fleet.playground.fakes().set_behaviors(&[(ALL_MEMBERS, behavior)]).await?;
     let meter = fleet.meter();
     fleet.apply_gated_services("v2", Some(&analysis), GATE_PAUSE).await?;
     fleet.wait_for_services("v2").await?;

@@ -79,6 +79,8 @@ fn rule_82_releases_that_refuse_users_or_are_slow_are_rolled_back() {
             status.gate.as_ref().is_some_and(|gate| gate.message.contains(text))
         };
         wait_for_status(playground, "checkout", "to be slow", |status| has_verdict(status, "may be a warm-up")).await;
+        playground.kill_part("controller-1").await.unwrap();
+        playground.start_part("controller-1").await.unwrap();
         wait_for("the rollback", Duration::from_mins(5), || async {
             let status = status(playground, "checkout").await?;
             let is_done = status.phase == Some(Phase::RolledBack) && has_verdict(&status, "mean-duration failed");

@@ -25,6 +25,8 @@ pub struct Behavior {
     pub fail: bool,
     /// The agent closes its stream and sends no requests.
     pub disconnected: bool,
+    /// Updates do not change the simulated traffic, so new workloads have none.
+    pub frozen_traffic: bool,
 }
 
 impl Behavior {

@@ -217,7 +217,9 @@ impl FakeCluster {
         workload.spec = spec;
         workload.advance_sequence();
         self.unreported.insert(name);
-        self.publish_traffic();
+        if !behavior.frozen_traffic {
+            self.publish_traffic();
+        }
     }
 
     /// Makes the workloads healthy whose delay has passed, and returns when the next one is due.
