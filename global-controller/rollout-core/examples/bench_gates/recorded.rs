@@ -175,7 +175,7 @@ fn replay(healthy: &[Row], fault: Option<&[Row]>, random: &mut Random) -> [Endin
 }
 
 /// Returns the outcomes of a good release on one cluster that gets a burst in its rollback window. Returns `None` if the healthy
-/// rows alone would be rolled back.
+/// rows alone would be rolled back, or would keep the run in a pause until the burst.
 fn replay_burst(healthy: &[Row], burst: &[Row], random: &mut Random) -> Option<[Ending; 2]> {
     const WINDOW: i64 = 3600;
     let first = random.next() as usize % healthy.len();
@@ -186,7 +186,8 @@ fn replay_burst(healthy: &[Row], burst: &[Row], random: &mut Random) -> Option<[
         since if (0..seconds).contains(&since) => tick_at(&burst, since),
         _ => tick_at(&usual, pods.elapsed),
     };
-    let is_healthy = roll_out(Rule::Default, 1, WINDOW, |pods| tick_at(&usual, pods.elapsed)) == Ending::Passed;
+    let passes = |window| roll_out(Rule::Default, 1, window, |pods| tick_at(&usual, pods.elapsed)) == Ending::Passed;
+    let is_healthy = passes(0) && passes(WINDOW);
     is_healthy.then(|| [Rule::ErrorsOnly, Rule::Default].map(|rule| roll_out(rule, 1, WINDOW, with_burst)))
 }
 
@@ -288,7 +289,7 @@ the README's, on ten clusters. `TRACES=DIR` replays other recordings. The source
 `global-controller/rollout-core/examples/bench_gates/traces`.
 
 {}
-*Errors only* is the success rate without the baseline, judged at all times as strictly as in a pause. *Flagger* is our
+*Errors only* is the gate without the duration check, judged at all times as strictly as in a pause. *Flagger* is our
 reimplementation of its example: five minutes below 99% or above 500 ms, applied to the recorded mean or 90th percentile instead
 of the 99th. A release is *held* if it is undecided 30 minutes after its planned end.
 
