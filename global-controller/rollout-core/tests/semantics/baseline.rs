@@ -575,9 +575,9 @@ fn rule_83_crashes_in_staging_roll_back_only_until_production_has_passed_a_pause
             assert!(sim.alerts().iter().any(|alert| alert.until.is_none() && alert.description.contains("staging1")));
             if reason == "EarlierStageFailing" {
                 if recovers {
-                    set_crashing(&mut sim, false)
+                    set_crashing(&mut sim, false);
                 } else {
-                    resume(&mut sim)
+                    resume(&mut sim);
                 }
                 sim.serve(60, |_| usual());
                 assert_eq!(sim.phase(), Phase::Succeeded, "{}", sim.message());
