@@ -36,6 +36,7 @@ use self::diff::ManifestDiff;
 use self::dry_run::DryRunResults;
 use self::errors::{Error, Rejection, SyncError};
 use self::policy::Policy;
+use self::snapshot::ConfigRestarts;
 use self::snapshot::config_map::{self, StateStore, StoredState};
 use self::state_machine::{Assessment, Failure, LiveState as _};
 use crate::cluster;
@@ -185,6 +186,8 @@ struct SyncContext<'a> {
     /// Objects that cannot be read until their kind is available again.
     unreadable_objects: Vec<UnreadableObject>,
     dry_runs: DryRunResults,
+    /// The restarts of the desired state. They are stored when its change begins.
+    config: ConfigRestarts,
     /// The assignment with the result of the rollback dry run, if one ran.
     rollback_checked: Option<Box<Assignment>>,
 }

@@ -17,6 +17,7 @@ pub(crate) mod list;
 pub mod objects;
 pub mod permissions;
 pub(crate) mod pods;
+pub mod request_gate;
 pub(crate) mod scale;
 pub mod secrets;
 pub mod watch_scopes;
@@ -230,6 +231,7 @@ async fn call_with_timeout<T>(
     operation: &'static str,
     call: impl Future<Output = Result<T, kube::Error>>,
 ) -> Result<T, Error> {
+    request_gate::wait().await;
     match tokio::time::timeout(timeout, call).await {
         Ok(Ok(response)) => Ok(response),
         Ok(Err(kube::Error::Api(status))) => {

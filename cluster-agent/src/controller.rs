@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
 use self::reconcile::bundles::BundleStore;
-use self::reconcile::restarts::RestartTracker;
+use self::reconcile::pod_tracker::PodTracker;
 use self::reconcile::slots::Slots;
 use crate::analysis::QueryRunner;
 use crate::analysis::prometheus::MemberPrometheus;
@@ -56,6 +56,9 @@ use crate::process::TaskExited;
 
 /// The delay before the Lease holder's tasks restart after one of them exits unexpectedly.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
+/// How long the Lease holder's tasks are kept after its Lease has expired. An overloaded API server delays renewals, and
+/// new tasks would list, read and dry-run everything again. After a longer outage, the cluster may have been restored.
+const MAX_SUSPENSION: Duration = Duration::from_mins(1);
 
 /// The settings of a [`MemberController`], which the agent and the remote agent share.
 #[derive(Clone, Debug)]
@@ -164,7 +167,7 @@ impl MemberController {
             resync: Arc::clone(&resync),
             reported_rollouts: ReportedRollouts::default(),
             deadlines: Deadlines::default(),
-            restarts: RestartTracker::default(),
+            pod_tracker: PodTracker::default(),
             watch_registry: Arc::default(),
             problems: Arc::clone(&problems),
             metrics: Arc::clone(&metrics),
@@ -262,11 +265,10 @@ impl MemberController {
         let mut lease_watch = self.lease_watch.clone();
         loop {
             lease_watch.acquired().await;
-            let lease_held = GaugeGuard::new(&self.metrics.lease_held);
             let mut tasks = JoinSet::new();
             tokio::select! {
-                () = lease_watch.lost() => tracing::warn!("lost the Lease; stopping reconciliation"),
-                result = self.run_while_bound(&mut tasks) => if let Err(error) = result {
+                () = self.wait_for_lease_loss() => tracing::warn!("lost the Lease; stopping reconciliation"),
+                result = lease_watch.clone().suspend_unless_held(Box::pin(self.run_while_bound(&mut tasks))) => if let Err(error) = result {
                     // A new cluster does not serve the CRD yet, which the assignment watch logs.
                     if self.cache.has_synced() || !error.is_not_found() {
                         tracing::warn!(error = with_causes(&error), "failed to take over the cluster; retrying");
@@ -275,9 +277,27 @@ impl MemberController {
                 },
             }
             tasks.shutdown().await;
-            drop(lease_held);
             tokio::time::sleep(RESTART_DELAY).await;
         }
+    }
+
+    /// Waits until another process has held the Lease, or renewals have failed for [`MAX_SUSPENSION`].
+    async fn wait_for_lease_loss(&self) {
+        let mut lease_watch = self.lease_watch.clone();
+        loop {
+            let lease_held = GaugeGuard::new(&self.metrics.lease_held);
+            lease_watch.lost().await;
+            drop(lease_held);
+            if tokio::time::timeout(MAX_SUSPENSION, lease_watch.renewed()).await != Ok(true) {
+                return;
+            }
+            tracing::warn!("renewed the Lease late; resuming reconciliation");
+        }
+    }
+
+    /// Spawns a task that is suspended while the Lease has expired.
+    fn spawn_as_holder(&self, tasks: &mut JoinSet<()>, task: impl Future<Output = ()> + Send + 'static) {
+        spawn(tasks, self.lease_watch.clone().suspend_unless_held(Box::pin(task)));
     }
 
     /// Waits until the hub admits the cluster, then runs the Lease holder's `tasks` for as long as that binding lasts.
@@ -317,8 +337,8 @@ impl MemberController {
             metrics: Arc::clone(&self.metrics),
         };
         let mut tasks = JoinSet::new();
-        spawn(&mut tasks, stream.run());
-        spawn(&mut tasks, heartbeat::send_heartbeats(self.member.clone(), Arc::clone(&self.hub)));
+        self.spawn_as_holder(&mut tasks, stream.run());
+        self.spawn_as_holder(&mut tasks, heartbeat::send_heartbeats(self.member.clone(), Arc::clone(&self.hub)));
         let (client, hub) = (self.client.clone(), Arc::clone(&self.hub));
         let registration = heartbeat::register(
             self.member.clone(),
@@ -328,11 +348,11 @@ impl MemberController {
             connected,
             Arc::clone(&self.problems),
         );
-        spawn(&mut tasks, registration);
+        self.spawn_as_holder(&mut tasks, registration);
         let (outbox, hub) = (Arc::clone(&self.outbox), Arc::clone(&self.hub));
-        spawn(&mut tasks, async move { outbox.run(&hub).await });
+        self.spawn_as_holder(&mut tasks, async move { outbox.run(&hub).await });
         let (cache, queue) = (Arc::clone(&self.cache), Arc::clone(&self.queue));
-        spawn(
+        self.spawn_as_holder(
             &mut tasks,
             watches::workloads::run(
                 self.client.clone(),
@@ -342,10 +362,13 @@ impl MemberController {
             ),
         );
         let watch_registry = Arc::clone(&self.reconciler.watch_registry);
-        spawn(&mut tasks, watches::objects::run(self.client.clone(), watch_registry, Arc::clone(&queue)));
-        spawn(&mut tasks, self.reconciler.applier.state_store.clone().run_cleanup());
-        spawn(&mut tasks, Arc::clone(&self.query_runner).run_cleanup());
-        spawn(&mut tasks, worker::run(cache, queue, Arc::clone(&self.reconciler)));
+        self.spawn_as_holder(
+            &mut tasks,
+            watches::objects::run(self.client.clone(), watch_registry, Arc::clone(&queue)),
+        );
+        self.spawn_as_holder(&mut tasks, self.reconciler.applier.state_store.clone().run_cleanup());
+        self.spawn_as_holder(&mut tasks, Arc::clone(&self.query_runner).run_cleanup());
+        self.spawn_as_holder(&mut tasks, worker::run(cache, queue, Arc::clone(&self.reconciler)));
         tasks
     }
 }

@@ -3,6 +3,7 @@
 //! This file derives a workload's [`Health`] from its status, without I/O. For a `DaemonSet`, the counts already
 //! exclude unusable nodes. The [`inspector`] reads the nodes, pods and Events that an assessment needs.
 
+pub mod baseline;
 pub mod causes;
 pub mod crashes;
 mod custom_checks;
@@ -12,6 +13,8 @@ pub mod footprint;
 pub mod inspector;
 pub mod live_objects;
 pub mod nodes;
+pub mod pods;
+pub mod progress;
 pub mod readiness;
 pub mod stuck_pods;
 mod suspension;
@@ -32,7 +35,7 @@ pub struct Health {
     /// Human-readable summary.
     pub message: String,
     /// True if nothing is broken, but the update continues only when a user deletes old pods: the strategy is
-    /// `OnDelete`, or a node that is down blocks the workload.
+    /// `OnDelete`, or a node that is down or a fault from before the update blocks the workload.
     pub awaits_pod_deletion: bool,
     /// One-sentence reason the workload is unhealthy, if known.
     pub cause: Option<String>,
@@ -48,7 +51,7 @@ impl Health {
 /// Assesses a workload's health.
 pub fn health(workload: &Workload) -> Health {
     let is_observed = workload.observed_generation >= workload.generation;
-    let healthy = is_observed && is_complete(workload);
+    let healthy = is_observed && (is_complete(workload) || workload.excused.is_some());
     let observation = WorkloadObservation {
         uid: workload.uid.clone(),
         generation: workload.generation,
@@ -114,7 +117,7 @@ fn primary_cause(workload: &Workload) -> Option<&String> {
 
 fn message(workload: &Workload, healthy: bool) -> String {
     let Workload { desired, total, updated, ready, available, .. } = workload;
-    let excluded = match workload.excluded_nodes {
+    let excluded = match workload.excluded_nodes.len() {
         0 => String::new(),
         1 => "; 1 node excluded (not ready or unschedulable)".to_owned(),
         count => format!("; {count} nodes excluded (not ready or unschedulable)"),

@@ -13,6 +13,7 @@
 
 mod api;
 mod common;
+pub mod config_changes;
 mod crd;
 pub mod deletion;
 pub mod permissions;
@@ -67,6 +68,7 @@ pub use v1alpha1::assignment::drift::OnDrift;
 pub use v1alpha1::assignment::inherited::{DeletedRollout, PreviousStateOrigin};
 pub use v1alpha1::assignment::on_behalf_of::OnBehalfOf;
 pub use v1alpha1::assignment::pod_state::{PodState, RecentCrash};
+pub use v1alpha1::assignment::workload_records::{RestartRate, UpdateProgress, WorkloadBaseline, WorkloadRecords};
 pub use v1alpha1::assignment::{
     AssignedRollout, AssignedWorkload, Cause, Fence, Intent, PreviousState, ReportOutcome, RetainedObjects,
     RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus, WorkloadObservation,

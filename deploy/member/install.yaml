@@ -434,13 +434,17 @@ spec:
       - '*'
       operations:
       - CREATE
+      - UPDATE
       - DELETE
       resources:
       - jobs
       scope: '*'
   validations:
   - expression: variables.manifestsEnabled || (variables.jobsEnabled && variables.objectName.startsWith('rollout-analysis-'))
-    message: the agent may only create and delete analysis Jobs, and only with analysis.jobs.enabled in the rollout-member chart
+    message: the agent may only write analysis Jobs, and only with analysis.jobs.enabled in the rollout-member chart
+    reason: Forbidden
+  - expression: request.operation != 'UPDATE' || variables.manifestsEnabled || (variables.labelsAndAnnotationsUnchanged && 'rollout.example.com/check' in variables.oldAnnotations && dyn(object).metadata.?ownerReferences.orValue([]) == dyn(oldObject).metadata.?ownerReferences.orValue([]) && dyn(object).metadata.?finalizers.orValue([]) == dyn(oldObject).metadata.?finalizers.orValue([]) && dyn(oldObject).spec.all(key, key in ['activeDeadlineSeconds', 'parallelism'] || (key in dyn(object).spec && dyn(oldObject).spec[key] == dyn(object).spec[key])) && dyn(object).spec.all(key, key in ['activeDeadlineSeconds', 'parallelism'] || key in dyn(oldObject).spec))
+    message: the agent may only change the deadline, the parallelism and the recorded failures of an analysis Job
     reason: Forbidden
   - expression: '!variables.inAgentNamespace && (variables.manifestsCreatePods || variables.target != ''kube-system'')'
     message: the agent may only run Jobs where rollouts can change images or create pods, and not in its own namespace
@@ -482,7 +486,7 @@ spec:
     name: oldAnnotations
   - expression: 'object != null && has(object.metadata.annotations) ? dyn(object.metadata.annotations) : dyn({})'
     name: newAnnotations
-  - expression: 'variables.resource == ''rollout.example.com/rolloutassignments'' ? [''rollout.example.com/spec-hash'', ''rollout.example.com/revision-since''] : variables.resource == ''apiextensions.k8s.io/customresourcedefinitions'' ? [''rollout.example.com/release''] : variables.resource == ''apps/daemonsets'' ? [''deprecated.daemonset.template.generation''] : []'
+  - expression: 'variables.resource == ''rollout.example.com/rolloutassignments'' ? [''rollout.example.com/spec-hash'', ''rollout.example.com/revision-since''] : variables.resource == ''apiextensions.k8s.io/customresourcedefinitions'' ? [''rollout.example.com/release''] : variables.resource == ''batch/jobs'' ? [''rollout.example.com/failures''] : variables.resource == ''apps/daemonsets'' ? [''deprecated.daemonset.template.generation''] : []'
     name: ownAnnotations
   - expression: 'variables.resource == ''/configmaps'' ? [''rollout.example.com/retained-since'', ''rollout.example.com/chunk-of''] : []'
     name: ownLabels
@@ -502,7 +506,7 @@ spec:
     name: hasClusterPodRule
   - expression: variables.target in variables.podNamespaces || (variables.hasClusterPodRule && variables.target != 'kube-system')
     name: manifestsCreatePods
-  - expression: object == null || variables.manifestsCreatePods || variables.target in variables.unrestrictedNamespaces
+  - expression: oldObject != null || variables.manifestsCreatePods || variables.target in variables.unrestrictedNamespaces
     name: isUnrestricted
   - expression: dyn(object).spec.template.?metadata.orValue({})
     name: podMetadata
@@ -656,7 +660,7 @@ spec:
   - expression: variables.inAgentNamespace || !(variables.target in ["rollout-members","rollout-enrollment"] + [variables.controllerNamespace])
     messageExpression: '''the agent may not change objects in namespace '' + variables.target + '', which is reserved for the hub'''
     reason: Forbidden
-  - expression: '!(variables.target == ''kube-system'' || variables.inAgentNamespace) || variables.isState || variables.manifestsEnabled || (variables.isImageRollout && variables.target in []) || (variables.resource == ''batch/jobs'' && request.operation != ''UPDATE'')'
+  - expression: '!(variables.target == ''kube-system'' || variables.inAgentNamespace) || variables.isState || variables.manifestsEnabled || (variables.isImageRollout && variables.target in []) || variables.resource == ''batch/jobs'''
     message: the agent may not change workloads in kube-system or its own namespace, nor other objects there; to allow image changes, list the namespace in workloads.namespaces in the rollout-member chart; to allow other changes in kube-system, list it in manifests.namespaced
     reason: Forbidden
   - expression: '!variables.isState || variables.resource == ''rollout.example.com/rolloutassignments'' || (variables.isCrd && variables.objectName == ''rolloutassignments.rollout.example.com'') || (variables.inAgentNamespace && (variables.stateId.matches(''^/configmaps/cluster-agent-(manifests|bundle|chunk)-'') || variables.stateId in [''/configmaps/cluster-agent-fences'', ''/secrets/cluster-agent-tls'', ''coordination.k8s.io/leases/cluster-agent'']))'
@@ -689,8 +693,8 @@ spec:
   - expression: object == null || !variables.isState || variables.labelsAndAnnotationsUnchanged
     message: the agent may not change the labels or annotations of its own objects; if a mutating webhook adds some, list their keys in admission.ignoredMetadataKeys in the rollout-member chart
     reason: Forbidden
-  - expression: variables.resource != '/pods' || request.operation != 'DELETE' || variables.manifestsEnabled || (has(oldObject.metadata.ownerReferences) && oldObject.metadata.ownerReferences.exists(owner, owner.kind == 'StatefulSet') && !(has(dyn(oldObject).status.conditions) && dyn(oldObject).status.conditions.exists(condition, condition.type == 'Ready' && condition.status == 'True')))
-    message: the agent may only delete StatefulSet pods that are not ready
+  - expression: variables.resource != '/pods' || request.operation != 'DELETE' || variables.manifestsEnabled || ('rollout.example.com/analysis' in variables.oldLabels && has(oldObject.metadata.ownerReferences) && oldObject.metadata.ownerReferences.exists(owner, owner.kind == 'Job' && owner.name.startsWith('rollout-analysis-'))) || (has(oldObject.metadata.ownerReferences) && oldObject.metadata.ownerReferences.exists(owner, owner.kind == 'StatefulSet') && !(has(dyn(oldObject).status.conditions) && dyn(oldObject).status.conditions.exists(condition, condition.type == 'Ready' && condition.status == 'True')))
+    message: the agent may only delete StatefulSet pods that are not ready, and pods of analysis Jobs
     reason: Forbidden
   variables:
   - expression: request.resource.group + '/' + request.resource.resource
@@ -711,7 +715,7 @@ spec:
     name: oldAnnotations
   - expression: 'object != null && has(object.metadata.annotations) ? dyn(object.metadata.annotations) : dyn({})'
     name: newAnnotations
-  - expression: 'variables.resource == ''rollout.example.com/rolloutassignments'' ? [''rollout.example.com/spec-hash'', ''rollout.example.com/revision-since''] : variables.resource == ''apiextensions.k8s.io/customresourcedefinitions'' ? [''rollout.example.com/release''] : variables.resource == ''apps/daemonsets'' ? [''deprecated.daemonset.template.generation''] : []'
+  - expression: 'variables.resource == ''rollout.example.com/rolloutassignments'' ? [''rollout.example.com/spec-hash'', ''rollout.example.com/revision-since''] : variables.resource == ''apiextensions.k8s.io/customresourcedefinitions'' ? [''rollout.example.com/release''] : variables.resource == ''batch/jobs'' ? [''rollout.example.com/failures''] : variables.resource == ''apps/daemonsets'' ? [''deprecated.daemonset.template.generation''] : []'
     name: ownAnnotations
   - expression: 'variables.resource == ''/configmaps'' ? [''rollout.example.com/retained-since'', ''rollout.example.com/chunk-of''] : []'
     name: ownLabels
@@ -809,7 +813,7 @@ spec:
     name: oldAnnotations
   - expression: 'object != null && has(object.metadata.annotations) ? dyn(object.metadata.annotations) : dyn({})'
     name: newAnnotations
-  - expression: 'variables.resource == ''rollout.example.com/rolloutassignments'' ? [''rollout.example.com/spec-hash'', ''rollout.example.com/revision-since''] : variables.resource == ''apiextensions.k8s.io/customresourcedefinitions'' ? [''rollout.example.com/release''] : variables.resource == ''apps/daemonsets'' ? [''deprecated.daemonset.template.generation''] : []'
+  - expression: 'variables.resource == ''rollout.example.com/rolloutassignments'' ? [''rollout.example.com/spec-hash'', ''rollout.example.com/revision-since''] : variables.resource == ''apiextensions.k8s.io/customresourcedefinitions'' ? [''rollout.example.com/release''] : variables.resource == ''batch/jobs'' ? [''rollout.example.com/failures''] : variables.resource == ''apps/daemonsets'' ? [''deprecated.daemonset.template.generation''] : []'
     name: ownAnnotations
   - expression: 'variables.resource == ''/configmaps'' ? [''rollout.example.com/retained-since'', ''rollout.example.com/chunk-of''] : []'
     name: ownLabels

@@ -59,11 +59,11 @@ const RESYNC_DELAY_PER_MEMBER: Duration = Duration::from_micros(500);
 const MAX_CHECK_AGE: Duration = Duration::from_millis(100);
 /// Maximum number of commits in flight. They share an fsync. More would only queue in the store, where a rollback cannot
 /// overtake them.
-const MAX_COMMITS: usize = 4;
+const MAX_COMMITS: usize = 6;
+/// How many of those may update many members. The others are free for rollbacks and small rollouts.
+const MAX_BULK_COMMITS: usize = 4;
 /// The largest batch size. Such a decision takes a few milliseconds, for which the other rollouts wait.
 const MAX_BATCH_SIZE: usize = 250;
-/// The work that a changed member causes after the decision: its commit, its delivery and its report.
-const COST_PER_MEMBER: Duration = Duration::from_micros(100);
 /// A rollout without remaining work collects changes for this many times the duration of its last decision, so that a
 /// stream of reports cannot keep the loop busy.
 const DEBOUNCE_FACTOR: u32 = 8;
@@ -225,6 +225,7 @@ impl<'a> Driver<'a> {
         let mut commits = FuturesUnordered::new();
         // The names of the rollouts in `commits`, by UID.
         let mut committing: BTreeMap<String, String> = BTreeMap::new();
+        let mut bulk_commits = BTreeSet::new();
         let mut dirty = DirtySet { everything: true, ..DirtySet::default() };
         let (mut members, mut checked_at, mut was_fresh) = (Map::new(), Instant::now(), true);
         loop {
@@ -238,8 +239,12 @@ impl<'a> Driver<'a> {
             dirty.everything |= std::mem::replace(&mut was_fresh, fresh_until.is_some()) != was_fresh;
             self.resync_next().await;
             self.enqueue_affected(&dirty);
-            let next = self.queue.pop(|uid| commits.len() < MAX_COMMITS && !committing.contains_key(uid));
-            let is_missing = next.as_ref().is_some_and(|uid| self.caches.hub.read().rollout_by_uid(uid).is_none());
+            let next = self.queue.pop(|uid, turn| {
+                let has_room =
+                    commits.len() < MAX_COMMITS && (!turn.is_bulk() || bulk_commits.len() < MAX_BULK_COMMITS);
+                has_room && !committing.contains_key(uid)
+            });
+            let is_missing = next.as_ref().is_some_and(|(uid, _)| self.caches.hub.read().rollout_by_uid(uid).is_none());
             if dirty.everything
                 || is_missing
                 || self.queue.len() == 0
@@ -250,7 +255,7 @@ impl<'a> Driver<'a> {
             }
 
             let mut finished = Vec::new();
-            if let Some(uid) = &next {
+            if let Some((uid, turn)) = &next {
                 // A deleted rollout shares the keys of its assignments with a new one of the same name.
                 let name = self.name_of(uid);
                 if committing.values().any(|other| *other == name) {
@@ -262,6 +267,9 @@ impl<'a> Driver<'a> {
                     } else {
                         committing.insert(uid.clone(), name);
                         commits.push(pending.run());
+                        if turn.is_bulk() {
+                            bulk_commits.insert(uid.clone());
+                        }
                     }
                 }
             }
@@ -277,6 +285,7 @@ impl<'a> Driver<'a> {
             };
             for commit in finished {
                 committing.remove(&commit.0.commit.uid);
+                bulk_commits.remove(&commit.0.commit.uid);
                 // The commit comes back as a mirror change, which queues the rollout again.
                 if matches!(self.finish_commit(commit), ReconcileOutcome::Fenced) {
                     return StopReason::Fenced;
@@ -301,7 +310,7 @@ impl<'a> Driver<'a> {
                 continue;
             }
             let priority = if self.caches.is_rolling_back(&uid) { Priority::Rollback } else { Priority::Normal };
-            self.queue.push(uid.clone(), priority, || expected_cost(self.caches, &uid, self.tracker.members()));
+            self.queue.push(uid.clone(), priority, || expected_batch_size(self.caches, &uid, self.tracker.members()));
         }
         self.metrics.queue_depth.set(i64::try_from(self.queue.len()).unwrap_or(i64::MAX));
     }
@@ -384,7 +393,7 @@ impl<'a> Driver<'a> {
         }
         let (commit, memory) = (self.prepare_commit(uid), self.rollouts.get_mut(uid)?);
         let cost = clock::thread_cpu_time().saturating_sub(cpu_before);
-        self.queue.charge(uid, cost + cost_of_members(decision.changed_members.len()));
+        self.queue.charge(uid, cost, decision.changed_members.len());
         memory.debounce_until = (!decision.has_more).then(|| Instant::now() + MAX_DEBOUNCE.min(cost * DEBOUNCE_FACTOR));
         let number = decision.state.header.decisions;
         // Every decision that changes anything increments the counter.
@@ -495,18 +504,14 @@ impl<'a> Driver<'a> {
     }
 }
 
-/// Returns the cost of a decision that changes as many of the rollout's members as it can.
-fn expected_cost(caches: &Caches, uid: &str, members: &Map<MemberInfo>) -> Duration {
+/// Returns the number of members that one decision for the rollout can change.
+fn expected_batch_size(caches: &Caches, uid: &str, members: &Map<MemberInfo>) -> usize {
     let planned = caches.mirror.read().rollout(uid).map(|stored| stored.state.plan.len());
     let selected = || {
         let object = caches.hub.read().rollout_by_uid(uid).cloned()?;
         Some(rollout_core::select_members(object.desired().rollout()?, members).members.len())
     };
-    cost_of_members(planned.or_else(selected).unwrap_or(0))
-}
-
-fn cost_of_members(count: usize) -> Duration {
-    COST_PER_MEMBER * u32::try_from(count.min(MAX_BATCH_SIZE)).unwrap_or(u32::MAX)
+    planned.or_else(selected).unwrap_or(0).min(MAX_BATCH_SIZE)
 }
 
 /// Returns the payload revision that the spec on the hub requests.

@@ -63,6 +63,7 @@ pub(crate) fn format_object_diff(diff: &crds::ObjectDiff) -> String {
     let change = match diff.change {
         crds::ObjectChange::Added => "added",
         crds::ObjectChange::Changed => "changed",
+        crds::ObjectChange::Reconfigured => "reads a changed ConfigMap",
         crds::ObjectChange::Removed => "removed from the payload",
     };
     format!("\n{} ({change})\n{}", diff.object, *diff.text)

@@ -4,6 +4,7 @@
 
 mod cleanup;
 mod manifest;
+mod sidecar;
 mod verdict;
 
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use serde_json::Value;
 
 use self::cleanup::TrackedRollouts;
 use self::manifest::{FIELD_MANAGER, Owner};
-use self::verdict::{FailedContainer, JobState, PodState};
+use self::verdict::{FailedContainer, JobPod, JobState};
 use crate::apply::Applier;
 use crate::apply::policy::Policy;
 use crate::cluster::assignment_cache::AssignmentCache;
@@ -165,8 +166,9 @@ impl JobProvider {
         let Some(live) = objects::read(&self.client, &object, &self.kind).await?.filter(|live| query.owns(live)) else {
             return Ok(inconclusive("was deleted before its result was known"));
         };
+        let passed = QueryResult::Finished(Verdict::Pass, format!("{object} completed"));
         if verdict::has_passed(&live) {
-            return Ok(QueryResult::Finished(Verdict::Pass, format!("{object} completed")));
+            return Ok(passed);
         }
         let owner = PodOwner {
             namespace: object.namespace.clone(),
@@ -174,15 +176,28 @@ impl JobProvider {
             selector: serde_json::from_value(live["spec"]["selector"].clone()).unwrap_or_default(),
         };
         let pods = pods::list_mapped(&self.client, &owner.namespace, &owner.selector, |pod| {
-            pods::is_owned(pod, &owner.uid).then(|| PodState::of(pod, &live))
-        });
+            pods::is_owned(pod, &owner.uid).then(|| JobPod::of(pod, &live))
+        })
+        .await?;
         let running = QueryResult::Running(object.to_string());
         let cannot_start = |cause: &str| QueryResult::Unavailable(format!("cannot start: {cause}"));
-        Ok(match verdict::assess(&live, &pods.await?, now().0) {
+        let blocked = |cause: &str| inconclusive(&format!("has no result: {}", verdict::describe_blocked(cause)));
+        Ok(match verdict::assess(&live, &pods, now().0) {
             JobState::Running => running,
+            JobState::Passed => passed,
+            JobState::Blocked if self.policy.keeps_stuck_pods && pods.iter().any(JobPod::needs_retry) => {
+                blocked(&format!("a retry requires {}", self.policy.pod_deletion_value()))
+            }
+            JobState::Blocked => match self.unblock_job(&object, &live, &pods).await {
+                Err(error) if error.is_forbidden() || error.invalid_object().is_some() => {
+                    blocked(&format!("the agent may not start the next pod; upgrade its permissions: {error}"))
+                }
+                result => result.map(|()| running)?,
+            },
             JobState::Suspended => cannot_start(&format!("{object} is suspended")),
             JobState::Starting => self.find_cause(&owner).await.map_or(running, |cause| cannot_start(&cause)),
             JobState::Failed(container) => {
+                self.keep_failed_job(query, &live, &pods).await;
                 QueryResult::Finished(Verdict::Fail, self.describe_failure(&owner.namespace, &container).await)
             }
             JobState::TimedOut(seconds) => {
@@ -196,7 +211,7 @@ impl JobProvider {
     async fn cancel_job(&self, query: &JobQuery<'_>) -> Result<QueryResult, Error> {
         let object = query.object();
         let live = objects::read(&self.client, &object, &self.kind).await?;
-        if let Some(live) = live.filter(|live| query.owns(live) && verdict::failure_reason(live).is_none()) {
+        if let Some(live) = live.filter(|live| query.owns(live) && !verdict::has_failed(live)) {
             objects::delete(&self.client, &object, &self.kind, string_at(&live, "/metadata/uid")).await?;
         }
         Ok(QueryResult::DONE)

@@ -5,6 +5,7 @@ pub(super) mod normalize;
 pub(super) mod order;
 pub(super) mod preserve;
 
+use crds::config_changes::RESTART_ANNOTATION;
 use crds::{Hook, HookDeletePolicy, Intent, Manifest, ObjectRef, Substitution, short_sha256};
 use serde_json::Value;
 
@@ -82,6 +83,8 @@ pub struct DesiredObject {
     pub manifest: PackedJson,
     /// The kinds that the manifest declares in a `names` field, as CRDs and CRD templates do.
     pub declared_kinds: Vec<String>,
+    /// True if the manifest has a pod template in `spec.template`.
+    pub has_pod_template: bool,
     /// Hash of the manifest.
     pub manifest_hash: String,
     /// The path of the replica count.
@@ -101,10 +104,12 @@ impl DesiredObject {
     pub(crate) fn from_manifest(manifest: &Manifest) -> Self {
         let (object, manifest) = (manifest.object(), normalize::normalize_manifest(&manifest.0));
         let replicas = ReplicasPath::default();
+        let has_pod_template = manifest.pointer("/spec/template/spec").is_some();
         let (declared_kinds, manifest) = (declared_kinds(&manifest), PackedJson::new(manifest));
         let manifest_hash = short_sha256(&manifest.json());
         Self {
             declared_kinds,
+            has_pod_template,
             object,
             manifest_hash,
             manifest,
@@ -119,10 +124,12 @@ impl DesiredObject {
     /// Creates a desired object that sets only the fields in `set` to `values`.
     pub(crate) fn from_fields(object: &ObjectRef, set: PackedJson<FieldSet>, values: PackedJson) -> Self {
         let manifest = objects::manifest(object, &values.unpack());
+        let has_pod_template = manifest.pointer("/spec/template/spec").is_some();
         let (declared_kinds, manifest) = (declared_kinds(&manifest), PackedJson::new(manifest));
         Self {
             object: object.clone(),
             declared_kinds,
+            has_pod_template,
             manifest_hash: short_sha256(&manifest.json()),
             manifest,
             replicas: ReplicasPath::default(),
@@ -297,6 +304,11 @@ fn substitute(mut manifest: Manifest, substitution: &mut Substitution<'_>) -> Re
     substitution.apply(&mut manifest.0).map_err(|error| Rejection::Invalid(format!("{object}: {error}")))?;
     if manifest.object() != object {
         return Err(Rejection::Invalid(format!("{object}: variables are not allowed in the identity of an object")));
+    }
+    let restart = &manifest.0["metadata"]["annotations"][RESTART_ANNOTATION];
+    if !restart.is_null() && restart != "true" && restart != "false" {
+        let message = format!("{object}: annotation {RESTART_ANNOTATION}: {restart}: must be \"true\" or \"false\"");
+        return Err(Rejection::Invalid(message));
     }
     Ok(manifest)
 }

@@ -310,7 +310,10 @@ impl ManifestDiff<'_> {
             parts.extend(excluded.take(MAX_LISTED).map(|saved| format!("not restored: {}", saved.object)));
             let widened = existed.filter(|saved| {
                 targets.get(&saved.object).is_some_and(|target| {
-                    !target.is_field_patch && saved.fields.as_ref() != target.fields.as_ref().map(|(_, values)| values)
+                    let is_restarted = self.state.config.revisions.contains_key(&saved.object.to_string());
+                    !target.is_field_patch
+                        && !is_restarted
+                        && saved.fields.as_ref() != target.fields.as_ref().map(|(_, values)| values)
                 })
             });
             parts.extend(

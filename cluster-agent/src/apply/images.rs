@@ -25,9 +25,13 @@ use crate::health::{health, stuck_pods};
 
 impl Applier {
     /// Reads and inspects the target workload.
-    pub async fn read_workload(&self, target: &AssignedWorkload) -> Result<Option<Workload>, Error> {
+    pub async fn read_workload(
+        &self,
+        assignment: &Assignment,
+        target: &AssignedWorkload,
+    ) -> Result<Option<Workload>, Error> {
         let Some(live) = workload::read(&self.client, target).await? else { return Ok(None) };
-        Ok(Some(self.inspector.inspect_workload(&target.namespace, live).await?))
+        Ok(Some(self.inspector.inspect_workload(assignment, &target.namespace, &target.name, live).await?))
     }
 
     /// Runs the next step of an image assignment that is not withdrawn. `live` must be read before the assignment.
@@ -137,7 +141,10 @@ impl Applier {
         mut assessment: Assessment,
     ) -> Result<Assessment, Error> {
         let healthy = assessment.workload.as_ref().is_some_and(|workload| workload.healthy);
-        let is_waiting = matches!(assessment.outcome, ReportOutcome::Progressing | ReportOutcome::Reverted) && !healthy;
+        let is_waiting = matches!(
+            assessment.outcome,
+            ReportOutcome::Progressing | ReportOutcome::ManualPodDeletion | ReportOutcome::Reverted
+        ) && !healthy;
         let Some(live) = live.filter(|live| is_waiting && stuck_pods::may_have_stuck_pods(assignment, live)) else {
             return Ok(assessment);
         };

@@ -2,6 +2,7 @@
 //!
 //! This module does the I/O. The decisions are made by the state machine.
 
+mod config_restarts;
 mod hooks;
 mod inherit;
 mod permissions;
@@ -24,6 +25,7 @@ pub use self::read::RolloutObjects;
 use super::desired::{desired_state, fields, preserve};
 use super::dry_run::DryRunResults;
 use super::errors::{self, Error, Rejection, SyncError};
+use super::snapshot::ConfigRestarts;
 use super::state_machine::{self, Assessment, LiveState as _, NextStep, SCHEMA_PRUNED};
 use super::{Applier, SyncContext, SyncResult, images, policy, prune};
 use crate::cluster::assignment::Assignment;
@@ -53,6 +55,7 @@ impl Applier {
             Ok(ctx) => ctx,
             Err(rejection) => return Ok(self.reject(assignment, None, &rejection)),
         };
+        ctx.plan_config_restarts();
         self.find_existing_secrets(&mut ctx).await;
         if let Some(error) = ctx.take_blocking_error() {
             return Err(error);
@@ -60,6 +63,7 @@ impl Applier {
         let result = match self.dry_run_all(&ctx).await {
             Ok(dry_runs) => {
                 ctx.dry_runs = dry_runs;
+                ctx.forget_restarting_workloads();
                 self.run_next_step(&mut ctx, must_save).await
             }
             Err(error) => Err(error.into()),
@@ -70,6 +74,12 @@ impl Applier {
             Ok((mut assessment, requeue_at)) => {
                 if let Some(observed) = &mut assessment.workload {
                     ctx.describe_previous_state(observed);
+                    if assessment.outcome == ReportOutcome::Healthy
+                        && let Some(untested) = ctx.describe_untested_config()
+                    {
+                        assessment.message = format!("{}; {untested}", assessment.message);
+                        observed.untested_config = Some(untested);
+                    }
                 }
                 // A field-patched object has no rollout label, so no watch event triggers a reconcile. Poll instead.
                 let is_watched = assessment.outcome != ReportOutcome::Progressing
@@ -150,6 +160,7 @@ impl Applier {
             live_objects,
             unreadable_objects: unreadable,
             dry_runs: DryRunResults::default(),
+            config: ConfigRestarts::default(),
             rollback_checked: None,
         })
     }

@@ -87,7 +87,7 @@ impl Applier {
                 ctx.live_objects.insert(object, None);
                 let remaining = objects::read(&self.client, object, &kind).await?;
                 if let Some(remaining) = remaining.filter(|remaining| uid(remaining) == deleted_uid) {
-                    let remaining = self.inspector.assess_object(remaining, &kind).await?;
+                    let remaining = self.inspector.assess_object(ctx.assignment, remaining, &kind).await?;
                     ctx.live_objects.insert(object, Some(remaining));
                     return Ok(Some(deletion_message(object)));
                 }

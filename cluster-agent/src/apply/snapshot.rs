@@ -9,6 +9,8 @@ mod encoding;
 pub mod hooks;
 mod inherit;
 
+use std::collections::BTreeMap;
+
 use crds::{AssignedRollout, ObjectRef, short_sha256};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -56,6 +58,18 @@ pub struct ManifestState {
     /// waiting for another.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partially_applied_at: Option<i64>,
+    /// The restarts of the most recently started change.
+    #[serde(default)]
+    pub config: ConfigRestarts,
+}
+
+/// How changes to `ConfigMap`s reach the pods (rule 84).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfigRestarts {
+    /// The value of the pod template annotation, by the display name of the workload.
+    pub revisions: BTreeMap<String, String>,
+    /// The workloads that are not restarted for their changed `ConfigMap`, each with an explanation.
+    pub untested: Vec<(ObjectRef, String)>,
 }
 
 /// A change that has been started.

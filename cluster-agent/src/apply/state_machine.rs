@@ -2,7 +2,7 @@
 //!
 //! Decides the next step from the assignment's spec, its last reported status, and the live state.
 
-use crds::{Intent, OnDrift, ReportOutcome, WorkloadObservation};
+use crds::{Intent, OnDrift, ReportOutcome, WorkloadObservation, WorkloadRecords};
 
 use crate::cluster::assignment::Assignment;
 use crate::health::Health;
@@ -32,6 +32,10 @@ pub struct Assessment {
     pub starts_rollback: bool,
     /// A failure that the status must record, if any.
     pub failure: Option<Failure>,
+    /// The baselines and the progress of the workloads. `None` leaves the stored records unchanged.
+    pub workload_records: Option<WorkloadRecords>,
+    /// True if the update or rollback has come further than ever before, which restarts the deadline.
+    pub has_progressed: bool,
 }
 
 /// A failure that is recorded in the status because later reconciles depend on it.
@@ -170,6 +174,8 @@ pub fn build_assessment(
         applied_hash,
         starts_rollback: false,
         failure: None,
+        workload_records: None,
+        has_progressed: false,
     }
 }
 
@@ -193,7 +199,7 @@ fn assess_in_sync(assignment: &Assignment, health: &Health, hash: String) -> Ass
 
 /// Builds the assessment for a deadline that expired before the desired state was applied, or while it had drifted.
 fn assess_deadline_exceeded(assignment: &Assignment, workload: WorkloadObservation) -> Assessment {
-    let message = format!("not healthy within {}s; rolling back automatically", assignment.spec.deadline_seconds);
+    let message = format!("no progress for {}s; rolling back automatically", assignment.spec.deadline_seconds);
     let cause = Some(message.clone());
     Assessment {
         starts_rollback: true,
@@ -206,8 +212,8 @@ fn rollback_message(assignment: &Assignment, health: &Health) -> String {
     let cause = assignment.status.as_ref().and_then(|status| status.cause.as_ref());
     let reason = match cause {
         Some(cause) if cause.partially_applied => cause.message.clone(),
-        Some(cause) => format!("not healthy within {}s ({})", assignment.spec.deadline_seconds, cause.message),
-        None => format!("not healthy within {}s", assignment.spec.deadline_seconds),
+        Some(cause) => format!("no progress for {}s ({})", assignment.spec.deadline_seconds, cause.message),
+        None => format!("no progress for {}s", assignment.spec.deadline_seconds),
     };
     format!("{reason}; rolled back automatically; health after the rollback: {}", health.message)
 }

@@ -11,7 +11,8 @@ use std::sync::Arc;
 
 use crds::{
     AssignedWorkload, Deadline, DeadlineState, Fence, GROUP, Intent, Manifest, ObjectRef, OnDeadline, PreviousState,
-    ReportOutcome, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus, VERSION, WorkloadKind,
+    ReportOutcome, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus, VERSION, WorkloadBaseline,
+    WorkloadKind, WorkloadRecords,
 };
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
@@ -195,6 +196,22 @@ impl Assignment {
     pub fn own_uids(&self) -> Vec<&String> {
         let deleted = self.spec.inherited.iter().flat_map(|inherited| &inherited.rollouts);
         deleted.map(|deleted| &deleted.uid).chain([&self.spec.rollout.uid]).collect()
+    }
+
+    /// Returns what the agent has recorded about the workloads.
+    pub fn workload_records(&self) -> Option<&WorkloadRecords> {
+        self.status.as_ref()?.workload_records.as_deref()
+    }
+
+    /// Returns the faults that the workloads had before the update (rule 86).
+    pub fn baselines(&self) -> &[WorkloadBaseline] {
+        self.workload_records().map_or(&[], |records| &records.baselines)
+    }
+
+    /// Returns true if the live state becomes the baseline, as it becomes the previous state. If v3 supersedes a broken
+    /// v2, the hub keeps the state before v2, whose faults must not excuse those of v3.
+    pub fn records_baselines(&self) -> bool {
+        self.spec.intent == Intent::Observe && (self.spec.previous.is_none() || self.workload_records().is_none())
     }
 
     /// Returns the ID of the snapshot of the objects' previous state.

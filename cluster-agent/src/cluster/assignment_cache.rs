@@ -4,7 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crds::{AssignedWorkload, BundleRequest, Intent, ReportOutcome, RolloutAssignment, RolloutAssignmentSpec};
+use crds::{
+    AssignedWorkload, BundleRequest, DeadlineState, Intent, ReportOutcome, RolloutAssignment, RolloutAssignmentSpec,
+    RolloutAssignmentStatus,
+};
 use kube::ResourceExt as _;
 use kube::runtime::reflector::{self, ObjectRef, Store};
 use parking_lot::Mutex;
@@ -75,9 +78,19 @@ impl AssignmentCache {
         self.store.get(&ObjectRef::new(rollout))
     }
 
-    /// Returns true if the rollout is assigned a rollback that has no result yet.
+    /// Returns true if the rollout has a rollback without a result, from the hub or after its deadline.
     pub fn is_rolling_back(&self, rollout: &str) -> bool {
-        self.get(rollout).is_some_and(|assignment| assignment.spec.intent == Intent::Rollback && is_active(&assignment))
+        self.get(rollout).is_some_and(|assignment| {
+            let deadline = current_status(&assignment).and_then(|status| status.deadline.as_ref());
+            let is_overdue = deadline.is_some_and(|deadline| deadline.state == DeadlineState::Exceeded);
+            (assignment.spec.intent == Intent::Rollback || is_overdue) && is_active(&assignment)
+        })
+    }
+
+    /// Returns true if a rollback has yet to be attempted.
+    pub fn has_new_rollback(&self) -> bool {
+        let is_new = |one: &RolloutAssignment| one.spec.intent == Intent::Rollback && current_status(one).is_none();
+        self.store.find(is_new).is_some()
     }
 
     /// Returns the targets of all assignments.
@@ -137,8 +150,12 @@ impl AssignmentCache {
 
 /// Returns true if the assignment has no result yet.
 pub fn is_active(assignment: &RolloutAssignment) -> bool {
-    let status = assignment.status.as_ref().filter(|status| status.fence == assignment.spec.fence);
-    status.is_none_or(|status| matches!(status.outcome, ReportOutcome::Accepted | ReportOutcome::Progressing))
+    current_status(assignment)
+        .is_none_or(|status| matches!(status.outcome, ReportOutcome::Accepted | ReportOutcome::Progressing))
+}
+
+fn current_status(assignment: &RolloutAssignment) -> Option<&RolloutAssignmentStatus> {
+    assignment.status.as_ref().filter(|status| status.fence == assignment.spec.fence)
 }
 
 /// Returns true if the assignment sets fields or images of the object.

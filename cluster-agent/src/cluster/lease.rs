@@ -53,6 +53,24 @@ impl LeaseWatch {
         }
     }
 
+    /// Runs `work`, but does not poll it while the Lease is not held.
+    pub async fn suspend_unless_held<T>(mut self, work: impl Future<Output = T>) -> T {
+        let mut work = std::pin::pin!(work);
+        loop {
+            self.acquired().await;
+            if let Some(done) = self.while_held(&mut work).await {
+                return done;
+            }
+        }
+    }
+
+    /// Waits for the result of a late renewal. Returns true if this process still is the holder, so that no other can
+    /// have acted in the meantime.
+    pub async fn renewed(&mut self) -> bool {
+        let result = self.0.wait_for(|until| until.is_none_or(|until| Instant::now() < until)).await;
+        result.is_ok_and(|until| until.is_some())
+    }
+
     /// Waits until the Lease is held. Never completes if the elector has been dropped.
     pub async fn acquired(&mut self) {
         while !self.is_held() {
@@ -126,9 +144,6 @@ impl LeaderElector {
                 }
                 Ok(LeaseDecision::Wait) => {
                     self.health.record_response();
-                    if self.held_until.send_replace(None).is_some() {
-                        tracing::warn!(identity = self.process_name, "lost the Lease to another pod");
-                    }
                     POLL_INTERVAL
                 }
                 Err(error) => {
@@ -169,7 +184,12 @@ impl LeaderElector {
     ) -> Result<LeaseDecision, Error> {
         if let Some(uid) = held_uid {
             match call_with_timeout(RENEW_TIMEOUT, "renew the Lease", self.renew(uid)).await {
-                Err(error) if error.is_conflict() || error.rejection().is_some() => *held_uid = None,
+                Err(error) if error.is_conflict() || error.rejection().is_some() => {
+                    *held_uid = None;
+                    if self.held_until.send_replace(None).is_some() {
+                        tracing::warn!(identity = self.process_name, "lost the Lease to another pod");
+                    }
+                }
                 renewed => return renewed.map(|_| LeaseDecision::Acquire),
             }
         }

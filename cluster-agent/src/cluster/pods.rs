@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use kube::core::Selector;
 use kube::{Api, Client, Resource, ResourceExt as _};
@@ -43,8 +44,30 @@ pub(crate) fn is_owned<K: Resource>(object: &K, owner: &str) -> bool {
 
 /// Returns the pod's `Ready` condition if it is true.
 pub(crate) fn ready_condition(pod: &Pod) -> Option<&PodCondition> {
-    let conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    conditions.into_iter().find(|item| item.type_ == "Ready" && item.status == "True")
+    find_condition(pod, "Ready").filter(|condition| condition.status == "True")
+}
+
+pub(crate) fn find_condition<'a>(pod: &'a Pod, kind: &str) -> Option<&'a PodCondition> {
+    pod.status.as_ref()?.conditions.as_ref()?.iter().find(|condition| condition.type_ == kind)
+}
+
+/// Returns the pod's node, or the node for which the `DaemonSet` controller created a pod that is not scheduled yet.
+pub(crate) fn node_name(pod: &Pod) -> Option<String> {
+    let spec = pod.spec.as_ref()?;
+    if spec.node_name.is_some() {
+        return spec.node_name.clone();
+    }
+    let affinity = spec.affinity.as_ref()?.node_affinity.as_ref()?;
+    let terms = &affinity.required_during_scheduling_ignored_during_execution.as_ref()?.node_selector_terms;
+    let mut fields = terms.iter().flat_map(|term| term.match_fields.iter().flatten());
+    fields.find(|item| item.key == "metadata.name")?.values.as_ref()?.first().cloned()
+}
+
+/// Returns the time at which the pod was created or a running container started, whichever is later.
+pub(crate) fn last_start(pod: &Pod) -> Option<Timestamp> {
+    let containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+    let started = containers.filter_map(|container| container.state.as_ref()?.running.as_ref()?.started_at.as_ref());
+    started.chain(&pod.metadata.creation_timestamp).map(|time| time.0).max()
 }
 
 /// Returns true if the pod is being deleted.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{AssignedWorkload, WorkloadKind, WorkloadObservation};
 use k8s_openapi::api::apps::v1::{DaemonSet, DaemonSetUpdateStrategy, Deployment, DeploymentCondition, StatefulSet};
-use k8s_openapi::api::core::v1::{Container, PodSpec};
+use k8s_openapi::api::core::v1::{Container, PodSpec, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ManagedFieldsEntry, ObjectMeta};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use k8s_openapi::jiff::Timestamp;
@@ -77,8 +77,12 @@ pub struct Workload {
     pub selector: LabelSelector,
     /// Seconds that a pod must be ready before it is available. `DaemonSet` only.
     pub min_ready_seconds: i32,
-    /// Number of unready or unschedulable nodes that are excluded from all counts. `DaemonSet` only.
-    pub excluded_nodes: i32,
+    /// The unready or unschedulable nodes that are excluded from all counts. `DaemonSet` only.
+    pub excluded_nodes: BTreeSet<String>,
+    /// The fault from before the update that is the only reason why the workload is incomplete (rule 86).
+    pub excused: Option<String>,
+    /// The hash of the pod template.
+    pub template_hash: String,
     /// Number of nodes with unavailable pods at which the update stops. `DaemonSet` only; `None` if it uses `maxSurge`.
     pub max_unavailable: Option<i32>,
     /// The reason the update is blocked until a user intervenes, while all pods that can run are available.
@@ -183,7 +187,8 @@ impl Workload {
         spec_entries.filter_map(|entry| entry.time.as_ref().map(|time| time.0)).max()
     }
 
-    fn from_template(kind: WorkloadKind, metadata: &ObjectMeta, pods: Option<&PodSpec>) -> Self {
+    fn from_template(kind: WorkloadKind, metadata: &ObjectMeta, template: &PodTemplateSpec) -> Self {
+        let pods = template.spec.as_ref();
         let empty = Vec::new();
         Self {
             kind,
@@ -207,7 +212,9 @@ impl Workload {
                 .is_some_and(|pods| pods.containers.iter().any(|one| one.readiness_probe.is_some())),
             selector: LabelSelector::default(),
             min_ready_seconds: 0,
-            excluded_nodes: 0,
+            excluded_nodes: BTreeSet::new(),
+            excused: None,
+            template_hash: crds::short_sha256(&serde_json::to_string(template).unwrap_or_default()),
             max_unavailable: None,
             blocked_reason: None,
             update_revision: None,
@@ -272,7 +279,7 @@ impl From<&Deployment> for Workload {
             problem: paused.or(create_failure),
             deadline_message: stuck,
             selector: spec.selector.clone(),
-            ..Self::from_template(WorkloadKind::Deployment, &object.metadata, spec.template.spec.as_ref())
+            ..Self::from_template(WorkloadKind::Deployment, &object.metadata, &spec.template)
         }
     }
 }
@@ -317,7 +324,7 @@ impl From<&StatefulSet> for Workload {
             update_revision: status.update_revision.clone(),
             current_revision: status.current_revision.clone(),
             available: status.available_replicas.unwrap_or(0),
-            ..Self::from_template(WorkloadKind::StatefulSet, &object.metadata, spec.template.spec.as_ref())
+            ..Self::from_template(WorkloadKind::StatefulSet, &object.metadata, &spec.template)
         }
     }
 }
@@ -339,7 +346,7 @@ impl From<&DaemonSet> for Workload {
             available: status.number_available.unwrap_or(0),
             selector: spec.selector.clone(),
             min_ready_seconds: spec.min_ready_seconds.unwrap_or(0),
-            ..Self::from_template(WorkloadKind::DaemonSet, &object.metadata, spec.template.spec.as_ref())
+            ..Self::from_template(WorkloadKind::DaemonSet, &object.metadata, &spec.template)
         }
     }
 }

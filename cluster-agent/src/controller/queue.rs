@@ -26,6 +26,8 @@ const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(250), Duratio
 /// The maximum number of queued names. A member stores fences for at most 2,000 targets, which keeps the number of
 /// assignments to about half of this.
 const MAX_NAMES: usize = 4_096;
+/// The number of extra workers for rollbacks, which must not wait until a chart is installed.
+const URGENT_WORKERS: usize = 4;
 
 /// Determines when an assignment is reconciled next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,8 +83,9 @@ impl Schedule {
         self.not_before.remove(name);
     }
 
-    fn next(&mut self, now: Instant, is_urgent: impl Fn(&str) -> bool) -> NextItem {
-        let idle = self.due.iter().filter(|(name, _)| !self.running.contains(*name));
+    fn next(&mut self, now: Instant, limit: usize, is_urgent: impl Fn(&str) -> bool) -> NextItem {
+        let has_worker = |name: &str| self.running.len() < limit + if is_urgent(name) { URGENT_WORKERS } else { 0 };
+        let idle = self.due.iter().filter(|(name, _)| !self.running.contains(*name) && has_worker(name));
         let first = idle.min_by_key(|(name, due)| (**due > now || !is_urgent(name), **due));
         let Some((name, due)) = first else { return NextItem::Never };
         if *due > now {
@@ -163,11 +166,11 @@ impl WorkQueue {
         self.changed.notify_one();
     }
 
-    /// Waits for the next assignment. Of those that are due, urgent ones come first. The caller
-    /// must [finish](Self::finish) each one.
-    pub async fn next(&self, is_urgent: impl Fn(&str) -> bool) -> String {
+    /// Waits for the next assignment. Of those that are due, urgent ones come first, and only they can start while
+    /// `limit` are running. The caller must [finish](Self::finish) each one.
+    pub async fn next(&self, limit: usize, is_urgent: impl Fn(&str) -> bool) -> String {
         loop {
-            let next = self.schedule.lock().next(Instant::now(), &is_urgent);
+            let next = self.schedule.lock().next(Instant::now(), limit, &is_urgent);
             match next {
                 NextItem::Now(name) => return name,
                 NextItem::At(due) => tokio::select! {
@@ -199,15 +202,15 @@ mod tests {
         let (mut schedule, now) = (Schedule::default(), Instant::now());
         schedule.enqueue("a", now);
         schedule.enqueue("a", now);
-        assert_eq!(schedule.next(now, |_| false), name("a"));
-        assert_eq!(schedule.next(now, |_| false), NextItem::Never);
+        assert_eq!(schedule.next(now, 2, |_| false), name("a"));
+        assert_eq!(schedule.next(now, 2, |_| false), NextItem::Never);
         schedule.enqueue("a", now);
-        assert_eq!(schedule.next(now, |_| false), NextItem::Never);
+        assert_eq!(schedule.next(now, 2, |_| false), NextItem::Never);
         schedule.finish("a", Requeue::Resync, now, 1.0);
-        assert_eq!(schedule.next(now, |_| false), NextItem::At(now + MIN_INTERVAL));
-        assert_eq!(schedule.next(now + MIN_INTERVAL, |_| false), name("a"));
+        assert_eq!(schedule.next(now, 2, |_| false), NextItem::At(now + MIN_INTERVAL));
+        assert_eq!(schedule.next(now + MIN_INTERVAL, 2, |_| false), name("a"));
         schedule.finish("a", Requeue::Resync, now, 1.0);
-        assert_eq!(schedule.next(now, |_| false), NextItem::At(now + RESYNC_INTERVAL));
+        assert_eq!(schedule.next(now, 2, |_| false), NextItem::At(now + RESYNC_INTERVAL));
     }
 
     #[test]
@@ -217,7 +220,7 @@ mod tests {
         for milli in 0..1_000 {
             let now = start + Duration::from_millis(milli);
             schedule.enqueue("a", now);
-            if schedule.next(now, |_| false) == name("a") {
+            if schedule.next(now, 2, |_| false) == name("a") {
                 reconciles += 1;
                 schedule.finish("a", Requeue::Resync, now, 1.0);
             }
@@ -233,14 +236,14 @@ mod tests {
         for _ in 0..9 {
             now += MIN_INTERVAL;
             schedule.enqueue("a", now);
-            assert_eq!(schedule.next(now, |_| false), name("a"));
+            assert_eq!(schedule.next(now, 2, |_| false), name("a"));
             schedule.finish("a", Requeue::Backoff, now, 1.0);
-            let NextItem::At(due) = schedule.next(now, |_| false) else { continue };
+            let NextItem::At(due) = schedule.next(now, 2, |_| false) else { continue };
             waits.push((due - now).as_millis());
         }
         assert_eq!(waits, [250, 500, 1000, 2000, 4000, 8000, 16000, 30000, 30000]);
         schedule.enqueue("a", now + MIN_INTERVAL);
-        assert_eq!(schedule.next(now + MIN_INTERVAL, |_| false), name("a"));
+        assert_eq!(schedule.next(now + MIN_INTERVAL, 2, |_| false), name("a"));
         schedule.finish("a", Requeue::Resync, now, 1.0);
         assert!(schedule.failures.is_empty());
     }
@@ -250,9 +253,9 @@ mod tests {
         for (seconds, wait) in [(0, MIN_INTERVAL), (3, Duration::from_secs(3)), (600, RESYNC_INTERVAL)] {
             let (mut schedule, now) = (Schedule::default(), Instant::now());
             schedule.enqueue("a", now);
-            schedule.next(now, |_| false);
+            schedule.next(now, 2, |_| false);
             schedule.finish("a", Requeue::At(now + Duration::from_secs(seconds)), now, 1.0);
-            assert_eq!(schedule.next(now, |_| false), NextItem::At(now + wait), "{seconds}");
+            assert_eq!(schedule.next(now, 2, |_| false), NextItem::At(now + wait), "{seconds}");
         }
     }
 
@@ -263,13 +266,13 @@ mod tests {
         for milli in 0..1_000 {
             let now = start + Duration::from_millis(milli);
             schedule.enqueue("a", now + DEBOUNCE);
-            if schedule.next(now, |_| false) == name("a") {
+            if schedule.next(now, 2, |_| false) == name("a") {
                 reconciles += 1;
                 schedule.finish("a", Requeue::Resync, now, 1.0);
             }
         }
         assert_eq!(reconciles, 1);
-        assert_eq!(schedule.next(start + Duration::from_secs(1) + MIN_INTERVAL, |_| false), name("a"));
+        assert_eq!(schedule.next(start + Duration::from_secs(1) + MIN_INTERVAL, 2, |_| false), name("a"));
     }
 
     #[test]
@@ -277,8 +280,8 @@ mod tests {
         let (mut schedule, now) = (Schedule::default(), Instant::now());
         schedule.enqueue("b", now);
         schedule.enqueue("a", now + RESYNC_INTERVAL);
-        assert_eq!(schedule.next(now + RESYNC_INTERVAL, |_| false), name("b"));
-        assert_eq!(schedule.next(now + RESYNC_INTERVAL, |_| false), name("a"));
+        assert_eq!(schedule.next(now + RESYNC_INTERVAL, 2, |_| false), name("b"));
+        assert_eq!(schedule.next(now + RESYNC_INTERVAL, 2, |_| false), name("a"));
     }
 
     #[test]
@@ -290,30 +293,30 @@ mod tests {
             vec!["a".to_owned()]
         });
         let now = Instant::now();
-        assert_eq!(queue.schedule.lock().next(now, |_| false), name("a"));
-        assert_eq!(queue.schedule.lock().next(now, |_| false), NextItem::Never);
+        assert_eq!(queue.schedule.lock().next(now, 2, |_| false), name("a"));
+        assert_eq!(queue.schedule.lock().next(now, 2, |_| false), NextItem::Never);
     }
 
     #[test]
     fn enqueue_during_reconcile_overrides_forget() {
         let (mut schedule, now) = (Schedule::default(), Instant::now());
         schedule.enqueue("a", now);
-        schedule.next(now, |_| false);
+        schedule.next(now, 2, |_| false);
         schedule.enqueue("a", now);
         schedule.finish("a", Requeue::Forget, now, 1.0);
-        assert_eq!(schedule.next(now, |_| false), name("a"));
+        assert_eq!(schedule.next(now, 2, |_| false), name("a"));
     }
 
     #[test]
     fn forgotten_assignment_is_not_requeued() {
         let (mut schedule, now) = (Schedule::default(), Instant::now());
         schedule.enqueue("a", now);
-        schedule.next(now, |_| false);
+        schedule.next(now, 2, |_| false);
         schedule.finish("a", Requeue::Forget, now, 1.0);
-        assert_eq!(schedule.next(now, |_| false), NextItem::Never);
+        assert_eq!(schedule.next(now, 2, |_| false), NextItem::Never);
         schedule.enqueue("b", now);
         schedule.forget("b");
-        assert_eq!(schedule.next(now, |_| false), NextItem::Never);
+        assert_eq!(schedule.next(now, 2, |_| false), NextItem::Never);
     }
 
     #[test]
@@ -322,7 +325,8 @@ mod tests {
         for (name, due) in [("a", now), ("b", now), ("urgent", now + DEBOUNCE)] {
             schedule.enqueue(name, due);
         }
-        assert_eq!(schedule.next(now, |name| name == "urgent"), name("a"));
-        assert_eq!(schedule.next(now + DEBOUNCE, |name| name == "urgent"), name("urgent"));
+        assert_eq!(schedule.next(now, 1, |name| name == "urgent"), name("a"));
+        assert_eq!(schedule.next(now, 1, |name| name == "urgent"), NextItem::At(now + DEBOUNCE), "b has no worker");
+        assert_eq!(schedule.next(now + DEBOUNCE, 1, |name| name == "urgent"), name("urgent"));
     }
 }

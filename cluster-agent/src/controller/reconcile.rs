@@ -4,9 +4,9 @@
 
 pub mod bundles;
 pub mod deadline;
+pub mod pod_tracker;
 mod prepare;
 pub mod reported;
-pub mod restarts;
 pub mod slots;
 pub mod status;
 
@@ -23,9 +23,9 @@ use tracing::Instrument as _;
 
 use self::bundles::BundleStore;
 use self::deadline::Deadlines;
+use self::pod_tracker::{MIN_LIST_INTERVAL, PodTracker};
 use self::prepare::Heads;
 use self::reported::ReportedRollouts;
-use self::restarts::{MIN_LIST_INTERVAL, RestartTracker};
 use self::slots::Slots;
 use crate::apply::errors::Error;
 use crate::apply::manifests::RolloutObjects;
@@ -94,8 +94,8 @@ pub struct Reconciler {
     pub reported_rollouts: ReportedRollouts,
     /// Running progress deadlines.
     pub deadlines: Deadlines,
-    /// The container restarts of the applied revisions.
-    pub restarts: RestartTracker,
+    /// Follows the pods of the assignments.
+    pub pod_tracker: PodTracker,
     /// The scopes that contain the objects of each rollout.
     pub watch_registry: Arc<WatchRegistry>,
     /// The errors that keep the hub from getting any report.
@@ -183,7 +183,7 @@ impl Reconciler {
     pub fn forget_rollout(&self, rollout: &str) {
         self.reported_rollouts.remove(rollout);
         self.deadlines.forget(rollout);
-        self.restarts.forget(rollout);
+        self.pod_tracker.forget(rollout);
         self.observations.lock().remove(rollout);
         self.applier.drift_repairs.forget(rollout);
         self.applier.changes.forget(rollout);
@@ -236,7 +236,9 @@ impl Reconciler {
             Some(_) if cached.spec.intent == Intent::Withdraw => {}
             // The agent may lack read permission for a workload that the policy does not let it change.
             Some(target) if self.applier.policy.check_images(target).is_some() => {}
-            Some(target) => live.workload = self.applier.read_workload(target).await?,
+            Some(target) => {
+                live.workload = self.applier.read_workload(&Assignment::from_object(cached), target).await?
+            }
             None => {
                 let mut assignment = Assignment::from_object(cached);
                 assignment.bundled = Arc::clone(&bundled);
@@ -275,11 +277,11 @@ impl Reconciler {
         current: RolloutAssignment,
         mut live: LiveTarget,
     ) -> Result<Requeue, Error> {
-        self.restarts.sync(assignment);
+        self.pod_tracker.sync(assignment);
         // An object on the hub deploys to another cluster.
         let manifests = assignment.spec.manifests.iter().filter(|_| assignment.spec.on_behalf_of.is_none());
         let footprint = match assignment.spec.workload.as_ref().zip(live.workload.as_ref()) {
-            Some((target, workload)) => Footprint::of_workload(target, workload),
+            Some((target, workload)) => Footprint::of_workload(&target.namespace, &target.name, workload),
             None => live.objects.footprint().with_listed(manifests.flat_map(|manifests| &manifests.workloads)),
         };
         // Boxed to keep this future small: both syncs contain many API calls.
@@ -300,7 +302,7 @@ impl Reconciler {
             return Ok(Requeue::Backoff);
         };
         let assignment = rollback_checked.as_deref().unwrap_or(assignment);
-        Box::pin(self.restarts.assess(&self.applier, assignment, &footprint, &mut assessment)).await;
+        Box::pin(self.pod_tracker.assess(&self.applier, assignment, &footprint, &mut assessment)).await?;
         if let Some(observed) = &mut assessment.workload {
             observed.lacks_readiness_probe = footprint.lacks_readiness_probe;
             observed.target_namespaces = footprint.target_namespaces();

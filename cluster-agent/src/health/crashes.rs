@@ -5,18 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crds::{AssignedWorkload, LOG_HINT, PodState, RecentCrash};
-use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kube::api::ListParams;
-use kube::{Api, Client, ResourceExt as _};
-use serde::Serialize;
+use crds::{PodState, RecentCrash};
 
-use super::causes::{format_exit, phase, restarts_always};
-use super::footprint::{Footprint, PodSet};
+use super::pods::{PodFacts, Restarts};
 use crate::cluster::assignment::truncate_message;
-use crate::cluster::list::{OnOversized, list_mapped};
-use crate::cluster::{Error, pods, workload};
 
 /// The number of crashes of one container that fails the member. Two can be a coincidence.
 const MAX_CRASHES: i32 = 3;
@@ -29,105 +21,6 @@ const FORGET_SECONDS: i64 = 6 * 3600;
 const OBSERVATION_SECONDS: [i64; 2] = [60, 600];
 /// Crashes in no more than one of this many pods are routine, or caused by a node.
 const ROUTINE_PODS_PER_CRASH: usize = 20;
-
-/// The fields of a pod that the counts need. Times are in Unix seconds.
-#[derive(Debug, Serialize)]
-pub struct PodRestarts {
-    template: String,
-    created_at: i64,
-    /// The containers that have terminated at least once.
-    containers: Vec<Restarts>,
-}
-
-#[derive(Clone, Debug, Serialize)]
-struct Restarts {
-    /// The UID of the pod and the name of the container.
-    id: String,
-    /// The number of terminations, including one that the kubelet has not restarted yet.
-    terminations: i32,
-    terminated_at: i64,
-    /// The seconds for which the container ran before its last termination.
-    lifetime: i64,
-    /// Whether the container was last stopped by a reboot of its node.
-    was_lost: bool,
-    running_since: Option<i64>,
-    is_ready: bool,
-    description: String,
-}
-
-impl PodRestarts {
-    fn of(pod: &Pod) -> Self {
-        let status = pod.status.as_ref();
-        let init = status.into_iter().flat_map(|status| status.init_container_statuses.iter().flatten());
-        let unfinished = init.filter(|container| {
-            container.state.as_ref().and_then(|state| state.terminated.as_ref()).is_none_or(|exit| exit.exit_code != 0)
-        });
-        let containers = status.into_iter().flat_map(|status| status.container_statuses.iter().flatten());
-        let has_ended = pods::is_terminating(pod) || matches!(phase(pod), "Failed" | "Succeeded");
-        let containers = unfinished.chain(containers).filter(|_| !has_ended);
-        Self {
-            template: pods::template_hash(pod).cloned().unwrap_or_default(),
-            created_at: to_seconds(pod.metadata.creation_timestamp.as_ref()).unwrap_or_default(),
-            containers: containers.filter_map(|container| Restarts::of(pod, container)).collect(),
-        }
-    }
-}
-
-impl Restarts {
-    fn of(pod: &Pod, container: &ContainerStatus) -> Option<Self> {
-        let state = container.state.as_ref()?;
-        let exit = state.terminated.as_ref().or_else(|| container.last_state.as_ref()?.terminated.as_ref())?;
-        let terminated_at = to_seconds(exit.finished_at.as_ref())?;
-        // A container that could not start has a start time of 1970.
-        let started_at = to_seconds(exit.started_at.as_ref()).filter(|at| *at > 0);
-        let reason = exit.reason.as_deref().unwrap_or("Error");
-        let (name, pod_name) = (&container.name, pod.name_any());
-        Some(Self {
-            id: format!("{}/{name}", pod.uid().unwrap_or_default()),
-            terminations: container.restart_count.saturating_add(state.running.is_none().into()),
-            terminated_at,
-            lifetime: terminated_at - started_at.unwrap_or(terminated_at),
-            was_lost: matches!(reason, "Unknown" | "ContainerStatusUnknown"),
-            running_since: state.running.as_ref().and_then(|running| to_seconds(running.started_at.as_ref())),
-            is_ready: container.ready,
-            description: format!(
-                "pod '{pod_name}' has container '{name}' with restart count {}, last terminated with {}{LOG_HINT}kubectl logs -n {} {pod_name} -c {name} --previous",
-                container.restart_count,
-                format_exit(exit),
-                pod.namespace().unwrap_or_default()
-            ),
-        })
-    }
-}
-
-fn to_seconds(time: Option<&Time>) -> Option<i64> {
-    time.map(|time| time.0.as_second())
-}
-
-/// Lists the pods of each workload. `may_read` limits the workloads that an object's status can make the agent read.
-pub async fn list_restarts(
-    client: &Client,
-    footprint: &Footprint,
-    may_read: impl Fn(&AssignedWorkload) -> bool,
-) -> Result<Vec<Vec<PodRestarts>>, Error> {
-    let mut pod_sets = footprint.pod_sets.clone();
-    for target in &footprint.managed {
-        if may_read(target)
-            && let Some(live) = workload::read(client, target).await?
-        {
-            pod_sets.extend(PodSet::of_workload(&target.namespace, &target.name, &live));
-        }
-    }
-    pod_sets.extend(footprint.argo_rollouts.iter().filter(|target| may_read(target)).map(PodSet::of_argo_rollout));
-    let mut workloads = Vec::new();
-    for set in &pod_sets {
-        let api: Api<Pod> = Api::namespaced(client.clone(), &set.namespace);
-        let summarize = |pod: Pod| (set.owns(&pod) && restarts_always(&pod)).then(|| PodRestarts::of(&pod));
-        let parameters = ListParams::default().labels(&set.selector);
-        workloads.push(list_mapped("list pods", &api, parameters, OnOversized::Skip, summarize).await?);
-    }
-    Ok(workloads)
-}
 
 /// A container that has terminated, and its crashes that count against the revision.
 #[derive(Clone, Debug)]
@@ -174,7 +67,7 @@ impl Crashes {
 
     /// Updates the counts from the pods of each workload. Pods of an earlier template count only once the member
     /// `was_healthy`, which shows that the revision keeps them.
-    pub fn observe(&mut self, workloads: &[Vec<PodRestarts>], was_healthy: bool, now: i64) {
+    pub fn observe(&mut self, workloads: &[Vec<PodFacts>], was_healthy: bool, now: i64) {
         let mut all = BTreeMap::new();
         for pods in workloads {
             let old_templates: BTreeSet<&String> =
@@ -188,7 +81,7 @@ impl Crashes {
             }
             let suspects = containers.iter().filter(|container| container.is_suspect(now)).count();
             for mut container in containers {
-                container.is_routine = suspects * ROUTINE_PODS_PER_CRASH <= counted_pods;
+                container.is_routine = container.seen.is_excused || suspects * ROUTINE_PODS_PER_CRASH <= counted_pods;
                 all.insert(container.seen.id.clone(), container);
             }
         }
@@ -205,7 +98,7 @@ impl Crashes {
         self.list_error = Some(truncate_message(error));
     }
 
-    fn count_crashes(&self, pod: &PodRestarts, seen: &Restarts, counts: bool) -> Container {
+    fn count_crashes(&self, pod: &PodFacts, seen: &Restarts, counts: bool) -> Container {
         let before = self.containers.get(&seen.id);
         let is_whole_history_recent = pod.created_at >= self.applied_at.max(seen.terminated_at - FORGET_SECONDS);
         let just_before_update = self.applied_at - FORGET_SECONDS..self.applied_at;
@@ -221,7 +114,9 @@ impl Crashes {
         // The attempts of one successful start count once.
         let has_started =
             seen.is_ready && !was_ready && seen.lifetime < OBSERVATION_SECONDS[0] && crashes < MAX_STARTUP_CRASHES;
-        if has_started || seen.lifetime > FORGET_SECONDS {
+        if seen.is_excused {
+            crashes = 0;
+        } else if has_started || seen.lifetime > FORGET_SECONDS {
             crashes = crashes.min(1);
         }
         Container { seen: seen.clone(), crashes, was_ready: was_ready || seen.is_ready, is_chronic, is_routine: false }
@@ -248,7 +143,8 @@ impl Crashes {
         if state != Some(PodState::Crashing) {
             return state;
         }
-        let restarting = self.containers.values().filter(|container| container.crashes > 0 && !container.seen.is_ready);
+        let restarting =
+            self.containers.values().filter(|one| (one.crashes > 0 || one.seen.is_excused) && !one.seen.is_ready);
         let states = restarting.map(|container| {
             // After a short run, the container's own count soon decides.
             let is_short = container.seen.lifetime < OBSERVATION_SECONDS[0];

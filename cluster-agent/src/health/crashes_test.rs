@@ -1,3 +1,5 @@
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
 
 use super::*;
@@ -33,8 +35,8 @@ fn backing_off(crashes: i32, from: i64, to: i64) -> Value {
 fn follow(states: impl IntoIterator<Item = Value>, others: usize, was_healthy: bool) -> Crashes {
     let mut crashes = Crashes::new(APPLIED_AT);
     for state in states {
-        let mut pods = vec![PodRestarts::of(&serde_json::from_value(state).unwrap())];
-        pods.extend((0..others).map(|_| PodRestarts::of(&Pod::default())));
+        let mut pods = vec![PodFacts::of(&serde_json::from_value(state).unwrap())];
+        pods.extend((0..others).map(|_| PodFacts::of(&Pod::default())));
         crashes.observe(&[pods], was_healthy, APPLIED_AT);
     }
     crashes

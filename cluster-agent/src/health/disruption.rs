@@ -19,6 +19,7 @@ use super::health;
 use super::live_objects::LiveObject;
 use super::readiness::{Readiness, condition, integer_at, is_status_stale, string_at};
 use crate::cluster::list::{OnOversized, list_mapped};
+use crate::cluster::pods::find_condition;
 use crate::cluster::workload::{self, Workload};
 use crate::cluster::{call, pods};
 use crate::common::clock::now;
@@ -86,10 +87,6 @@ impl PodSummary {
         let is_cordoned = node.and_then(|node| node.spec.as_ref()?.unschedulable).unwrap_or(false);
         (self.is_daemon && is_cordoned) || ready_since.zip(self.changed_at).is_some_and(|(node, pod)| node > pod)
     }
-}
-
-fn find_condition<'a>(pod: &'a Pod, kind: &str) -> Option<&'a PodCondition> {
-    pod.status.as_ref()?.conditions.as_ref()?.iter().find(|condition| condition.type_ == kind)
 }
 
 fn transition_time(condition: &PodCondition) -> Option<i64> {

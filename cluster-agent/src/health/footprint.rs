@@ -1,8 +1,9 @@
 //! Finds the pods and namespaces that an object deploys, directly or through Argo CD or Flux. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
-use crds::{AssignedWorkload, MeasuredWorkload, WorkloadKind};
+use crds::{AssignedWorkload, MeasuredWorkload, WorkloadBaseline, WorkloadKind};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::ResourceExt as _;
@@ -10,7 +11,8 @@ use kube::core::Selector;
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::readiness::{items_at, string_at};
+use super::progress::PodCounts;
+use super::readiness::{is_status_stale, items_at, string_at};
 use crate::cluster::pods;
 use crate::cluster::workload::Workload;
 
@@ -23,7 +25,7 @@ pub(super) const MAX_MANAGED_WORKLOADS: usize = 32;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Footprint {
     /// The pods of the objects themselves.
-    pub(super) pod_sets: Vec<PodSet>,
+    pub pod_sets: Vec<PodSet>,
     /// The workloads that Argo CD or Flux deploys to this cluster.
     pub(super) managed: Vec<AssignedWorkload>,
     /// The Argo Rollouts that they deploy to this cluster, each as the Deployment that it stands for.
@@ -35,24 +37,55 @@ pub struct Footprint {
 }
 
 /// The pods of one workload.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct PodSet {
-    pub namespace: String,
-    pub selector: String,
-    name: String,
-    uid: String,
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PodSet {
+    pub(super) namespace: String,
+    pub(super) selector: String,
+    pub(super) name: String,
+    pub(super) uid: String,
+    /// The counts in the workload's status, if they are current.
+    pub counts: Option<PodCounts>,
+    /// The fault from before the update despite which the workload is healthy.
+    pub excused: Option<String>,
+    /// False if Argo CD, Flux or an operator decides whether the workload is healthy.
+    pub is_judged_by_agent: bool,
+}
+
+impl fmt::Display for PodSet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.namespace, self.name)
+    }
 }
 
 impl PodSet {
-    pub fn of_workload(namespace: &str, name: &str, live: &Workload) -> Option<Self> {
-        let selector = Selector::try_from(live.selector.clone()).ok()?.to_string();
-        Some(Self { namespace: namespace.to_owned(), selector, name: name.to_owned(), uid: live.uid.clone() })
+    pub(super) fn of_workload(namespace: &str, name: &str, live: &Workload) -> Option<Self> {
+        Some(Self {
+            namespace: namespace.to_owned(),
+            selector: Selector::try_from(live.selector.clone()).ok()?.to_string(),
+            name: name.to_owned(),
+            uid: live.uid.clone(),
+            counts: PodCounts::of_workload(live),
+            excused: live.excused.clone(),
+            is_judged_by_agent: true,
+        })
+    }
+
+    /// Returns the number of desired pods, if it is known.
+    pub fn desired(&self) -> Option<i32> {
+        self.counts.as_ref().map(|counts| counts.desired)
+    }
+
+    /// Returns the workload's baseline, which is empty if the workload had no faults.
+    pub fn find_baseline(&self, baselines: &[WorkloadBaseline]) -> WorkloadBaseline {
+        let workload = format!("{self}/{}", self.uid);
+        let found = baselines.iter().find(|baseline| baseline.workload == workload).cloned();
+        WorkloadBaseline { workload, ..found.unwrap_or_default() }
     }
 
     /// The agent may not read the Rollout, but the names of its `ReplicaSet`s identify its pods.
     pub fn of_argo_rollout(AssignedWorkload { namespace, name, .. }: &AssignedWorkload) -> Self {
         let selector = "rollouts-pod-template-hash".to_owned();
-        Self { namespace: namespace.clone(), selector, name: name.clone(), uid: String::new() }
+        Self { namespace: namespace.clone(), selector, name: name.clone(), ..Self::default() }
     }
 
     fn of_object(object: &Value) -> Option<Self> {
@@ -62,7 +95,8 @@ impl PodSet {
         let [namespace, name, uid] =
             ["namespace", "name", "uid"].map(|field| object["metadata"][field].as_str().map(str::to_owned));
         let selector = find_selector(object).filter(|_| owns_pods && object["kind"] != "Job")?;
-        Some(Self { namespace: namespace?, selector, name: name?, uid: uid? })
+        let counts = if is_status_stale(object) { None } else { PodCounts::of_custom_resource(object) };
+        Some(Self { namespace: namespace?, selector, name: name?, uid: uid?, counts, ..Self::default() })
     }
 
     /// Returns whether the workload owns a pod that matches its selector, directly or through a `ReplicaSet`.
@@ -73,9 +107,9 @@ impl PodSet {
 }
 
 impl Footprint {
-    /// Returns the footprint of the target of an images payload.
-    pub fn of_workload(target: &AssignedWorkload, live: &Workload) -> Self {
-        let pod_sets = PodSet::of_workload(&target.namespace, &target.name, live).into_iter().collect();
+    /// Returns the footprint of an `apps/v1` workload.
+    pub fn of_workload(namespace: &str, name: &str, live: &Workload) -> Self {
+        let pod_sets = PodSet::of_workload(namespace, name, live).into_iter().collect();
         Self { pod_sets, lacks_readiness_probe: !live.has_readiness_probe, ..Self::default() }
     }
 
@@ -184,7 +218,7 @@ pub(super) fn find_selector(object: &Value) -> Option<String> {
 
 /// Returns an object's pod selector, if any. A Service's selector has a different form and selects pods that it does
 /// not own.
-pub(super) fn pod_selector(object: &Value) -> Option<LabelSelector> {
+pub fn pod_selector(object: &Value) -> Option<LabelSelector> {
     let selector = LabelSelector::deserialize(object.pointer("/spec/selector")?).ok()?;
     (selector.match_labels.is_some() || selector.match_expressions.is_some()).then_some(selector)
 }

@@ -10,12 +10,14 @@ use serde_json::Value;
 
 use super::causes::{CauseFinder, PodOwner};
 use super::custom_checks::CheckRunner;
-use super::footprint::{Footprint, pod_selector};
+use super::footprint::{Footprint, PodSet, pod_selector};
 use super::live_objects::{LiveObject, LiveObjects};
+use super::pods::list_pods;
 use super::readiness::rules::builtin::class_if_awaiting_consumer;
 use super::readiness::{self, Readiness, integer_at, items_at, string_at};
 use super::suspension::is_suspended;
-use super::{flux, health, nodes};
+use super::{baseline, flux, has_outdated_pods, health, nodes};
+use crate::cluster::assignment::Assignment;
 use crate::cluster::discovery::Kind;
 use crate::cluster::workload::Workload;
 use crate::cluster::{Error, call};
@@ -40,27 +42,57 @@ impl Inspector {
         Self { cause_finder: CauseFinder { client: client.clone(), log_lines }, client }
     }
 
-    /// Excludes unusable nodes from a workload's counts and adds a diagnosis of its unready pods.
-    pub async fn inspect_workload(&self, namespace: &str, live: Workload) -> Result<Workload, Error> {
+    /// Excludes unusable nodes from a workload's counts, excuses its old faults, and adds a diagnosis of its unready pods.
+    pub async fn inspect_workload(
+        &self,
+        assignment: &Assignment,
+        namespace: &str,
+        name: &str,
+        live: Workload,
+    ) -> Result<Workload, Error> {
         let now_millis = now().0.as_millisecond();
-        let live = nodes::exclude_unusable(&self.client, namespace, live, now_millis).await?;
-        // Boxed because it contains several API calls that few reconciles need.
+        let mut live = nodes::exclude_unusable(&self.client, namespace, live, now_millis).await?;
+        // Boxed because they contain several API calls that few reconciles need.
+        if let Some(set) = PodSet::of_workload(namespace, name, &live) {
+            Box::pin(self.excuse_old_faults(assignment, &set, &mut live)).await?;
+        }
         Ok(Box::pin(self.cause_finder.diagnose_workload(namespace, live, now_millis)).await)
     }
 
-    /// Assesses an object with the built-in rules. For a `DaemonSet`, unusable nodes are excluded.
-    pub async fn assess_object(&self, value: Value, kind: &Kind) -> Result<LiveObject, Error> {
-        let namespace = string_at(&value, "/metadata/namespace");
-        let workload = match Workload::from_json(&value) {
-            Some(workload) => Some(self.inspect_workload(namespace, workload).await?),
-            None => None,
+    async fn excuse_old_faults(&self, assignment: &Assignment, set: &PodSet, live: &mut Workload) -> Result<(), Error> {
+        let now = now().0.as_second();
+        let mut before = set.find_baseline(assignment.baselines());
+        let may_have_faults = assignment.records_baselines() || before.unavailable > 0 || !before.restarts.is_empty();
+        let is_explained = health(live).is_healthy() || live.problem.is_some() || live.blocked_reason.is_some();
+        let is_near_end = live.has_few_missing_pods() || !has_outdated_pods(live) || live.is_stalled(now * 1000);
+        if !may_have_faults || is_explained || !is_near_end {
+            return Ok(());
+        }
+        let pods = match list_pods(&self.client, set).await {
+            Err(error) if !error.is_overload() => return Ok(()),
+            pods => pods?,
         };
-        let health = workload.map(|workload| health(&workload));
+        if assignment.records_baselines() {
+            before = baseline::record(&before, set.desired(), &pods, now).unwrap_or_default();
+        }
+        baseline::excuse_workload(live, &before, pods, now);
+        Ok(())
+    }
+
+    /// Assesses an object with the built-in rules. A workload is inspected first.
+    pub async fn assess_object(&self, assignment: &Assignment, value: Value, kind: &Kind) -> Result<LiveObject, Error> {
+        let [namespace, name] = ["/metadata/namespace", "/metadata/name"].map(|path| string_at(&value, path));
+        let (health, mut footprint) = match Workload::from_json(&value) {
+            Some(workload) => {
+                let workload = self.inspect_workload(assignment, namespace, name, workload).await?;
+                (Some(health(&workload)), Footprint::of_workload(namespace, name, &workload))
+            }
+            None => (None, Footprint::of_object(&value)),
+        };
         let mut readiness = readiness::readiness_of(&value, health.as_ref());
         if kind.has_status || readiness == Readiness::Ready {
             readiness = wait_for_controller(&value, readiness);
         }
-        let mut footprint = Footprint::of_object(&value);
         if readiness == Readiness::Ready && flux::is_source(&value) {
             let consumers = flux::list_consumers(&self.client, &value).await?;
             readiness = flux::assess_consumers(&value, &consumers);

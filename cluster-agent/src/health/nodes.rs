@@ -55,11 +55,13 @@ struct DaemonPod {
 impl DaemonPod {
     /// Summarizes a pod if the workload with this UID owns it.
     fn from_pod(pod: &Pod, owner: &str) -> Option<Self> {
-        let spec = pod.spec.as_ref().filter(|_| pods::is_owned(pod, owner))?;
+        if !pods::is_owned(pod, owner) {
+            return None;
+        }
         let since = |time: &k8s_openapi::apimachinery::pkg::apis::meta::v1::Time| time.0.as_millisecond();
         Some(Self {
             name: pod.name_any(),
-            node: spec.node_name.clone().or_else(|| target_node(pod))?,
+            node: pods::node_name(pod)?,
             // Without a transition time, assume that the pod has always been ready.
             ready_since: pods::ready_condition(pod).map(|item| item.last_transition_time.as_ref().map_or(0, since)),
             terminating: pods::is_terminating(pod),
@@ -85,14 +87,6 @@ impl DaemonPod {
         let is_latest = live.update_revision.is_none() || live.update_revision == self.revision;
         !self.terminating && is_latest && live.images().iter().all(runs)
     }
-}
-
-/// Returns the node for which the `DaemonSet` controller created a pod that is not scheduled yet.
-fn target_node(pod: &Pod) -> Option<String> {
-    let affinity = pod.spec.as_ref()?.affinity.as_ref()?.node_affinity.as_ref()?;
-    let terms = &affinity.required_during_scheduling_ignored_during_execution.as_ref()?.node_selector_terms;
-    let fields = terms.iter().flat_map(|term| term.match_fields.iter().flatten());
-    fields.into_iter().find(|item| item.key == "metadata.name").and_then(|item| item.values.as_ref()?.first().cloned())
 }
 
 /// Returns true if pods can run and be replaced on a node. `changed_at` is the time of the workload's last change. A
@@ -141,8 +135,8 @@ fn exclude_nodes(mut live: Workload, all_pods: &[DaemonPod], unusable: &BTreeSet
     let count = |predicate: &dyn Fn(&DaemonPod) -> bool| {
         i32::try_from(nodes_with_matching_pod(&pods, predicate).len()).unwrap_or(i32::MAX)
     };
-    live.excluded_nodes = i32::try_from(unusable.len()).unwrap_or(i32::MAX);
-    live.desired = (live.desired - live.excluded_nodes).max(0);
+    live.excluded_nodes.clone_from(unusable);
+    live.desired = (live.desired - i32::try_from(unusable.len()).unwrap_or(i32::MAX)).max(0);
     live.total = count(&|_| true);
     live.updated = count(&|pod| pod.is_updated(&live));
     live.ready = count(&|pod| pod.ready_since.is_some());

@@ -1,6 +1,6 @@
 //! Uploads the member's existing assignments to a hub whose store was lost or rewound (rule 42).
 
-use crds::{Fence, ProblemReason, RolloutAssignment, Upload};
+use crds::{Fence, ProblemReason, Report, RolloutAssignment, Upload};
 use kube::api::ObjectMeta;
 
 use super::HubClient;
@@ -50,6 +50,7 @@ fn split_into_parts(member: &str, highest_fence: Fence, assignments: Vec<Rollout
 /// Strips cluster-local metadata from an assignment.
 fn strip_for_upload(assignment: RolloutAssignment) -> RolloutAssignment {
     let RolloutAssignment { metadata, spec, status } = assignment;
+    let status = status.map(|status| Report::new(&spec, status).status);
     RolloutAssignment { metadata: ObjectMeta { name: metadata.name, ..ObjectMeta::default() }, spec, status }
 }
 

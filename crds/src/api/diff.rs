@@ -26,6 +26,9 @@ pub struct ObjectDiff {
     pub change: ObjectChange,
     /// Each changed field's path, followed by its old lines (-) and new lines (+) as YAML. Cut off after 64 KiB.
     pub text: CopyOnWrite<String>,
+    /// The part of the text that `plan` shows even without a diff.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// How an object differs between two payloads.
@@ -37,4 +40,6 @@ pub enum ObjectChange {
     Changed,
     /// The object is no longer in the payload.
     Removed,
+    /// No field of the object changes, but a ConfigMap that its pods read does.
+    Reconfigured,
 }

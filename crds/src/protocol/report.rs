@@ -39,7 +39,7 @@ impl Report {
             rollout_uid: rollout.uid.clone(),
             run: rollout.run,
             on_behalf_of: on_behalf_of.as_deref().cloned(),
-            status,
+            status: RolloutAssignmentStatus { workload_records: None, ..status },
         }
     }
 }

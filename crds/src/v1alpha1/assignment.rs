@@ -9,6 +9,7 @@ pub(crate) mod drift;
 pub(crate) mod inherited;
 pub(crate) mod on_behalf_of;
 pub(crate) mod pod_state;
+pub(crate) mod workload_records;
 
 use std::collections::BTreeMap;
 
@@ -90,11 +91,10 @@ pub struct RolloutAssignmentSpec {
     /// controller reads it back after a store loss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub running_revision: Option<Revision>,
-    /// The time that the workload has to become healthy, in seconds from when the agent accepts the assignment. 1 to
-    /// 86400.
+    /// The time that an update may go without progress before it is healthy, in seconds. 1 to 86400.
     #[schemars(range(min = 1, max = 86_400))]
     pub deadline_seconds: i64,
-    /// What the agent does on its own if the workload is not healthy within deadlineSeconds. Used only with Apply.
+    /// What the agent does on its own if the update makes no progress for deadlineSeconds. Used only with Apply.
     /// Rollback: the agent restores the previous images of the containers in workload.images, or restores the objects
     /// from its snapshot, even while disconnected from the hub. It keeps that state until it receives a new assignment.
     /// Hold: the agent continues unchanged. Defaults to Hold.
@@ -284,6 +284,12 @@ pub struct RolloutAssignmentStatus {
     /// The state of the deadline. Unset if the agent takes no action of its own when the deadline expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<Deadline>,
+    /// A counter that increases whenever an update or rollback comes further than before, which restarts its deadline.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub progress: i32,
+    /// What the agent remembers about each workload. It is not sent to the hub.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workload_records: Option<Box<workload_records::WorkloadRecords>>,
     /// The error that would block a rollback of the applied change: the object, field and reason, as returned by the
     /// cluster's API server. The agent checks the rollback with a dry run immediately after applying. Unset if the dry
     /// run succeeds, and cleared when another revision is assigned or the cluster rolls back.
@@ -346,8 +352,8 @@ pub enum ReportOutcome {
     Progressing,
     /// The images are applied and the existing pods are available, but the update needs manual intervention to finish.
     /// Either the update strategy is OnDelete and the old pods must be deleted, or a pod on a failed node uses up a
-    /// DaemonSet's maxUnavailable, or the update has paused until a user promotes it. The message gives the specific
-    /// cause. The deadline is suspended.
+    /// DaemonSet's maxUnavailable, or pods cannot start as before the update, or the update has paused until a user
+    /// promotes it. The message gives the specific cause. The deadline is suspended.
     ManualPodDeletion,
     /// The images are applied and the workload is healthy.
     Healthy,
@@ -444,6 +450,14 @@ pub struct WorkloadObservation {
     /// What the agent has left in place to protect data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retained: Option<Box<RetainedObjects>>,
+    /// The faults from before the update despite which the cluster is healthy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024))]
+    pub excused: Option<String>,
+    /// A changed ConfigMap for which a workload was not restarted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024))]
+    pub untested_config: Option<String>,
     /// Whether a workload has no readiness probe, so that its pods are ready as soon as they start.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_readiness_probe: bool,

@@ -25,6 +25,11 @@ pub struct ObjectRef {
 }
 
 impl ObjectRef {
+    /// Returns true for a ConfigMap.
+    pub fn is_config_map(&self) -> bool {
+        self.group().is_empty() && self.kind == "ConfigMap"
+    }
+
     /// Returns the API group, which is empty for the core group.
     pub fn group(&self) -> &str {
         self.api_version.split_once('/').map_or("", |(group, _)| group)

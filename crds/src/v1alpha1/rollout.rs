@@ -279,9 +279,9 @@ pub struct RolloutStrategySpec {
     #[serde(default = "default_max_failures")]
     #[schemars(extend("minimum" = 0, "pattern" = "^(100|[1-9]?[0-9])%$"))]
     pub max_unreachable: IntOrPercent,
-    /// The maximum time for a cluster to become healthy after it is assigned the revision, in seconds. A cluster that
-    /// takes longer has failed. Its rollback has a deadline of the same length. So does its recovery from a disruption
-    /// later in the run, such as scaling, a node drain, an eviction or a restart. 1 to 86400. Defaults to 600.
+    /// The maximum time for which a cluster's update or rollback may make no progress, in seconds. As in a Deployment,
+    /// each replaced pod restarts this time. A cluster that exceeds it has failed. It also limits the recovery from a
+    /// disruption later in the run, such as scaling, a node drain, an eviction or a restart. 1 to 86400. Defaults to 600.
     #[serde(default = "default_progress_deadline")]
     #[schemars(range(min = 1, max = 86_400))]
     pub progress_deadline_seconds: i64,

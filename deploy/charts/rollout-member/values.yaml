@@ -113,6 +113,7 @@ admission:
 stuckPods:
   # Allow the agent to delete StatefulSet pods that never became ready, which Kubernetes does not replace after a
   # rollback. If false, the agent reports `NeedsPodDeletion`, and you delete the pods.
+  # Also needed to retry an analysis Job that has an injected sidecar.
   delete: true
 
 failures:

@@ -73,6 +73,13 @@ func main() {
 		}
 		return
 	}
+	// A ConfigMap sets this variable.
+	if database := os.Getenv("DATABASE"); database == "missing" {
+		log.Print("fatal: the database does not exist")
+		os.Exit(6)
+	} else if database != "" {
+		log.Printf("connected to database %s", database)
+	}
 	runAfter(*allocateAfter, func() { allocated = bytes.Repeat([]byte{1}, *allocate<<20) })
 	if *exitCode >= 0 && (!*exitOnce || os.Mkdir("/state/started", 0o700) == nil) {
 		runAfter(*exitAfter, exit)

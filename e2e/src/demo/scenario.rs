@@ -64,7 +64,7 @@ impl Scenario {
     /// Returns the scenario whose pods never become ready. Runs after [`Self::good`].
     pub fn never_ready() -> Self {
         let image = samples::image("checkout", "never-ready-3");
-        let deadline = "    progressDeadlineSeconds: 15   # roll back if a cluster is not healthy within 15s\n";
+        let deadline = "    progressDeadlineSeconds: 15   # roll back if an update makes no progress for 15s\n";
         Self {
             explanation: "Scenario 3 of 5: pods never become ready. The canary cluster misses its progress deadline \
                           with checkout:never-ready-3 and is automatically rolled back to checkout:v2. No other \

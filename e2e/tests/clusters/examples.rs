@@ -47,11 +47,12 @@ enum Check {
 type StageApproval = (&'static str, i32, usize);
 
 /// Examples that run on a fleet whose pauses are plain timers.
-const WITHOUT_PROMETHEUS: [(&str, Check); 15] = [
+const WITHOUT_PROMETHEUS: [(&str, Check); 16] = [
     ("alert-gate.yaml", Check::Watchdog),
     ("approval.yaml", Check::Approval),
     ("argo-cd.yaml", Check::ArgoCd),
     ("artifact.yaml", Check::Artifact),
+    ("config-change.yaml", Check::Succeeds),
     ("depends-on.yaml", Check::DependsOn),
     ("drift.yaml", Check::Image),
     ("hooks.yaml", Check::Succeeds),

@@ -8,9 +8,9 @@ use e2e::playground::Playground;
 use serde_json::{Value, json};
 
 use crate::common::agent_token::StolenToken;
-use crate::common::agent_token::Write::{Create, Delete};
+use crate::common::agent_token::Write::{Create, Delete, Patch};
 use crate::common::{
-    EAST, V1, V2, V3, WEST, apply, assert_contains_all, controllers, eventually, label_member, member_kubectl,
+    EAST, V1, V2, V3, WEST, apply, assert_contains_all, assets, controllers, eventually, label_member, member_kubectl,
     members_with, rollout_of, shared, wait_for_output, wait_for_phase, wait_for_reason, wait_for_run, wait_for_status,
 };
 use crate::history::assert_check_is_shown;
@@ -105,6 +105,23 @@ impl<'a> Scenario<'a> {
         self.run(&["patch", "pod", pod, "--subresource=status", "-p", ready]).await;
     }
 
+    /// Waits for a running test container and ends it, but not the injected proxy. Returns the name of its pod.
+    async fn end_test_container(&self, exit_code: i32) -> String {
+        let pod = eventually("a test container to run", || async {
+            let list: Value = serde_json::from_str(&self.run(&["get", "pods", "-l=job-name", "-o=json"]).await)?;
+            let mut pods = list["items"].as_array().unwrap().iter();
+            let pod = pods.find(|pod| pod.pointer("/status/containerStatuses/0/state/running").is_some());
+            Ok(pod.cloned().ok_or_else(|| list.to_string()))
+        })
+        .await;
+        assert_eq!(pod["status"]["containerStatuses"][1]["name"], "proxy");
+        let name = pod["metadata"]["name"].as_str().unwrap();
+        let state = json!({"terminated": {"exitCode": exit_code}});
+        let patch = json!([{"op": "replace", "path": "/status/containerStatuses/0/state", "value": state}]).to_string();
+        self.run(&["patch", "pod", name, "--subresource=status", "--type=json", "-p", &patch]).await;
+        name.to_owned()
+    }
+
     async fn job_uids(&self) -> String {
         self.run(&["get", "jobs", "-o=jsonpath={.items[*].metadata.uid}"]).await
     }
@@ -162,6 +179,55 @@ fn rule_68_jobs_pass_fail_or_hold_and_run_exactly_once() {
         apply(playground, &failed.manifest(V3, None)).await;
         failed.wait_for_cleanup().await;
     });
+}
+
+#[test]
+fn rule_68_sidecar_does_not_delay_a_verdict_or_a_retry() {
+    shared::REPLICATED.run(async |playground| {
+        let kubectl = member_kubectl(playground, EAST);
+        let mut policy = include_str!("cases/job-sidecar.yaml").to_owned();
+        if assets().await.has_beta_mutating_policies() {
+            policy = policy.replace("k8s.io/v1", "k8s.io/v1beta1");
+        }
+        kubectl.apply_unvalidated(&policy).await.unwrap();
+        let label = "--labels=rollout.example.com/analysis=sidecar-fails";
+        let output = "-o=jsonpath={.spec.containers[*].name}";
+        let probe = ["run", "test", "-n", "shop", "--image=a", "--dry-run=server", label, output];
+        wait_for_output(&kubectl, &probe, "test proxy").await;
+
+        let ((failed, pod), ..) = tokio::join!(
+            Box::pin(sidecar_job_fails(playground)),
+            Box::pin(sidecar_job_passes(playground, "sidecar-passes", "completions: 2", [0, 0])),
+            Box::pin(sidecar_job_passes(playground, "sidecar-retries", "backoffLimit: 1", [1, 0])),
+        );
+        // The retry took 10s, in which a cleanup would have deleted the failed Job.
+        let name = failed.run(&["get", "pod", &pod, "-o=jsonpath={.metadata.ownerReferences[0].name}"]).await;
+        assert_eq!(failed.run(&["get", "job", &name, "-o=jsonpath={.spec.activeDeadlineSeconds}"]).await, "");
+
+        let token = StolenToken::of(playground.member(EAST).unwrap(), "rollout-system", "cluster-agent").await;
+        for patch in [json!({"spec": {"backoffLimit": 9}}), json!({"metadata": {"finalizers": ["example.com/a"]}})] {
+            let write = Patch("/apis/batch/v1/namespaces/sidecar-fails/jobs", &name, patch);
+            token.assert_denied(write, "only change the deadline").await;
+        }
+        kubectl.ok_with_input(&["delete", "-f", "-"], &policy).await.unwrap();
+    });
+}
+
+async fn sidecar_job_fails(playground: &Playground) -> (Scenario<'_>, String) {
+    let scenario = Scenario::start(playground, "sidecar-fails", &job(KEEPS_RUNNING, "", "")).await;
+    let pod = scenario.end_test_container(1).await;
+    let status = wait_for_phase(playground, scenario.name, Phase::RolledBack).await;
+    assert_contains_all(&format!("{status:?}"), &["exit code 1", &pod]);
+    (scenario, pod)
+}
+
+async fn sidecar_job_passes(playground: &Playground, name: &str, fields: &str, exit_codes: [i32; 2]) {
+    let scenario = Scenario::start(playground, name, &job(KEEPS_RUNNING, fields, "")).await;
+    for exit_code in exit_codes {
+        scenario.end_test_container(exit_code).await;
+    }
+    scenario.wait_for(Phase::Succeeded).await;
+    scenario.wait_for_cleanup().await;
 }
 
 async fn failure_rolls_back(playground: &Playground) -> Scenario<'_> {
@@ -302,10 +368,10 @@ async fn agent_and_admission_policy_restrict_the_same_pods(playground: &Playgrou
             .await;
     }
     member_kubectl(playground, WEST).ok(&["-n", "default", "create", "job", "foreign", "--image=a"]).await.unwrap();
-    token.assert_denied(Delete(&path("default"), "foreign"), "only create and delete analysis Jobs").await;
-    token
-        .assert_denied(Create(&path("shop"), object("other", &templates[0])), "only create and delete analysis Jobs")
-        .await;
+    let scale = json!({"spec": {"parallelism": 2}});
+    token.assert_denied(Patch(&path("default"), "foreign", scale), "only write analysis Jobs").await;
+    token.assert_denied(Delete(&path("default"), "foreign"), "only write analysis Jobs").await;
+    token.assert_denied(Create(&path("shop"), object("other", &templates[0])), "only write analysis Jobs").await;
 }
 
 fn pod_template(case: &Value) -> Value {

@@ -1,6 +1,7 @@
 //! Verdicts on a bad day: slow and failing API servers, and controllers that are starved of CPU.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use axum::body::{Body, to_bytes};
@@ -20,7 +21,8 @@ use rand::{Rng as _, SeedableRng as _};
 use serde_json::json;
 
 use crate::common::{
-    EAST, V2, WEST, apply, controllers, kubectl_on, members_with, rollout, rollout_of, start_fleet, status, stop_fleet,
+    EAST, V2, WEST, apply, controllers, eventually, kubectl_on, members_with, rollout, rollout_of, start_fleet, status,
+    stop_fleet,
 };
 use crate::hooks::config;
 
@@ -28,8 +30,22 @@ const LATENCY: Duration = Duration::from_secs(2);
 const ERROR_RATE: f64 = 0.2;
 const RUN_TIMEOUT: Duration = Duration::from_mins(10);
 
-/// The source of random errors, or `None` while the API servers are well.
-type Overload = Arc<Mutex<Option<StdRng>>>;
+/// The time that a saturated API server takes for each request, one after another.
+const SERVICE_TIME: Duration = Duration::from_millis(80);
+
+/// What is wrong with the API servers.
+#[derive(Default)]
+struct Faults {
+    /// The source of random errors and latency.
+    random: Mutex<Option<StdRng>>,
+    is_saturated: AtomicBool,
+    queue: tokio::sync::Mutex<()>,
+    fails_renewals: AtomicBool,
+    /// The number of requests that have been served while saturated.
+    served: AtomicUsize,
+}
+
+type Overload = Arc<Faults>;
 
 #[derive(Clone)]
 struct Proxy {
@@ -63,8 +79,17 @@ impl Proxy {
     }
 
     async fn respond(self, request: Request) -> Response {
+        if self.overload.fails_renewals.load(Ordering::Relaxed) && request.uri().path().contains("/leases/") {
+            return StatusCode::SERVICE_UNAVAILABLE.into_response();
+        }
+        if self.overload.is_saturated.load(Ordering::Relaxed) {
+            let _turn = self.overload.queue.lock().await;
+            tokio::time::sleep(SERVICE_TIME).await;
+            self.overload.served.fetch_add(1, Ordering::Relaxed);
+        }
         let fault = self
             .overload
+            .random
             .lock()
             .as_mut()
             .map(|random| random.random_bool(ERROR_RATE).then(|| [429, 500, 503, 504][random.random_range(0..4)]));
@@ -181,15 +206,68 @@ async fn good_release_succeeds_and_bad_one_rolls_back_under_overload() {
     }
     let earlier_elections = count_in_logs(&playground, &replicas, "became leader");
 
-    *overload.lock() = Some(StdRng::seed_from_u64(1));
+    *overload.random.lock() = Some(StdRng::seed_from_u64(1));
     let results = tokio::select! {
         results = futures::future::join(release_images(&playground), release_manifests(&playground)) => results,
         () = starve(&playground) => panic!("there are no controllers"),
     };
-    assert_ne!(overload.lock().take(), Some(StdRng::seed_from_u64(1)), "no request used a proxy");
+    assert_ne!(overload.random.lock().take(), Some(StdRng::seed_from_u64(1)), "no request used a proxy");
     let elections = count_in_logs(&playground, &replicas, "became leader") - earlier_elections;
     eprintln!("{elections} elections, {} Lease losses", count_in_logs(&playground, &agents, "lost the Lease;"));
     assert!(matches!(results, (Ok(()), Ok(()))), "{results:?}");
     assert_eq!(count_in_logs(&playground, &agents, "Rejected"), 0);
+    stop_fleet(playground).await;
+}
+
+/// More charts than the agent has workers arrive on an API server that serves one request at a time.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
+async fn rule_62_rollback_overtakes_installations_and_a_late_renewal_repeats_nothing() {
+    const CHARTS: usize = 18;
+    let dir = TestDir::new("saturated").unwrap();
+    let rules = json!([{"apiGroups": [""], "resources": ["configmaps"]}]);
+    let options = Options::new(dir.path(), 1, 1).named(&[EAST]).with_manifests("shop", rules);
+    let playground = start_fleet(Options { isolation: Isolation::Machine, ..options }).await;
+    let (overload, agent) = (Overload::default(), [format!("{EAST}/agent")]);
+    Proxy::insert(&playground, playground.member(EAST).unwrap(), &agent, &overload).await;
+    let (targets, strategy) = (format!("targetClusters: [{EAST}]"), "{canary: {steps: [{setWeight: 100}]}}");
+    apply(&playground, &rollout("checkout", &targets, V2, strategy)).await;
+    wait_for_end(&playground, "checkout", 1, Phase::Succeeded).await.unwrap();
+
+    overload.is_saturated.store(true, Ordering::Relaxed);
+    let charts = (0..CHARTS).map(|chart| {
+        let mut objects: Vec<_> = (0..40).map(|index| config(&format!("chart-{chart}-{index}"), "")).collect();
+        for object in &mut objects {
+            object["metadata"]["namespace"] = json!("shop");
+        }
+        rollout_of(&format!("chart-{chart}"), &targets, &format!("manifests: {}", json!(objects)), strategy)
+    });
+    apply(&playground, &charts.collect::<Vec<_>>().join("---\n")).await;
+    let served = || overload.served.load(Ordering::Relaxed);
+    eventually("the charts to arrive", || async {
+        Ok(if served() > 400 { Ok(()) } else { Err(served().to_string()) })
+    })
+    .await;
+    playground.plugin().ok(&["rollback", "checkout", "--reason=test"]).await.unwrap();
+    let before = served();
+    // Observing the charts takes more than 2,000 requests.
+    while !members_with(&playground, V2).await.is_empty() && served() - before < 1500 {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
+    let requests = served() - before;
+    let restarts = || count_in_logs(&playground, &agent, "lost the Lease;");
+    let late_renewals = || count_in_logs(&playground, &agent, "renewed the Lease late");
+    eprintln!("rollback after {requests} requests, {} restarts, {} late renewals", restarts(), late_renewals());
+    assert!(requests < 1000, "the rollback waited for {requests} requests");
+
+    overload.is_saturated.store(false, Ordering::Relaxed);
+    overload.fails_renewals.store(true, Ordering::Relaxed);
+    // Longer than the renew deadline.
+    tokio::time::sleep(Duration::from_secs(14)).await;
+    overload.fails_renewals.store(false, Ordering::Relaxed);
+    for chart in 0..CHARTS {
+        wait_for_end(&playground, &format!("chart-{chart}"), 1, Phase::Succeeded).await.unwrap();
+    }
+    assert!(late_renewals() > 0 && restarts() == 0, "{} restarts", restarts());
     stop_fleet(playground).await;
 }

@@ -31,13 +31,13 @@ async fn guide_leads_from_release_to_first_rollout() {
     change_configuration_and_permissions().await;
 }
 
-/// Changes the controller's configuration without a restart, and allows Jobs and web checks.
+/// Changes the controller's configuration without a restart, and allows Jobs, web checks and manifests.
 async fn change_configuration_and_permissions() {
     let commands = r#"
         helm upgrade rollout-hub "$CHART" --namespace rollout-system --reset-then-reuse-values \
           --set 'registries[0].url=oci://oci.example.com/shop'
         kubectl clusterrollout permissions -f "$EXAMPLES/job-analysis.yaml" -f "$EXAMPLES/web-analysis.yaml" \
-          --member-context prod-us-east --apply
+          -f "$EXAMPLES/config-change.yaml" --member-context prod-us-east --apply
         kubectl -n rollout-agent rollout status daemonset/cluster-agent"#;
     let shell = shell().with_env("CHART", hub_chart(env!("CARGO_PKG_VERSION")));
     shell.with_env("EXAMPLES", e2e::repository().join("examples")).run(commands).await;

@@ -10,6 +10,7 @@ mod cluster;
 mod common;
 mod installation;
 mod operations;
+mod ordinary_workloads;
 mod rollouts;
 mod upgrade;
 mod verdicts;

@@ -42,7 +42,8 @@ const TASK_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(12);
 /// Time allowed for the leadership handover before the process exits regardless.
 const STORE_CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Number of threads reserved for Raft traffic and health probes. See [`ReservedThreads`].
+/// Number of threads reserved for Raft traffic and health probes. A leader that is unresponsive for a fraction of a
+/// second is replaced, and a pod that fails its probes is killed, so neither may wait behind agents or users.
 const RESERVED_THREADS: usize = 2;
 
 /// An error that stops the controller.
@@ -151,7 +152,13 @@ pub async fn serve(
     let new_peer_client = || mtls::client(&certificate.identity, Role::Replica).map_err(Error::Tls);
     let peer_client = new_peer_client()?;
     let listeners = Listeners::bind(&config).await?;
-    let reserved = ReservedThreads::start()?;
+    let reserved = ReservedThreads::start("reserved", RESERVED_THREADS)?;
+    // One decision wakes hundreds of connections, and the next decision must not wait for all of them.
+    let agent_threads = ReservedThreads::start("agents", Handle::current().metrics().num_workers())?;
+    // A watch reads a few kilobytes per turn. On a busy runtime, it would fall behind the leader's own status updates,
+    // and an edit would wait behind those for many seconds.
+    let watch_thread = ReservedThreads::start("hub-watch", 1)?;
+    let watch_client = TokioContext::new(hub_client(&config), watch_thread.handle.clone()).await?;
     // The store gets its own HTTP client. A connection is driven by the runtime that opened it, so a shared client
     // could put Raft traffic on connections that the main runtime drives.
     let open_future = open_store::open(&config, new_peer_client()?);
@@ -186,7 +193,14 @@ pub async fn serve(
     let (authenticated, unauthenticated) =
         routes(&context, &certificate, peer_client.clone(), raft_routes, &kube_client);
     let agents = Routes { authenticated, anonymous: unauthenticated, replica_runtime: Some(reserved.handle.clone()) };
-    let routers = Routers { agents, dashboard, exposed, operations, reserved: reserved.handle.clone() };
+    let routers = Routers {
+        agents,
+        dashboard,
+        exposed,
+        operations,
+        reserved: &reserved.handle,
+        agent_runtime: &agent_threads.handle,
+    };
     listeners.serve(&mut servers, &certificate.identity, routers, &metrics.rejections, &serving);
     let epoch_store = HubEpochStore { client: kube_client.clone(), namespace: config.hub.namespace.clone() };
     let identity = Arc::clone(&certificate.identity);
@@ -199,10 +213,10 @@ pub async fn serve(
     let hub_watch = hub::follow(
         Arc::clone(&caches.hub),
         Arc::clone(&caches.incidents),
-        kube_client.clone(),
+        watch_client,
         metrics.hub_watch_failures.clone(),
     );
-    tasks.spawn(until_stopped(hub_watch, stop.clone()));
+    tasks.spawn_on(until_stopped(hub_watch, stop.clone()), &watch_thread.handle);
     let artifacts = hub::artifacts::run(Arc::clone(&caches.hub), store.clone(), Arc::clone(&context.artifacts));
     tasks.spawn(until_stopped(artifacts, stop.clone()));
     tasks.spawn(until_stopped(crate::cache::policy_analysis::run(Arc::clone(caches)), stop.clone()));
@@ -299,8 +313,7 @@ fn server_exit_error(result: ServerResult) -> Box<dyn std::error::Error + Send +
     }
 }
 
-/// A dedicated runtime for traffic between replicas and for health probes. A leader that is unresponsive for a fraction
-/// of a second is replaced, and a pod that fails its probes is killed, so neither may wait behind agents or users.
+/// A dedicated runtime. Tasks on one runtime take turns, however urgent they are.
 struct ReservedThreads {
     handle: Handle,
     /// Taken on drop.
@@ -308,9 +321,9 @@ struct ReservedThreads {
 }
 
 impl ReservedThreads {
-    fn start() -> Result<Self, Error> {
+    fn start(name: &str, threads: usize) -> Result<Self, Error> {
         let mut builder = runtime::Builder::new_multi_thread();
-        let builder = builder.worker_threads(RESERVED_THREADS).thread_name("reserved").enable_all();
+        let builder = builder.worker_threads(threads).thread_name(name).enable_all();
         let runtime = builder.build().map_err(Error::Threads)?;
         Ok(Self { handle: runtime.handle().clone(), runtime: Some(runtime) })
     }
@@ -352,15 +365,16 @@ impl Listeners {
         self,
         servers: &mut JoinSet<Result<(), Box<dyn std::error::Error + Send + Sync>>>,
         identity: &Arc<Identity>,
-        routers: Routers,
+        routers: Routers<'_>,
         rejections: &ListenerRejections,
         stop: &CancellationToken,
     ) {
-        let Routers { agents: routes, dashboard, exposed, operations, reserved } = routers;
+        let Routers { agents: routes, dashboard, exposed, operations, reserved, agent_runtime } = routers;
         let ListenerRejections { agents, dashboard: dashboard_rejections, operations: operations_rejections } =
             rejections.clone();
         let (identity, token) = (Arc::clone(identity), stop.clone());
-        servers.spawn(async move { Ok(mtls::serve_all(self.agents, &identity, routes, agents, token).await?) });
+        let serving = async move { Ok(mtls::serve_all(self.agents, &identity, routes, agents, token).await?) };
+        servers.spawn_on(serving, agent_runtime);
         for (listener, routes) in [(self.dashboard, dashboard)].into_iter().chain(self.exposed.zip(Some(exposed))) {
             let (rejections, token) = (Arc::clone(&dashboard_rejections), stop.clone());
             servers.spawn(async move { Ok(mtls::serve_plain(listener, routes, rejections, token).await?) });
@@ -371,18 +385,19 @@ impl Listeners {
             let listener = TcpListener::from_std(self.operations.into_std()?)?;
             Ok(mtls::serve_plain(listener, operations, operations_rejections, token).await?)
         };
-        servers.spawn_on(serving, &reserved);
+        servers.spawn_on(serving, reserved);
     }
 }
 
 /// The routes of all listeners. `exposed` is an optional second dashboard listener that is not restricted to loopback.
-struct Routers {
+struct Routers<'a> {
     agents: Routes,
     dashboard: Router,
     exposed: Router,
     operations: Router,
     /// The runtime that serves the operations listener.
-    reserved: Handle,
+    reserved: &'a Handle,
+    agent_runtime: &'a Handle,
 }
 
 /// Returns the authenticated and unauthenticated routes of the agent listener. The unauthenticated routes enroll

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
 use anyhow::{Result, ensure};
+use crds::config_changes::ConfigChanges;
 use crds::{
     ClusterScopeRollout, ClusterScopeRolloutSpec, Manifest, ObjectChange, ObjectDiff, ObjectRef, Phase, Variant,
     Workload,
@@ -190,8 +191,12 @@ fn compare_objects(old: &Objects, new: &Objects) -> Vec<ObjectDiff> {
     let mut changes: BTreeMap<ObjectDiff, BTreeSet<&str>> = BTreeMap::new();
     for variant in &variants {
         let [before, after] = [old, new].map(|objects| objects.of_variant(variant));
+        let mut configs = ConfigChanges::default();
+        for (key, new) in after.iter().filter(|((object, _), _)| object.is_config_map()) {
+            configs.add(before.get(key).unwrap_or(&Value::Null), new);
+        }
         for key in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
-            if let Some(diff) = compare_manifests(&key.0, before.get(key), after.get(key)) {
+            if let Some(diff) = compare_manifests(&key.0, before.get(key), after.get(key), &configs) {
                 changes.entry(diff).or_default().insert(variant);
             }
         }

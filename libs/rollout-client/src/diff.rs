@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crds::config_changes::{ConfigChanges, ConfigEffect};
 use crds::deletion::{Retention, allows_data_loss, allows_replacement, may_own_data};
 use crds::{ObjectChange, ObjectDiff, ObjectRef};
 use serde_json::Value;
@@ -16,11 +17,16 @@ const MAX_BYTES: usize = 64 * 1024;
 const TEXT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Compares two versions of an object in a payload, which is `None` on the side that lacks it. Returns `None` if members
-/// would see no change.
-pub fn compare_manifests(object: &ObjectRef, old: Option<&Value>, new: Option<&Value>) -> Option<ObjectDiff> {
+/// would see no change. `configs` has the changes to the payload's `ConfigMap`s.
+pub fn compare_manifests(
+    object: &ObjectRef,
+    old: Option<&Value>,
+    new: Option<&Value>,
+    configs: &ConfigChanges,
+) -> Option<ObjectDiff> {
     let Some(new) = new else {
         let text = describe_retention(object, old?).into();
-        return Some(ObjectDiff { object: object.to_string(), change: ObjectChange::Removed, text });
+        return Some(ObjectDiff { object: object.to_string(), change: ObjectChange::Removed, text, warning: None });
     };
     // An existing Secret is never updated (rule 65).
     if old.is_some() && object.is_secret() {
@@ -30,8 +36,18 @@ pub fn compare_manifests(object: &ObjectRef, old: Option<&Value>, new: Option<&V
     let old = old.unwrap_or(&Value::Null);
     let mut fields = FieldDiff::default();
     fields.compare("", old, new);
-    let diff = fields.into_object_diff(object.to_string(), change)?;
-    Some(ObjectDiff { text: (describe_update(old, new) + &diff.text).into(), ..diff })
+    let diff = fields.into_object_diff(object.to_string(), change);
+    let diff = diff.map(|diff| ObjectDiff { text: (describe_update(old, new) + &diff.text).into(), ..diff });
+    if old["spec"]["template"] != new["spec"]["template"] {
+        return diff;
+    }
+    let (effect, warning) = match configs.effect_on(old, new) {
+        Some(ConfigEffect::Restart(name)) => (format!("restarted, because ConfigMap {name} changes"), None),
+        Some(ConfigEffect::Untested(message)) => (message.clone(), Some(message)),
+        None => return diff,
+    };
+    let (change, fields) = diff.as_ref().map_or((ObjectChange::Reconfigured, ""), |diff| (diff.change, &diff.text));
+    Some(ObjectDiff { object: object.to_string(), change, text: format!("  {effect}\n{fields}").into(), warning })
 }
 
 /// Says whether an update may delete something.
@@ -112,7 +128,12 @@ impl FieldDiff {
     /// Returns the differences as those of `object`, or `None` for an object that exists on both sides and has none.
     pub fn into_object_diff(self, object: String, change: ObjectChange) -> Option<ObjectDiff> {
         let text = self.finish();
-        (change != ObjectChange::Changed || !text.is_empty()).then(|| ObjectDiff { object, change, text: text.into() })
+        (change != ObjectChange::Changed || !text.is_empty()).then(|| ObjectDiff {
+            object,
+            change,
+            text: text.into(),
+            warning: None,
+        })
     }
 
     /// Returns the text, which is empty if nothing differs.

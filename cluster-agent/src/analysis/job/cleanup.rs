@@ -173,8 +173,7 @@ impl JobProvider {
             let owner = Owner::of(&live).filter(|owner| {
                 owner.rollout.len() <= MAX_NAME_BYTES && live["metadata"]["labels"][ANALYSIS_LABEL] == *owner.rollout
             })?;
-            let (uid, has_failed) =
-                (string_at(&live, "/metadata/uid").to_owned(), verdict::failure_reason(&live).is_some());
+            let (uid, has_failed) = (string_at(&live, "/metadata/uid").to_owned(), verdict::has_failed(&live));
             self.policy.check_job(&object).is_none().then_some(JobSummary { object, uid, owner, has_failed })
         };
         let api = cluster::api(&self.client, &self.kind.resource, namespace);

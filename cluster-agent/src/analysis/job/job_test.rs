@@ -123,10 +123,101 @@ fn rule_68_only_the_exit_of_a_test_container_is_a_failure() {
         let job = json!({"spec": {"backoffLimit": retries, "template": {"spec": pod}},
             "status": {"conditions": [{"type": "FailureTarget", "status": "True", "reason": reason}]}});
         let pods: Vec<_> =
-            pods.into_iter().map(|pod| PodState::of(&serde_json::from_value(pod.clone()).unwrap(), &job)).collect();
+            pods.into_iter().map(|pod| JobPod::of(&serde_json::from_value(pod.clone()).unwrap(), &job)).collect();
         let state = format!("{:?}", verdict::assess(&job, &pods, now().0));
         assert!(state.contains(expected), "expected {expected}, got {state}");
     }
+}
+
+/// Returns a pod whose test has ended and whose injected proxy is running.
+fn lingering_pod(name: &str, exit_code: i32) -> Value {
+    json!({"metadata": {"name": name}, "status": {"phase": "Running", "containerStatuses": [
+        {"name": "test", "state": {"terminated": {"exitCode": exit_code}}},
+        {"name": "proxy", "state": {"running": {}}},
+    ]}})
+}
+
+fn live_job(spec: &str) -> Value {
+    yaml(&format!("spec: {{template: {{spec: {{containers: [{{name: test}}]}}}}, {spec}}}"))
+}
+
+#[track_caller]
+fn assert_state(job: &Value, pods: &[&Value], expected: &str) {
+    let pods: Vec<_> = pods.iter().map(|&pod| JobPod::of(&serde_json::from_value(pod.clone()).unwrap(), job)).collect();
+    let state = format!("{:?}", verdict::assess(job, &pods, now().0));
+    assert!(state.contains(expected), "expected {expected}, got {state} for {job} and {pods:?}");
+}
+
+#[test]
+fn rule_68_sidecar_does_not_delay_the_verdict() {
+    let [good, also_good] = ["a", "b"].map(|name| lingering_pod(name, 0));
+    let [bad, also_bad] = ["c", "d"].map(|name| lingering_pod(name, 1));
+    let running = yaml("{metadata: {name: e}, status: {phase: Running}}");
+    let mut killed = lingering_pod("f", 137);
+    killed["status"]["containerStatuses"][0]["state"]["terminated"]["reason"] = json!("OOMKilled");
+    for (spec, pods, expected) in [
+        ("completions: 1", vec![&good], "Passed"),
+        ("completions: 1", vec![&bad], "Failed"),
+        ("completions: 1", vec![&running], "Running"),
+        ("completions: 1", vec![&killed], "OOMKilled"),
+        ("completions: 2", vec![&good], "Blocked"),
+        ("completions: 2", vec![&good, &also_good], "Passed"),
+        ("backoffLimit: 1", vec![&bad], "Blocked"),
+        ("backoffLimit: 1", vec![&killed], "Blocked"),
+        ("backoffLimit: 1", vec![&bad, &also_bad], "Failed"),
+        ("parallelism: 2", vec![&good], "Blocked"),
+        ("parallelism: 2", vec![&good, &running], "Blocked"),
+        ("parallelism: 2", vec![&good, &bad], "Failed"),
+        ("parallelism: 2, backoffLimit: 1", vec![&good, &bad], "Passed"),
+        ("podFailurePolicy: {rules: [{onPodConditions: []}]}", vec![&bad], "Failed"),
+        ("podFailurePolicy: {rules: [{onExitCodes: {}}]}", vec![&bad], "podFailurePolicy"),
+        ("backoffLimitPerIndex: 1", vec![&bad], "backoffLimitPerIndex"),
+        ("backoffLimitPerIndex: 1", vec![&good], "Passed"),
+        ("completions: 2, successPolicy: {}", vec![&good], "successPolicy"),
+    ] {
+        assert_state(&live_job(spec), &pods, expected);
+    }
+}
+
+#[test]
+fn rule_68_sidecar_pass_needs_evidence() {
+    let mut pods = ["a", "b"].map(|name| lingering_pod(name, 0));
+    for pod in &mut pods {
+        pod["metadata"]["annotations"] = json!({"batch.kubernetes.io/job-completion-index": "0"});
+    }
+    assert_state(&live_job("completions: 2"), &pods.each_ref(), "Blocked");
+
+    let mut job = live_job("completions: 1");
+    let [mut deleted, mut ended] = pods;
+    deleted["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+    assert_state(&job, &[&deleted], "Running");
+
+    job["status"] = yaml("conditions: [{type: Failed, status: 'True', reason: BackoffLimitExceeded}]");
+    ended["status"]["phase"] = json!("Failed");
+    ended["status"]["containerStatuses"][1]["state"] = json!({"terminated": {"exitCode": 1}});
+    assert_state(&job, &[&ended], "Passed");
+    ended["status"]["reason"] = json!("Evicted");
+    assert_state(&job, &[&ended], "Evicted");
+}
+
+#[test]
+fn rule_68_sidecar_retry_counts_each_failure_once_and_no_eviction() {
+    let [first, second] = ["a", "b"].map(|name| lingering_pod(name, 1));
+    let failures = ["a", "b"].map(|pod| json!({"pod": pod, "container": "test", "exit_code": 1}));
+    let mut job = live_job("completions: 1, backoffLimit: 1");
+    let mut evicted = job.clone();
+    evicted["status"]["failed"] = json!(1);
+    assert_state(&evicted, &[&second], "evicted or deleted");
+
+    job["metadata"]["annotations"][verdict::FAILURES_ANNOTATION] = json!(json!([failures[0]]).to_string());
+    assert_state(&job, &[&first], "Blocked");
+    assert_state(&job, &[&second], r#"pod: "b""#);
+    assert_state(&job, &[&lingering_pod("b", 0)], "Passed");
+    assert!(!verdict::has_failed(&job));
+
+    job["metadata"]["annotations"][verdict::FAILURES_ANNOTATION] = json!(json!(failures).to_string());
+    assert_state(&job, &[], "Failed");
+    assert!(verdict::has_failed(&job));
 }
 
 #[test]
@@ -139,7 +230,8 @@ fn rule_68_job_that_a_webhook_suspends_still_has_a_deadline() {
 
 #[test]
 fn rule_68_assignment_decides_which_jobs_remain() {
-    let owner = Owner { rollout: "checkout".to_owned(), uid: "a".to_owned(), run: 2, id: String::new() };
+    let owner =
+        Owner { rollout: "checkout".to_owned(), uid: "a".to_owned(), run: 2, id: String::new(), parallelism: 1 };
     // Whether a running Job and a failed one are kept.
     for (uid, run, intent, expected) in [
         ("a", 2, Intent::Apply, [true, true]),

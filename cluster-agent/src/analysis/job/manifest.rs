@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::apply::policy::Policy;
 use crate::health::readiness::{items_at, string_at};
 
-/// The field manager that creates analysis Jobs and does nothing else. No rollout can have this name.
+/// The field manager that writes analysis Jobs and does nothing else. No rollout can have this name.
 pub(super) const FIELD_MANAGER: &str = "rollout.example.com:(analysis)";
 /// The label of an analysis Job and its pods, with the name of the rollout.
 pub(super) const ANALYSIS_LABEL: &str = "rollout.example.com/analysis";
@@ -39,6 +39,9 @@ pub(super) struct Owner {
     pub run: i64,
     /// The ID of the check.
     pub id: String,
+    /// The `parallelism` that the check set, or 0. The agent may raise that of the Job.
+    #[serde(default)]
+    pub parallelism: usize,
 }
 
 impl Owner {
@@ -64,8 +67,14 @@ pub(super) fn build(check: &Check, job: &JobCheck, rollout_uid: &str, policy: &P
     set_defaults(&mut spec);
     spec["template"]["metadata"]["labels"][ANALYSIS_LABEL] = json!(check.rollout);
 
-    let owner =
-        Owner { rollout: check.rollout.clone(), uid: rollout_uid.to_owned(), run: check.run, id: check.id.clone() };
+    let parallelism = usize::deserialize(&spec["parallelism"]).unwrap_or(0);
+    let owner = Owner {
+        rollout: check.rollout.clone(),
+        uid: rollout_uid.to_owned(),
+        run: check.run,
+        id: check.id.clone(),
+        parallelism,
+    };
     let mut metadata = json!(job.metadata);
     metadata["name"] = json!(job_name(check));
     metadata["labels"][ANALYSIS_LABEL] = json!(check.rollout);

@@ -364,7 +364,7 @@ fn rule_17_after_rollback_drift_is_repaired_to_previous_images() {
         assert!(
             assessment
                 .message
-                .starts_with("not healthy within 600s; rolled back automatically; health after the rollback: "),
+                .starts_with("no progress for 600s; rolled back automatically; health after the rollback: "),
             "{}",
             assessment.message
         );

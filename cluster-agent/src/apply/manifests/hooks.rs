@@ -171,7 +171,7 @@ impl Applier {
         while let Some(hook) = hooks.get(progress.succeeded).filter(|_| progress.failure.is_none()) {
             let (object, event) = (&hook.target.object, progress.event);
             let state = match progress.started.get(progress.succeeded) {
-                Some(started) => self.check_hook(hook, started).await,
+                Some(started) => self.check_hook(ctx, hook, started).await,
                 None => self.start_hook(ctx, hook, &progress.token).await,
             };
             match state.map_err(|error| SyncError::classify(object, error))? {

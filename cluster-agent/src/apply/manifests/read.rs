@@ -173,7 +173,7 @@ impl Applier {
         let scope = WatchScope::new(&kind.resource, &object.namespace);
         match objects::read(&self.client, object, &kind).await {
             Ok(None) => Ok((Some(scope), None)),
-            Ok(Some(value)) => Ok((Some(scope), Some(self.inspector.assess_object(value, &kind).await?))),
+            Ok(Some(value)) => Ok((Some(scope), Some(self.inspector.assess_object(assignment, value, &kind).await?))),
             Err(error) => Err(SyncError::classify(object, error.into())),
         }
     }

@@ -102,6 +102,7 @@ mod tests {
             unreadable_objects: unreadable,
             dry_runs: DryRunResults::default(),
             rollback_checked: None,
+            config: crate::apply::snapshot::ConfigRestarts::default(),
         }
     }
 

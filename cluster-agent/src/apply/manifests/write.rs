@@ -34,7 +34,9 @@ impl Applier {
         drifted: bool,
     ) -> Result<Option<String>, SyncError> {
         let live_hash = ctx.diff().live_hash();
-        if !ctx.desired.is_rollback {
+        if ctx.desired.is_rollback {
+            Box::pin(self.restart_exposed_pods(ctx)).await?;
+        } else {
             if let Some(rejection) = ctx.dry_runs.blocking_rejection() {
                 return ctx.is_propagating().then(|| Some(rejection.to_string())).ok_or(SyncError::Rejected(rejection));
             }
@@ -88,7 +90,7 @@ impl Applier {
             let changed = limits::hold_packed(self.with_lease(change)).await;
             drop((live, patched));
             if let Some(changed) = changed.map_err(|error| SyncError::classify(object, error))? {
-                let live = self.inspector.assess_object(changed, &kind).await?;
+                let live = self.inspector.assess_object(ctx.assignment, changed, &kind).await?;
                 ctx.live_objects.insert(object, Some(live));
             }
             match limits::hold_packed(self.dry_run_apply(ctx, (&target, &kind), ctx.forces_conflicts(&target))).await {
@@ -133,6 +135,7 @@ impl Applier {
             state.save_snapshot(ctx.assignment.snapshot_id(), (live_hash, &current), has_applied_before);
         }
         state.start_change(&ctx.desired.hash, &ctx.assignment.spec.rollout, &current);
+        state.config.clone_from(&ctx.config);
         self.check_fence(ctx.assignment).await?;
         self.check_lease()?;
         self.save_state(ctx).await
@@ -240,7 +243,8 @@ impl Applier {
         let written = LiveObject::new(applied, Readiness::Unchecked);
         let record = inventory_entry(ctx, target, &written, is_new);
         ctx.stored.state.upsert_entry(record);
-        let assessed = limits::hold_responses(self.inspector.assess_object(written.value.unpack(), &kind)).await?;
+        let assessed =
+            limits::hold_responses(self.inspector.assess_object(ctx.assignment, written.value.unpack(), &kind)).await?;
         let live = LiveObject { readiness: assessed.readiness, is_partial: assessed.is_partial, ..written };
         ctx.live_objects.insert(object, Some(live));
         Ok(None)

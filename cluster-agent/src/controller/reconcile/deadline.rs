@@ -1,6 +1,6 @@
 //! The progress deadline after which the agent rolls back on its own (rule 17).
 //!
-//! The expiry is persisted once, using the member's wall clock, so that a restart cannot extend it. A running agent
+//! The expiry is persisted at each progress, using the member's wall clock, so that a restart cannot extend it. A running agent
 //! uses its monotonic clock.
 
 use std::collections::BTreeMap;
@@ -49,7 +49,7 @@ pub fn next_deadline(
     }
 }
 
-fn add_seconds(now: &Time, seconds: i64) -> Time {
+pub(super) fn add_seconds(now: &Time, seconds: i64) -> Time {
     crds::time_from_millis(now.0.as_millisecond().saturating_add(seconds.saturating_mul(1_000)))
 }
 

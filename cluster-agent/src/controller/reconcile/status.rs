@@ -24,6 +24,8 @@ pub fn next_status(assignment: &Assignment, assessment: Assessment, now: Time) -
         applied_hash,
         starts_rollback,
         failure,
+        workload_records,
+        has_progressed,
     } = assessment;
     let now_millis = now.0.as_millisecond();
     let previous = assignment.status.as_ref();
@@ -37,9 +39,15 @@ pub fn next_status(assignment: &Assignment, assessment: Assessment, now: Time) -
         .filter(|_| is_persistent)
         .map_or_else(String::new, |cause| format!(" (since {})", truncate_to_seconds(&cause.since)));
     let becomes_healthy = outcome == ReportOutcome::Healthy && assignment.reported_outcome() != Some(outcome);
+    let mut deadline = deadline::next_deadline(assignment, outcome, starts_rollback, &now);
+    if has_progressed && let Some(until) = deadline.as_mut().and_then(|deadline| deadline.until.as_mut()) {
+        *until = deadline::add_seconds(&now, assignment.spec.deadline_seconds);
+    }
     let mut status = RolloutAssignmentStatus {
+        progress: previous.map_or(0, |previous| previous.progress).wrapping_add(has_progressed.into()),
+        workload_records: workload_records.or_else(|| assignment.workload_records().cloned()).map(Box::new),
         healthy_at: if becomes_healthy { Some(now.clone()) } else { assignment.healthy_at().map(Time) },
-        deadline: deadline::next_deadline(assignment, outcome, starts_rollback, &now),
+        deadline,
         fence: assignment.spec.fence,
         sequence: previous.map_or(0, |previous| previous.sequence),
         outcome,

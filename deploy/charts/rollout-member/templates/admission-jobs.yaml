@@ -16,7 +16,7 @@ that it is in force before the agent gets the permission.
 {{- if $manifests.clusterAdmin }}
 {{- $podNamespaces = append $podNamespaces "kube-system" }}
 {{- end }}
-# Restricts the Jobs that the agent creates and deletes for an analysis.
+# Restricts the Jobs that the agent writes for an analysis.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -29,7 +29,7 @@ spec:
     resourceRules:
     - apiGroups: [batch]
       apiVersions: ["*"]
-      operations: [CREATE, DELETE]
+      operations: [CREATE, UPDATE, DELETE]
       scope: "*"
       resources: [jobs]
   {{- include "rollout-member.agentRequest" . | nindent 2 }}
@@ -43,7 +43,7 @@ spec:
   - name: manifestsCreatePods
     expression: "variables.target in variables.podNamespaces || (variables.hasClusterPodRule && variables.target != 'kube-system')"
   - name: isUnrestricted
-    expression: "{{ if .Values.workloads.imagesOnly }}object == null || variables.manifestsCreatePods || variables.target in variables.unrestrictedNamespaces{{ else }}true{{ end }}"
+    expression: "{{ if .Values.workloads.imagesOnly }}oldObject != null || variables.manifestsCreatePods || variables.target in variables.unrestrictedNamespaces{{ else }}true{{ end }}"
   - {name: podMetadata, expression: "dyn(object).spec.template.?metadata.orValue({})"}
   - {name: pod, expression: "dyn(object).spec.template.spec"}
   - {name: containers, expression: "dyn(variables.pod.containers + variables.pod.?initContainers.orValue([]))"}
@@ -53,7 +53,16 @@ spec:
   validations:
   - expression: "variables.manifestsEnabled || (variables.jobsEnabled && variables.objectName.startsWith('rollout-analysis-'))"
     reason: Forbidden
-    message: the agent may only create and delete analysis Jobs, and only with analysis.jobs.enabled in the rollout-member chart
+    message: the agent may only write analysis Jobs, and only with analysis.jobs.enabled in the rollout-member chart
+  - expression: >-
+      request.operation != 'UPDATE' || variables.manifestsEnabled || (variables.labelsAndAnnotationsUnchanged
+      && 'rollout.example.com/check' in variables.oldAnnotations
+      {{- range list "ownerReferences" "finalizers" }}
+      && dyn(object).metadata.?{{ . }}.orValue([]) == dyn(oldObject).metadata.?{{ . }}.orValue([])
+      {{- end }}
+      && {{ include "rollout-member.equalExcept" (dict "a" "dyn(oldObject).spec" "b" "dyn(object).spec" "except" "['activeDeadlineSeconds', 'parallelism']") }})
+    reason: Forbidden
+    message: the agent may only change the deadline, the parallelism and the recorded failures of an analysis Job
   - expression: >-
       !variables.inAgentNamespace && (variables.manifestsCreatePods
       || variables.target {{ with .Values.workloads.namespaces }}in {{ toJson . }}{{ else }}!= 'kube-system'{{ end }})

@@ -78,6 +78,7 @@ variables:
   expression: >-
     variables.resource == 'rollout.example.com/rolloutassignments' ? ['rollout.example.com/spec-hash', 'rollout.example.com/revision-since']
     : variables.resource == 'apiextensions.k8s.io/customresourcedefinitions' ? ['rollout.example.com/release']
+    : variables.resource == 'batch/jobs' ? ['rollout.example.com/failures']
     : variables.resource == 'apps/daemonsets' ? ['deprecated.daemonset.template.generation'] : []
 # The labels that mark the snapshot of a deleted rollout, and the parts of a large snapshot or payload.
 - name: ownLabels
@@ -152,11 +153,11 @@ spec:
       variables.inAgentNamespace || !(variables.target in {{ toJson $fixedHubNamespaces }} + [variables.controllerNamespace])
     reason: Forbidden
     messageExpression: "'the agent may not change objects in namespace ' + variables.target + ', which is reserved for the hub'"
-  # The policy for Jobs decides in which of these namespaces the agent may create and delete them.
+  # The policy for Jobs decides in which of these namespaces the agent may write them.
   - expression: >-
       !(variables.target == 'kube-system' || variables.inAgentNamespace) || variables.isState || variables.manifestsEnabled
       || (variables.isImageRollout && variables.target in {{ toJson .Values.workloads.namespaces }})
-      || (variables.resource == 'batch/jobs' && request.operation != 'UPDATE')
+      || variables.resource == 'batch/jobs'
     reason: Forbidden
     message: "the agent may not change workloads in kube-system or its own namespace, nor other objects there; to allow image changes, list the namespace in workloads.namespaces in the rollout-member chart; to allow other changes in kube-system, list it in manifests.namespaced"
   - expression: >-
@@ -220,11 +221,13 @@ spec:
     message: "the agent may not change the labels or annotations of its own objects; if a mutating webhook adds some, list their keys in admission.ignoredMetadataKeys in the rollout-member chart"
   - expression: >-
       variables.resource != '/pods' || request.operation != 'DELETE' || variables.manifestsEnabled
+      || ('rollout.example.com/analysis' in variables.oldLabels && has(oldObject.metadata.ownerReferences)
+      && oldObject.metadata.ownerReferences.exists(owner, owner.kind == 'Job' && owner.name.startsWith('rollout-analysis-')))
       || (has(oldObject.metadata.ownerReferences) && oldObject.metadata.ownerReferences.exists(owner, owner.kind == 'StatefulSet')
       && !(has(dyn(oldObject).status.conditions)
       && dyn(oldObject).status.conditions.exists(condition, condition.type == 'Ready' && condition.status == 'True')))
     reason: Forbidden
-    message: the agent may only delete StatefulSet pods that are not ready
+    message: the agent may only delete StatefulSet pods that are not ready, and pods of analysis Jobs
 ---
 {{ include "rollout-member.policyBinding" (dict "name" (printf "%s-scope-%s" $name .Values.namespace) "root" .) }}
 {{- if .Values.workloads.imagesOnly }}

@@ -18,7 +18,7 @@
 # An admission policy restricts the writes to analysis Jobs.
 - apiGroups: [batch]
   resources: [jobs]
-  verbs: [get, create, delete]
+  verbs: [get, create, patch, delete]
 {{- end }}
 - apiGroups: [""]
   resources: [pods]
@@ -46,7 +46,8 @@
 {{- end }}
 {{- if .Values.stuckPods.delete }}
 # After a rollback, a StatefulSet does not replace a pod that never became ready. The agent deletes such pods one at a
-# time, by UID, and only if they are not ready and run other images.
+# time, by UID, and only if they are not ready and run other images. It also deletes the pod of an analysis Job that an
+# injected sidecar keeps from being retried.
 - apiGroups: [""]
   resources: [pods]
   verbs: [delete]

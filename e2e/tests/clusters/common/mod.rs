@@ -16,6 +16,7 @@ mod invariants;
 pub mod inventories;
 pub mod local_dashboard;
 mod memory;
+pub mod pods;
 pub mod receiver;
 pub mod registry;
 pub mod shared;

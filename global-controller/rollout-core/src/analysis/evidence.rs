@@ -10,7 +10,7 @@ use crate::gate::measure::{format_number, format_rate, parse_request_counts};
 use crate::gate::success_rate::BURST_MILLIS;
 use crate::{Instrumentation, Measurement, Metric, Millis, RateLimits, RateTest, Requests, SeriesHistory, Template};
 
-/// The share of the members that may become slow some time after their update. In a large fleet, one always does.
+/// The share of the members that may be slow for a while, some time after their update. In a large fleet, one always does.
 const ROUTINE_SLOW_SHARE: f64 = 0.05;
 /// The share of the members that must be slow for a rollback.
 const WIDESPREAD_SLOW_SHARE: f64 = 0.5;
@@ -181,6 +181,9 @@ impl MeasurementRequest {
         history.counted_at = self.at;
         let baseline = self.context.baseline.and_then(|baseline| baseline.duration);
         let Some((duration, baseline)) = results.first().and_then(QueryResult::first_number).zip(baseline) else {
+            if baseline.is_some() && history.slowness.is_some() && !self.context.has_passed {
+                return Measurement::inconclusive("it was slower than its baseline, and no requests were timed since");
+            }
             // The success rate decides whether the workload has enough requests.
             history.slowness = None;
             return Measurement::new(Verdict::Pass, "not checked: no requests were timed");
@@ -201,7 +204,7 @@ impl MeasurementRequest {
             history.has_met_baseline = true;
             return Measurement::new(Verdict::Pass, &summary);
         };
-        if history.has_met_baseline && self.context.slow_share <= ROUTINE_SLOW_SHARE {
+        if history.has_met_baseline && !slowness.is_persistent && self.context.slow_share <= ROUTINE_SLOW_SHARE {
             return Measurement::new(
                 Verdict::Pass,
                 &format!("{summary}; few clusters are slower, and this one was not at first"),

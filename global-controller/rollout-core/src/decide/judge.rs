@@ -37,8 +37,7 @@ fn failed_members(view: RunView<'_>) -> Vec<(MemberProblem, String)> {
         let records = names.filter_map(|name| rollout.state.members.get_key_value(name));
         for (name, record) in records.filter(|(_, record)| run.rolls_back(record)).take(rollout.inputs.batch_size + 1) {
             let problem = view.problem_of(name);
-            let timed_out =
-                format!("did not become healthy within {}", format::duration(run.rules.progress_deadline_seconds));
+            let timed_out = format!("made no progress for {}", format::duration(run.rules.progress_deadline_seconds));
             let text = match problem.outcome {
                 _ if category == Category::UnhealthyTooLong => {
                     format!("was {}", describe_unhealthy(Some(record), &run.rules))
@@ -83,7 +82,7 @@ pub(super) fn fail_member(draft: &mut Draft<'_>, id: RunId, problem: &MemberProb
     }
 }
 
-/// Formats a member failure: "cluster m1 did not become healthy within 45s (exceeded quota)".
+/// Formats a member failure: "cluster m1 made no progress for 45s (exceeded quota)".
 fn format_failure(problem: &MemberProblem, failure_text: &str) -> String {
     match problem.cause() {
         "" => format!("cluster {} {failure_text}", problem.name),

@@ -77,6 +77,12 @@ fn observe_member(name: &str, record: &MemberRecord, state: &RolloutState, input
     // `Accepted` only means that the agent has started.
     if let Some((_, report)) = inputs.report(name).filter(|(_, report)| report.outcome != ReportOutcome::Accepted) {
         next.drifted = report.is_drifted();
+        let has_progressed = i64::from(report.progress) != record.progress;
+        if has_progressed && let MemberPhase::Applying { since } | MemberPhase::RollingBack { since } = &mut next.phase
+        {
+            *since = inputs.now;
+            next.progress = report.progress.into();
+        }
     }
     record_reachability(&mut next, name, run.filter(|run| run.evaluates_members()), inputs);
     next

@@ -41,7 +41,7 @@ fn find_rejected_run(draft: &Draft<'_>, name: &str) -> RunId {
     }
 }
 
-/// Returns the time after which a run that is rolling back stops waiting for members that fall back.
+/// Returns the time after which a run that is rolling back stops waiting for members to begin their fallback.
 pub(super) fn fallback_deadline(run: &Run) -> Option<Millis> {
     let failure = run.failure.as_ref().filter(|_| run.phase == RunPhase::RollingBack)?;
     Some(failure.at + run.rules.deadline_millis())
@@ -60,8 +60,14 @@ pub(super) fn end_rollbacks(draft: &mut Draft<'_>) {
         return;
     }
     let is_complete = view.count_rollbacks(&RollbackCategory::REMAINING) == 0;
+    let in_progress =
+        [Category::NotRequested, Category::Observing, Category::Ready, Category::Applying, Category::AwaitingHeartbeat];
     let due = view.state.runs.iter().find(|run| match run.phase {
-        RunPhase::RollingBack => fallback_deadline(run) <= Some(inputs.now) || !is_falling_back(view),
+        // A member that is applying its fallback has its own deadline, which its progress restarts.
+        RunPhase::RollingBack if fallback_deadline(run) <= Some(inputs.now) => {
+            !is_falling_back(view, &[Category::Applying])
+        }
+        RunPhase::RollingBack => !is_falling_back(view, &in_progress),
         RunPhase::Failed => is_complete,
         _ => false,
     });
@@ -87,11 +93,9 @@ fn forget_unaccepted_revisions(draft: &mut Draft<'_>) {
 }
 
 /// Returns whether an earlier run is on its way to replace a rejected revision on a member.
-fn is_falling_back(view: RolloutView<'_>) -> bool {
+fn is_falling_back(view: RolloutView<'_>, in_progress: &[Category]) -> bool {
     let earlier = view.state.live_runs().filter(|run| run.is_accepted() || run.number < view.state.header.runs_started);
     let updating: Vec<RunId> = earlier.filter(|run| may_update(view.of(run)).is_ok()).map(|run| run.id).collect();
-    let in_progress =
-        [Category::NotRequested, Category::Observing, Category::Ready, Category::Applying, Category::AwaitingHeartbeat];
     let members = view.tally.members(Group::Rollback(RollbackCategory::Fallback));
     members
         .filter_map(|name| view.tally.progress_of(name))

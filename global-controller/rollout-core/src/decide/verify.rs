@@ -140,12 +140,12 @@ fn deadline(member: &VerifiedMember<'_>, state: &RolloutState, inputs: &Inputs) 
         _ if is_judged && run.rules.mode == crds::RollbackMode::Automatic => return None,
         _ if !inputs.is_reachable(name) || member.health(inputs) != Health::Unhealthy => return None,
         _ if is_judged => progress_deadline(run, name, record, inputs)?,
-        // The record of a superseded run is no longer updated, so only the verification knows when the update started.
-        MemberPhase::Applying { .. }
+        // The record of a superseded run follows only the progress, so the verification knows when the update started.
+        MemberPhase::Applying { since }
             if !record.awaits_pod_deletion
                 && matches!(member.verification.phase, VerificationPhase::Started | VerificationPhase::Unready) =>
         {
-            member.verification.since + run.rules.deadline_millis()
+            member.verification.since.max(since) + run.rules.deadline_millis()
         }
         _ => return None,
     };

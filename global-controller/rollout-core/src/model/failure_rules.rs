@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct FailureRules {
-    /// The seconds that a member has to become healthy after an assignment, or to finish a rollback. From 1 to 86400.
+    /// The seconds that a member's update or rollback may go without progress. From 1 to 86400.
     pub progress_deadline_seconds: i64,
     /// The seconds after which a member that was healthy fails, unless it is only disrupted. From 1 to 86400.
     #[serde(default = "default_grace_period")]

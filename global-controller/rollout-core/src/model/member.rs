@@ -53,6 +53,9 @@ pub struct MemberRecord {
     /// The time at which the member became healthy, while `minReadySeconds` has not elapsed yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ready_since: Option<Millis>,
+    /// The agent's progress counter when it last restarted the deadline (rule 85).
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub progress: i64,
     /// The member's disruptions and pod failures since it first became healthy in the run.
     #[serde(default, skip_serializing_if = "Stability::is_empty")]
     pub stability: Stability,
@@ -148,7 +151,7 @@ pub enum MemberPhase {
     Observing,
     /// The member was assigned the revision and is not healthy yet.
     Applying {
-        /// The time of the assignment.
+        /// The time of the assignment, or of the last progress.
         since: Millis,
     },
     /// The member is healthy at the revision.
@@ -163,7 +166,7 @@ pub enum MemberPhase {
     },
     /// The member was assigned a rollback to its previous state.
     RollingBack {
-        /// The time of the assignment, or at which the member reconnected.
+        /// The time of the assignment, of the last progress, or at which the member reconnected.
         since: Millis,
     },
     /// The member was assigned a rollback but is unreachable. It receives the stored assignment when it reconnects.

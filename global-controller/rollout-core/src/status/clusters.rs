@@ -104,7 +104,7 @@ pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterSt
     for name in view.partial_members() {
         list.add(name, "Partial", &partial_message(view, name));
     }
-    add_members_with_retained_objects(view, &mut list);
+    add_members_with_caveats(view, &mut list);
     add_members_behind(view, &mut list);
     add_members_ahead(view, &mut list);
     for cluster in &mut list.clusters {
@@ -269,19 +269,27 @@ fn add_unreachable_members(view: &StatusView<'_>, list: &mut ClusterList) {
     }
 }
 
-fn add_members_with_retained_objects(view: &StatusView<'_>, list: &mut ClusterList) {
-    let Some(run) = view.state().run().filter(|run| run.payload.manifests().is_some()) else { return };
+/// Adds the members that are healthy or have rolled back, but with untested configuration, old faults or retained objects.
+fn add_members_with_caveats(view: &StatusView<'_>, list: &mut ClusterList) {
+    let Some(run) = view.state().run() else { return };
     // During a run, the status changes too often to read all reports.
     let count = if run.is_finished() { usize::MAX } else { MAX_CLUSTERS_IN_STATUS };
     for name in view.state().plan.iter().take(count) {
-        let workload = view.inputs().report(name).and_then(|(_, report)| report.workload.as_ref());
-        if let Some(retained) = workload.and_then(|workload| workload.retained.as_ref()) {
-            match list.clusters.iter_mut().find(|cluster| cluster.name == *name && cluster.state == "RolledBack") {
-                Some(cluster) => {
-                    let message = format!("{}; {}", cluster.message.trim_end_matches('.'), retained.message);
+        let Some(workload) = view.inputs().report(name).and_then(|(_, report)| report.workload.as_ref()) else {
+            continue;
+        };
+        for (state, text) in [
+            ("ConfigUntested", workload.untested_config.as_ref()),
+            ("Excused", workload.excused.as_ref()),
+            ("Retained", workload.retained.as_ref().map(|retained| &retained.message)),
+        ] {
+            let Some(text) = text else { continue };
+            match list.clusters.iter_mut().find(|cluster| cluster.name == *name) {
+                Some(cluster) if ["RolledBack", "ConfigUntested", "Excused"].contains(&cluster.state.as_str()) => {
+                    let message = format!("{}; {text}", cluster.message.trim_end_matches('.'));
                     cluster.message = format::truncate_middle(&message, MAX_CLUSTER_MESSAGE_CHARS);
                 }
-                None => list.add(name, "Retained", &retained.message),
+                _ => list.add(name, state, text),
             }
         }
     }

@@ -31,7 +31,7 @@ fn rule_17_self_reverted_member_fails_immediately_and_is_assigned_a_rollback() {
     assert_eq!(
         sim.decide(),
         [
-            "Warning FailedMember: Cluster m1 did not become healthy within 30s and was reverted by its agent (Reverted: back). Rolling it back to its previous state.",
+            "Warning FailedMember: Cluster m1 made no progress for 30s and was reverted by its agent (Reverted: back). Rolling it back to its previous state.",
             "Rollback m1: run 1 v1, previous v1",
         ]
     );
@@ -117,4 +117,30 @@ fn rule_37_assignment_of_unreachable_member_is_not_reissued() {
     assert_eq!(sim.decide_commands(), [""; 0]);
     sim.set_reachability("m1", Reachability::Reachable);
     assert_eq!(sim.decide_commands(), ["Apply m1: run 1 v2 over v1, previous v1"]);
+}
+
+/// Reports each of these progress counters on `m1`, with 20s after each.
+fn report_progress(sim: &mut Simulation, counters: impl IntoIterator<Item = i32>) {
+    for counter in counters {
+        sim.send_report("m1", ReportOutcome::Progressing);
+        let report = crds::RolloutAssignmentStatus { progress: counter, ..sim.reports["m1"].clone() };
+        sim.reports.insert("m1".to_owned(), report);
+        sim.decide();
+        sim.now += 20_000;
+        sim.decide();
+    }
+}
+
+#[test]
+fn rule_85_progress_restarts_the_deadline_of_an_update_and_of_its_rollback() {
+    let mut sim = fixture("0", None);
+    report_progress(&mut sim, 1..=12);
+    assert_eq!(sim.phase(), Phase::Progressing);
+    report_progress(&mut sim, [12]);
+    assert_eq!(sim.phase(), Phase::RollingBack);
+    sim.reconcile_agent("m2");
+    report_progress(&mut sim, 13..=24);
+    assert_eq!(sim.phase(), Phase::RollingBack);
+    report_progress(&mut sim, [24]);
+    assert_eq!(sim.phase(), Phase::Failed);
 }

@@ -189,6 +189,16 @@ fn rule_82_large_fleet_passes_although_some_cluster_is_always_slow() {
 }
 
 #[test]
+fn rule_82_cluster_of_a_large_fleet_that_stays_slow_holds() {
+    let mut sim = Simulation::with_fleet(20, Spec::selecting("[{setWeight: 100, pause: 700}]"));
+    sim.is_thorough = false;
+    sim.edit(|spec| (spec.max_concurrency, spec.soak_seconds) = (Some("20".to_owned()), Some(0)));
+    sim.start_service(|_| usual());
+    sim.serve(800, |pods| if pods.member == "m01" && pods.age > 120 { Load::new(50.0, 4000.0) } else { usual() });
+    assert_eq!(sim.reason(), "SlowerThanBaseline", "{}", sim.message());
+}
+
+#[test]
 fn rule_82_accepting_a_drained_cluster_does_not_accept_a_slowdown() {
     let mut sim = rollout(usual());
     let load = |pods: Pods<'_>| match (pods.member, pods.tag) {

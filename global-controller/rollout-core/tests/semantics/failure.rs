@@ -72,7 +72,7 @@ fn rule_28_member_past_its_deadline_fails_and_rolls_back_immediately() {
     assert_eq!(
         sim.decide(),
         [
-            "Warning FailedMember: Cluster m01 did not become healthy within 30s (Progressing: 1 of 2 pods). Rolling it back to its previous state.",
+            "Warning FailedMember: Cluster m01 made no progress for 30s (Progressing: 1 of 2 pods). Rolling it back to its previous state.",
             "Rollback m01: run 1 v1, previous v1",
             "Apply m04: run 1 v2 over v1, previous v1",
         ]

@@ -40,7 +40,7 @@ fn cause_is_reported_during_rollback_and_a_day_later() {
     let mut sim = reporting(ReportOutcome::Progressing, QUOTA);
     sim.advance(45);
     sim.decide();
-    let cause = format!("cluster m1 did not become healthy within 45s ({QUOTA})");
+    let cause = format!("cluster m1 made no progress for 45s ({QUOTA})");
     let progress = "0 of 1 cluster rolled back; waiting for m1.";
     assert_eq!(sim.message(), format!("Rolling back: {cause}. {progress}"));
     sim.settle();
@@ -68,7 +68,7 @@ fn log_command_is_shown_only_while_the_pod_exists() {
         sim.settle();
         assert_eq!(
             sim.state.history.runs[0].reason,
-            format!("cluster m1 did not become healthy within 45s ({crash}{retained})")
+            format!("cluster m1 made no progress for 45s ({crash}{retained})")
         );
     }
 }
@@ -81,7 +81,7 @@ fn history_keeps_the_end_of_a_long_cause() {
     sim.advance(45);
     sim.settle();
     let reason = &sim.state.history.runs[0].reason;
-    assert!(reason.starts_with("cluster m1 did not become healthy within 45s (Internal error"), "{reason}");
+    assert!(reason.starts_with("cluster m1 made no progress for 45s (Internal error"), "{reason}");
     assert!(reason.ends_with("service \"sidecar-injector\" not found)"), "{reason}");
 }
 

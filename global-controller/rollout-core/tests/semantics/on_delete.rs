@@ -83,7 +83,7 @@ fn rule_18_deleting_a_pod_restarts_the_deadline() {
     let failed = sim.decide();
     assert!(
         failed[0].starts_with(&format!(
-            "Warning FailedMember: Cluster m1 did not become healthy within 30s (Progressing: {POD_STARTING})"
+            "Warning FailedMember: Cluster m1 made no progress for 30s (Progressing: {POD_STARTING})"
         )),
         "{failed:?}"
     );

@@ -33,18 +33,18 @@ fn rule_29_exceeding_the_budget_rolls_each_updated_member_back_to_its_previous_s
     assert_eq!(
         sim.decide(),
         [
-            "Warning FailedMember: Cluster m02 did not become healthy within 30s (Progressing). Rolling it back to its previous state.",
+            "Warning FailedMember: Cluster m02 made no progress for 30s (Progressing). Rolling it back to its previous state.",
             "Rollback m02: run 1 v1-hotfix, previous v1-hotfix",
-            "Warning FailedMember: Cluster m03 did not become healthy within 30s (Progressing). Rolling it back to its previous state.",
+            "Warning FailedMember: Cluster m03 made no progress for 30s (Progressing). Rolling it back to its previous state.",
             "Rollback m03: run 1 v0, previous v0",
-            "Warning RollbackStarted: Run 1 failed: 2 clusters failed, 0 allowed; first failure: cluster m02 did not become healthy within 30s. All updated clusters are being rolled back. Revision bad is quarantined.",
+            "Warning RollbackStarted: Run 1 failed: 2 clusters failed, 0 allowed; first failure: cluster m02 made no progress for 30s. All updated clusters are being rolled back. Revision bad is quarantined.",
             "Rollback m01: run 1 v1, previous v1",
         ]
     );
     assert_eq!(sim.phase(), Phase::RollingBack);
     assert_eq!(
         sim.message(),
-        "Rolling back: 2 clusters failed, 0 allowed; first failure: cluster m02 did not become healthy within 30s. 0 of 3 clusters rolled back; waiting for m01, m02, m03."
+        "Rolling back: 2 clusters failed, 0 allowed; first failure: cluster m02 made no progress for 30s. 0 of 3 clusters rolled back; waiting for m01, m02, m03."
     );
     sim.reconcile_agents();
     assert_eq!(sim.decide(), ["Warning RolledBack: Run 1 rolled back on 3 clusters"]);
@@ -57,7 +57,7 @@ fn rule_29_exceeding_the_budget_rolls_each_updated_member_back_to_its_previous_s
             "Rollback m01: run 1 v1, previous v1, drift reported",
             "Rollback m02: run 1 v1-hotfix, previous v1-hotfix, drift reported",
             "Rollback m03: run 1 v0, previous v0, drift reported",
-            "Warning Quarantined: Rolled back: 2 clusters failed, 0 allowed; first failure: cluster m02 did not become healthy within 30s. Revision bad is quarantined. To retry, run: kubectl clusterrollout retry checkout --reason REASON"
+            "Warning Quarantined: Rolled back: 2 clusters failed, 0 allowed; first failure: cluster m02 made no progress for 30s. Revision bad is quarantined. To retry, run: kubectl clusterrollout retry checkout --reason REASON"
         ]
     );
     assert_eq!(sim.settle(), [""; 0]);

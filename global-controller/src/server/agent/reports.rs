@@ -178,6 +178,7 @@ pub(crate) fn status_within_limits(status: &RolloutAssignmentStatus) -> bool {
         && status.cause.as_ref().is_none_or(|cause| cause.message.chars().count() <= MAX_CAUSE_CHARS)
         && status.change_log.entries.len() <= ChangeLog::MAX_ENTRIES
         && status.change_log.entries.iter().all(change_within_limits)
+        && status.workload_records.is_none()
         && status.completed_jobs.len() <= MAX_JOBS.0
         && status.completed_jobs.iter().all(|hash| hash.len() <= MAX_JOBS.1)
         && status.applied_hash.as_ref().is_none_or(|hash| hash.len() <= MAX_HASH_BYTES)
@@ -185,7 +186,8 @@ pub(crate) fn status_within_limits(status: &RolloutAssignmentStatus) -> bool {
             let snapshot_fits = workload.snapshot.as_ref().is_none_or(|name| name.len() <= MAX_HASH_BYTES);
             let images_fit = images_within_limits(&workload.images) && images_within_limits(&workload.rewritten);
             let crash = workload.recent_crash.iter().map(|crash| &crash.message);
-            let mut messages = crash.chain(workload.retained.iter().map(|retained| &retained.message));
+            let retained = workload.retained.iter().map(|retained| &retained.message);
+            let mut messages = crash.chain(retained).chain(&workload.excused).chain(&workload.untested_config);
             let texts_fit = messages.all(|message| message.chars().count() <= MAX_MESSAGE_CHARS)
                 && workload.target_namespaces.iter().map(|name| name.len() + 1).sum::<usize>() <= MAX_NAMESPACES_BYTES;
             texts_fit && snapshot_fits && workload.uid.len() <= MAX_HASH_BYTES && images_fit

@@ -124,6 +124,8 @@ async fn build_plan(
     json: Box<RawValue>,
 ) -> Result<PlanResponse, ErrorResponse> {
     let caches = Arc::clone(&planner.measurer.caches);
+    let json = Arc::<RawValue>::from(json);
+    let unparsed = Arc::clone(&json);
     let parse = move || {
         let request = parse_request(json.get())?;
         let seconds = request.back_test_seconds.map(validate_window).transpose()?;
@@ -132,17 +134,27 @@ async fn build_plan(
         }
         let scopes = Scopes::from_spec(&request.rollout.spec);
         // Other requests finish here, so that they never wait in their parsed form.
-        let reads_payloads = request.diff || request.rollout.spec.artifact.is_some();
+        let reads_payloads = request.diff || may_have_config_maps(&request.rollout.spec);
         let step = if reads_payloads { Continue(request) } else { Break(preview_rollout(&caches, request, None)?) };
         Ok((step, scopes, seconds))
     };
     let (step, scopes, seconds) = planner.pool.run(&[], parse).await?;
     let Preview { mut response, preflight, mut gates, .. } = match step {
         Break(preview) => preview,
-        Continue(request) => {
-            let reader = planner.reader(user_client, is_local);
-            Box::pin(preview_with_payloads(planner, &reader, request)).await?
-        }
+        Continue(request) => match planner.reserve_payload_read() {
+            Ok(_permit) => {
+                Box::pin(preview_with_payloads(planner, &planner.reader(user_client, is_local), request)).await?
+            }
+            Err(busy) if request.diff || request.rollout.spec.artifact.is_some() => return Err(busy),
+            Err((_, busy)) => {
+                drop(request);
+                let caches = Arc::clone(&planner.measurer.caches);
+                let preview = move || preview_rollout(&caches, parse_request(unparsed.get())?, None);
+                let mut preview = planner.pool.run(&[], preview).await?;
+                preview.response.warnings.push(format!("the ConfigMaps were not compared: {busy}"));
+                preview
+            }
+        },
     };
     if let Some(preflight) = preflight {
         let results = run_preflight(planner, &preflight, is_local, (&scopes, user_client), &mut response.leader).await;
@@ -162,18 +174,25 @@ async fn build_plan(
     Ok(response)
 }
 
-/// Previews a rollout that has an artifact, or for which a diff was requested.
+fn may_have_config_maps(spec: &crds::ClusterScopeRolloutSpec) -> bool {
+    spec.artifact.is_some() || spec.manifests.iter().any(|manifest| manifest.object().is_config_map())
+}
+
+/// Previews a rollout and compares it with what the members run. Unless a diff was requested, only the warnings of that
+/// comparison are returned, and only to a user who may see it.
 async fn preview_with_payloads(
     planner: &Planner,
     reader: &PayloadReader<'_>,
-    request: PlanRequest,
+    mut request: PlanRequest,
 ) -> Result<Preview, ErrorResponse> {
-    let _permit = planner.reserve_payload_read()?;
+    let shows_diff = std::mem::replace(&mut request.diff, true);
     let (spec, uid) = (&request.rollout.spec, request.rollout.uid().unwrap_or_default());
     let bundle = reader.read_artifact(&request.rollout).await?;
     let mut payloads = diff::Payloads::new();
-    if let Some(payload) = Payload::from_spec(spec).filter(|_| request.diff) {
-        reader.authorize(&Scopes::from_spec(spec), None).await?;
+    if let Some(payload) = Payload::from_spec(spec) {
+        if shows_diff {
+            reader.authorize(&Scopes::from_spec(spec), None).await?;
+        }
         payloads.insert(
             Revision::of(&payload),
             (Arc::new(FullPayload { payload, manifests: spec.manifests.clone() }), bundle.clone()),
@@ -182,9 +201,19 @@ async fn preview_with_payloads(
     let caches = Arc::clone(&planner.measurer.caches);
     let mut preview = planner.pool.run(&[], move || preview_rollout(&caches, request, bundle.as_ref())).await?;
     let transitions = std::mem::take(&mut preview.transitions);
-    if !transitions.is_empty() {
-        reader.read_revisions(&uid, diff::previous_revisions(&transitions), &mut payloads).await?;
-        preview.response.diffs = planner.pool.run(&[], move || diff::compute_diffs(transitions, &payloads)).await;
+    let previous = diff::previous_revisions(&transitions);
+    if transitions.is_empty() || (previous.is_empty() && !shows_diff) {
+        return Ok(preview);
+    }
+    match reader.read_revisions(&uid, previous, &mut payloads).await {
+        Err(_) if !shows_diff => return Ok(preview),
+        result => result?,
+    }
+    let diffs = planner.pool.run(&[], move || diff::compute_diffs(transitions, &payloads)).await;
+    let objects = diffs.iter().flat_map(|diff| diff.objects.iter().flatten());
+    preview.response.warnings.extend(objects.filter_map(|object| object.warning.clone()).collect::<BTreeSet<_>>());
+    if shows_diff {
+        preview.response.diffs = diffs;
     }
     Ok(preview)
 }

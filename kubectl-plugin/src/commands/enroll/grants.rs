@@ -108,7 +108,7 @@ fn agent_role_rules(object: &mut Value) -> Option<&mut Vec<Value>> {
 
 /// Adds the `analysis.jobs` value to the objects that the chart renders without it.
 pub(super) fn add_job_grants(objects: &mut [Value], jobs: &JobRules) {
-    let rules = [json!({"apiGroups": ["batch"], "resources": ["jobs"], "verbs": ["get", "create", "delete"]})];
+    let rules = [json!({"apiGroups": ["batch"], "resources": ["jobs"], "verbs": ["get", "create", "patch", "delete"]})];
     for object in objects {
         set_argument(object, "--analysis-jobs=", &json!(jobs));
         set_variable(object, "jobsEnabled", &json!(jobs.enabled));

@@ -90,7 +90,12 @@ impl Applier {
     }
 
     /// Returns the state of a started hook.
-    pub(super) async fn check_hook(&self, hook: &DesiredHook, started: &StartedHook) -> Result<HookState, Error> {
+    pub(super) async fn check_hook(
+        &self,
+        ctx: &SyncContext<'_>,
+        hook: &DesiredHook,
+        started: &StartedHook,
+    ) -> Result<HookState, Error> {
         let object = &hook.target.object;
         if !runs_to_completion(object) {
             return Ok(HookState::Succeeded);
@@ -101,7 +106,7 @@ impl Applier {
                 None => HookState::Failed("it was deleted before its result was known".to_owned()),
             });
         };
-        let live = self.inspector.assess_object(live, &kind).await?;
+        let live = self.inspector.assess_object(ctx.assignment, live, &kind).await?;
         let detail = live.readiness.message().unwrap_or("running").trim_start_matches("failed: ").to_owned();
         // A Pod can be ready, or in a crash loop, without having finished.
         Ok(match (is_job(object), &live.readiness, string_at(&live.value.unpack(), "/status/phase")) {

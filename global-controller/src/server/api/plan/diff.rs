@@ -1,10 +1,12 @@
 //! Computes `plan --diff`: the changes to each object, with the members grouped by their changes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::rc::Rc;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
+use crds::config_changes::ConfigChanges;
 use crds::{
     FullPayload, Manifest, ManifestBundle, ObjectChange, ObjectDiff, ObjectRef, Override, PlannedDiff, Revision,
     has_variable,
@@ -123,10 +125,21 @@ struct Side<'a, 'b> {
 /// The revision and the variant of both sides.
 type SideKeys<'a> = [Option<(&'a Revision, &'a str)>; 2];
 
+/// The result for one object.
+struct Comparison {
+    diff: Option<ObjectDiff>,
+    /// The changed keys, if the object is a `ConfigMap`.
+    changes: ConfigChanges,
+}
+
+fn is_config_map(target: &ObjectKey, [_, after]: [Option<Side<'_, '_>>; 2]) -> bool {
+    after.and_then(|side| side.objects.get(target)).is_some_and(|document| document.object.is_config_map())
+}
+
 struct Differ<'a> {
     documents: &'a BTreeMap<&'a Revision, Documents>,
     /// The results for objects that are the same on all members of a variant.
-    common: BTreeMap<(SideKeys<'a>, &'a ObjectKey), Option<ObjectDiff>>,
+    common: BTreeMap<(SideKeys<'a>, &'a ObjectKey, u64), Comparison>,
     parsed_bytes: usize,
     output_bytes: usize,
 }
@@ -148,7 +161,17 @@ impl<'a> Differ<'a> {
         }
         let sides = [self.side(before.as_ref())?, self.side(Some(after))?];
         let targets: BTreeSet<&ObjectKey> = sides.iter().flatten().flat_map(|side| side.objects.keys()).collect();
-        targets.into_iter().filter_map(|target| self.compare_object(target, sides).transpose()).collect()
+        let (config_maps, others): (Vec<_>, Vec<_>) =
+            targets.into_iter().partition(|target| is_config_map(target, sides));
+        let mut configs = ConfigChanges::default();
+        let mut diffs = BTreeMap::new();
+        for targets in [config_maps, others] {
+            let configs_id = BuildHasherDefault::<DefaultHasher>::new().hash_one(&configs);
+            for target in targets {
+                diffs.insert(target, self.compare_object(target, sides, &mut configs, configs_id)?);
+            }
+        }
+        Ok(diffs.into_values().flatten().collect())
     }
 
     fn side<'b>(&self, version: Option<&'b ContentVersion>) -> Result<Option<Side<'a, 'b>>> {
@@ -166,19 +189,29 @@ impl<'a> Differ<'a> {
         &mut self,
         target: &'a ObjectKey,
         sides: [Option<Side<'a, '_>>; 2],
+        configs: &mut ConfigChanges,
+        configs_id: u64,
     ) -> Result<Option<ObjectDiff>> {
-        let key = (sides.map(|side| side.map(|side| (side.revision, side.variant))), target);
-        if let Some(diff) = self.common.get(&key) {
-            return Ok(diff.clone());
+        // A workload is the same on two members only if its `ConfigMap`s change in the same way.
+        let key = (sides.map(|side| side.map(|side| (side.revision, side.variant))), target, configs_id);
+        if let Some(cached) = self.common.get(&key) {
+            configs.extend(&cached.changes);
+            return Ok(cached.diff.clone());
         }
         let versions = sides.map(|side| side.zip(side?.objects.get(target).map(Rc::as_ref)));
         let [before, after] = versions;
         let old = before.map(|version| self.render(version)).transpose()?;
         let new = after.map(|version| self.render(version)).transpose()?;
         let object = after.or(before).map(|(_, document)| &document.object);
-        let result = object.and_then(|object| compare_manifests(object, old.as_ref(), new.as_ref()));
+        let result = object.and_then(|object| compare_manifests(object, old.as_ref(), new.as_ref(), configs));
+        let new = new.unwrap_or_default();
+        let mut changes = ConfigChanges::default();
+        if is_config_map(target, sides) {
+            changes.add(&old.unwrap_or_default(), &new);
+            configs.extend(&changes);
+        }
         if !versions.iter().flatten().any(|(_, document)| document.varies) {
-            self.common.insert(key, result.clone());
+            self.common.insert(key, Comparison { diff: result.clone(), changes });
         }
         Ok(result)
     }

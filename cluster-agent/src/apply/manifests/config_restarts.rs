@@ -1,0 +1,190 @@
+//! Restarts the workloads whose `ConfigMap`s a revision changes, with an annotation in their pod template (rule 84).
+//!
+//! The restarts are stored with the change, because the old content is gone once a `ConfigMap` is written.
+
+use crds::config_changes::{CONFIG_REVISION_ANNOTATION, ConfigChanges, ConfigEffect};
+use crds::short_sha256;
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt as _;
+use serde_json::{Value, json};
+
+use crate::apply::desired::{DesiredObject, DesiredObjects};
+use crate::apply::errors::Error;
+use crate::apply::field_set::path::{FieldPath, PathStep};
+use crate::apply::field_set::{FieldSet, entry_fields, entry_string, managed_entries};
+use crate::apply::snapshot::ManifestState;
+use crate::apply::{Applier, SyncContext};
+use crate::cluster::assignment::truncate_message;
+use crate::cluster::pods;
+use crate::common::packed::PackedJson;
+use crate::health::footprint::pod_selector;
+use crate::health::live_objects::LiveObjects;
+
+const ANNOTATION_PATH: [&str; 5] = ["spec", "template", "metadata", "annotations", CONFIG_REVISION_ANNOTATION];
+
+impl SyncContext<'_> {
+    /// Annotates the desired pod templates. A workload keeps its annotation through later revisions, because removing
+    /// it would restart the pods too.
+    pub(super) fn plan_config_restarts(&mut self) {
+        let (desired, state) = (&mut self.desired, &self.stored.state);
+        let change = state.applying.as_ref();
+        let has_started = change.is_some_and(|change| change.hash == desired.hash);
+        if has_started || !desired.is_rollback {
+            self.config.revisions = state.config.revisions.clone();
+        }
+        let mut changes = ConfigChanges::default();
+        if has_started {
+            self.config.untested = state.config.untested.clone();
+        } else if !desired.is_rollback && self.assignment.applied_hash() != Some(&desired.hash) {
+            changes = find_changes(desired, state, &self.live_objects);
+        }
+        let mut earlier = std::mem::take(&mut self.config.revisions);
+        for target in desired.objects.iter_mut().filter(|target| target.has_pod_template && !target.is_field_patch) {
+            let name = target.object.to_string();
+            let live = self.live_objects.value(&target.object).unwrap_or_default();
+            let mut revision = earlier.remove(&name);
+            if revision.is_none() && !desired.is_rollback {
+                revision = config_revision(&live).map(str::to_owned);
+            }
+            match changes.effect_on(&live, &target.manifest.unpack()) {
+                Some(ConfigEffect::Restart(_)) => revision = Some(desired.hash.clone()),
+                Some(ConfigEffect::Untested(message)) => self.config.untested.push((target.object.clone(), message)),
+                None => {}
+            }
+            if let Some(revision) = revision {
+                annotate(target, &revision);
+                self.config.revisions.insert(name, revision);
+            }
+        }
+    }
+
+    /// Forgets the untested workloads whose pods restart anyway, according to the dry run.
+    pub(super) fn forget_restarting_workloads(&mut self) {
+        self.config.untested.retain(|(object, _)| {
+            let Some(predicted) = self.dry_runs.predicted.get(object) else { return true };
+            let live = self.live_objects.value(object).unwrap_or_default();
+            live["spec"]["template"] == predicted.unpack()["spec"]["template"]
+        });
+    }
+
+    /// Describes the first configuration change that restarts no pod.
+    pub(super) fn describe_untested_config(&self) -> Option<String> {
+        let (_, message) = self.config.untested.first()?;
+        Some(truncate_message(&match self.config.untested.len() {
+            1 => message.clone(),
+            count => format!("{message} ({count} workloads in all)"),
+        }))
+    }
+}
+
+impl Applier {
+    /// Makes a rollback restart all pods of a workload if restoring its template is not enough.
+    ///
+    /// An update that is stuck leaves pods of the previous template. If an autoscaler has added one since the
+    /// `ConfigMap` changed, that pod runs the rejected configuration, and its controller would keep it.
+    pub(super) async fn restart_exposed_pods(&self, ctx: &mut SyncContext<'_>) -> Result<(), Error> {
+        let mut changes = ConfigChanges::default();
+        let mut write_times = Vec::new();
+        for target in ctx.desired.objects.iter().filter(|target| target.object.is_config_map()) {
+            let Some(live) = ctx.live_objects.value(&target.object) else { continue };
+            // After the rollback, a difference is drift.
+            if ctx.diff().is_object_in_sync(target) || ctx.assignment.applied_hash() == Some(&ctx.desired.hash) {
+                continue;
+            }
+            changes.add(&live, &target.patch(&live).unwrap_or_default());
+            write_times.extend(managed_entries(&live).map(|entry| entry_string(entry, "time").to_owned()).max());
+        }
+        let Some(changed_at) = write_times.iter().filter_map(|time| time.parse().ok()).min() else { return Ok(()) };
+        for target in ctx.desired.objects.iter_mut().filter(|target| target.has_pod_template && !target.is_field_patch)
+        {
+            let live = ctx.live_objects.value(&target.object).unwrap_or_default();
+            let restored = target.patch(&live).unwrap_or_default();
+            let Some(ConfigEffect::Restart(_)) = changes.effect_on(&restored, &restored) else { continue };
+            let Some(selector) = pod_selector(&live) else { continue };
+            let find_exposed = |pod: &Pod| {
+                let revision = pod.annotations().get(CONFIG_REVISION_ANNOTATION).map(String::as_str);
+                (revision == config_revision(&restored) && pods::last_start(pod)? >= changed_at).then_some(())
+            };
+            let exposed = match pods::list_mapped(&self.client, &target.object.namespace, &selector, find_exposed).await
+            {
+                Err(error) if error.is_overload() => return Err(error.into()),
+                exposed => exposed,
+            };
+            if !exposed.is_ok_and(|exposed| exposed.is_empty()) {
+                let revision = short_sha256(&format!("{} {}", ctx.desired.hash, live["metadata"]["generation"]));
+                annotate(target, &revision);
+                ctx.config.revisions.insert(target.object.to_string(), revision);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Compares the desired `ConfigMap`s with those that the rollout last wrote, so that drift is no change.
+fn find_changes(desired: &DesiredObjects, state: &ManifestState, live_objects: &LiveObjects) -> ConfigChanges {
+    let mut changes = ConfigChanges::default();
+    for target in desired.objects.iter().filter(|target| target.object.is_config_map()) {
+        let object = &target.object;
+        if state.entry(object).is_some_and(|entry| entry.manifest_hash.as_ref() == Some(&target.manifest_hash)) {
+            continue;
+        }
+        let manifest = target.manifest.unpack();
+        let applied = state.last_applied.iter().find(|applied| applied.object.is_same(object));
+        let mut before = installed_content(&live_objects.value(object).unwrap_or_default(), &manifest);
+        if let Some((set, fields)) = applied.and_then(|applied| Some((&applied.set, applied.fields.as_ref()?))) {
+            before = set.unpack().merge(&fields.unpack(), &before);
+        }
+        changes.add(&before, &manifest);
+    }
+    for hook in desired.hooks.iter().filter(|hook| hook.is_lasting() && hook.target.object.is_config_map()) {
+        changes.add(&live_objects.value(&hook.target.object).unwrap_or_default(), &hook.target.manifest.unpack());
+    }
+    changes
+}
+
+/// Returns the content of a live `ConfigMap` without the keys that others have added, such as a CA injector. Those are
+/// the keys whose managers have no key of the manifest.
+fn installed_content(live: &Value, manifest: &Value) -> Value {
+    let mut content = json!({});
+    for field in ["data", "binaryData"] {
+        let is_listed = |key: &str| manifest[field].get(key).is_some();
+        let mut installed = Vec::new();
+        for entry in managed_entries(live) {
+            let owned = entry_fields(entry).project(live);
+            let keys: Vec<String> = owned[field].as_object().iter().flat_map(|data| data.keys().cloned()).collect();
+            if keys.iter().any(|key| is_listed(key)) {
+                installed.extend(keys);
+            }
+        }
+        let mut data = live[field].as_object().cloned().unwrap_or_default();
+        data.retain(|key, _| is_listed(key) || installed.contains(key));
+        content[field] = data.into();
+    }
+    content
+}
+
+fn config_revision(workload: &Value) -> Option<&str> {
+    ANNOTATION_PATH.iter().fold(workload, |value, name| &value[name]).as_str()
+}
+
+/// Sets the annotation in a manifest, or in the fields that a rollback restores.
+fn annotate(target: &mut DesiredObject, revision: &str) {
+    let field = FieldSet::atomic(&FieldPath(ANNOTATION_PATH.map(|name| PathStep::Field(name.to_owned())).into()));
+    let set_value = |object: &mut Value| {
+        let mut value = object;
+        for name in ANNOTATION_PATH {
+            // The API server rejects such a manifest.
+            if !value.is_object() && !value.is_null() {
+                return;
+            }
+            value = &mut value[name];
+        }
+        *value = revision.into();
+    };
+    target.manifest.edit(set_value);
+    target.manifest_hash = short_sha256(&format!("{} {revision}", target.manifest_hash));
+    if let Some((set, values)) = &mut target.fields {
+        *set = PackedJson::new(set.unpack().union(&field));
+        values.edit(set_value);
+    }
+}

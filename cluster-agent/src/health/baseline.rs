@@ -1,0 +1,184 @@
+//! Records the faults that a workload has before its update, and excuses the same faults afterward (rule 86). No I/O.
+
+use std::collections::BTreeSet;
+
+use crds::{RestartRate, WorkloadBaseline};
+
+use super::has_outdated_pods;
+use super::pods::{Availability, PodFacts, Restarts};
+use crate::cluster::workload::Workload;
+
+/// How many times as often as before a container may restart. Its running time varies with the load.
+const RATE_TOLERANCE: i64 = 2;
+/// The kubelet's longest back-off, and the time that a restarted container gets to become ready.
+const RESTART_SECONDS: i64 = 330;
+/// The running time after which the kubelet restarts a container without a back-off.
+const BACK_OFF_RESET_SECONDS: i64 = 600;
+
+/// Returns the faults of a workload's pods, or `None` if there are none. `now` is in Unix seconds.
+///
+/// Pods that are too young to have restarted keep the rates of the `earlier` baseline. Otherwise an hourly restart
+/// would count against the second release in that hour.
+pub fn record(
+    earlier: &WorkloadBaseline,
+    desired: Option<i32>,
+    pods: &[PodFacts],
+    now: i64,
+) -> Option<WorkloadBaseline> {
+    let blocked = pods.iter().filter(|pod| matches!(pod.availability, Availability::Blocked(_)));
+    let others = pods.iter().filter(|pod| matches!(pod.availability, Availability::Ready | Availability::Unready(_)));
+    let unavailable = match (count(blocked.clone()), desired) {
+        // A StatefulSet creates no pod after a blocked one.
+        (1.., Some(desired)) => (desired - count(others)).max(0),
+        (blocked, _) => blocked,
+    };
+    let nodes = blocked.filter_map(|pod| pod.daemon_node.clone()).take(WorkloadBaseline::MAX_NODES).collect();
+
+    let containers = pods.iter().flat_map(|pod| &pod.containers);
+    // A single crash is no rate.
+    let repeating = containers.filter(|one| one.terminations > 1 || one.exit_code == 0);
+    let names: BTreeSet<&String> = repeating.map(|one| &one.name).collect();
+    let mut restarts: Vec<RestartRate> = names.iter().filter_map(|name| measure_rate(name, pods, now)).collect();
+    for rate in &earlier.restarts {
+        let are_young = pods.iter().all(|pod| (now - pod.created_at) / RATE_TOLERANCE < rate.interval_seconds);
+        if are_young && !names.contains(&rate.container) {
+            restarts.push(rate.clone());
+        }
+    }
+    restarts.truncate(WorkloadBaseline::MAX_RESTARTS);
+    let workload = earlier.workload.clone();
+    (unavailable > 0 || !restarts.is_empty()).then_some(WorkloadBaseline { workload, unavailable, nodes, restarts })
+}
+
+/// Returns how often a container restarts after it has served, or `None` if it never does.
+#[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation)] // These are seconds.
+fn measure_rate(name: &str, pods: &[PodFacts], now: i64) -> Option<RestartRate> {
+    let mut intervals = Vec::new();
+    let mut exit_codes = BTreeSet::new();
+    let mut other_ages = Vec::new();
+    for pod in pods.iter().filter(|pod| matches!(pod.availability, Availability::Ready | Availability::Unready(_))) {
+        let age = now - pod.created_at;
+        let Some(container) = pod.containers.iter().find(|one| one.name == name && one.has_served) else {
+            other_ages.push(age);
+            continue;
+        };
+        // The last run may have been unusually long. A mean within the kubelet's back-off says little.
+        let usual = container.lifetime.min((age / i64::from(container.terminations.max(1))).max(RESTART_SECONDS));
+        intervals.push(usual.max(container.running_since.map_or(0, |since| now - since)));
+        exit_codes.insert(container.exit_code);
+    }
+    let shortest = *intervals.iter().min()?;
+    // A younger pod has had no time to restart.
+    let population = count(intervals.iter()) + count(other_ages.iter().filter(|age| **age > shortest));
+    let per_second: f64 = intervals.iter().map(|seconds| 1.0 / *seconds as f64).sum();
+    Some(RestartRate {
+        container: name.to_owned(),
+        interval_seconds: (f64::from(population) / per_second).round() as i64,
+        exit_codes: exit_codes.into_iter().take(WorkloadBaseline::MAX_RESTARTS).collect(),
+    })
+}
+
+/// Marks the containers that restart as they did before the update, and describes one of them.
+pub fn excuse_restarts(baseline: &WorkloadBaseline, pods: &mut [PodFacts], now: i64) -> Option<String> {
+    let mut description = None;
+    for before in &baseline.restarts {
+        let RestartRate { container: name, interval_seconds, .. } = before;
+        if measure_rate(name, pods, now).is_none_or(|rate| rate.interval_seconds * RATE_TOLERANCE < *interval_seconds) {
+            continue;
+        }
+        for container in pods.iter_mut().flat_map(|pod| &mut pod.containers) {
+            if container.name == *name && is_like(container, before) {
+                container.is_excused = true;
+                description = Some(format!(
+                    "container '{name}' restarts as it did before the update (about every {interval_seconds}s)"
+                ));
+            }
+        }
+    }
+    description
+}
+
+fn is_like(container: &Restarts, before: &RestartRate) -> bool {
+    // The kubelet also backs off after a clean exit.
+    let is_crash_looping = container.is_backing_off && container.lifetime < BACK_OFF_RESET_SECONDS;
+    let is_known_error = before.exit_codes.contains(&container.exit_code) && !is_crash_looping;
+    container.has_served && (container.exit_code == 0 || is_known_error)
+}
+
+/// The pods of a workload, all of which are ready or have a fault that the workload had before.
+#[derive(Default)]
+pub struct ExcusedPods {
+    ready: i32,
+    restarting: i32,
+    /// A description of each blocked pod.
+    blocked: Vec<String>,
+    is_replacing: bool,
+}
+
+impl ExcusedPods {
+    /// Returns `None` if the workload is worse than before. Call [`excuse_restarts`] first.
+    pub fn of(baseline: &WorkloadBaseline, desired: Option<i32>, pods: &[PodFacts], now: i64) -> Option<Self> {
+        let mut all = Self::default();
+        for pod in pods {
+            let restarting = pod.containers.iter().filter(|container| {
+                container.is_excused && container.restarting_since.is_some_and(|since| now < since + RESTART_SECONDS)
+            });
+            let was_blocked = pod.daemon_node.as_ref().is_none_or(|node| baseline.nodes.contains(node));
+            match &pod.availability {
+                Availability::Ready => all.ready += 1,
+                Availability::Unready(containers @ 1..) if restarting.count() == *containers => all.restarting += 1,
+                Availability::Blocked(text) if was_blocked && baseline.unavailable > 0 => {
+                    all.blocked.push(text.clone())
+                }
+                Availability::Unready(_) | Availability::Blocked(_) => return None,
+                Availability::Terminating => all.is_replacing = true,
+                Availability::Ended => {}
+            }
+        }
+        // Surge pods can be blocked as well, without making the workload any worse.
+        let unavailable = desired.map_or(count(all.blocked.iter()), |desired| desired - all.ready - all.restarting);
+        (unavailable <= baseline.unavailable).then_some(all)
+    }
+
+    /// Describes the old fault, if nothing else can be what the update waits for.
+    pub fn describe_block(&self) -> Option<String> {
+        if self.is_replacing || self.restarting > 0 {
+            return None;
+        }
+        let pod = self.blocked.first()?;
+        Some(format!("update blocked by a fault from before the release: {pod}; free capacity or repair the node"))
+    }
+}
+
+/// Makes an incomplete workload healthy if its update has gone as far as it can, or held if an old fault stops it.
+pub(super) fn excuse_workload(live: &mut Workload, baseline: &WorkloadBaseline, mut pods: Vec<PodFacts>, now: i64) {
+    pods.retain(|pod| pod.daemon_node.as_ref().is_none_or(|node| !live.excluded_nodes.contains(node)));
+    let restarts = excuse_restarts(baseline, &mut pods, now);
+    let Some(excused) = ExcusedPods::of(baseline, Some(live.desired), &pods, now) else { return };
+    let blocked = count(excused.blocked.iter());
+    // Without its unusable nodes, a DaemonSet counts only updated pods as available.
+    let awaits_min_ready =
+        live.available < excused.ready && (live.excluded_nodes.is_empty() || !has_outdated_pods(live));
+    let is_updated = !has_outdated_pods(live) && excused.ready + excused.restarting + blocked >= live.total;
+    let has_healthy_pod = excused.ready > live.total - live.updated;
+    if awaits_min_ready {
+        return;
+    }
+    if is_updated && has_healthy_pod && (live.total == live.desired || live.is_stalled(now * 1000)) {
+        live.excused = match excused.blocked.first() {
+            Some(pod) => Some(format!("{blocked} of {} pods blocked, as before the update ({pod})", live.desired)),
+            None if excused.restarting > 0 && live.total == live.desired => restarts,
+            None => None,
+        };
+    } else if live.is_stalled(now * 1000) {
+        live.blocked_reason = excused.describe_block();
+    }
+}
+
+fn count(items: impl Iterator) -> i32 {
+    i32::try_from(items.count()).unwrap_or(i32::MAX)
+}
+
+#[cfg(test)]
+#[path = "baseline_test.rs"]
+mod tests;

@@ -1,0 +1,196 @@
+//! Lists the pods of workloads, and keeps what they say about availability and restarts.
+
+use crds::{AssignedWorkload, LOG_HINT};
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::api::ListParams;
+use kube::{Api, Client, ResourceExt as _};
+use serde::Serialize;
+
+use super::causes::{format_exit, phase, restarts_always};
+use super::footprint::{Footprint, PodSet};
+use crate::cluster::list::{OnOversized, list_mapped};
+use crate::cluster::{Error, pods, workload};
+use crate::common::clock::now;
+
+/// The age at which a pod without a sandbox is blocked by its node, and no longer starting.
+const SANDBOX_SECONDS: i64 = 120;
+/// The shortest run of a container that has served before a clean exit. Without a readiness probe, a container is ready
+/// even if it exits at once.
+const MIN_SERVED_SECONDS: i64 = 10;
+/// The same before an exit with an error. An application can wait this long for a dependency before it gives up.
+const MIN_SERVED_SECONDS_BEFORE_ERROR: i64 = 45;
+/// The maximum length of the scheduler's message.
+const MAX_REASON_CHARS: usize = 160;
+
+/// Whether a pod serves, and why not.
+#[derive(Debug, Serialize)]
+pub(super) enum Availability {
+    Ready,
+    /// The pod is not ready, and nor are this many of its containers.
+    Unready(usize),
+    /// Scheduling or the node keeps the containers from starting, as this text says.
+    Blocked(String),
+    Terminating,
+    Ended,
+}
+
+impl Availability {
+    fn of(pod: &Pod, age_seconds: i64) -> Self {
+        let is_false = |kind| pods::find_condition(pod, kind).filter(|condition| condition.status == "False");
+        let containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+        let lacks_sandbox = is_false("PodReadyToStartContainers").is_some() || containers.clone().next().is_none();
+        let name = pod.name_any();
+        let node = pods::node_name(pod).map(|node| format!(" on node '{node}'")).unwrap_or_default();
+        if matches!(phase(pod), "Failed" | "Succeeded") {
+            Self::Ended
+        } else if pods::is_terminating(pod) {
+            Self::Terminating
+        } else if pods::ready_condition(pod).is_some() {
+            Self::Ready
+        } else if let Some(unscheduled) = is_false("PodScheduled") {
+            // The first sentence has the cause, and the others are about preemption.
+            let reason = unscheduled.message.iter().flat_map(|message| message.split(". ")).next().unwrap_or_default();
+            Self::Blocked(format!("pod '{name}' cannot be scheduled{node}: {reason:.MAX_REASON_CHARS$}"))
+        } else if phase(pod) == "Pending" && lacks_sandbox && age_seconds > SANDBOX_SECONDS {
+            Self::Blocked(format!("pod '{name}' cannot start{node}"))
+        } else {
+            Self::Unready(containers.filter(|container| !container.ready).count())
+        }
+    }
+}
+
+/// What a pod says about its health. Times are in Unix seconds.
+#[derive(Debug, Serialize)]
+pub struct PodFacts {
+    pub(super) template: String,
+    pub(super) created_at: i64,
+    pub(super) availability: Availability,
+    /// The node of a `DaemonSet`'s pod.
+    pub(super) daemon_node: Option<String>,
+    /// The containers that have terminated at least once.
+    pub(super) containers: Vec<Restarts>,
+}
+
+/// A container that has terminated at least once.
+#[allow(clippy::struct_excessive_bools)] // The flags are independent observations.
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Restarts {
+    /// The UID of the pod and the name of the container.
+    pub(super) id: String,
+    /// The number of terminations, including one that the kubelet has not restarted yet.
+    pub(super) terminations: i32,
+    pub(super) terminated_at: i64,
+    /// The seconds for which the container ran before its last termination.
+    pub(super) lifetime: i64,
+    /// Whether the container was last stopped by a reboot of its node.
+    pub(super) was_lost: bool,
+    pub(super) running_since: Option<i64>,
+    pub(super) is_ready: bool,
+    pub(super) name: String,
+    pub(super) exit_code: i32,
+    /// Whether the container was ready for a while before its last termination.
+    pub(super) has_served: bool,
+    /// The time of the termination or the start that followed it, until the container has been ready again.
+    pub(super) restarting_since: Option<i64>,
+    pub(super) is_backing_off: bool,
+    /// Whether the container restarts as it did before the update.
+    pub(super) is_excused: bool,
+    pub(super) description: String,
+}
+
+impl PodFacts {
+    pub(super) fn of(pod: &Pod) -> Self {
+        let status = pod.status.as_ref();
+        let init = status.into_iter().flat_map(|status| status.init_container_statuses.iter().flatten());
+        let unfinished = init.filter(|container| {
+            container.state.as_ref().and_then(|state| state.terminated.as_ref()).is_none_or(|exit| exit.exit_code != 0)
+        });
+        let containers = status.into_iter().flat_map(|status| status.container_statuses.iter().flatten());
+        let created_at = to_seconds(pod.metadata.creation_timestamp.as_ref()).unwrap_or_default();
+        let availability = Availability::of(pod, now().0.as_second() - created_at);
+        let mut restarts = Vec::new();
+        if !matches!(availability, Availability::Terminating | Availability::Ended) {
+            restarts.extend(unfinished.chain(containers).filter_map(|container| Restarts::of(pod, container)));
+        }
+        let is_daemon = pod.owner_references().iter().any(|owner| owner.kind == "DaemonSet");
+        Self {
+            template: pods::template_hash(pod).cloned().unwrap_or_default(),
+            created_at,
+            availability,
+            daemon_node: if is_daemon { pods::node_name(pod) } else { None },
+            containers: restarts,
+        }
+    }
+}
+
+impl Restarts {
+    fn of(pod: &Pod, container: &ContainerStatus) -> Option<Self> {
+        let state = container.state.as_ref()?;
+        let exit = state.terminated.as_ref().or_else(|| container.last_state.as_ref()?.terminated.as_ref())?;
+        let terminated_at = to_seconds(exit.finished_at.as_ref())?;
+        // A container that could not start has a start time of 1970.
+        let started_at = to_seconds(exit.started_at.as_ref()).filter(|at| *at > 0);
+        let reason = exit.reason.as_deref().unwrap_or("Error");
+        let (name, pod_name) = (&container.name, pod.name_any());
+        let lifetime = terminated_at - started_at.unwrap_or(terminated_at);
+        let was_lost = matches!(reason, "Unknown" | "ContainerStatusUnknown");
+        let running_since = state.running.as_ref().and_then(|running| to_seconds(running.started_at.as_ref()));
+        // The condition of a pod that is never ready has been false since before its container started.
+        let ready_until =
+            pods::find_condition(pod, "Ready").and_then(|one| to_seconds(one.last_transition_time.as_ref()));
+        let min_seconds = if exit.exit_code == 0 { MIN_SERVED_SECONDS } else { MIN_SERVED_SECONDS_BEFORE_ERROR };
+        let is_restarting = !container.ready && running_since.is_none_or(|since| ready_until <= Some(since + 1));
+        Some(Self {
+            name: name.clone(),
+            exit_code: exit.exit_code,
+            has_served: (container.ready || ready_until > started_at) && lifetime >= min_seconds && !was_lost,
+            restarting_since: is_restarting.then(|| running_since.unwrap_or(terminated_at)),
+            is_backing_off: state.waiting.as_ref().is_some_and(|one| one.reason.as_deref() == Some("CrashLoopBackOff")),
+            is_excused: false,
+            id: format!("{}/{name}", pod.uid().unwrap_or_default()),
+            terminations: container.restart_count.saturating_add(state.running.is_none().into()),
+            terminated_at,
+            lifetime,
+            was_lost,
+            running_since,
+            is_ready: container.ready,
+            description: format!(
+                "pod '{pod_name}' has container '{name}' with restart count {}, last terminated with {}{LOG_HINT}kubectl logs -n {} {pod_name} -c {name} --previous",
+                container.restart_count,
+                format_exit(exit),
+                pod.namespace().unwrap_or_default()
+            ),
+        })
+    }
+}
+
+fn to_seconds(time: Option<&Time>) -> Option<i64> {
+    time.map(|time| time.0.as_second())
+}
+
+/// Returns the pod sets of all workloads. `may_read` limits the workloads that an object's status can make the agent read.
+pub async fn read_pod_sets(
+    client: &Client,
+    footprint: &Footprint,
+    may_read: impl Fn(&AssignedWorkload) -> bool,
+) -> Result<Vec<PodSet>, Error> {
+    let mut pod_sets = footprint.pod_sets.clone();
+    for target in &footprint.managed {
+        if may_read(target)
+            && let Some(live) = workload::read(client, target).await?
+        {
+            let set = PodSet::of_workload(&target.namespace, &target.name, &live);
+            pod_sets.extend(set.map(|set| PodSet { is_judged_by_agent: false, ..set }));
+        }
+    }
+    pod_sets.extend(footprint.argo_rollouts.iter().filter(|target| may_read(target)).map(PodSet::of_argo_rollout));
+    Ok(pod_sets)
+}
+
+/// Lists the pods of one workload.
+pub async fn list_pods(client: &Client, set: &PodSet) -> Result<Vec<PodFacts>, Error> {
+    let api: Api<Pod> = Api::namespaced(client.clone(), &set.namespace);
+    let summarize = |pod: Pod| (set.owns(&pod) && restarts_always(&pod)).then(|| PodFacts::of(&pod));
+    list_mapped("list pods", &api, ListParams::default().labels(&set.selector), OnOversized::Skip, summarize).await
+}

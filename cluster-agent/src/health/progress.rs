@@ -1,0 +1,93 @@
+//! Detects the progress that restarts a progress deadline (rule 85). No I/O.
+//!
+//! Only a new best count is progress. Pods that flap or are recreated return to a count that was reached before.
+
+use crds::{Intent, UpdateProgress, WorkloadRecords, short_sha256};
+use serde_json::Value;
+
+use crate::cluster::workload::Workload;
+
+/// The pod counts of a workload whose controller has observed its template.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PodCounts {
+    /// Identifies the workload and its template.
+    pub template: String,
+    /// The number of desired pods.
+    pub desired: i32,
+    /// The number of existing pods.
+    pub total: i32,
+    /// The number of pods with the template.
+    pub updated: i32,
+    /// The number of available pods with any template.
+    pub available: i32,
+}
+
+impl PodCounts {
+    pub(super) fn of_workload(live: &Workload) -> Option<Self> {
+        let Workload { desired, total, updated, available, .. } = *live;
+        let template = format!("{} {}", live.uid, live.template_hash);
+        (live.observed_generation >= live.generation).then_some(Self { template, desired, total, updated, available })
+    }
+
+    /// Reads the counts of a custom resource that names them as a Deployment does.
+    pub(super) fn of_custom_resource(object: &Value) -> Option<Self> {
+        let count = |path: &str| i32::try_from(object.pointer(path)?.as_u64()?).ok();
+        let total = count("/status/replicas")?;
+        let template = object.pointer("/spec/template").unwrap_or(&object["metadata"]["generation"]);
+        Some(Self {
+            template: format!("{} {}", object["metadata"]["uid"], short_sha256(&template.to_string())),
+            desired: count("/spec/replicas").unwrap_or(total),
+            total,
+            updated: count("/status/updatedReplicas").unwrap_or(0),
+            available: count("/status/availableReplicas").or(count("/status/readyReplicas")).unwrap_or(0),
+        })
+    }
+
+    /// Adds the counts to the best ones so far. Returns true if that is progress.
+    pub fn record(&self, intent: Intent, updates: &mut Vec<UpdateProgress>) -> bool {
+        let id = short_sha256(&format!("{} {}", self.template, intent.as_str()));
+        let outdated = self.total.saturating_sub(self.updated).max(0);
+        let available = self.available.saturating_sub(outdated).max(0);
+        let Some(best) = updates.iter_mut().find(|best| best.id == id) else {
+            let has_begun = (outdated > 0 || available < self.desired) && updates.len() < WorkloadRecords::MAX_UPDATES;
+            if has_begun {
+                updates.push(UpdateProgress { id, updated: self.updated, available, outdated });
+            }
+            return has_begun;
+        };
+        let before = best.clone();
+        best.updated = best.updated.max(self.updated);
+        best.available = best.available.max(available);
+        best.outdated = best.outdated.min(outdated);
+        *best != before
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns `+` for each state that is progress. A state has the desired, existing, updated and available pods.
+    fn follow(states: &[[i32; 4]]) -> String {
+        let mut updates = Vec::new();
+        let mark = |&[desired, total, updated, available]: &[i32; 4]| {
+            let counts = PodCounts { template: String::new(), desired, total, updated, available };
+            if counts.record(Intent::Apply, &mut updates) { '+' } else { '.' }
+        };
+        states.iter().map(mark).collect()
+    }
+
+    #[test]
+    fn rule_85_each_replaced_pod_is_progress() {
+        assert_eq!(follow(&[[3, 3, 3, 3], [3, 4, 1, 3], [3, 4, 1, 3], [3, 4, 2, 3], [3, 4, 3, 3]]), ".+.++");
+        assert_eq!(follow(&[[3, 4, 1, 0], [3, 4, 2, 1], [3, 4, 3, 2]]), "+++", "the old pods are broken");
+        assert_eq!(follow(&[[3, 3, 3, 0], [3, 3, 3, 1], [3, 3, 3, 2]]), "+++", "an installation");
+        assert_eq!(follow(&[[90, 91, 45, 90], [10, 11, 5, 10], [10, 11, 6, 10]]), "+++", "after a scale-down");
+    }
+
+    #[test]
+    fn rule_85_pods_that_flap_or_are_recreated_are_no_progress() {
+        assert_eq!(follow(&[[3, 3, 3, 1], [3, 3, 3, 2], [3, 3, 3, 1], [3, 3, 3, 2]]), "++..");
+        assert_eq!(follow(&[[3, 4, 1, 3], [3, 3, 0, 3], [3, 4, 1, 3], [3, 4, 1, 2], [3, 4, 1, 3]]), "+....");
+    }
+}

@@ -1,0 +1,80 @@
+//! What an agent remembers about each workload across its own restarts.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The faults that workloads had before their update, and how far each update has come.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "camelCase")]
+pub struct WorkloadRecords {
+    /// The workloads that had blocked pods or restarting containers before the update. At most 32.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = WorkloadRecords::MAX_BASELINES))]
+    pub baselines: Vec<WorkloadBaseline>,
+    /// The best state that each update or rollback has reached. At most 256.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = WorkloadRecords::MAX_UPDATES))]
+    pub updates: Vec<UpdateProgress>,
+}
+
+impl WorkloadRecords {
+    /// The maximum number of baselines. With their nodes, they must fit in the assignment.
+    pub const MAX_BASELINES: usize = 32;
+    /// The maximum number of updates: one in each direction for the workloads of the largest charts.
+    pub const MAX_UPDATES: usize = 256;
+}
+
+/// The faults that one workload had before its update.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "camelCase")]
+pub struct WorkloadBaseline {
+    /// The workload, as NAMESPACE/NAME/UID.
+    #[schemars(length(max = 400))]
+    pub workload: String,
+    /// The number of desired pods that were unavailable because of scheduling or their node.
+    pub unavailable: i32,
+    /// The nodes of those pods, for a DaemonSet. At most 128.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = WorkloadBaseline::MAX_NODES), inner(length(max = 253)))]
+    pub nodes: Vec<String>,
+    /// The containers that restarted regularly and were ready in between. At most 8.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = WorkloadBaseline::MAX_RESTARTS))]
+    pub restarts: Vec<RestartRate>,
+}
+
+impl WorkloadBaseline {
+    /// The maximum number of nodes: one in 40 of the largest cluster.
+    pub const MAX_NODES: usize = 128;
+    /// The maximum number of containers, and of the exit codes of each.
+    pub const MAX_RESTARTS: usize = 8;
+}
+
+/// How often one container of a workload restarted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RestartRate {
+    /// The name of the container.
+    #[schemars(length(max = 63))]
+    pub container: String,
+    /// The mean running time per restart over all pods, in seconds.
+    pub interval_seconds: i64,
+    /// The codes with which the container exited. At most 8.
+    #[schemars(length(max = WorkloadBaseline::MAX_RESTARTS))]
+    pub exit_codes: Vec<i32>,
+}
+
+/// How far one workload has come toward one pod template.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct UpdateProgress {
+    /// A hash of the workload's UID, its pod template and the intent.
+    #[schemars(length(max = 32))]
+    pub id: String,
+    /// The highest number of pods with the template.
+    pub updated: i32,
+    /// The highest number of those that were certainly available.
+    pub available: i32,
+    /// The lowest number of pods with another template.
+    pub outdated: i32,
+}
