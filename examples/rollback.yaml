@@ -11,7 +11,7 @@ spec:
     name: checkout
     images: {app: "registry.example.com/checkout:v2"}
   rolloutStrategy:
-    progressDeadlineSeconds: 300  # a cluster fails if it is not healthy within 5 minutes
+    progressDeadlineSeconds: 300  # a cluster fails if it makes no progress for 5 minutes
     maxFailures: 1                # the second failed cluster fails the run
     canary:
       steps:

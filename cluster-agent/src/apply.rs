@@ -141,7 +141,7 @@ impl Applier {
         change: impl Future<Output = Result<T, cluster::Error>>,
     ) -> impl Future<Output = Result<T, Error>> {
         // Boxed to keep the reconcile future small.
-        let change = Box::pin(change);
+        let change = cluster::request_gate::skip(Box::pin(change));
         async move { self.lease_watch.while_held(change).await.ok_or(Error::LeaseNotHeld)?.map_err(Error::from) }
     }
 
@@ -188,6 +188,8 @@ struct SyncContext<'a> {
     dry_runs: DryRunResults,
     /// The restarts of the desired state. They are stored when its change begins.
     config: ConfigRestarts,
+    /// True if this sync has seen a hook succeed, which is progress.
+    has_finished_hook: bool,
     /// The assignment with the result of the rollback dry run, if one ran.
     rollback_checked: Option<Box<Assignment>>,
 }

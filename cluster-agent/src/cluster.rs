@@ -231,8 +231,9 @@ async fn call_with_timeout<T>(
     operation: &'static str,
     call: impl Future<Output = Result<T, kube::Error>>,
 ) -> Result<T, Error> {
-    request_gate::wait().await;
-    match tokio::time::timeout(timeout, call).await {
+    let _permit = request_gate::wait().await;
+    // A write first reads the cluster ID, which must not need a second permit.
+    match tokio::time::timeout(timeout, request_gate::skip(call)).await {
         Ok(Ok(response)) => Ok(response),
         Ok(Err(kube::Error::Api(status))) => {
             let mut causes = status.details.map_or_else(Vec::new, |details| details.causes);

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+42cee8c8
+    rollout.example.com/release: 0.1.0+fe3aa776
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -63,9 +63,7 @@ spec:
                 - serial
                 type: object
               deadlineSeconds:
-                description: |-
-                  The time that the workload has to become healthy, in seconds from when the agent accepts the assignment. 1 to
-                  86400.
+                description: The time that an update may go without progress before it is healthy, in seconds. 1 to 86400.
                 format: int64
                 maximum: 86400.0
                 minimum: 1.0
@@ -399,7 +397,7 @@ spec:
                 type: object
               onDeadline:
                 description: |-
-                  What the agent does on its own if the workload is not healthy within deadlineSeconds. Used only with Apply.
+                  What the agent does on its own if the update makes no progress for deadlineSeconds. Used only with Apply.
                   Rollback: the agent restores the previous images of the containers in workload.images, or restores the objects
                   from its snapshot, even while disconnected from the hub. It keeps that state until it receives a new assignment.
                   Hold: the agent continues unchanged. Defaults to Hold.
@@ -727,6 +725,10 @@ spec:
                 - Contended
                 - HookFailed
                 type: string
+              progress:
+                description: A counter that increases whenever an update or rollback comes further than before, which restarts its deadline.
+                format: int32
+                type: integer
               rollbackRejection:
                 description: |-
                   The error that would block a rollback of the applied change: the object, field and reason, as returned by the
@@ -757,6 +759,11 @@ spec:
                     description: The number of desired pods.
                     format: int32
                     type: integer
+                  excused:
+                    description: The faults from before the update despite which the cluster is healthy.
+                    maxLength: 1024
+                    nullable: true
+                    type: string
                   generation:
                     description: The workload's metadata.generation.
                     format: int64
@@ -884,6 +891,11 @@ spec:
                       counted as ready. Set only for manifests.
                     format: int32
                     type: integer
+                  untestedConfig:
+                    description: A changed ConfigMap for which a workload was not restarted.
+                    maxLength: 1024
+                    nullable: true
+                    type: string
                   updated:
                     description: The number of pods that use the current template.
                     format: int32
@@ -898,6 +910,97 @@ spec:
                 - ready
                 - uid
                 - updated
+                type: object
+              workloadRecords:
+                description: What the agent remembers about each workload. It is not sent to the hub.
+                nullable: true
+                properties:
+                  baselines:
+                    description: The workloads that had blocked pods or restarting containers before the update. At most 32.
+                    items:
+                      description: The faults that one workload had before its update.
+                      properties:
+                        nodes:
+                          description: The nodes that those pods were scheduled on or created for. At most 128.
+                          items:
+                            maxLength: 253
+                            type: string
+                          maxItems: 128
+                          type: array
+                        restarts:
+                          description: The containers that restarted regularly and were ready in between. At most 8.
+                          items:
+                            description: How often one container of a workload restarted.
+                            properties:
+                              container:
+                                description: The name of the container.
+                                maxLength: 63
+                                type: string
+                              exitCodes:
+                                description: The codes with which the container exited. At most 8.
+                                items:
+                                  format: int32
+                                  type: integer
+                                maxItems: 8
+                                type: array
+                              intervalSeconds:
+                                description: The mean running time per restart over all pods, in seconds.
+                                format: int64
+                                type: integer
+                            required:
+                            - container
+                            - exitCodes
+                            - intervalSeconds
+                            type: object
+                          maxItems: 8
+                          type: array
+                        unavailable:
+                          default: 0
+                          description: The number of desired pods that were unavailable because of scheduling or their node.
+                          format: int32
+                          type: integer
+                        workload:
+                          default: ''
+                          description: The workload, as NAMESPACE/NAME/UID.
+                          maxLength: 400
+                          type: string
+                      type: object
+                    maxItems: 32
+                    type: array
+                  updates:
+                    description: The best state that each update or rollback has reached. At most 256.
+                    items:
+                      description: How far one workload has come toward one pod template.
+                      properties:
+                        available:
+                          description: The highest number of those that were certainly available.
+                          format: int32
+                          type: integer
+                        desired:
+                          description: The latest number of desired pods.
+                          format: int32
+                          type: integer
+                        id:
+                          description: A hash of the workload's UID, its pod template and the intent.
+                          maxLength: 32
+                          type: string
+                        outdated:
+                          description: The lowest number of pods with another template.
+                          format: int32
+                          type: integer
+                        updated:
+                          description: The highest number of pods with the template, plus those that scaling has added since.
+                          format: int32
+                          type: integer
+                      required:
+                      - available
+                      - desired
+                      - id
+                      - outdated
+                      - updated
+                      type: object
+                    maxItems: 256
+                    type: array
                 type: object
             type: object
         required:

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+2f3d3e1f
+    rollout.example.com/release: 0.1.0+ed18034d
   name: rolloutstrategies.rollout.example.com
 spec:
   group: rollout.example.com
@@ -203,9 +203,9 @@ spec:
               progressDeadlineSeconds:
                 default: 600
                 description: |-
-                  The maximum time for a cluster to become healthy after it is assigned the revision, in seconds. A cluster that
-                  takes longer has failed. Its rollback has a deadline of the same length. So does its recovery from a disruption
-                  later in the run, such as scaling, a node drain, an eviction or a restart. 1 to 86400. Defaults to 600.
+                  The maximum time for which a cluster's update or rollback may make no progress, in seconds. As in a Deployment,
+                  each replaced pod restarts this time. A cluster that exceeds it has failed. It also limits the recovery from a
+                  disruption later in the run, such as scaling, a node drain, an eviction or a restart. 1 to 86400. Defaults to 600.
                 format: int64
                 maximum: 86400.0
                 minimum: 1.0

@@ -207,7 +207,12 @@ impl Applier {
         let manager = field_manager_name(&assignment.spec.rollout.name);
         let body = patch::build_apply_body(target, live, images, &manager);
         let change = patch::apply(&self.client, target, &body, (&manager, false));
-        let mut applied = match self.lease_watch.while_held(change).await.ok_or(Error::LeaseNotHeld)? {
+        let mut applied = match self
+            .lease_watch
+            .while_held(cluster::request_gate::skip(Box::pin(change)))
+            .await
+            .ok_or(Error::LeaseNotHeld)?
+        {
             Ok(applied) => applied,
             Err(error) => return self.handle_apply_error(assignment, live, error).map(Some),
         };

@@ -161,6 +161,7 @@ impl Applier {
             unreadable_objects: unreadable,
             dry_runs: DryRunResults::default(),
             config: ConfigRestarts::default(),
+            has_finished_hook: false,
             rollback_checked: None,
         })
     }

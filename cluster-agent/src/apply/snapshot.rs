@@ -70,6 +70,8 @@ pub struct ConfigRestarts {
     pub revisions: BTreeMap<String, String>,
     /// The workloads that are not restarted for their changed `ConfigMap`, each with an explanation.
     pub untested: Vec<(ObjectRef, String)>,
+    /// The ID of a snapshot, and the time of the first restart since it was taken, in Unix seconds.
+    pub first_restart: Option<(String, i64)>,
 }
 
 /// A change that has been started.
@@ -252,7 +254,27 @@ impl ManifestState {
 
     /// Clears the started change unless it has the hash of the live state. Returns true if one was cleared.
     pub fn clear_other_change(&mut self, hash: &str) -> bool {
-        self.applying.take_if(|started| started.hash != hash).is_some()
+        let is_cleared = self.applying.take_if(|started| started.hash != hash).is_some();
+        if is_cleared {
+            self.config = ConfigRestarts::default();
+            self.forget_rejected_config_maps();
+        }
+        is_cleared
+    }
+
+    /// Forgets the content that a rollback is about to replace. If the agent crashed after restoring a `ConfigMap`, a
+    /// retry of the rejected revision would otherwise seem to leave it unchanged, and restart nothing.
+    pub fn forget_rejected_config_maps(&mut self) {
+        let saved = self.snapshot.iter().flat_map(|snapshot| &snapshot.objects);
+        for saved in saved.filter(|saved| saved.object.is_config_map()) {
+            let is_rejected =
+                |applied: &mut SavedObject| applied.object.is_same(&saved.object) && applied.fields != saved.fields;
+            if self.last_applied.extract_if(.., is_rejected).count() > 0
+                && let Some(entry) = self.inventory.iter_mut().find(|entry| entry.object.is_same(&saved.object))
+            {
+                entry.manifest_hash = None;
+            }
+        }
     }
 
     /// Returns true if objects were applied but the snapshot is lost.

@@ -161,7 +161,7 @@ impl Reconciler {
             return Err(error);
         }
         let mut assignment = Assignment::from_object(&current);
-        assignment.is_overdue = self.deadlines.has_expired(&assignment);
+        assignment.is_overdue = self.deadlines.has_expired(&assignment, Instant::now());
         let last_observed = assignment.status.as_ref().and_then(|status| status.workload.clone());
         let assessment = error.assess(&assignment, last_observed);
         let starts_rollback = assessment.starts_rollback;
@@ -224,6 +224,7 @@ impl Reconciler {
     /// fence, then check the Lease. If a newer assignment or Lease holder changes the workload after these checks, this
     /// pod's write fails on the workload's `resourceVersion`.
     async fn run_pass(&self, rollout: &str, cached: &RolloutAssignment, heads: Heads) -> Result<PassResult, Error> {
+        let read_at = Instant::now();
         let mut live = LiveTarget { is_large: heads.is_large(), ..LiveTarget::default() };
         let bundled = match &heads.bundle {
             Some(head) => self.bundles.load(head).await?,
@@ -237,7 +238,7 @@ impl Reconciler {
             // The agent may lack read permission for a workload that the policy does not let it change.
             Some(target) if self.applier.policy.check_images(target).is_some() => {}
             Some(target) => {
-                live.workload = self.applier.read_workload(&Assignment::from_object(cached), target).await?
+                live.workload = self.applier.read_workload(&Assignment::from_object(cached), target).await?;
             }
             None => {
                 let mut assignment = Assignment::from_object(cached);
@@ -259,7 +260,8 @@ impl Reconciler {
             return Ok(PassResult::AssignmentChanged(Box::new(current)));
         }
         let mut assignment = Assignment::from_object(&current);
-        assignment.is_overdue = self.deadlines.has_expired(&assignment);
+        // A workload that was read before the deadline may still have met it.
+        assignment.is_overdue = self.deadlines.has_expired(&assignment, read_at);
         assignment.bundled = bundled;
         assignment.finished_jobs = std::mem::take(&mut live.objects.finished_jobs);
         assignment.repairs_exhausted = self.applier.drift_repairs.are_exhausted(&assignment, Instant::now());

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::Instant;
 use tracing::Instrument as _;
@@ -18,6 +19,9 @@ use crate::controller::reconcile::Reconciler;
 /// The maximum number of concurrent reconciles. Each one waits for a few requests to the local API server.
 /// Reconciles that have a slot or wait for one do not count, so large payloads cannot occupy all workers.
 const MAX_CONCURRENT_RECONCILES: usize = 16;
+/// The number of concurrent requests that all reconciles share, beyond one each. Eight from each reconcile would queue in
+/// a slow API server, in front of the Lease renewal and of any rollback.
+const SHARED_REQUESTS: usize = 8;
 /// How long a reconcile gives way to rollbacks. One that hangs in a tenant's webhook must not stop other tenants.
 const MAX_YIELD: Duration = Duration::from_secs(30);
 
@@ -28,12 +32,13 @@ pub async fn run(cache: Arc<AssignmentCache>, queue: Arc<WorkQueue>, reconciler:
     let mut running = JoinSet::new();
     let mut names: HashMap<Id, String> = HashMap::new();
     let mut slot_users = reconciler.slots.users();
+    let shared_requests = Arc::new(Semaphore::new(SHARED_REQUESTS));
     loop {
         let limit = MAX_CONCURRENT_RECONCILES + *slot_users.borrow_and_update();
         tokio::select! {
             Ok(()) = slot_users.changed() => {}
             name = queue.next(limit, |name| cache.is_rolling_back(name)) => {
-                let work = reconcile(Arc::clone(&reconciler), name.clone());
+                let work = reconcile(Arc::clone(&reconciler), name.clone(), Arc::clone(&shared_requests));
                 let started = running.spawn(limits::hold_responses(work).in_current_span());
                 names.insert(started.id(), name);
             }
@@ -47,23 +52,39 @@ pub async fn run(cache: Arc<AssignmentCache>, queue: Arc<WorkQueue>, reconciler:
 }
 
 /// Reconciles one assignment. Its requests wait for the Lease, and for the new rollbacks of other assignments.
-async fn reconcile(reconciler: Arc<Reconciler>, rollout: String) -> Result<Requeue, Error> {
-    let turn = Arc::new(Turn { reconciler, rollout, yields_until: OnceLock::new() });
+async fn reconcile(
+    reconciler: Arc<Reconciler>,
+    rollout: String,
+    shared_requests: Arc<Semaphore>,
+) -> Result<Requeue, Error> {
+    let own_request = Arc::new(Semaphore::new(1));
+    let turn = Arc::new(Turn { reconciler, rollout, own_request, shared_requests, yields_until: OnceLock::new() });
     let shared = Arc::clone(&turn);
     let gate = Box::new(move || Arc::clone(&shared).wait().boxed());
-    request_gate::scope(gate, turn.reconciler.reconcile(&turn.rollout)).await
+    request_gate::scope(gate, Box::pin(turn.reconciler.reconcile(&turn.rollout))).await
 }
 
 /// One reconcile's access to the API server.
 struct Turn {
     reconciler: Arc<Reconciler>,
     rollout: String,
+    /// Lets this reconcile continue while the requests of another hang in a webhook.
+    own_request: Arc<Semaphore>,
+    shared_requests: Arc<Semaphore>,
     yields_until: OnceLock<Instant>,
 }
 
 impl Turn {
-    async fn wait(self: Arc<Self>) {
+    async fn wait(self: Arc<Self>) -> Option<OwnedSemaphorePermit> {
         let cache = &self.reconciler.cache;
+        let mut permit = None;
+        if !cache.is_rolling_back(&self.rollout) {
+            permit = tokio::select! {
+                biased;
+                own = Arc::clone(&self.own_request).acquire_owned() => own.ok(),
+                shared = Arc::clone(&self.shared_requests).acquire_owned() => shared.ok(),
+            };
+        }
         let mut changes = cache.subscribe();
         while cache.has_new_rollback() && !cache.is_rolling_back(&self.rollout) {
             let until = *self.yields_until.get_or_init(|| Instant::now() + MAX_YIELD);
@@ -72,6 +93,7 @@ impl Turn {
             }
         }
         self.reconciler.lease_watch.clone().acquired().await;
+        permit
     }
 }
 

@@ -32,7 +32,7 @@ pub fn record(
         (1.., Some(desired)) => (desired - count(others)).max(0),
         (blocked, _) => blocked,
     };
-    let nodes = blocked.filter_map(|pod| pod.daemon_node.clone()).take(WorkloadBaseline::MAX_NODES).collect();
+    let nodes = blocked.filter_map(|pod| pod.node.clone()).take(WorkloadBaseline::MAX_NODES).collect();
 
     let containers = pods.iter().flat_map(|pod| &pod.containers);
     // A single crash is no rate.
@@ -100,7 +100,7 @@ pub fn excuse_restarts(baseline: &WorkloadBaseline, pods: &mut [PodFacts], now: 
 
 fn is_like(container: &Restarts, before: &RestartRate) -> bool {
     // The kubelet also backs off after a clean exit.
-    let is_crash_looping = container.is_backing_off && container.lifetime < BACK_OFF_RESET_SECONDS;
+    let is_crash_looping = container.has_backed_off && container.lifetime < BACK_OFF_RESET_SECONDS;
     let is_known_error = before.exit_codes.contains(&container.exit_code) && !is_crash_looping;
     container.has_served && (container.exit_code == 0 || is_known_error)
 }
@@ -110,6 +110,8 @@ fn is_like(container: &Restarts, before: &RestartRate) -> bool {
 pub struct ExcusedPods {
     ready: i32,
     restarting: i32,
+    /// The number of desired pods that are neither ready nor restarting.
+    unavailable: i32,
     /// A description of each blocked pod.
     blocked: Vec<String>,
     is_replacing: bool,
@@ -123,12 +125,12 @@ impl ExcusedPods {
             let restarting = pod.containers.iter().filter(|container| {
                 container.is_excused && container.restarting_since.is_some_and(|since| now < since + RESTART_SECONDS)
             });
-            let was_blocked = pod.daemon_node.as_ref().is_none_or(|node| baseline.nodes.contains(node));
+            let was_blocked = pod.node.as_ref().is_none_or(|node| baseline.nodes.contains(node));
             match &pod.availability {
                 Availability::Ready => all.ready += 1,
                 Availability::Unready(containers @ 1..) if restarting.count() == *containers => all.restarting += 1,
                 Availability::Blocked(text) if was_blocked && baseline.unavailable > 0 => {
-                    all.blocked.push(text.clone())
+                    all.blocked.push(text.clone());
                 }
                 Availability::Unready(_) | Availability::Blocked(_) => return None,
                 Availability::Terminating => all.is_replacing = true,
@@ -136,13 +138,14 @@ impl ExcusedPods {
             }
         }
         // Surge pods can be blocked as well, without making the workload any worse.
-        let unavailable = desired.map_or(count(all.blocked.iter()), |desired| desired - all.ready - all.restarting);
-        (unavailable <= baseline.unavailable).then_some(all)
+        all.unavailable = desired.map_or(count(all.blocked.iter()), |desired| desired - all.ready - all.restarting);
+        (all.unavailable <= baseline.unavailable).then_some(all)
     }
 
     /// Describes the old fault, if nothing else can be what the update waits for.
     pub fn describe_block(&self) -> Option<String> {
-        if self.is_replacing || self.restarting > 0 {
+        // If all desired pods are ready, the old fault is gone, and a blocked surge pod has one of its own.
+        if self.unavailable <= 0 || self.is_replacing || self.restarting > 0 {
             return None;
         }
         let pod = self.blocked.first()?;
@@ -152,7 +155,7 @@ impl ExcusedPods {
 
 /// Makes an incomplete workload healthy if its update has gone as far as it can, or held if an old fault stops it.
 pub(super) fn excuse_workload(live: &mut Workload, baseline: &WorkloadBaseline, mut pods: Vec<PodFacts>, now: i64) {
-    pods.retain(|pod| pod.daemon_node.as_ref().is_none_or(|node| !live.excluded_nodes.contains(node)));
+    pods.retain(|pod| pod.node.as_ref().is_none_or(|node| !live.excluded_nodes.contains(node)));
     let restarts = excuse_restarts(baseline, &mut pods, now);
     let Some(excused) = ExcusedPods::of(baseline, Some(live.desired), &pods, now) else { return };
     let blocked = count(excused.blocked.iter());

@@ -16,14 +16,15 @@ fn facts(pods: &[Value]) -> Vec<PodFacts> {
     pods.iter().map(|pod| PodFacts::of(&serde_json::from_value(pod.clone()).unwrap())).collect()
 }
 
-/// Returns a pod for each letter: `r` is ready, `p` cannot be scheduled, and `u` runs but is not ready.
+/// Returns a pod for each letter: `r` is ready, `p` cannot be scheduled, `u` is not ready, and `l` is on a lost node.
 fn pods(letters: &str) -> Vec<Value> {
     let pod = |letter| {
         let condition = match letter {
             'p' => json!({"type": "PodScheduled", "status": "False", "message": "Insufficient cpu. preemption: no"}),
             _ => json!({"type": "Ready", "status": if letter == 'r' { "True" } else { "False" }}),
         };
-        json!({"metadata": {"name": "web", "creationTimestamp": time(0)}, "status": {"conditions": [condition]}})
+        let deleted = (letter == 'l').then(|| time(0));
+        json!({"metadata": {"creationTimestamp": time(0), "deletionTimestamp": deleted}, "status": {"conditions": [condition]}})
     };
     letters.chars().map(pod).collect()
 }
@@ -58,6 +59,8 @@ fn rule_86_blocked_pods_are_excused_only_if_the_workload_is_no_worse() {
         ("nor in place of a blocked one", "rrp", "rru", 3, "progressing"),
         ("the blocked pod uses up maxUnavailable", "rrp", "rrp", 1, "held"),
         ("a full cluster blocks the surge pod too", "rrp", "rrpp", 1, "held"),
+        ("the old fault is gone", "rrp", "rrrp", 1, "progressing"),
+        ("a lost node keeps its pod", "rrpl", "rrppl", 1, "held"),
         ("the surge pod is broken", "rrp", "rrpu", 1, "progressing"),
         ("no pod runs the revision", "ppp", "ppp", 3, "held"),
     ] {
@@ -69,8 +72,6 @@ fn rule_86_blocked_pods_are_excused_only_if_the_workload_is_no_worse() {
 fn rule_86_daemon_pod_is_excused_only_on_the_same_node() {
     let blocked_on = |node: &str| {
         let mut pods = pods("prr");
-        pods[0]["metadata"]["ownerReferences"] =
-            json!([{"apiVersion": "", "kind": "DaemonSet", "name": "", "uid": ""}]);
         pods[0]["spec"] = json!({"containers": [], "nodeName": node});
         pods
     };
@@ -97,6 +98,11 @@ fn backing_off(mut pod: Value) -> Value {
     pod
 }
 
+fn after_back_off(mut pod: Value) -> Value {
+    pod["status"]["containerStatuses"][0]["state"]["running"]["startedAt"] = time(400);
+    pod
+}
+
 fn never_ready(pod: Value) -> Value {
     let mut pod = backing_off(pod);
     pod["status"]["conditions"][0]["lastTransitionTime"] = pod["metadata"]["creationTimestamp"].clone();
@@ -116,6 +122,7 @@ fn rule_86_restarts_are_excused_only_if_they_are_like_those_before() {
         ("or not for a day", worker(500, 60, 0, -86_400), 60, 0, same, false),
         ("or only once", worker(1, 60, 1, 0), 60, 1, same, false),
         ("both are in a crash loop", backing_off(worker(500, 60, 1, 0)), 60, 1, backing_off, false),
+        ("also while it runs", backing_off(worker(500, 60, 1, 0)), 60, 1, after_back_off, false),
         ("both exit at once", worker(500, 1, 0, 0), 1, 0, same, false),
         ("it is never ready", worker(500, 60, 0, 0), 60, 0, never_ready, false),
     ] {

@@ -34,6 +34,8 @@ pub struct Footprint {
     namespaces: BTreeSet<String>,
     /// Whether a pod template has no readiness probe.
     pub lacks_readiness_probe: bool,
+    /// Whether an object is not ready for a reason other than its pods.
+    pub has_unready_object: bool,
 }
 
 /// The pods of one workload.
@@ -160,6 +162,7 @@ impl Footprint {
         self.argo_rollouts.truncate(MAX_MANAGED_WORKLOADS);
         self.namespaces.extend(other.namespaces.iter().take(MAX_NAMESPACES + 1).cloned());
         self.lacks_readiness_probe |= other.lacks_readiness_probe;
+        self.has_unready_object |= other.has_unready_object;
     }
 
     /// Adds the workloads that a rollout lists, for Flux objects whose status names none. Other namespaces may belong to

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::causes::{CauseFinder, PodOwner};
 use super::custom_checks::CheckRunner;
+use super::disruption::is_synced_application;
 use super::footprint::{Footprint, PodSet, pod_selector};
 use super::live_objects::{LiveObject, LiveObjects};
 use super::pods::list_pods;
@@ -102,6 +103,7 @@ impl Inspector {
         }
         if !readiness.is_ready_or_unchecked() {
             readiness = self.diagnose_object(&value, readiness).await;
+            footprint.has_unready_object = !readiness.is_ready_or_unchecked() && !awaits_pods(&value, &footprint);
         }
         let is_partial = health.is_some_and(|health| health.observation.partial);
         Ok(LiveObject { is_partial, footprint, ..LiveObject::new(value, readiness) })
@@ -150,6 +152,15 @@ impl Inspector {
         } else {
             None
         }
+    }
+}
+
+/// Returns true if the controller of an unready object has carried out its spec, so that it may only lack ready pods.
+fn awaits_pods(object: &Value, footprint: &Footprint) -> bool {
+    match string_at(object, "/kind") {
+        "Application" => is_synced_application(object) && object["status"]["operationState"]["phase"] == "Succeeded",
+        "Kustomization" => readiness::condition(object, "Healthy").is_some_and(|healthy| healthy.status != "True"),
+        _ => footprint.pod_sets.iter().any(|set| !set.is_judged_by_agent && set.counts.is_some()),
     }
 }
 

@@ -13,13 +13,15 @@ use crate::cluster::list::{OnOversized, list_mapped};
 use crate::cluster::{Error, pods, workload};
 use crate::common::clock::now;
 
-/// The age at which a pod without a sandbox is blocked by its node, and no longer starting.
-const SANDBOX_SECONDS: i64 = 120;
+/// How long a working node may take to create the sandbox of a pod, or to remove a pod after its grace period.
+const STUCK_SECONDS: i64 = 120;
 /// The shortest run of a container that has served before a clean exit. Without a readiness probe, a container is ready
 /// even if it exits at once.
 const MIN_SERVED_SECONDS: i64 = 10;
 /// The same before an exit with an error. An application can wait this long for a dependency before it gives up.
 const MIN_SERVED_SECONDS_BEFORE_ERROR: i64 = 45;
+/// The kubelet's shortest back-off.
+const BACK_OFF_SECONDS: i64 = 10;
 /// The maximum length of the scheduler's message.
 const MAX_REASON_CHARS: usize = 160;
 
@@ -36,13 +38,16 @@ pub(super) enum Availability {
 }
 
 impl Availability {
-    fn of(pod: &Pod, age_seconds: i64) -> Self {
+    fn of(pod: &Pod, created_at: i64) -> Self {
+        let now = now().0.as_second();
         let is_false = |kind| pods::find_condition(pod, kind).filter(|condition| condition.status == "False");
         let containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
         let lacks_sandbox = is_false("PodReadyToStartContainers").is_some() || containers.clone().next().is_none();
         let name = pod.name_any();
         let node = pods::node_name(pod).map(|node| format!(" on node '{node}'")).unwrap_or_default();
-        if matches!(phase(pod), "Failed" | "Succeeded") {
+        // A pod on a lost node never finishes terminating.
+        let is_lost = to_seconds(pod.metadata.deletion_timestamp.as_ref()).is_some_and(|at| at + STUCK_SECONDS < now);
+        if is_lost || matches!(phase(pod), "Failed" | "Succeeded") {
             Self::Ended
         } else if pods::is_terminating(pod) {
             Self::Terminating
@@ -52,7 +57,7 @@ impl Availability {
             // The first sentence has the cause, and the others are about preemption.
             let reason = unscheduled.message.iter().flat_map(|message| message.split(". ")).next().unwrap_or_default();
             Self::Blocked(format!("pod '{name}' cannot be scheduled{node}: {reason:.MAX_REASON_CHARS$}"))
-        } else if phase(pod) == "Pending" && lacks_sandbox && age_seconds > SANDBOX_SECONDS {
+        } else if phase(pod) == "Pending" && lacks_sandbox && created_at + STUCK_SECONDS < now {
             Self::Blocked(format!("pod '{name}' cannot start{node}"))
         } else {
             Self::Unready(containers.filter(|container| !container.ready).count())
@@ -66,8 +71,8 @@ pub struct PodFacts {
     pub(super) template: String,
     pub(super) created_at: i64,
     pub(super) availability: Availability,
-    /// The node of a `DaemonSet`'s pod.
-    pub(super) daemon_node: Option<String>,
+    /// The node that the pod runs on or was created for.
+    pub(super) node: Option<String>,
     /// The containers that have terminated at least once.
     pub(super) containers: Vec<Restarts>,
 }
@@ -93,7 +98,8 @@ pub(super) struct Restarts {
     pub(super) has_served: bool,
     /// The time of the termination or the start that followed it, until the container has been ready again.
     pub(super) restarting_since: Option<i64>,
-    pub(super) is_backing_off: bool,
+    /// Whether the kubelet is delaying the restart, or has delayed it.
+    pub(super) has_backed_off: bool,
     /// Whether the container restarts as it did before the update.
     pub(super) is_excused: bool,
     pub(super) description: String,
@@ -108,17 +114,16 @@ impl PodFacts {
         });
         let containers = status.into_iter().flat_map(|status| status.container_statuses.iter().flatten());
         let created_at = to_seconds(pod.metadata.creation_timestamp.as_ref()).unwrap_or_default();
-        let availability = Availability::of(pod, now().0.as_second() - created_at);
+        let availability = Availability::of(pod, created_at);
         let mut restarts = Vec::new();
         if !matches!(availability, Availability::Terminating | Availability::Ended) {
             restarts.extend(unfinished.chain(containers).filter_map(|container| Restarts::of(pod, container)));
         }
-        let is_daemon = pod.owner_references().iter().any(|owner| owner.kind == "DaemonSet");
         Self {
             template: pods::template_hash(pod).cloned().unwrap_or_default(),
             created_at,
             availability,
-            daemon_node: if is_daemon { pods::node_name(pod) } else { None },
+            node: pods::node_name(pod),
             containers: restarts,
         }
     }
@@ -146,7 +151,8 @@ impl Restarts {
             exit_code: exit.exit_code,
             has_served: (container.ready || ready_until > started_at) && lifetime >= min_seconds && !was_lost,
             restarting_since: is_restarting.then(|| running_since.unwrap_or(terminated_at)),
-            is_backing_off: state.waiting.as_ref().is_some_and(|one| one.reason.as_deref() == Some("CrashLoopBackOff")),
+            has_backed_off: running_since >= Some(terminated_at + BACK_OFF_SECONDS)
+                || state.waiting.as_ref().is_some_and(|one| one.reason.as_deref() == Some("CrashLoopBackOff")),
             is_excused: false,
             id: format!("{}/{name}", pod.uid().unwrap_or_default()),
             terminations: container.restart_count.saturating_add(state.running.is_none().into()),

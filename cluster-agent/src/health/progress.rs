@@ -51,10 +51,16 @@ impl PodCounts {
         let Some(best) = updates.iter_mut().find(|best| best.id == id) else {
             let has_begun = (outdated > 0 || available < self.desired) && updates.len() < WorkloadRecords::MAX_UPDATES;
             if has_begun {
-                updates.push(UpdateProgress { id, updated: self.updated, available, outdated });
+                updates.push(UpdateProgress { id, desired: self.desired, updated: self.updated, available, outdated });
             }
             return has_begun;
         };
+        // Scaling is no progress: a new node gets a pod of the new template, however broken that is.
+        if self.desired != best.desired {
+            best.updated = best.updated.saturating_add(self.desired.saturating_sub(best.desired).max(0));
+            best.outdated = best.outdated.min(outdated);
+            best.desired = self.desired;
+        }
         let before = best.clone();
         best.updated = best.updated.max(self.updated);
         best.available = best.available.max(available);
@@ -82,12 +88,13 @@ mod tests {
         assert_eq!(follow(&[[3, 3, 3, 3], [3, 4, 1, 3], [3, 4, 1, 3], [3, 4, 2, 3], [3, 4, 3, 3]]), ".+.++");
         assert_eq!(follow(&[[3, 4, 1, 0], [3, 4, 2, 1], [3, 4, 3, 2]]), "+++", "the old pods are broken");
         assert_eq!(follow(&[[3, 3, 3, 0], [3, 3, 3, 1], [3, 3, 3, 2]]), "+++", "an installation");
-        assert_eq!(follow(&[[90, 91, 45, 90], [10, 11, 5, 10], [10, 11, 6, 10]]), "+++", "after a scale-down");
+        assert_eq!(follow(&[[90, 91, 45, 90], [10, 11, 5, 10], [10, 11, 6, 10]]), "+.+", "after a scale-down");
     }
 
     #[test]
     fn rule_85_pods_that_flap_or_are_recreated_are_no_progress() {
         assert_eq!(follow(&[[3, 3, 3, 1], [3, 3, 3, 2], [3, 3, 3, 1], [3, 3, 3, 2]]), "++..");
+        assert_eq!(follow(&[[3, 3, 1, 2], [4, 3, 1, 2], [4, 4, 2, 2], [3, 3, 2, 1]]), "+...", "nodes are replaced");
         assert_eq!(follow(&[[3, 4, 1, 3], [3, 3, 0, 3], [3, 4, 1, 3], [3, 4, 1, 2], [3, 4, 1, 3]]), "+....");
     }
 }

@@ -10,7 +10,6 @@ use crds::config_changes::RESTART_ANNOTATION;
 use e2e::playground::Playground;
 use futures::FutureExt as _;
 use futures::future::{LocalBoxFuture, join_all};
-use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::{Api, Client};
@@ -198,13 +197,6 @@ async fn rollback_replaces_an_exposed_pod(playground: &Playground) {
     let is_misconfigured = |pod: &PodView| running_color(pod) == Some(INVALID);
     apply(playground, &rollout(name, &application(name, INVALID), WITH_APPROVAL)).await;
     pods.wait_for(1, "misconfigured", is_misconfigured).await;
-    // The agent compares timestamps, which have whole seconds.
-    let changed_at = Timestamp::now().as_second();
-    eventually("the next second", || async {
-        let now = Timestamp::now();
-        Ok(if now.as_second() > changed_at { Ok(()) } else { Err(now.to_string()) })
-    })
-    .await;
     pods.delete(&old_pods[0]).await.unwrap();
     pods.wait_for(2, "misconfigured", is_misconfigured).await;
 

@@ -258,7 +258,7 @@ async fn rule_62_rollback_overtakes_installations_and_a_late_renewal_repeats_not
     let restarts = || count_in_logs(&playground, &agent, "lost the Lease;");
     let late_renewals = || count_in_logs(&playground, &agent, "renewed the Lease late");
     eprintln!("rollback after {requests} requests, {} restarts, {} late renewals", restarts(), late_renewals());
-    assert!(requests < 1000, "the rollback waited for {requests} requests");
+    assert!(requests < 300, "the rollback waited for {requests} requests");
 
     overload.is_saturated.store(false, Ordering::Relaxed);
     overload.fails_renewals.store(true, Ordering::Relaxed);

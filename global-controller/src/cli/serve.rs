@@ -42,8 +42,7 @@ const TASK_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(12);
 /// Time allowed for the leadership handover before the process exits regardless.
 const STORE_CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Number of threads reserved for Raft traffic and health probes. A leader that is unresponsive for a fraction of a
-/// second is replaced, and a pod that fails its probes is killed, so neither may wait behind agents or users.
+/// Number of threads reserved for Raft traffic and health probes.
 const RESERVED_THREADS: usize = 2;
 
 /// An error that stops the controller.
@@ -152,17 +151,12 @@ pub async fn serve(
     let new_peer_client = || mtls::client(&certificate.identity, Role::Replica).map_err(Error::Tls);
     let peer_client = new_peer_client()?;
     let listeners = Listeners::bind(&config).await?;
-    let reserved = ReservedThreads::start("reserved", RESERVED_THREADS)?;
-    // One decision wakes hundreds of connections, and the next decision must not wait for all of them.
-    let agent_threads = ReservedThreads::start("agents", Handle::current().metrics().num_workers())?;
-    // A watch reads a few kilobytes per turn. On a busy runtime, it would fall behind the leader's own status updates,
-    // and an edit would wait behind those for many seconds.
-    let watch_thread = ReservedThreads::start("hub-watch", 1)?;
-    let watch_client = TokioContext::new(hub_client(&config), watch_thread.handle.clone()).await?;
+    let runtimes = Runtimes::start()?;
+    let watch_client = TokioContext::new(hub_client(&config), runtimes.hub_watch.handle.clone()).await?;
     // The store gets its own HTTP client. A connection is driven by the runtime that opened it, so a shared client
     // could put Raft traffic on connections that the main runtime drives.
     let open_future = open_store::open(&config, new_peer_client()?);
-    let (store, raft_routes) = TokioContext::new(open_future, reserved.handle.clone()).await?;
+    let (store, raft_routes) = TokioContext::new(open_future, runtimes.reserved.handle.clone()).await?;
     fault::init(&store);
     let secrets = Secrets::new(kube_client.clone(), &config.hub.namespace);
     let names = (config.id.clone(), config.hub.member.clone());
@@ -192,15 +186,9 @@ pub async fn serve(
     let operations = server::operations::router(&context, secrets.clone(), metrics_auth);
     let (authenticated, unauthenticated) =
         routes(&context, &certificate, peer_client.clone(), raft_routes, &kube_client);
-    let agents = Routes { authenticated, anonymous: unauthenticated, replica_runtime: Some(reserved.handle.clone()) };
-    let routers = Routers {
-        agents,
-        dashboard,
-        exposed,
-        operations,
-        reserved: &reserved.handle,
-        agent_runtime: &agent_threads.handle,
-    };
+    let agents =
+        Routes { authenticated, anonymous: unauthenticated, replica_runtime: Some(runtimes.reserved.handle.clone()) };
+    let routers = Routers { agents, dashboard, exposed, operations, runtimes: &runtimes };
     listeners.serve(&mut servers, &certificate.identity, routers, &metrics.rejections, &serving);
     let epoch_store = HubEpochStore { client: kube_client.clone(), namespace: config.hub.namespace.clone() };
     let identity = Arc::clone(&certificate.identity);
@@ -216,7 +204,7 @@ pub async fn serve(
         watch_client,
         metrics.hub_watch_failures.clone(),
     );
-    tasks.spawn_on(until_stopped(hub_watch, stop.clone()), &watch_thread.handle);
+    tasks.spawn_on(until_stopped(hub_watch, stop.clone()), &runtimes.hub_watch.handle);
     let artifacts = hub::artifacts::run(Arc::clone(&caches.hub), store.clone(), Arc::clone(&context.artifacts));
     tasks.spawn(until_stopped(artifacts, stop.clone()));
     tasks.spawn(until_stopped(crate::cache::policy_analysis::run(Arc::clone(caches)), stop.clone()));
@@ -313,7 +301,29 @@ fn server_exit_error(result: ServerResult) -> Box<dyn std::error::Error + Send +
     }
 }
 
-/// A dedicated runtime. Tasks on one runtime take turns, however urgent they are.
+/// The runtimes beside the main one. Tasks on one runtime take turns, however urgent they are.
+struct Runtimes {
+    /// For traffic between replicas and for health probes. A leader that is unresponsive for a fraction of a second is
+    /// replaced, and a pod that fails its probes is killed, so neither may wait behind agents or users.
+    reserved: ReservedThreads,
+    /// One decision wakes hundreds of connections, and the next decision must not wait for all of them.
+    agents: ReservedThreads,
+    /// A watch reads a few kilobytes per turn. On a busy runtime, it would fall behind the leader's own status updates,
+    /// and an edit would wait behind those for many seconds.
+    hub_watch: ReservedThreads,
+}
+
+impl Runtimes {
+    fn start() -> Result<Self, Error> {
+        Ok(Self {
+            reserved: ReservedThreads::start("reserved", RESERVED_THREADS)?,
+            agents: ReservedThreads::start("agents", Handle::current().metrics().num_workers())?,
+            hub_watch: ReservedThreads::start("hub-watch", 1)?,
+        })
+    }
+}
+
+/// A runtime that can be dropped on another one.
 struct ReservedThreads {
     handle: Handle,
     /// Taken on drop.
@@ -369,12 +379,12 @@ impl Listeners {
         rejections: &ListenerRejections,
         stop: &CancellationToken,
     ) {
-        let Routers { agents: routes, dashboard, exposed, operations, reserved, agent_runtime } = routers;
+        let Routers { agents: routes, dashboard, exposed, operations, runtimes } = routers;
         let ListenerRejections { agents, dashboard: dashboard_rejections, operations: operations_rejections } =
             rejections.clone();
         let (identity, token) = (Arc::clone(identity), stop.clone());
         let serving = async move { Ok(mtls::serve_all(self.agents, &identity, routes, agents, token).await?) };
-        servers.spawn_on(serving, agent_runtime);
+        servers.spawn_on(serving, &runtimes.agents.handle);
         for (listener, routes) in [(self.dashboard, dashboard)].into_iter().chain(self.exposed.zip(Some(exposed))) {
             let (rejections, token) = (Arc::clone(&dashboard_rejections), stop.clone());
             servers.spawn(async move { Ok(mtls::serve_plain(listener, routes, rejections, token).await?) });
@@ -385,7 +395,7 @@ impl Listeners {
             let listener = TcpListener::from_std(self.operations.into_std()?)?;
             Ok(mtls::serve_plain(listener, operations, operations_rejections, token).await?)
         };
-        servers.spawn_on(serving, reserved);
+        servers.spawn_on(serving, &runtimes.reserved.handle);
     }
 }
 
@@ -395,9 +405,7 @@ struct Routers<'a> {
     dashboard: Router,
     exposed: Router,
     operations: Router,
-    /// The runtime that serves the operations listener.
-    reserved: &'a Handle,
-    agent_runtime: &'a Handle,
+    runtimes: &'a Runtimes,
 }
 
 /// Returns the authenticated and unauthenticated routes of the agent listener. The unauthenticated routes enroll

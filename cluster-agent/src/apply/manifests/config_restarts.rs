@@ -2,9 +2,12 @@
 //!
 //! The restarts are stored with the change, because the old content is gone once a `ConfigMap` is written.
 
+use std::collections::BTreeMap;
+
 use crds::config_changes::{CONFIG_REVISION_ANNOTATION, ConfigChanges, ConfigEffect};
 use crds::short_sha256;
 use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
@@ -16,6 +19,7 @@ use crate::apply::snapshot::ManifestState;
 use crate::apply::{Applier, SyncContext};
 use crate::cluster::assignment::truncate_message;
 use crate::cluster::pods;
+use crate::common::clock::now;
 use crate::common::packed::PackedJson;
 use crate::health::footprint::pod_selector;
 use crate::health::live_objects::LiveObjects;
@@ -29,8 +33,11 @@ impl SyncContext<'_> {
         let (desired, state) = (&mut self.desired, &self.stored.state);
         let change = state.applying.as_ref();
         let has_started = change.is_some_and(|change| change.hash == desired.hash);
+        let snapshot = self.assignment.snapshot_id().unwrap_or_default();
+        let mut earlier = BTreeMap::new();
         if has_started || !desired.is_rollback {
-            self.config.revisions = state.config.revisions.clone();
+            earlier = state.config.revisions.clone();
+            self.config.first_restart = state.config.first_restart.clone().filter(|(id, _)| id == snapshot);
         }
         let mut changes = ConfigChanges::default();
         if has_started {
@@ -38,7 +45,6 @@ impl SyncContext<'_> {
         } else if !desired.is_rollback && self.assignment.applied_hash() != Some(&desired.hash) {
             changes = find_changes(desired, state, &self.live_objects);
         }
-        let mut earlier = std::mem::take(&mut self.config.revisions);
         for target in desired.objects.iter_mut().filter(|target| target.has_pod_template && !target.is_field_patch) {
             let name = target.object.to_string();
             let live = self.live_objects.value(&target.object).unwrap_or_default();
@@ -47,7 +53,11 @@ impl SyncContext<'_> {
                 revision = config_revision(&live).map(str::to_owned);
             }
             match changes.effect_on(&live, &target.manifest.unpack()) {
-                Some(ConfigEffect::Restart(_)) => revision = Some(desired.hash.clone()),
+                Some(ConfigEffect::Restart(_)) => {
+                    // A return to earlier content must not revive the pods of its `ReplicaSet`.
+                    revision = Some(short_sha256(&format!("{} {}", desired.hash, revision.unwrap_or_default())));
+                    self.config.first_restart.get_or_insert_with(|| (snapshot.to_owned(), now().0.as_second()));
+                }
                 Some(ConfigEffect::Untested(message)) => self.config.untested.push((target.object.clone(), message)),
                 None => {}
             }
@@ -84,7 +94,9 @@ impl Applier {
     /// `ConfigMap` changed, that pod runs the rejected configuration, and its controller would keep it.
     pub(super) async fn restart_exposed_pods(&self, ctx: &mut SyncContext<'_>) -> Result<(), Error> {
         let mut changes = ConfigChanges::default();
-        let mut write_times = Vec::new();
+        // A superseded revision may have changed the `ConfigMap` before its last write.
+        let first_restart = ctx.stored.state.config.first_restart.iter().filter(|(id, _)| *id == ctx.desired.hash);
+        let mut write_times: Vec<i64> = first_restart.map(|(_, at)| *at).collect();
         for target in ctx.desired.objects.iter().filter(|target| target.object.is_config_map()) {
             let Some(live) = ctx.live_objects.value(&target.object) else { continue };
             // After the rollback, a difference is drift.
@@ -92,9 +104,10 @@ impl Applier {
                 continue;
             }
             changes.add(&live, &target.patch(&live).unwrap_or_default());
-            write_times.extend(managed_entries(&live).map(|entry| entry_string(entry, "time").to_owned()).max());
+            let times = managed_entries(&live).filter_map(|entry| entry_string(entry, "time").parse().ok());
+            write_times.extend(times.map(Timestamp::as_second).max());
         }
-        let Some(changed_at) = write_times.iter().filter_map(|time| time.parse().ok()).min() else { return Ok(()) };
+        let Some(changed_at) = write_times.into_iter().min() else { return Ok(()) };
         for target in ctx.desired.objects.iter_mut().filter(|target| target.has_pod_template && !target.is_field_patch)
         {
             let live = ctx.live_objects.value(&target.object).unwrap_or_default();
@@ -103,7 +116,8 @@ impl Applier {
             let Some(selector) = pod_selector(&live) else { continue };
             let find_exposed = |pod: &Pod| {
                 let revision = pod.annotations().get(CONFIG_REVISION_ANNOTATION).map(String::as_str);
-                (revision == config_revision(&restored) && pods::last_start(pod)? >= changed_at).then_some(())
+                (revision == config_revision(&restored) && pods::last_start(pod)?.as_second() >= changed_at)
+                    .then_some(())
             };
             let exposed = match pods::list_mapped(&self.client, &target.object.namespace, &selector, find_exposed).await
             {

@@ -99,6 +99,12 @@ impl Applier {
         let Some(mut progress) = ctx.hook_progress().filter(|_| is_due).cloned() else { return Ok(objects) };
         let hooks = plan::hooks_of(&ctx.desired, progress.event);
         let (deadline_seconds, now) = (ctx.assignment.spec.deadline_seconds, now().0.as_millisecond());
+        // The wait counts from the last progress, as the deadline does.
+        if let Some(until) = ctx.assignment.deadline().and_then(|deadline| deadline.until.as_ref())
+            && progress.started.is_empty()
+        {
+            progress.since = progress.since.max(until.0.as_millisecond() - deadline_seconds.saturating_mul(1000));
+        }
         if objects.outcome != ReportOutcome::Healthy && plan::awaits_objects(&hooks, &progress, deadline_seconds, now) {
             let message = format!("{}; {} hooks are waiting for the objects", objects.message, progress.event);
             return Ok(Assessment { message, ..objects });
@@ -180,7 +186,10 @@ impl Applier {
                     progress.succeeded = progress.started.len();
                     progress.started.push(started);
                 }
-                HookState::Succeeded => progress.succeeded += 1,
+                HookState::Succeeded => {
+                    progress.succeeded += 1;
+                    ctx.has_finished_hook = true;
+                }
                 HookState::Waiting(detail) => return Ok(Some(format!("waiting for {event} hook {object}: {detail}"))),
                 HookState::Failed(detail) => {
                     progress.fail(&ctx.assignment.spec, format!("{event} hook {object} failed: {detail}"));
@@ -238,6 +247,8 @@ impl SyncContext<'_> {
         let mut assessment = state_machine::assess_error(self.assignment, workload, message);
         if self.hook_progress().is_some_and(|progress| progress.failure.is_some()) {
             assessment.outcome = ReportOutcome::HookFailed;
+        } else {
+            assessment.has_progressed = self.has_finished_hook;
         }
         assessment
     }

@@ -101,6 +101,7 @@ mod tests {
             live_objects,
             unreadable_objects: unreadable,
             dry_runs: DryRunResults::default(),
+            has_finished_hook: false,
             rollback_checked: None,
             config: crate::apply::snapshot::ConfigRestarts::default(),
         }

@@ -133,6 +133,8 @@ impl Applier {
             };
             let has_applied_before = !state.inventory.is_empty() || live_objects.0.iter().any(is_owned);
             state.save_snapshot(ctx.assignment.snapshot_id(), (live_hash, &current), has_applied_before);
+        } else if !state.has_started(&ctx.desired.hash, &ctx.assignment.spec.rollout) {
+            state.forget_rejected_config_maps();
         }
         state.start_change(&ctx.desired.hash, &ctx.assignment.spec.rollout, &current);
         state.config.clone_from(&ctx.config);
@@ -162,11 +164,15 @@ impl Applier {
         }
         order::sort_for_apply(&mut targets, |target| target.object.clone());
         let (mut written, mut fatal) = (Vec::new(), Ok(()));
+        let mut has_stale_config = false;
         for target in targets {
-            if ctx.diff().is_object_in_sync(&target) {
+            // Pods that restart for a `ConfigMap` must not read its rejected content again.
+            let awaits_config = has_stale_config && ctx.config.revisions.contains_key(&target.object.to_string());
+            if awaits_config || ctx.diff().is_object_in_sync(&target) {
                 continue;
             }
             let result = self.apply_and_record(ctx, &target).await;
+            has_stale_config |= target.object.is_config_map() && !matches!(result, Ok(None));
             written.extend(matches!(result, Ok(None)).then(|| target.object.to_string()));
             fatal = errors.record(result);
             if fatal.is_err() || (!continue_on_error && !errors.is_empty()) {

@@ -99,10 +99,10 @@ impl Deadlines {
         Some(expires_at)
     }
 
-    /// Returns true if the deadline in the assignment's current status has expired.
-    pub fn has_expired(&self, assignment: &Assignment) -> bool {
+    /// Returns true if the deadline in the assignment's current status had expired at this time.
+    pub fn has_expired(&self, assignment: &Assignment, at: Instant) -> bool {
         let expiry = assignment.status.as_ref().and_then(|status| self.expiry(assignment, status));
-        expiry.is_some_and(|expiry| expiry <= Instant::now())
+        expiry.is_some_and(|expiry| expiry <= at)
     }
 
     /// Forgets the deadline of a rollout whose assignment is gone.

@@ -164,8 +164,8 @@ impl TrackedRun {
         Ok(())
     }
 
-    /// Names the faults that a healthy member is excused for. Holds a member if an old fault explains its only unready
-    /// object, whose controller excuses nothing.
+    /// Names the faults that a healthy member is excused for. Holds a member if an old fault explains its unready
+    /// objects, whose controllers excuse nothing.
     fn add_old_faults(&self, assignment: &Assignment, footprint: &Footprint, assessment: &mut Assessment) {
         let Some(observed) = &mut assessment.workload else { return };
         if assessment.outcome == ReportOutcome::Healthy {
@@ -179,7 +179,8 @@ impl TrackedRun {
         } else if let Some((text, since)) = &self.block
             && (since.elapsed() >= BLOCKED_AFTER || assignment.is_overdue)
             && observed.updated == observed.desired
-            && observed.ready + observed.unchecked + 1 == observed.desired
+            && observed.ready + observed.unchecked < observed.desired
+            && !footprint.has_unready_object
             && observed.pod_state != Some(PodState::CrashLooping)
         {
             assessment.outcome = ReportOutcome::ManualPodDeletion;

@@ -33,7 +33,7 @@ pub struct WorkloadBaseline {
     pub workload: String,
     /// The number of desired pods that were unavailable because of scheduling or their node.
     pub unavailable: i32,
-    /// The nodes of those pods, for a DaemonSet. At most 128.
+    /// The nodes that those pods were scheduled on or created for. At most 128.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = WorkloadBaseline::MAX_NODES), inner(length(max = 253)))]
     pub nodes: Vec<String>,
@@ -71,7 +71,9 @@ pub struct UpdateProgress {
     /// A hash of the workload's UID, its pod template and the intent.
     #[schemars(length(max = 32))]
     pub id: String,
-    /// The highest number of pods with the template.
+    /// The latest number of desired pods.
+    pub desired: i32,
+    /// The highest number of pods with the template, plus those that scaling has added since.
     pub updated: i32,
     /// The highest number of those that were certainly available.
     pub available: i32,

@@ -123,7 +123,7 @@ impl WaitingOn {
                 format_deadline(members.len(), *until, *auto_rollback)
             ),
             Self::ManualPodDeletion { members } => format!(
-                "Waiting for manual pod deletion on {}: {}. The progress deadline is suspended. To continue, delete the old pods or resolve the reported cause.",
+                "Update blocked on {}: {}. The progress deadline is suspended. To continue, resolve the reported cause.",
                 members.subject(),
                 members.format_reports()
             ),

@@ -49,7 +49,7 @@ fn rule_18_member_awaiting_pod_deletion_has_no_deadline_and_stays_updating() {
     sim.decide();
     sim.send_reports(&["m4"], ReportOutcome::Healthy);
     let message = format!(
-        "Waiting for manual pod deletion on cluster m1: ManualPodDeletion: {OLD_PODS}. The progress deadline is suspended. To continue, delete the old pods or resolve the reported cause."
+        "Update blocked on cluster m1: ManualPodDeletion: {OLD_PODS}. The progress deadline is suspended. To continue, resolve the reported cause."
     );
     assert_eq!(sim.decide(), [format!("Warning ManualPodDeletion: {message}")]);
     assert_eq!((sim.phase(), sim.message()), (Phase::Holding, message));

@@ -20,7 +20,7 @@ export const STATES = {
 export const OUTCOMES = {
   Accepted: "assignment accepted",
   ManagedByGitOps: "reverted by GitOps",
-  ManualPodDeletion: "waiting for manual pod deletion",
+  ManualPodDeletion: "update blocked",
   PreviousChanged: "changed before the update",
   WorkloadMissing: "workload missing",
   Rejected: "rejected by the API server",
@@ -100,7 +100,7 @@ const WAITING_TITLES = {
   Deferred: "Update deferred",
   Observation: "Waiting for clusters to report their state",
   ManagedByGitOps: "Workload managed by GitOps",
-  ManualPodDeletion: "Waiting for manual pod deletion",
+  ManualPodDeletion: "Update blocked",
   MemberHealth: "Waiting for clusters to become healthy",
   Pause: "Pause between steps",
   Approval: "Waiting for approval",
