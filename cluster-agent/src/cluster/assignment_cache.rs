@@ -3,16 +3,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Instant;
 
 use crds::{
-    AssignedWorkload, BundleRequest, DeadlineState, Intent, ReportOutcome, RolloutAssignment, RolloutAssignmentSpec,
-    RolloutAssignmentStatus,
+    AssignedWorkload, BundleRequest, DeadlineState, Fence, Intent, ReportOutcome, RolloutAssignment,
+    RolloutAssignmentSpec, RolloutAssignmentStatus,
 };
 use kube::ResourceExt as _;
 use kube::runtime::reflector::{self, ObjectRef, Store};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use crate::cluster::REQUEST_TIMEOUT;
 use crate::cluster::assignment::{Target, WorkloadTarget};
 
 /// The cache of local assignments.
@@ -24,6 +26,8 @@ pub struct AssignmentCache {
     changes: watch::Sender<()>,
     /// The bundle of each rollout that has one, and the [`object_id`] of each of its objects.
     bundles: Mutex<BTreeMap<String, (BundleRequest, BTreeSet<u64>)>>,
+    /// The rollout and fence of the latest rollback from the hub, and the time at which it arrived.
+    received_rollback: Mutex<Option<(String, Fence, Instant)>>,
 }
 
 /// Writes watch events into the cache.
@@ -38,6 +42,7 @@ impl AssignmentCache {
             synced: watch::Sender::new(false),
             changes: watch::Sender::new(()),
             bundles: Mutex::default(),
+            received_rollback: Mutex::default(),
         };
         (Arc::new(cache), writer)
     }
@@ -87,8 +92,25 @@ impl AssignmentCache {
         })
     }
 
+    /// Records that an assignment has arrived. Storing a rollback takes several requests, which are urgent too.
+    pub fn record_received(&self, spec: &RolloutAssignmentSpec) {
+        if spec.intent == Intent::Rollback && self.is_behind(&spec.rollout.name, spec.fence) {
+            *self.received_rollback.lock() = Some((spec.rollout.name.clone(), spec.fence, Instant::now()));
+        }
+    }
+
+    fn is_behind(&self, rollout: &str, fence: Fence) -> bool {
+        self.get(rollout).is_some_and(|stored| stored.spec.fence < fence)
+    }
+
     /// Returns true if a rollback has yet to be attempted.
     pub fn has_new_rollback(&self) -> bool {
+        if let Some((rollout, fence, received_at)) = &*self.received_rollback.lock()
+            && received_at.elapsed() < REQUEST_TIMEOUT
+            && self.is_behind(rollout, *fence)
+        {
+            return true;
+        }
         let is_new = |one: &RolloutAssignment| one.spec.intent == Intent::Rollback && current_status(one).is_none();
         self.store.find(is_new).is_some()
     }

@@ -147,6 +147,7 @@ impl AssignmentStream {
             for line in lines.push(&chunk.map_err(|_| Error::Idle)??.ok_or(Error::Closed)?)? {
                 match serde_json::from_slice(&line).map_err(Error::Malformed)? {
                     AssignmentEvent::Assign(assignment) => {
+                        self.cache.record_received(&assignment.spec);
                         shared.inbox.lock().push_assignment(assignment, crds::parsed_size(&line));
                     }
                     AssignmentEvent::Synced => shared.inbox.lock().push_signal(Work::Synced),

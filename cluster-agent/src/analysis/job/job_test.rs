@@ -102,12 +102,14 @@ fn failed_pod(container: &str, reason: &str, status: &str) -> Value {
 fn rule_68_only_the_exit_of_a_test_container_is_a_failure() {
     let (exited, evicted) = (failed_pod("test", "Error", ""), failed_pod("test", "Error", "reason: Evicted"));
     let preempted = "conditions: [{type: DisruptionTarget, status: 'True', reason: PreemptionByScheduler}]";
+    let mut retried = exited.clone();
+    retried["metadata"]["name"] = json!("q");
     let mut deleted = exited.clone();
     deleted["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
     let (backoff, deadline, failure) = ("BackoffLimitExceeded", "DeadlineExceeded", "exit_code: 137");
     for (reason, retries, pods, expected) in [
         (backoff, 0, vec![&exited], failure),
-        (backoff, 1, vec![&exited, &exited], failure),
+        (backoff, 1, vec![&exited, &retried], failure),
         (deadline, 6, vec![&exited, &deleted], failure),
         (deadline, 0, vec![&deleted], "TimedOut(600)"),
         (backoff, 1, vec![&exited, &evicted], "Evicted"),

@@ -79,7 +79,7 @@ fn rule_78_automatic_rollback_has_a_cause_and_catch_up_has_the_accepted_author()
     release(&mut sim, "bad1", user("eve"));
     sim.run_to_completion();
     let cause = assert_change(&sim, "m01", ChangeKind::Rollback, &Author::Controller);
-    assert!(cause.contains("within 30s"), "{cause}");
+    assert!(cause.contains("no progress for 30s"), "{cause}");
     sim.add_member("m03", "prod");
     sim.settle();
     assert_eq!(assert_change(&sim, "m03", ChangeKind::CatchUp, &user("dan")), "change cause: \"sale\"");
