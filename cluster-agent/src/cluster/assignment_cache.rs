@@ -176,7 +176,8 @@ pub fn is_active(assignment: &RolloutAssignment) -> bool {
         .is_none_or(|status| matches!(status.outcome, ReportOutcome::Accepted | ReportOutcome::Progressing))
 }
 
-fn current_status(assignment: &RolloutAssignment) -> Option<&RolloutAssignmentStatus> {
+/// Returns the status if it refers to the current fence.
+pub fn current_status(assignment: &RolloutAssignment) -> Option<&RolloutAssignmentStatus> {
     assignment.status.as_ref().filter(|status| status.fence == assignment.spec.fence)
 }
 

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use crds::{Intent, RolloutAssignment};
 use futures::FutureExt as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{Id, JoinError, JoinSet};
@@ -12,7 +13,7 @@ use tracing::Instrument as _;
 
 use super::queue::{Requeue, WorkQueue};
 use crate::apply::errors::Error;
-use crate::cluster::assignment_cache::AssignmentCache;
+use crate::cluster::assignment_cache::{AssignmentCache, current_status};
 use crate::cluster::{limits, request_gate};
 use crate::controller::reconcile::Reconciler;
 
@@ -87,13 +88,27 @@ impl Turn {
         }
         let mut changes = cache.subscribe();
         while cache.has_new_rollback() && !cache.is_rolling_back(&self.rollout) {
-            let until = *self.yields_until.get_or_init(|| Instant::now() + MAX_YIELD);
+            let until = *self.yields_until.get_or_init(|| {
+                Instant::now() + cache.get(&self.rollout).map_or(Duration::ZERO, |own| yield_time(&own))
+            });
             if Instant::now() >= until || tokio::time::timeout_at(until, changes.changed()).await.is_err() {
                 break;
             }
         }
         self.reconciler.lease_watch.clone().acquired().await;
         permit
+    }
+}
+
+/// Returns how long a reconcile may give way to rollbacks without changing its own verdict. The hub would take late
+/// reports on an applied revision for a lack of progress.
+fn yield_time(assignment: &RolloutAssignment) -> Duration {
+    match assignment.spec.intent {
+        Intent::Observe | Intent::Withdraw => MAX_YIELD,
+        Intent::Apply if current_status(assignment).is_none() => {
+            MAX_YIELD.min(Duration::from_secs(assignment.spec.deadline_seconds.unsigned_abs()) / 10)
+        }
+        Intent::Apply | Intent::Rollback => Duration::ZERO,
     }
 }
 
@@ -113,6 +128,15 @@ fn to_requeue(rollout: &str, joined: Result<Result<Requeue, Error>, JoinError>) 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::assignment::fixtures::{assignment, with_status};
+
+    #[test]
+    fn rule_62_rollbacks_of_others_cannot_make_an_update_miss_its_deadline() {
+        let mut update = assignment(5);
+        update.spec.deadline_seconds = 30;
+        assert_eq!(yield_time(&update), Duration::from_secs(3));
+        assert_eq!(yield_time(&with_status(&update.spec, crds::ReportOutcome::Progressing, None)), Duration::ZERO);
+    }
 
     #[tokio::test]
     async fn panic_fails_only_one_assignment() {

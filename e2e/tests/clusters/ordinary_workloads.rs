@@ -109,6 +109,7 @@ fn rule_86_pod_that_was_unschedulable_before_the_release_is_excused() {
             Box::pin(bad_daemon_set_is_rolled_back(playground)),
             Box::pin(blocked_daemon_set_holds(playground)),
             Box::pin(oversized_deployment_succeeds(playground)),
+            Box::pin(held_stateful_set_can_be_aborted(playground)),
         );
         delete_workloads(playground).await;
     });
@@ -145,11 +146,24 @@ async fn blocked_daemon_set_holds(playground: &Playground) {
 async fn oversized_deployment_succeeds(playground: &Playground) {
     let name = "pending-replica";
     let spec = json!({"replicas": 4, "strategy": {"rollingUpdate": {"maxUnavailable": 2, "maxSurge": 0}}});
-    let object = with_host_port(workload("Deployment", name, "v1", spec), 7104);
-    let app = App::create(playground, WorkloadKind::Deployment, name, object, 3).await;
+    let object = |tag| with_host_port(workload("Deployment", name, tag, spec.clone()), 7104);
+    let app = App::create(playground, WorkloadKind::Deployment, name, object("v1"), 3).await;
+    app.pods.wait_for(1, "unschedulable", PodView::is_unschedulable).await;
+    let payload = format!("forceConflicts: true\n  manifests: [{}]", object("v2"));
+    apply(playground, &rollout_of(name, &format!("targetClusters: [{EAST}]"), &payload, ALL_AT_ONCE)).await;
+    assert_excused(&app.expect_outcome(Phase::Succeeded, "v2", 3).await, "cannot be scheduled");
+}
+
+/// The pending pod has the highest ordinal, so no other pod is updated.
+async fn held_stateful_set_can_be_aborted(playground: &Playground) {
+    let name = "pending-ordinal";
+    let object = with_host_port(workload("StatefulSet", name, "v1", json!({"replicas": 4, "serviceName": name})), 7105);
+    let app = App::create(playground, WorkloadKind::StatefulSet, name, object, 3).await;
     app.pods.wait_for(1, "unschedulable", PodView::is_unschedulable).await;
     app.roll_out("v2", ALL_AT_ONCE).await;
-    assert_excused(&app.expect_outcome(Phase::Succeeded, "v2", 3).await, "cannot be scheduled");
+    wait_for_reason(playground, name, "ManualPodDeletion").await;
+    playground.plugin().ok(&["abort", name, "--reason=test"]).await.unwrap();
+    app.expect_outcome(Phase::RolledBack, "v1", 3).await;
 }
 
 fn with_host_port(mut object: Value, port: u16) -> Value {

@@ -33,7 +33,12 @@ pub async fn apply_objects(playground: &Playground, member: &str, objects: &[Val
 pub async fn delete_workloads(playground: &Playground) {
     delete_and_withdraw(playground, "--all").await;
     for member in playground.member_names() {
-        kubectl_on(playground, &member, &["delete", "-n", "shop", "deployments,daemonsets", "-l", TEMPORARY]).await;
+        kubectl_on(
+            playground,
+            &member,
+            &["delete", "-n", "shop", "deployments,daemonsets,statefulsets", "-l", TEMPORARY],
+        )
+        .await;
     }
 }
 

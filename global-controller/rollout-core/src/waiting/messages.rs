@@ -120,7 +120,7 @@ impl WaitingOn {
                 "Waiting for {} to recover from scaling or pod replacement; no pod is failing: {}{}",
                 members.subject(),
                 members.format_causes(),
-                format_deadline(members.len(), *until, *auto_rollback)
+                format_deadline(members.len(), "is not healthy", *until, *auto_rollback)
             ),
             Self::ManualPodDeletion { members } => format!(
                 "Update blocked on {}: {}. The progress deadline is suspended. To continue, resolve the reported cause.",
@@ -131,7 +131,7 @@ impl WaitingOn {
                 "Waiting for {}: {}{}",
                 members.subject(),
                 members.format_causes(),
-                format_deadline(members.len(), *until, *auto_rollback)
+                format_deadline(members.len(), "makes no progress", *until, *auto_rollback)
             ),
             _ => return None,
         })
@@ -310,11 +310,11 @@ fn format_rejected(members: &ShortList<MemberProblem>) -> String {
 }
 
 /// Returns the suffix that states the progress deadline of members that are not healthy yet, and its consequence.
-fn format_deadline(count: usize, until: Option<Millis>, auto_rollback: bool) -> String {
+fn format_deadline(count: usize, failure: &str, until: Option<Millis>, auto_rollback: bool) -> String {
     let Some(until) = until.map(format::time) else { return String::new() };
     let subject = if count == 1 { "The cluster" } else { "The first cluster" };
     let consequence = if auto_rollback { "rolled back" } else { "marked as failed" };
-    format!(". {subject} will be {consequence} if it is not healthy by {until}.")
+    format!(". {subject} will be {consequence} if it {failure} by {until}.")
 }
 
 /// Returns the message for a revision that was rolled back in this run or, if `cause` is empty, in an earlier run.

@@ -31,7 +31,7 @@ fn waiting_message_has_the_cause_and_the_deadline() {
     let at = sim.summary().status.waiting_on.unwrap().until.unwrap().0;
     assert_eq!(
         sim.message(),
-        format!("Waiting for cluster m1: {QUOTA}. The cluster will be rolled back if it is not healthy by {at}.")
+        format!("Waiting for cluster m1: {QUOTA}. The cluster will be rolled back if it makes no progress by {at}.")
     );
 }
 
