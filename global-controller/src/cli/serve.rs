@@ -306,8 +306,6 @@ struct Runtimes {
     /// For traffic between replicas and for health probes. A leader that is unresponsive for a fraction of a second is
     /// replaced, and a pod that fails its probes is killed, so neither may wait behind agents or users.
     reserved: ReservedThreads,
-    /// One decision wakes hundreds of connections, and the next decision must not wait for all of them.
-    agents: ReservedThreads,
     /// A watch reads a few kilobytes per turn. On a busy runtime, it would fall behind the leader's own status updates,
     /// and an edit would wait behind those for many seconds.
     hub_watch: ReservedThreads,
@@ -317,7 +315,6 @@ impl Runtimes {
     fn start() -> Result<Self, Error> {
         Ok(Self {
             reserved: ReservedThreads::start("reserved", RESERVED_THREADS)?,
-            agents: ReservedThreads::start("agents", Handle::current().metrics().num_workers())?,
             hub_watch: ReservedThreads::start("hub-watch", 1)?,
         })
     }
@@ -383,8 +380,7 @@ impl Listeners {
         let ListenerRejections { agents, dashboard: dashboard_rejections, operations: operations_rejections } =
             rejections.clone();
         let (identity, token) = (Arc::clone(identity), stop.clone());
-        let serving = async move { Ok(mtls::serve_all(self.agents, &identity, routes, agents, token).await?) };
-        servers.spawn_on(serving, &runtimes.agents.handle);
+        servers.spawn(async move { Ok(mtls::serve_all(self.agents, &identity, routes, agents, token).await?) });
         for (listener, routes) in [(self.dashboard, dashboard)].into_iter().chain(self.exposed.zip(Some(exposed))) {
             let (rejections, token) = (Arc::clone(&dashboard_rejections), stop.clone());
             servers.spawn(async move { Ok(mtls::serve_plain(listener, routes, rejections, token).await?) });
