@@ -66,7 +66,9 @@ impl Workload {
 
     /// Waits until the run has finished. Asserts its phase and the tag that really runs, and returns the status as JSON.
     pub async fn expect_outcome(&self, phase: Phase, running_tag: &str) -> String {
-        let status = self.wait_for_status(|status| status.finished_at.is_some()).await;
+        // Until the next run starts, the status has the end time of the previous one.
+        let status =
+            self.wait_for_status(|status| status.finished_at.is_some() && status.phase != Some(Phase::Pending)).await;
         assert_eq!(status.phase, Some(phase), "{status:#?}");
         let get = ["get", "-n", "shop", self.kind, self.name, "-o=jsonpath={.spec.template.spec.containers[0].image}"];
         assert_eq!(kubectl().ok(&get).await.unwrap(), image(running_tag));
