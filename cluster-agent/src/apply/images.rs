@@ -207,14 +207,9 @@ impl Applier {
         let manager = field_manager_name(&assignment.spec.rollout.name);
         let body = patch::build_apply_body(target, live, images, &manager);
         let change = patch::apply(&self.client, target, &body, (&manager, false));
-        let mut applied = match self
-            .lease_watch
-            .while_held(cluster::request_gate::skip(Box::pin(change)))
-            .await
-            .ok_or(Error::LeaseNotHeld)?
-        {
-            Ok(applied) => applied,
-            Err(error) => return self.handle_apply_error(assignment, live, error).map(Some),
+        let mut applied = match self.with_lease(change).await {
+            Err(Error::Cluster(error)) => return self.handle_apply_error(assignment, live, error).map(Some),
+            result => result?,
         };
         self.metrics.record_apply(apply_result_label(assignment, drifted));
         let (rollout, intent) = (&assignment.spec.rollout.name, assignment.spec.intent.as_str());

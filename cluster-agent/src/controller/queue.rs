@@ -84,7 +84,8 @@ impl Schedule {
     }
 
     fn next(&mut self, now: Instant, limit: usize, is_urgent: impl Fn(&str) -> bool) -> NextItem {
-        let has_worker = |name: &str| self.running.len() < limit + if is_urgent(name) { URGENT_WORKERS } else { 0 };
+        let running = self.running.len();
+        let has_worker = |name: &str| running < limit || (running < limit + URGENT_WORKERS && is_urgent(name));
         let idle = self.due.iter().filter(|(name, _)| !self.running.contains(*name) && has_worker(name));
         let first = idle.min_by_key(|(name, due)| (**due > now || !is_urgent(name), **due));
         let Some((name, due)) = first else { return NextItem::Never };

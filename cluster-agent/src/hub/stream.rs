@@ -17,7 +17,7 @@ use super::outbox::Outbox;
 use super::progress::{IntakeResult, StreamProgress};
 use super::resync::Resync;
 use super::{HubClient, REQUEST_TIMEOUT, upload};
-use crate::cluster::assignment_cache::AssignmentCache;
+use crate::cluster::assignment_cache::{AssignmentCache, current_status};
 use crate::common::backoff::{self, Backoff, jitter};
 use crate::common::logging::with_causes;
 use crate::common::metrics::{GaugeGuard, Metrics};
@@ -281,8 +281,7 @@ async fn sleep_until(instant: Option<Instant>) {
 
 /// Returns the status as a report if it refers to the current fence.
 fn current_report(assignment: &RolloutAssignment) -> Option<Report> {
-    let status = assignment.status.clone().filter(|status| status.fence == assignment.spec.fence)?;
-    Some(Report::new(&assignment.spec, status))
+    current_status(assignment).map(|status| Report::new(&assignment.spec, status.clone()))
 }
 
 #[cfg(test)]

@@ -188,7 +188,7 @@ pub async fn serve(
         routes(&context, &certificate, peer_client.clone(), raft_routes, &kube_client);
     let agents =
         Routes { authenticated, anonymous: unauthenticated, replica_runtime: Some(runtimes.reserved.handle.clone()) };
-    let routers = Routers { agents, dashboard, exposed, operations, runtimes: &runtimes };
+    let routers = Routers { agents, dashboard, exposed, operations, reserved: runtimes.reserved.handle.clone() };
     listeners.serve(&mut servers, &certificate.identity, routers, &metrics.rejections, &serving);
     let epoch_store = HubEpochStore { client: kube_client.clone(), namespace: config.hub.namespace.clone() };
     let identity = Arc::clone(&certificate.identity);
@@ -372,11 +372,11 @@ impl Listeners {
         self,
         servers: &mut JoinSet<Result<(), Box<dyn std::error::Error + Send + Sync>>>,
         identity: &Arc<Identity>,
-        routers: Routers<'_>,
+        routers: Routers,
         rejections: &ListenerRejections,
         stop: &CancellationToken,
     ) {
-        let Routers { agents: routes, dashboard, exposed, operations, runtimes } = routers;
+        let Routers { agents: routes, dashboard, exposed, operations, reserved } = routers;
         let ListenerRejections { agents, dashboard: dashboard_rejections, operations: operations_rejections } =
             rejections.clone();
         let (identity, token) = (Arc::clone(identity), stop.clone());
@@ -391,17 +391,18 @@ impl Listeners {
             let listener = TcpListener::from_std(self.operations.into_std()?)?;
             Ok(mtls::serve_plain(listener, operations, operations_rejections, token).await?)
         };
-        servers.spawn_on(serving, &runtimes.reserved.handle);
+        servers.spawn_on(serving, &reserved);
     }
 }
 
 /// The routes of all listeners. `exposed` is an optional second dashboard listener that is not restricted to loopback.
-struct Routers<'a> {
+struct Routers {
     agents: Routes,
     dashboard: Router,
     exposed: Router,
     operations: Router,
-    runtimes: &'a Runtimes,
+    /// The runtime that serves the operations listener.
+    reserved: Handle,
 }
 
 /// Returns the authenticated and unauthenticated routes of the agent listener. The unauthenticated routes enroll

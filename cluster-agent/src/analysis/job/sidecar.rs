@@ -5,7 +5,7 @@ use kube::api::{DynamicObject, Patch, PatchParams};
 use serde_json::{Value, json};
 
 use super::manifest::{FIELD_MANAGER, Owner};
-use super::verdict::{self, FAILURES_ANNOTATION, JobPod, PodState, count_at};
+use super::verdict::{self, FAILURES_ANNOTATION, JobPod, count_at};
 use super::{JobProvider, JobQuery};
 use crate::cluster::discovery::Kind;
 use crate::cluster::{self, Error, objects};
@@ -42,7 +42,7 @@ impl JobProvider {
         }
         let object = query.object();
         // Only the deadline stops the other pods of a load test.
-        let is_working = pods.iter().any(|pod| matches!(pod.state, PodState::Pending | PodState::Started));
+        let is_working = pods.iter().any(JobPod::is_working);
         let spec = if is_working { json!({}) } else { json!({"activeDeadlineSeconds": null}) };
         let result = tokio::time::timeout(query.timeout / 3, self.patch_job(&object, live, pods, &spec)).await;
         if !matches!(result, Ok(Ok(()))) {

@@ -65,6 +65,10 @@ impl JobPod {
         Self { name: pod.name_any(), uid: pod.uid().unwrap_or_default(), state, is_lingering: is_lingering(pod, job) }
     }
 
+    pub fn is_working(&self) -> bool {
+        matches!(self.state, PodState::Pending | PodState::Started)
+    }
+
     pub fn needs_retry(&self) -> bool {
         self.is_lingering && !matches!(self.state, PodState::Passed(_))
     }
@@ -196,7 +200,7 @@ fn has_enough_completions(job: &Value, pods: &[JobPod], failures: usize) -> bool
         return passed.len() >= count_at(job, "/spec/completions").max(1);
     }
     // A work queue is done when one worker has passed and all have ended by themselves.
-    let is_working = pods.iter().any(|pod| matches!(pod.state, PodState::Pending | PodState::Started));
+    let is_working = pods.iter().any(JobPod::is_working);
     !is_working && !passed.is_empty() && passed.len() + failures >= count_at(job, "/spec/parallelism")
 }
 
