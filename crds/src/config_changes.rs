@@ -34,7 +34,7 @@ impl ConfigChanges {
             keys.extend(all.filter(differs).cloned());
         }
         if !keys.is_empty() && new["metadata"]["annotations"][RESTART_ANNOTATION] != "false" {
-            self.0.insert(key_in_namespace(new, &new["metadata"]["name"]), keys);
+            self.0.entry(key_in_namespace(new, &new["metadata"]["name"])).or_default().extend(keys);
         }
     }
 

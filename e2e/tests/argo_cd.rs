@@ -12,7 +12,8 @@ mod gitops_example;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use common::gitops::{self, MEMBERS, STRATEGY, checkout};
+use common::gitops::{self, BAD, MEMBERS, STRATEGY, checkout};
+use common::pods::Pods;
 use common::{
     EAST, TIMEOUT, V1, V2, V3, apply, assert_contains_all, member_kubectl, members_with, rollout, rollout_of,
     start_fleet, stop_fleet, wait_for_image, wait_for_output, wait_for_phase, wait_for_reason,
@@ -144,6 +145,31 @@ async fn canary_works_with_real_argo_cd_once_fields_are_ignored() {
 
     revision_rolls_out_once_application_set_ignores_it(&playground).await;
     image_is_reverted_until_argo_cd_ignores_it(&playground).await;
+    argo_cd.stop().await;
+    stop_fleet(playground).await;
+}
+
+/// The three pods take 90s, and the progress deadline is 60s.
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_85_slow_update_of_another_cluster_succeeds_with_real_argo_cd() {
+    let dir = TestDir::new("argo-cd-slow").unwrap();
+    let playground = start_fleet(options(&dir, &MEMBERS)).await;
+    let objects = cluster_secrets_and_application_set(&playground, &repository(dir.path()).await);
+    let argo_cd = ArgoCd::start(&playground, dir.path()).await;
+    playground.kubectl().apply_server_side(&objects).await.unwrap();
+    let ignore = "spec: {ignoreApplicationDifferences: [{jsonPointers: [/spec/source/targetRevision]}]}";
+    patch_object(&playground, &["applicationset", "checkout"], ignore).await;
+    wait_for_sync(&playground, EAST).await;
+
+    let pods = Pods::of_workload(&playground, EAST, "checkout").await;
+    let on_east = |tag| revision_rollout(tag).replace(&targets(), &format!("targetClusters: [{EAST}]"));
+    apply(&playground, &on_east("slow")).await;
+    pods.wait_for(3, "updated", |pod| pod.tag == "v3").await;
+    wait_for_phase(&playground, "revision", Phase::Succeeded).await;
+    apply(&playground, &on_east("bad")).await;
+    wait_for_image(&playground, EAST, BAD).await;
+    wait_for_phase(&playground, "revision", Phase::RolledBack).await;
+    assert_eq!(members_with(&playground, V3).await, [EAST]);
     argo_cd.stop().await;
     stop_fleet(playground).await;
 }
@@ -304,8 +330,10 @@ async fn repository(dir: &Path) -> String {
     let work = dir.join("git");
     std::fs::create_dir_all(&work).unwrap();
     git(&work, &["init", "--quiet", "--initial-branch=main"]).await;
-    for (tag, image) in [("v1", V1), ("v2", V2)] {
-        std::fs::write(work.join("checkout.yaml"), crds::yaml::to_string(&checkout(image)).unwrap()).unwrap();
+    let mut slow = checkout(V3);
+    slow["spec"]["minReadySeconds"] = json!(30);
+    for (tag, deployment) in [("v1", checkout(V1)), ("v2", checkout(V2)), ("slow", slow), ("bad", checkout(BAD))] {
+        std::fs::write(work.join("checkout.yaml"), crds::yaml::to_string(&deployment).unwrap()).unwrap();
         commit(&work, tag).await;
         git(&work, &["tag", tag]).await;
     }

@@ -1,7 +1,7 @@
 //! Tests against real Flux on the hub and the members: the repository `examples/gitops/flux`, a canary of an OCI artifact
 //! tag, a workload that Flux reverts to its Git state, and a rollout that Flux applies and waits for.
 //!
-//! Run with `make test-others`, which builds source-controller and kustomize-controller.
+//! Run with `make test-others`, which builds source-controller, kustomize-controller and helm-controller.
 
 #![allow(clippy::expect_used, clippy::panic, clippy::unwrap_used, missing_docs)]
 
@@ -14,9 +14,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::gitops::{self, BAD, MEMBERS, STRATEGY, checkout};
+use common::pods::{PodView, Pods, apply_objects, with_host_port, workload};
 use common::{
-    MARS, V1, V2, V3, apply, label_member, member_kubectl, members_with, rollout, rollout_of, start_fleet, stop_fleet,
-    wait_for_image, wait_for_output, wait_for_phase, wait_for_reason, wait_for_status,
+    EAST, MARS, V1, V2, V3, apply, kubectl_on, label_member, member_kubectl, members_with, rollout, rollout_of,
+    start_fleet, stop_fleet, wait_for_image, wait_for_output, wait_for_phase, wait_for_reason, wait_for_run,
+    wait_for_status,
 };
 use crds::Phase;
 use e2e::assets::{Assets, Tool};
@@ -172,6 +174,146 @@ async fn rule_48_flux_waits_for_success(playground: &Playground, flux: &Flux, di
     assert_eq!(common::status(playground, "ledger").await.unwrap().phase, Some(Phase::Succeeded));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_86_old_pending_pod_holds_the_run_with_real_flux() {
+    let dir = TestDir::new("flux-pending").unwrap();
+    let rules = json!([{"apiGroups": ["source.toolkit.fluxcd.io"], "resources": ["ocirepositories"]}]);
+    let playground = start_fleet(Options::new(dir.path(), 0, 1).named(&[EAST]).with_manifests("shop", rules)).await;
+    let flux = Flux::start(&playground, dir.path()).await;
+    let cases = [("Kustomization", 7101), ("HelmRelease", 7102)].map(async |(kind, port)| {
+        let app = BlockedApp { playground: &playground, kind, name: kind.to_lowercase(), port };
+        app.install(&flux, dir.path()).await;
+        app.good_release_holds_until_the_pod_starts().await;
+        app.bad_releases_are_rolled_back().await;
+    });
+    futures::future::join_all(cases).await;
+    flux.stop().await;
+    stop_fleet(playground).await;
+}
+
+/// A `DaemonSet` whose host port another pod takes. Its source, consumer and rollout have the same name.
+struct BlockedApp<'a> {
+    playground: &'a Playground,
+    /// The kind of the consumer.
+    kind: &'a str,
+    name: String,
+    port: u16,
+}
+
+impl BlockedApp<'_> {
+    async fn install(&self, flux: &Flux, dir: &Path) {
+        let name = &self.name;
+        for tag in ["v1", "v2", "never-ready", "invalid"] {
+            let spec = json!({"updateStrategy": {"rollingUpdate": {"maxUnavailable": 2}}});
+            let object = with_host_port(workload("DaemonSet", name, tag, spec), self.port);
+            let manifest = if tag == "invalid" { "{{".to_owned() } else { object.to_string() };
+            let mut files = vec![("templates/manifest.yaml", manifest.as_str())];
+            if self.kind == "HelmRelease" {
+                files.push(("Chart.yaml", "{apiVersion: v2, name: shop, version: 1.0.0}"));
+            }
+            flux.push_files(dir, &format!("{name}-{tag}"), &files).await;
+        }
+        let metadata = json!({"namespace": "shop", "name": name});
+        let reference = json!({"kind": "OCIRepository", "name": name});
+        let source = json!({"apiVersion": "source.toolkit.fluxcd.io/v1", "kind": "OCIRepository", "metadata": metadata,
+            "spec": {"interval": "10m", "url": format!("oci://{}/shop", flux.registry), "insecure": true,
+                     "ref": {"tag": format!("{name}-v1")}}});
+        let consumer = match self.kind {
+            "HelmRelease" => json!({"apiVersion": "helm.toolkit.fluxcd.io/v2", "kind": self.kind, "metadata": metadata,
+                "spec": {"interval": "10m", "timeout": "30s", "chartRef": reference}}),
+            _ => json!({"apiVersion": "kustomize.toolkit.fluxcd.io/v1", "kind": self.kind, "metadata": metadata,
+                "spec": {"interval": "10m", "timeout": "30s", "retryInterval": "5s", "prune": true, "wait": true,
+                         "sourceRef": reference}}),
+        };
+        apply_objects(self.playground, EAST, &[source, consumer]).await;
+        self.kubectl(&["wait", self.kind, name, "--for=condition=Ready", "--timeout=2m"]).await;
+    }
+
+    /// Replaces a pod of the `DaemonSet` with one that bypasses the scheduler.
+    async fn block_one_pod(&self) {
+        let pods = self.pods().await;
+        let pod = pods.wait_for(3, "ready", PodView::is_ready).await.remove(0);
+        let node = self.kubectl(&["get", "pod", &pod.name, "-o=jsonpath={.spec.nodeName}"]).await;
+        let name = format!("{}-blocker", self.name);
+        let mut blocker = with_host_port(workload("Deployment", &name, "v1", json!({})), self.port);
+        blocker["spec"]["template"]["spec"]["nodeName"] = json!(node.trim());
+        apply_objects(self.playground, EAST, &[blocker]).await;
+        Pods::of_workload(self.playground, EAST, &name).await.wait_for(1, "ready", PodView::is_ready).await;
+        pods.delete(&pod).await.unwrap();
+        pods.wait_for(1, "unschedulable", PodView::is_unschedulable).await;
+    }
+
+    async fn good_release_holds_until_the_pod_starts(&self) {
+        let name = &self.name;
+        self.block_one_pod().await;
+        self.roll_out("v2").await;
+        self.wait_for_hold("cannot be scheduled").await;
+        let reason = r#"--for=jsonpath={.status.conditions[?(@.type=="Ready")].status}=False"#;
+        self.kubectl(&["wait", self.kind, name, reason, "--timeout=2m"]).await;
+        self.kubectl(&["delete", "deployment", &format!("{name}-blocker")]).await;
+        if self.kind == "HelmRelease" {
+            self.wait_for_hold("before the release; run in that cluster: flux reconcile helmrelease").await;
+            self.retry("v2").await;
+        }
+        wait_for_run(self.playground, name, 1, Phase::Succeeded).await;
+        self.pods().await.wait_for(3, "updated", |pod| pod.tag == "v2" && pod.is_ready()).await;
+    }
+
+    /// Flux was ready before each release, so the rollback is complete only when Flux is ready again.
+    async fn bad_releases_are_rolled_back(&self) {
+        let name = &self.name;
+        for (run, tag) in [(2, "never-ready"), (3, "invalid")] {
+            self.block_one_pod().await;
+            self.roll_out(tag).await;
+            wait_for_status(self.playground, name, "to reject the release", |status| {
+                status.run == run && matches!(status.phase, Some(Phase::RollingBack | Phase::RolledBack))
+            })
+            .await;
+            self.pods().await.wait_for(3, "restored", |pod| pod.tag == "v2").await;
+            if tag == "never-ready" {
+                wait_for_status(self.playground, name, "to name the old fault", |status| {
+                    status.clusters.iter().any(|cluster| cluster.message.contains("cannot be scheduled"))
+                })
+                .await;
+            }
+            self.kubectl(&["delete", "deployment", &format!("{name}-blocker")]).await;
+            self.retry(tag).await;
+            wait_for_run(self.playground, name, run, Phase::RolledBack).await;
+        }
+    }
+
+    /// Does what `flux reconcile --reset` does.
+    async fn retry(&self, token: &str) {
+        let [request, reset] = ["requestedAt", "resetAt"].map(|key| format!("reconcile.fluxcd.io/{key}={token}"));
+        self.kubectl(&["annotate", "--overwrite", self.kind, &self.name, &request, &reset]).await;
+    }
+
+    async fn roll_out(&self, tag: &str) {
+        let name = &self.name;
+        let source =
+            format!("apiVersion: source.toolkit.fluxcd.io/v1, kind: OCIRepository, namespace: shop, name: {name}");
+        let payload = format!("workload: {{{source}, set: [{{path: spec.ref.tag, value: {name}-{tag}}}]}}");
+        apply(self.playground, &rollout_of(name, &format!("targetClusters: [{EAST}]"), &payload, STRATEGY)).await;
+    }
+
+    async fn wait_for_hold(&self, text: &str) {
+        let status = wait_for_status(self.playground, &self.name, &format!("to hold with '{text}'"), |status| {
+            let waiting = status.waiting_on.as_ref();
+            waiting.is_some_and(|waiting| waiting.reason == "ManualPodDeletion" && waiting.message.contains(text))
+        })
+        .await;
+        assert!(status.quarantined_revisions.is_empty(), "{status:#?}");
+    }
+
+    async fn pods(&self) -> Pods {
+        Pods::of_workload(self.playground, EAST, &self.name).await
+    }
+
+    async fn kubectl(&self, arguments: &[&str]) -> String {
+        kubectl_on(self.playground, EAST, &[arguments, &["-n", "shop"]].concat()).await
+    }
+}
+
 impl Flux {
     async fn start(playground: &Playground, dir: &Path) -> Self {
         let assets = Assets::ensure(&Tool::FLUX, &Progress::stderr()).await.unwrap();
@@ -191,10 +333,10 @@ impl Flux {
             }
             plane
                 .kubectl()
-                .wait_for_resources(&["kustomizations", "gitrepositories", "ocirepositories"])
+                .wait_for_resources(&["kustomizations", "helmreleases", "gitrepositories", "ocirepositories"])
                 .await
                 .unwrap();
-            for tool in [Tool::SourceController, Tool::KustomizeController] {
+            for tool in [Tool::SourceController, Tool::KustomizeController, Tool::HelmController] {
                 let ports = [0; 3].map(|_| Port::reserve().unwrap());
                 let [health, metrics, storage] = [0, 1, 2].map(|index| format!("127.0.0.1:{}", ports[index].number()));
                 let mut launch = Launch::new(assets.path(tool))
@@ -229,11 +371,19 @@ impl Flux {
 
     /// Pushes a manifest to the registry, like `flux push artifact`.
     async fn push(&self, dir: &Path, tag: &str, manifest: &str) {
+        self.push_files(dir, tag, &[("manifest.yaml", manifest)]).await;
+    }
+
+    /// Pushes a directory of files, each given by its path and content.
+    async fn push_files(&self, dir: &Path, tag: &str, files: &[(&str, &str)]) {
         let dir = dir.join(tag);
-        std::fs::create_dir_all(&dir).unwrap();
-        std::fs::write(dir.join("manifest.yaml"), manifest).unwrap();
+        for (path, content) in files {
+            let path = dir.join("shop").join(path);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, content).unwrap();
+        }
         let layer = dir.with_extension("tar.gz");
-        let archive = Command::new("tar").arg("-czf").arg(&layer).arg("-C").arg(&dir).arg("manifest.yaml").status();
+        let archive = Command::new("tar").arg("-czf").arg(&layer).arg("-C").arg(&dir).arg("shop").status();
         assert!(archive.await.unwrap().success());
         let name = format!("{}/shop:{tag}", self.registry);
         let append = Command::new(&self.crane).args(["append", "--insecure", "-t", &name, "-f"]).arg(&layer).output();
@@ -258,7 +408,7 @@ impl Flux {
 /// Returns the paths of the Flux CRDs in its controllers' Go modules.
 async fn crd_files() -> Vec<PathBuf> {
     let mut files = Vec::new();
-    for name in ["source-controller", "kustomize-controller"] {
+    for name in ["source-controller", "kustomize-controller", "helm-controller"] {
         let dir = gitops::module("flux", &format!("github.com/fluxcd/{name}")).await.join("config/crd/bases");
         files.extend(std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()));
     }

@@ -211,6 +211,7 @@ impl Applier {
         if let Some(result) = Box::pin(self.run_pre_hooks(ctx)).await? {
             return Ok(result);
         }
+        Box::pin(self.restart_exposed_pods(ctx)).await?;
         let mut next = state_machine::next_step(assignment, &ctx.diff());
         if let NextStep::Apply { drifted } = next {
             if let Some(wait_reason) = self.sync_objects(ctx, drifted).await? {

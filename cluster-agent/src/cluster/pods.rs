@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use kube::core::Selector;
@@ -68,6 +68,14 @@ pub(crate) fn last_start(pod: &Pod) -> Option<Timestamp> {
     let containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
     let started = containers.filter_map(|container| container.state.as_ref()?.running.as_ref()?.started_at.as_ref());
     started.chain(&pod.metadata.creation_timestamp).map(|time| time.0).max()
+}
+
+/// With the value `true`, this pod annotation says that containers exit with code 0 by design (rule 86).
+pub(crate) const CLEAN_EXITS_ANNOTATION: &str = "rollout.example.com/allow-clean-exits";
+
+/// Returns true if a pod or a pod template has [`CLEAN_EXITS_ANNOTATION`].
+pub(crate) fn allows_clean_exits(metadata: &ObjectMeta) -> bool {
+    metadata.annotations.as_ref().and_then(|all| all.get(CLEAN_EXITS_ANNOTATION)).is_some_and(|value| value == "true")
 }
 
 /// Returns true if the pod is being deleted.

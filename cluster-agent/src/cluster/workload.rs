@@ -73,6 +73,8 @@ pub struct Workload {
     pub deadline_message: Option<String>,
     /// Whether any container has a readiness probe.
     pub has_readiness_probe: bool,
+    /// Whether the pod template says that containers exit with code 0 by design.
+    pub allows_clean_exits: bool,
     /// The pod selector.
     pub selector: LabelSelector,
     /// Seconds that a pod must be ready before it is available. `DaemonSet` only.
@@ -210,6 +212,7 @@ impl Workload {
             deadline_message: None,
             has_readiness_probe: pods
                 .is_some_and(|pods| pods.containers.iter().any(|one| one.readiness_probe.is_some())),
+            allows_clean_exits: template.metadata.as_ref().is_some_and(super::pods::allows_clean_exits),
             selector: LabelSelector::default(),
             min_ready_seconds: 0,
             excluded_nodes: BTreeSet::new(),

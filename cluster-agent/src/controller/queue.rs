@@ -26,8 +26,27 @@ const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(250), Duratio
 /// The maximum number of queued names. A member stores fences for at most 2,000 targets, which keeps the number of
 /// assignments to about half of this.
 const MAX_NAMES: usize = 4_096;
-/// The number of extra workers for rollbacks, which must not wait until a chart is installed.
-const URGENT_WORKERS: usize = 4;
+
+/// The urgency of an assignment. Each level has workers that the levels below it cannot occupy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Priority {
+    /// No deadline is running.
+    Normal,
+    /// The hub would take late reports for a lack of progress.
+    Update,
+    /// A rollback must not wait until a chart is installed.
+    Rollback,
+}
+
+impl Priority {
+    fn extra_workers(self) -> usize {
+        match self {
+            Self::Normal => 0,
+            Self::Update => 4,
+            Self::Rollback => 8,
+        }
+    }
+}
 
 /// Determines when an assignment is reconciled next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,11 +102,11 @@ impl Schedule {
         self.not_before.remove(name);
     }
 
-    fn next(&mut self, now: Instant, limit: usize, is_urgent: impl Fn(&str) -> bool) -> NextItem {
+    fn next(&mut self, now: Instant, limit: usize, priority: impl Fn(&str) -> Priority) -> NextItem {
         let running = self.running.len();
-        let has_worker = |name: &str| running < limit || (running < limit + URGENT_WORKERS && is_urgent(name));
+        let has_worker = |name: &str| running < limit || running < limit + priority(name).extra_workers();
         let idle = self.due.iter().filter(|(name, _)| !self.running.contains(*name) && has_worker(name));
-        let first = idle.min_by_key(|(name, due)| (**due > now || !is_urgent(name), **due));
+        let first = idle.min_by_key(|(name, due)| (**due > now || priority(name) != Priority::Rollback, **due));
         let Some((name, due)) = first else { return NextItem::Never };
         if *due > now {
             return NextItem::At(*due);
@@ -167,11 +186,11 @@ impl WorkQueue {
         self.changed.notify_one();
     }
 
-    /// Waits for the next assignment. Of those that are due, urgent ones come first, and only they can start while
-    /// `limit` are running. The caller must [finish](Self::finish) each one.
-    pub async fn next(&self, limit: usize, is_urgent: impl Fn(&str) -> bool) -> String {
+    /// Waits for the next assignment. Of those that are due, rollbacks come first. `limit` is the number of workers
+    /// for [`Priority::Normal`]. The caller must [finish](Self::finish) each one.
+    pub async fn next(&self, limit: usize, priority: impl Fn(&str) -> Priority) -> String {
         loop {
-            let next = self.schedule.lock().next(Instant::now(), limit, &is_urgent);
+            let next = self.schedule.lock().next(Instant::now(), limit, &priority);
             match next {
                 NextItem::Now(name) => return name,
                 NextItem::At(due) => tokio::select! {
@@ -194,6 +213,14 @@ impl WorkQueue {
 mod tests {
     use super::*;
 
+    fn priority(name: &str) -> Priority {
+        match name {
+            "urgent" => Priority::Rollback,
+            name if name.starts_with("update") => Priority::Update,
+            _ => Priority::Normal,
+        }
+    }
+
     fn name(name: &str) -> NextItem {
         NextItem::Now(name.to_owned())
     }
@@ -203,15 +230,15 @@ mod tests {
         let (mut schedule, now) = (Schedule::default(), Instant::now());
         schedule.enqueue("a", now);
         schedule.enqueue("a", now);
-        assert_eq!(schedule.next(now, 2, |_| false), name("a"));
-        assert_eq!(schedule.next(now, 2, |_| false), NextItem::Never);
+        assert_eq!(schedule.next(now, 2, priority), name("a"));
+        assert_eq!(schedule.next(now, 2, priority), NextItem::Never);
         schedule.enqueue("a", now);
-        assert_eq!(schedule.next(now, 2, |_| false), NextItem::Never);
+        assert_eq!(schedule.next(now, 2, priority), NextItem::Never);
         schedule.finish("a", Requeue::Resync, now, 1.0);
-        assert_eq!(schedule.next(now, 2, |_| false), NextItem::At(now + MIN_INTERVAL));
-        assert_eq!(schedule.next(now + MIN_INTERVAL, 2, |_| false), name("a"));
+        assert_eq!(schedule.next(now, 2, priority), NextItem::At(now + MIN_INTERVAL));
+        assert_eq!(schedule.next(now + MIN_INTERVAL, 2, priority), name("a"));
         schedule.finish("a", Requeue::Resync, now, 1.0);
-        assert_eq!(schedule.next(now, 2, |_| false), NextItem::At(now + RESYNC_INTERVAL));
+        assert_eq!(schedule.next(now, 2, priority), NextItem::At(now + RESYNC_INTERVAL));
     }
 
     #[test]
@@ -221,7 +248,7 @@ mod tests {
         for milli in 0..1_000 {
             let now = start + Duration::from_millis(milli);
             schedule.enqueue("a", now);
-            if schedule.next(now, 2, |_| false) == name("a") {
+            if schedule.next(now, 2, priority) == name("a") {
                 reconciles += 1;
                 schedule.finish("a", Requeue::Resync, now, 1.0);
             }
@@ -237,14 +264,14 @@ mod tests {
         for _ in 0..9 {
             now += MIN_INTERVAL;
             schedule.enqueue("a", now);
-            assert_eq!(schedule.next(now, 2, |_| false), name("a"));
+            assert_eq!(schedule.next(now, 2, priority), name("a"));
             schedule.finish("a", Requeue::Backoff, now, 1.0);
-            let NextItem::At(due) = schedule.next(now, 2, |_| false) else { continue };
+            let NextItem::At(due) = schedule.next(now, 2, priority) else { continue };
             waits.push((due - now).as_millis());
         }
         assert_eq!(waits, [250, 500, 1000, 2000, 4000, 8000, 16000, 30000, 30000]);
         schedule.enqueue("a", now + MIN_INTERVAL);
-        assert_eq!(schedule.next(now + MIN_INTERVAL, 2, |_| false), name("a"));
+        assert_eq!(schedule.next(now + MIN_INTERVAL, 2, priority), name("a"));
         schedule.finish("a", Requeue::Resync, now, 1.0);
         assert!(schedule.failures.is_empty());
     }
@@ -254,9 +281,9 @@ mod tests {
         for (seconds, wait) in [(0, MIN_INTERVAL), (3, Duration::from_secs(3)), (600, RESYNC_INTERVAL)] {
             let (mut schedule, now) = (Schedule::default(), Instant::now());
             schedule.enqueue("a", now);
-            schedule.next(now, 2, |_| false);
+            schedule.next(now, 2, priority);
             schedule.finish("a", Requeue::At(now + Duration::from_secs(seconds)), now, 1.0);
-            assert_eq!(schedule.next(now, 2, |_| false), NextItem::At(now + wait), "{seconds}");
+            assert_eq!(schedule.next(now, 2, priority), NextItem::At(now + wait), "{seconds}");
         }
     }
 
@@ -267,13 +294,13 @@ mod tests {
         for milli in 0..1_000 {
             let now = start + Duration::from_millis(milli);
             schedule.enqueue("a", now + DEBOUNCE);
-            if schedule.next(now, 2, |_| false) == name("a") {
+            if schedule.next(now, 2, priority) == name("a") {
                 reconciles += 1;
                 schedule.finish("a", Requeue::Resync, now, 1.0);
             }
         }
         assert_eq!(reconciles, 1);
-        assert_eq!(schedule.next(start + Duration::from_secs(1) + MIN_INTERVAL, 2, |_| false), name("a"));
+        assert_eq!(schedule.next(start + Duration::from_secs(1) + MIN_INTERVAL, 2, priority), name("a"));
     }
 
     #[test]
@@ -281,8 +308,8 @@ mod tests {
         let (mut schedule, now) = (Schedule::default(), Instant::now());
         schedule.enqueue("b", now);
         schedule.enqueue("a", now + RESYNC_INTERVAL);
-        assert_eq!(schedule.next(now + RESYNC_INTERVAL, 2, |_| false), name("b"));
-        assert_eq!(schedule.next(now + RESYNC_INTERVAL, 2, |_| false), name("a"));
+        assert_eq!(schedule.next(now + RESYNC_INTERVAL, 2, priority), name("b"));
+        assert_eq!(schedule.next(now + RESYNC_INTERVAL, 2, priority), name("a"));
     }
 
     #[test]
@@ -294,30 +321,40 @@ mod tests {
             vec!["a".to_owned()]
         });
         let now = Instant::now();
-        assert_eq!(queue.schedule.lock().next(now, 2, |_| false), name("a"));
-        assert_eq!(queue.schedule.lock().next(now, 2, |_| false), NextItem::Never);
+        assert_eq!(queue.schedule.lock().next(now, 2, priority), name("a"));
+        assert_eq!(queue.schedule.lock().next(now, 2, priority), NextItem::Never);
     }
 
     #[test]
     fn enqueue_during_reconcile_overrides_forget() {
         let (mut schedule, now) = (Schedule::default(), Instant::now());
         schedule.enqueue("a", now);
-        schedule.next(now, 2, |_| false);
+        schedule.next(now, 2, priority);
         schedule.enqueue("a", now);
         schedule.finish("a", Requeue::Forget, now, 1.0);
-        assert_eq!(schedule.next(now, 2, |_| false), name("a"));
+        assert_eq!(schedule.next(now, 2, priority), name("a"));
     }
 
     #[test]
     fn forgotten_assignment_is_not_requeued() {
         let (mut schedule, now) = (Schedule::default(), Instant::now());
         schedule.enqueue("a", now);
-        schedule.next(now, 2, |_| false);
+        schedule.next(now, 2, priority);
         schedule.finish("a", Requeue::Forget, now, 1.0);
-        assert_eq!(schedule.next(now, 2, |_| false), NextItem::Never);
+        assert_eq!(schedule.next(now, 2, priority), NextItem::Never);
         schedule.enqueue("b", now);
         schedule.forget("b");
-        assert_eq!(schedule.next(now, 2, |_| false), NextItem::Never);
+        assert_eq!(schedule.next(now, 2, priority), NextItem::Never);
+    }
+
+    #[test]
+    fn rule_62_each_priority_has_workers_of_its_own() {
+        let (mut schedule, now) = (Schedule::default(), Instant::now());
+        let started = ["a", "b", "update-1", "update-2", "update-3", "update-4", "update-5", "urgent"].map(|next| {
+            schedule.enqueue(next, now);
+            schedule.next(now, 1, priority) == name(next)
+        });
+        assert_eq!(started, [true, false, true, true, true, true, false, true]);
     }
 
     #[test]
@@ -326,8 +363,8 @@ mod tests {
         for (name, due) in [("a", now), ("b", now), ("urgent", now + DEBOUNCE)] {
             schedule.enqueue(name, due);
         }
-        assert_eq!(schedule.next(now, 1, |name| name == "urgent"), name("a"));
-        assert_eq!(schedule.next(now, 1, |name| name == "urgent"), NextItem::At(now + DEBOUNCE), "b has no worker");
-        assert_eq!(schedule.next(now + DEBOUNCE, 1, |name| name == "urgent"), name("urgent"));
+        assert_eq!(schedule.next(now, 1, priority), name("a"));
+        assert_eq!(schedule.next(now, 1, priority), NextItem::At(now + DEBOUNCE), "b has no worker");
+        assert_eq!(schedule.next(now + DEBOUNCE, 1, priority), name("urgent"));
     }
 }

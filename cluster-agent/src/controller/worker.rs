@@ -11,9 +11,9 @@ use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::Instant;
 use tracing::Instrument as _;
 
-use super::queue::{Requeue, WorkQueue};
+use super::queue::{Priority, Requeue, WorkQueue};
 use crate::apply::errors::Error;
-use crate::cluster::assignment_cache::{AssignmentCache, current_status};
+use crate::cluster::assignment_cache::{AssignmentCache, current_status, is_active};
 use crate::cluster::{limits, request_gate};
 use crate::controller::reconcile::Reconciler;
 
@@ -38,7 +38,7 @@ pub async fn run(cache: Arc<AssignmentCache>, queue: Arc<WorkQueue>, reconciler:
         let limit = MAX_CONCURRENT_RECONCILES + *slot_users.borrow_and_update();
         tokio::select! {
             Ok(()) = slot_users.changed() => {}
-            name = queue.next(limit, |name| cache.is_rolling_back(name)) => {
+            name = queue.next(limit, |name| find_priority(&cache, name)) => {
                 let work = reconcile(Arc::clone(&reconciler), name.clone(), Arc::clone(&shared_requests));
                 let started = running.spawn(limits::hold_responses(work).in_current_span());
                 names.insert(started.id(), name);
@@ -49,6 +49,17 @@ pub async fn run(cache: Arc<AssignmentCache>, queue: Arc<WorkQueue>, reconciler:
                 queue.finish(&name, to_requeue(&name, joined.map(|(_, result)| result)));
             }
         }
+    }
+}
+
+fn find_priority(cache: &AssignmentCache, rollout: &str) -> Priority {
+    if cache.is_rolling_back(rollout) {
+        return Priority::Rollback;
+    }
+    // Reconciles that give way to a rollback keep their workers.
+    match cache.get(rollout) {
+        Some(assignment) if assignment.spec.intent == Intent::Apply && is_active(&assignment) => Priority::Update,
+        _ => Priority::Normal,
     }
 }
 

@@ -6,6 +6,7 @@ use crds::{RestartRate, WorkloadBaseline};
 
 use super::has_outdated_pods;
 use super::pods::{Availability, PodFacts, Restarts};
+use crate::cluster::pods::CLEAN_EXITS_ANNOTATION;
 use crate::cluster::workload::Workload;
 
 /// How many times as often as before a container may restart. Its running time varies with the load.
@@ -78,9 +79,11 @@ fn measure_rate(name: &str, pods: &[PodFacts], now: i64) -> Option<RestartRate> 
     })
 }
 
-/// Marks the containers that restart as they did before the update, and describes one of them.
+/// Marks the containers that restart as they did before the update, and describes one excused container.
 pub fn excuse_restarts(baseline: &WorkloadBaseline, pods: &mut [PodFacts], now: i64) -> Option<String> {
-    let mut description = None;
+    let by_design = pods.iter().flat_map(|pod| &pod.containers).find(|container| container.is_excused);
+    let mut description =
+        by_design.map(|one| format!("container '{}' exits by design ({CLEAN_EXITS_ANNOTATION})", one.name));
     for before in &baseline.restarts {
         let RestartRate { container: name, interval_seconds, .. } = before;
         if measure_rate(name, pods, now).is_none_or(|rate| rate.interval_seconds * RATE_TOLERANCE < *interval_seconds) {

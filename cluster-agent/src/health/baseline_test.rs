@@ -103,6 +103,11 @@ fn after_back_off(mut pod: Value) -> Value {
     pod
 }
 
+fn by_design(mut pod: Value) -> Value {
+    pod["metadata"]["annotations"] = json!({CLEAN_EXITS_ANNOTATION: "true"});
+    pod
+}
+
 fn never_ready(pod: Value) -> Value {
     let mut pod = backing_off(pod);
     pod["status"]["conditions"][0]["lastTransitionTime"] = pod["metadata"]["creationTimestamp"].clone();
@@ -125,6 +130,10 @@ fn rule_86_restarts_are_excused_only_if_they_are_like_those_before() {
         ("also while it runs", backing_off(worker(500, 60, 1, 0)), 60, 1, after_back_off, false),
         ("both exit at once", worker(500, 1, 0, 0), 1, 0, same, false),
         ("it is never ready", worker(500, 60, 0, 0), 60, 0, never_ready, false),
+        ("the annotation needs no baseline", pods("r").remove(0), 60, 0, by_design, true),
+        ("but excuses no error", pods("r").remove(0), 60, 1, by_design, false),
+        ("nor an exit at once", pods("r").remove(0), 1, 0, by_design, false),
+        ("nor a pod that is never ready", pods("r").remove(0), 60, 0, |pod| by_design(never_ready(pod)), false),
     ] {
         let baseline = record(&WorkloadBaseline::default(), Some(1), &facts(&[before]), NOW).unwrap_or_default();
         let mut crashes = Crashes::new(NOW);

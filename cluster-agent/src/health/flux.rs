@@ -1,10 +1,11 @@
-//! Readiness of Flux sources.
+//! Readiness of Flux sources, and what their consumers wait for.
 //!
 //! A source is ready only when all of its consumers have applied the new artifact. Otherwise a gate would measure the
 //! old version. Listing the consumers requires a client; the assessment is pure.
 
 use std::collections::BTreeSet;
 
+use k8s_openapi::jiff::SignedDuration;
 use kube::api::{DynamicObject, ListParams};
 use kube::{Api, Client};
 use serde_json::Value;
@@ -13,6 +14,8 @@ use super::readiness::{Readiness, condition, readiness_of, string_at};
 use crate::cluster::list::{OnOversized, list_mapped};
 use crate::cluster::{Error, resource};
 
+/// The default of `spec.timeout` in a `HelmRelease`.
+const HELM_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
 const SOURCE_GROUP: &str = "source.toolkit.fluxcd.io";
 /// Source kinds whose artifacts other objects apply.
 const SOURCE_KINDS: [&str; 3] = ["GitRepository", "OCIRepository", "Bucket"];
@@ -112,6 +115,39 @@ pub(super) fn assess_consumers(source: &Value, consumers: &[Value]) -> Readiness
     lagging.unwrap_or(Readiness::Ready)
 }
 
+/// Returns true if a Kustomization or a `HelmRelease` is waiting for the objects that it has applied, or has timed out.
+pub(super) fn awaits_objects(object: &Value) -> bool {
+    let Some(ready) = condition(object, "Ready") else { return false };
+    let is_running = ready.status == "Unknown";
+    match string_at(object, "/kind") {
+        // `Healthy` keeps its last value when a revision fails to build.
+        "Kustomization" if is_running => {
+            condition(object, "Healthy").is_some_and(|healthy| healthy.status == "Unknown")
+        }
+        "Kustomization" => ready.reason == "HealthCheckFailed",
+        "HelmRelease" => is_running || has_timed_out(object),
+        _ => false,
+    }
+}
+
+/// Returns true if the last attempt of a `HelmRelease` failed at its timeout. A wrong template fails at once, with the
+/// same reason.
+fn has_timed_out(release: &Value) -> bool {
+    // A missing chart changes only `Ready`.
+    let reasons = ["InstallFailed", "UpgradeFailed", "RollbackSucceeded", "RollbackFailed"];
+    let has_failed = condition(release, "Ready").is_some_and(|ready| reasons.contains(&ready.reason));
+    let duration = |path: &str| string_at(release, path).parse::<SignedDuration>().ok();
+    let action = string_at(release, "/status/lastAttemptedReleaseAction");
+    let timeout = duration(&format!("/spec/{action}/timeout")).or(duration("/spec/timeout")).unwrap_or(HELM_TIMEOUT);
+    has_failed && duration("/status/lastAttemptedReleaseActionDuration") >= Some(timeout)
+}
+
+/// Returns the command that retries a `HelmRelease`, if it has timed out.
+pub(super) fn format_retry_command(object: &Value) -> Option<String> {
+    let [namespace, name] = ["/metadata/namespace", "/metadata/name"].map(|path| string_at(object, path));
+    has_timed_out(object).then(|| format!("flux reconcile helmrelease -n {namespace} {name} --reset"))
+}
+
 /// Returns `NAMESPACE/NAME`, the format of `status.helmChart`.
 fn qualified_name(object: &Value) -> String {
     format!("{}/{}", string_at(object, "/metadata/namespace"), string_at(object, "/metadata/name"))
@@ -158,6 +194,26 @@ mod tests {
         let chart = "{kind: HelmChart, metadata: {namespace: apps, name: apps-shop}, spec: {sourceRef: {kind: OCIRepository, name: \
                      shop}}, status: {observedSourceArtifactRevision: 'v2@sha256:bb', artifact: {revision: 1.2.0}}}";
         assess_consumers(&source, &[value(consumer), value(chart)]).message().map(ToOwned::to_owned)
+    }
+
+    #[test]
+    fn rule_86_only_a_consumer_that_has_applied_its_objects_awaits_them() {
+        for (kind, ready, healthy, duration, expected) in [
+            ("Kustomization", "status: Unknown", "Unknown", "", true),
+            ("Kustomization", "reason: HealthCheckFailed", "False", "", true),
+            ("Kustomization", "reason: BuildFailed", "False", "", false),
+            ("Kustomization", "status: Unknown", "False", "", false),
+            ("HelmRelease", "status: Unknown", "", "", true),
+            ("HelmRelease", "reason: UpgradeFailed", "", "5m0.123456789s", true),
+            ("HelmRelease", "reason: UpgradeFailed", "", "31.5ms", false),
+            ("HelmRelease", "reason: SourceNotReady", "", "5m1s", false),
+        ] {
+            let object = format!(
+                "{{kind: {kind}, status: {{lastAttemptedReleaseActionDuration: '{duration}', \
+                 conditions: [{{type: Ready, {ready}}}, {{type: Healthy, status: '{healthy}'}}]}}}}"
+            );
+            assert_eq!(awaits_objects(&value(&object)), expected, "{object}");
+        }
     }
 
     #[test]

@@ -11,6 +11,7 @@ use kube::core::Selector;
 use serde::Deserialize as _;
 use serde_json::Value;
 
+use super::flux;
 use super::progress::PodCounts;
 use super::readiness::{is_status_stale, items_at, string_at};
 use crate::cluster::pods;
@@ -30,12 +31,16 @@ pub struct Footprint {
     pub(super) managed: Vec<AssignedWorkload>,
     /// The Argo Rollouts that they deploy to this cluster, each as the Deployment that it stands for.
     pub(super) argo_rollouts: Vec<AssignedWorkload>,
+    /// The progress of the workloads that Argo CD deploys to other clusters.
+    pub remote_counts: Vec<PodCounts>,
     /// The namespaces that Argo CD or Flux deploys to.
     namespaces: BTreeSet<String>,
     /// Whether a pod template has no readiness probe.
     pub lacks_readiness_probe: bool,
     /// Whether an object is not ready for a reason other than its pods.
     pub has_unready_object: bool,
+    /// The command that retries a `HelmRelease` that has given up waiting for its pods.
+    pub retry_command: Option<String>,
 }
 
 /// The pods of one workload.
@@ -135,9 +140,14 @@ impl Footprint {
             pod_sets: pod_set.into_iter().collect(),
             namespaces: namespaces.filter(|name| (1..=63).contains(&name.len())).map(str::to_owned).collect(),
             lacks_readiness_probe,
+            retry_command: flux::format_retry_command(object),
             ..Self::default()
         };
-        if !is_for_other_cluster(object) {
+        if is_for_other_cluster(object) {
+            footprint
+                .remote_counts
+                .extend(items_at(object, "/status/resources").filter_map(PodCounts::of_remote_workload));
+        } else {
             managed_objects(object).for_each(|managed| footprint.add_managed(managed));
         }
         footprint
@@ -163,6 +173,9 @@ impl Footprint {
         self.namespaces.extend(other.namespaces.iter().take(MAX_NAMESPACES + 1).cloned());
         self.lacks_readiness_probe |= other.lacks_readiness_probe;
         self.has_unready_object |= other.has_unready_object;
+        self.remote_counts.extend_from_slice(&other.remote_counts);
+        self.remote_counts.truncate(MAX_MANAGED_WORKLOADS);
+        self.retry_command = self.retry_command.take().or_else(|| other.retry_command.clone());
     }
 
     /// Adds the workloads that a rollout lists, for Flux objects whose status names none. Other namespaces may belong to

@@ -63,7 +63,10 @@ impl Inspector {
     async fn excuse_old_faults(&self, assignment: &Assignment, set: &PodSet, live: &mut Workload) -> Result<(), Error> {
         let now = now().0.as_second();
         let mut before = set.find_baseline(assignment.baselines());
-        let may_have_faults = assignment.records_baselines() || before.unavailable > 0 || !before.restarts.is_empty();
+        let may_have_faults = assignment.records_baselines()
+            || before.unavailable > 0
+            || !before.restarts.is_empty()
+            || live.allows_clean_exits;
         let is_explained = health(live).is_healthy() || live.problem.is_some() || live.blocked_reason.is_some();
         let is_near_end = live.has_few_missing_pods() || !has_outdated_pods(live) || live.is_stalled(now * 1000);
         if !may_have_faults || is_explained || !is_near_end {
@@ -94,16 +97,19 @@ impl Inspector {
         if kind.has_status || readiness == Readiness::Ready {
             readiness = wait_for_controller(&value, readiness);
         }
+        let mut may_await_pods = awaits_pods(&value, &footprint);
         if readiness == Readiness::Ready && flux::is_source(&value) {
-            let consumers = flux::list_consumers(&self.client, &value).await?;
+            let mut consumers = flux::list_consumers(&self.client, &value).await?;
             readiness = flux::assess_consumers(&value, &consumers);
             for consumer in &consumers {
                 footprint.add(&Footprint::of_object(consumer));
             }
+            consumers.retain(|consumer| !flux::awaits_objects(consumer));
+            may_await_pods = flux::assess_consumers(&value, &consumers) == Readiness::Ready;
         }
         if !readiness.is_ready_or_unchecked() {
             readiness = self.diagnose_object(&value, readiness).await;
-            footprint.has_unready_object = !readiness.is_ready_or_unchecked() && !awaits_pods(&value, &footprint);
+            footprint.has_unready_object = !readiness.is_ready_or_unchecked() && !may_await_pods;
         }
         let is_partial = health.is_some_and(|health| health.observation.partial);
         Ok(LiveObject { is_partial, footprint, ..LiveObject::new(value, readiness) })
@@ -159,7 +165,7 @@ impl Inspector {
 fn awaits_pods(object: &Value, footprint: &Footprint) -> bool {
     match string_at(object, "/kind") {
         "Application" => is_synced_application(object) && object["status"]["operationState"]["phase"] == "Succeeded",
-        "Kustomization" => readiness::condition(object, "Healthy").is_some_and(|healthy| healthy.status != "True"),
+        "Kustomization" | "HelmRelease" => flux::awaits_objects(object),
         _ => footprint.pod_sets.iter().any(|set| !set.is_judged_by_agent && set.counts.is_some()),
     }
 }

@@ -1,6 +1,7 @@
 //! Lists the pods of workloads, and keeps what they say about availability and restarts.
 
 use crds::{AssignedWorkload, LOG_HINT};
+use k8s_openapi::api::apps::v1::ReplicaSet;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::api::ListParams;
@@ -9,7 +10,9 @@ use serde::Serialize;
 
 use super::causes::{format_exit, phase, restarts_always};
 use super::footprint::{Footprint, PodSet};
+use super::progress::PodCounts;
 use crate::cluster::list::{OnOversized, list_mapped};
+use crate::cluster::pods::CLEAN_EXITS_ANNOTATION;
 use crate::cluster::{Error, pods, workload};
 use crate::common::clock::now;
 
@@ -100,7 +103,7 @@ pub(super) struct Restarts {
     pub(super) restarting_since: Option<i64>,
     /// Whether the kubelet is delaying the restart, or has delayed it.
     pub(super) has_backed_off: bool,
-    /// Whether the container restarts as it did before the update.
+    /// Whether the container restarts by design, or as it did before the update.
     pub(super) is_excused: bool,
     pub(super) description: String,
 }
@@ -146,14 +149,22 @@ impl Restarts {
             pods::find_condition(pod, "Ready").and_then(|one| to_seconds(one.last_transition_time.as_ref()));
         let min_seconds = if exit.exit_code == 0 { MIN_SERVED_SECONDS } else { MIN_SERVED_SECONDS_BEFORE_ERROR };
         let is_restarting = !container.ready && running_since.is_none_or(|since| ready_until <= Some(since + 1));
+        let has_served = (container.ready || ready_until > started_at) && lifetime >= min_seconds && !was_lost;
+        let may_be_by_design = has_served && exit.exit_code == 0;
+        let mut exit_text = format_exit(exit);
+        if may_be_by_design {
+            exit_text = format!(
+                "{exit_text}; if it exits by design, annotate the pod template with {CLEAN_EXITS_ANNOTATION}: \"true\""
+            );
+        }
         Some(Self {
             name: name.clone(),
             exit_code: exit.exit_code,
-            has_served: (container.ready || ready_until > started_at) && lifetime >= min_seconds && !was_lost,
+            has_served,
             restarting_since: is_restarting.then(|| running_since.unwrap_or(terminated_at)),
             has_backed_off: running_since >= Some(terminated_at + BACK_OFF_SECONDS)
                 || state.waiting.as_ref().is_some_and(|one| one.reason.as_deref() == Some("CrashLoopBackOff")),
-            is_excused: false,
+            is_excused: may_be_by_design && pods::allows_clean_exits(&pod.metadata),
             id: format!("{}/{name}", pod.uid().unwrap_or_default()),
             terminations: container.restart_count.saturating_add(state.running.is_none().into()),
             terminated_at,
@@ -162,9 +173,8 @@ impl Restarts {
             running_since,
             is_ready: container.ready,
             description: format!(
-                "pod '{pod_name}' has container '{name}' with restart count {}, last terminated with {}{LOG_HINT}kubectl logs -n {} {pod_name} -c {name} --previous",
+                "pod '{pod_name}' has container '{name}' with restart count {}, last terminated with {exit_text}{LOG_HINT}kubectl logs -n {} {pod_name} -c {name} --previous",
                 container.restart_count,
-                format_exit(exit),
                 pod.namespace().unwrap_or_default()
             ),
         })
@@ -190,8 +200,40 @@ pub async fn read_pod_sets(
             pod_sets.extend(set.map(|set| PodSet { is_judged_by_agent: false, ..set }));
         }
     }
-    pod_sets.extend(footprint.argo_rollouts.iter().filter(|target| may_read(target)).map(PodSet::of_argo_rollout));
+    for target in &footprint.argo_rollouts {
+        if may_read(target) {
+            let set = PodSet::of_argo_rollout(target);
+            pod_sets.push(PodSet { counts: count_argo_rollout_pods(client, &set).await?, ..set });
+        }
+    }
     Ok(pod_sets)
+}
+
+/// Adds up the `ReplicaSet`s of an Argo Rollout, which the agent may not read itself.
+async fn count_argo_rollout_pods(client: &Client, set: &PodSet) -> Result<Option<PodCounts>, Error> {
+    let api: Api<ReplicaSet> = Api::namespaced(client.clone(), &set.namespace);
+    let summarize = |replica_set: ReplicaSet| {
+        replica_set.owner_references().iter().find(|owner| owner.name == set.name)?;
+        let number = |key| replica_set.annotations().get(key)?.parse::<i32>().ok();
+        let status = replica_set.status.as_ref()?;
+        let counts = PodCounts {
+            template: replica_set.uid()?,
+            desired: number("rollout.argoproj.io/desired-replicas")?,
+            total: status.replicas,
+            updated: status.replicas,
+            available: status.available_replicas.unwrap_or(0),
+        };
+        Some((number("rollout.argoproj.io/revision")?, counts))
+    };
+    let parameters = ListParams::default().labels(&set.selector);
+    let mut all = list_mapped("list ReplicaSets", &api, parameters, OnOversized::Skip, summarize).await?;
+    all.sort_by_key(|(revision, _)| *revision);
+    let Some((_, mut counts)) = all.pop() else { return Ok(None) };
+    for (_, old) in all {
+        counts.total = counts.total.saturating_add(old.total);
+        counts.available = counts.available.saturating_add(old.available);
+    }
+    Ok(Some(counts))
 }
 
 /// Lists the pods of one workload.
@@ -199,4 +241,29 @@ pub async fn list_pods(client: &Client, set: &PodSet) -> Result<Vec<PodFacts>, E
     let api: Api<Pod> = Api::namespaced(client.clone(), &set.namespace);
     let summarize = |pod: Pod| (set.owns(&pod) && restarts_always(&pod)).then(|| PodFacts::of(&pod));
     list_mapped("list pods", &api, ListParams::default().labels(&set.selector), OnOversized::Skip, summarize).await
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::fake_api_server::fake_api_server;
+
+    #[tokio::test]
+    async fn rule_85_argo_rollout_in_an_inventory_has_the_counts_of_its_replica_sets() {
+        let replica_sets = [("web", "10", 2), ("web", "9", 3), ("other", "11", 7)].map(|(owner, revision, pods)| {
+            let owner = json!({"apiVersion": "argoproj.io/v1alpha1", "kind": "Rollout", "name": owner, "uid": owner});
+            let annotations =
+                json!({"rollout.argoproj.io/revision": revision, "rollout.argoproj.io/desired-replicas": "4"});
+            json!({"metadata": {"uid": revision, "annotations": annotations, "ownerReferences": [owner]},
+                   "status": {"replicas": pods, "availableReplicas": pods - 1}})
+        });
+        let client = fake_api_server(move |request| (200, request.page(3, |index| replica_sets[index].to_string())));
+        let entries = json!([{"id": "shop_web_argoproj.io_Rollout"}]);
+        let footprint = Footprint::of_object(&json!({"status": {"inventory": {"entries": entries}}}));
+        let sets = read_pod_sets(&client, &footprint, |_| true).await.unwrap();
+        let expected = PodCounts { template: "10".to_owned(), desired: 4, total: 5, updated: 2, available: 3 };
+        assert_eq!(sets[0].counts, Some(expected));
+    }
 }

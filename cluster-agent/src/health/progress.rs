@@ -3,12 +3,13 @@
 //! Only a new best count is progress. Pods that flap or are recreated return to a count that was reached before.
 
 use crds::{Intent, UpdateProgress, WorkloadRecords, short_sha256};
+use serde::Serialize;
 use serde_json::Value;
 
 use crate::cluster::workload::Workload;
 
 /// The pod counts of a workload whose controller has observed its template.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct PodCounts {
     /// Identifies the workload and its template.
     pub template: String,
@@ -40,6 +41,22 @@ impl PodCounts {
             total,
             updated: count("/status/updatedReplicas").unwrap_or(0),
             available: count("/status/availableReplicas").or(count("/status/readyReplicas")).unwrap_or(0),
+        })
+    }
+
+    /// Stands in for the counts of a workload in another cluster, given its entry in the status of an Argo CD Application.
+    ///
+    /// The health message quotes the counts, so each message is progress once. Pods that flap repeat their messages.
+    pub(super) fn of_remote_workload(resource: &Value) -> Option<Self> {
+        let health = resource.get("health")?;
+        let is_workload = resource["group"] == "apps" || resource["kind"] == "Rollout";
+        let template = format!("{} {} {health}", resource["namespace"], resource["name"]);
+        (is_workload && health["status"] == "Progressing").then_some(Self {
+            template,
+            desired: 1,
+            total: 0,
+            updated: 0,
+            available: 0,
         })
     }
 
@@ -89,6 +106,17 @@ mod tests {
         assert_eq!(follow(&[[3, 4, 1, 0], [3, 4, 2, 1], [3, 4, 3, 2]]), "+++", "the old pods are broken");
         assert_eq!(follow(&[[3, 3, 3, 0], [3, 3, 3, 1], [3, 3, 3, 2]]), "+++", "an installation");
         assert_eq!(follow(&[[90, 91, 45, 90], [10, 11, 5, 10], [10, 11, 6, 10]]), "+.+", "after a scale-down");
+    }
+
+    #[test]
+    fn rule_85_each_health_message_of_a_remote_workload_is_progress_once() {
+        let mut updates = Vec::new();
+        let progress = ["1 of 3", "2 of 3", "1 of 3", "2 of 3"].map(|message| {
+            let resource =
+                serde_json::json!({"group": "apps", "health": {"status": "Progressing", "message": message}});
+            PodCounts::of_remote_workload(&resource).unwrap().record(Intent::Apply, &mut updates)
+        });
+        assert_eq!(progress, [true, true, false, false]);
     }
 
     #[test]

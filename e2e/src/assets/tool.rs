@@ -39,6 +39,8 @@ pub enum Tool {
     DockerRegistry,
     /// The Flux controller that applies manifests from a source.
     KustomizeController,
+    /// The Flux controller that installs charts.
+    HelmController,
     /// The Flux controller that fetches sources.
     SourceController,
     /// Serves an OCI registry and pushes artifacts to it.
@@ -70,7 +72,7 @@ impl Tool {
     ];
 
     /// The Flux controllers and an OCI registry for their artifacts.
-    pub const FLUX: [Self; 3] = [Self::KustomizeController, Self::SourceController, Self::Crane];
+    pub const FLUX: [Self; 4] = [Self::KustomizeController, Self::HelmController, Self::SourceController, Self::Crane];
 
     /// The Argo CD components.
     pub const ARGO_CD: [Self; 4] = [
@@ -94,6 +96,7 @@ impl Tool {
             Self::Promtool => "promtool",
             Self::Alertmanager => "alertmanager",
             Self::KustomizeController => "kustomize-controller",
+            Self::HelmController => "helm-controller",
             Self::SourceController => "source-controller",
             Self::Crane => "crane",
             Self::DockerRegistry => "docker-registry",
@@ -117,6 +120,7 @@ impl Tool {
             Self::Prometheus | Self::Promtool => (2, 42),
             Self::Alertmanager => (0, 25),
             Self::KustomizeController | Self::SourceController => (1, 10),
+            Self::HelmController => (1, 7),
             Self::Crane => (0, 20),
             Self::DockerRegistry => (2, 8),
             Self::ArgocdApplicationController | Self::ArgocdApplicationsetController | Self::ArgocdRepoServer => {

@@ -17,8 +17,8 @@ use serde_json::{Value, json};
 
 use crate::common::pods::{PodView, Pods, TEMPORARY, apply_objects, delete_workloads, workload};
 use crate::common::{
-    CANARY, WEST, apply, assert_contains_all, controllers, eventually, kubectl_on, rollout_of, shared, wait_for_reason,
-    wait_for_run,
+    CANARY, WEST, apply, assert_contains_all, assignment, controllers, eventually, kubectl_on, rollout_of, shared,
+    wait_for_reason, wait_for_run,
 };
 
 /// The color with which a pod never becomes ready.
@@ -201,6 +201,42 @@ async fn rollback_replaces_an_exposed_pod(playground: &Playground) {
     pods.wait_for(2, "misconfigured", is_misconfigured).await;
 
     playground.plugin().ok(&["abort", name, "--reason=test"]).await.unwrap();
+    wait_for_run(playground, name, 2, Phase::RolledBack).await;
+    assert_eq!(snapshot(playground, CANARY, name).await.colors, ["red"; REPLICAS]);
+}
+
+#[test]
+#[ignore = "make test-long"]
+fn rule_84_rollback_replaces_an_exposed_pod_after_a_manual_restore() {
+    shared::TWO.run(async |playground| {
+        run_cases(playground, vec![restore_while_the_agent_is_down(playground).boxed_local()]).await;
+    });
+}
+
+/// A running agent would correct the restored objects as drift.
+async fn restore_while_the_agent_is_down(playground: &Playground) {
+    let name = "config-restored";
+    let agent = format!("{CANARY}/agent");
+    release(playground, name, 1, &application(name, "red")).await;
+    let pods = Pods::of_workload(playground, CANARY, name).await;
+    let old_pods = pods.list().await.unwrap();
+    let is_misconfigured = |pod: &PodView| running_color(pod) == Some(INVALID);
+    apply(playground, &rollout(name, &application(name, INVALID), WITH_DEADLINE)).await;
+    pods.wait_for(1, "misconfigured", is_misconfigured).await;
+    playground.stop_part(&agent).await.unwrap();
+    pods.delete(&old_pods[0]).await.unwrap();
+    pods.wait_for(2, "misconfigured", is_misconfigured).await;
+    let patch = r#"{"data": {"COLOR": "red"}}"#;
+    kubectl_on(playground, CANARY, &["patch", "-n", "shop", "configmap", name, "--type=merge", "-p", patch]).await;
+    kubectl_on(playground, CANARY, &["rollout", "undo", "-n", "shop", "deployment", name]).await;
+    eventually("the agent's deadline to expire", || async {
+        let deadline = assignment(playground, CANARY, name).await?.status.and_then(|status| status.deadline?.until);
+        let has_expired = deadline.as_ref().is_some_and(|until| until.0 < jiff::Timestamp::now());
+        Ok(if has_expired { Ok(()) } else { Err(format!("{deadline:?}")) })
+    })
+    .await;
+
+    playground.start_part(&agent).await.unwrap();
     wait_for_run(playground, name, 2, Phase::RolledBack).await;
     assert_eq!(snapshot(playground, CANARY, name).await.colors, ["red"; REPLICAS]);
 }

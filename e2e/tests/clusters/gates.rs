@@ -1,5 +1,7 @@
 //! Metric gates with a real Prometheus that scrapes simulated traffic: passing, rolling back and holding.
 
+use std::time::Instant;
+
 use crate::common::{
     CANARY, V2, apply, assert_contains_all, assert_fails, assert_only_rolled_back, checkout_states, controllers,
     members_with, rollout, shared, status, wait_for_describe, wait_for_phase, wait_for_reason, wait_for_status,
@@ -28,6 +30,7 @@ fn image(tag: &str) -> String {
 fn rule_23_to_29_gate_passes_only_with_evidence() {
     shared::THREE_WITH_PROMETHEUS.run(async |playground| {
         invalid_analysis_is_reported_before_any_update(playground).await;
+        let started = Instant::now();
         good_image_passes(playground).await;
         failing_image_is_rolled_back(playground).await;
         member_side_analysis_passes_and_fails(playground).await;
@@ -35,7 +38,7 @@ fn rule_23_to_29_gate_passes_only_with_evidence() {
         missing_traffic_holds(playground).await;
         prometheus_outage_is_inconclusive(playground).await;
         leader_crash_during_pause_loses_no_measurements(playground).await;
-        plan_shows_steps_and_back_test(playground).await;
+        plan_shows_steps_and_back_test(playground, started).await;
     });
 }
 
@@ -188,8 +191,8 @@ async fn leader_crash_during_pause_loses_no_measurements(playground: &Playground
     playground.start_part(&leader).await.unwrap();
 }
 
-/// By now Prometheus has data for a healthy canary, a failing one, and one without traffic.
-async fn plan_shows_steps_and_back_test(playground: &Playground) {
+/// Since `started`, Prometheus has recorded data for a healthy canary, a failing one, and one without traffic.
+async fn plan_shows_steps_and_back_test(playground: &Playground, started: Instant) {
     let before = (checkout_states(playground).await, status(playground, "checkout").await.unwrap().run);
     let (plugin, url) = (playground.plugin(), controllers::dashboard_url(playground));
     let file = playground.dir().join("planned.yaml");
@@ -209,14 +212,17 @@ async fn plan_shows_steps_and_back_test(playground: &Playground) {
         "cluster=\"prod-us-east\"",
     ];
     assert_contains_all(&output.stdout, &expected);
-    let back_test_output = plan(&["--back-test", "4m", "-o", "json"]).await;
+    // With a fixed period, a slow machine would leave out the failing images. A back-test has at most 100 pauses.
+    let minutes = (started.elapsed().as_secs() / 60).min(25);
+    let pauses = (minutes * 4).try_into().unwrap();
+    let back_test_output = plan(&["--back-test", &format!("{minutes}m"), "-o", "json"]).await;
     let response: PlanResponse =
         serde_json::from_str(&back_test_output.stdout).unwrap_or_else(|error| panic!("{error}: {back_test_output:?}"));
     let gates = response.back_test.unwrap().gates;
     let first = &gates[0];
-    assert_eq!((gates.len(), first.step, first.members, first.pauses), (2, 1, 1, 16), "{first:?}");
+    assert_eq!((gates.len(), first.step, first.members, first.pauses), (2, 1, 1, pauses), "{first:?}");
     assert!(first.passed > 0 && first.failed + first.no_data > 0, "{first:?}");
-    assert_eq!(first.passed + first.failed + first.inconclusive + first.no_data, 16, "{first:?}");
+    assert_eq!(first.passed + first.failed + first.inconclusive + first.no_data, pauses, "{first:?}");
     assert!(first.examples.iter().all(|example| example.message.contains("prod-us-east")), "{first:?}");
 
     // `plan` rejects an invalid spec as `apply` would, plus what only the controller can detect.

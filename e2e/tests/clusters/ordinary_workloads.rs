@@ -10,7 +10,7 @@ use futures::future::join_all;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use crate::common::pods::{PodView, Pods, apply_objects, delete_workloads, workload};
+use crate::common::pods::{PodView, Pods, apply_objects, delete_workloads, with_host_port, workload};
 use crate::common::{
     EAST, apply, assert_contains_all, assignment, eventually, kubectl_on, rollout_of, shared, status, wait_for_phase,
     wait_for_reason, wait_for_status,
@@ -166,11 +166,6 @@ async fn held_stateful_set_can_be_aborted(playground: &Playground) {
     app.expect_outcome(Phase::RolledBack, "v1", 3).await;
 }
 
-fn with_host_port(mut object: Value, port: u16) -> Value {
-    object["spec"]["template"]["spec"]["containers"][0]["ports"] = json!([{"containerPort": port, "hostPort": port}]);
-    object
-}
-
 /// How each run of a container ends.
 #[derive(Clone, Copy)]
 struct Exit {
@@ -178,6 +173,7 @@ struct Exit {
     after_seconds: i64,
 }
 
+const CLEAN_EXITS_ANNOTATION: &str = "rollout.example.com/allow-clean-exits";
 const RECYCLING: Exit = Exit { code: 0, after_seconds: 60 };
 
 #[test]
@@ -189,25 +185,49 @@ fn rule_86_only_restarts_like_those_before_the_release_are_excused() {
             ("worker-was-stable", None, RECYCLING),
         ];
         let twins = worse.map(|(name, before, after)| worse_worker_is_rolled_back(playground, name, before, after));
-        tokio::join!(Box::pin(recycling_worker_succeeds(playground)), join_all(twins));
+        tokio::join!(
+            Box::pin(recycling_worker_succeeds(playground)),
+            Box::pin(annotated_worker_is_installed(playground)),
+            join_all(twins)
+        );
         delete_workloads(playground).await;
     });
 }
 
 async fn recycling_worker_succeeds(playground: &Playground) {
     let app = update_worker(playground, "worker-recycling", Some(RECYCLING), RECYCLING).await;
-    wait_for_status(playground, app.name, "to have excused the restarts", |status| {
+    approve_excused_worker(&app, "restarts as it did before").await;
+}
+
+/// A first installation has no baseline.
+async fn annotated_worker_is_installed(playground: &Playground) {
+    let name = "worker-new";
+    let mut object = workload("Deployment", name, "v2", json!({}));
+    object["spec"]["template"]["metadata"]["annotations"] = json!({CLEAN_EXITS_ANNOTATION: "true"});
+    let payload = format!("manifests: [{object}]");
+    apply(playground, &rollout_of(name, &format!("targetClusters: [{EAST}]"), &payload, WITH_APPROVAL)).await;
+    wait_for_reason(playground, name, "Approval").await;
+    let pods = Pods::of_workload(playground, EAST, name).await;
+    let app = App { playground, kind: WorkloadKind::Deployment, name, pods };
+    app.set_restarts(5, RECYCLING).await;
+    approve_excused_worker(&app, "exits by design").await;
+}
+
+async fn approve_excused_worker(app: &App<'_>, fault: &str) {
+    wait_for_status(app.playground, app.name, "to have excused the restarts", |status| {
         status.clusters.iter().any(|cluster| cluster.state == "Excused")
     })
     .await;
-    playground.plugin().ok(&["approve", app.name]).await.unwrap();
-    assert_excused(&app.expect_outcome(Phase::Succeeded, "v2", 1).await, "restarts as it did before");
+    app.playground.plugin().ok(&["approve", app.name]).await.unwrap();
+    assert_excused(&app.expect_outcome(Phase::Succeeded, "v2", 1).await, fault);
 }
 
 async fn worse_worker_is_rolled_back(playground: &Playground, name: &str, before: Option<Exit>, after: Exit) {
     let app = update_worker(playground, name, before, after).await;
     let status = app.expect_outcome(Phase::RolledBack, "v1", 1).await;
-    assert_contains_all(&status.waiting_on.unwrap().message, &["crashing repeatedly"]);
+    let message = status.waiting_on.unwrap().message;
+    assert_contains_all(&message, &["crashing repeatedly"]);
+    assert_eq!(message.contains(CLEAN_EXITS_ANNOTATION), after.code == 0, "{message}");
 }
 
 /// Updates a worker, whose new pod restarts five times while the run waits for an approval.

@@ -93,14 +93,25 @@ impl Applier {
     /// An update that is stuck leaves pods of the previous template. If an autoscaler has added one since the
     /// `ConfigMap` changed, that pod runs the rejected configuration, and its controller would keep it.
     pub(super) async fn restart_exposed_pods(&self, ctx: &mut SyncContext<'_>) -> Result<(), Error> {
+        // After the rollback, a difference is drift.
+        if !ctx.desired.is_rollback || ctx.assignment.applied_hash() == Some(&ctx.desired.hash) {
+            return Ok(());
+        }
+        let state = &ctx.stored.state;
         let mut changes = ConfigChanges::default();
         // A superseded revision may have changed the `ConfigMap` before its last write.
-        let first_restart = ctx.stored.state.config.first_restart.iter().filter(|(id, _)| *id == ctx.desired.hash);
-        let mut write_times: Vec<i64> = first_restart.map(|(_, at)| *at).collect();
+        let first_restart = state.config.first_restart.as_ref().filter(|(id, _)| *id == ctx.desired.hash);
+        let mut write_times = Vec::from_iter(first_restart.map(|(_, at)| *at));
         for target in ctx.desired.objects.iter().filter(|target| target.object.is_config_map()) {
+            // Someone may have restored or deleted the `ConfigMap` since the pods read it.
+            if first_restart.is_some()
+                && let Some(applied) = state.last_applied.iter().find(|applied| applied.object.is_same(&target.object))
+                && let Some(rejected) = &applied.fields
+            {
+                changes.add(&rejected.unpack(), &target.manifest.unpack());
+            }
             let Some(live) = ctx.live_objects.value(&target.object) else { continue };
-            // After the rollback, a difference is drift.
-            if ctx.diff().is_object_in_sync(target) || ctx.assignment.applied_hash() == Some(&ctx.desired.hash) {
+            if ctx.diff().is_object_in_sync(target) {
                 continue;
             }
             changes.add(&live, &target.patch(&live).unwrap_or_default());

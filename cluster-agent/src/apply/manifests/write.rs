@@ -34,9 +34,7 @@ impl Applier {
         drifted: bool,
     ) -> Result<Option<String>, SyncError> {
         let live_hash = ctx.diff().live_hash();
-        if ctx.desired.is_rollback {
-            Box::pin(self.restart_exposed_pods(ctx)).await?;
-        } else {
+        if !ctx.desired.is_rollback {
             if let Some(rejection) = ctx.dry_runs.blocking_rejection() {
                 return ctx.is_propagating().then(|| Some(rejection.to_string())).ok_or(SyncError::Rejected(rejection));
             }

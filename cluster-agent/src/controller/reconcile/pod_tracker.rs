@@ -106,6 +106,12 @@ impl PodTracker {
                 tracked.add_crashes(applier, assignment, footprint, assessment).await;
                 tracked.add_old_faults(assignment, footprint, assessment);
             }
+            (Intent::Rollback, ReportOutcome::Progressing) if !assignment.baselines().is_empty() => {
+                if tracked.next_list_at <= Instant::now() {
+                    tracked.list_pods(applier, assignment, footprint).await;
+                }
+                tracked.add_old_faults(assignment, footprint, assessment);
+            }
             _ => {}
         }
         self.0.lock().entry(rollout.clone()).and_modify(|entry| *entry = tracked);
@@ -121,6 +127,7 @@ async fn read_pod_sets(applier: &Applier, footprint: &Footprint) -> Result<Vec<P
 async fn add_progress(applier: &Applier, assignment: &Assignment, footprint: &Footprint, assessment: &mut Assessment) {
     let sets = read_pod_sets(applier, footprint).await.unwrap_or_else(|_| footprint.pod_sets.clone());
     let mut all: Vec<PodCounts> = sets.into_iter().filter_map(|set| set.counts).collect();
+    all.extend_from_slice(&footprint.remote_counts);
     if assignment.spec.manifests.is_some()
         && let Some(objects) = assessment.workload.as_ref().filter(|objects| objects.updated > 0)
     {
@@ -183,8 +190,11 @@ impl TrackedRun {
             && !footprint.has_unready_object
             && observed.pod_state != Some(PodState::CrashLooping)
         {
-            assessment.outcome = ReportOutcome::ManualPodDeletion;
-            assessment.starts_rollback = false;
+            // A rollback keeps its deadline, after which a fix can start.
+            if self.intent == Intent::Apply {
+                assessment.outcome = ReportOutcome::ManualPodDeletion;
+                assessment.starts_rollback = false;
+            }
             assessment.message = format!("{}; {text}", assessment.message);
             assessment.cause = Some(text.clone());
         }
@@ -248,6 +258,7 @@ impl TrackedRun {
         let mut workloads = Vec::new();
         let mut block = None;
         let mut is_worse = false;
+        let mut was_blocked = false;
         for set in read_pod_sets(applier, footprint).await? {
             let mut pods = list_pods(&applier.client, &set).await?;
             let before = set.find_baseline(assignment.baselines());
@@ -255,13 +266,23 @@ impl TrackedRun {
                 self.excused = Some(format!("{set}: {text}"));
             }
             match ExcusedPods::of(&before, set.desired(), &pods, now) {
-                Some(excused) if !set.is_judged_by_agent => block = block.or(excused.describe_block()),
+                Some(excused) if !set.is_judged_by_agent => {
+                    block = block.or(excused.describe_block());
+                    was_blocked |= before.unavailable > 0;
+                }
                 Some(_) => {}
                 None => is_worse = true,
             }
             workloads.push(pods);
         }
         self.crashes.observe(&workloads, assignment.healthy_at().is_some(), now);
+        // The release stays failed when the old fault is gone.
+        if was_blocked && let Some(command) = &footprint.retry_command {
+            block = Some(match block {
+                Some(text) => format!("{text}, then run in that cluster: {command}"),
+                None => format!("Helm timed out on a fault from before the release; run in that cluster: {command}"),
+            });
+        }
         let since = self.block.take().map_or_else(Instant::now, |(_, since)| since);
         if !is_worse {
             self.block = block.map(|text| (text, since));

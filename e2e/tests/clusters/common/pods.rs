@@ -23,6 +23,12 @@ pub fn workload(kind: &str, name: &str, tag: &str, mut spec: Value) -> Value {
     json!({"apiVersion": "apps/v1", "kind": kind, "metadata": metadata, "spec": spec})
 }
 
+/// Limits a workload to one pod on each of the three nodes.
+pub fn with_host_port(mut object: Value, port: u16) -> Value {
+    object["spec"]["template"]["spec"]["containers"][0]["ports"] = json!([{"containerPort": port, "hostPort": port}]);
+    object
+}
+
 /// Applies objects to a member with kubectl.
 pub async fn apply_objects(playground: &Playground, member: &str, objects: &[Value]) {
     let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});
