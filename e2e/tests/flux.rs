@@ -186,7 +186,13 @@ async fn rule_86_old_pending_pod_holds_the_run_with_real_flux() {
         app.good_release_holds_until_the_pod_starts().await;
         app.bad_releases_are_rolled_back().await;
     });
-    futures::future::join_all(cases).await;
+    let remediated =
+        BlockedApp { playground: &playground, kind: "HelmRelease", name: "remediated".to_owned(), port: 7103 };
+    remediated.install(&flux, dir.path()).await;
+    tokio::join!(
+        futures::future::join_all(cases),
+        remediated.bad_release_is_rejected_after_helm_has_removed_its_pods()
+    );
     flux.stop().await;
     stop_fleet(playground).await;
 }
@@ -280,6 +286,15 @@ impl BlockedApp<'_> {
             self.retry(tag).await;
             wait_for_run(self.playground, name, run, Phase::RolledBack).await;
         }
+    }
+
+    async fn bad_release_is_rejected_after_helm_has_removed_its_pods(&self) {
+        let patch = "spec: {upgrade: {remediation: {remediateLastFailure: true}}}";
+        self.kubectl(&["patch", self.kind, &self.name, "--type=merge", "-p", patch]).await;
+        self.block_one_pod().await;
+        self.roll_out("never-ready").await;
+        self.kubectl(&["wait", self.kind, &self.name, "--for=condition=Remediated=False", "--timeout=2m"]).await;
+        wait_for_phase(self.playground, &self.name, Phase::RollingBack).await;
     }
 
     /// Does what `flux reconcile --reset` does.

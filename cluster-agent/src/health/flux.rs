@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 
-use k8s_openapi::jiff::SignedDuration;
 use kube::api::{DynamicObject, ListParams};
 use kube::{Api, Client};
 use serde_json::Value;
@@ -14,8 +13,6 @@ use super::readiness::{Readiness, condition, readiness_of, string_at};
 use crate::cluster::list::{OnOversized, list_mapped};
 use crate::cluster::{Error, resource};
 
-/// The default of `spec.timeout` in a `HelmRelease`.
-const HELM_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
 const SOURCE_GROUP: &str = "source.toolkit.fluxcd.io";
 /// Source kinds whose artifacts other objects apply.
 const SOURCE_KINDS: [&str; 3] = ["GitRepository", "OCIRepository", "Bucket"];
@@ -47,7 +44,9 @@ pub(super) async fn list_consumers(client: &Client, source: &Value) -> Result<Ve
                 let mut namespaces = BTreeSet::new();
                 entries.retain(|entry| {
                     let id = string_at(entry, "/id");
-                    namespaces.insert(id.split('_').next().map(str::to_owned)) || id.contains("_apps_")
+                    namespaces.insert(id.split('_').next().map(str::to_owned))
+                        || id.contains("_apps_")
+                        || id.ends_with("_Rollout")
                 });
             }
             let mut object = serde_json::to_value(item).ok()?;
@@ -115,37 +114,47 @@ pub(super) fn assess_consumers(source: &Value, consumers: &[Value]) -> Readiness
     lagging.unwrap_or(Readiness::Ready)
 }
 
-/// Returns true if a Kustomization or a `HelmRelease` is waiting for the objects that it has applied, or has timed out.
-pub(super) fn awaits_objects(object: &Value) -> bool {
-    let Some(ready) = condition(object, "Ready") else { return false };
-    let is_running = ready.status == "Unknown";
-    match string_at(object, "/kind") {
-        // `Healthy` keeps its last value when a revision fails to build.
-        "Kustomization" if is_running => {
-            condition(object, "Healthy").is_some_and(|healthy| healthy.status == "Unknown")
+/// Returns true if a Kustomization or a `HelmRelease` may only be waiting for pods, or has given up waiting for them.
+pub(super) fn awaits_pods(object: &Value) -> bool {
+    condition(object, "Ready").is_some_and(|ready| ready.status == "Unknown" || ready.reason == "HealthCheckFailed")
+        || TimedOutRelease::of(object).is_some()
+}
+
+/// Returns true if a source is ready except for consumers that [await pods](awaits_pods), and their dependents.
+pub(super) fn consumers_await_pods(source: &Value, consumers: Vec<Value>) -> bool {
+    let (waiting, mut others): (Vec<Value>, Vec<Value>) = consumers.into_iter().partition(awaits_pods);
+    others.retain(|other| condition(other, "Ready").is_none_or(|ready| ready.reason != "DependencyNotReady"));
+    !waiting.is_empty() && assess_consumers(source, &others) == Readiness::Ready
+}
+
+/// A `HelmRelease` that has given up waiting for workloads. It stays failed when they recover.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TimedOutRelease {
+    /// The workloads that were not ready, as `NAMESPACE/NAME`.
+    pub workloads: Vec<String>,
+    /// The command that retries the release.
+    pub retry_command: String,
+}
+
+impl TimedOutRelease {
+    /// A wrong template and a hanging hook have the same reason. Only the message lists what Helm has waited for, as in
+    /// `timeout waiting for: [DaemonSet/shop/logs status: 'InProgress']`.
+    pub(super) fn of(release: &Value) -> Option<Self> {
+        // A missing chart leaves `Released` as it was.
+        let reasons = ["InstallFailed", "UpgradeFailed", "RollbackSucceeded", "RollbackFailed"];
+        condition(release, "Ready").filter(|ready| reasons.contains(&ready.reason))?;
+        let (list, _) = condition(release, "Released")?.message.rsplit_once(" status: '")?;
+        let mut workloads = Vec::new();
+        for item in list.split(" status: '") {
+            let (kind, name) = item.rsplit([' ', '[']).next()?.split_once('/')?;
+            if !["Deployment", "StatefulSet", "DaemonSet", "Rollout"].contains(&kind) {
+                return None;
+            }
+            workloads.push(name.to_owned());
         }
-        "Kustomization" => ready.reason == "HealthCheckFailed",
-        "HelmRelease" => is_running || has_timed_out(object),
-        _ => false,
+        let [namespace, name] = ["/metadata/namespace", "/metadata/name"].map(|path| string_at(release, path));
+        Some(Self { workloads, retry_command: format!("flux reconcile helmrelease -n {namespace} {name} --reset") })
     }
-}
-
-/// Returns true if the last attempt of a `HelmRelease` failed at its timeout. A wrong template fails at once, with the
-/// same reason.
-fn has_timed_out(release: &Value) -> bool {
-    // A missing chart changes only `Ready`.
-    let reasons = ["InstallFailed", "UpgradeFailed", "RollbackSucceeded", "RollbackFailed"];
-    let has_failed = condition(release, "Ready").is_some_and(|ready| reasons.contains(&ready.reason));
-    let duration = |path: &str| string_at(release, path).parse::<SignedDuration>().ok();
-    let action = string_at(release, "/status/lastAttemptedReleaseAction");
-    let timeout = duration(&format!("/spec/{action}/timeout")).or(duration("/spec/timeout")).unwrap_or(HELM_TIMEOUT);
-    has_failed && duration("/status/lastAttemptedReleaseActionDuration") >= Some(timeout)
-}
-
-/// Returns the command that retries a `HelmRelease`, if it has timed out.
-pub(super) fn format_retry_command(object: &Value) -> Option<String> {
-    let [namespace, name] = ["/metadata/namespace", "/metadata/name"].map(|path| string_at(object, path));
-    has_timed_out(object).then(|| format!("flux reconcile helmrelease -n {namespace} {name} --reset"))
 }
 
 /// Returns `NAMESPACE/NAME`, the format of `status.helmChart`.
@@ -179,6 +188,8 @@ fn references_source(consumer: &Value, reference: &str, source: &Value) -> bool 
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     const SOURCE: &str = "{apiVersion: source.toolkit.fluxcd.io/v1, kind: OCIRepository, metadata: {namespace: apps, name: shop}, \
@@ -197,22 +208,36 @@ mod tests {
     }
 
     #[test]
-    fn rule_86_only_a_consumer_that_has_applied_its_objects_awaits_them() {
-        for (kind, ready, healthy, duration, expected) in [
-            ("Kustomization", "status: Unknown", "Unknown", "", true),
-            ("Kustomization", "reason: HealthCheckFailed", "False", "", true),
-            ("Kustomization", "reason: BuildFailed", "False", "", false),
-            ("Kustomization", "status: Unknown", "False", "", false),
-            ("HelmRelease", "status: Unknown", "", "", true),
-            ("HelmRelease", "reason: UpgradeFailed", "", "5m0.123456789s", true),
-            ("HelmRelease", "reason: UpgradeFailed", "", "31.5ms", false),
-            ("HelmRelease", "reason: SourceNotReady", "", "5m1s", false),
+    fn rule_86_release_has_timed_out_only_if_it_lists_nothing_but_workloads() {
+        let two =
+            "timeout waiting for: [DaemonSet/shop/a status: 'InProgress', Deployment/shop/b status: 'InProgress']";
+        for (reason, message, expected) in [
+            ("UpgradeFailed", two, "shop/a shop/b"),
+            ("UpgradeFailed", "failed early due to stalled resources: [Deployment/shop/b status: 'Failed']", "shop/b"),
+            ("UpgradeFailed", "pre-upgrade hooks failed: timeout waiting for: [Job/shop/a status: 'InProgress']", ""),
+            ("UpgradeFailed", &two.replace("Deployment", "PersistentVolumeClaim"), ""),
+            ("UpgradeFailed", "parse error at (shop/templates/a.yaml:1): unclosed action", ""),
+            ("SourceNotReady", two, ""),
         ] {
-            let object = format!(
-                "{{kind: {kind}, status: {{lastAttemptedReleaseActionDuration: '{duration}', \
-                 conditions: [{{type: Ready, {ready}}}, {{type: Healthy, status: '{healthy}'}}]}}}}"
-            );
-            assert_eq!(awaits_objects(&value(&object)), expected, "{object}");
+            let conditions = json!([{"type": "Ready", "reason": reason}, {"type": "Released", "message": message}]);
+            let release = TimedOutRelease::of(&json!({"status": {"conditions": conditions}}));
+            assert_eq!(release.map(|one| one.workloads.join(" ")).unwrap_or_default(), expected, "{reason} {message}");
+        }
+    }
+
+    #[test]
+    fn rule_86_source_awaits_pods_only_if_no_consumer_has_another_problem() {
+        let consumer = |reason| {
+            json!({"kind": "Kustomization", "metadata": {"namespace": "apps"},
+                   "spec": {"sourceRef": {"kind": "OCIRepository", "name": "shop"}},
+                   "status": {"conditions": [{"type": "Ready", "status": "False", "reason": reason}]}})
+        };
+        for (reasons, expected) in [
+            (["HealthCheckFailed", "DependencyNotReady"], true),
+            (["HealthCheckFailed", "BuildFailed"], false),
+            (["DependencyNotReady", "DependencyNotReady"], false),
+        ] {
+            assert_eq!(consumers_await_pods(&value(SOURCE), reasons.map(consumer).into()), expected, "{reasons:?}");
         }
     }
 

@@ -99,13 +99,12 @@ impl Inspector {
         }
         let mut may_await_pods = awaits_pods(&value, &footprint);
         if readiness == Readiness::Ready && flux::is_source(&value) {
-            let mut consumers = flux::list_consumers(&self.client, &value).await?;
+            let consumers = flux::list_consumers(&self.client, &value).await?;
             readiness = flux::assess_consumers(&value, &consumers);
             for consumer in &consumers {
                 footprint.add(&Footprint::of_object(consumer));
             }
-            consumers.retain(|consumer| !flux::awaits_objects(consumer));
-            may_await_pods = flux::assess_consumers(&value, &consumers) == Readiness::Ready;
+            may_await_pods = flux::consumers_await_pods(&value, consumers);
         }
         if !readiness.is_ready_or_unchecked() {
             readiness = self.diagnose_object(&value, readiness).await;
@@ -165,7 +164,7 @@ impl Inspector {
 fn awaits_pods(object: &Value, footprint: &Footprint) -> bool {
     match string_at(object, "/kind") {
         "Application" => is_synced_application(object) && object["status"]["operationState"]["phase"] == "Succeeded",
-        "Kustomization" | "HelmRelease" => flux::awaits_objects(object),
+        "Kustomization" | "HelmRelease" => flux::awaits_pods(object),
         _ => footprint.pod_sets.iter().any(|set| !set.is_judged_by_agent && set.counts.is_some()),
     }
 }

@@ -153,9 +153,8 @@ impl Restarts {
         let may_be_by_design = has_served && exit.exit_code == 0;
         let mut exit_text = format_exit(exit);
         if may_be_by_design {
-            exit_text = format!(
-                "{exit_text}; if it exits by design, annotate the pod template with {CLEAN_EXITS_ANNOTATION}: \"true\""
-            );
+            exit_text =
+                format!("{exit_text}; set the pod annotation {CLEAN_EXITS_ANNOTATION}=true if it exits by design");
         }
         Some(Self {
             name: name.clone(),

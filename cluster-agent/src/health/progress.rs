@@ -44,20 +44,27 @@ impl PodCounts {
         })
     }
 
-    /// Stands in for the counts of a workload in another cluster, given its entry in the status of an Argo CD Application.
+    /// Reads the counts of a workload in another cluster from its entry in the status of an Argo CD Application.
     ///
-    /// The health message quotes the counts, so each message is progress once. Pods that flap repeat their messages.
+    /// Only the health message has counts: `2 out of 5 new pods have been updated`, or `3 old replicas are pending
+    /// termination`. Each wording has its own best count.
     pub(super) fn of_remote_workload(resource: &Value) -> Option<Self> {
-        let health = resource.get("health")?;
-        let is_workload = resource["group"] == "apps" || resource["kind"] == "Rollout";
-        let template = format!("{} {} {health}", resource["namespace"], resource["name"]);
-        (is_workload && health["status"] == "Progressing").then_some(Self {
-            template,
-            desired: 1,
-            total: 0,
-            updated: 0,
-            available: 0,
-        })
+        if resource["group"] != "apps" || resource["health"]["status"] != "Progressing" {
+            return None;
+        }
+        let mut template = format!("{} {}", resource["namespace"], resource["name"]);
+        let mut numbers = Vec::new();
+        for word in resource["health"]["message"].as_str()?.split(' ') {
+            match word.parse::<i32>() {
+                Ok(number) => numbers.push(number),
+                Err(_) => template.push_str(word),
+            }
+        }
+        match numbers[..] {
+            [updated, desired] => Some(Self { template, desired, total: updated, updated, available: 0 }),
+            [remaining] => Some(Self { template, desired: 0, total: remaining, updated: 0, available: 0 }),
+            _ => None,
+        }
     }
 
     /// Adds the counts to the best ones so far. Returns true if that is progress.
@@ -109,14 +116,15 @@ mod tests {
     }
 
     #[test]
-    fn rule_85_each_health_message_of_a_remote_workload_is_progress_once() {
+    fn rule_85_remote_workload_has_the_counts_in_its_health_message() {
         let mut updates = Vec::new();
-        let progress = ["1 of 3", "2 of 3", "1 of 3", "2 of 3"].map(|message| {
+        let progress = ["1 of 3", "2 of 3", "1 of 3", "2 of 3", "3 of 4", "2 old", "1 old", "3 old"].map(|message| {
             let resource =
                 serde_json::json!({"group": "apps", "health": {"status": "Progressing", "message": message}});
             PodCounts::of_remote_workload(&resource).unwrap().record(Intent::Apply, &mut updates)
         });
-        assert_eq!(progress, [true, true, false, false]);
+        assert_eq!(progress, [true, true, false, false, false, true, true, false]);
+        assert_eq!(updates.len(), 2);
     }
 
     #[test]

@@ -44,6 +44,8 @@ struct TrackedRun {
     excused: Option<String>,
     /// The old fault of a workload whose health the agent does not judge, and since when no pod has had another.
     block: Option<(String, Instant)>,
+    /// Whether a workload had a new fault until Helm timed out. Helm's own rollback can remove the broken pods.
+    was_worse: bool,
     next_list_at: Instant,
 }
 
@@ -69,6 +71,7 @@ impl PodTracker {
             crashes,
             excused: None,
             block: None,
+            was_worse: false,
             next_list_at: Instant::now(),
         };
         runs.insert(rollout.name.clone(), tracked);
@@ -258,7 +261,7 @@ impl TrackedRun {
         let mut workloads = Vec::new();
         let mut block = None;
         let mut is_worse = false;
-        let mut was_blocked = false;
+        let mut were_blocked = BTreeSet::new();
         for set in read_pod_sets(applier, footprint).await? {
             let mut pods = list_pods(&applier.client, &set).await?;
             let before = set.find_baseline(assignment.baselines());
@@ -266,25 +269,28 @@ impl TrackedRun {
                 self.excused = Some(format!("{set}: {text}"));
             }
             match ExcusedPods::of(&before, set.desired(), &pods, now) {
-                Some(excused) if !set.is_judged_by_agent => {
-                    block = block.or(excused.describe_block());
-                    was_blocked |= before.unavailable > 0;
-                }
+                Some(excused) if !set.is_judged_by_agent => block = block.or(excused.describe_block()),
                 Some(_) => {}
                 None => is_worse = true,
+            }
+            if before.unavailable > 0 {
+                were_blocked.insert(set.to_string());
             }
             workloads.push(pods);
         }
         self.crashes.observe(&workloads, assignment.healthy_at().is_some(), now);
-        // The release stays failed when the old fault is gone.
-        if was_blocked && let Some(command) = &footprint.retry_command {
-            block = Some(match block {
-                Some(text) => format!("{text}, then run in that cluster: {command}"),
-                None => format!("Helm timed out on a fault from before the release; run in that cluster: {command}"),
-            });
+        if footprint.timed_out.is_empty() {
+            self.was_worse = is_worse;
+        }
+        for release in &footprint.timed_out {
+            is_worse |= self.was_worse || release.workloads.iter().any(|name| !were_blocked.contains(name));
+            let command = &release.retry_command;
+            block.get_or_insert(format!(
+                "Helm timed out on a fault from before the release; run in that cluster: {command}"
+            ));
         }
         let since = self.block.take().map_or_else(Instant::now, |(_, since)| since);
-        if !is_worse {
+        if !is_worse && !footprint.has_unready_object {
             self.block = block.map(|text| (text, since));
         }
         Ok(())
