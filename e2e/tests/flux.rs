@@ -178,7 +178,11 @@ async fn rule_48_flux_waits_for_success(playground: &Playground, flux: &Flux, di
 async fn rule_86_old_pending_pod_holds_the_run_with_real_flux() {
     let dir = TestDir::new("flux-pending").unwrap();
     let rules = json!([{"apiGroups": ["source.toolkit.fluxcd.io"], "resources": ["ocirepositories"]}]);
-    let playground = start_fleet(Options::new(dir.path(), 0, 1).named(&[EAST]).with_manifests("shop", rules)).await;
+    let playground = start_fleet(Options {
+        nodes: 3,
+        ..Options::new(dir.path(), 0, 1).named(&[EAST]).with_manifests("shop", rules)
+    })
+    .await;
     let flux = Flux::start(&playground, dir.path()).await;
     let cases = [("Kustomization", 7101), ("HelmRelease", 7102)].map(async |(kind, port)| {
         let app = BlockedApp { playground: &playground, kind, name: kind.to_lowercase(), port };
@@ -235,17 +239,15 @@ impl BlockedApp<'_> {
         self.kubectl(&["wait", self.kind, name, "--for=condition=Ready", "--timeout=2m"]).await;
     }
 
-    /// Replaces a pod of the `DaemonSet` with one that bypasses the scheduler.
+    /// Preempts a pod of the `DaemonSet`.
     async fn block_one_pod(&self) {
         let pods = self.pods().await;
-        let pod = pods.wait_for(3, "ready", PodView::is_ready).await.remove(0);
-        let node = self.kubectl(&["get", "pod", &pod.name, "-o=jsonpath={.spec.nodeName}"]).await;
+        pods.wait_for(3, "ready", PodView::is_ready).await;
         let name = format!("{}-blocker", self.name);
         let mut blocker = with_host_port(workload("Deployment", &name, "v1", json!({})), self.port);
-        blocker["spec"]["template"]["spec"]["nodeName"] = json!(node.trim());
+        blocker["spec"]["template"]["spec"]["priorityClassName"] = json!("system-cluster-critical");
         apply_objects(self.playground, EAST, &[blocker]).await;
         Pods::of_workload(self.playground, EAST, &name).await.wait_for(1, "ready", PodView::is_ready).await;
-        pods.delete(&pod).await.unwrap();
         pods.wait_for(1, "unschedulable", PodView::is_unschedulable).await;
     }
 
@@ -293,7 +295,6 @@ impl BlockedApp<'_> {
         self.kubectl(&["patch", self.kind, &self.name, "--type=merge", "-p", patch]).await;
         self.block_one_pod().await;
         self.roll_out("never-ready").await;
-        self.kubectl(&["wait", self.kind, &self.name, "--for=condition=Remediated=False", "--timeout=2m"]).await;
         wait_for_phase(self.playground, &self.name, Phase::RollingBack).await;
     }
 
@@ -363,7 +364,7 @@ impl Flux {
                     std::fs::create_dir_all(&data).unwrap();
                     launch = launch.arg("--storage-path").arg(data);
                     launch = launch.args(["--storage-addr", &storage, "--storage-adv-addr", &storage]);
-                } else {
+                } else if tool == Tool::KustomizeController {
                     // Otherwise each rollback first waits for a health check, which takes at least 30s to fail.
                     launch = launch.arg("--feature-gates=CancelHealthCheckOnNewRevision=true");
                 }

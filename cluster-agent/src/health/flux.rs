@@ -117,7 +117,7 @@ pub(super) fn assess_consumers(source: &Value, consumers: &[Value]) -> Readiness
 /// Returns true if a Kustomization or a `HelmRelease` may only be waiting for pods, or has given up waiting for them.
 pub(super) fn awaits_pods(object: &Value) -> bool {
     condition(object, "Ready").is_some_and(|ready| ready.status == "Unknown" || ready.reason == "HealthCheckFailed")
-        || TimedOutRelease::of(object).is_some()
+        || has_timed_out(object)
 }
 
 /// Returns true if a source is ready except for consumers that [await pods](awaits_pods), and their dependents.
@@ -127,34 +127,24 @@ pub(super) fn consumers_await_pods(source: &Value, consumers: Vec<Value>) -> boo
     !waiting.is_empty() && assess_consumers(source, &others) == Readiness::Ready
 }
 
-/// A `HelmRelease` that has given up waiting for workloads. It stays failed when they recover.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TimedOutRelease {
-    /// The workloads that were not ready, as `NAMESPACE/NAME`.
-    pub workloads: Vec<String>,
-    /// The command that retries the release.
-    pub retry_command: String,
+/// Returns true if a `HelmRelease` has given up waiting for its objects. It stays failed when they recover.
+fn has_timed_out(release: &Value) -> bool {
+    // A missing chart leaves `Released` as it was.
+    let reasons = ["InstallFailed", "UpgradeFailed", "RollbackSucceeded", "RollbackFailed"];
+    if !condition(release, "Ready").is_some_and(|ready| reasons.contains(&ready.reason)) {
+        return false;
+    }
+    // A wrong template and a hanging hook have the same reason, so only the message can tell.
+    let message = condition(release, "Released").map_or("", |released| released.message);
+    let is_timeout =
+        ["timeout waiting", "context deadline", "stalled resources"].iter().any(|text| message.contains(text));
+    is_timeout && !message.contains("hooks failed")
 }
 
-impl TimedOutRelease {
-    /// A wrong template and a hanging hook have the same reason. Only the message lists what Helm has waited for, as in
-    /// `timeout waiting for: [DaemonSet/shop/logs status: 'InProgress']`.
-    pub(super) fn of(release: &Value) -> Option<Self> {
-        // A missing chart leaves `Released` as it was.
-        let reasons = ["InstallFailed", "UpgradeFailed", "RollbackSucceeded", "RollbackFailed"];
-        condition(release, "Ready").filter(|ready| reasons.contains(&ready.reason))?;
-        let (list, _) = condition(release, "Released")?.message.rsplit_once(" status: '")?;
-        let mut workloads = Vec::new();
-        for item in list.split(" status: '") {
-            let (kind, name) = item.rsplit([' ', '[']).next()?.split_once('/')?;
-            if !["Deployment", "StatefulSet", "DaemonSet", "Rollout"].contains(&kind) {
-                return None;
-            }
-            workloads.push(name.to_owned());
-        }
-        let [namespace, name] = ["/metadata/namespace", "/metadata/name"].map(|path| string_at(release, path));
-        Some(Self { workloads, retry_command: format!("flux reconcile helmrelease -n {namespace} {name} --reset") })
-    }
+/// Returns the command that retries a `HelmRelease`, if it has timed out.
+pub(super) fn format_retry_command(object: &Value) -> Option<String> {
+    let [namespace, name] = ["/metadata/namespace", "/metadata/name"].map(|path| string_at(object, path));
+    has_timed_out(object).then(|| format!("flux reconcile helmrelease -n {namespace} {name} --reset"))
 }
 
 /// Returns `NAMESPACE/NAME`, the format of `status.helmChart`.
@@ -208,20 +198,22 @@ mod tests {
     }
 
     #[test]
-    fn rule_86_release_has_timed_out_only_if_it_lists_nothing_but_workloads() {
-        let two =
-            "timeout waiting for: [DaemonSet/shop/a status: 'InProgress', Deployment/shop/b status: 'InProgress']";
+    fn rule_86_failed_release_awaits_pods_only_after_a_timeout() {
+        let timeout = "timeout waiting for: [DaemonSet/shop/a status: 'InProgress']";
         for (reason, message, expected) in [
-            ("UpgradeFailed", two, "shop/a shop/b"),
-            ("UpgradeFailed", "failed early due to stalled resources: [Deployment/shop/b status: 'Failed']", "shop/b"),
-            ("UpgradeFailed", "pre-upgrade hooks failed: timeout waiting for: [Job/shop/a status: 'InProgress']", ""),
-            ("UpgradeFailed", &two.replace("Deployment", "PersistentVolumeClaim"), ""),
-            ("UpgradeFailed", "parse error at (shop/templates/a.yaml:1): unclosed action", ""),
-            ("SourceNotReady", two, ""),
+            ("UpgradeFailed", timeout, true),
+            ("UpgradeFailed", "rate: Wait(n=1) would exceed context deadline", true),
+            ("UpgradeFailed", "failed early due to stalled resources: [Deployment/shop/b status: 'Failed']", true),
+            (
+                "UpgradeFailed",
+                "pre-upgrade hooks failed: timeout waiting for: [Job/shop/a status: 'InProgress']",
+                false,
+            ),
+            ("UpgradeFailed", "parse error at (shop/templates/a.yaml:1): unclosed action", false),
+            ("SourceNotReady", timeout, false),
         ] {
             let conditions = json!([{"type": "Ready", "reason": reason}, {"type": "Released", "message": message}]);
-            let release = TimedOutRelease::of(&json!({"status": {"conditions": conditions}}));
-            assert_eq!(release.map(|one| one.workloads.join(" ")).unwrap_or_default(), expected, "{reason} {message}");
+            assert_eq!(awaits_pods(&json!({"status": {"conditions": conditions}})), expected, "{reason} {message}");
         }
     }
 

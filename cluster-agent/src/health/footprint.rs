@@ -11,7 +11,7 @@ use kube::core::Selector;
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::flux::TimedOutRelease;
+use super::flux;
 use super::progress::PodCounts;
 use super::readiness::{is_status_stale, items_at, string_at};
 use crate::cluster::pods;
@@ -39,8 +39,8 @@ pub struct Footprint {
     pub lacks_readiness_probe: bool,
     /// Whether an object is not ready for a reason other than its pods.
     pub has_unready_object: bool,
-    /// The `HelmRelease`s that have given up waiting for their workloads.
-    pub timed_out: Vec<TimedOutRelease>,
+    /// The command that retries a `HelmRelease` that has timed out, if there is one.
+    pub retry_command: Option<String>,
 }
 
 /// The pods of one workload.
@@ -140,7 +140,7 @@ impl Footprint {
             pod_sets: pod_set.into_iter().collect(),
             namespaces: namespaces.filter(|name| (1..=63).contains(&name.len())).map(str::to_owned).collect(),
             lacks_readiness_probe,
-            timed_out: TimedOutRelease::of(object).into_iter().collect(),
+            retry_command: flux::format_retry_command(object),
             ..Self::default()
         };
         if is_for_other_cluster(object) {
@@ -175,7 +175,7 @@ impl Footprint {
         self.has_unready_object |= other.has_unready_object;
         self.remote_counts.extend_from_slice(&other.remote_counts);
         self.remote_counts.truncate(MAX_MANAGED_WORKLOADS);
-        self.timed_out.extend_from_slice(&other.timed_out);
+        self.retry_command = self.retry_command.take().or_else(|| other.retry_command.clone());
     }
 
     /// Adds the workloads that a rollout lists, for Flux objects whose status names none. Other namespaces may belong to

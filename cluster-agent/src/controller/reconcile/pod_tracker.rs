@@ -44,8 +44,9 @@ struct TrackedRun {
     excused: Option<String>,
     /// The old fault of a workload whose health the agent does not judge, and since when no pod has had another.
     block: Option<(String, Instant)>,
-    /// Whether a workload had a new fault until Helm timed out. Helm's own rollback can remove the broken pods.
-    was_worse: bool,
+    /// Whether an old fault was the only one until Helm timed out. Afterward, that fault can end, or Helm's own rollback
+    /// can remove the broken pods.
+    was_blocked: bool,
     next_list_at: Instant,
 }
 
@@ -71,7 +72,8 @@ impl PodTracker {
             crashes,
             excused: None,
             block: None,
-            was_worse: false,
+            // A restart of the agent must not end a hold.
+            was_blocked: assignment.reported_outcome() == Some(ReportOutcome::ManualPodDeletion),
             next_list_at: Instant::now(),
         };
         runs.insert(rollout.name.clone(), tracked);
@@ -261,7 +263,6 @@ impl TrackedRun {
         let mut workloads = Vec::new();
         let mut block = None;
         let mut is_worse = false;
-        let mut were_blocked = BTreeSet::new();
         for set in read_pod_sets(applier, footprint).await? {
             let mut pods = list_pods(&applier.client, &set).await?;
             let before = set.find_baseline(assignment.baselines());
@@ -273,21 +274,17 @@ impl TrackedRun {
                 Some(_) => {}
                 None => is_worse = true,
             }
-            if before.unavailable > 0 {
-                were_blocked.insert(set.to_string());
-            }
             workloads.push(pods);
         }
         self.crashes.observe(&workloads, assignment.healthy_at().is_some(), now);
-        if footprint.timed_out.is_empty() {
-            self.was_worse = is_worse;
-        }
-        for release in &footprint.timed_out {
-            is_worse |= self.was_worse || release.workloads.iter().any(|name| !were_blocked.contains(name));
-            let command = &release.retry_command;
-            block.get_or_insert(format!(
-                "Helm timed out on a fault from before the release; run in that cluster: {command}"
-            ));
+        match &footprint.retry_command {
+            None => self.was_blocked = block.is_some() && !is_worse,
+            Some(command) if self.was_blocked => {
+                block.get_or_insert(format!(
+                    "Helm timed out on a fault from before the release; run in that cluster: {command}"
+                ));
+            }
+            Some(_) => block = None,
         }
         let since = self.block.take().map_or_else(Instant::now, |(_, since)| since);
         if !is_worse && !footprint.has_unready_object {
