@@ -223,6 +223,11 @@ async fn restore_while_the_agent_is_down(playground: &Playground) {
     let is_misconfigured = |pod: &PodView| running_color(pod) == Some(INVALID);
     apply(playground, &rollout(name, &application(name, INVALID), WITH_DEADLINE)).await;
     pods.wait_for(1, "misconfigured", is_misconfigured).await;
+    eventually("the agent's deadline to start", || async {
+        let deadline = assignment(playground, CANARY, name).await?.status.and_then(|status| status.deadline?.until);
+        Ok(deadline.ok_or_else(|| "no deadline".to_owned()))
+    })
+    .await;
     playground.stop_part(&agent).await.unwrap();
     pods.delete(&old_pods[0]).await.unwrap();
     pods.wait_for(2, "misconfigured", is_misconfigured).await;
