@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crds::{QueryResult, Revision};
+use crds::{MetricConvention, QueryResult, Revision};
 
 use crate::gate::baseline::{BASELINE_SECONDS, BaselinePeriod, COMPARABLE_MILLIS, Discovery};
 use crate::gate::comparison::millis_to_f64;
@@ -88,6 +88,8 @@ pub(crate) struct BaselineProbe {
     pub discovery: Range<usize>,
     /// The instrumentation of the queries, if they are built in.
     pub instrumentation: Option<Instrumentation>,
+    /// The only convention that may be discovered.
+    pub convention: Option<MetricConvention>,
     /// The range of the queries in seconds, unless it includes an untrusted revision.
     pub seconds: Option<i64>,
     pub kind: ProbeKind,
@@ -133,6 +135,8 @@ impl BaselineProbe {
         let requests = parse_request_counts(own).ok().filter(|requests| requests.total > 0.0);
         if self.instrumentation.is_some() {
             let found = Instrumentation::discover(results.get(self.discovery.clone()).unwrap_or_default().iter());
+            // A wrong answer must not repeat the preflight forever.
+            let found = found.filter(|found| self.convention.is_none_or(|allowed| found.convention() == allowed));
             let has_changed = found.is_some() && found != self.instrumentation;
             baseline.discovery = Discovery {
                 found: found.or(baseline.discovery.found),

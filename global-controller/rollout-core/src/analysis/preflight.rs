@@ -483,6 +483,7 @@ impl RequestBuilder<'_> {
             queries: index..index + 1,
             discovery: 0..0,
             instrumentation: None,
+            convention: None,
             seconds,
             kind: ProbeKind::Value(condition.clone()),
         });
@@ -514,6 +515,7 @@ impl RequestBuilder<'_> {
             queries: first..first_discovery,
             discovery: first_discovery..self.queries.len(),
             instrumentation,
+            convention: metric.built_in.and_then(|built_in| built_in.convention),
             seconds,
             kind: ProbeKind::Requests { min_requests },
             stored,

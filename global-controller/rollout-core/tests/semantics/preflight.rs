@@ -228,3 +228,11 @@ fn rule_26_preflight_delays_no_rollback_or_return_to_the_accepted_revision() {
     sim.settle();
     assert_eq!(sim.running_images(), ["shop:v2"; 4], "{}", sim.message());
 }
+
+#[test]
+fn rule_26_answer_for_another_convention_does_not_repeat_the_preflight() {
+    // The fake answers 1 to every query, which is the index of an instrumentation that is not Istio's.
+    let mut sim = canaries(60, "{successRate: {convention: Istio}}");
+    sim.settle();
+    assert_eq!(sim.applied_members().len(), 2);
+}
