@@ -90,7 +90,7 @@ impl ManifestDiff<'_> {
         let mut saved_objects = self.capture_current();
         for saved in &mut saved_objects {
             if saved.fields.is_none()
-                && let Some(applied) = self.state.last_applied.iter().find(|other| other.object.is_same(&saved.object))
+                && let Some(applied) = self.state.find_last_applied(&saved.object)
             {
                 // Someone has deleted an object of the accepted revision.
                 saved.clone_from(applied);

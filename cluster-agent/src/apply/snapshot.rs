@@ -252,6 +252,11 @@ impl ManifestState {
         uid.clone_into(&mut self.rollout_uid);
     }
 
+    /// Returns the fields that the rollout last wrote to an object.
+    pub fn find_last_applied(&self, object: &ObjectRef) -> Option<&SavedObject> {
+        self.last_applied.iter().find(|applied| applied.object.is_same(object))
+    }
+
     /// Clears the started change unless it has the hash of the live state. Returns true if one was cleared.
     pub fn clear_other_change(&mut self, hash: &str) -> bool {
         let is_cleared = self.applying.take_if(|started| started.hash != hash).is_some();

@@ -134,7 +134,7 @@ fn has_timed_out(release: &Value) -> bool {
     if !condition(release, "Ready").is_some_and(|ready| reasons.contains(&ready.reason)) {
         return false;
     }
-    // A wrong template and a hanging hook have the same reason, so only the message can tell.
+    // A wrong template and a hanging hook have the same reason, so only the message distinguishes them.
     let message = condition(release, "Released").map_or("", |released| released.message);
     let is_timeout =
         ["timeout waiting", "context deadline", "stalled resources"].iter().any(|text| message.contains(text));

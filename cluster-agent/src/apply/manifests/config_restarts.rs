@@ -105,7 +105,7 @@ impl Applier {
         for target in ctx.desired.objects.iter().filter(|target| target.object.is_config_map()) {
             // Someone may have restored or deleted the `ConfigMap` since the pods read it.
             if first_restart.is_some()
-                && let Some(applied) = state.last_applied.iter().find(|applied| applied.object.is_same(&target.object))
+                && let Some(applied) = state.find_last_applied(&target.object)
                 && let Some(rejected) = &applied.fields
             {
                 changes.add(&rejected.unpack(), &target.manifest.unpack());
@@ -154,7 +154,7 @@ fn find_changes(desired: &DesiredObjects, state: &ManifestState, live_objects: &
             continue;
         }
         let manifest = target.manifest.unpack();
-        let applied = state.last_applied.iter().find(|applied| applied.object.is_same(object));
+        let applied = state.find_last_applied(object);
         let mut before = installed_content(&live_objects.value(object).unwrap_or_default(), &manifest);
         if let Some((set, fields)) = applied.and_then(|applied| Some((&applied.set, applied.fields.as_ref()?))) {
             before = set.unpack().merge(&fields.unpack(), &before);

@@ -46,7 +46,7 @@ struct TrackedRun {
     block: Option<(String, Instant)>,
     /// Whether an old fault was the only one until Helm timed out. Afterward, that fault can end, or Helm's own rollback
     /// can remove the broken pods.
-    was_blocked: bool,
+    was_blocked_at_timeout: bool,
     next_list_at: Instant,
 }
 
@@ -73,7 +73,7 @@ impl PodTracker {
             excused: None,
             block: None,
             // A restart of the agent must not end a hold.
-            was_blocked: assignment.reported_outcome() == Some(ReportOutcome::ManualPodDeletion),
+            was_blocked_at_timeout: assignment.reported_outcome() == Some(ReportOutcome::ManualPodDeletion),
             next_list_at: Instant::now(),
         };
         runs.insert(rollout.name.clone(), tracked);
@@ -278,8 +278,8 @@ impl TrackedRun {
         }
         self.crashes.observe(&workloads, assignment.healthy_at().is_some(), now);
         match &footprint.retry_command {
-            None => self.was_blocked = block.is_some() && !is_worse,
-            Some(command) if self.was_blocked => {
+            None => self.was_blocked_at_timeout = block.is_some() && !is_worse,
+            Some(command) if self.was_blocked_at_timeout => {
                 block.get_or_insert(format!(
                     "Helm timed out on a fault from before the release; run in that cluster: {command}"
                 ));
