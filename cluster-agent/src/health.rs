@@ -10,6 +10,7 @@ mod custom_checks;
 pub mod disruption;
 mod flux;
 pub mod footprint;
+pub mod gitops;
 pub mod inspector;
 pub mod live_objects;
 pub mod nodes;

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+fe3aa776
+    rollout.example.com/release: 0.1.0+e7cfc63e
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -916,9 +916,9 @@ spec:
                 nullable: true
                 properties:
                   baselines:
-                    description: The workloads that had blocked pods or restarting containers before the update. At most 32.
+                    description: The state of the workloads before the update. At most 32, of which those with faults come first.
                     items:
-                      description: The faults that one workload had before its update.
+                      description: The state of one workload before its update.
                       properties:
                         nodes:
                           description: The nodes that those pods were scheduled on or created for. At most 128.
@@ -927,6 +927,11 @@ spec:
                             type: string
                           maxItems: 128
                           type: array
+                        outdated:
+                          default: 0
+                          description: The number of pods with an earlier template.
+                          format: int32
+                          type: integer
                         restarts:
                           description: The containers that restarted regularly and were ready in between. At most 8.
                           items:
@@ -959,6 +964,10 @@ spec:
                           description: The number of desired pods that were unavailable because of scheduling or their node.
                           format: int32
                           type: integer
+                        wasServing:
+                          default: false
+                          description: Whether a pod was ready, or restarted after it had been ready.
+                          type: boolean
                         workload:
                           default: ''
                           description: The workload, as NAMESPACE/NAME/UID.
@@ -967,6 +976,9 @@ spec:
                       type: object
                     maxItems: 32
                     type: array
+                  hadHiddenFault:
+                    description: Whether Argo CD or Flux reported unhealthy workloads before the update, whose pods the agent cannot see.
+                    type: boolean
                   updates:
                     description: The best state that each update or rollback has reached. At most 256.
                     items:

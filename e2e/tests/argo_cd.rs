@@ -38,6 +38,15 @@ struct ArgoCd {
     _ports: Vec<Port>,
 }
 
+/// Where Argo CD stores the health of each resource.
+#[derive(Clone, Copy, PartialEq)]
+enum ResourceHealth {
+    /// The default of Argo CD 2.
+    InApplication,
+    /// The default of Argo CD 3.
+    InCache,
+}
+
 /// The Argo CD of the example.
 struct CentralArgoCd<'a>(&'a Playground);
 
@@ -76,7 +85,8 @@ fn options(dir: &TestDir, members: &[&str]) -> Options {
 async fn example_converges_on_the_accepted_version_with_real_argo_cd() {
     let dir = TestDir::new("argo-cd-example").unwrap();
     let playground = start_fleet(options(&dir, &CLUSTERS)).await;
-    let (argo_cd, hub) = (ArgoCd::start(&playground, dir.path()).await, playground.kubectl());
+    let (argo_cd, hub) =
+        (ArgoCd::start(&playground, dir.path(), ResourceHealth::InApplication).await, playground.kubectl());
     for member in CLUSTERS {
         hub.apply_server_side(&exec_cluster_secret(&playground, member).await).await.unwrap();
     }
@@ -133,7 +143,7 @@ async fn canary_works_with_real_argo_cd_once_fields_are_ignored() {
     let dir = TestDir::new("argo-cd").unwrap();
     let playground = start_fleet(options(&dir, &MEMBERS)).await;
     let repository = repository(dir.path()).await;
-    let argo_cd = ArgoCd::start(&playground, dir.path()).await;
+    let argo_cd = ArgoCd::start(&playground, dir.path(), ResourceHealth::InApplication).await;
     playground
         .kubectl()
         .apply_server_side(&cluster_secrets_and_application_set(&playground, &repository))
@@ -152,10 +162,19 @@ async fn canary_works_with_real_argo_cd_once_fields_are_ignored() {
 /// The three pods take 90s, and the progress deadline is 60s.
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_85_slow_update_of_another_cluster_succeeds_with_real_argo_cd() {
+    slow_release_succeeds_and_bad_one_is_rolled_back(ResourceHealth::InApplication).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_85_slow_update_without_health_messages_succeeds_with_real_argo_cd() {
+    slow_release_succeeds_and_bad_one_is_rolled_back(ResourceHealth::InCache).await;
+}
+
+async fn slow_release_succeeds_and_bad_one_is_rolled_back(health: ResourceHealth) {
     let dir = TestDir::new("argo-cd-slow").unwrap();
     let playground = start_fleet(options(&dir, &MEMBERS)).await;
     let objects = cluster_secrets_and_application_set(&playground, &repository(dir.path()).await);
-    let argo_cd = ArgoCd::start(&playground, dir.path()).await;
+    let argo_cd = ArgoCd::start(&playground, dir.path(), health).await;
     playground.kubectl().apply_server_side(&objects).await.unwrap();
     let ignore = "spec: {ignoreApplicationDifferences: [{jsonPointers: [/spec/source/targetRevision]}]}";
     patch_object(&playground, &["applicationset", "checkout"], ignore).await;
@@ -166,7 +185,8 @@ async fn rule_85_slow_update_of_another_cluster_succeeds_with_real_argo_cd() {
     apply(&playground, &on_east("slow")).await;
     pods.wait_for(3, "updated", |pod| pod.tag == "v3").await;
     wait_for_phase(&playground, "revision", Phase::Succeeded).await;
-    apply(&playground, &on_east("bad")).await;
+    // Without health messages, only the Deployment's own deadline shows that it is stuck.
+    apply(&playground, &on_east(if health == ResourceHealth::InCache { "degraded" } else { "bad" })).await;
     wait_for_image(&playground, EAST, BAD).await;
     wait_for_phase(&playground, "revision", Phase::RolledBack).await;
     assert_eq!(members_with(&playground, V3).await, [EAST]);
@@ -254,7 +274,7 @@ async fn wait_for_sync(playground: &Playground, member: &str) {
 }
 
 impl ArgoCd {
-    async fn start(playground: &Playground, dir: &Path) -> Self {
+    async fn start(playground: &Playground, dir: &Path, health: ResourceHealth) -> Self {
         let assets = Assets::ensure(&Tool::ARGO_CD, &Progress::stderr()).await.unwrap();
         let logs = dir.join("argo-cd");
         std::fs::create_dir_all(&logs).unwrap();
@@ -293,6 +313,7 @@ impl ArgoCd {
             &address_at(0),
             "--metrics-port",
             &number(3),
+            &format!("--persist-resource-health={}", health == ResourceHealth::InApplication),
             "--app-resync",
             "10",
         ]);
@@ -332,7 +353,11 @@ async fn repository(dir: &Path) -> String {
     git(&work, &["init", "--quiet", "--initial-branch=main"]).await;
     let mut slow = checkout(V3);
     slow["spec"]["minReadySeconds"] = json!(30);
-    for (tag, deployment) in [("v1", checkout(V1)), ("v2", checkout(V2)), ("slow", slow), ("bad", checkout(BAD))] {
+    let mut degraded = checkout(BAD);
+    degraded["spec"]["progressDeadlineSeconds"] = json!(60);
+    for (tag, deployment) in
+        [("v1", checkout(V1)), ("v2", checkout(V2)), ("slow", slow), ("bad", checkout(BAD)), ("degraded", degraded)]
+    {
         std::fs::write(work.join("checkout.yaml"), crds::yaml::to_string(&deployment).unwrap()).unwrap();
         commit(&work, tag).await;
         git(&work, &["tag", tag]).await;

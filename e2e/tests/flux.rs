@@ -184,28 +184,50 @@ async fn rule_86_old_pending_pod_holds_the_run_with_real_flux() {
     })
     .await;
     let flux = Flux::start(&playground, dir.path()).await;
-    let cases = [("Kustomization", 7101), ("HelmRelease", 7102)].map(async |(kind, port)| {
-        let app = BlockedApp { playground: &playground, kind, name: kind.to_lowercase(), port };
+    let install = async |kind, name: &str, port| {
+        let app = BlockedApp { playground: &playground, kind, name: format!("{name}-{port}"), port };
         app.install(&flux, dir.path()).await;
+        app
+    };
+    let cases = [(Consumer::Kustomization, 7101), (Consumer::HelmRelease, 7102)].map(async |(kind, port)| {
+        let app = install(kind, "blocked", port).await;
         app.good_release_holds_until_the_pod_starts().await;
         app.bad_releases_are_rolled_back().await;
     });
-    let remediated =
-        BlockedApp { playground: &playground, kind: "HelmRelease", name: "remediated".to_owned(), port: 7103 };
-    remediated.install(&flux, dir.path()).await;
+    let aborts = [(Consumer::Kustomization, 7103), (Consumer::HelmRelease, 7104)].map(async |(kind, port)| {
+        install(kind, "unready", port).await.rollback_to_an_unready_state_waits_for_the_pods().await;
+    });
+    let remediated = install(Consumer::HelmRelease, "remediated", 7105).await;
+    let slow = install(Consumer::HelmRelease, "slow", 7106).await;
     tokio::join!(
         futures::future::join_all(cases),
-        remediated.bad_release_is_rejected_after_helm_has_removed_its_pods()
+        futures::future::join_all(aborts),
+        remediated.bad_release_is_rejected_after_helm_has_removed_its_pods(),
+        slow.upgrade_that_outlasts_the_timeout_holds_until_it_is_retried()
     );
     flux.stop().await;
     stop_fleet(playground).await;
 }
 
+#[derive(Clone, Copy, PartialEq)]
+enum Consumer {
+    Kustomization,
+    HelmRelease,
+}
+
+impl Consumer {
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Kustomization => "Kustomization",
+            Self::HelmRelease => "HelmRelease",
+        }
+    }
+}
+
 /// A `DaemonSet` whose host port another pod takes. Its source, consumer and rollout have the same name.
 struct BlockedApp<'a> {
     playground: &'a Playground,
-    /// The kind of the consumer.
-    kind: &'a str,
+    kind: Consumer,
     name: String,
     port: u16,
 }
@@ -213,12 +235,18 @@ struct BlockedApp<'a> {
 impl BlockedApp<'_> {
     async fn install(&self, flux: &Flux, dir: &Path) {
         let name = &self.name;
-        for tag in ["v1", "v2", "never-ready", "invalid"] {
-            let spec = json!({"updateStrategy": {"rollingUpdate": {"maxUnavailable": 2}}});
+        for tag in ["v1", "v2", "never-ready", "invalid", "gradual", "slow"] {
+            let (seconds, limit) = match tag {
+                "gradual" => (10, 2),
+                "slow" => (20, 1),
+                _ => (0, 2),
+            };
+            let spec =
+                json!({"minReadySeconds": seconds, "updateStrategy": {"rollingUpdate": {"maxUnavailable": limit}}});
             let object = with_host_port(workload("DaemonSet", name, tag, spec), self.port);
             let manifest = if tag == "invalid" { "{{".to_owned() } else { object.to_string() };
             let mut files = vec![("templates/manifest.yaml", manifest.as_str())];
-            if self.kind == "HelmRelease" {
+            if self.kind == Consumer::HelmRelease {
                 files.push(("Chart.yaml", "{apiVersion: v2, name: shop, version: 1.0.0}"));
             }
             flux.push_files(dir, &format!("{name}-{tag}"), &files).await;
@@ -229,14 +257,18 @@ impl BlockedApp<'_> {
             "spec": {"interval": "10m", "url": format!("oci://{}/shop", flux.registry), "insecure": true,
                      "ref": {"tag": format!("{name}-v1")}}});
         let consumer = match self.kind {
-            "HelmRelease" => json!({"apiVersion": "helm.toolkit.fluxcd.io/v2", "kind": self.kind, "metadata": metadata,
-                "spec": {"interval": "10m", "timeout": "30s", "chartRef": reference}}),
-            _ => json!({"apiVersion": "kustomize.toolkit.fluxcd.io/v1", "kind": self.kind, "metadata": metadata,
+            Consumer::HelmRelease => {
+                json!({"apiVersion": "helm.toolkit.fluxcd.io/v2", "kind": self.kind.as_str(), "metadata": metadata,
+                "spec": {"interval": "10m", "timeout": "30s", "chartRef": reference}})
+            }
+            Consumer::Kustomization => {
+                json!({"apiVersion": "kustomize.toolkit.fluxcd.io/v1", "kind": self.kind.as_str(), "metadata": metadata,
                 "spec": {"interval": "10m", "timeout": "30s", "retryInterval": "5s", "prune": true, "wait": true,
-                         "sourceRef": reference}}),
+                         "sourceRef": reference}})
+            }
         };
         apply_objects(self.playground, EAST, &[source, consumer]).await;
-        self.kubectl(&["wait", self.kind, name, "--for=condition=Ready", "--timeout=2m"]).await;
+        self.kubectl(&["wait", self.kind.as_str(), name, "--for=condition=Ready", "--timeout=2m"]).await;
     }
 
     /// Preempts a pod of the `DaemonSet`.
@@ -257,42 +289,58 @@ impl BlockedApp<'_> {
         self.roll_out("v2").await;
         self.wait_for_hold("cannot be scheduled").await;
         let reason = r#"--for=jsonpath={.status.conditions[?(@.type=="Ready")].status}=False"#;
-        self.kubectl(&["wait", self.kind, name, reason, "--timeout=2m"]).await;
+        self.kubectl(&["wait", self.kind.as_str(), name, reason, "--timeout=2m"]).await;
         self.kubectl(&["delete", "deployment", &format!("{name}-blocker")]).await;
-        if self.kind == "HelmRelease" {
-            self.wait_for_hold("before the release; run in that cluster: flux reconcile helmrelease").await;
+        if self.kind == Consumer::HelmRelease {
+            self.wait_for_hold("run in that cluster: flux reconcile helmrelease").await;
             self.retry("v2").await;
         }
         wait_for_run(self.playground, name, 1, Phase::Succeeded).await;
         self.pods().await.wait_for(3, "updated", |pod| pod.tag == "v2" && pod.is_ready()).await;
     }
 
-    /// Flux was ready before each release, so the rollback is complete only when Flux is ready again.
     async fn bad_releases_are_rolled_back(&self) {
-        let name = &self.name;
+        self.block_one_pod().await;
         for (run, tag) in [(2, "never-ready"), (3, "invalid")] {
-            self.block_one_pod().await;
             self.roll_out(tag).await;
-            wait_for_status(self.playground, name, "to reject the release", |status| {
-                status.run == run && matches!(status.phase, Some(Phase::RollingBack | Phase::RolledBack))
-            })
-            .await;
-            self.pods().await.wait_for(3, "restored", |pod| pod.tag == "v2").await;
-            if tag == "never-ready" {
-                wait_for_status(self.playground, name, "to name the old fault", |status| {
-                    status.clusters.iter().any(|cluster| cluster.message.contains("cannot be scheduled"))
-                })
-                .await;
-            }
-            self.kubectl(&["delete", "deployment", &format!("{name}-blocker")]).await;
-            self.retry(tag).await;
-            wait_for_run(self.playground, name, run, Phase::RolledBack).await;
+            self.expect_rollback(run, "v2").await;
         }
+    }
+
+    async fn rollback_to_an_unready_state_waits_for_the_pods(&self) {
+        let name = &self.name;
+        self.block_one_pod().await;
+        let patch = format!("spec: {{ref: {{tag: {name}-gradual}}}}");
+        self.kubectl(&["patch", "ocirepository", name, "--type=merge", "-p", &patch]).await;
+        self.pods().await.wait_for(3, "updated", |pod| pod.tag == "gradual").await;
+        self.kubectl(&["wait", self.kind.as_str(), name, "--for=condition=Ready=False", "--timeout=2m"]).await;
+        self.roll_out("v2").await;
+        self.pods().await.wait_for(3, "updated", |pod| pod.tag == "v2").await;
+        self.playground.plugin().ok(&["abort", name, "--reason=test"]).await.unwrap();
+        self.expect_rollback(1, "gradual").await;
+    }
+
+    async fn upgrade_that_outlasts_the_timeout_holds_until_it_is_retried(&self) {
+        self.roll_out("slow").await;
+        self.pods().await.wait_for(3, "updated", |pod| pod.tag == "slow").await;
+        self.wait_for_hold("flux reconcile helmrelease").await;
+        self.retry("slow").await;
+        wait_for_run(self.playground, &self.name, 1, Phase::Succeeded).await;
+    }
+
+    async fn expect_rollback(&self, run: i64, tag: &str) {
+        wait_for_status(self.playground, &self.name, "to reject the release", |status| {
+            status.run == run && matches!(status.phase, Some(Phase::RollingBack | Phase::RolledBack))
+        })
+        .await;
+        wait_for_run(self.playground, &self.name, run, Phase::RolledBack).await;
+        let pods = self.pods().await.list().await.unwrap();
+        assert!(pods.iter().all(|pod| pod.tag == tag), "{}: expected only {tag}: {pods:?}", self.name);
     }
 
     async fn bad_release_is_rejected_after_helm_has_removed_its_pods(&self) {
         let patch = "spec: {upgrade: {remediation: {remediateLastFailure: true}}}";
-        self.kubectl(&["patch", self.kind, &self.name, "--type=merge", "-p", patch]).await;
+        self.kubectl(&["patch", self.kind.as_str(), &self.name, "--type=merge", "-p", patch]).await;
         self.block_one_pod().await;
         self.roll_out("never-ready").await;
         wait_for_phase(self.playground, &self.name, Phase::RollingBack).await;
@@ -301,7 +349,7 @@ impl BlockedApp<'_> {
     /// Does what `flux reconcile --reset` does.
     async fn retry(&self, token: &str) {
         let [request, reset] = ["requestedAt", "resetAt"].map(|key| format!("reconcile.fluxcd.io/{key}={token}"));
-        self.kubectl(&["annotate", "--overwrite", self.kind, &self.name, &request, &reset]).await;
+        self.kubectl(&["annotate", "--overwrite", self.kind.as_str(), &self.name, &request, &reset]).await;
     }
 
     async fn roll_out(&self, tag: &str) {

@@ -16,16 +16,11 @@ const RESTART_SECONDS: i64 = 330;
 /// The running time after which the kubelet restarts a container without a back-off.
 const BACK_OFF_RESET_SECONDS: i64 = 600;
 
-/// Returns the faults of a workload's pods, or `None` if there are none. `now` is in Unix seconds.
+/// Returns the faults of a workload's pods. `now` is in Unix seconds.
 ///
 /// Pods that are too young to have restarted keep the rates of the `earlier` baseline. Otherwise an hourly restart
 /// would count against the second release in that hour.
-pub fn record(
-    earlier: &WorkloadBaseline,
-    desired: Option<i32>,
-    pods: &[PodFacts],
-    now: i64,
-) -> Option<WorkloadBaseline> {
+pub fn record(earlier: &WorkloadBaseline, desired: Option<i32>, pods: &[PodFacts], now: i64) -> WorkloadBaseline {
     let blocked = pods.iter().filter(|pod| matches!(pod.availability, Availability::Blocked(_)));
     let others = pods.iter().filter(|pod| matches!(pod.availability, Availability::Ready | Availability::Unready(_)));
     let unavailable = match (count(blocked.clone()), desired) {
@@ -48,7 +43,8 @@ pub fn record(
     }
     restarts.truncate(WorkloadBaseline::MAX_RESTARTS);
     let workload = earlier.workload.clone();
-    (unavailable > 0 || !restarts.is_empty()).then_some(WorkloadBaseline { workload, unavailable, nodes, restarts })
+    let was_serving = !restarts.is_empty() || pods.iter().any(|pod| matches!(pod.availability, Availability::Ready));
+    WorkloadBaseline { workload, was_serving, outdated: 0, unavailable, nodes, restarts }
 }
 
 /// Returns how often a container restarts after it has served, or `None` if it never does.
@@ -101,6 +97,14 @@ pub fn excuse_restarts(baseline: &WorkloadBaseline, pods: &mut [PodFacts], now: 
     description
 }
 
+/// Marks the clean exits of a workload that did not serve before the update. A worker that recycles itself has the same
+/// status as a server that fails its liveness probe, and no earlier pod shows which one this is.
+pub fn mark_inconclusive_restarts(baseline: &WorkloadBaseline, pods: &mut [PodFacts]) {
+    for container in pods.iter_mut().flat_map(|pod| &mut pod.containers) {
+        container.is_inconclusive = !baseline.was_serving && container.has_served && container.exit_code == 0;
+    }
+}
+
 fn is_like(container: &Restarts, before: &RestartRate) -> bool {
     // The kubelet also backs off after a clean exit.
     let is_crash_looping = container.has_backed_off && container.lifetime < BACK_OFF_RESET_SECONDS;
@@ -126,7 +130,8 @@ impl ExcusedPods {
         let mut all = Self::default();
         for pod in pods {
             let restarting = pod.containers.iter().filter(|container| {
-                container.is_excused && container.restarting_since.is_some_and(|since| now < since + RESTART_SECONDS)
+                (container.is_excused || container.is_inconclusive)
+                    && container.restarting_since.is_some_and(|since| now < since + RESTART_SECONDS)
             });
             let was_blocked = pod.node.as_ref().is_none_or(|node| baseline.nodes.contains(node));
             match &pod.availability {
@@ -143,6 +148,11 @@ impl ExcusedPods {
         // Surge pods can be blocked as well, without making the workload any worse.
         all.unavailable = desired.map_or(count(all.blocked.iter()), |desired| desired - all.ready - all.restarting);
         (all.unavailable <= baseline.unavailable).then_some(all)
+    }
+
+    /// Returns true if some pods are ready, and others are between two runs.
+    pub fn are_recycling(&self) -> bool {
+        self.ready > 0 && self.restarting > 0
     }
 
     /// Describes the old fault, if nothing else can be what the update waits for.

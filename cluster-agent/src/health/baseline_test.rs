@@ -31,7 +31,7 @@ fn pods(letters: &str) -> Vec<Value> {
 
 /// Judges a stalled workload with three desired pods, of which `updated` have the new template.
 fn verdict(before: &[Value], after: &[Value], updated: i32, at: i64) -> &'static str {
-    let baseline = record(&WorkloadBaseline::default(), Some(3), &facts(before), NOW).unwrap_or_default();
+    let baseline = record(&WorkloadBaseline::default(), Some(3), &facts(before), NOW);
     let mut object = fixture(DEPLOYMENT, &[]);
     object["metadata"]["managedFields"] = json!([{"subresource": "status", "time": time(-60)}]);
     let mut live = Workload::from_json(&object).unwrap();
@@ -135,7 +135,7 @@ fn rule_86_restarts_are_excused_only_if_they_are_like_those_before() {
         ("nor an exit at once", pods("r").remove(0), 1, 0, by_design, false),
         ("nor a pod that is never ready", pods("r").remove(0), 60, 0, |pod| by_design(never_ready(pod)), false),
     ] {
-        let baseline = record(&WorkloadBaseline::default(), Some(1), &facts(&[before]), NOW).unwrap_or_default();
+        let baseline = record(&WorkloadBaseline::default(), Some(1), &facts(&[before]), NOW);
         let mut crashes = Crashes::new(NOW);
         for runs in 1..=6 {
             let at = runs * lifetime;
@@ -162,7 +162,23 @@ fn rule_86_pool_of_workers_is_healthy_while_some_restart() {
 
 #[test]
 fn rule_86_young_pods_keep_the_rate_of_their_predecessors() {
-    let hourly = record(&WorkloadBaseline::default(), Some(1), &facts(&[worker(9, 3600, 0, 0)]), NOW).unwrap();
-    let after = |seconds| record(&hourly, Some(1), &facts(&pods("r")), NOW + seconds);
-    assert_eq!((after(600), after(86_400)), (Some(hourly.clone()), None));
+    let hourly = record(&WorkloadBaseline::default(), Some(1), &facts(&[worker(9, 3600, 0, 0)]), NOW);
+    let after = |seconds| record(&hourly, Some(1), &facts(&pods("r")), NOW + seconds).restarts;
+    assert_eq!((after(600), after(86_400)), (hourly.restarts.clone(), Vec::new()));
+}
+
+#[test]
+fn rule_86_clean_exits_are_inconclusive_only_without_a_serving_predecessor() {
+    for (before, lifetime, exit_code, holds) in
+        [("", 60, 0, true), ("p", 60, 0, true), ("r", 60, 0, false), ("", 60, 1, false), ("", 1, 0, false)]
+    {
+        let baseline = record(&WorkloadBaseline::default(), Some(1), &facts(&pods(before)), NOW);
+        let now = NOW + 6 * lifetime;
+        let mut pods = facts(&[worker(6, lifetime, exit_code, 6 * lifetime)]);
+        mark_inconclusive_restarts(&baseline, &mut pods);
+        let mut crashes = Crashes::new(NOW);
+        crashes.observe(&[pods], true, now);
+        assert_eq!(crashes.describe_inconclusive(false, now).is_some(), holds, "{before} {lifetime} {exit_code}");
+        assert_eq!(crashes.refine_state(None, now).is_none(), holds, "{before} {lifetime} {exit_code}");
+    }
 }

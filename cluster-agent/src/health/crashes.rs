@@ -35,13 +35,17 @@ struct Container {
 
 impl Container {
     fn is_looping(&self) -> bool {
+        self.has_reached_limit() && !self.seen.is_inconclusive
+    }
+
+    fn has_reached_limit(&self) -> bool {
         self.crashes >= if self.was_ready { MAX_CRASHES } else { MAX_STARTUP_CRASHES }
     }
 
     /// Returns whether the container has crashed, and has yet to clearly outlive its previous run.
     fn is_suspect(&self, now: i64) -> bool {
         let [shortest, longest] = OBSERVATION_SECONDS;
-        let longest = if self.is_looping() { FORGET_SECONDS } else { longest };
+        let longest = if self.has_reached_limit() { FORGET_SECONDS } else { longest };
         let period = (self.seen.lifetime * 3 / 2).clamp(shortest, longest);
         self.crashes > 0 && self.seen.running_since.is_none_or(|since| now < since + period)
     }
@@ -131,6 +135,15 @@ impl Crashes {
         Some(RecentCrash { count: worst.crashes, message: truncate_message(&worst.seen.description) })
     }
 
+    /// Describes a container whose restarts may be by design, and would otherwise fail the member. If the member `is_stalled`,
+    /// that is any such container: among many workers, one is always restarting.
+    pub fn describe_inconclusive(&self, is_stalled: bool, now: i64) -> Option<String> {
+        let mut suspects = self.containers.values().filter(|one| one.seen.is_inconclusive && one.is_suspect(now));
+        let container = suspects.find(|one| is_stalled || (one.has_reached_limit() && !one.is_routine))?;
+        let description = crds::strip_log_hints(&container.seen.description);
+        Some(format!("no earlier pod shows whether these restarts are normal: {description}"))
+    }
+
     /// Refines what the pods show at this moment. A container that restarts gets as long to start as a new one.
     pub fn refine_state(&self, state: Option<PodState>, now: i64) -> Option<PodState> {
         if self
@@ -150,7 +163,7 @@ impl Crashes {
             let is_short = container.seen.lifetime < OBSERVATION_SECONDS[0];
             if container.is_looping() {
                 PodState::Crashing
-            } else if container.is_routine || is_short {
+            } else if container.is_routine || container.seen.is_inconclusive || is_short {
                 PodState::Disrupted
             } else {
                 PodState::Restarted

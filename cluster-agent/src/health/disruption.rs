@@ -229,7 +229,7 @@ fn has_failed(live: &LiveObject) -> bool {
     live.is_terminating || (matches!(live.readiness, Readiness::Failed(_)) && !is_inconclusive)
 }
 
-pub(super) fn is_synced_application(object: &Value) -> bool {
+fn is_synced_application(object: &Value) -> bool {
     string_at(object, "/kind") == "Application" && string_at(object, "/status/sync/status") == "Synced"
 }
 

@@ -46,7 +46,7 @@ pub(super) async fn list_consumers(client: &Client, source: &Value) -> Result<Ve
                     let id = string_at(entry, "/id");
                     namespaces.insert(id.split('_').next().map(str::to_owned))
                         || id.contains("_apps_")
-                        || id.ends_with("_Rollout")
+                        || ["_Rollout", "_HelmRelease", "_Kustomization"].iter().any(|kind| id.ends_with(kind))
                 });
             }
             let mut object = serde_json::to_value(item).ok()?;
@@ -71,47 +71,79 @@ pub(super) async fn list_consumers(client: &Client, source: &Value) -> Result<Ve
 
 /// Assesses a source that is itself ready by the state of its consumers.
 pub(super) fn assess_consumers(source: &Value, consumers: &[Value]) -> Readiness {
+    consumers.iter().find_map(|consumer| find_lag(consumer, source, consumers)).unwrap_or(Readiness::Ready)
+}
+
+/// Returns the readiness of one of the `consumers`, unless the source need not wait for it.
+pub(super) fn find_lag(consumer: &Value, source: &Value, consumers: &[Value]) -> Option<Readiness> {
     let revision = string_at(source, "/status/artifact/revision");
-    let charts: Vec<&Value> = consumers.iter().filter(|consumer| string_at(consumer, "/kind") == "HelmChart").collect();
-    let lagging = consumers.iter().find_map(|consumer| {
-        let has_applied = match string_at(consumer, "/kind") {
-            "Kustomization" if references_source(consumer, "/spec/sourceRef", source) => {
-                string_at(consumer, "/status/lastAppliedRevision") == revision
-            }
-            "HelmRelease" if references_source(consumer, "/spec/chartRef", source) => {
-                let digest = string_at(consumer, "/status/lastAttemptedRevisionDigest");
-                !digest.is_empty() && revision.ends_with(digest)
-            }
-            "HelmRelease" => {
-                let chart = charts.iter().find(|chart| {
-                    references_source(chart, "/spec/sourceRef", source)
-                        && string_at(consumer, "/status/helmChart") == qualified_name(chart)
-                })?;
-                let version = string_at(chart, "/status/artifact/revision");
-                let is_packaged = string_at(chart, "/status/observedSourceArtifactRevision") == revision;
-                is_packaged && string_at(consumer, "/status/lastAttemptedRevision") == version
-            }
-            _ => return None,
-        };
-        // A suspended consumer intentionally applies nothing.
-        if consumer.pointer("/spec/suspend") == Some(&Value::Bool(true)) {
-            return None;
+    let has_attempted = has_attempted(consumer, source, consumers)?;
+    let has_applied = match string_at(consumer, "/kind") {
+        "Kustomization" => string_at(consumer, "/status/lastAppliedRevision") == revision,
+        _ => has_attempted,
+    };
+    // A suspended consumer intentionally applies nothing.
+    if consumer.pointer("/spec/suspend") == Some(&Value::Bool(true)) {
+        return None;
+    }
+    let readiness = readiness_of(consumer, None);
+    if has_applied && (readiness.is_ready_or_unchecked() || is_periodic_reconcile(consumer, source)) {
+        return None;
+    }
+    let detail = readiness.message().map_or_else(String::new, |message| format!(": {message}"));
+    let problem = if has_applied { "is not ready".to_owned() } else { format!("has not applied {revision} yet") };
+    let message = format!("consumer {} {} {problem}{detail}", string_at(consumer, "/kind"), qualified_name(consumer));
+    Some(match readiness {
+        Readiness::Failed(_) if has_applied => Readiness::Failed(message),
+        _ => Readiness::InProgress(message),
+    })
+}
+
+/// Returns whether one of the `consumers` has begun with the source's artifact, or `None` if it does not deploy it.
+pub(super) fn has_attempted(consumer: &Value, source: &Value, consumers: &[Value]) -> Option<bool> {
+    let revision = string_at(source, "/status/artifact/revision");
+    let attempted = string_at(consumer, "/status/lastAttemptedRevision");
+    match string_at(consumer, "/kind") {
+        "Kustomization" if references_source(consumer, "/spec/sourceRef", source) => Some(attempted == revision),
+        "HelmRelease" if references_source(consumer, "/spec/chartRef", source) => {
+            let digest = string_at(consumer, "/status/lastAttemptedRevisionDigest");
+            Some(!digest.is_empty() && revision.ends_with(digest))
         }
-        let readiness = readiness_of(consumer, None);
-        if has_applied && (readiness.is_ready_or_unchecked() || is_periodic_reconcile(consumer, source)) {
-            return None;
+        "HelmRelease" => {
+            let chart = consumers.iter().find(|chart| {
+                chart["kind"] == "HelmChart"
+                    && references_source(chart, "/spec/sourceRef", source)
+                    && string_at(consumer, "/status/helmChart") == qualified_name(chart)
+            })?;
+            let is_packaged = string_at(chart, "/status/observedSourceArtifactRevision") == revision;
+            Some(is_packaged && attempted == string_at(chart, "/status/artifact/revision"))
         }
-        let detail = readiness.message().map_or_else(String::new, |message| format!(": {message}"));
-        let [kind, namespace, name] =
-            ["/kind", "/metadata/namespace", "/metadata/name"].map(|path| string_at(consumer, path));
-        let problem = if has_applied { "is not ready".to_owned() } else { format!("has not applied {revision} yet") };
-        let message = format!("consumer {kind} {namespace}/{name} {problem}{detail}");
-        Some(match readiness {
-            Readiness::Failed(_) if has_applied => Readiness::Failed(message),
-            _ => Readiness::InProgress(message),
-        })
-    });
-    lagging.unwrap_or(Readiness::Ready)
+        _ => None,
+    }
+}
+
+/// Returns true if an unready Kustomization or `HelmRelease` may have applied a revision other than its current one.
+///
+/// `lastAppliedRevision` cannot tell, because Flux sets it only after the health checks have passed.
+pub(super) fn is_behind(object: &Value, has_attempted: bool) -> bool {
+    let attempted = string_at(object, "/status/lastAttemptedRevision");
+    if attempted.is_empty() {
+        return false;
+    }
+    let current =
+        |kind| condition(object, kind).filter(|one| one.generation == object["metadata"]["generation"].as_i64());
+    let is_applied = match current("Ready").map_or("", |ready| ready.reason) {
+        "HealthCheckFailed" => true,
+        "InstallFailed" | "UpgradeFailed" => has_timed_out(object),
+        "DependencyNotReady" => string_at(object, "/status/lastAppliedRevision") == attempted,
+        _ => current("Healthy").is_some_and(|check| check.status == "Unknown" && check.message.contains(attempted)),
+    };
+    !(has_attempted && is_applied)
+}
+
+/// Returns true if Flux has failed a release because of its workloads. A Kustomization retries after a mere timeout.
+pub(super) fn has_failed_workload(object: &Value) -> bool {
+    has_timed_out(object) || condition(object, "Ready").is_some_and(|ready| ready.message.contains("status: 'Failed'"))
 }
 
 /// Returns true if a Kustomization or a `HelmRelease` may only be waiting for pods, or has given up waiting for them.

@@ -12,6 +12,7 @@ use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::flux;
+use super::gitops::{PendingSync, Visibility, is_for_other_cluster, managed_objects};
 use super::progress::PodCounts;
 use super::readiness::{is_status_stale, items_at, string_at};
 use crate::cluster::pods;
@@ -21,6 +22,8 @@ use crate::cluster::workload::Workload;
 const MAX_NAMESPACES: usize = 64;
 /// Maximum number of workloads to read for the Argo CD and Flux objects of one rollout. Each costs a request.
 pub(super) const MAX_MANAGED_WORKLOADS: usize = 32;
+/// Selects the pods and `ReplicaSet`s of all Argo Rollouts.
+pub(super) const ARGO_ROLLOUT_SELECTOR: &str = "rollouts-pod-template-hash";
 
 /// What some objects deploy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,6 +36,8 @@ pub struct Footprint {
     pub(super) argo_rollouts: Vec<AssignedWorkload>,
     /// The progress of the workloads that Argo CD deploys to other clusters.
     pub remote_counts: Vec<PodCounts>,
+    /// The Argo CD and Flux objects that are not ready.
+    pub pending_syncs: Vec<PendingSync>,
     /// The namespaces that Argo CD or Flux deploys to.
     namespaces: BTreeSet<String>,
     /// Whether a pod template has no readiness probe.
@@ -52,6 +57,8 @@ pub struct PodSet {
     pub(super) uid: String,
     /// The counts in the workload's status, if they are current.
     pub counts: Option<PodCounts>,
+    /// True if the workload's controller has not observed its latest spec.
+    pub is_status_stale: bool,
     /// The fault from before the update despite which the workload is healthy.
     pub excused: Option<String>,
     /// False if Argo CD, Flux or an operator decides whether the workload is healthy.
@@ -72,6 +79,7 @@ impl PodSet {
             name: name.to_owned(),
             uid: live.uid.clone(),
             counts: PodCounts::of_workload(live),
+            is_status_stale: live.observed_generation < live.generation,
             excused: live.excused.clone(),
             is_judged_by_agent: true,
         })
@@ -82,7 +90,7 @@ impl PodSet {
         self.counts.as_ref().map(|counts| counts.desired)
     }
 
-    /// Returns the workload's baseline, which is empty if the workload had no faults.
+    /// Returns the workload's baseline, which is empty if the workload had no pods.
     pub fn find_baseline(&self, baselines: &[WorkloadBaseline]) -> WorkloadBaseline {
         let workload = format!("{self}/{}", self.uid);
         let found = baselines.iter().find(|baseline| baseline.workload == workload).cloned();
@@ -91,7 +99,7 @@ impl PodSet {
 
     /// The agent may not read the Rollout, but the names of its `ReplicaSet`s identify its pods.
     pub fn of_argo_rollout(AssignedWorkload { namespace, name, .. }: &AssignedWorkload) -> Self {
-        let selector = "rollouts-pod-template-hash".to_owned();
+        let selector = ARGO_ROLLOUT_SELECTOR.to_owned();
         Self { namespace: namespace.clone(), selector, name: name.clone(), ..Self::default() }
     }
 
@@ -102,8 +110,17 @@ impl PodSet {
         let [namespace, name, uid] =
             ["namespace", "name", "uid"].map(|field| object["metadata"][field].as_str().map(str::to_owned));
         let selector = find_selector(object).filter(|_| owns_pods && object["kind"] != "Job")?;
-        let counts = if is_status_stale(object) { None } else { PodCounts::of_custom_resource(object) };
-        Some(Self { namespace: namespace?, selector, name: name?, uid: uid?, counts, ..Self::default() })
+        let is_status_stale = is_status_stale(object);
+        let counts = if is_status_stale { None } else { PodCounts::of_custom_resource(object) };
+        Some(Self {
+            namespace: namespace?,
+            selector,
+            name: name?,
+            uid: uid?,
+            counts,
+            is_status_stale,
+            ..Self::default()
+        })
     }
 
     /// Returns whether the workload owns a pod that matches its selector, directly or through a `ReplicaSet`.
@@ -175,6 +192,7 @@ impl Footprint {
         self.has_unready_object |= other.has_unready_object;
         self.remote_counts.extend_from_slice(&other.remote_counts);
         self.remote_counts.truncate(MAX_MANAGED_WORKLOADS);
+        self.pending_syncs.extend_from_slice(&other.pending_syncs);
         self.retry_command = self.retry_command.take().or_else(|| other.retry_command.clone());
     }
 
@@ -190,6 +208,23 @@ impl Footprint {
         self
     }
 
+    /// Returns true if the objects have pods, or deploy objects that may have some.
+    pub fn has_workloads(&self) -> bool {
+        !self.pod_sets.is_empty() || !self.namespaces.is_empty()
+    }
+
+    /// Removes the workloads that an object's status names, but that the agent may not read.
+    pub fn retain_readable(&mut self, may_read: impl Fn(&AssignedWorkload) -> bool) {
+        if self.managed.iter().chain(&self.argo_rollouts).all(&may_read) {
+            return;
+        }
+        self.managed.retain(&may_read);
+        self.argo_rollouts.retain(&may_read);
+        for sync in &mut self.pending_syncs {
+            sync.visibility = Visibility::Nothing;
+        }
+    }
+
     /// Returns the namespaces that Argo CD or Flux deploys to, or `*` if there are too many to report.
     pub fn target_namespaces(&self) -> Vec<String> {
         if self.namespaces.len() > MAX_NAMESPACES {
@@ -197,22 +232,6 @@ impl Footprint {
         }
         self.namespaces.iter().cloned().collect()
     }
-}
-
-fn is_for_other_cluster(object: &Value) -> bool {
-    let is_local = string_at(object, "/spec/destination/server").starts_with("https://kubernetes.default.svc")
-        || string_at(object, "/spec/destination/name") == "in-cluster";
-    object.pointer("/spec/kubeConfig").is_some() || (object["kind"] == "Application" && !is_local)
-}
-
-/// Returns the namespace, name, group and kind of each object of an Argo CD `Application` or in a Flux inventory.
-fn managed_objects(object: &Value) -> impl Iterator<Item = [&str; 4]> {
-    let argo_cd = items_at(object, "/status/resources")
-        .filter(|_| object["kind"] == "Application")
-        .map(|item| ["/namespace", "/name", "/group", "/kind"].map(|path| string_at(item, path)));
-    let flux = items_at(object, "/status/inventory/entries")
-        .filter_map(|item| <[&str; 4]>::try_from(string_at(item, "/id").split('_').collect::<Vec<_>>()).ok());
-    argo_cd.chain(flux)
 }
 
 /// Returns the `apps/v1` workloads of an Argo CD `Application`, or in a Flux inventory.

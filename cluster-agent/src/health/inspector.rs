@@ -10,8 +10,8 @@ use serde_json::Value;
 
 use super::causes::{CauseFinder, PodOwner};
 use super::custom_checks::CheckRunner;
-use super::disruption::is_synced_application;
 use super::footprint::{Footprint, PodSet, pod_selector};
+use super::gitops::{PendingSync, SyncState};
 use super::live_objects::{LiveObject, LiveObjects};
 use super::pods::list_pods;
 use super::readiness::rules::builtin::class_if_awaiting_consumer;
@@ -63,10 +63,7 @@ impl Inspector {
     async fn excuse_old_faults(&self, assignment: &Assignment, set: &PodSet, live: &mut Workload) -> Result<(), Error> {
         let now = now().0.as_second();
         let mut before = set.find_baseline(assignment.baselines());
-        let may_have_faults = assignment.records_baselines()
-            || before.unavailable > 0
-            || !before.restarts.is_empty()
-            || live.allows_clean_exits;
+        let may_have_faults = assignment.records_baselines() || before.has_faults() || live.allows_clean_exits;
         let is_explained = health(live).is_healthy() || live.problem.is_some() || live.blocked_reason.is_some();
         let is_near_end = live.has_few_missing_pods() || !has_outdated_pods(live) || live.is_stalled(now * 1000);
         if !may_have_faults || is_explained || !is_near_end {
@@ -77,7 +74,7 @@ impl Inspector {
             pods => pods?,
         };
         if assignment.records_baselines() {
-            before = baseline::record(&before, set.desired(), &pods, now).unwrap_or_default();
+            before = baseline::record(&before, set.desired(), &pods, now);
         }
         baseline::excuse_workload(live, &before, pods, now);
         Ok(())
@@ -97,17 +94,24 @@ impl Inspector {
         if kind.has_status || readiness == Readiness::Ready {
             readiness = wait_for_controller(&value, readiness);
         }
-        let mut may_await_pods = awaits_pods(&value, &footprint);
+        let mut may_await_pods = footprint.pod_sets.iter().any(|set| !set.is_judged_by_agent && set.counts.is_some());
         if readiness == Readiness::Ready && flux::is_source(&value) {
             let consumers = flux::list_consumers(&self.client, &value).await?;
             readiness = flux::assess_consumers(&value, &consumers);
             for consumer in &consumers {
                 footprint.add(&Footprint::of_object(consumer));
+                if flux::find_lag(consumer, &value, &consumers).is_some() {
+                    let has_attempted = flux::has_attempted(consumer, &value, &consumers) == Some(true);
+                    footprint.pending_syncs.extend(PendingSync::of(consumer, has_attempted));
+                }
             }
             may_await_pods = flux::consumers_await_pods(&value, consumers);
         }
         if !readiness.is_ready_or_unchecked() {
             readiness = self.diagnose_object(&value, readiness).await;
+            let sync = PendingSync::of(&value, true);
+            may_await_pods |= sync.as_ref().is_some_and(|sync| sync.state != SyncState::Other);
+            footprint.pending_syncs.extend(sync);
             footprint.has_unready_object = !readiness.is_ready_or_unchecked() && !may_await_pods;
         }
         let is_partial = health.is_some_and(|health| health.observation.partial);
@@ -157,15 +161,6 @@ impl Inspector {
         } else {
             None
         }
-    }
-}
-
-/// Returns true if the controller of an unready object has carried out its spec, so that it may only lack ready pods.
-fn awaits_pods(object: &Value, footprint: &Footprint) -> bool {
-    match string_at(object, "/kind") {
-        "Application" => is_synced_application(object) && object["status"]["operationState"]["phase"] == "Succeeded",
-        "Kustomization" | "HelmRelease" => flux::awaits_pods(object),
-        _ => footprint.pod_sets.iter().any(|set| !set.is_judged_by_agent && set.counts.is_some()),
     }
 }
 

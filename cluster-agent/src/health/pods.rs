@@ -1,6 +1,8 @@
 //! Lists the pods of workloads, and keeps what they say about availability and restarts.
 
-use crds::{AssignedWorkload, LOG_HINT};
+use std::collections::BTreeSet;
+
+use crds::LOG_HINT;
 use k8s_openapi::api::apps::v1::ReplicaSet;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -9,7 +11,7 @@ use kube::{Api, Client, ResourceExt as _};
 use serde::Serialize;
 
 use super::causes::{format_exit, phase, restarts_always};
-use super::footprint::{Footprint, PodSet};
+use super::footprint::{ARGO_ROLLOUT_SELECTOR, Footprint, PodSet};
 use super::progress::PodCounts;
 use crate::cluster::list::{OnOversized, list_mapped};
 use crate::cluster::pods::CLEAN_EXITS_ANNOTATION;
@@ -105,6 +107,8 @@ pub(super) struct Restarts {
     pub(super) has_backed_off: bool,
     /// Whether the container restarts by design, or as it did before the update.
     pub(super) is_excused: bool,
+    /// Whether nothing shows if the container restarts by design.
+    pub(super) is_inconclusive: bool,
     pub(super) description: String,
 }
 
@@ -164,6 +168,7 @@ impl Restarts {
             has_backed_off: running_since >= Some(terminated_at + BACK_OFF_SECONDS)
                 || state.waiting.as_ref().is_some_and(|one| one.reason.as_deref() == Some("CrashLoopBackOff")),
             is_excused: may_be_by_design && pods::allows_clean_exits(&pod.metadata),
+            is_inconclusive: false,
             id: format!("{}/{name}", pod.uid().unwrap_or_default()),
             terminations: container.restart_count.saturating_add(state.running.is_none().into()),
             terminated_at,
@@ -184,35 +189,38 @@ fn to_seconds(time: Option<&Time>) -> Option<i64> {
     time.map(|time| time.0.as_second())
 }
 
-/// Returns the pod sets of all workloads. `may_read` limits the workloads that an object's status can make the agent read.
-pub async fn read_pod_sets(
-    client: &Client,
-    footprint: &Footprint,
-    may_read: impl Fn(&AssignedWorkload) -> bool,
-) -> Result<Vec<PodSet>, Error> {
+/// Returns the pod sets of all workloads. Call [`Footprint::retain_readable`] first.
+pub async fn read_pod_sets(client: &Client, footprint: &Footprint) -> Result<Vec<PodSet>, Error> {
     let mut pod_sets = footprint.pod_sets.clone();
     for target in &footprint.managed {
-        if may_read(target)
-            && let Some(live) = workload::read(client, target).await?
-        {
+        if let Some(live) = workload::read(client, target).await? {
             let set = PodSet::of_workload(&target.namespace, &target.name, &live);
             pod_sets.extend(set.map(|set| PodSet { is_judged_by_agent: false, ..set }));
         }
     }
-    for target in &footprint.argo_rollouts {
-        if may_read(target) {
-            let set = PodSet::of_argo_rollout(target);
-            pod_sets.push(PodSet { counts: count_argo_rollout_pods(client, &set).await?, ..set });
+    let namespaces: BTreeSet<&String> = footprint.argo_rollouts.iter().map(|target| &target.namespace).collect();
+    for namespace in namespaces {
+        let replica_sets = list_argo_replica_sets(client, namespace).await?;
+        for target in footprint.argo_rollouts.iter().filter(|target| target.namespace == *namespace) {
+            let counts = count_argo_rollout_pods(&target.name, &replica_sets);
+            pod_sets.push(PodSet { counts, ..PodSet::of_argo_rollout(target) });
         }
     }
     Ok(pod_sets)
 }
 
-/// Adds up the `ReplicaSet`s of an Argo Rollout, which the agent may not read itself.
-async fn count_argo_rollout_pods(client: &Client, set: &PodSet) -> Result<Option<PodCounts>, Error> {
-    let api: Api<ReplicaSet> = Api::namespaced(client.clone(), &set.namespace);
+/// A `ReplicaSet` of an Argo Rollout, which the agent may not read itself.
+#[derive(Serialize)]
+struct ArgoReplicaSet {
+    rollout: String,
+    revision: i32,
+    counts: PodCounts,
+}
+
+async fn list_argo_replica_sets(client: &Client, namespace: &str) -> Result<Vec<ArgoReplicaSet>, Error> {
+    let api: Api<ReplicaSet> = Api::namespaced(client.clone(), namespace);
     let summarize = |replica_set: ReplicaSet| {
-        replica_set.owner_references().iter().find(|owner| owner.name == set.name)?;
+        let rollout = replica_set.owner_references().iter().find(|owner| owner.kind == "Rollout")?.name.clone();
         let number = |key| replica_set.annotations().get(key)?.parse::<i32>().ok();
         let status = replica_set.status.as_ref()?;
         let counts = PodCounts {
@@ -222,17 +230,18 @@ async fn count_argo_rollout_pods(client: &Client, set: &PodSet) -> Result<Option
             updated: status.replicas,
             available: status.available_replicas.unwrap_or(0),
         };
-        Some((number("rollout.argoproj.io/revision")?, counts))
+        Some(ArgoReplicaSet { rollout, revision: number("rollout.argoproj.io/revision")?, counts })
     };
-    let parameters = ListParams::default().labels(&set.selector);
-    let mut all = list_mapped("list ReplicaSets", &api, parameters, OnOversized::Skip, summarize).await?;
-    all.sort_by_key(|(revision, _)| *revision);
-    let Some((_, mut counts)) = all.pop() else { return Ok(None) };
-    for (_, old) in all {
-        counts.total = counts.total.saturating_add(old.total);
-        counts.available = counts.available.saturating_add(old.available);
-    }
-    Ok(Some(counts))
+    let parameters = ListParams::default().labels(ARGO_ROLLOUT_SELECTOR);
+    list_mapped("list ReplicaSets", &api, parameters, OnOversized::Skip, summarize).await
+}
+
+fn count_argo_rollout_pods(rollout: &str, replica_sets: &[ArgoReplicaSet]) -> Option<PodCounts> {
+    let owned = replica_sets.iter().filter(|set| set.rollout == rollout);
+    let newest = owned.clone().max_by_key(|set| set.revision)?;
+    let total = owned.clone().map(|set| set.counts.total).fold(0, i32::saturating_add);
+    let available = owned.map(|set| set.counts.available).fold(0, i32::saturating_add);
+    Some(PodCounts { total, available, ..newest.counts.clone() })
 }
 
 /// Lists the pods of one workload.
@@ -261,7 +270,7 @@ mod tests {
         let client = fake_api_server(move |request| (200, request.page(3, |index| replica_sets[index].to_string())));
         let entries = json!([{"id": "shop_web_argoproj.io_Rollout"}]);
         let footprint = Footprint::of_object(&json!({"status": {"inventory": {"entries": entries}}}));
-        let sets = read_pod_sets(&client, &footprint, |_| true).await.unwrap();
+        let sets = read_pod_sets(&client, &footprint).await.unwrap();
         let expected = PodCounts { template: "10".to_owned(), desired: 4, total: 5, updated: 2, available: 3 };
         assert_eq!(sets[0].counts, Some(expected));
     }

@@ -47,9 +47,12 @@ impl PodCounts {
     /// Reads the counts of a workload in another cluster from its entry in the status of an Argo CD Application.
     ///
     /// Only the health message has counts: `2 out of 5 new pods have been updated`, or `3 old replicas are pending
-    /// termination`. Each wording has its own best count.
+    /// termination`. Each wording has its own best count. That of a `StatefulSet` stays at `1 pods to be ready`.
     pub(super) fn of_remote_workload(resource: &Value) -> Option<Self> {
-        if resource["group"] != "apps" || resource["health"]["status"] != "Progressing" {
+        if resource["group"] != "apps"
+            || resource["kind"] == "StatefulSet"
+            || resource["health"]["status"] != "Progressing"
+        {
             return None;
         }
         let mut template = format!("{} {}", resource["namespace"], resource["name"]);
@@ -67,10 +70,15 @@ impl PodCounts {
         }
     }
 
+    /// Returns the number of pods with another template.
+    pub fn outdated(&self) -> i32 {
+        self.total.saturating_sub(self.updated).max(0)
+    }
+
     /// Adds the counts to the best ones so far. Returns true if that is progress.
     pub fn record(&self, intent: Intent, updates: &mut Vec<UpdateProgress>) -> bool {
         let id = short_sha256(&format!("{} {}", self.template, intent.as_str()));
-        let outdated = self.total.saturating_sub(self.updated).max(0);
+        let outdated = self.outdated();
         let available = self.available.saturating_sub(outdated).max(0);
         let Some(best) = updates.iter_mut().find(|best| best.id == id) else {
             let has_begun = (outdated > 0 || available < self.desired) && updates.len() < WorkloadRecords::MAX_UPDATES;

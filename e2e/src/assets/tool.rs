@@ -244,7 +244,7 @@ impl Origin {
             Self::Kubernetes | Self::DockerRegistry => 4,
             Self::Prometheus => 7,
             Self::Alertmanager | Self::Etcd | Self::VictoriaMetrics => 2,
-            Self::Flux => 12,
+            Self::Flux => 22,
             Self::ArgoCd => 10,
             Self::Collector => 5,
         }

@@ -110,6 +110,7 @@ fn rule_86_pod_that_was_unschedulable_before_the_release_is_excused() {
             Box::pin(blocked_daemon_set_holds(playground)),
             Box::pin(oversized_deployment_succeeds(playground)),
             Box::pin(held_stateful_set_can_be_aborted(playground)),
+            Box::pin(rollback_to_an_unhealthy_state_waits_for_the_pods(playground)),
         );
         delete_workloads(playground).await;
     });
@@ -166,6 +167,19 @@ async fn held_stateful_set_can_be_aborted(playground: &Playground) {
     app.expect_outcome(Phase::RolledBack, "v1", 3).await;
 }
 
+async fn rollback_to_an_unhealthy_state_waits_for_the_pods(playground: &Playground) {
+    let app = App::deployment(playground, "unready-before", 4, slow_spec()).await;
+    let pod = app.pods.list().await.unwrap().remove(0);
+    app.pods.patch_status(&pod, &json!({"conditions": [{"type": "Ready", "status": "False"}]})).await.unwrap();
+    let wait = ["wait", "-n", "shop", "deployment", app.name, "--for=jsonpath={.status.readyReplicas}=3"];
+    kubectl_on(playground, EAST, &wait).await;
+    // The member does not count as healthy before the abort.
+    app.roll_out("v2", "{minReadySeconds: 500, canary: {steps: [{setWeight: 100}]}}").await;
+    app.pods.wait_for(4, "updated", |pod| pod.tag == "v2").await;
+    playground.plugin().ok(&["abort", app.name, "--reason=test"]).await.unwrap();
+    app.expect_outcome(Phase::RolledBack, "v1", 4).await;
+}
+
 /// How each run of a container ends.
 #[derive(Clone, Copy)]
 struct Exit {
@@ -187,7 +201,8 @@ fn rule_86_only_restarts_like_those_before_the_release_are_excused() {
         let twins = worse.map(|(name, before, after)| worse_worker_is_rolled_back(playground, name, before, after));
         tokio::join!(
             Box::pin(recycling_worker_succeeds(playground)),
-            Box::pin(annotated_worker_is_installed(playground)),
+            Box::pin(new_worker_holds_until_it_is_annotated(playground)),
+            Box::pin(new_failing_worker_is_removed(playground)),
             join_all(twins)
         );
         delete_workloads(playground).await;
@@ -200,17 +215,32 @@ async fn recycling_worker_succeeds(playground: &Playground) {
 }
 
 /// A first installation has no baseline.
-async fn annotated_worker_is_installed(playground: &Playground) {
+async fn new_worker_holds_until_it_is_annotated(playground: &Playground) {
     let name = "worker-new";
-    let mut object = workload("Deployment", name, "v2", json!({}));
-    object["spec"]["template"]["metadata"]["annotations"] = json!({CLEAN_EXITS_ANNOTATION: "true"});
+    install_worker(playground, name, "v1", json!({})).await.set_restarts(5, RECYCLING).await;
+    let status = wait_for_reason(playground, name, "ManualPodDeletion").await;
+    assert!(status.quarantined_revisions.is_empty(), "{status:#?}");
+    assert_contains_all(&status.waiting_on.unwrap().message, &[CLEAN_EXITS_ANNOTATION]);
+
+    let app = install_worker(playground, name, "v2", json!({CLEAN_EXITS_ANNOTATION: "true"})).await;
+    app.set_restarts(5, RECYCLING).await;
+    approve_excused_worker(&app, "exits by design").await;
+}
+
+async fn new_failing_worker_is_removed(playground: &Playground) {
+    let app = install_worker(playground, "worker-new-failing", "v1", json!({})).await;
+    app.set_restarts(5, Exit { code: 1, ..RECYCLING }).await;
+    wait_for_phase(playground, app.name, Phase::RolledBack).await;
+    app.pods.wait_for(0, "left", |_| true).await;
+}
+
+async fn install_worker<'a>(playground: &'a Playground, name: &'a str, tag: &str, annotations: Value) -> App<'a> {
+    let mut object = workload("Deployment", name, tag, json!({}));
+    object["spec"]["template"]["metadata"]["annotations"] = annotations;
     let payload = format!("manifests: [{object}]");
     apply(playground, &rollout_of(name, &format!("targetClusters: [{EAST}]"), &payload, WITH_APPROVAL)).await;
     wait_for_reason(playground, name, "Approval").await;
-    let pods = Pods::of_workload(playground, EAST, name).await;
-    let app = App { playground, kind: WorkloadKind::Deployment, name, pods };
-    app.set_restarts(5, RECYCLING).await;
-    approve_excused_worker(&app, "exits by design").await;
+    App { playground, kind: WorkloadKind::Deployment, name, pods: Pods::of_workload(playground, EAST, name).await }
 }
 
 async fn approve_excused_worker(app: &App<'_>, fault: &str) {

@@ -1,12 +1,16 @@
 //! Decides when to list the pods of an assignment. Adds their baselines, progress and crashes to its assessment (rules 28,
 //! 85 and 86).
 
+mod holds;
+mod rollback;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use crds::{Intent, PodState, ReportOutcome, WorkloadBaseline, WorkloadRecords};
 use parking_lot::Mutex;
 
+use self::holds::{Holds, PodFindings};
 use crate::apply::Applier;
 use crate::apply::state_machine::Assessment;
 use crate::cluster::Error;
@@ -15,8 +19,9 @@ use crate::common::clock::now;
 use crate::common::logging::with_causes;
 use crate::health::baseline::{self, ExcusedPods};
 use crate::health::crashes::Crashes;
-use crate::health::footprint::{Footprint, PodSet};
-use crate::health::pods::{self, list_pods};
+use crate::health::footprint::Footprint;
+use crate::health::gitops::{SyncState, Visibility};
+use crate::health::pods::{list_pods, read_pod_sets};
 use crate::health::progress::PodCounts;
 
 /// The shortest time between two lists, and the delay of an extra one within the default `minReadySeconds`.
@@ -26,9 +31,6 @@ const SETTLED_LIST_INTERVAL: Duration = Duration::from_mins(1);
 const SETTLED_SECONDS: i64 = 1800;
 /// The wait is at least this many times as long as the last list took, because a `DaemonSet` can have thousands of pods.
 const LIST_COST_FACTOR: u32 = 10;
-/// How long an old fault must be the only one before it explains why Argo CD, Flux or an operator reports no health. They
-/// need time to begin.
-const BLOCKED_AFTER: Duration = Duration::from_secs(30);
 
 /// What the pods of each assignment have shown, by rollout. Bounded by the number of assignments.
 #[derive(Debug, Default)]
@@ -42,11 +44,7 @@ struct TrackedRun {
     crashes: Crashes,
     /// The restarts that do not count against the revision.
     excused: Option<String>,
-    /// The old fault of a workload whose health the agent does not judge, and since when no pod has had another.
-    block: Option<(String, Instant)>,
-    /// Whether an old fault was the only one until Helm timed out. Afterward, that fault can end, or Helm's own rollback
-    /// can remove the broken pods.
-    was_blocked_at_timeout: bool,
+    holds: Holds,
     next_list_at: Instant,
 }
 
@@ -71,9 +69,7 @@ impl PodTracker {
             intent,
             crashes,
             excused: None,
-            block: None,
-            // A restart of the agent must not end a hold.
-            was_blocked_at_timeout: assignment.reported_outcome() == Some(ReportOutcome::ManualPodDeletion),
+            holds: Holds::new(assignment, Instant::now()),
             next_list_at: Instant::now(),
         };
         runs.insert(rollout.name.clone(), tracked);
@@ -88,7 +84,8 @@ impl PodTracker {
     ///
     /// # Errors
     ///
-    /// Fails if an overloaded API server keeps an observation from having its baselines.
+    /// Fails if an overloaded API server keeps an observation from having its baselines, or if the workloads that
+    /// confirm a rollback cannot be read.
     pub async fn assess(
         &self,
         applier: &Applier,
@@ -109,13 +106,23 @@ impl PodTracker {
             }
             (Intent::Apply, ReportOutcome::Progressing | ReportOutcome::Healthy) => {
                 tracked.add_crashes(applier, assignment, footprint, assessment).await;
-                tracked.add_old_faults(assignment, footprint, assessment);
+                tracked.add_excused(footprint, assessment);
+                tracked.holds.assess_update(assignment, footprint, &tracked.crashes, assessment, Instant::now());
             }
-            (Intent::Rollback, ReportOutcome::Progressing) if !assignment.baselines().is_empty() => {
-                if tracked.next_list_at <= Instant::now() {
+            (
+                Intent::Rollback,
+                ReportOutcome::Progressing | ReportOutcome::ManualPodDeletion | ReportOutcome::Healthy,
+            ) => {
+                let had_faults = assignment.baselines().iter().any(WorkloadBaseline::has_faults);
+                let may_be_excused = had_faults || footprint.retry_command.is_some();
+                if may_be_excused
+                    && assessment.outcome != ReportOutcome::Healthy
+                    && tracked.next_list_at <= Instant::now()
+                {
                     tracked.list_pods(applier, assignment, footprint).await;
                 }
-                tracked.add_old_faults(assignment, footprint, assessment);
+                let old_fault = tracked.holds.find_block(footprint, assessment, Instant::now());
+                rollback::verify(&applier.client, assignment, footprint, old_fault, assessment).await?;
             }
             _ => {}
         }
@@ -124,13 +131,9 @@ impl PodTracker {
     }
 }
 
-async fn read_pod_sets(applier: &Applier, footprint: &Footprint) -> Result<Vec<PodSet>, Error> {
-    pods::read_pod_sets(&applier.client, footprint, |target| applier.policy.check_images(target).is_none()).await
-}
-
 /// Records whether a workload has come further than before, or more objects are ready.
 async fn add_progress(applier: &Applier, assignment: &Assignment, footprint: &Footprint, assessment: &mut Assessment) {
-    let sets = read_pod_sets(applier, footprint).await.unwrap_or_else(|_| footprint.pod_sets.clone());
+    let sets = read_pod_sets(&applier.client, footprint).await.unwrap_or_else(|_| footprint.pod_sets.clone());
     let mut all: Vec<PodCounts> = sets.into_iter().filter_map(|set| set.counts).collect();
     all.extend_from_slice(&footprint.remote_counts);
     if assignment.spec.manifests.is_some()
@@ -172,36 +175,27 @@ impl TrackedRun {
             };
             self.next_list_at = Instant::now() + SETTLED_LIST_INTERVAL;
         }
-        assessment.workload_records = Some(WorkloadRecords { baselines, updates: Vec::new() });
+        let had_hidden_fault = if assignment.records_baselines() {
+            footprint
+                .pending_syncs
+                .iter()
+                .any(|sync| sync.state != SyncState::Other && sync.visibility != Visibility::Pods)
+        } else {
+            assignment.workload_records().is_some_and(|records| records.had_hidden_fault)
+        };
+        assessment.workload_records = Some(WorkloadRecords { baselines, had_hidden_fault, updates: Vec::new() });
         Ok(())
     }
 
-    /// Names the faults that a healthy member is excused for. Holds a member if an old fault explains its unready
-    /// objects, whose controllers excuse nothing.
-    fn add_old_faults(&self, assignment: &Assignment, footprint: &Footprint, assessment: &mut Assessment) {
+    /// Names the faults that a healthy member is excused for.
+    fn add_excused(&self, footprint: &Footprint, assessment: &mut Assessment) {
         let Some(observed) = &mut assessment.workload else { return };
-        if assessment.outcome == ReportOutcome::Healthy {
-            let pods = footprint.pod_sets.iter().filter_map(|set| Some(format!("{set}: {}", set.excused.as_ref()?)));
-            let excused: BTreeSet<String> = pods.chain(self.excused.clone()).collect();
-            if !excused.is_empty() {
-                let text = truncate_message(&Vec::from_iter(excused).join("; "));
-                assessment.message = format!("{}; {text}", assessment.message);
-                observed.excused = Some(text);
-            }
-        } else if let Some((text, since)) = &self.block
-            && (since.elapsed() >= BLOCKED_AFTER || assignment.is_overdue)
-            && observed.updated == observed.desired
-            && observed.ready + observed.unchecked < observed.desired
-            && !footprint.has_unready_object
-            && observed.pod_state != Some(PodState::CrashLooping)
-        {
-            // A rollback keeps its deadline, after which a fix can start.
-            if self.intent == Intent::Apply {
-                assessment.outcome = ReportOutcome::ManualPodDeletion;
-                assessment.starts_rollback = false;
-            }
+        let pods = footprint.pod_sets.iter().filter_map(|set| Some(format!("{set}: {}", set.excused.as_ref()?)));
+        let excused: BTreeSet<String> = pods.chain(self.excused.clone()).collect();
+        if assessment.outcome == ReportOutcome::Healthy && !excused.is_empty() {
+            let text = truncate_message(&Vec::from_iter(excused).join("; "));
             assessment.message = format!("{}; {text}", assessment.message);
-            assessment.cause = Some(text.clone());
+            observed.excused = Some(text);
         }
     }
 
@@ -261,35 +255,24 @@ impl TrackedRun {
     ) -> Result<(), Error> {
         let now = now().0.as_second();
         let mut workloads = Vec::new();
-        let mut block = None;
-        let mut is_worse = false;
-        for set in read_pod_sets(applier, footprint).await? {
+        let mut findings = PodFindings::default();
+        for set in read_pod_sets(&applier.client, footprint).await? {
             let mut pods = list_pods(&applier.client, &set).await?;
             let before = set.find_baseline(assignment.baselines());
-            if let Some(text) = baseline::excuse_restarts(&before, &mut pods, now) {
-                self.excused = Some(format!("{set}: {text}"));
-            }
+            let restarts = baseline::excuse_restarts(&before, &mut pods, now).map(|text| format!("{set}: {text}"));
+            self.excused = restarts.clone().or(self.excused.take());
+            baseline::mark_inconclusive_restarts(&before, &mut pods);
+            findings.is_updating |= set.counts.as_ref().is_some_and(|counts| counts.outdated() > before.outdated);
             match ExcusedPods::of(&before, set.desired(), &pods, now) {
-                Some(excused) if !set.is_judged_by_agent => block = block.or(excused.describe_block()),
-                Some(_) => {}
-                None => is_worse = true,
+                Some(_) if set.is_judged_by_agent || findings.old_fault.is_some() => {}
+                Some(excused) if excused.are_recycling() => findings.old_fault = restarts,
+                Some(excused) => findings.old_fault = excused.describe_block(),
+                None => findings.is_worse = true,
             }
             workloads.push(pods);
         }
         self.crashes.observe(&workloads, assignment.healthy_at().is_some(), now);
-        match &footprint.retry_command {
-            None => self.was_blocked_at_timeout = block.is_some() && !is_worse,
-            Some(command) if self.was_blocked_at_timeout => {
-                block.get_or_insert(format!(
-                    "Helm timed out on a fault from before the release; run in that cluster: {command}"
-                ));
-            }
-            Some(_) => block = None,
-        }
-        let since = self.block.take().map_or_else(Instant::now, |(_, since)| since);
-        if !is_worse && !footprint.has_unready_object {
-            self.block = block.map(|text| (text, since));
-        }
+        self.holds.record(findings, footprint, Instant::now());
         Ok(())
     }
 }
@@ -300,11 +283,16 @@ async fn read_baselines(
     footprint: &Footprint,
 ) -> Result<Vec<WorkloadBaseline>, Error> {
     let mut baselines = Vec::new();
-    for set in read_pod_sets(applier, footprint).await? {
+    for set in read_pod_sets(&applier.client, footprint).await? {
         let pods = list_pods(&applier.client, &set).await?;
         let earlier = set.find_baseline(assignment.baselines());
-        baselines.extend(baseline::record(&earlier, set.desired(), &pods, now().0.as_second()));
+        let outdated = set.counts.as_ref().map_or(0, PodCounts::outdated);
+        baselines.push(WorkloadBaseline {
+            outdated,
+            ..baseline::record(&earlier, set.desired(), &pods, now().0.as_second())
+        });
     }
+    baselines.sort_by_key(|baseline| !baseline.has_faults() && baseline.outdated == 0);
     baselines.truncate(WorkloadRecords::MAX_BASELINES);
     Ok(baselines)
 }

@@ -7,10 +7,13 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct WorkloadRecords {
-    /// The workloads that had blocked pods or restarting containers before the update. At most 32.
+    /// The state of the workloads before the update. At most 32, of which those with faults come first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = WorkloadRecords::MAX_BASELINES))]
     pub baselines: Vec<WorkloadBaseline>,
+    /// Whether Argo CD or Flux reported unhealthy workloads before the update, whose pods the agent cannot see.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub had_hidden_fault: bool,
     /// The best state that each update or rollback has reached. At most 256.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = WorkloadRecords::MAX_UPDATES))]
@@ -24,13 +27,17 @@ impl WorkloadRecords {
     pub const MAX_UPDATES: usize = 256;
 }
 
-/// The faults that one workload had before its update.
+/// The state of one workload before its update.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct WorkloadBaseline {
     /// The workload, as NAMESPACE/NAME/UID.
     #[schemars(length(max = 400))]
     pub workload: String,
+    /// Whether a pod was ready, or restarted after it had been ready.
+    pub was_serving: bool,
+    /// The number of pods with an earlier template.
+    pub outdated: i32,
     /// The number of desired pods that were unavailable because of scheduling or their node.
     pub unavailable: i32,
     /// The nodes that those pods were scheduled on or created for. At most 128.
@@ -48,6 +55,11 @@ impl WorkloadBaseline {
     pub const MAX_NODES: usize = 128;
     /// The maximum number of containers, and of the exit codes of each.
     pub const MAX_RESTARTS: usize = 8;
+
+    /// Returns true if the workload had blocked pods or restarting containers.
+    pub fn has_faults(&self) -> bool {
+        self.unavailable > 0 || !self.restarts.is_empty()
+    }
 }
 
 /// How often one container of a workload restarted.

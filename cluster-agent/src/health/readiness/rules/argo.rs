@@ -51,6 +51,18 @@ pub(crate) fn keeps_last_sync(object: &Value) -> bool {
         && (is_comparison_stale(object) || string_at(object, "/status/sync/status") == "Unknown")
 }
 
+/// Returns true for an Application that has been synced, but not completely to its current source.
+pub(crate) fn is_behind(app: &Value) -> bool {
+    let Some(operation) = app.pointer("/status/operationState") else { return false };
+    let sync = &app["status"]["sync"];
+    let result = &operation["syncResult"];
+    // An Application can stay out of sync, for example because a webhook changes its objects.
+    let has_synced = operation["phase"] == "Succeeded"
+        && ["revision", "revisions"].iter().all(|field| result[field] == sync[field])
+        && ["source", "sources"].iter().all(|field| result[field] == sync["comparedTo"][field]);
+    keeps_last_sync(app) || !(has_synced || sync["status"] == "Synced")
+}
+
 /// Formats the first message that is not empty as a suffix.
 fn format_detail(messages: [&str; 2]) -> String {
     messages.into_iter().find(|message| !message.is_empty()).map_or_else(String::new, |message| format!(": {message}"))

@@ -1,0 +1,70 @@
+use serde_json::json;
+
+use super::*;
+
+fn application(destination: &str, kind: &str, health: &Value) -> Value {
+    let group = if kind == "Application" { "argoproj.io" } else { "apps" };
+    json!({"apiVersion": "argoproj.io/v1alpha1", "kind": "Application", "spec": {"destination": {"name": destination}},
+           "status": {"resources": [{"kind": "Service"}, {"group": group, "kind": kind, "health": health}]}})
+}
+
+#[test]
+fn rule_85_only_local_workloads_and_counting_health_messages_show_progress() {
+    let progressing = |message| json!({"status": "Progressing", "message": message});
+    for (destination, kind, health, expected) in [
+        ("in-cluster", "StatefulSet", Value::Null, Visibility::Pods),
+        ("in-cluster", "Application", Value::Null, Visibility::Nothing),
+        ("east", "Deployment", Value::Null, Visibility::Nothing),
+        ("east", "Deployment", progressing("1 out of 3 new replicas have been updated..."), Visibility::Counts),
+        ("east", "StatefulSet", progressing("Waiting for 1 pods to be ready..."), Visibility::Nothing),
+        ("east", "StatefulSet", json!({"status": "Healthy"}), Visibility::Pods),
+    ] {
+        assert_eq!(
+            find_visibility(&application(destination, kind, &health)),
+            expected,
+            "{destination} {kind} {health}"
+        );
+    }
+    for (spec, id, expected) in [
+        (json!({}), "shop_web_apps_Deployment", Visibility::Pods),
+        (json!({"kubeConfig": {}}), "shop_web_apps_Deployment", Visibility::Nothing),
+        (json!({}), "shop_web_helm.toolkit.fluxcd.io_HelmRelease", Visibility::Nothing),
+    ] {
+        let object = json!({"spec": spec, "status": {"inventory": {"entries": [{"id": id}]}}});
+        assert_eq!(find_visibility(&object), expected, "{object}");
+    }
+}
+
+#[test]
+fn rule_86_application_is_behind_until_it_has_synced_its_revision() {
+    for (status, synced, phase, is_behind) in [
+        ("Synced", "v2", "Succeeded", false),
+        ("OutOfSync", "v1", "Succeeded", false),
+        ("OutOfSync", "v2", "Succeeded", true),
+        ("OutOfSync", "v1", "Running", true),
+        ("Unknown", "v1", "Succeeded", true),
+    ] {
+        let mut app = application("east", "Deployment", &Value::Null);
+        app["status"]["sync"] = json!({"status": status, "revision": "v1"});
+        app["status"]["operationState"] = json!({"phase": phase, "syncResult": {"revision": synced}});
+        assert_eq!(PendingSync::of(&app, true).unwrap().is_behind, is_behind, "{app}");
+    }
+}
+
+#[test]
+fn rule_86_kustomization_is_behind_until_it_checks_the_health_of_its_revision() {
+    for (kind, status, reason, message, generation, is_behind) in [
+        ("Healthy", "Unknown", "Progressing", "Running health checks for revision v1@sha", 2, false),
+        ("Healthy", "Unknown", "Progressing", "Running health checks for revision v2@sha", 2, true),
+        ("Healthy", "False", "HealthCheckFailed", "", 2, true),
+        ("Ready", "False", "HealthCheckFailed", "", 2, false),
+        ("Ready", "False", "HealthCheckFailed", "", 1, true),
+        ("Ready", "False", "BuildFailed", "", 2, true),
+    ] {
+        let condition = json!({"type": kind, "status": status, "reason": reason, "message": message, "observedGeneration": generation});
+        let object = json!({"metadata": {"generation": 2},
+                            "status": {"lastAttemptedRevision": "v1@sha", "conditions": [condition]}});
+        assert_eq!(flux::is_behind(&object, true), is_behind, "{object}");
+        assert!(flux::is_behind(&object, false));
+    }
+}
