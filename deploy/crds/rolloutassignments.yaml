@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+e7cfc63e
+    rollout.example.com/release: 0.1.0+4eaa187e
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -959,6 +959,13 @@ spec:
                             type: object
                           maxItems: 8
                           type: array
+                        templates:
+                          description: The template hashes of the pods, if some were outdated. At most 8.
+                          items:
+                            maxLength: 63
+                            type: string
+                          maxItems: 8
+                          type: array
                         unavailable:
                           default: 0
                           description: The number of desired pods that were unavailable because of scheduling or their node.
@@ -979,6 +986,14 @@ spec:
                   hadHiddenFault:
                     description: Whether Argo CD or Flux reported unhealthy workloads before the update, whose pods the agent cannot see.
                     type: boolean
+                  stuckSyncs:
+                    additionalProperties:
+                      type: string
+                    description: |-
+                      The Flux objects that could not apply their revision before the update, each with a hash of what it had last applied.
+                      At most 32.
+                    maxProperties: 32
+                    type: object
                   updates:
                     description: The best state that each update or rollback has reached. At most 256.
                     items:

@@ -30,10 +30,13 @@ use e2e::ports::Port;
 use e2e::process::Launch;
 use e2e::progress::Progress;
 use gitops_example::{CLUSTERS, Example, GitOpsTool, VENUS};
-use serde_json::json;
+use k8s_openapi::jiff::Timestamp;
+use serde_json::{Value, json};
 use tokio::process::Command;
 
 const NAMESPACE: &str = "flux-system";
+/// Three such pods take longer than Helm's timeout.
+const SLOW_POD_SECONDS: i64 = 15;
 
 /// An OCI registry and the Flux controllers of each cluster.
 struct Flux {
@@ -197,11 +200,17 @@ async fn rule_86_old_pending_pod_holds_the_run_with_real_flux() {
     let aborts = [(Consumer::Kustomization, 7103), (Consumer::HelmRelease, 7104)].map(async |(kind, port)| {
         install(kind, "unready", port).await.rollback_to_an_unready_state_waits_for_the_pods().await;
     });
+    let unwaited = install(Consumer::Kustomization, "unwaited", 7107).await;
+    let shared = install(Consumer::Kustomization, "shared", 7108).await;
+    let nested = install(Consumer::HelmRelease, "nested", 7109).await;
     let remediated = install(Consumer::HelmRelease, "remediated", 7105).await;
     let slow = install(Consumer::HelmRelease, "slow", 7106).await;
     tokio::join!(
         futures::future::join_all(cases),
         futures::future::join_all(aborts),
+        unwaited.pods_are_judged_although_flux_does_not_wait(),
+        shared.broken_neighbor_holds_the_update_but_not_the_rollback(),
+        nested.release_in_a_kustomization_is_followed(&flux, dir.path()),
         remediated.bad_release_is_rejected_after_helm_has_removed_its_pods(),
         slow.upgrade_that_outlasts_the_timeout_holds_until_it_is_retried()
     );
@@ -238,7 +247,7 @@ impl BlockedApp<'_> {
         for tag in ["v1", "v2", "never-ready", "invalid", "gradual", "slow"] {
             let (seconds, limit) = match tag {
                 "gradual" => (10, 2),
-                "slow" => (20, 1),
+                "slow" => (SLOW_POD_SECONDS, 1),
                 _ => (0, 2),
             };
             let spec =
@@ -251,11 +260,22 @@ impl BlockedApp<'_> {
             }
             flux.push_files(dir, &format!("{name}-{tag}"), &files).await;
         }
+        self.create_objects(flux).await;
+    }
+
+    async fn create_objects(&self, flux: &Flux) {
+        apply_objects(self.playground, EAST, &self.objects(flux, "v1")).await;
+        self.kubectl(&["wait", self.kind.as_str(), &self.name, "--for=condition=Ready", "--timeout=2m"]).await;
+    }
+
+    /// Returns the source and its consumer.
+    fn objects(&self, flux: &Flux, tag: &str) -> [Value; 2] {
+        let name = &self.name;
         let metadata = json!({"namespace": "shop", "name": name});
         let reference = json!({"kind": "OCIRepository", "name": name});
         let source = json!({"apiVersion": "source.toolkit.fluxcd.io/v1", "kind": "OCIRepository", "metadata": metadata,
             "spec": {"interval": "10m", "url": format!("oci://{}/shop", flux.registry), "insecure": true,
-                     "ref": {"tag": format!("{name}-v1")}}});
+                     "ref": {"tag": format!("{name}-{tag}")}}});
         let consumer = match self.kind {
             Consumer::HelmRelease => {
                 json!({"apiVersion": "helm.toolkit.fluxcd.io/v2", "kind": self.kind.as_str(), "metadata": metadata,
@@ -267,8 +287,7 @@ impl BlockedApp<'_> {
                          "sourceRef": reference}})
             }
         };
-        apply_objects(self.playground, EAST, &[source, consumer]).await;
-        self.kubectl(&["wait", self.kind.as_str(), name, "--for=condition=Ready", "--timeout=2m"]).await;
+        [source, consumer]
     }
 
     /// Preempts a pod of the `DaemonSet`.
@@ -321,11 +340,60 @@ impl BlockedApp<'_> {
     }
 
     async fn upgrade_that_outlasts_the_timeout_holds_until_it_is_retried(&self) {
+        self.wait_for_old_pods().await;
         self.roll_out("slow").await;
         self.pods().await.wait_for(3, "updated", |pod| pod.tag == "slow").await;
         self.wait_for_hold("flux reconcile helmrelease").await;
         self.retry("slow").await;
         wait_for_run(self.playground, &self.name, 1, Phase::Succeeded).await;
+    }
+
+    async fn pods_are_judged_although_flux_does_not_wait(&self) {
+        self.kubectl(&["patch", "kustomization", &self.name, "--type=merge", "-p", "spec: {wait: false}"]).await;
+        self.roll_out("gradual").await;
+        wait_for_run(self.playground, &self.name, 1, Phase::Succeeded).await;
+        self.assert_runs("gradual").await;
+        self.roll_out("never-ready").await;
+        self.expect_rollback(2, "gradual").await;
+    }
+
+    async fn broken_neighbor_holds_the_update_but_not_the_rollback(&self) {
+        let neighbor = json!({"apiVersion": "kustomize.toolkit.fluxcd.io/v1", "kind": "Kustomization",
+            "metadata": {"namespace": "shop", "name": "neighbor"},
+            "spec": {"interval": "10m", "prune": true, "targetNamespace": "missing",
+                     "sourceRef": {"kind": "OCIRepository", "name": self.name}}});
+        apply_objects(self.playground, EAST, &[neighbor]).await;
+        self.kubectl(&["wait", "kustomization", "neighbor", "--for=condition=Ready=False", "--timeout=2m"]).await;
+        self.roll_out("v2").await;
+        self.wait_for_hold("shop/neighbor was already failing").await;
+        self.playground.plugin().ok(&["abort", &self.name, "--reason=test"]).await.unwrap();
+        self.expect_rollback(1, "v1").await;
+    }
+
+    /// The rollout changes the source of a Kustomization, which contains this `HelmRelease` and its source.
+    async fn release_in_a_kustomization_is_followed(&self, flux: &Flux, dir: &Path) {
+        let parent = BlockedApp { kind: Consumer::Kustomization, name: "parent".to_owned(), ..*self };
+        for tag in ["v1", "slow"] {
+            let [source, release] = self.objects(flux, tag).map(|object| object.to_string());
+            flux.push_files(dir, &format!("parent-{tag}"), &[("source.yaml", &source), ("release.yaml", &release)])
+                .await;
+        }
+        parent.create_objects(flux).await;
+        self.wait_for_old_pods().await;
+        parent.roll_out("slow").await;
+        self.pods().await.wait_for(3, "updated", |pod| pod.tag == "slow").await;
+        parent.wait_for_hold("flux reconcile helmrelease").await;
+        self.retry("slow").await;
+        wait_for_run(self.playground, &parent.name, 1, Phase::Succeeded).await;
+    }
+
+    /// Pods that are younger than the next `minReadySeconds` would all be replaced at once.
+    async fn wait_for_old_pods(&self) {
+        let is_old = |pod: &PodView| {
+            let started_at: Timestamp = pod.status["startTime"].as_str().unwrap().parse().unwrap();
+            started_at.as_second() + SLOW_POD_SECONDS < Timestamp::now().as_second()
+        };
+        self.pods().await.wait_for(3, "old", is_old).await;
     }
 
     async fn expect_rollback(&self, run: i64, tag: &str) {
@@ -334,6 +402,10 @@ impl BlockedApp<'_> {
         })
         .await;
         wait_for_run(self.playground, &self.name, run, Phase::RolledBack).await;
+        self.assert_runs(tag).await;
+    }
+
+    async fn assert_runs(&self, tag: &str) {
         let pods = self.pods().await.list().await.unwrap();
         assert!(pods.iter().all(|pod| pod.tag == tag), "{}: expected only {tag}: {pods:?}", self.name);
     }
@@ -406,7 +478,7 @@ impl Flux {
                 let mut launch = Launch::new(assets.path(tool))
                     .env("KUBECONFIG", &plane.kubeconfig().display().to_string())
                     .env("RUNTIME_NAMESPACE", "shop")
-                    .args(["--health-addr", &health, "--metrics-addr", &metrics]);
+                    .args(["--health-addr", &health, "--metrics-addr", &metrics, "--concurrent=10"]);
                 if tool == Tool::SourceController {
                     let data = logs.join(format!("{cluster}-artifacts"));
                     std::fs::create_dir_all(&data).unwrap();

@@ -44,7 +44,7 @@ pub fn record(earlier: &WorkloadBaseline, desired: Option<i32>, pods: &[PodFacts
     restarts.truncate(WorkloadBaseline::MAX_RESTARTS);
     let workload = earlier.workload.clone();
     let was_serving = !restarts.is_empty() || pods.iter().any(|pod| matches!(pod.availability, Availability::Ready));
-    WorkloadBaseline { workload, was_serving, outdated: 0, unavailable, nodes, restarts }
+    WorkloadBaseline { workload, was_serving, unavailable, nodes, restarts, ..WorkloadBaseline::default() }
 }
 
 /// Returns how often a container restarts after it has served, or `None` if it never does.
@@ -168,7 +168,6 @@ impl ExcusedPods {
 
 /// Makes an incomplete workload healthy if its update has gone as far as it can, or held if an old fault stops it.
 pub(super) fn excuse_workload(live: &mut Workload, baseline: &WorkloadBaseline, mut pods: Vec<PodFacts>, now: i64) {
-    pods.retain(|pod| pod.node.as_ref().is_none_or(|node| !live.excluded_nodes.contains(node)));
     let restarts = excuse_restarts(baseline, &mut pods, now);
     let Some(excused) = ExcusedPods::of(baseline, Some(live.desired), &pods, now) else { return };
     let blocked = count(excused.blocked.iter());

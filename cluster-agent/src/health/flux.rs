@@ -9,7 +9,7 @@ use kube::api::{DynamicObject, ListParams};
 use kube::{Api, Client};
 use serde_json::Value;
 
-use super::readiness::{Readiness, condition, readiness_of, string_at};
+use super::readiness::{Readiness, condition, items_at, readiness_of, string_at};
 use crate::cluster::list::{OnOversized, list_mapped};
 use crate::cluster::{Error, resource};
 
@@ -22,6 +22,8 @@ const CONSUMER_KINDS: [(&str, &str, &str, &str); 3] = [
     ("kustomize.toolkit.fluxcd.io", "v1", "Kustomization", "kustomizations"),
     ("helm.toolkit.fluxcd.io", "v2", "HelmRelease", "helmreleases"),
 ];
+/// Kinds whose health check can fail only because pods are slow or blocked.
+const POD_KINDS: [&str; 6] = ["Deployment", "StatefulSet", "DaemonSet", "Rollout", "HelmRelease", "Kustomization"];
 
 /// Returns true if the object is a Flux source.
 pub(super) fn is_source(object: &Value) -> bool {
@@ -29,7 +31,7 @@ pub(super) fn is_source(object: &Value) -> bool {
     group == Some(SOURCE_GROUP) && SOURCE_KINDS.contains(&string_at(object, "/kind"))
 }
 
-/// Lists the objects in the cluster that consume a source, directly or through a chart.
+/// Lists the objects in the cluster that consume a source, directly, through a chart or through a Kustomization.
 pub(super) async fn list_consumers(client: &Client, source: &Value) -> Result<Vec<Value>, Error> {
     let mut consumers: Vec<Value> = Vec::new();
     for (group, version, kind, plural) in CONSUMER_KINDS {
@@ -55,7 +57,8 @@ pub(super) async fn list_consumers(client: &Client, source: &Value) -> Result<Ve
             object["kind"] = kind.into();
             let is_consumer =
                 ["/spec/sourceRef", "/spec/chartRef"].iter().any(|at| references_source(&object, at, source))
-                    || charts.contains(string_at(&object, "/status/helmChart"));
+                    || charts.contains(string_at(&object, "/status/helmChart"))
+                    || is_nested_release(&object, &consumers);
             is_consumer.then_some(object)
         };
         match list_mapped("list Flux source consumers", &api, ListParams::default(), OnOversized::Skip, summarize).await
@@ -114,12 +117,22 @@ pub(super) fn has_attempted(consumer: &Value, source: &Value, consumers: &[Value
                 chart["kind"] == "HelmChart"
                     && references_source(chart, "/spec/sourceRef", source)
                     && string_at(consumer, "/status/helmChart") == qualified_name(chart)
-            })?;
+            });
+            // The source also waits for the Kustomization that applies a nested release.
+            let Some(chart) = chart else { return is_nested_release(consumer, consumers).then_some(true) };
             let is_packaged = string_at(chart, "/status/observedSourceArtifactRevision") == revision;
             Some(is_packaged && attempted == string_at(chart, "/status/artifact/revision"))
         }
         _ => None,
     }
+}
+
+/// Returns true for a `HelmRelease` that one of the `consumers` applies to this cluster.
+fn is_nested_release(object: &Value, consumers: &[Value]) -> bool {
+    let id =
+        format!("{}_helm.toolkit.fluxcd.io_{}", qualified_name(object).replace('/', "_"), string_at(object, "/kind"));
+    let local = consumers.iter().filter(|consumer| consumer.pointer("/spec/kubeConfig").is_none());
+    local.flat_map(|consumer| items_at(consumer, "/status/inventory/entries")).any(|entry| entry["id"] == id)
 }
 
 /// Returns true if an unready Kustomization or `HelmRelease` may have applied a revision other than its current one.
@@ -135,7 +148,10 @@ pub(super) fn is_behind(object: &Value, has_attempted: bool) -> bool {
     let is_applied = match current("Ready").map_or("", |ready| ready.reason) {
         "HealthCheckFailed" => true,
         "InstallFailed" | "UpgradeFailed" => has_timed_out(object),
-        "DependencyNotReady" => string_at(object, "/status/lastAppliedRevision") == attempted,
+        "DependencyNotReady" => {
+            string_at(object, "/status/lastAppliedRevision") == attempted
+                || object["status"]["lastAttemptedGeneration"] == object["metadata"]["generation"]
+        }
         _ => current("Healthy").is_some_and(|check| check.status == "Unknown" && check.message.contains(attempted)),
     };
     !(has_attempted && is_applied)
@@ -148,29 +164,44 @@ pub(super) fn has_failed_workload(object: &Value) -> bool {
 
 /// Returns true if a Kustomization or a `HelmRelease` may only be waiting for pods, or has given up waiting for them.
 pub(super) fn awaits_pods(object: &Value) -> bool {
-    condition(object, "Ready").is_some_and(|ready| ready.status == "Unknown" || ready.reason == "HealthCheckFailed")
-        || has_timed_out(object)
+    condition(object, "Ready").is_some_and(|ready| {
+        ready.status == "Unknown" || (ready.reason == "HealthCheckFailed" && !names_other_failure(ready.message))
+    }) || has_timed_out(object)
 }
 
 /// Returns true if a source is ready except for consumers that [await pods](awaits_pods), and their dependents.
-pub(super) fn consumers_await_pods(source: &Value, consumers: Vec<Value>) -> bool {
-    let (waiting, mut others): (Vec<Value>, Vec<Value>) = consumers.into_iter().partition(awaits_pods);
-    others.retain(|other| condition(other, "Ready").is_none_or(|ready| ready.reason != "DependencyNotReady"));
-    !waiting.is_empty() && assess_consumers(source, &others) == Readiness::Ready
+pub(super) fn consumers_await_pods(source: &Value, consumers: &[Value]) -> bool {
+    let is_dependent =
+        |consumer| condition(consumer, "Ready").is_some_and(|ready| ready.reason == "DependencyNotReady");
+    let mut lagging = consumers.iter().filter(|consumer| find_lag(consumer, source, consumers).is_some());
+    lagging.clone().any(awaits_pods) && lagging.all(|consumer| awaits_pods(consumer) || is_dependent(consumer))
 }
 
 /// Returns true if a `HelmRelease` has given up waiting for its objects. It stays failed when they recover.
 fn has_timed_out(release: &Value) -> bool {
     // A missing chart leaves `Released` as it was.
     let reasons = ["InstallFailed", "UpgradeFailed", "RollbackSucceeded", "RollbackFailed"];
-    if !condition(release, "Ready").is_some_and(|ready| reasons.contains(&ready.reason)) {
+    let Some(ready) = condition(release, "Ready") else { return false };
+    let is_remediating =
+        ["Running 'rollback'", "Running 'uninstall'"].iter().any(|text| ready.message.starts_with(text));
+    if !reasons.contains(&ready.reason) && !is_remediating {
         return false;
     }
     // A wrong template and a hanging hook have the same reason, so only the message distinguishes them.
     let message = condition(release, "Released").map_or("", |released| released.message);
     let is_timeout =
         ["timeout waiting", "context deadline", "stalled resources"].iter().any(|text| message.contains(text));
-    is_timeout && !message.contains("hooks failed")
+    is_timeout && !message.contains("hooks failed") && !names_other_failure(message)
+}
+
+/// Returns true if a health check names a failure that pods do not explain, such as `[Job/shop/migrate status: 'Failed']`.
+fn names_other_failure(message: &str) -> bool {
+    let entries: Vec<&str> = message.split(['[', ',']).filter(|entry| entry.contains(" status: '")).collect();
+    let needs_pods =
+        |entry: &&str| entry.trim_start().split_once('/').is_some_and(|(kind, _)| POD_KINDS.contains(&kind));
+    let (workloads, others): (Vec<&str>, Vec<&str>) = entries.into_iter().partition(needs_pods);
+    // A claim or an APIService may be waiting for the pods of a workload.
+    others.iter().any(|entry| workloads.is_empty() || entry.contains("status: 'Failed'"))
 }
 
 /// Returns the command that retries a `HelmRelease`, if it has timed out.
@@ -261,7 +292,7 @@ mod tests {
             (["HealthCheckFailed", "BuildFailed"], false),
             (["DependencyNotReady", "DependencyNotReady"], false),
         ] {
-            assert_eq!(consumers_await_pods(&value(SOURCE), reasons.map(consumer).into()), expected, "{reasons:?}");
+            assert_eq!(consumers_await_pods(&value(SOURCE), &reasons.map(consumer)), expected, "{reasons:?}");
         }
     }
 

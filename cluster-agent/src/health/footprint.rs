@@ -11,12 +11,12 @@ use kube::core::Selector;
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::flux;
 use super::gitops::{PendingSync, Visibility, is_for_other_cluster, managed_objects};
 use super::progress::PodCounts;
 use super::readiness::{is_status_stale, items_at, string_at};
+use super::{has_outdated_pods, health};
 use crate::cluster::pods;
-use crate::cluster::workload::Workload;
+use crate::cluster::workload::{Strategy, Workload};
 
 /// Maximum number of namespaces in a report, as limited by the CRD schema.
 const MAX_NAMESPACES: usize = 64;
@@ -42,10 +42,10 @@ pub struct Footprint {
     namespaces: BTreeSet<String>,
     /// Whether a pod template has no readiness probe.
     pub lacks_readiness_probe: bool,
-    /// Whether an object is not ready for a reason other than its pods.
+    /// Whether an object is not ready, other than because Argo CD, Flux or an operator waits for pods.
     pub has_unready_object: bool,
-    /// The command that retries a `HelmRelease` that has timed out, if there is one.
-    pub retry_command: Option<String>,
+    /// Whether such an object has no pods.
+    pub has_unready_non_workload: bool,
 }
 
 /// The pods of one workload.
@@ -59,6 +59,12 @@ pub struct PodSet {
     pub counts: Option<PodCounts>,
     /// True if the workload's controller has not observed its latest spec.
     pub is_status_stale: bool,
+    /// True for an `apps/v1` workload whose controller has yet to replace some pods by itself.
+    pub is_rolling: bool,
+    /// The nodes that the counts leave out, because they are down or cordoned (rule 19).
+    pub(super) excluded_nodes: BTreeSet<String>,
+    /// How such nodes keep the workload from completing, if nothing else does.
+    pub node_fault: Option<String>,
     /// The fault from before the update despite which the workload is healthy.
     pub excused: Option<String>,
     /// False if Argo CD, Flux or an operator decides whether the workload is healthy.
@@ -80,6 +86,9 @@ impl PodSet {
             uid: live.uid.clone(),
             counts: PodCounts::of_workload(live),
             is_status_stale: live.observed_generation < live.generation,
+            is_rolling: live.strategy != Strategy::OnDelete && has_outdated_pods(live),
+            excluded_nodes: live.excluded_nodes.clone(),
+            node_fault: describe_node_fault(live),
             excused: live.excused.clone(),
             is_judged_by_agent: true,
         })
@@ -157,7 +166,6 @@ impl Footprint {
             pod_sets: pod_set.into_iter().collect(),
             namespaces: namespaces.filter(|name| (1..=63).contains(&name.len())).map(str::to_owned).collect(),
             lacks_readiness_probe,
-            retry_command: flux::format_retry_command(object),
             ..Self::default()
         };
         if is_for_other_cluster(object) {
@@ -190,10 +198,10 @@ impl Footprint {
         self.namespaces.extend(other.namespaces.iter().take(MAX_NAMESPACES + 1).cloned());
         self.lacks_readiness_probe |= other.lacks_readiness_probe;
         self.has_unready_object |= other.has_unready_object;
+        self.has_unready_non_workload |= other.has_unready_non_workload;
         self.remote_counts.extend_from_slice(&other.remote_counts);
         self.remote_counts.truncate(MAX_MANAGED_WORKLOADS);
         self.pending_syncs.extend_from_slice(&other.pending_syncs);
-        self.retry_command = self.retry_command.take().or_else(|| other.retry_command.clone());
     }
 
     /// Adds the workloads that a rollout lists, for Flux objects whose status names none. Other namespaces may belong to
@@ -213,9 +221,15 @@ impl Footprint {
         !self.pod_sets.is_empty() || !self.namespaces.is_empty()
     }
 
+    /// Returns true if Argo CD or Flux deploys `apps/v1` workloads to this cluster.
+    pub fn has_managed_workloads(&self) -> bool {
+        !self.managed.is_empty()
+    }
+
     /// Removes the workloads that an object's status names, but that the agent may not read.
     pub fn retain_readable(&mut self, may_read: impl Fn(&AssignedWorkload) -> bool) {
-        if self.managed.iter().chain(&self.argo_rollouts).all(&may_read) {
+        let may_be_truncated = self.managed.len() >= MAX_MANAGED_WORKLOADS;
+        if !may_be_truncated && self.managed.iter().chain(&self.argo_rollouts).all(&may_read) {
             return;
         }
         self.managed.retain(&may_read);
@@ -231,6 +245,15 @@ impl Footprint {
             return vec!["*".to_owned()];
         }
         self.namespaces.iter().cloned().collect()
+    }
+}
+
+fn describe_node_fault(live: &Workload) -> Option<String> {
+    match live.excluded_nodes.first() {
+        Some(node) if health(live).is_healthy() => {
+            Some(format!("node '{node}' is not ready or unschedulable; repair or delete the node"))
+        }
+        _ => live.blocked_reason.clone(),
     }
 }
 

@@ -1,14 +1,20 @@
 //! Reads how far Argo CD or Flux has come with an object that is not ready (rules 85 and 86). No I/O.
 
+use crds::{WorkloadRecords, short_sha256};
+use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
 use super::flux;
 use super::progress::PodCounts;
 use super::readiness::rules::argo;
-use super::readiness::{items_at, string_at};
+use super::readiness::{condition, items_at, string_at};
+use crate::common::clock::now;
+
+/// How long an Application must be `Progressing` to have a fault, and not just a scale-up.
+const LASTING_SECONDS: i64 = 120;
 
 /// An Application, a Kustomization or a `HelmRelease` that is not ready.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PendingSync {
     /// The object, as `KIND NAMESPACE/NAME`.
     pub object: String,
@@ -18,23 +24,31 @@ pub struct PendingSync {
     pub state: SyncState,
     /// What the agent can see of the workloads that the tool may be waiting for.
     pub visibility: Visibility,
+    /// True if the workloads have failed, or have been unhealthy for a while.
+    pub has_lasting_fault: bool,
+    /// For a Flux object that cannot apply its revision, a hash of what it last applied, in full or in part.
+    pub stuck_at: Option<String>,
+    /// The command that retries a `HelmRelease` that has timed out.
+    pub retry_command: Option<String>,
 }
 
 /// What Argo CD or Flux says about the workloads of an unready object.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SyncState {
     /// The tool waits for the workloads, and none has failed.
     Waiting,
     /// The tool has applied the workloads, and reports that one has failed.
     Degraded,
     /// The object is unready for another reason, such as a build error.
+    #[default]
     Other,
 }
 
 /// How much the agent can see of a workload, from most to least.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Visibility {
     /// The workload is in this cluster.
+    #[default]
     Pods,
     /// The health message in the Application has pod counts.
     Counts,
@@ -44,8 +58,8 @@ pub enum Visibility {
 
 impl PendingSync {
     /// Describes an unready object, or returns `None` for another kind. `has_attempted` is false if Flux has not begun with
-    /// the current artifact of the object's source.
-    pub(super) fn of(object: &Value, has_attempted: bool) -> Option<Self> {
+    /// the current artifact of the object's source. The agent also reads the `followed` objects, which this one may contain.
+    pub(super) fn of(object: &Value, has_attempted: bool, followed: &[Value]) -> Option<Self> {
         let [kind, namespace, name] =
             ["/kind", "/metadata/namespace", "/metadata/name"].map(|path| string_at(object, path));
         if !is_deployer(string_at(object, "/apiVersion").split('/').next()?, kind) {
@@ -55,22 +69,46 @@ impl PendingSync {
             "Application" => (argo::is_behind(object), read_application_state(object)),
             _ => (flux::is_behind(object, has_attempted), read_flux_state(object)),
         };
+        let name = format!("{kind} {namespace}/{name}");
+        let status = &object["status"];
+        let is_stuck = state == SyncState::Other
+            && status["lastAttemptedRevision"].is_string()
+            && condition(object, "Ready").is_some_and(|ready| ready.status == "False");
+        let applied = format!("{} {}", status["lastAppliedRevision"], status["history"][0]["digest"]);
         Some(Self {
-            object: format!("{kind} {namespace}/{name}"),
+            object: name,
             is_behind,
             state,
-            visibility: find_visibility(object),
+            visibility: find_visibility(object, followed),
+            has_lasting_fault: state == SyncState::Degraded || (state == SyncState::Waiting && has_waited_long(object)),
+            retry_command: flux::format_retry_command(object),
+            stuck_at: is_stuck.then(|| short_sha256(&applied)),
         })
     }
+
+    /// Returns the [`Self::stuck_at`] from before the update, if the object was stuck then and is now.
+    pub fn find_stuck_record<'a>(&self, records: Option<&'a WorkloadRecords>) -> Option<&'a String> {
+        self.stuck_at.as_ref()?;
+        records?.stuck_syncs.get(&self.object)
+    }
+}
+
+fn has_waited_long(object: &Value) -> bool {
+    if object["kind"] == "Application" {
+        let since = string_at(object, "/status/health/lastTransitionTime").parse::<Timestamp>().ok();
+        return since.is_none_or(|since| since.as_second() + LASTING_SECONDS <= now().0.as_second());
+    }
+    condition(object, "Ready").is_some_and(|ready| ready.status == "False")
+        || string_at(object, "/status/history/0/lastReconciledStatus") == "HealthCheckFailed"
 }
 
 fn read_application_state(app: &Value) -> SyncState {
     // An Application is out of sync while one sync wave waits for the workloads of the one before.
     let is_syncing = string_at(app, "/status/operationState/message").starts_with("waiting for healthy state");
-    let has_failed = matches!(string_at(app, "/status/operationState/phase"), "Failed" | "Error");
-    let is_synced = app["status"]["sync"]["status"] == "Synced" && !argo::keeps_last_sync(app) && !has_failed;
+    let has_deployed = app["status"]["sync"]["status"] == "Synced" || app["status"]["operationState"].is_object();
+    let is_synced = has_deployed && !argo::is_behind(app);
     match string_at(app, "/status/health/status") {
-        "Progressing" if is_synced => SyncState::Waiting,
+        "Progressing" | "Suspended" if is_synced => SyncState::Waiting,
         "Progressing" | "Missing" if is_syncing => SyncState::Waiting,
         "Degraded" if is_synced => SyncState::Degraded,
         _ => SyncState::Other,
@@ -78,25 +116,32 @@ fn read_application_state(app: &Value) -> SyncState {
 }
 
 fn read_flux_state(object: &Value) -> SyncState {
-    if flux::has_failed_workload(object) {
-        SyncState::Degraded
-    } else if flux::awaits_pods(object) {
-        SyncState::Waiting
-    } else {
+    if !flux::awaits_pods(object) {
         SyncState::Other
+    } else if flux::has_failed_workload(object) {
+        SyncState::Degraded
+    } else {
+        SyncState::Waiting
     }
 }
 
-fn find_visibility(object: &Value) -> Visibility {
+fn find_visibility(object: &Value, followed: &[Value]) -> Visibility {
     if object["kind"] == "HelmRelease" && object.pointer("/status/inventory").is_none() {
         return Visibility::Nothing;
     }
     let is_remote = is_for_other_cluster(object);
     let mut least = Visibility::Pods;
-    for (index, [_, _, group, kind]) in managed_objects(object).enumerate() {
+    for (index, [namespace, name, group, kind]) in managed_objects(object).enumerate() {
         let resource = &object["status"]["resources"][index];
         let is_workload = group == "apps" || (group, kind) == ("argoproj.io", "Rollout");
-        let is_hidden = is_deployer(group, kind) || (is_remote && is_workload);
+        let is_same = |other: &Value| {
+            other["kind"] == kind && other["metadata"]["namespace"] == namespace && other["metadata"]["name"] == name
+        };
+        let is_hidden = if is_deployer(group, kind) {
+            is_remote || !followed.iter().any(is_same)
+        } else {
+            is_remote && is_workload
+        };
         if is_hidden && resource["health"]["status"] != "Healthy" {
             let has_counts = PodCounts::of_remote_workload(resource).is_some();
             least = least.max(if has_counts { Visibility::Counts } else { Visibility::Nothing });

@@ -20,7 +20,7 @@ fn rule_85_only_local_workloads_and_counting_health_messages_show_progress() {
         ("east", "StatefulSet", json!({"status": "Healthy"}), Visibility::Pods),
     ] {
         assert_eq!(
-            find_visibility(&application(destination, kind, &health)),
+            find_visibility(&application(destination, kind, &health), &[]),
             expected,
             "{destination} {kind} {health}"
         );
@@ -31,7 +31,7 @@ fn rule_85_only_local_workloads_and_counting_health_messages_show_progress() {
         (json!({}), "shop_web_helm.toolkit.fluxcd.io_HelmRelease", Visibility::Nothing),
     ] {
         let object = json!({"spec": spec, "status": {"inventory": {"entries": [{"id": id}]}}});
-        assert_eq!(find_visibility(&object), expected, "{object}");
+        assert_eq!(find_visibility(&object, &[]), expected, "{object}");
     }
 }
 
@@ -47,7 +47,7 @@ fn rule_86_application_is_behind_until_it_has_synced_its_revision() {
         let mut app = application("east", "Deployment", &Value::Null);
         app["status"]["sync"] = json!({"status": status, "revision": "v1"});
         app["status"]["operationState"] = json!({"phase": phase, "syncResult": {"revision": synced}});
-        assert_eq!(PendingSync::of(&app, true).unwrap().is_behind, is_behind, "{app}");
+        assert_eq!(PendingSync::of(&app, true, &[]).unwrap().is_behind, is_behind, "{app}");
     }
 }
 
@@ -66,5 +66,28 @@ fn rule_86_kustomization_is_behind_until_it_checks_the_health_of_its_revision() 
                             "status": {"lastAttemptedRevision": "v1@sha", "conditions": [condition]}});
         assert_eq!(flux::is_behind(&object, true), is_behind, "{object}");
         assert!(flux::is_behind(&object, false));
+    }
+}
+
+#[test]
+fn rule_86_application_that_has_just_scaled_has_no_fault() {
+    for (health, age, has_fault) in [("Progressing", 5, false), ("Progressing", 600, true), ("Degraded", 5, true)] {
+        let mut app = application("east", "Deployment", &Value::Null);
+        let since = Timestamp::from_second(now().0.as_second() - age).unwrap();
+        app["status"]["sync"] = json!({"status": "Synced"});
+        app["status"]["health"] = json!({"status": health, "lastTransitionTime": since.to_string()});
+        assert_eq!(PendingSync::of(&app, true, &[]).unwrap().has_lasting_fault, has_fault, "{app}");
+    }
+}
+
+#[test]
+fn rule_86_failed_job_is_not_a_wait_for_pods() {
+    for (kind, expected) in [("Deployment", SyncState::Degraded), ("Job", SyncState::Other)] {
+        let message = format!("failed early due to stalled resources: [{kind}/shop/web status: 'Failed']");
+        for reason in ["UpgradeFailed", "HealthCheckFailed"] {
+            let conditions = ["Ready", "Released"]
+                .map(|name| json!({"type": name, "status": "False", "reason": reason, "message": message}));
+            assert_eq!(read_flux_state(&json!({"status": {"conditions": conditions}})), expected, "{kind} {reason}");
+        }
     }
 }

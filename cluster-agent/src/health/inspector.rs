@@ -102,17 +102,18 @@ impl Inspector {
                 footprint.add(&Footprint::of_object(consumer));
                 if flux::find_lag(consumer, &value, &consumers).is_some() {
                     let has_attempted = flux::has_attempted(consumer, &value, &consumers) == Some(true);
-                    footprint.pending_syncs.extend(PendingSync::of(consumer, has_attempted));
+                    footprint.pending_syncs.extend(PendingSync::of(consumer, has_attempted, &consumers));
                 }
             }
-            may_await_pods = flux::consumers_await_pods(&value, consumers);
+            may_await_pods = flux::consumers_await_pods(&value, &consumers);
         }
         if !readiness.is_ready_or_unchecked() {
             readiness = self.diagnose_object(&value, readiness).await;
-            let sync = PendingSync::of(&value, true);
+            let sync = PendingSync::of(&value, true, &[]);
             may_await_pods |= sync.as_ref().is_some_and(|sync| sync.state != SyncState::Other);
             footprint.pending_syncs.extend(sync);
             footprint.has_unready_object = !readiness.is_ready_or_unchecked() && !may_await_pods;
+            footprint.has_unready_non_workload = footprint.has_unready_object && footprint.pod_sets.is_empty();
         }
         let is_partial = health.is_some_and(|health| health.observation.partial);
         Ok(LiveObject { is_partial, footprint, ..LiveObject::new(value, readiness) })

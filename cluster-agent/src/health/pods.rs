@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crds::LOG_HINT;
+use crds::{LOG_HINT, WorkloadBaseline};
 use k8s_openapi::api::apps::v1::ReplicaSet;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -12,6 +12,7 @@ use serde::Serialize;
 
 use super::causes::{format_exit, phase, restarts_always};
 use super::footprint::{ARGO_ROLLOUT_SELECTOR, Footprint, PodSet};
+use super::nodes;
 use super::progress::PodCounts;
 use crate::cluster::list::{OnOversized, list_mapped};
 use crate::cluster::pods::CLEAN_EXITS_ANNOTATION;
@@ -73,7 +74,8 @@ impl Availability {
 /// What a pod says about its health. Times are in Unix seconds.
 #[derive(Debug, Serialize)]
 pub struct PodFacts {
-    pub(super) template: String,
+    /// The hash of the pod's template, or an empty string if it has none.
+    pub template: String,
     pub(super) created_at: i64,
     pub(super) availability: Availability,
     /// The node that the pod runs on or was created for.
@@ -194,6 +196,7 @@ pub async fn read_pod_sets(client: &Client, footprint: &Footprint) -> Result<Vec
     let mut pod_sets = footprint.pod_sets.clone();
     for target in &footprint.managed {
         if let Some(live) = workload::read(client, target).await? {
+            let live = nodes::exclude_unusable(client, &target.namespace, live, now().0.as_millisecond()).await?;
             let set = PodSet::of_workload(&target.namespace, &target.name, &live);
             pod_sets.extend(set.map(|set| PodSet { is_judged_by_agent: false, ..set }));
         }
@@ -244,10 +247,21 @@ fn count_argo_rollout_pods(rollout: &str, replica_sets: &[ArgoReplicaSet]) -> Op
     Some(PodCounts { total, available, ..newest.counts.clone() })
 }
 
-/// Lists the pods of one workload.
+/// Returns true if a workload has outdated pods, other than from an update that was already stuck `before`.
+pub async fn has_new_outdated_pods(client: &Client, set: &PodSet, before: &WorkloadBaseline) -> Result<bool, Error> {
+    match set.counts.as_ref().map_or(0, PodCounts::outdated) {
+        0 => Ok(false),
+        outdated if outdated > before.outdated => Ok(true),
+        _ => Ok(list_pods(client, set).await?.iter().any(|pod| !before.templates.contains(&pod.template))),
+    }
+}
+
+/// Lists the pods of one workload, except those on its excluded nodes.
 pub async fn list_pods(client: &Client, set: &PodSet) -> Result<Vec<PodFacts>, Error> {
     let api: Api<Pod> = Api::namespaced(client.clone(), &set.namespace);
-    let summarize = |pod: Pod| (set.owns(&pod) && restarts_always(&pod)).then(|| PodFacts::of(&pod));
+    let is_excluded = |pod: &Pod| pods::node_name(pod).is_some_and(|node| set.excluded_nodes.contains(&node));
+    let summarize =
+        |pod: Pod| (set.owns(&pod) && restarts_always(&pod) && !is_excluded(&pod)).then(|| PodFacts::of(&pod));
     list_mapped("list pods", &api, ListParams::default().labels(&set.selector), OnOversized::Skip, summarize).await
 }
 

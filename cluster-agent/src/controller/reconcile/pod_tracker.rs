@@ -19,9 +19,9 @@ use crate::common::clock::now;
 use crate::common::logging::with_causes;
 use crate::health::baseline::{self, ExcusedPods};
 use crate::health::crashes::Crashes;
-use crate::health::footprint::Footprint;
-use crate::health::gitops::{SyncState, Visibility};
-use crate::health::pods::{list_pods, read_pod_sets};
+use crate::health::footprint::{Footprint, PodSet};
+use crate::health::gitops::Visibility;
+use crate::health::pods::{has_new_outdated_pods, list_pods, read_pod_sets};
 use crate::health::progress::PodCounts;
 
 /// The shortest time between two lists, and the delay of an extra one within the default `minReadySeconds`.
@@ -85,7 +85,7 @@ impl PodTracker {
     /// # Errors
     ///
     /// Fails if an overloaded API server keeps an observation from having its baselines, or if the workloads that
-    /// confirm a rollback cannot be read.
+    /// confirm an update or a rollback cannot be read.
     pub async fn assess(
         &self,
         applier: &Applier,
@@ -95,6 +95,7 @@ impl PodTracker {
     ) -> Result<(), Error> {
         let rollout = &assignment.spec.rollout.name;
         let Some(mut tracked) = self.0.lock().get(rollout).cloned() else { return Ok(()) };
+        await_managed_workloads(applier, assignment, footprint, assessment).await?;
         // The last pod is progress too, because the hub's deadline includes `minReadySeconds`.
         let outcomes = [Some(assessment.outcome), assignment.reported_outcome()];
         if outcomes.contains(&Some(ReportOutcome::Progressing)) && tracked.intent != Intent::Observe {
@@ -113,8 +114,8 @@ impl PodTracker {
                 Intent::Rollback,
                 ReportOutcome::Progressing | ReportOutcome::ManualPodDeletion | ReportOutcome::Healthy,
             ) => {
-                let had_faults = assignment.baselines().iter().any(WorkloadBaseline::has_faults);
-                let may_be_excused = had_faults || footprint.retry_command.is_some();
+                let may_be_excused = assignment.baselines().iter().any(WorkloadBaseline::has_faults)
+                    || footprint.has_managed_workloads();
                 if may_be_excused
                     && assessment.outcome != ReportOutcome::Healthy
                     && tracked.next_list_at <= Instant::now()
@@ -129,6 +130,59 @@ impl PodTracker {
         self.0.lock().entry(rollout.clone()).and_modify(|entry| *entry = tracked);
         Ok(())
     }
+}
+
+/// Keeps a member from becoming healthy while workloads behind a ready object are updating. By default, a Kustomization is
+/// ready as soon as it has applied its manifests.
+async fn await_managed_workloads(
+    applier: &Applier,
+    assignment: &Assignment,
+    footprint: &Footprint,
+    assessment: &mut Assessment,
+) -> Result<(), Error> {
+    let is_confirmed = match assignment.effective_intent() {
+        Intent::Apply => assignment.healthy_at().is_some(),
+        _ => assignment.reported_outcome() == Some(ReportOutcome::Healthy),
+    };
+    if is_confirmed || assessment.outcome != ReportOutcome::Healthy || !footprint.has_managed_workloads() {
+        return Ok(());
+    }
+    let Some(set) = find_lagging(applier, assignment, footprint).await? else { return Ok(()) };
+    let cause = format!("the pods of {set} are not updated and available yet");
+    assessment.outcome = ReportOutcome::Progressing;
+    assessment.starts_rollback = assignment.is_overdue;
+    assessment.message = format!("{}; {cause}", assessment.message);
+    assessment.cause = Some(cause);
+    if let Some(observed) = &mut assessment.workload {
+        observed.healthy = false;
+        observed.ready = (observed.ready - 1).max(0);
+        observed.available = observed.ready;
+    }
+    Ok(())
+}
+
+/// Returns a workload of Argo CD or Flux that is less complete than before the update.
+async fn find_lagging(
+    applier: &Applier,
+    assignment: &Assignment,
+    footprint: &Footprint,
+) -> Result<Option<PodSet>, Error> {
+    for set in read_pod_sets(&applier.client, footprint).await? {
+        // The payload's own workloads have their own health checks.
+        if footprint.pod_sets.contains(&set) {
+            continue;
+        }
+        let before = set.find_baseline(assignment.baselines());
+        let is_added = assignment.effective_intent() == Intent::Apply && !assignment.baselines().contains(&before);
+        let is_down = set.counts.as_ref().is_some_and(|counts| counts.desired > 0 && counts.available == 0);
+        if set.is_status_stale
+            || (is_down && (before.was_serving || is_added))
+            || (set.is_rolling && has_new_outdated_pods(&applier.client, &set, &before).await?)
+        {
+            return Ok(Some(set));
+        }
+    }
+    Ok(None)
 }
 
 /// Records whether a workload has come further than before, or more objects are ready.
@@ -163,27 +217,26 @@ impl TrackedRun {
         footprint: &Footprint,
         assessment: &mut Assessment,
     ) -> Result<(), Error> {
-        let mut baselines = assignment.baselines().to_vec();
+        let mut records = assignment.workload_records().cloned().unwrap_or_default();
+        records.updates.clear();
         let is_due = assignment.reported_outcome() != Some(assessment.outcome)
             || assessment.workload.as_ref().map(|observed| observed.available)
                 != assignment.status.as_ref().and_then(|status| Some(status.workload.as_ref()?.available))
             || self.next_list_at <= Instant::now();
         if is_due && assignment.records_baselines() {
-            baselines = match read_baselines(applier, assignment, footprint).await {
+            records.baselines = match read_baselines(applier, assignment, footprint).await {
                 Err(error) if !error.is_overload() => Vec::new(),
                 baselines => baselines?,
             };
             self.next_list_at = Instant::now() + SETTLED_LIST_INTERVAL;
         }
-        let had_hidden_fault = if assignment.records_baselines() {
-            footprint
-                .pending_syncs
-                .iter()
-                .any(|sync| sync.state != SyncState::Other && sync.visibility != Visibility::Pods)
-        } else {
-            assignment.workload_records().is_some_and(|records| records.had_hidden_fault)
-        };
-        assessment.workload_records = Some(WorkloadRecords { baselines, had_hidden_fault, updates: Vec::new() });
+        if assignment.records_baselines() {
+            let mut syncs = footprint.pending_syncs.iter();
+            let stuck = syncs.clone().filter_map(|sync| Some((sync.object.clone(), sync.stuck_at.clone()?)));
+            records.stuck_syncs = stuck.take(WorkloadRecords::MAX_BASELINES).collect();
+            records.had_hidden_fault = syncs.any(|sync| sync.has_lasting_fault && sync.visibility != Visibility::Pods);
+        }
+        assessment.workload_records = Some(records);
         Ok(())
     }
 
@@ -266,7 +319,7 @@ impl TrackedRun {
             match ExcusedPods::of(&before, set.desired(), &pods, now) {
                 Some(_) if set.is_judged_by_agent || findings.old_fault.is_some() => {}
                 Some(excused) if excused.are_recycling() => findings.old_fault = restarts,
-                Some(excused) => findings.old_fault = excused.describe_block(),
+                Some(excused) => findings.old_fault = excused.describe_block().or(set.node_fault),
                 None => findings.is_worse = true,
             }
             workloads.push(pods);
@@ -286,11 +339,13 @@ async fn read_baselines(
     for set in read_pod_sets(&applier.client, footprint).await? {
         let pods = list_pods(&applier.client, &set).await?;
         let earlier = set.find_baseline(assignment.baselines());
-        let outdated = set.counts.as_ref().map_or(0, PodCounts::outdated);
-        baselines.push(WorkloadBaseline {
-            outdated,
-            ..baseline::record(&earlier, set.desired(), &pods, now().0.as_second())
-        });
+        let mut baseline = baseline::record(&earlier, set.desired(), &pods, now().0.as_second());
+        baseline.outdated = set.counts.as_ref().map_or(0, PodCounts::outdated);
+        if baseline.outdated > 0 {
+            let templates: BTreeSet<String> = pods.into_iter().map(|pod| pod.template).collect();
+            baseline.templates.extend(templates.into_iter().take(WorkloadBaseline::MAX_TEMPLATES));
+        }
+        baselines.push(baseline);
     }
     baselines.sort_by_key(|baseline| !baseline.has_faults() && baseline.outdated == 0);
     baselines.truncate(WorkloadRecords::MAX_BASELINES);

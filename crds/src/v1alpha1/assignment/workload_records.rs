@@ -1,5 +1,7 @@
 //! What an agent remembers about each workload across its own restarts.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +16,11 @@ pub struct WorkloadRecords {
     /// Whether Argo CD or Flux reported unhealthy workloads before the update, whose pods the agent cannot see.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub had_hidden_fault: bool,
+    /// The Flux objects that could not apply their revision before the update, each with a hash of what it had last applied.
+    /// At most 32.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = WorkloadRecords::MAX_BASELINES))]
+    pub stuck_syncs: BTreeMap<String, String>,
     /// The best state that each update or rollback has reached. At most 256.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = WorkloadRecords::MAX_UPDATES))]
@@ -38,6 +45,10 @@ pub struct WorkloadBaseline {
     pub was_serving: bool,
     /// The number of pods with an earlier template.
     pub outdated: i32,
+    /// The template hashes of the pods, if some were outdated. At most 8.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = WorkloadBaseline::MAX_TEMPLATES), inner(length(max = 63)))]
+    pub templates: Vec<String>,
     /// The number of desired pods that were unavailable because of scheduling or their node.
     pub unavailable: i32,
     /// The nodes that those pods were scheduled on or created for. At most 128.
@@ -53,6 +64,8 @@ pub struct WorkloadBaseline {
 impl WorkloadBaseline {
     /// The maximum number of nodes: one in 40 of the largest cluster.
     pub const MAX_NODES: usize = 128;
+    /// The maximum number of templates. Each unfinished update adds one.
+    pub const MAX_TEMPLATES: usize = 8;
     /// The maximum number of containers, and of the exit codes of each.
     pub const MAX_RESTARTS: usize = 8;
 

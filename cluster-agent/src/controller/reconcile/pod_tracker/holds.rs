@@ -9,7 +9,7 @@ use crate::cluster::assignment::Assignment;
 use crate::common::clock;
 use crate::health::crashes::Crashes;
 use crate::health::footprint::Footprint;
-use crate::health::gitops::{SyncState, Visibility};
+use crate::health::gitops::{PendingSync, SyncState, Visibility};
 
 /// How long a state of Argo CD, Flux or an operator must last to count. They need time to begin, and pass through other
 /// states when they retry.
@@ -37,8 +37,6 @@ pub(super) struct Holds {
     block: Option<(String, Instant)>,
     /// Whether an old fault was the only one until Helm timed out. Afterward, that fault can end.
     was_blocked_at_timeout: bool,
-    /// Whether pods were still starting when Helm timed out.
-    was_slow_at_timeout: bool,
     /// The time since which only workloads that the agent cannot see have been unready.
     hidden_since: Option<Instant>,
     /// The last time at which the member held because of such workloads.
@@ -54,7 +52,6 @@ impl Holds {
             block: None,
             // A restart of the agent must not end a hold.
             was_blocked_at_timeout: is_holding(assignment),
-            was_slow_at_timeout: false,
             hidden_since: None,
             hidden_hold_at: None,
         }
@@ -64,19 +61,17 @@ impl Holds {
     pub(super) fn record(&mut self, findings: PodFindings, footprint: &Footprint, now: Instant) {
         let PodFindings { old_fault, is_worse, is_updating } = findings;
         let mut block = old_fault;
-        if let Some(command) = &footprint.retry_command {
-            self.was_slow_at_timeout |= is_updating || is_worse;
+        if let Some(command) = footprint.pending_syncs.iter().find_map(|sync| sync.retry_command.as_ref()) {
             // If Helm has rolled back itself, healthy pods say nothing about the revision.
-            let is_applied = footprint.pending_syncs.iter().all(|sync| !sync.is_behind);
-            let is_excused = self.was_blocked_at_timeout || (self.was_slow_at_timeout && is_applied);
-            if !is_excused {
+            let shows_pods = |sync: &PendingSync| !sync.is_behind && sync.visibility == Visibility::Pods;
+            let mut failed = footprint.pending_syncs.iter().filter(|sync| sync.retry_command.is_some());
+            if !self.was_blocked_at_timeout && !failed.all(shows_pods) {
                 block = None;
             } else if block.is_none() && !is_updating {
                 block = Some(format!("Helm timed out before the pods were ready; run in that cluster: {command}"));
             }
         } else {
             self.was_blocked_at_timeout = block.is_some() && !is_worse;
-            self.was_slow_at_timeout = is_updating || is_worse;
         }
         let since = self.block.take().map_or(now, |(_, since)| since);
         if !is_worse && !footprint.has_unready_object {
@@ -124,7 +119,13 @@ impl Holds {
         } else {
             self.hidden_since = None;
         }
-        if let Some(cause) = cause.or_else(|| crashes.describe_inconclusive(is_stalled, clock::now().0.as_second())) {
+        if is_stalled {
+            cause = cause.or_else(|| describe_stuck_sync(assignment, footprint, assessment));
+        }
+        if assessment.outcome == ReportOutcome::Healthy || !footprint.has_unready_non_workload {
+            cause = cause.or_else(|| crashes.describe_inconclusive(is_stalled, clock::now().0.as_second()));
+        }
+        if let Some(cause) = cause {
             hold(assessment, cause);
         } else if self.hidden_hold_at.is_some_and(|at| self.has_settled(at, now)) {
             // The end of the hold has restarted the deadline. A Deployment that has failed after its own ten minutes must not
@@ -161,6 +162,18 @@ fn awaits_controllers(footprint: &Footprint, assessment: &Assessment) -> bool {
         && observed.updated == observed.desired
         && observed.ready + observed.unchecked < observed.desired
         && !footprint.has_unready_object
+}
+
+/// Describes an update that waits only for Flux objects that were failing before it, such as another consumer of its source.
+fn describe_stuck_sync(assignment: &Assignment, footprint: &Footprint, assessment: &Assessment) -> Option<String> {
+    let observed = assessment.workload.as_ref()?;
+    let is_only_object =
+        observed.updated == observed.desired && observed.ready + observed.unchecked + 1 == observed.desired;
+    let object = &footprint.pending_syncs.first()?.object;
+    let are_stuck =
+        footprint.pending_syncs.iter().all(|sync| sync.find_stuck_record(assignment.workload_records()).is_some());
+    (is_only_object && are_stuck)
+        .then(|| format!("{object} was already failing before the release; repair or suspend it"))
 }
 
 /// Describes an update that waits for workloads about which the agent has no evidence.

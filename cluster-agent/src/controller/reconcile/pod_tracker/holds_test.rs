@@ -3,7 +3,6 @@ use crds::{OnDeadline, RolloutAssignmentStatus, WorkloadObservation, WorkloadRec
 use super::*;
 use crate::apply::state_machine::build_assessment;
 use crate::cluster::assignment::fixtures::{accepted, assignment};
-use crate::health::gitops::PendingSync;
 
 /// An update of one unready object, with a deadline of ten minutes.
 struct Update {
@@ -22,7 +21,7 @@ impl Update {
             Some(RolloutAssignmentStatus { fence: object.spec.fence, ..RolloutAssignmentStatus::default() });
         let assignment = Assignment::from_object(&object);
         let mut footprint = Footprint::default();
-        footprint.pending_syncs.push(PendingSync { object: String::new(), is_behind: false, state, visibility });
+        footprint.pending_syncs.push(PendingSync { state, visibility, ..PendingSync::default() });
         let now = Instant::now();
         Self { holds: Holds::new(&assignment, now), assignment, footprint, pods: PodFindings::default(), now }
     }
@@ -86,18 +85,18 @@ fn rule_86_hidden_workload_that_was_already_unhealthy_holds() {
 
 #[test]
 fn rule_85_helm_timeout_holds_only_if_the_slow_pods_of_the_revision_became_ready() {
-    for (was_updating, is_behind, is_worse, expected) in [
-        (true, false, false, "holds"),
-        (false, false, false, "deadline runs"),
-        (true, true, false, "deadline runs"),
-        (true, false, true, "deadline runs"),
+    for (visibility, is_behind, is_worse, expected) in [
+        (Visibility::Pods, false, false, "holds"),
+        (Visibility::Nothing, false, false, "deadline runs"),
+        (Visibility::Pods, true, false, "deadline runs"),
+        (Visibility::Pods, false, true, "deadline runs"),
     ] {
-        let mut update = Update::new(SyncState::Degraded, Visibility::Pods);
-        update.footprint.retry_command = Some(String::new());
-        update.pods.is_updating = was_updating;
+        let mut update = Update::new(SyncState::Degraded, visibility);
+        update.footprint.pending_syncs[0].retry_command = Some(String::new());
+        update.pods.is_updating = true;
         assert_eq!(update.run(60), "deadline runs");
         update.pods = PodFindings { is_worse, ..PodFindings::default() };
         update.footprint.pending_syncs[0].is_behind = is_behind;
-        assert_eq!(update.run(60), expected, "{was_updating} {is_behind} {is_worse}");
+        assert_eq!(update.run(60), expected, "{visibility:?} {is_behind} {is_worse}");
     }
 }

@@ -1,14 +1,14 @@
 //! Confirms a rollback by its pods, where an old fault keeps the objects from becoming ready (rule 86).
 
-use crds::{ReportOutcome, RetainedObjects, WorkloadBaseline};
+use crds::{ReportOutcome, RetainedObjects};
 use kube::Client;
 
 use crate::apply::state_machine::Assessment;
 use crate::cluster::Error;
 use crate::cluster::assignment::{Assignment, truncate_message};
-use crate::health::footprint::{Footprint, PodSet};
-use crate::health::gitops::{PendingSync, SyncState, Visibility};
-use crate::health::pods::read_pod_sets;
+use crate::health::footprint::Footprint;
+use crate::health::gitops::{SyncState, Visibility};
+use crate::health::pods::{has_new_outdated_pods, read_pod_sets};
 
 /// Corrects the assessment of a rollback whose objects are not all ready.
 ///
@@ -31,8 +31,7 @@ pub(super) async fn verify(
     if is_ready || is_known_incomplete || (was_healthy && old_fault.is_none()) {
         return Ok(());
     }
-    let sets = read_pod_sets(client, footprint).await?;
-    let mut remainder = describe_remainder(&footprint.pending_syncs, &sets, assignment.baselines());
+    let mut remainder = describe_remainder(client, assignment, footprint).await?;
     // The footprint was read before this reconcile restored the objects.
     if assignment.applied_hash() != assessment.applied_hash.as_deref() && footprint.has_workloads() {
         remainder = Some("the restored workloads have not been checked yet".to_owned());
@@ -55,25 +54,32 @@ pub(super) async fn verify(
 }
 
 /// Describes what may still run the rejected revision.
-fn describe_remainder(syncs: &[PendingSync], sets: &[PodSet], baselines: &[WorkloadBaseline]) -> Option<String> {
-    for PendingSync { object, is_behind, state, visibility } in syncs {
-        if *is_behind {
-            return Some(format!("{object} has not applied the previous revision"));
+async fn describe_remainder(
+    client: &Client,
+    assignment: &Assignment,
+    footprint: &Footprint,
+) -> Result<Option<String>, Error> {
+    for sync in &footprint.pending_syncs {
+        let object = &sync.object;
+        let stuck_before = sync.find_stuck_record(assignment.workload_records());
+        let is_unchanged = stuck_before.is_some() && stuck_before == sync.stuck_at.as_ref();
+        if sync.is_behind && !is_unchanged {
+            return Ok(Some(format!("{object} has not applied the previous revision")));
         }
-        if *visibility != Visibility::Pods && *state != SyncState::Other {
-            return Some(format!("{object} is not healthy, and the agent cannot see which revision its pods run"));
+        if sync.visibility != Visibility::Pods && sync.state != SyncState::Other {
+            return Ok(Some(format!("{object} is not healthy, and the agent cannot see which revision its pods run")));
         }
     }
-    for set in sets {
+    for set in read_pod_sets(client, footprint).await? {
         if set.is_status_stale {
-            return Some(format!("the controller of {set} has not observed the rollback"));
+            return Ok(Some(format!("the controller of {set} has not observed the rollback")));
         }
-        let Some(counts) = &set.counts else { continue };
-        let before = set.find_baseline(baselines);
+        let before = set.find_baseline(assignment.baselines());
         // If neither revision starts, Kubernetes keeps pods of both, and none serves.
-        if counts.outdated() > before.outdated && (before.was_serving || counts.available > 0) {
-            return Some(format!("{set} still has pods of the rejected revision"));
+        let can_serve = before.was_serving || set.counts.as_ref().is_some_and(|counts| counts.available > 0);
+        if can_serve && has_new_outdated_pods(client, &set, &before).await? {
+            return Ok(Some(format!("{set} still has pods of the rejected revision")));
         }
     }
-    None
+    Ok(None)
 }
