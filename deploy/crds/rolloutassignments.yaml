@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+4eaa187e
+    rollout.example.com/release: 0.1.0+fdc704da
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -960,7 +960,7 @@ spec:
                           maxItems: 8
                           type: array
                         templates:
-                          description: The template hashes of the pods, if some were outdated. At most 8.
+                          description: The template hashes of the pods. At most 8.
                           items:
                             maxLength: 63
                             type: string

@@ -75,6 +75,8 @@ pub struct Workload {
     pub has_readiness_probe: bool,
     /// Whether the pod template says that containers exit with code 0 by design.
     pub allows_clean_exits: bool,
+    /// Whether the workload is a paused Deployment.
+    pub is_paused: bool,
     /// The pod selector.
     pub selector: LabelSelector,
     /// Seconds that a pod must be ready before it is available. `DaemonSet` only.
@@ -212,6 +214,7 @@ impl Workload {
             deadline_message: None,
             has_readiness_probe: pods
                 .is_some_and(|pods| pods.containers.iter().any(|one| one.readiness_probe.is_some())),
+            is_paused: false,
             allows_clean_exits: template.metadata.as_ref().is_some_and(super::pods::allows_clean_exits),
             selector: LabelSelector::default(),
             min_ready_seconds: 0,
@@ -279,6 +282,7 @@ impl From<&Deployment> for Workload {
             updated: status.updated_replicas.unwrap_or(0),
             ready: status.ready_replicas.unwrap_or(0),
             available: status.available_replicas.unwrap_or(0),
+            is_paused: paused.is_some(),
             problem: paused.or(create_failure),
             deadline_message: stuck,
             selector: spec.selector.clone(),

@@ -14,7 +14,8 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::causes::{event_time, has_container_fault, phase, restarts_always};
-use super::footprint::{MAX_MANAGED_WORKLOADS, PodSet, find_selector, managed_workloads};
+use super::footprint::{MAX_MANAGED_WORKLOADS, PodSet, find_selector};
+use super::gitops::managed_workloads;
 use super::health;
 use super::live_objects::LiveObject;
 use super::readiness::{Readiness, condition, integer_at, is_status_stale, string_at};

@@ -4,6 +4,7 @@
 //! old version. Listing the consumers requires a client; the assessment is pure.
 
 use std::collections::BTreeSet;
+use std::slice;
 
 use kube::api::{DynamicObject, ListParams};
 use kube::{Api, Client};
@@ -127,6 +128,24 @@ pub(super) fn has_attempted(consumer: &Value, source: &Value, consumers: &[Value
     }
 }
 
+/// Returns true for a nested `HelmRelease` that neither its Kustomization nor this update has to wait for. It may have failed
+/// last week, or upgrade by itself once the member `was_healthy`.
+pub(super) fn is_unrelated_release(object: &Value, source: &Value, consumers: &[Value], was_healthy: bool) -> bool {
+    let mut parents = consumers.iter().filter(|parent| is_nested_release(object, slice::from_ref(parent)));
+    let uses_source = references_source(object, "/spec/chartRef", source)
+        || references_source(object, "/spec/chart/spec/sourceRef", source);
+    if uses_source || !parents.any(|parent| find_lag(parent, source, consumers).is_none()) {
+        return false;
+    }
+    // Both timestamps are UTC in the same format, so they compare as strings.
+    let is_unchanged = items_at(object, "/status/conditions").any(|ready| {
+        ready["type"] == "Ready"
+            && ready["observedGeneration"] == object["metadata"]["generation"]
+            && string_at(ready, "/lastTransitionTime") < string_at(source, "/status/artifact/lastUpdateTime")
+    });
+    was_healthy || is_unchanged
+}
+
 /// Returns true for a `HelmRelease` that one of the `consumers` applies to this cluster.
 fn is_nested_release(object: &Value, consumers: &[Value]) -> bool {
     let id =
@@ -137,7 +156,7 @@ fn is_nested_release(object: &Value, consumers: &[Value]) -> bool {
 
 /// Returns true if an unready Kustomization or `HelmRelease` may have applied a revision other than its current one.
 ///
-/// `lastAppliedRevision` cannot tell, because Flux sets it only after the health checks have passed.
+/// `lastAppliedRevision` does not show this, because Flux sets it only after the health checks have passed.
 pub(super) fn is_behind(object: &Value, has_attempted: bool) -> bool {
     let attempted = string_at(object, "/status/lastAttemptedRevision");
     if attempted.is_empty() {

@@ -1,9 +1,9 @@
 //! Finds the pods and namespaces that an object deploys, directly or through Argo CD or Flux. No I/O.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 
-use crds::{AssignedWorkload, MeasuredWorkload, WorkloadBaseline, WorkloadKind};
+use crds::{AssignedWorkload, MeasuredWorkload, WorkloadBaseline};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::ResourceExt as _;
@@ -11,7 +11,7 @@ use kube::core::Selector;
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::gitops::{PendingSync, Visibility, is_for_other_cluster, managed_objects};
+use super::gitops::{PendingSync, Visibility, is_for_other_cluster, managed_objects, to_workload};
 use super::progress::PodCounts;
 use super::readiness::{is_status_stale, items_at, string_at};
 use super::{has_outdated_pods, health};
@@ -86,7 +86,7 @@ impl PodSet {
             uid: live.uid.clone(),
             counts: PodCounts::of_workload(live),
             is_status_stale: live.observed_generation < live.generation,
-            is_rolling: live.strategy != Strategy::OnDelete && has_outdated_pods(live),
+            is_rolling: live.strategy != Strategy::OnDelete && !live.is_paused && has_outdated_pods(live),
             excluded_nodes: live.excluded_nodes.clone(),
             node_fault: describe_node_fault(live),
             excused: live.excused.clone(),
@@ -228,14 +228,12 @@ impl Footprint {
 
     /// Removes the workloads that an object's status names, but that the agent may not read.
     pub fn retain_readable(&mut self, may_read: impl Fn(&AssignedWorkload) -> bool) {
-        let may_be_truncated = self.managed.len() >= MAX_MANAGED_WORKLOADS;
-        if !may_be_truncated && self.managed.iter().chain(&self.argo_rollouts).all(&may_read) {
-            return;
-        }
         self.managed.retain(&may_read);
         self.argo_rollouts.retain(&may_read);
         for sync in &mut self.pending_syncs {
-            sync.visibility = Visibility::Nothing;
+            if !sync.workloads.iter().all(|workload| self.managed.contains(workload)) {
+                sync.visibility = Visibility::Nothing;
+            }
         }
     }
 
@@ -255,16 +253,6 @@ fn describe_node_fault(live: &Workload) -> Option<String> {
         }
         _ => live.blocked_reason.clone(),
     }
-}
-
-/// Returns the `apps/v1` workloads of an Argo CD `Application`, or in a Flux inventory.
-pub(super) fn managed_workloads(object: &Value) -> Vec<AssignedWorkload> {
-    managed_objects(object).filter_map(to_workload).collect()
-}
-
-fn to_workload([namespace, name, group, kind]: [&str; 4]) -> Option<AssignedWorkload> {
-    let kind = serde_json::from_value::<WorkloadKind>(Value::from(kind)).ok().filter(|_| group == "apps")?;
-    Some(AssignedWorkload { kind, namespace: namespace.to_owned(), name: name.to_owned(), images: BTreeMap::new() })
 }
 
 /// Returns the label selector of an object's pods, from its spec or from the status that an autoscaler reads.

@@ -1,6 +1,8 @@
 //! Reads how far Argo CD or Flux has come with an object that is not ready (rules 85 and 86). No I/O.
 
-use crds::{WorkloadRecords, short_sha256};
+use std::collections::BTreeMap;
+
+use crds::{AssignedWorkload, WorkloadKind, WorkloadRecords, short_sha256};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
@@ -10,7 +12,7 @@ use super::readiness::rules::argo;
 use super::readiness::{condition, items_at, string_at};
 use crate::common::clock::now;
 
-/// How long an Application must be `Progressing` to have a fault, and not just a scale-up.
+/// How long an Application must be unhealthy to have a fault, and not just a scale-up.
 const LASTING_SECONDS: i64 = 120;
 
 /// An Application, a Kustomization or a `HelmRelease` that is not ready.
@@ -24,7 +26,9 @@ pub struct PendingSync {
     pub state: SyncState,
     /// What the agent can see of the workloads that the tool may be waiting for.
     pub visibility: Visibility,
-    /// True if the workloads have failed, or have been unhealthy for a while.
+    /// The `apps/v1` workloads that the object deploys to this cluster.
+    pub workloads: Vec<AssignedWorkload>,
+    /// True if the workloads have been unhealthy for a while.
     pub has_lasting_fault: bool,
     /// For a Flux object that cannot apply its revision, a hash of what it last applied, in full or in part.
     pub stuck_at: Option<String>,
@@ -71,8 +75,7 @@ impl PendingSync {
         };
         let name = format!("{kind} {namespace}/{name}");
         let status = &object["status"];
-        let is_stuck = state == SyncState::Other
-            && status["lastAttemptedRevision"].is_string()
+        let is_stuck = (state == SyncState::Other || is_behind)
             && condition(object, "Ready").is_some_and(|ready| ready.status == "False");
         let applied = format!("{} {}", status["lastAppliedRevision"], status["history"][0]["digest"]);
         Some(Self {
@@ -80,7 +83,8 @@ impl PendingSync {
             is_behind,
             state,
             visibility: find_visibility(object, followed),
-            has_lasting_fault: state == SyncState::Degraded || (state == SyncState::Waiting && has_waited_long(object)),
+            has_lasting_fault: state != SyncState::Other && has_waited_long(object),
+            workloads: if is_for_other_cluster(object) { Vec::new() } else { managed_workloads(object) },
             retry_command: flux::format_retry_command(object),
             stuck_at: is_stuck.then(|| short_sha256(&applied)),
         })
@@ -173,6 +177,16 @@ pub(super) fn managed_objects(object: &Value) -> impl Iterator<Item = [&str; 4]>
     let flux = items_at(object, "/status/inventory/entries")
         .filter_map(|item| <[&str; 4]>::try_from(string_at(item, "/id").split('_').collect::<Vec<_>>()).ok());
     argo_cd.chain(flux)
+}
+
+/// Returns the `apps/v1` workloads of an Argo CD `Application`, or in a Flux inventory.
+pub(super) fn managed_workloads(object: &Value) -> Vec<AssignedWorkload> {
+    managed_objects(object).filter_map(to_workload).collect()
+}
+
+pub(super) fn to_workload([namespace, name, group, kind]: [&str; 4]) -> Option<AssignedWorkload> {
+    let kind = serde_json::from_value::<WorkloadKind>(Value::from(kind)).ok().filter(|_| group == "apps")?;
+    Some(AssignedWorkload { kind, namespace: namespace.to_owned(), name: name.to_owned(), images: BTreeMap::new() })
 }
 
 #[cfg(test)]

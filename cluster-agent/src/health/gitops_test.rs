@@ -71,7 +71,7 @@ fn rule_86_kustomization_is_behind_until_it_checks_the_health_of_its_revision() 
 
 #[test]
 fn rule_86_application_that_has_just_scaled_has_no_fault() {
-    for (health, age, has_fault) in [("Progressing", 5, false), ("Progressing", 600, true), ("Degraded", 5, true)] {
+    for (health, age, has_fault) in [("Progressing", 5, false), ("Progressing", 600, true), ("Degraded", 5, false)] {
         let mut app = application("east", "Deployment", &Value::Null);
         let since = Timestamp::from_second(now().0.as_second() - age).unwrap();
         app["status"]["sync"] = json!({"status": "Synced"});
@@ -89,5 +89,23 @@ fn rule_86_failed_job_is_not_a_wait_for_pods() {
                 .map(|name| json!({"type": name, "status": "False", "reason": reason, "message": message}));
             assert_eq!(read_flux_state(&json!({"status": {"conditions": conditions}})), expected, "{kind} {reason}");
         }
+    }
+}
+
+#[test]
+fn rule_86_nested_release_counts_only_if_the_update_changed_it_or_its_parent_waits() {
+    let source = json!({"kind": "GitRepository", "status": {"artifact": {"lastUpdateTime": "2026"}}});
+    for (parent_ready, changed_at, was_healthy, is_unrelated) in [
+        ("True", "2025", false, true),
+        ("True", "2027", false, false),
+        ("True", "2027", true, true),
+        ("False", "2025", true, false),
+    ] {
+        let parent = json!({"kind": "Kustomization", "spec": {"sourceRef": {"kind": "GitRepository"}},
+            "status": {"conditions": [{"type": "Ready", "status": parent_ready}],
+                       "inventory": {"entries": [{"id": "shop_web_helm.toolkit.fluxcd.io_HelmRelease"}]}}});
+        let release = json!({"kind": "HelmRelease", "metadata": {"namespace": "shop", "name": "web"},
+            "status": {"conditions": [{"type": "Ready", "status": "False", "lastTransitionTime": changed_at}]}});
+        assert_eq!(flux::is_unrelated_release(&release, &source, &[parent], was_healthy), is_unrelated, "{release}");
     }
 }

@@ -2,7 +2,7 @@
 //! rules themselves are pure.
 
 use cel_health::Health as CelHealth;
-use crds::{HealthCheckExpr, ObjectRef};
+use crds::{HealthCheckExpr, Intent, ObjectRef};
 use k8s_openapi::api::storage::v1::StorageClass;
 use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Client};
@@ -96,10 +96,17 @@ impl Inspector {
         }
         let mut may_await_pods = footprint.pod_sets.iter().any(|set| !set.is_judged_by_agent && set.counts.is_some());
         if readiness == Readiness::Ready && flux::is_source(&value) {
-            let consumers = flux::list_consumers(&self.client, &value).await?;
+            let all = flux::list_consumers(&self.client, &value).await?;
+            let was_healthy = assignment.effective_intent() == Intent::Apply && assignment.healthy_at().is_some();
+            let mut consumers = Vec::new();
+            for consumer in &all {
+                footprint.add(&Footprint::of_object(consumer));
+                if !flux::is_unrelated_release(consumer, &value, &all, was_healthy) {
+                    consumers.push(consumer.clone());
+                }
+            }
             readiness = flux::assess_consumers(&value, &consumers);
             for consumer in &consumers {
-                footprint.add(&Footprint::of_object(consumer));
                 if flux::find_lag(consumer, &value, &consumers).is_some() {
                     let has_attempted = flux::has_attempted(consumer, &value, &consumers) == Some(true);
                     footprint.pending_syncs.extend(PendingSync::of(consumer, has_attempted, &consumers));

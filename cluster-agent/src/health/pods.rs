@@ -256,6 +256,22 @@ pub async fn has_new_outdated_pods(client: &Client, set: &PodSet, before: &Workl
     }
 }
 
+/// Returns true if pods of a rejected revision still serve, or take the place of pods that served `before`.
+///
+/// Kubernetes keeps a surge pod that never started for as long as a restored pod is unready too. That pod does not count.
+pub async fn has_rejected_pods(client: &Client, set: &PodSet, before: &WorkloadBaseline) -> Result<bool, Error> {
+    if !has_new_outdated_pods(client, set, before).await? {
+        return Ok(false);
+    }
+    if before.was_serving && set.counts.as_ref().is_some_and(|counts| counts.updated < counts.desired) {
+        return Ok(true);
+    }
+    let pods = list_pods(client, set).await?;
+    Ok(pods
+        .iter()
+        .any(|pod| matches!(pod.availability, Availability::Ready) && !before.templates.contains(&pod.template)))
+}
+
 /// Lists the pods of one workload, except those on its excluded nodes.
 pub async fn list_pods(client: &Client, set: &PodSet) -> Result<Vec<PodFacts>, Error> {
     let api: Api<Pod> = Api::namespaced(client.clone(), &set.namespace);

@@ -173,6 +173,12 @@ async fn rollback_to_an_unhealthy_state_waits_for_the_pods(playground: &Playgrou
     app.pods.patch_status(&pod, &json!({"conditions": [{"type": "Ready", "status": "False"}]})).await.unwrap();
     let wait = ["wait", "-n", "shop", "deployment", app.name, "--for=jsonpath={.status.readyReplicas}=3"];
     kubectl_on(playground, EAST, &wait).await;
+    // Kubernetes keeps the surge pod of this release, but it never served.
+    app.roll_out("never-ready", ALL_AT_ONCE).await;
+    app.pods.wait_for(1, "updated", |pod| pod.tag == "never-ready").await;
+    playground.plugin().ok(&["abort", app.name, "--reason=test"]).await.unwrap();
+    wait_for_phase(playground, app.name, Phase::RolledBack).await;
+
     // The member does not count as healthy before the abort.
     app.roll_out("v2", "{minReadySeconds: 500, canary: {steps: [{setWeight: 100}]}}").await;
     app.pods.wait_for(4, "updated", |pod| pod.tag == "v2").await;

@@ -21,7 +21,7 @@ use crate::health::baseline::{self, ExcusedPods};
 use crate::health::crashes::Crashes;
 use crate::health::footprint::{Footprint, PodSet};
 use crate::health::gitops::Visibility;
-use crate::health::pods::{has_new_outdated_pods, list_pods, read_pod_sets};
+use crate::health::pods::{has_new_outdated_pods, has_rejected_pods, list_pods, read_pod_sets};
 use crate::health::progress::PodCounts;
 
 /// The shortest time between two lists, and the delay of an extra one within the default `minReadySeconds`.
@@ -175,10 +175,14 @@ async fn find_lagging(
         let before = set.find_baseline(assignment.baselines());
         let is_added = assignment.effective_intent() == Intent::Apply && !assignment.baselines().contains(&before);
         let is_down = set.counts.as_ref().is_some_and(|counts| counts.desired > 0 && counts.available == 0);
-        if set.is_status_stale
-            || (is_down && (before.was_serving || is_added))
-            || (set.is_rolling && has_new_outdated_pods(&applier.client, &set, &before).await?)
-        {
+        let is_lagging = if is_down {
+            before.was_serving || is_added
+        } else if assignment.effective_intent() == Intent::Apply {
+            set.is_rolling && has_new_outdated_pods(&applier.client, &set, &before).await?
+        } else {
+            set.is_rolling && has_rejected_pods(&applier.client, &set, &before).await?
+        };
+        if is_lagging || set.is_status_stale {
             return Ok(Some(set));
         }
     }
@@ -341,10 +345,8 @@ async fn read_baselines(
         let earlier = set.find_baseline(assignment.baselines());
         let mut baseline = baseline::record(&earlier, set.desired(), &pods, now().0.as_second());
         baseline.outdated = set.counts.as_ref().map_or(0, PodCounts::outdated);
-        if baseline.outdated > 0 {
-            let templates: BTreeSet<String> = pods.into_iter().map(|pod| pod.template).collect();
-            baseline.templates.extend(templates.into_iter().take(WorkloadBaseline::MAX_TEMPLATES));
-        }
+        let templates: BTreeSet<String> = pods.into_iter().map(|pod| pod.template).collect();
+        baseline.templates.extend(templates.into_iter().take(WorkloadBaseline::MAX_TEMPLATES));
         baselines.push(baseline);
     }
     baselines.sort_by_key(|baseline| !baseline.has_faults() && baseline.outdated == 0);

@@ -45,7 +45,7 @@ pub struct WorkloadBaseline {
     pub was_serving: bool,
     /// The number of pods with an earlier template.
     pub outdated: i32,
-    /// The template hashes of the pods, if some were outdated. At most 8.
+    /// The template hashes of the pods. At most 8.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = WorkloadBaseline::MAX_TEMPLATES), inner(length(max = 63)))]
     pub templates: Vec<String>,

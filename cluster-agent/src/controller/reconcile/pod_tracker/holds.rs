@@ -45,9 +45,14 @@ pub(super) struct Holds {
 
 impl Holds {
     pub(super) fn new(assignment: &Assignment, now: Instant) -> Self {
+        let deadline = Duration::from_secs(assignment.spec.deadline_seconds.unsigned_abs());
+        // The deadline keeps running while the agent restarts.
+        let until = assignment.deadline().and_then(|deadline| deadline.until.as_ref());
+        let remaining =
+            until.map_or(deadline, |until| until.0.duration_since(clock::now().0).try_into().unwrap_or_default());
         Self {
-            deadline: Duration::from_secs(assignment.spec.deadline_seconds.unsigned_abs()),
-            progressed_at: now,
+            deadline,
+            progressed_at: now.checked_sub(deadline.saturating_sub(remaining)).unwrap_or(now),
             is_worse: false,
             block: None,
             // A restart of the agent must not end a hold.
@@ -63,7 +68,9 @@ impl Holds {
         let mut block = old_fault;
         if let Some(command) = footprint.pending_syncs.iter().find_map(|sync| sync.retry_command.as_ref()) {
             // If Helm has rolled back itself, healthy pods say nothing about the revision.
-            let shows_pods = |sync: &PendingSync| !sync.is_behind && sync.visibility == Visibility::Pods;
+            let shows_pods = |sync: &PendingSync| {
+                !sync.is_behind && (sync.visibility == Visibility::Pods || footprint.has_managed_workloads())
+            };
             let mut failed = footprint.pending_syncs.iter().filter(|sync| sync.retry_command.is_some());
             if !self.was_blocked_at_timeout && !failed.all(shows_pods) {
                 block = None;

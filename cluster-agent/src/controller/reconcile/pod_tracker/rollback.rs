@@ -8,7 +8,7 @@ use crate::cluster::Error;
 use crate::cluster::assignment::{Assignment, truncate_message};
 use crate::health::footprint::Footprint;
 use crate::health::gitops::{SyncState, Visibility};
-use crate::health::pods::{has_new_outdated_pods, read_pod_sets};
+use crate::health::pods::{has_rejected_pods, read_pod_sets};
 
 /// Corrects the assessment of a rollback whose objects are not all ready.
 ///
@@ -75,9 +75,7 @@ async fn describe_remainder(
             return Ok(Some(format!("the controller of {set} has not observed the rollback")));
         }
         let before = set.find_baseline(assignment.baselines());
-        // If neither revision starts, Kubernetes keeps pods of both, and none serves.
-        let can_serve = before.was_serving || set.counts.as_ref().is_some_and(|counts| counts.available > 0);
-        if can_serve && has_new_outdated_pods(client, &set, &before).await? {
+        if has_rejected_pods(client, &set, &before).await? {
             return Ok(Some(format!("{set} still has pods of the rejected revision")));
         }
     }
