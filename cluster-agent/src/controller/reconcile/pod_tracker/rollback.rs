@@ -31,11 +31,12 @@ pub(super) async fn verify(
     if is_ready || is_known_incomplete || (was_healthy && old_fault.is_none()) {
         return Ok(());
     }
-    let mut remainder = describe_remainder(client, assignment, footprint).await?;
     // The footprint was read before this reconcile restored the objects.
-    if assignment.applied_hash() != assessment.applied_hash.as_deref() && footprint.has_workloads() {
-        remainder = Some("the restored workloads have not been checked yet".to_owned());
-    }
+    let remainder = if assignment.applied_hash() != assessment.applied_hash.as_deref() && footprint.has_workloads() {
+        Some("the restored workloads have not been checked yet".to_owned())
+    } else {
+        describe_remainder(client, assignment, footprint).await?
+    };
     if let Some(remainder) = remainder {
         let causes: Vec<String> = [remainder].into_iter().chain(old_fault).collect();
         let message = truncate_message(&causes.join("; "));
