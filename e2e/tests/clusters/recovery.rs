@@ -103,7 +103,7 @@ async fn resume_continues_and_abort_rolls_back(playground: &Playground) {
     plugin.ok(&["resume", "checkout", "--reason", "looked at it"]).await.unwrap();
     wait_for_reason(playground, "checkout", "Pause").await;
     lose_store(playground).await;
-    wait_for_status(playground, "checkout", "to hold", |status| status.phase == Some(Phase::Holding)).await;
+    wait_for_reason(playground, "checkout", "StoreRebuilt").await;
     plugin.ok(&["abort", "checkout", "--reason", "not today"]).await.unwrap();
     wait_for_phase(playground, "checkout", Phase::RolledBack).await;
     assert_eq!(members_with(playground, V3).await.len(), 3);

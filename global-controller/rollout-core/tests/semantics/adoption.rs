@@ -120,13 +120,24 @@ fn rule_42_retry_restarts_from_the_first_step() {
 }
 
 #[test]
-fn rule_42_action_created_before_the_loss_is_rejected() {
+fn rule_42_abort_created_before_the_store_is_rebuilt_is_applied() {
     let mut sim = mid_run();
     let abort = sim.submit_action(ActionKind::Abort);
     sim.advance(5);
     sim.lose_and_adopt();
+    sim.settle();
+    assert!(sim.outcome_of(&abort).starts_with("Applied"), "{}", sim.outcome_of(&abort));
+    assert_eq!(sim.phase(), Phase::RolledBack);
+}
+
+#[test]
+fn rule_42_action_created_before_the_loss_is_rejected() {
+    let mut sim = mid_run();
+    let early = sim.submit_action(ActionKind::Resume);
+    sim.advance(5);
+    sim.lose_and_adopt();
     assert_eq!(sim.reason(), "StoreRebuilt");
-    assert!(sim.outcome_of(&abort).contains("created before the controller's store was lost"));
+    assert!(sim.outcome_of(&early).contains("created before the controller's store was lost"));
     let resume = sim.submit_action(ActionKind::Resume);
     sim.settle();
     assert!(sim.outcome_of(&resume).starts_with("Applied"), "{}", sim.outcome_of(&resume));

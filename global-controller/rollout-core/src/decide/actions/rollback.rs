@@ -18,7 +18,8 @@ pub(super) fn handle_abort(draft: &mut Draft<'_>, action: &ActionInfo) -> Action
     check_not_deleted(draft)?;
     let run = target_run(draft, action)?;
     check_revision(action, &run.revision, "the run")?;
-    let is_rebuilt = hold_to_release(draft, action)?;
+    // An abort names its run, so repeating it is safe. It may have been created while the store was being rebuilt.
+    let is_rebuilt = draft.state.header.rebuilt_at.is_some();
     let number = run.number;
     let rejection = match run.phase {
         _ if run.is_progressing() => return Ok(abort(draft, run.id, action)),
