@@ -8,7 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use analysis_provider::{NamedSemaphores, Provider as _, run_calls};
-use crds::{AssignedWorkload, Check, CheckSpec, MemberQuery, MemberQueryResponse, ProviderQuery, QueryResult, Verdict};
+use crds::{
+    AssignedWorkload, Check, CheckSpec, MemberQuery, MemberQueryResponse, ObjectRef, ProviderQuery, QueryResult,
+    Verdict, WorkloadKind,
+};
+use field_ownership::handover::helm_release;
 use futures::FutureExt as _;
 use kube::Client;
 use prometheus_query::with_causes;
@@ -18,7 +22,8 @@ use tracing::Instrument as _;
 
 use crate::apply::Applier;
 use crate::apply::policy::Policy;
-use crate::cluster::{limits, workload};
+use crate::cluster::gitops::GitOpsOwner;
+use crate::cluster::{self, limits, workload};
 use crate::common::metrics::Metrics;
 use crate::hub::HubClient;
 use job::{JobProvider, JobQuery};
@@ -141,6 +146,7 @@ impl QueryRunner {
             (ProviderQuery::Metric(_), None) => QueryResult::Failed("the agent has no --prometheus-url".to_owned()),
             (ProviderQuery::Check(check), _) => limits::hold_responses(self.run_check(check, timeout)).await,
             (ProviderQuery::Images(target), _) => limits::hold_responses(self.read_images(target)).await,
+            (ProviderQuery::HelmRelease(object), _) => limits::hold_responses(self.read_helm_release(object)).await,
         }
     }
 
@@ -150,6 +156,27 @@ impl QueryRunner {
         }
         match workload::read(&self.client, target).await {
             Ok(live) => QueryResult::Finished(Verdict::Pass, json!(live.map(|live| live.images())).to_string()),
+            Err(error) => QueryResult::Unavailable(with_causes(&error)),
+        }
+    }
+
+    async fn read_helm_release(&self, object: &ObjectRef) -> QueryResult {
+        let is_workload = object.group() == "apps" && WorkloadKind::from_name(&object.kind).is_some();
+        if !is_workload && !object.is_cron_job() {
+            return QueryResult::Failed(format!("{object} is not a workload"));
+        }
+        if let Some(rejection) = self.policy.check_images_of(object) {
+            return QueryResult::Failed(rejection);
+        }
+        let plural = format!("{}s", object.kind.to_lowercase());
+        let resource = cluster::resource(object.group(), "v1", &object.kind, &plural);
+        let api = cluster::api(&self.client, &resource, &object.namespace);
+        match cluster::call("read the workload", api.get_opt(&object.name)).await {
+            Ok(live) => {
+                let live = json!(live.filter(|live| GitOpsOwner::from_metadata(&live.metadata).is_none()));
+                let release = helm_release(&live).map(|(namespace, name)| format!("{namespace}/{name}"));
+                QueryResult::Finished(Verdict::Pass, release.unwrap_or_default())
+            }
             Err(error) => QueryResult::Unavailable(with_causes(&error)),
         }
     }

@@ -14,7 +14,6 @@ pub mod diff;
 mod dry_run;
 mod enforce;
 pub mod errors;
-pub mod field_set;
 pub mod images;
 pub mod manifests;
 mod ownership;

@@ -6,6 +6,7 @@
 pub mod assignment;
 pub mod assignment_cache;
 pub mod chunks;
+pub mod claims;
 pub mod crd_install;
 pub mod discovery;
 pub mod gitops;

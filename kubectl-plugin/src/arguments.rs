@@ -98,6 +98,18 @@ fn parse_end(text: &str) -> Result<jiff::Timestamp, &'static str> {
 }
 
 #[derive(Debug, Args)]
+pub(crate) struct HandOverArguments {
+    /// Names of the rollouts. Defaults to all
+    pub rollouts: Vec<String>,
+    /// The kubeconfig context of the member
+    #[arg(long, value_name = "CONTEXT", required_unless_present = "member_kubeconfig")]
+    pub member_context: Option<String>,
+    /// The kubeconfig file of the member
+    #[arg(long, value_name = "FILE")]
+    pub member_kubeconfig: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct RebindArguments {
     /// Name of the member cluster
     pub name: String,
@@ -331,6 +343,18 @@ Examples:
   # Leave a second name for the same cluster out of all rollouts
   kubectl clusterrollout rebind shop-node-1 --ignore")]
     Rebind(RebindArguments),
+    /// Return the objects of a cluster to Helm and kubectl after its agent was removed
+    ///
+    /// Removes the labels and field managers of rollouts, and changes no value. An agent does this itself when a rollout is
+    /// deleted, and takes back the objects of a rollout that still exists. Needs permission to list all kinds in the member.
+    /// Does not contact the hub.
+    #[command(after_help = "Examples:
+  # Hand over the objects of all rollouts
+  kubectl clusterrollout hand-over --member-context prod-eu
+
+  # Finish the handover of a rollout that was deleted while the cluster was unreachable
+  kubectl clusterrollout hand-over checkout --member-context prod-eu")]
+    HandOver(HandOverArguments),
     /// Print the member chart values that an agent needs to apply the payloads of rollouts
     ///
     /// Warns if the values amount to cluster-admin. Pulls artifacts with the credentials in your Docker configuration.

@@ -11,6 +11,7 @@ pub(crate) mod enroll;
 pub(crate) mod explain;
 pub(crate) mod freeze;
 pub(crate) mod get;
+pub(crate) mod hand_over;
 pub(crate) mod history;
 pub(crate) mod permissions;
 pub(crate) mod plan;

@@ -60,6 +60,9 @@ async fn run(arguments: Arguments) -> Result<ExitCode> {
             return Ok(ExitCode::SUCCESS);
         }
         Command::Complete { words } => return complete::print_candidates(words).map(|()| ExitCode::SUCCESS),
+        Command::HandOver(options) => {
+            return commands::hand_over::run(&arguments.connection, &options).await.map(|()| ExitCode::SUCCESS);
+        }
         Command::Permissions(options) => {
             return commands::permissions::run(&arguments.connection, &options).await.map(|()| ExitCode::SUCCESS);
         }
@@ -148,6 +151,7 @@ async fn run_on_hub(hub: HubClient, arguments: Arguments) -> Result<ExitCode> {
         Command::Completion
         | Command::Version { .. }
         | Command::Complete { .. }
+        | Command::HandOver(_)
         | Command::Permissions(_)
         | Command::Render(_) => {}
         Command::Resume { name, reason: None, .. } => println!("{}", pause::resume(&hub, &name).await?),

@@ -1,4 +1,4 @@
-//! The one path by which the agent deletes a payload's object, for pruning, rollbacks, replacements and hooks (rule 20).
+//! Decides whether the agent may delete a payload's object, for pruning, rollbacks, replacements and hooks (rule 20).
 
 use std::collections::BTreeSet;
 
@@ -136,7 +136,8 @@ impl Applier {
 
 /// Describes how an operator could delete data to which no owner reference leads.
 fn describe_untracked_data(object: &ObjectRef, live: &Value, claims: &[ClaimOwners]) -> Option<String> {
-    if let Some(finalizer) = live["metadata"]["finalizers"][0].as_str() {
+    // The API server adds the finalizer `orphan` last, when a replacement keeps the pods.
+    if let Some(finalizer) = live["metadata"]["finalizers"][0].as_str().filter(|name| *name != "orphan") {
         return Some(format!("its finalizer {finalizer} may delete data"));
     }
     if object.kind == "StatefulSet" {

@@ -7,10 +7,10 @@ pub(super) mod preserve;
 
 use crds::config_changes::RESTART_ANNOTATION;
 use crds::{Hook, HookDeletePolicy, Intent, Manifest, ObjectRef, Substitution, short_sha256};
+use field_ownership::{FieldSet, entry_string, managed_entries};
 use serde_json::Value;
 
 use super::errors::Rejection;
-use super::field_set::{FieldSet, entry_string, managed_entries};
 use super::snapshot::{InventoryEntry, ManifestState, Snapshot};
 use crate::apply::state_machine::NO_PREVIOUS_STATE;
 use crate::cluster::assignment::Assignment;
@@ -31,7 +31,7 @@ pub struct DesiredObjects {
     pub objects: Vec<DesiredObject>,
     /// The install and upgrade hooks. A rollback has none.
     pub hooks: Vec<DesiredHook>,
-    /// Objects to prune. Those that the rollout created are deleted, and the others are orphaned.
+    /// Objects to prune. Those that belong to the rollout are deleted, and the others are handed over.
     pub to_prune: Vec<ObjectRef>,
     /// True for a rollback, which forces conflicts and prunes immediately.
     pub is_rollback: bool,
@@ -150,6 +150,21 @@ impl DesiredObject {
         self.unpack_fields().map(|(set, values)| set.restore_fields(live, &values))
     }
 
+    /// Returns the manifest, or `live` with the fields set.
+    pub(crate) fn next_content(&self, live: &Value) -> Value {
+        self.patch(live).unwrap_or_else(|| self.manifest.unpack())
+    }
+
+    /// Returns the live replica count if a replacement of the object must keep it, whatever the manifest says.
+    pub(crate) fn replicas_for_replacement<'a>(&self, live: &'a Value, manager: &str) -> Option<&'a Value> {
+        let count = self.replicas.find(live)?;
+        let is_unchanged = match self.patch(live) {
+            Some(restored) => self.replicas.find(&restored).is_none_or(|restored| restored == count),
+            None => self.preserved_replicas(live, manager).is_some(),
+        };
+        (is_unchanged || is_autoscaled(live)).then_some(count)
+    }
+
     /// Returns the live replica count if it must be preserved because the manifest omits it.
     ///
     /// A zero that the rollout itself set is not preserved, because no autoscaler would ever change it.
@@ -162,13 +177,8 @@ impl DesiredObject {
     }
 
     /// Removes the replica count from the manifest if an autoscaler has taken it over, so that scaling is not drift.
-    ///
-    /// Autoscalers write to the `scale` subresource. So does `kubectl scale`, which is a manual change like any other.
     pub(crate) fn leave_replicas_to_autoscaler(&mut self, live: &Value) {
-        let is_autoscaler = |entry: &Value| {
-            entry_string(entry, "subresource") == "scale" && !entry_string(entry, "manager").starts_with("kubectl")
-        };
-        if managed_entries(live).any(is_autoscaler) {
+        if is_autoscaled(live) {
             self.manifest.edit(|manifest| self.replicas.remove(manifest));
         }
     }
@@ -211,6 +221,13 @@ impl DesiredObject {
         set.remove(&["metadata", "annotations", "deprecated.daemonset.template.generation"]);
         hash(&set.project(live))
     }
+}
+
+/// Autoscalers write to the `scale` subresource. So does `kubectl scale`, which is a manual change like any other.
+fn is_autoscaled(live: &Value) -> bool {
+    managed_entries(live).any(|entry| {
+        entry_string(entry, "subresource") == "scale" && !entry_string(entry, "manager").starts_with("kubectl")
+    })
 }
 
 /// Hashes the live values of the fields that this field manager owns.

@@ -4,12 +4,12 @@ pub(super) mod completed_jobs;
 
 use std::collections::BTreeMap;
 
-use crds::deletion::{Retention, may_own_data};
+use crds::deletion::{Retention, may_have_dependents, may_own_data};
 use crds::{Intent, ObjectRef, OnDrift, RetainedObjects, WorkloadObservation};
+use field_ownership::{FieldSet, owner_of};
 use serde_json::{Value, json};
 
 use super::desired::{DesiredObject, DesiredObjects, preserve};
-use super::field_set::{FieldSet, owner_of};
 use super::snapshot::{ManifestState, SavedObject, id};
 use crate::apply::contention::{MAX_REVERTS, WINDOW};
 use crate::apply::state_machine::LiveState;
@@ -236,7 +236,9 @@ impl ManifestDiff<'_> {
     fn describe_running_retained(&self) -> Option<String> {
         let object = self.find_running_retained()?;
         let live = self.live_objects.value(object)?;
-        let remedy = if Retention::of_scaling(&live, &json!({"spec": {"replicas": 0}})).is_some() {
+        let remedy = if Retention::of(object, &live) == Some(Retention::ExistingRelease) {
+            "deleting it would uninstall the release, so roll out the previous chart version and values"
+        } else if Retention::of_scaling(&live, &json!({"spec": {"replicas": 0}})).is_some() {
             "set persistentVolumeClaimRetentionPolicy.whenScaled to Retain to keep its data, then scale it to zero"
         } else {
             "save its data, then delete it or scale it to zero"
@@ -299,9 +301,12 @@ impl ManifestDiff<'_> {
     fn describe_retained(&self) -> Option<String> {
         let mut parts = Vec::new();
         let retained = self.state.retained.iter().filter(|object| self.live_objects.get(object).is_some());
-        let names: Vec<String> = retained.map(ToString::to_string).collect();
+        let names: Vec<String> = retained.clone().map(ToString::to_string).collect();
         if !names.is_empty() {
             parts.push(format!("not pruned: {}", names.join(", ")));
+        }
+        if retained.filter(|object| self.state.entry(object).is_some()).any(may_have_dependents) {
+            parts.push("deleting a custom resource may also delete what it owns".to_owned());
         }
         if let Some(snapshot) = self.state.snapshot(&self.desired.hash) {
             let targets: BTreeMap<_, _> = self.desired.objects.iter().map(|target| (&target.object, target)).collect();

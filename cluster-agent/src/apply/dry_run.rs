@@ -6,15 +6,15 @@ pub(crate) mod staged;
 
 use std::collections::BTreeMap;
 
-use crds::deletion::{FORCE_ANNOTATION, Retention, allows_replacement};
+use crds::deletion::{FORCE_ANNOTATION, Retention, allows_replacement, keeps_pods};
 use crds::{ObjectRef, OnDrift};
+use field_ownership::path::FieldPath;
+use field_ownership::{Baseline, FieldSet, managed_entries};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
 
 use super::desired::{DesiredObject, preserve};
 use super::errors::{Rejection, rejections};
-use super::field_set::path::FieldPath;
-use super::field_set::{Baseline, FieldSet, managed_entries};
 use super::ownership::takeover::{self, Adopter};
 use super::{MAX_CONCURRENCY, SyncContext};
 use crate::apply::errors::Error;
@@ -146,9 +146,7 @@ impl Applier {
             result => result?,
         }
         let live = ctx.live_objects.value(object);
-        if object.kind == "StatefulSet"
-            && let Some(reason) = live.as_ref().and_then(|live| preserve::find_lost_claims(target, live))
-        {
+        if let Some(reason) = live.as_ref().and_then(|live| preserve::find_lost_data(target, live)) {
             return Ok(DryRunResult { rejected: Some(format!("{object}: {reason}")), ..DryRunResult::default() });
         }
         if let Some(live) = &live
@@ -223,7 +221,7 @@ impl Applier {
         let removal = |path: FieldPath| rejections::describe_removal(&path, live, predicted_new.as_ref());
         let removals: Vec<String> = adoption.conflicts.drain(..).map(removal).collect();
         // Fields written by a rollback belong to the rollout and are adopted like the rest.
-        conflicts.retain(|field| field.manager != ctx.manager && !adopter.is_deleted_rollout(&field.manager));
+        conflicts.retain(|field| !adopter.inherits(field, live));
         if let (Ok(predicted), Some(_)) = (&response, &predicted_new)
             && has_conflicts
         {
@@ -285,16 +283,20 @@ impl Applier {
         error: &cluster::Error,
     ) -> Result<DryRunResult, Error> {
         let rejection = rejections::rejection_message(&target.object, error).unwrap_or_default();
-        let rejected = match self.check_replacement(&target.object, live).await {
+        let rejected = match self.check_replacement(target, live).await {
             Ok(()) if allows_replacement(&target.manifest.unpack()) => {
                 let retention = Retention::of(&target.object, &target.manifest.unpack());
                 retention.map(|reason| {
                     format!("{rejection}; a rollback could not replace the new object, because {reason}. Make that change in a later revision")
                 })
             }
-            Ok(()) => Some(format!(
-                "{rejection}; to replace the object, annotate its manifest with {FORCE_ANNOTATION}: enabled"
-            )),
+            Ok(()) => {
+                let stops_pods = target.has_pod_template && !keeps_pods(live, &target.manifest.unpack());
+                let effect = if stops_pods { " (all its pods then stop at once)" } else { "" };
+                Some(format!(
+                    "{rejection}; to replace the object, annotate its manifest with {FORCE_ANNOTATION}: enabled{effect}"
+                ))
+            }
             Err(Error::NotAllowed(reason)) => Some(format!("{rejection}; {reason}")),
             Err(error) => return Err(error),
         };

@@ -5,6 +5,7 @@
 mod config_restarts;
 mod hooks;
 mod inherit;
+mod leftovers;
 mod permissions;
 mod read;
 mod recreated;
@@ -74,6 +75,9 @@ impl Applier {
             Ok((mut assessment, requeue_at)) => {
                 if let Some(observed) = &mut assessment.workload {
                     ctx.describe_previous_state(observed);
+                    if assessment.outcome == ReportOutcome::Healthy {
+                        Box::pin(self.report_leftovers(&ctx, observed)).await;
+                    }
                     if assessment.outcome == ReportOutcome::Healthy
                         && let Some(untested) = ctx.describe_untested_config()
                     {
@@ -133,13 +137,12 @@ impl Applier {
         desired.to_prune.retain(|object| !prune::is_still_retained(object, &stored.state, &live_objects));
         fields::resolve_images(assignment, &mut desired, &live_objects).map_err(Rejection::Invalid)?;
         let is_applied = assignment.applied_hash() == Some(&desired.hash);
-        let is_earlier_state = desired.is_rollback || assignment.spec.manifests.iter().any(|all| all.skip_hooks);
         if desired.is_rollback {
             desired.objects.retain(|target| !replace::is_replaced_job(&target.object, &stored.state, &live_objects));
         }
         for target in &mut desired.objects {
             target.replicas = self.kinds.replicas_path(&target.object);
-            if is_earlier_state {
+            if assignment.returns_to_earlier_state() {
                 preserve::keep_additions(target, &live_objects);
             }
             if is_applied && let Some(live) = &live_objects.value(&target.object) {

@@ -1,23 +1,29 @@
 //! Prunes objects that are no longer desired.
 
 mod in_use;
-mod orphan;
 
 use crds::ObjectRef;
 use crds::deletion::{Retention, allows_data_loss};
+use field_ownership::{FieldSet, entry_string, managed_entries};
+use kube::api::ObjectMeta;
+use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::SyncContext;
 use super::desired::order;
 use super::errors::{ApplyErrors, SyncError};
-use super::field_set::FieldSet;
 use super::snapshot::{InventoryEntry, ManifestState, uid};
 use crate::apply::Applier;
 use crate::apply::change_log::WritePurpose;
 use crate::apply::errors::Error;
-use crate::cluster::limits;
+use crate::cluster::discovery::Kind;
+use crate::cluster::gitops::GitOpsOwner;
 use crate::cluster::objects::{self, is_terminating};
+use crate::cluster::{claims, limits};
 use crate::health::live_objects::LiveObjects;
+
+/// The claims of a pruned `StatefulSet` that the status names. Each costs a request per reconcile.
+const MAX_NAMED_CLAIMS: usize = 5;
 
 impl Applier {
     /// Prunes all objects that are no longer desired and not in use, and saves the state.
@@ -45,6 +51,8 @@ impl Applier {
         let mut to_prune: Vec<ObjectRef> =
             ctx.desired.to_prune.iter().filter(|object| include(object)).cloned().collect();
         order::sort_for_deletion(&mut to_prune, Clone::clone);
+        // A source stays if the object that reads it is retained.
+        to_prune.sort_by_key(|object| object.group() == in_use::FLUX_SOURCES);
         for object in to_prune {
             let pruned = limits::hold_packed(self.prune_object(ctx, &object))
                 .await
@@ -57,7 +65,7 @@ impl Applier {
         errors.into_result()
     }
 
-    /// Deletes, orphans or retains one object. Returns a wait reason if its deletion is still in progress.
+    /// Deletes, hands over or retains one object. Returns a wait reason if its deletion is still in progress.
     async fn prune_object(&self, ctx: &mut SyncContext<'_>, object: &ObjectRef) -> Result<Option<String>, Error> {
         let live = ctx.live_objects.value(object);
         let kind = if live.is_some() { self.find_allowed_kind(object).await? } else { None };
@@ -65,44 +73,70 @@ impl Applier {
             ctx.stored.state.remove_entry(object);
             return Ok(None);
         };
-        let rollout = &ctx.assignment.spec.rollout.name;
+        let is_dropped = !ctx.desired.is_rollback && ctx.assignment.fields().is_none();
         // Another rollout can take over an object that a revision drops with a keep annotation.
-        let is_kept = !ctx.desired.is_rollback && matches!(Retention::of(object, live), Some(Retention::Kept(_)));
-        let must_keep = is_kept || self.cache.is_referenced_except_by(&ctx.assignment.own_uids(), object);
-        match prune_action(object, live, (ctx.stored.state.entry(object), must_keep), &ctx.manager) {
-            PruneAction::Skip if !is_kept => {}
+        let is_kept =
+            is_dropped && (matches!(Retention::of(object, live), Some(Retention::Kept(_))) || is_synced(live));
+        let is_shared = self.cache.is_referenced_except_by(&ctx.assignment.own_uids(), object);
+        let action = prune_action(object, live, (ctx.stored.state.entry(object), is_kept || is_shared), &ctx.manager);
+        match action {
             PruneAction::Wait => return Ok(Some(deletion_message(object))),
-            PruneAction::Skip | PruneAction::Retain => ctx.stored.state.mark_retained(object),
-            PruneAction::Delete => {
-                let is_needed = !allows_data_loss(live)
-                    && in_use::is_needed_by(object, &ctx.stored.state.retained, &ctx.live_objects);
-                if is_needed || self.delete_unless_retained(ctx.assignment, object, &kind, live).await?.is_some() {
-                    // The entry stays, so that an annotation can still permit the deletion.
-                    ctx.stored.state.mark_retained(object);
-                    return Ok(None);
-                }
-                tracing::info!(rollout, %object, "pruned object");
-                let deleted_uid = uid(live);
-                self.changes.record(ctx.assignment, WritePurpose::Prune, &format!("{object} (deleted)"));
-                ctx.live_objects.insert(object, None);
-                let remaining = objects::read(&self.client, object, &kind).await?;
-                if let Some(remaining) = remaining.filter(|remaining| uid(remaining) == deleted_uid) {
-                    let remaining = self.inspector.assess_object(ctx.assignment, remaining, &kind).await?;
-                    ctx.live_objects.insert(object, Some(remaining));
-                    return Ok(Some(deletion_message(object)));
-                }
+            PruneAction::Delete => return self.delete_object(ctx, object, &kind, live).await,
+            PruneAction::Retain => {}
+            PruneAction::Skip | PruneAction::HandOver => {
+                self.check_fence(ctx.assignment).await?;
+                self.hand_over_object(ctx.assignment, object, &kind).await?;
             }
-            PruneAction::Orphan => {
-                tracing::info!(rollout, %object, "orphaning object");
-                self.orphan_object(ctx, (object, &kind), live).await?;
-                if is_kept {
-                    ctx.stored.state.mark_retained(object);
-                }
-            }
+        }
+        if is_dropped || action == PruneAction::Retain || (action == PruneAction::HandOver && !is_shared) {
+            ctx.stored.state.mark_retained(object);
         }
         ctx.stored.state.remove_entry(object);
         Ok(None)
     }
+
+    /// Deletes one of the rollout's own objects, unless it must be retained. Returns a wait reason if it is terminating.
+    async fn delete_object(
+        &self,
+        ctx: &mut SyncContext<'_>,
+        object: &ObjectRef,
+        kind: &Kind,
+        live: &Value,
+    ) -> Result<Option<String>, Error> {
+        let is_needed =
+            !allows_data_loss(live) && in_use::is_needed_by(object, &ctx.stored.state.retained, &ctx.live_objects);
+        // The dependents of an object that a rejected revision added belong to that revision too.
+        let may_cascade =
+            !ctx.assignment.returns_to_earlier_state() && Retention::of_dependents(object, live).is_some();
+        if is_needed || may_cascade || self.delete_unless_retained(ctx.assignment, object, kind, live).await?.is_some()
+        {
+            // The entry stays, so that an annotation can still permit the deletion.
+            ctx.stored.state.mark_retained(object);
+            return Ok(None);
+        }
+        tracing::info!(rollout = ctx.assignment.spec.rollout.name, %object, "pruned object");
+        self.changes.record(ctx.assignment, WritePurpose::Prune, &format!("{object} (deleted)"));
+        ctx.live_objects.insert(object, None);
+        // The claims of a `StatefulSet` outlive it.
+        for claim in claims::list(&self.client, live).await.unwrap_or_default().iter().take(MAX_NAMED_CLAIMS) {
+            ctx.stored.state.mark_retained(&claim.object);
+            ctx.live_objects.insert_name(&claim.object);
+        }
+        let remaining = objects::read(&self.client, object, kind).await?;
+        if let Some(remaining) = remaining.filter(|remaining| uid(remaining) == uid(live)) {
+            let remaining = self.inspector.assess_object(ctx.assignment, remaining, kind).await?;
+            ctx.live_objects.insert(object, Some(remaining));
+            return Ok(Some(deletion_message(object)));
+        }
+        ctx.stored.state.remove_entry(object);
+        Ok(None)
+    }
+}
+
+/// Returns true if Argo CD or Flux has applied the object, as after a chart has moved into a `HelmRelease`.
+fn is_synced(live: &Value) -> bool {
+    let owner = ObjectMeta::deserialize(&live["metadata"]).ok().as_ref().and_then(GitOpsOwner::from_metadata);
+    owner.is_some_and(|owner| managed_entries(live).any(|entry| owner.is_manager(entry_string(entry, "manager"))))
 }
 
 /// Returns true if an object that was retained needs no other attempt, because nothing has permitted its deletion since.
@@ -119,7 +153,7 @@ fn deletion_message(object: &ObjectRef) -> String {
 /// The action for an object that is no longer desired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PruneAction {
-    /// Do nothing: the rollout does not own the object.
+    /// Keep the object, in which the rollout has applied no field.
     Skip,
     /// Keep the object with the rollout's label and field ownership, and list it in the status.
     Retain,
@@ -128,7 +162,7 @@ enum PruneAction {
     /// Wait: the rollout created the object, and it is terminating.
     Wait,
     /// Keep the object but release it, because the rollout did not create it or it is still needed.
-    Orphan,
+    HandOver,
 }
 
 /// Chooses the prune action from the object's inventory entry and from whether it must be kept regardless of its
@@ -141,12 +175,13 @@ fn prune_action(
 ) -> PruneAction {
     let is_created = entry.is_some_and(|entry| entry.created && entry.uid.as_deref() == Some(uid(live).as_str()));
     match (is_created, order::may_delete(object)) {
+        _ if object.is_secret() => PruneAction::Retain,
         (false, _) if FieldSet::applied_by(manager, live).is_none() => PruneAction::Skip,
         (_, false) => PruneAction::Retain,
         (true, true) if is_terminating(live) => PruneAction::Wait,
-        (true, true) if must_keep => PruneAction::Orphan,
+        (true, true) if must_keep => PruneAction::HandOver,
         (true, true) => PruneAction::Delete,
-        (false, true) => PruneAction::Orphan,
+        (false, true) => PruneAction::HandOver,
     }
 }
 
@@ -159,7 +194,7 @@ mod tests {
 
     #[test]
     fn rule_20_protected_kinds_are_retained_regardless_of_creator() {
-        let secret = ObjectRef { kind: "Secret".to_owned(), ..config_map_ref("a") };
+        let claim = ObjectRef { kind: "PersistentVolumeClaim".to_owned(), ..config_map_ref("a") };
         let (fields, none) = (
             owned_config_map("a", "u1", json!({"x": "1"})),
             live("a", "u1", json!({}), vec![managed_entry("other", "Apply", 1, &["x"])]),
@@ -169,14 +204,14 @@ mod tests {
         let rows = [
             (entry("u1", true), &fields, PruneAction::Delete, PruneAction::Retain),
             (entry("u1", true), &none, PruneAction::Delete, PruneAction::Retain),
-            (entry("u1", false), &fields, PruneAction::Orphan, PruneAction::Retain),
-            (entry("another", true), &fields, PruneAction::Orphan, PruneAction::Retain),
+            (entry("u1", false), &fields, PruneAction::HandOver, PruneAction::Retain),
+            (entry("another", true), &fields, PruneAction::HandOver, PruneAction::Retain),
             (entry("another", true), &none, PruneAction::Skip, PruneAction::Skip),
             (entry("u1", false), &none, PruneAction::Skip, PruneAction::Skip),
-            (None, &fields, PruneAction::Orphan, PruneAction::Retain),
+            (None, &fields, PruneAction::HandOver, PruneAction::Retain),
         ];
         for (entry, live, plain, protected) in rows {
-            let actions = [config_map_ref("a"), secret.clone()]
+            let actions = [config_map_ref("a"), claim.clone()]
                 .map(|object| prune_action(&object, live, (entry.as_ref(), false), OWN_MANAGER));
             assert_eq!(actions, [plain, protected], "{entry:?} {live}");
         }
@@ -188,7 +223,7 @@ mod tests {
         let entry = created_entry("a");
         let actions =
             [false, true].map(|must_keep| prune_action(&object, &live, (Some(&entry), must_keep), OWN_MANAGER));
-        assert_eq!(actions, [PruneAction::Delete, PruneAction::Orphan]);
+        assert_eq!(actions, [PruneAction::Delete, PruneAction::HandOver]);
     }
 
     #[test]
@@ -198,8 +233,8 @@ mod tests {
         let object = config_map_ref("a");
         let mut entry = created_entry("a");
         assert_eq!(prune_action(&object, &live, (Some(&entry), false), OWN_MANAGER), PruneAction::Wait);
-        // An object that the rollout did not create is orphaned instead.
+        // An object that the rollout did not create is handed over instead.
         entry.created = false;
-        assert_eq!(prune_action(&object, &live, (Some(&entry), false), OWN_MANAGER), PruneAction::Orphan);
+        assert_eq!(prune_action(&object, &live, (Some(&entry), false), OWN_MANAGER), PruneAction::HandOver);
     }
 }

@@ -12,10 +12,10 @@ mod inherit;
 use std::collections::BTreeMap;
 
 use crds::{AssignedRollout, ObjectRef, short_sha256};
+use field_ownership::{FieldSet, entry_string, managed_entries};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::field_set::{FieldSet, entry_string, managed_entries};
 use crate::common::packed::PackedJson;
 use crate::health::live_objects::LiveObject;
 
@@ -48,9 +48,15 @@ pub struct ManifestState {
     /// own writes.
     #[serde(default)]
     pub applying: Option<StartedChange>,
-    /// Objects that are no longer desired but are left unchanged, because they must not be deleted (rule 20).
+    /// Objects that are no longer desired but stay in the cluster (rule 20).
     #[serde(default)]
     pub retained: Vec<ObjectRef>,
+    /// The hooks of the last revision that was started. They are not in the inventory, and never pruned.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hooks: Vec<ObjectRef>,
+    /// The replica counts with which the objects that are being replaced are created again, by display name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub replaced_replicas: BTreeMap<String, Value>,
     /// Hash of the last applied state whose rollback has been dry-run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback_checked: Option<String>,
@@ -126,7 +132,7 @@ pub struct InventoryEntry {
     /// The object's `metadata.uid`, or `None` if it did not exist when the entry was written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uid: Option<String>,
-    /// True if the rollout created the object and may delete it.
+    /// True if the rollout, or the Helm release that it replaces, created the object. Only then may it be deleted.
     pub created: bool,
     /// Hash of the last applied manifest, or `None` if none has been applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -145,9 +151,10 @@ impl SavedObject {
         Self { object: object.clone(), uid, set: PackedJson::new(set), fields, replicas: None, ready }
     }
 
-    /// Captures the fields of all managers, for an object that is about to be deleted.
-    pub fn capture_whole(object: &ObjectRef, live: &Value) -> Self {
+    /// Captures the fields of all managers but `except`, for an object that is about to be deleted.
+    pub fn capture_whole(object: &ObjectRef, live: &Value, except: &[&str]) -> Self {
         let mut set = FieldSet::managed_in(live);
+        set.remove(except);
         set.remove(&["metadata", "annotations", "deployment.kubernetes.io/revision"]);
         Self { replicas: live.pointer("/spec/replicas").cloned(), ..Self::capture(object, Some(live), set, false) }
     }
@@ -287,10 +294,10 @@ impl ManifestState {
         self.snapshot.is_none() && !self.inventory.is_empty()
     }
 
-    /// Returns all objects in the inventory and the snapshot, possibly with duplicates.
+    /// Returns all objects in the inventory and the snapshot, and the hooks, possibly with duplicates.
     pub fn objects(&self) -> impl Iterator<Item = ObjectRef> {
         let saved = self.snapshot.iter().flat_map(|snapshot| &snapshot.objects).map(|saved| &saved.object);
-        self.inventory.iter().map(|entry| &entry.object).chain(saved).cloned()
+        self.inventory.iter().map(|entry| &entry.object).chain(saved).chain(&self.hooks).cloned()
     }
 
     /// Updates inventory entries for objects that were created or recreated but not recorded because of a crash.

@@ -117,6 +117,11 @@ pub struct Assignment {
 }
 
 impl Assignment {
+    /// Returns true for a rollback, and for content that the member has run before or falls back to.
+    pub fn returns_to_earlier_state(&self) -> bool {
+        self.effective_intent() == Intent::Rollback || self.spec.manifests.iter().any(|all| all.skip_hooks)
+    }
+
     /// Reads an assignment from its object.
     pub fn from_object(assignment: &RolloutAssignment) -> Self {
         let annotations = assignment.annotations();

@@ -183,12 +183,7 @@ pub fn current_status(assignment: &RolloutAssignment) -> Option<&RolloutAssignme
 
 /// Returns true if the assignment sets fields or images of the object.
 fn references_object(spec: &RolloutAssignmentSpec, object: &crds::ObjectRef) -> bool {
-    let workload = spec.workload.iter().map(|workload| crds::ObjectRef {
-        api_version: "apps/v1".to_owned(),
-        kind: workload.kind.to_string(),
-        namespace: workload.namespace.clone(),
-        name: workload.name.clone(),
-    });
+    let workload = spec.workload.iter().map(|workload| workload.object());
     let objects = spec.manifests.iter().filter_map(|manifests| Some(manifests.fields.as_ref()?.object.clone()));
     spec.intent != Intent::Withdraw && workload.chain(objects).any(|reference| reference.is_same(object))
 }

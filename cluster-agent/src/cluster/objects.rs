@@ -197,10 +197,20 @@ fn patch_operations(live: &Value, next: &Value) -> Vec<Value> {
 
 /// Deletes the object with this UID, with background propagation. Succeeds if it is already gone.
 pub async fn delete(client: &Client, object: &ObjectRef, kind: &Kind, uid: &str) -> Result<(), Error> {
+    delete_with(client, object, kind, uid, PropagationPolicy::Background).await
+}
+
+/// Like [`delete`], with another propagation policy.
+pub async fn delete_with(
+    client: &Client,
+    object: &ObjectRef,
+    kind: &Kind,
+    uid: &str,
+    propagation: PropagationPolicy,
+) -> Result<(), Error> {
     let uid_precondition = Preconditions { uid: Some(uid.to_owned()), resource_version: None };
-    let parameters =
-        DeleteParams { propagation_policy: Some(PropagationPolicy::Background), ..DeleteParams::default() }
-            .preconditions(uid_precondition);
+    let parameters = DeleteParams { propagation_policy: Some(propagation), ..DeleteParams::default() }
+        .preconditions(uid_precondition);
     match cluster::call_mutation("delete an object", api(client, object, kind).delete(&object.name, &parameters)).await
     {
         // The object is gone or has been replaced by one with the same name.

@@ -152,16 +152,14 @@ impl Workload {
         self.managed_fields.iter().filter(applied).flat_map(containers_with_owned_image).collect()
     }
 
-    /// Returns true if a rollout set the container's image and no one has changed it since.
+    /// Returns true if a rollout set the container's image and no one has changed it since. An image that was handed over
+    /// has no owner until it changes.
     pub fn is_image_set_by_rollout(&self, container: &str) -> bool {
-        let is_rollout = |entry: &&ManagedFieldsEntry| {
-            entry.manager.as_deref().is_some_and(|manager| manager.starts_with(crds::WORKLOAD_MANAGER_PREFIX))
-        };
-        self.managed_fields
-            .iter()
-            .filter(is_rollout)
-            .flat_map(containers_with_owned_image)
-            .any(|name| name == container)
+        let entries = self.managed_fields.iter();
+        let owners = entries.filter(|entry| containers_with_owned_image(entry).iter().any(|name| name == container));
+        let managers: Vec<&str> = owners.filter_map(|entry| entry.manager.as_deref()).collect();
+        let is_handed_over = managers.is_empty() && !self.managed_fields.is_empty();
+        is_handed_over || managers.iter().any(|manager| manager.starts_with(crds::WORKLOAD_MANAGER_PREFIX))
     }
 
     /// Returns the field manager other than `own_manager` that last set a container's image, if any.

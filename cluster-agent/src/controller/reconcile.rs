@@ -289,12 +289,12 @@ impl Reconciler {
         footprint.retain_readable(|target| self.applier.policy.check_images(target).is_none());
         // Boxed to keep this future small: both syncs contain many API calls.
         let result = match (&assignment.spec.workload, assignment.spec.intent) {
-            (Some(_), Intent::Withdraw) => return self.withdraw(assignment, current).await,
+            (Some(_), Intent::Withdraw) => return self.withdraw(assignment, current, &live.objects).await,
             (None, Intent::Withdraw) => {
                 self.applier.check_fence(assignment).await?;
                 self.applier.retain_stored_state(&assignment.spec, &mut live.objects).await?;
                 self.bundles.delete(&assignment.spec.rollout.name).await?;
-                let requeue = self.withdraw(assignment, current).await?;
+                let requeue = self.withdraw(assignment, current, &live.objects).await?;
                 self.applier.delete_stored_state(&assignment.spec, &live.objects).await;
                 return Ok(requeue);
             }
@@ -330,8 +330,14 @@ impl Reconciler {
         error.map_or(Ok(requeue_at.map_or(requeue, Requeue::At)), Err)
     }
 
-    /// Deletes the assignment and reports the withdrawal.
-    async fn withdraw(&self, assignment: &Assignment, current: RolloutAssignment) -> Result<Requeue, Error> {
+    /// Hands over the objects, deletes the assignment and reports the withdrawal.
+    async fn withdraw(
+        &self,
+        assignment: &Assignment,
+        current: RolloutAssignment,
+        objects: &RolloutObjects,
+    ) -> Result<Requeue, Error> {
+        let cause = Box::pin(self.applier.hand_over_all(assignment, objects.state())).await?;
         self.applier.check_lease()?;
         let name = &assignment.spec.rollout.name;
         let parameters = DeleteParams::default().preconditions(Preconditions {
@@ -348,14 +354,14 @@ impl Reconciler {
                 return Err(error.into());
             }
         }
-        tracing::info!(rollout = name, fence = %assignment.spec.fence, "assignment withdrawn");
+        tracing::info!(rollout = name, fence = %assignment.spec.fence, handover_error = cause, "assignment withdrawn");
         let assessment = state_machine::build_assessment(
             assignment,
             None,
             ReportOutcome::Withdrawn,
             "assignment withdrawn".to_owned(),
         );
-        if let Some(status) = self.next_status(assignment, assessment) {
+        if let Some(status) = self.next_status(assignment, Assessment { cause, ..assessment }) {
             self.outbox.put(Report::new(&assignment.spec, status));
         }
         Ok(Requeue::Forget)

@@ -60,6 +60,12 @@ impl LiveObject {
 pub struct LiveObjects(pub Vec<(ObjectRef, Option<LiveObject>)>);
 
 impl LiveObjects {
+    /// Records that an object exists, without its content.
+    pub fn insert_name(&mut self, object: &ObjectRef) {
+        let value = crate::cluster::objects::manifest(object, &serde_json::json!({}));
+        self.insert(object, Some(LiveObject::new(value, Readiness::Unchecked)));
+    }
+
     /// Returns the object with this reference, if it exists.
     pub fn get(&self, object: &ObjectRef) -> Option<&LiveObject> {
         self.0.iter().find(|(existing, _)| existing.is_same(object)).and_then(|(_, live)| live.as_ref())

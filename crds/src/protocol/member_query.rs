@@ -33,6 +33,9 @@ pub enum ProviderQuery {
     /// Reads a workload. The result is `Finished` with its images by container as JSON, which is `null` if it does not exist.
     /// Requires [`crate::IMAGES_API_LEVEL`].
     Images(Box<crate::AssignedWorkload>),
+    /// Reads a workload or `CronJob`. The result is `Finished` with `NAMESPACE/NAME` of the release if the Helm CLI manages
+    /// it, and with an empty text otherwise. Requires [`crate::IMAGES_API_LEVEL`].
+    HelmRelease(Box<crate::ObjectRef>),
 }
 
 /// The body of `POST /v1/samples`. The response is 204, even if the leader is no longer waiting for the results.

@@ -140,6 +140,18 @@ pub struct AssignedWorkload {
     pub images: BTreeMap<String, String>,
 }
 
+impl AssignedWorkload {
+    /// Returns the reference to the workload.
+    pub fn object(&self) -> crate::ObjectRef {
+        crate::ObjectRef {
+            api_version: "apps/v1".to_owned(),
+            kind: self.kind.to_string(),
+            namespace: self.namespace.clone(),
+            name: self.name.clone(),
+        }
+    }
+}
+
 /// The action that the agent should take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum Intent {

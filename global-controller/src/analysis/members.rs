@@ -16,7 +16,7 @@ const SOURCE_LABEL: &str = "(members)";
 const MAX_BATCH_SIZE: usize = 64;
 
 /// Sends queries to agents and waits for their results.
-pub(super) struct AgentQueries<'a> {
+pub(crate) struct AgentQueries<'a> {
     pub tenant: &'a str,
     pub caches: &'a Caches,
     pub pending: &'a MemberQueries,

@@ -26,7 +26,7 @@ pub(crate) struct Measurer {
 }
 
 impl Measurer {
-    pub(super) fn agent_queries<'a>(&'a self, tenant: &'a str) -> AgentQueries<'a> {
+    pub(crate) fn agent_queries<'a>(&'a self, tenant: &'a str) -> AgentQueries<'a> {
         AgentQueries { tenant, caches: &self.caches, pending: &self.member_queries, metrics: &self.metrics.queries }
     }
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crds::config_changes::{ConfigChanges, ConfigEffect};
-use crds::deletion::{Retention, allows_data_loss, allows_replacement, may_own_data};
+use crds::deletion::{Retention, allows_data_loss, allows_replacement, keeps_pods, may_own_data};
 use crds::{ObjectChange, ObjectDiff, ObjectRef};
 use serde_json::Value;
 use similar::{ChangeTag, TextDiff};
@@ -55,7 +55,9 @@ fn describe_update(old: &Value, new: &Value) -> String {
     match Retention::of_scaling(old, new) {
         Some(reason) => format!("  held, because {reason}\n"),
         None if allows_replacement(new) && !old.is_null() => {
-            "  deleted and recreated if one of these fields is immutable\n".to_owned()
+            let stops_pods = new["kind"] == "StatefulSet" && !keeps_pods(old, new);
+            let effect = if stops_pods { "; all its pods then stop at once" } else { "" };
+            format!("  deleted and recreated if one of these fields is immutable{effect}\n")
         }
         None => String::new(),
     }
@@ -63,7 +65,7 @@ fn describe_update(old: &Value, new: &Value) -> String {
 
 /// Says whether the agents will retain an object that leaves the payload. Only they can see what it owns.
 fn describe_retention(object: &ObjectRef, manifest: &Value) -> String {
-    match Retention::of(object, manifest) {
+    match Retention::of(object, manifest).or_else(|| Retention::of_dependents(object, manifest)) {
         Some(reason) => format!("  retained, because {reason}\n"),
         None if may_own_data(object) && !allows_data_loss(manifest) => {
             "  retained wherever it may own a volume claim\n".to_owned()

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use crds::{AssignedFields, FieldValue, ObjectRef, PathSegment};
+use field_ownership::FieldSet;
+use field_ownership::path::{FieldPath, PathStep};
 use serde_json::{Value, json};
 
 use super::{DesiredObject, DesiredObjects};
-use crate::apply::field_set::FieldSet;
-use crate::apply::field_set::path::{FieldPath, PathStep};
 use crate::cluster::assignment::Assignment;
 use crate::common::packed::PackedJson;
 use crate::health::live_objects::LiveObjects;

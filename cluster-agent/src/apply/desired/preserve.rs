@@ -1,7 +1,7 @@
 //! Keeps a return to an earlier state from losing data (rule 17). With a narrower CRD, the API server would drop the
 //! fields that users have set since. With fewer replicas, a `StatefulSet` may delete claims. No I/O.
 
-use crds::deletion::{Retention, allows_data_loss};
+use crds::deletion::{Retention, allows_data_loss, is_helm_release};
 use serde_json::Value;
 
 use super::DesiredObject;
@@ -30,9 +30,32 @@ pub(crate) fn find_added_webhook_version<'a>(saved: &Value, live: &'a Value) -> 
     names.find(|name| !earlier.iter().any(|version| version["name"] == *name))
 }
 
-/// Returns why an update of a `StatefulSet`, or the rollback of that update, would delete the claims of some pods.
-pub(crate) fn find_lost_claims(target: &DesiredObject, live: &Value) -> Option<Retention> {
-    let next = &target.patch(live).unwrap_or_else(|| target.manifest.unpack());
+/// Returns why an update, or the rollback of that update, would make a controller delete data.
+pub(crate) fn find_lost_data(target: &DesiredObject, live: &Value) -> Option<Retention> {
+    let find = match target.object.kind.as_str() {
+        "StatefulSet" => find_lost_claims,
+        _ if is_helm_release(&target.object) => find_uninstall,
+        _ => return None,
+    };
+    find(live, &target.next_content(live))
+}
+
+/// helm-controller uninstalls a release before it installs one with another identity.
+fn find_uninstall(live: &Value, next: &Value) -> Option<Retention> {
+    let installed = live["status"]["history"].get(0).filter(|_| !allows_data_loss(live) && !allows_data_loss(next))?;
+    let fields = [
+        ("/spec/releaseName", &installed["name"]),
+        ("/spec/targetNamespace", &installed["namespace"]),
+        ("/spec/storageNamespace", &live["status"]["storageNamespace"]),
+        ("/spec/chart/spec/chart", &installed["chartName"]),
+    ];
+    let (pointer, _) = fields.into_iter().find(|(pointer, current)| {
+        next.pointer(pointer).is_some_and(|value| value != *current && Some(value) != live.pointer(pointer))
+    })?;
+    Some(Retention::Data(format!("changing {} uninstalls its release", pointer.replace('/', "."))))
+}
+
+fn find_lost_claims(live: &Value, next: &Value) -> Option<Retention> {
     let [from, to] = [live, next].map(|set| set["spec"]["ordinals"]["start"].as_i64().unwrap_or(0));
     let deletes_claims = [live, next].iter().any(|set| {
         set["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"] == "Delete"

@@ -1,11 +1,11 @@
 //! Dry-run requests for a single object: applying over the live object, and creating it from scratch.
 
 use crds::{ObjectRef, short_sha256};
+use field_ownership::{Baseline, FieldSet};
 use serde_json::Value;
 
 use crate::apply::desired::{DesiredObject, normalize};
 use crate::apply::errors::Error;
-use crate::apply::field_set::{Baseline, FieldSet};
 use crate::apply::ownership::takeover;
 use crate::apply::{Applier, SyncContext};
 use crate::cluster;

@@ -1,12 +1,12 @@
 //! Formats messages about objects that the API server rejects. No I/O.
 
 use crds::ObjectRef;
+use field_ownership::path::FieldPath;
+use field_ownership::{managed_paths, owner_of};
 use kube::core::response::StatusCause;
 use serde_json::Value;
 
 use super::Rejection;
-use crate::apply::field_set::path::FieldPath;
-use crate::apply::field_set::{managed_paths, owner_of};
 use crate::cluster::{Error, FieldConflict};
 
 /// Maximum number of items that a message lists before "and N more".

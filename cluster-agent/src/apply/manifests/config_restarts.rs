@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 
 use crds::config_changes::{CONFIG_REVISION_ANNOTATION, ConfigChanges, ConfigEffect};
 use crds::short_sha256;
+use field_ownership::path::{FieldPath, PathStep};
+use field_ownership::{FieldSet, entry_fields, entry_string, managed_entries};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
@@ -13,8 +15,6 @@ use serde_json::{Value, json};
 
 use crate::apply::desired::{DesiredObject, DesiredObjects};
 use crate::apply::errors::Error;
-use crate::apply::field_set::path::{FieldPath, PathStep};
-use crate::apply::field_set::{FieldSet, entry_fields, entry_string, managed_entries};
 use crate::apply::snapshot::ManifestState;
 use crate::apply::{Applier, SyncContext};
 use crate::cluster::assignment::truncate_message;

@@ -36,6 +36,11 @@ pub struct RolloutObjects {
 }
 
 impl RolloutObjects {
+    /// Returns the stored state.
+    pub fn state(&self) -> &ManifestState {
+        &self.stored.state
+    }
+
     /// Returns what the live objects deploy.
     pub fn footprint(&self) -> Footprint {
         let mut footprint = Footprint::default();

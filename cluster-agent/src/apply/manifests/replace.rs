@@ -2,8 +2,11 @@
 //!
 //! The snapshot is stored first. An agent that restarts in between finds a missing object, and creates it.
 
-use crds::deletion::{Retention, allows_replacement};
+use std::time::Duration;
+
+use crds::deletion::{Retention, allows_data_loss, allows_replacement, keeps_pods};
 use crds::{Hook, ObjectRef};
+use kube::api::PropagationPolicy;
 use serde_json::Value;
 
 use crate::apply::change_log::WritePurpose;
@@ -13,13 +16,21 @@ use crate::apply::errors::{Error, SyncError};
 use crate::apply::snapshot::{ManifestState, SavedObject, uid};
 use crate::apply::{Applier, SyncContext};
 use crate::cluster::discovery::Kind;
-use crate::cluster::objects;
+use crate::cluster::{limits, objects};
 use crate::health::live_objects::LiveObjects;
+
+/// The garbage collector needs a moment to release the pods. Waiting for it in the same reconcile keeps a withdrawal from
+/// leaving them without a controller.
+const DELETION_POLL_INTERVAL: Duration = Duration::from_millis(250);
+const MAX_DELETION_POLLS: usize = 20;
 
 impl Applier {
     /// Checks that replacing an object loses no data.
-    pub(in crate::apply) async fn check_replacement(&self, object: &ObjectRef, live: &Value) -> Result<(), Error> {
-        reject_if_retained(object, self.find_retention(object, live).await?)
+    pub(in crate::apply) async fn check_replacement(&self, target: &DesiredObject, live: &Value) -> Result<(), Error> {
+        let object = &target.object;
+        let dependents =
+            Retention::of_dependents(object, live).filter(|_| !allows_data_loss(&target.manifest.unpack()));
+        reject_if_retained(object, self.find_retention(object, live).await?.or(dependents))
     }
 
     /// Returns true if only a replacement can restore an object, and the object permits that or is itself a replacement.
@@ -48,13 +59,13 @@ impl Applier {
         }
     }
 
-    /// Deletes the live object if the target must replace it.
+    /// Deletes the live object if the target must replace it. Returns a wait reason if it is still terminating.
     pub(super) async fn delete_if_replaced(
         &self,
         ctx: &mut SyncContext<'_>,
         target: &DesiredObject,
         kind: &Kind,
-    ) -> Result<(), SyncError> {
+    ) -> Result<Option<String>, SyncError> {
         let object = &target.object;
         let is_replaced = if ctx.desired.is_rollback {
             self.rolls_back_by_replacement(ctx, target, kind).await?
@@ -62,18 +73,33 @@ impl Applier {
             ctx.dry_runs.replacements.contains(object)
         };
         if !is_replaced {
-            return Ok(());
+            return Ok(None);
         }
-        let Some(live) = &ctx.live_objects.value(object) else { return Ok(()) };
+        let Some(live) = &ctx.live_objects.value(object) else { return Ok(None) };
+        reject_if_retained(object, self.find_retention(object, live).await?)?;
+        let mut unsaved = Vec::new();
+        if let Some(count) = target.replicas_for_replacement(live, &ctx.manager) {
+            ctx.stored.state.replaced_replicas.insert(object.to_string(), count.clone());
+            unsaved = target.replicas.names();
+        }
         if !ctx.desired.is_rollback {
-            ctx.stored.state.extend_snapshot(&SavedObject::capture_whole(object, live));
-            self.check_lease()?;
-            self.save_state(ctx).await?;
+            ctx.stored.state.extend_snapshot(&SavedObject::capture_whole(object, live, &unsaved));
         }
-        reject_if_retained(object, self.delete_unless_retained(ctx.assignment, object, kind, live).await?)?;
+        self.check_lease()?;
+        self.save_state(ctx).await?;
+        let keeps_pods = keeps_pods(live, &target.next_content(live));
+        let propagation = if keeps_pods { PropagationPolicy::Orphan } else { PropagationPolicy::Background };
+        self.check_fence(ctx.assignment).await?;
+        self.with_lease(objects::delete_with(&self.client, object, kind, &uid(live), propagation)).await?;
         self.changes.record(ctx.assignment, WritePurpose::Apply, &format!("{object} (replaced)"));
         ctx.live_objects.insert(object, None);
-        Ok(())
+        for _ in 0..MAX_DELETION_POLLS {
+            if limits::hold_responses(objects::read(&self.client, object, kind)).await?.is_none() {
+                return Ok(None);
+            }
+            tokio::time::sleep(DELETION_POLL_INTERVAL).await;
+        }
+        Ok(Some(format!("waiting for {object} to be deleted")))
     }
 }
 

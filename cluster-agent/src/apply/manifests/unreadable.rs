@@ -57,7 +57,6 @@ mod tests {
     use super::*;
     use crate::apply::desired::desired_state;
     use crate::apply::dry_run::DryRunResults;
-    use crate::apply::field_set::FieldSet;
     use crate::apply::snapshot::config_map::StoredState;
     use crate::apply::snapshot::{ManifestState, SavedObject, Snapshot};
     use crate::cluster::assignment::Assignment;
@@ -66,6 +65,7 @@ mod tests {
     use crate::testing::objects::{
         OWN_MANAGER, config_map, config_map_ref, live_config_maps, manifest_assignment, owned_config_map, with_bundle,
     };
+    use field_ownership::FieldSet;
 
     fn valve() -> Value {
         json!({"apiVersion": "plant.example.com/v1", "kind": "Valve", "metadata": {"namespace": "shop", "name": "main"}})

@@ -2,7 +2,10 @@
 
 use std::time::Instant;
 
+use crds::deletion::is_helm_release;
 use crds::{ObjectRef, OnDrift};
+use field_ownership::FieldSet;
+use field_ownership::handover::helm_release;
 use serde_json::{Value, json};
 
 use crate::apply::change_log::WritePurpose;
@@ -10,7 +13,6 @@ use crate::apply::desired::{DesiredObject, order};
 use crate::apply::diff::completed_jobs::is_job;
 use crate::apply::dry_run::staged;
 use crate::apply::errors::{ApplyErrors, Error, SyncError, rejections};
-use crate::apply::field_set::FieldSet;
 use crate::apply::snapshot::{InventoryEntry, SavedObject, is_creator, uid};
 use crate::apply::state_machine::{LiveState as _, apply_result_label, is_outcome_final};
 use crate::apply::{ATTEMPT_LIMIT, Applier, SyncContext};
@@ -123,6 +125,8 @@ impl Applier {
     /// Persists the snapshot and the change that is about to be applied.
     pub(super) async fn begin_change(&self, ctx: &mut SyncContext<'_>, live_hash: String) -> Result<(), SyncError> {
         let current = ctx.diff().capture_for_rollback();
+        let from_release = ctx.find_objects_of_replaced_release();
+        ctx.retain_dropped_hooks();
         let (state, live_objects) = (&mut ctx.stored.state, &ctx.live_objects);
         state.retained.retain(|object| live_objects.get(object).is_some());
         if !ctx.desired.is_rollback {
@@ -135,6 +139,9 @@ impl Applier {
             state.forget_rejected_config_maps();
         }
         state.start_change(&ctx.desired.hash, &ctx.assignment.spec.rollout, &current);
+        for entry in &mut state.inventory {
+            entry.created |= from_release.contains(&entry.object);
+        }
         state.config.clone_from(&ctx.config);
         self.check_fence(ctx.assignment).await?;
         self.check_lease()?;
@@ -225,15 +232,21 @@ impl Applier {
         let Some(kind) = self.find_target_kind(ctx.assignment, object).await? else {
             return Ok(Some(format!("waiting for the API server to serve kind {} of {object}", object.kind)));
         };
-        limits::hold_packed(Box::pin(self.delete_if_replaced(ctx, target, &kind))).await?;
+        if let Some(wait_reason) = limits::hold_packed(Box::pin(self.delete_if_replaced(ctx, target, &kind))).await? {
+            return Ok(Some(wait_reason));
+        }
         let (before, applied) = limits::hold_packed(self.write_with_retry(ctx, target, &kind))
             .await
             .map_err(|error| SyncError::classify(object, error))?;
         let own_fields = FieldSet::applied_by(&ctx.manager, &applied).unwrap_or_default();
+        let kept_replicas = ctx.stored.state.replaced_replicas.remove(&object.to_string());
         if !ctx.desired.is_rollback {
             // A rollback must also remove the fields that only a recreated object has.
-            let altered =
+            let mut altered =
                 before.as_ref().map_or_else(|| own_fields.clone(), |before| FieldSet::difference(before, &applied));
+            if kept_replicas.is_some() {
+                altered.remove(&target.replicas.names());
+            }
             let before = before.unwrap_or_else(|| json!({}));
             ctx.stored.state.extend_snapshot(&SavedObject::capture(object, Some(&before), altered, false));
         }
@@ -302,10 +315,9 @@ impl Applier {
             return Ok(changed.unwrap_or_else(|| live.clone()));
         }
         let mut body = objects::body(target.manifest.unpack(), &ctx.assignment.spec.rollout.name, live);
-        // A replacement must not shrink an autoscaled workload to one replica.
-        let saved = ctx.stored.state.saved(object).and_then(|saved| saved.replicas.as_ref());
-        let saved = saved.filter(|_| target.replicas.find(&body).is_none());
-        if let (None, Some(replicas)) = (live, target.recreate_replicas.as_ref().or(saved)) {
+        let kept = ctx.stored.state.replaced_replicas.get(&object.to_string());
+        let saved = target.recreate_replicas.as_ref().filter(|_| target.replicas.find(&body).is_none());
+        if let (None, Some(replicas)) = (live, kept.or(saved)) {
             target.replicas.set(&mut body, replicas);
         }
         let options = ApplyOptions { force: ctx.forces_conflicts(target), dry_run: false };
@@ -314,6 +326,42 @@ impl Applier {
 }
 
 impl SyncContext<'_> {
+    /// Returns the objects that the rollout is about to adopt from the Helm release that it replaces. That release is the
+    /// one that a manifest names, as those of `render` do, or else the one with the rollout's name.
+    fn find_objects_of_replaced_release(&self) -> Vec<ObjectRef> {
+        let mut objects = Vec::new();
+        for target in &self.desired.objects {
+            let object = &target.object;
+            if target.is_field_patch || is_helm_release(object) || self.stored.state.entry(object).is_some() {
+                continue;
+            }
+            let live = self.live_objects.value(object).unwrap_or_default();
+            let Some((namespace, name)) = helm_release(&live) else { continue };
+            let is_replaced = match helm_release(&target.manifest.unpack()) {
+                Some(release) => release == (namespace, name),
+                None => name == self.assignment.spec.rollout.name,
+            };
+            if is_replaced && !self.desired.is_rollback {
+                objects.push(object.clone());
+            }
+        }
+        objects
+    }
+
+    /// Marks the hooks that the revision omits as retained, so that the status names them.
+    fn retain_dropped_hooks(&mut self) {
+        if self.desired.is_rollback {
+            return;
+        }
+        let state = &mut self.stored.state;
+        let hooks: Vec<ObjectRef> = self.desired.hooks.iter().map(|hook| hook.target.object.clone()).collect();
+        for object in std::mem::take(&mut state.hooks) {
+            state.mark_retained(&object);
+        }
+        state.retained.retain(|object| !hooks.iter().any(|hook| hook.is_same(object)));
+        state.hooks = hooks;
+    }
+
     /// Returns true if a dependency was applied so recently that it may not have taken effect yet.
     fn is_propagating(&self) -> bool {
         let since = self.stored.state.partially_applied_at.filter(|_| self.is_partially_applied());

@@ -1,13 +1,13 @@
 //! Checks whether Argo CD or Flux would revert the fields that a rollout patches. Reads their objects from the API
 //! server.
 
+use field_ownership::owner_of;
+use field_ownership::path::{FieldPath, PathStep};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::Deserialize as _;
 use serde_json::Value;
 
 use crate::apply::desired::DesiredObject;
-use crate::apply::field_set::owner_of;
-use crate::apply::field_set::path::{FieldPath, PathStep};
 use crate::apply::{Applier, SyncContext};
 use crate::cluster::gitops::{FieldsToSet, GitOpsOwner, needs_gitops_check};
 

@@ -4,25 +4,18 @@
 //! fields to remove, which changes no values. The following apply can be dry-run and makes all changes at once.
 
 use crds::WORKLOAD_MANAGER_PREFIX;
+use field_ownership::handover::{HELM, KUBECTL, KUBECTL_CLIENT, LAST_APPLIED, is_handed_over, release_metadata};
+use field_ownership::path::FieldPath;
+use field_ownership::{
+    Baseline, FieldSet, created_list_elements, entry_fields, entry_string, is_same_version, managed_entries,
+};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
-use crate::apply::field_set::path::FieldPath;
-use crate::apply::field_set::{
-    Baseline, FieldSet, created_list_elements, entry_fields, entry_string, is_same_version, managed_entries,
-};
 use crate::cluster::FieldConflict;
 use crate::cluster::limits::parse_embedded;
 use crate::cluster::scale::ReplicasPath;
 
-/// The annotation in which `kubectl apply` stores the last applied manifest.
-const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
-/// The field manager of `kubectl apply --server-side`.
-const KUBECTL: &str = "kubectl";
-/// The field manager of client-side `kubectl apply`.
-const KUBECTL_CLIENT: &str = "kubectl-client-side-apply";
-/// The field manager of Helm, with both client-side and server-side apply.
-const HELM: &str = "helm";
 /// The keys that identify a managed fields entry.
 const ENTRY_KEYS: [&str; 4] = ["manager", "operation", "apiVersion", "subresource"];
 
@@ -101,10 +94,20 @@ impl Adopter<'_> {
         Adoption { stale_fields: stale, stale_if_forced, conflicts: conflicts.paths(), managed_fields: managed }
     }
 
-    /// Returns true if the field manager belongs to a rollout that no longer exists.
-    pub(crate) fn is_deleted_rollout(&self, manager: &str) -> bool {
+    /// Returns true if the adoption resolves a conflict, because a rollout wrote the field and no other rollout needs it.
+    pub(crate) fn inherits(&self, conflict: &FieldConflict, live: &Value) -> bool {
+        let mut owners = managed_entries(live)
+            .filter(|entry| entry_string(entry, "manager") == conflict.manager && !inheritable_fields(entry).is_empty())
+            .peekable();
+        conflict.manager == self.manager
+            || (owners.peek().is_some() && owners.all(|entry| self.is_from_deleted_rollout(entry)))
+    }
+
+    /// Returns true if the entry has the fields of a rollout that no longer manages the object.
+    fn is_from_deleted_rollout(&self, entry: &Value) -> bool {
+        let manager = entry_string(entry, "manager");
         let rollout = manager.strip_prefix(WORKLOAD_MANAGER_PREFIX).filter(|_| manager != self.manager);
-        rollout.is_some_and(|rollout| !(self.rollout_exists)(rollout))
+        is_handed_over(entry) || rollout.is_some_and(|rollout| !(self.rollout_exists)(rollout))
     }
 
     /// Returns the list elements that the rollout or a former owner created and that the manifest omits.
@@ -130,7 +133,7 @@ impl Adopter<'_> {
         let is_applied = entry_string(entry, "manager") == KUBECTL && entry_string(entry, "operation") == "Apply";
         let is_client_side = owns_last_applied(entry) || entry_string(entry, "manager") == KUBECTL_CLIENT;
         let is_kubectl = entry_string(entry, "subresource").is_empty() && (is_applied || is_client_side);
-        self.is_deleted_rollout(entry_string(entry, "manager")) || (is_forced && (is_kubectl || is_helm(entry)))
+        self.is_from_deleted_rollout(entry) || (is_forced && (is_kubectl || is_helm(entry)))
     }
 
     /// Returns the former owners' fields that are recorded in the object's API version.
@@ -243,15 +246,6 @@ fn is_helm(entry: &Value) -> bool {
     entry_string(entry, "manager") == HELM && entry_string(entry, "subresource").is_empty()
 }
 
-/// Returns the metadata that `helm install` adds and `helm template` omits. It stays with Helm, so that Helm can manage
-/// the release again. `--create-namespace` sets the two name labels.
-fn release_metadata() -> FieldSet {
-    FieldSet::from(json!({"f:metadata": {
-        "f:annotations": {"f:meta.helm.sh/release-name": {}, "f:meta.helm.sh/release-namespace": {}},
-        "f:labels": {"f:app.kubernetes.io/managed-by": {}, "f:name": {}, "f:kubernetes.io/metadata.name": {}},
-    }}))
-}
-
 /// Returns the fields that the rollout can take over from an entry.
 fn inheritable_fields(entry: &Value) -> FieldSet {
     if is_helm(entry) { entry_fields(entry).minus(&release_metadata()) } else { entry_fields(entry) }
@@ -325,7 +319,7 @@ pub(crate) fn unify_managed_versions(live: &Value) -> Option<Value> {
 }
 
 /// Adds an entry to managed fields, merging it into any entry with the same manager, operation and version.
-pub(crate) fn merge_entry(entries: &mut Vec<Value>, entry: Value) {
+fn merge_entry(entries: &mut Vec<Value>, entry: Value) {
     let entry_key = |first: &Value| ENTRY_KEYS.map(|name| entry_string(first, name).to_owned());
     match entries.iter_mut().find(|first| entry_key(first) == entry_key(&entry)) {
         Some(existing) => existing["fieldsV1"] = entry_fields(existing).union(&entry_fields(&entry)).into(),

@@ -22,6 +22,9 @@ use crate::cluster::Error;
 use crate::cluster::list::{OnOversized, list_mapped};
 use crate::health::live_objects::LiveObjects;
 
+/// The API group of the sources that Flux objects read.
+pub(super) const FLUX_SOURCES: &str = "source.toolkit.fluxcd.io";
+
 impl Applier {
     /// Returns the objects that are in use, each with the display name of one referrer.
     pub(super) async fn find_in_use(
@@ -121,9 +124,16 @@ pub(super) fn is_needed_by(object: &ObjectRef, retained: &[ObjectRef], live_obje
             "Role" | "ClusterRole" => {
                 other["roleRef"]["kind"] == *object.kind && other["roleRef"]["name"] == *object.name
             }
-            _ => references_object(&other["spec"], object),
+            _ => references_object(&other["spec"], object) || is_flux_input(&other["spec"], object),
         }
     })
+}
+
+/// Returns true if the spec of a Flux object names `object` as its source or for its values.
+fn is_flux_input(spec: &Value, object: &ObjectRef) -> bool {
+    let sources = [&spec["sourceRef"], &spec["chartRef"], &spec["chart"]["spec"]["sourceRef"]];
+    let mut inputs = spec["valuesFrom"].as_array().into_iter().flatten().chain(sources);
+    inputs.any(|input| input["kind"] == *object.kind && input["name"] == *object.name)
 }
 
 /// Returns true if a selector matches a pod template by its labels. A policy for all pods does not belong to one workload,

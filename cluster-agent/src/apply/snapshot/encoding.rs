@@ -4,10 +4,10 @@
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 
+use field_ownership::FieldSet;
 use flate2::{Compression, bufread::GzDecoder, write::GzEncoder};
 
 use super::{ManifestState, SavedObject};
-use crate::apply::field_set::FieldSet;
 use crate::cluster::chunks;
 use crate::cluster::limits::{self, MIB};
 use crate::common::packed::PackedJson;

@@ -1,10 +1,11 @@
 //! Takes over the snapshot of a deleted rollout (rule 51). No I/O.
 
-use crds::{ObjectRef, Scopes, WORKLOAD_MANAGER_PREFIX};
+use crds::{ObjectRef, Scopes};
+use field_ownership::handover::is_from_rollout;
+use field_ownership::{FieldSet, entry_fields, managed_entries, owner_of};
 use serde_json::Value;
 
 use super::{InventoryEntry, ManifestState, SavedObject, Snapshot, uid};
-use crate::apply::field_set::{FieldSet, entry_string, is_owned_by_rollout, managed_entries, owner_of};
 
 impl ManifestState {
     /// Converts the state of a deleted rollout into that of the rollout `rollout_uid`, with the snapshot `id`.
@@ -60,7 +61,8 @@ fn is_as_left(saved: &SavedObject, entry: Option<&InventoryEntry>, live: Option<
     // Scaling does not change what the member runs.
     set.remove(&["spec", "replicas"]);
     let restored = set.changed_paths(&set.project(&before.unpack()), &set.project(live));
-    restored.iter().all(|path| is_owned_by_rollout(live, path) || owner_of(live, path, "").is_none())
+    let own: Vec<FieldSet> = managed_entries(live).filter(|entry| is_from_rollout(entry)).map(entry_fields).collect();
+    restored.iter().all(|path| own.iter().any(|set| set.contains_path(path)) || owner_of(live, path, "").is_none())
 }
 
 /// Returns true if a field manager other than a rollout has written the content of an object, apart from scaling it.
@@ -72,7 +74,7 @@ fn is_edited(live: &Value) -> bool {
         for names in ignored {
             fields.remove(names);
         }
-        !entry_string(entry, "manager").starts_with(WORKLOAD_MANAGER_PREFIX) && !fields.is_empty()
+        !is_from_rollout(entry) && !fields.is_empty()
     })
 }
 

@@ -88,10 +88,10 @@ fn truncate_to_seconds(time: &Time) -> Timestamp {
 /// automatic rollback is kept until the next assignment.
 fn next_cause(assignment: &Assignment, assessment: &Assessment, now: &Time) -> Option<Cause> {
     let previous = assignment.status.as_ref().and_then(|status| status.cause.clone());
-    let is_ok = matches!(
-        assessment.outcome,
-        ReportOutcome::Accepted | ReportOutcome::Observed | ReportOutcome::Healthy | ReportOutcome::Withdrawn
-    );
+    let is_ok = match assessment.outcome {
+        ReportOutcome::Withdrawn => assessment.cause.is_none(),
+        outcome => matches!(outcome, ReportOutcome::Accepted | ReportOutcome::Observed | ReportOutcome::Healthy),
+    };
     if is_ok {
         return None;
     }

@@ -42,10 +42,18 @@ pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &str, retain_snapshot
     let has_agent = draft.inputs.has_agent(name);
     match draft.inputs.assignments.get(name).filter(|_| has_agent) {
         Some(assignment) if assignment.intent == Intent::Withdraw => {
-            let reported = draft.inputs.report(name);
-            if reported.is_some_and(|(_, report)| report.outcome == ReportOutcome::Withdrawn) {
-                forget_member(draft, name);
+            let Some((_, report)) = draft.inputs.report(name) else { return };
+            if report.outcome != ReportOutcome::Withdrawn || !draft.reserve_member(name) {
+                return;
             }
+            if let Some(cause) = &report.cause {
+                let message = format!(
+                    "Cluster {name} still has this rollout's field manager: {}. Fix the cause, then run: kubectl clusterrollout hand-over {} --member-context CONTEXT",
+                    cause.message, assignment.rollout.name
+                );
+                draft.emit_event(EventKind::Warning, "HandoverIncomplete", &message);
+            }
+            forget_member(draft, name);
         }
         Some(assignment) => {
             let is_withdrawing =

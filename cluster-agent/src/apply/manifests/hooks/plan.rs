@@ -1,11 +1,11 @@
 //! Decides which hooks run, in which order, and what happens to an object that already has a hook's name. No I/O.
 
 use crds::{HookDeletePolicy, HookEvent, ObjectRef, short_sha256};
+use field_ownership::{entry_string, managed_entries};
 use serde_json::Value;
 
 use crate::apply::desired::{DesiredHook, DesiredObjects, order, runs_to_completion};
 use crate::apply::diff::completed_jobs::is_job;
-use crate::apply::field_set::{entry_string, managed_entries};
 use crate::apply::snapshot::hooks::HookProgress;
 use crate::cluster::objects::{self, is_terminating};
 use crate::health::live_objects::LiveObjects;

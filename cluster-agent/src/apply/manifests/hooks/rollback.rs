@@ -1,10 +1,10 @@
 //! Records hook objects other than Jobs and Pods, so that a rollback restores or deletes them. No I/O.
 
 use crds::{Hook, HookDeletePolicy, Intent, ROLLOUT_LABEL};
+use field_ownership::FieldSet;
 
 use super::plan;
 use crate::apply::desired::{DesiredHook, runs_to_completion};
-use crate::apply::field_set::FieldSet;
 use crate::apply::snapshot::{InventoryEntry, ManifestState, SavedObject, uid};
 use crate::cluster::assignment::Assignment;
 use crate::health::live_objects::LiveObjects;

@@ -3,17 +3,21 @@
 use serde_json::json;
 
 use super::*;
-use crate::cluster::workload::fixtures::fixture;
-use crate::testing::objects::OWN_MANAGER;
 
-const MANAGED: &str = include_str!("../../testing/fixtures/managed.yaml");
+const OWN_MANAGER: &str = "rollout.example.com:checkout";
+const MANAGED: &str = include_str!("managed.yaml");
 
 /// Replacements in the fixture, and the paths that are expected to differ.
 type Row<'a> = (&'a [(&'a str, &'a str)], Vec<String>);
 
 /// Returns the fixture with text replacements applied.
 fn managed_object(replacements: &[(&str, &str)]) -> Value {
-    fixture(MANAGED, replacements)
+    let mut text = MANAGED.to_owned();
+    for (from, to) in replacements {
+        assert!(text.contains(from), "'{from}' is not in the fixture");
+        text = text.replace(from, to);
+    }
+    crds::yaml::from_str(&text).unwrap()
 }
 
 fn own_fields() -> FieldSet {

@@ -5,11 +5,12 @@ use std::fmt;
 
 use serde_json::Value;
 
-use crate::cluster::limits::parse_embedded;
+/// The maximum memory of one parsed list key or item, in bytes. Managed fields are untrusted input.
+const MAX_STEP_BYTES: usize = 2 * 1024 * 1024;
 
 /// One segment of a field path.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum PathStep {
+pub enum PathStep {
     /// A field name, which can contain dots and slashes: `f:app.kubernetes.io/name`.
     Field(String),
     /// The list element with these JSON-encoded key values: `k:{"name":"app"}`.
@@ -21,9 +22,12 @@ pub(crate) enum PathStep {
 impl PathStep {
     /// Parses a step. Index steps (`i:`) are unsupported, because the API server identifies list elements by key or
     /// value, or treats the list as atomic.
-    pub(crate) fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         let (kind, text) = text.split_once(':')?;
-        let json = || parse_embedded::<Value>(text).ok();
+        let json = || {
+            let fits = crds::parsed_size(text.as_bytes()) <= MAX_STEP_BYTES;
+            if fits { serde_json::from_str::<Value>(text).ok() } else { None }
+        };
         Some(match kind {
             "f" => Self::Field(text.to_owned()),
             "k" => {
@@ -36,7 +40,7 @@ impl PathStep {
     }
 
     /// Formats the step in the notation that [`Self::parse`] accepts.
-    pub(crate) fn encode(&self) -> String {
+    pub fn encode(&self) -> String {
         match self {
             Self::Field(name) => format!("f:{name}"),
             Self::Key(keys) => {
@@ -48,7 +52,7 @@ impl PathStep {
     }
 
     /// Returns true if the step selects this list element.
-    pub(crate) fn selects(&self, element: &Value) -> bool {
+    pub fn selects(&self, element: &Value) -> bool {
         let has_key =
             |(name, text): (&String, &String)| element.get(name).is_some_and(|value| equals_json(value, text));
         match self {
@@ -59,7 +63,7 @@ impl PathStep {
     }
 
     /// Returns the child of `value` that this step selects.
-    pub(crate) fn find<'a>(&self, value: &'a Value) -> Option<&'a Value> {
+    pub fn find<'a>(&self, value: &'a Value) -> Option<&'a Value> {
         match self {
             Self::Field(name) => value.get(name),
             Self::Key(_) | Self::Item(_) => value.as_array()?.iter().find(|element| self.selects(element)),
@@ -67,7 +71,7 @@ impl PathStep {
     }
 
     /// Returns true if the step selects a list element.
-    pub(crate) fn is_list_element(&self) -> bool {
+    pub fn is_list_element(&self) -> bool {
         !matches!(self, Self::Field(_))
     }
 }
@@ -75,15 +79,17 @@ impl PathStep {
 /// The path to a field. Displays in the format of API server errors:
 /// `.spec.template.spec.containers[name="app"].image`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct FieldPath(pub(crate) Vec<PathStep>);
+pub struct FieldPath(pub Vec<PathStep>);
 
 impl FieldPath {
-    pub(crate) fn join(&self, step: &PathStep) -> Self {
+    /// Returns the path of a child.
+    #[must_use]
+    pub fn join(&self, step: &PathStep) -> Self {
         Self(self.0.iter().chain([step]).cloned().collect())
     }
 
     /// Returns the value at this path.
-    pub(crate) fn find<'a>(&self, object: &'a Value) -> Option<&'a Value> {
+    pub fn find<'a>(&self, object: &'a Value) -> Option<&'a Value> {
         self.0.iter().try_fold(object, |value, step| step.find(value))
     }
 }
@@ -102,7 +108,7 @@ impl fmt::Display for FieldPath {
 }
 
 /// Returns true if `value` serializes to the JSON in `text`.
-pub(crate) fn equals_json(value: &Value, text: &str) -> bool {
+pub fn equals_json(value: &Value, text: &str) -> bool {
     let serialized = value.to_string();
     serialized == text
 }

@@ -78,7 +78,3 @@ impl FieldSet {
         }
     }
 }
-
-#[cfg(test)]
-#[path = "restore_test.rs"]
-mod tests;

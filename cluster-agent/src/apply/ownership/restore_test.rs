@@ -1,8 +1,8 @@
 //! Tests restoring fields, using responses recorded from Kubernetes 1.37.
 
+use field_ownership::FieldSet;
 use serde_json::{Value, json};
 
-use super::*;
 use crate::testing::objects::recorded_object;
 
 /// Diffs two states and restores `before` from `after`.

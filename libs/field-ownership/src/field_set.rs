@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 
 use path::{FieldPath, PathStep};
 
-pub(crate) mod compare;
+mod compare;
 pub mod path;
 mod restore;
 
@@ -74,7 +74,7 @@ impl FieldSet {
     }
 
     /// Removes identity fields, the status and the [`ROLLOUT_LABEL`] label.
-    fn without_identity(mut self) -> Self {
+    pub(crate) fn without_identity(mut self) -> Self {
         for name in ["apiVersion", "kind", "status"] {
             self.remove(&[name]);
         }
@@ -86,7 +86,7 @@ impl FieldSet {
     }
 
     /// Returns the top-level fields of a manifest, apart from its metadata, each as a whole.
-    pub(super) fn content_of(manifest: &Value) -> Self {
+    pub fn content_of(manifest: &Value) -> Self {
         let names =
             manifest.as_object().into_iter().flat_map(|fields| fields.keys()).filter(|name| *name != "metadata");
         let fields = names.map(|name| Self::atomic(&FieldPath(vec![PathStep::Field(name.clone())])));
@@ -94,13 +94,18 @@ impl FieldSet {
     }
 
     /// Returns a set that contains one atomic field.
-    pub(super) fn atomic(path: &FieldPath) -> Self {
+    pub fn atomic(path: &FieldPath) -> Self {
         let field = Self { is_member: true, atomic: true, children: BTreeMap::new() };
         path.0.iter().rev().fold(field, |child, step| {
             let mut set = Self::default();
             set.insert(step.clone(), child);
             set
         })
+    }
+
+    /// Returns true if the set contains the field or one of its children.
+    pub fn contains_path(&self, path: &FieldPath) -> bool {
+        self.subset_at(path).is_some()
     }
 
     /// Returns true if the set is empty.
@@ -236,7 +241,7 @@ impl FieldSet {
     }
 
     /// Returns the paths of the list elements that contain fields of this set.
-    pub(super) fn element_paths(&self) -> Vec<FieldPath> {
+    pub fn element_paths(&self) -> Vec<FieldPath> {
         let mut found = Vec::new();
         for (step, set) in &self.children {
             let path = FieldPath(vec![step.clone()]);
@@ -298,7 +303,7 @@ impl FieldSet {
         }
     }
 
-    pub(super) fn remove(&mut self, names: &[&str]) {
+    pub fn remove(&mut self, names: &[&str]) {
         let [name, rest @ ..] = names else { return };
         let step = PathStep::Field((*name).to_owned());
         let Some(set) = self.children.get_mut(&step) else { return };
@@ -313,7 +318,7 @@ impl FieldSet {
     }
 
     /// Removes a field or list element and all of its children.
-    pub(super) fn remove_path(&mut self, path: &[PathStep]) {
+    pub fn remove_path(&mut self, path: &[PathStep]) {
         match path {
             [] => *self = Self::default(),
             [step, rest @ ..] => {
@@ -326,7 +331,7 @@ impl FieldSet {
     }
 
     /// Removes everything below `location`. `[]` matches the list elements that also exist in `predicted_new`.
-    pub(super) fn remove_below(&mut self, location: &[&str], predicted_new: Option<&Value>) {
+    pub fn remove_below(&mut self, location: &[&str], predicted_new: Option<&Value>) {
         let [name, rest @ ..] = location else {
             *self = Self::default();
             return;
@@ -407,14 +412,8 @@ pub fn owner_of<'a>(object: &'a Value, path: &FieldPath, own_manager: &str) -> O
     last.and_then(|entry| string_field(entry, "manager"))
 }
 
-/// Returns true if the field manager of any rollout, existing or deleted, owns a field.
-pub(super) fn is_owned_by_rollout(object: &Value, path: &FieldPath) -> bool {
-    let is_rollout = |entry: &&Value| entry_string(entry, "manager").starts_with(crds::WORKLOAD_MANAGER_PREFIX);
-    managed_entries(object).filter(is_rollout).any(|entry| entry_fields(entry).subset_at(path).is_some())
-}
-
 /// Returns the paths of all owned fields of an object.
-pub(super) fn managed_paths(object: &Value) -> Vec<FieldPath> {
+pub fn managed_paths(object: &Value) -> Vec<FieldPath> {
     all_managed_fields(object).paths()
 }
 
@@ -425,27 +424,27 @@ fn all_managed_fields(object: &Value) -> FieldSet {
 }
 
 /// Returns true if a managed fields entry is recorded in the object's API version.
-pub(super) fn is_same_version(entry: &Value, object: &Value) -> bool {
+pub fn is_same_version(entry: &Value, object: &Value) -> bool {
     entry.get("apiVersion").is_none_or(|version| Some(version) == object.get("apiVersion"))
 }
 
 /// Returns a string field of a managed fields entry, or `""` if it is absent.
-pub(super) fn entry_string<'a>(entry: &'a Value, name: &str) -> &'a str {
+pub fn entry_string<'a>(entry: &'a Value, name: &str) -> &'a str {
     entry.get(name).and_then(Value::as_str).unwrap_or_default()
 }
 
 /// Returns the entries of an object's `managedFields`.
-pub(super) fn managed_entries(object: &Value) -> impl Iterator<Item = &Value> {
+pub fn managed_entries(object: &Value) -> impl Iterator<Item = &Value> {
     object.pointer("/metadata/managedFields").and_then(Value::as_array).into_iter().flatten()
 }
 
 /// Returns the fields of one managed fields entry.
-pub(super) fn entry_fields(entry: &Value) -> FieldSet {
+pub fn entry_fields(entry: &Value) -> FieldSet {
     entry.get("fieldsV1").map(FieldSet::from).unwrap_or_default()
 }
 
 /// Returns the list elements that an entry's manager created, as opposed to only modified.
-pub(super) fn created_list_elements(entry: &Value) -> Vec<FieldPath> {
+pub fn created_list_elements(entry: &Value) -> Vec<FieldPath> {
     let mut found = Vec::new();
     if let Some(fields) = entry.get("fieldsV1") {
         add_elements(fields, &FieldPath::default(), &mut found);

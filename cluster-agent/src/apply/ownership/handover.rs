@@ -1,0 +1,81 @@
+//! Hands over the objects that a rollout no longer manages (rule 87).
+
+use std::collections::BTreeSet;
+
+use crds::ObjectRef;
+use field_ownership::handover::{KUBECTL_CLIENT, hand_over};
+
+use crate::apply::errors::Error;
+use crate::apply::images::field_manager_name;
+use crate::apply::snapshot::ManifestState;
+use crate::apply::{ATTEMPT_LIMIT, Applier};
+use crate::cluster::assignment::Assignment;
+use crate::cluster::discovery::Kind;
+use crate::cluster::{limits, objects};
+use crate::common::logging::with_causes;
+
+impl Applier {
+    /// Hands over all objects of a withdrawn assignment. Returns a message if the cluster refuses that for some of them,
+    /// which must not block the deletion of the rollout.
+    ///
+    /// # Errors
+    ///
+    /// Fails if another attempt may succeed.
+    pub async fn hand_over_all(&self, assignment: &Assignment, state: &ManifestState) -> Result<Option<String>, Error> {
+        let mut objects: BTreeSet<ObjectRef> = state.objects().chain(state.retained.iter().cloned()).collect();
+        objects.extend(assignment.spec.workload.iter().map(|workload| workload.object()));
+        let mut failures = Vec::new();
+        for object in objects.iter().filter(|object| !object.is_secret()) {
+            let result = match self.find_withdrawn_kind(assignment, object).await {
+                Ok(Some(kind)) => self.hand_over_object(assignment, object, &kind).await,
+                found => found.map(drop),
+            };
+            match result {
+                Err(error) if is_refusal(object, &error) => failures.push(format!("{object}: {}", with_causes(&error))),
+                result => result?,
+            }
+        }
+        Ok((!failures.is_empty()).then(|| failures.join("; ")))
+    }
+
+    async fn find_withdrawn_kind(&self, assignment: &Assignment, object: &ObjectRef) -> Result<Option<Kind>, Error> {
+        match &assignment.spec.workload {
+            Some(workload) if self.policy.check_images(workload).is_some() => Ok(None),
+            Some(_) => Ok(self.kinds.find(&self.client, object).await?),
+            None => self.find_target_kind(assignment, object).await,
+        }
+    }
+
+    /// Removes the rollout's label and field ownership from an object, and changes no value.
+    pub(in crate::apply) async fn hand_over_object(
+        &self,
+        assignment: &Assignment,
+        object: &ObjectRef,
+        kind: &Kind,
+    ) -> Result<(), Error> {
+        let manager = field_manager_name(&assignment.spec.rollout.name);
+        for _ in 1..ATTEMPT_LIMIT {
+            match limits::hold_responses(self.try_hand_over(object, kind, &manager)).await {
+                Err(error) if error.is_conflict() => {}
+                result => return result,
+            }
+        }
+        Err(Error::ObjectChanged(object.to_string()))
+    }
+
+    async fn try_hand_over(&self, object: &ObjectRef, kind: &Kind, manager: &str) -> Result<(), Error> {
+        let Some(live) = objects::read(&self.client, object, kind).await? else { return Ok(()) };
+        let next = hand_over(&live, manager);
+        let patch = objects::patch_object(&self.client, (object, kind), (&live, &next), KUBECTL_CLIENT, false);
+        self.with_lease(patch).await.map(drop)
+    }
+}
+
+/// Returns true unless the error passes by itself. The aggregated API server of a kind that is not built in may never return.
+fn is_refusal(object: &ObjectRef, error: &Error) -> bool {
+    match error {
+        Error::NotAllowed(_) => true,
+        Error::Cluster(error) => !error.is_overload() || (error.may_persist() && object.group().contains('.')),
+        _ => false,
+    }
+}

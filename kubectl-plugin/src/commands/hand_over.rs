@@ -1,0 +1,122 @@
+//! `hand-over`: does with the user's credentials what an agent does when it releases a cluster (rule 87).
+
+use anyhow::{Result, bail, ensure};
+use crds::WORKLOAD_MANAGER_PREFIX;
+use field_ownership::handover::{KUBECTL_CLIENT, hand_over};
+use kube::api::{ApiResource, DynamicObject, ListParams, ObjectMeta, PostParams};
+use kube::discovery::{self, verbs};
+use kube::{Api, Client};
+use rollout_client::with_timeout;
+
+use crate::arguments::{Connection, HandOverArguments};
+use crate::kubectl::member_connection;
+use crate::output::sanitize_line;
+
+/// The number of objects in one response.
+const PAGE_SIZE: u32 = 500;
+/// How often an object is tried whose controller keeps writing its status.
+const MAX_ATTEMPTS: usize = 5;
+
+/// A search of all kinds in a cluster. It needs no record of the agent, which may be gone.
+struct Search<'a> {
+    client: Client,
+    /// The names of the rollouts, or none for all.
+    rollouts: &'a [String],
+    count: usize,
+    errors: Vec<String>,
+}
+
+pub(crate) async fn run(connection: &Connection, arguments: &HandOverArguments) -> Result<()> {
+    let member =
+        member_connection(connection, arguments.member_kubeconfig.as_deref(), arguments.member_context.as_deref());
+    let client = crate::hub::connect(&member).await?.client();
+    let groups = with_timeout(client.list_api_groups()).await?.groups;
+    let mut search = Search { client, rollouts: &arguments.rollouts, count: 0, errors: Vec::new() };
+    for name in groups.iter().map(|group| group.name.as_str()).chain([""]) {
+        match with_timeout(discovery::group(&search.client, name)).await {
+            Ok(group) => search.hand_over_group(&group).await,
+            Err(error) => search.errors.push(format!("API group {name}: {error:#}")),
+        }
+    }
+    println!("Objects handed over: {}", search.count);
+    let errors: Vec<String> = search.errors.iter().map(|error| sanitize_line(error)).collect();
+    ensure!(errors.is_empty(), "skipped these; fix the causes and repeat the command:\n{}", errors.join("\n"));
+    Ok(())
+}
+
+impl Search<'_> {
+    async fn hand_over_group(&mut self, group: &discovery::ApiGroup) {
+        for (resource, capabilities) in group.resources_by_stability() {
+            let is_writable = [verbs::LIST, verbs::UPDATE].iter().all(|verb| capabilities.supports_operation(verb));
+            if is_writable
+                && resource.kind != "Event"
+                && let Err(error) = self.hand_over_kind(&resource).await
+            {
+                self.errors.push(format!("{}: {error:#}", resource.kind));
+            }
+        }
+    }
+
+    async fn hand_over_kind(&mut self, resource: &ApiResource) -> Result<()> {
+        let api = Api::<kube::api::PartialObjectMeta<DynamicObject>>::all_with(self.client.clone(), resource);
+        let mut parameters = ListParams::default().limit(PAGE_SIZE);
+        loop {
+            let page = with_timeout(api.list(&parameters)).await?;
+            for item in page.items {
+                self.hand_over_object(resource, &item.metadata).await;
+            }
+            parameters.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
+            if parameters.continue_token.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn hand_over_object(&mut self, resource: &ApiResource, metadata: &ObjectMeta) {
+        let name = metadata.name.as_deref().unwrap_or_default();
+        for entry in metadata.managed_fields.iter().flatten() {
+            let manager = entry.manager.as_deref().unwrap_or_default();
+            let Some(rollout) = manager.strip_prefix(WORKLOAD_MANAGER_PREFIX) else { continue };
+            if !self.rollouts.is_empty() && !self.rollouts.iter().any(|selected| selected == rollout) {
+                continue;
+            }
+            let (api, object) = match &metadata.namespace {
+                Some(namespace) => {
+                    (Api::namespaced_with(self.client.clone(), namespace, resource), format!("{namespace}/{name}"))
+                }
+                None => (Api::all_with(self.client.clone(), resource), name.to_owned()),
+            };
+            match write_handover(&api, name, manager).await {
+                Ok(false) => {}
+                Ok(true) => {
+                    self.count += 1;
+                    println!("{}", sanitize_line(&format!("{} {object} (rollout {rollout})", resource.kind)));
+                }
+                Err(error) => self.errors.push(format!("{} {object}: {error:#}", resource.kind)),
+            }
+        }
+    }
+}
+
+/// Returns true if the object was changed.
+async fn write_handover(api: &Api<DynamicObject>, name: &str, manager: &str) -> Result<bool> {
+    let parameters = PostParams { field_manager: Some(KUBECTL_CLIENT.to_owned()), dry_run: false };
+    for _ in 0..MAX_ATTEMPTS {
+        let live = serde_json::to_value(with_timeout(api.get_opt(name)).await?)?;
+        let next = hand_over(&live, manager);
+        if next == live {
+            return Ok(false);
+        }
+        let next = serde_json::from_value(next)?;
+        let write = async {
+            match api.replace(name, &parameters, &next).await {
+                Err(kube::Error::Api(status)) if status.code == 409 => Ok(false),
+                response => response.map(|_| true),
+            }
+        };
+        if with_timeout(write).await? {
+            return Ok(true);
+        }
+    }
+    bail!("the object keeps changing")
+}
