@@ -22,6 +22,11 @@ spec:
   - apiVersion: apps/v1
     kind: Deployment
     metadata:
+      annotations:
+        meta.helm.sh/release-name: greeter
+        meta.helm.sh/release-namespace: shop
+      labels:
+        app.kubernetes.io/managed-by: Helm
       name: greeter
       namespace: shop
     spec:

@@ -1,5 +1,6 @@
 //! Command-line arguments. Doc comments in this file become the `--help` text.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process;
 use std::time::Duration;
@@ -205,6 +206,9 @@ pub(crate) enum Command {
   # Use other values in production than on all other clusters
   kubectl clusterrollout render checkout --chart ./chart -n shop --stages env=staging,prod \\
     --variant prod:env=prod:values-prod.yaml --variant default --output-file rollout.yaml
+
+  # Let Flux install a chart that generates a password
+  kubectl clusterrollout render grafana --helm-release --chart grafana/grafana -n web --stages env=staging,prod
 
   # Upgrade the chart of an existing file
   kubectl clusterrollout render --update rollout.yaml --version 3.5.0
@@ -841,7 +845,7 @@ pub(crate) struct EnrollArguments {
 
 /// Arguments of `render`.
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("existing").args(["update", "check"]).conflicts_with_all(["TargetOptions", "force_conflicts", "output_file"])))]
+#[command(group(ArgGroup::new("existing").args(["update", "check"]).conflicts_with_all(["TargetOptions", "output_file"])))]
 #[command(group(ArgGroup::new("target").required(true).multiple(true).args(["selector", "clusters", "stages", "update", "check"])))]
 pub(crate) struct RenderArguments {
     /// Name of the rollout. Optional with --update and --check, if the file has only one
@@ -860,8 +864,9 @@ pub(crate) struct RenderArguments {
     /// Commit to show with the revision. It stays in the file until the payload changes
     #[arg(long, value_name = "SHA")]
     pub commit: Option<String>,
-    /// Set spec.forceConflicts, which takes over the fields that other field managers own on the clusters
-    #[arg(long)]
+    /// Set spec.forceConflicts, which takes over the fields that other field managers own on the clusters. An
+    /// update without this flag keeps the field
+    #[arg(long, conflicts_with = "check")]
     pub force_conflicts: bool,
     #[command(flatten)]
     pub source: RenderSource,
@@ -899,6 +904,7 @@ pub(crate) struct TargetOptions {
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 #[command(group(ArgGroup::new("input").args(["chart", "kustomize", "path"])))]
 #[command(group(ArgGroup::new("helm").multiple(true).conflicts_with_all(["kustomize", "path"])))]
+#[allow(clippy::struct_excessive_bools)] // The flags are independent.
 pub(crate) struct RenderSource {
     /// Helm chart to render: a path, REPOSITORY/NAME or a URL, as for helm template. Requires --namespace
     #[arg(long)]
@@ -929,6 +935,10 @@ pub(crate) struct RenderSource {
     /// Additional arguments for helm template or kubectl kustomize
     #[arg(last = true, value_name = "ARGS", conflicts_with = "path")]
     pub args: Vec<String>,
+    /// Roll out a Helm release through Flux instead of the chart's objects, so that the chart can have Secrets, random values and
+    /// lookups. Requires a chart in a repository, and Flux in each cluster
+    #[arg(long, help_heading = HELM_HEADING)]
+    pub helm_release: bool,
     /// Name of the release. Defaults to the name of the rollout
     #[arg(long, value_name = "NAME", group = "helm", help_heading = HELM_HEADING)]
     pub release_name: Option<String>,
@@ -967,6 +977,12 @@ pub(crate) struct RenderSource {
     /// The flags whose values are not recorded, such as `--set image.tag`.
     #[arg(skip)]
     pub required_flags: Vec<String>,
+    /// The workloads of a `HelmRelease` that a success rate can measure.
+    #[arg(skip)]
+    pub workloads: Vec<crds::MeasuredWorkload>,
+    /// The namespaces besides its own in which a `HelmRelease` has workloads.
+    #[arg(skip)]
+    pub workload_namespaces: BTreeSet<String>,
 }
 
 const HELM_HEADING: &str = "Helm options";

@@ -102,6 +102,8 @@ fn every_example_is_tested_and_indexed() {
     tested.insert("freeze.yaml");
     // `render.rs` generates and applies this one.
     tested.insert("helm.yaml");
+    // `render.rs` generates this one.
+    tested.insert("helm-release.yaml");
     // `required_analysis.rs` runs this one.
     tested.insert("required-analysis.yaml");
     // `windows.rs` runs these.

@@ -88,6 +88,9 @@ async fn chart_gets_its_options_and_loses_hooks_that_never_run() {
     let spec = render_spec(&shell, &format!("{RENDER_CHART} {options}")).await;
     assert_eq!(object_names(&spec), ["Namespace shop", "CustomResourceDefinition xs", "ConfigMap shop/old"]);
     assert_eq!(spec["manifests"][2]["data"]["text"], "1 2 v1.30.1 true true true");
+    assert_eq!(spec["manifests"][0]["metadata"], json!({"name": "shop"}));
+    assert_eq!(spec["manifests"][1]["metadata"], json!({"name": "xs"}));
+    assert_eq!(spec["manifests"][2]["metadata"]["annotations"]["meta.helm.sh/release-name"], "old");
     shell.run("grep 'Omitted ConfigMap test-' stderr").await;
 }
 
@@ -97,10 +100,7 @@ async fn unstable_output_and_secret_data_are_refused_without_printing_values() {
     let stamp = config_map("stamp") + "data: {at: '{{ now | unixEpoch }}'}";
     let (_dir, shell) = shell_with_files(&[("chart/templates/all.yaml", &format!("{secret}\n---\n{stamp}"))]).await;
     let output = shell.run(&format!("! {RENDER_CHART}")).await;
-    assert_contains_all(
-        &output,
-        &["Secret login", ".stringData.key", "External Secrets", "ConfigMap stamp", ".data.at"],
-    );
+    assert_contains_all(&output, &["Secret login", ".stringData.key", "--helm-release", "ConfigMap stamp", ".data.at"]);
     assert!(!output.contains("hunter"), "{output}");
 }
 
@@ -190,7 +190,7 @@ async fn refused_secret_names_the_values_of_subcharts() {
     ];
     let (_dir, shell) = shell_with_files(&files).await;
     let output = shell.run("! kubectl-clusterrollout render web --chart parent -n shop -l env").await;
-    assert_contains_all(&output, &["Secret login", "cache.auth.existingSecret"]);
+    assert_contains_all(&output, &["Secret login", "cache.auth.existingSecret", "helm.sh/resource-policy=keep"]);
 }
 
 #[tokio::test]
@@ -204,6 +204,72 @@ async fn kubectl_reads_the_output_like_the_input() {
     let expected: Value = serde_json::from_str(&shell.run(&format!("{TO_JSON} < object.yaml")).await).unwrap();
     let spec = render_spec(&shell, "kubectl-clusterrollout render web --path object.yaml -l env").await;
     assert_eq!(spec["manifests"][0], expected);
+}
+
+/// Serves a repository with one chart until the test ends. Returns a shell that has its address in `$HOST`.
+async fn serve_chart(shell: &Shell, dir: &Path, chart: &Path) -> Shell {
+    shell.with_env("CHART", chart).run(r#"helm package "$CHART" -d repo; helm repo index repo"#).await;
+    let root = dir.join("repo");
+    let read = move |uri: axum::http::Uri| std::future::ready(std::fs::read(root.join(&uri.path()[1..])).unwrap());
+    let router: axum::Router = axum::Router::new().fallback(read);
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let host = listener.local_addr().unwrap().to_string();
+    tokio::spawn(async move { axum::serve(listener, router).await.unwrap() });
+    shell.with_env("HOST", host)
+}
+
+#[tokio::test]
+async fn helm_release_example_is_the_output_of_render() {
+    let (dir, shell) = shell_with_files(&[]).await;
+    let shell = serve_chart(&shell, dir.path(), &repository().join("examples/chart")).await;
+    let script = r#"kubectl-clusterrollout render greeter --helm-release --chart greeter --repo http://$HOST -n shop \
+        --stages env=staging,prod | sed "s|http://$HOST|https://charts.example.com|" | diff - "$EXAMPLE""#;
+    shell.with_env("EXAMPLE", repository().join("examples/helm-release.yaml")).run(script).await;
+}
+
+#[tokio::test]
+async fn helm_release_has_an_exact_version_and_only_the_values_of_the_user() {
+    let secret = config_map("login").replace("ConfigMap", "Secret")
+        + "data: {key: {{ .Values.key | default (randAlpha 9) | b64enc }} }";
+    let files = [
+        ("chart/templates/secret.yaml", secret.as_str()),
+        ("chart/values.yaml", "{kept: 1, probe: {path: /}}"),
+        ("values.yaml", "{probe: {path: null}, list: [1, 2]}"),
+        ("prod.yaml", "{list: [3], key: visible}"),
+    ];
+    let (dir, shell) = shell_with_files(&files).await;
+    let shell = serve_chart(&shell, dir.path(), Path::new("chart")).await;
+    let render = "kubectl-clusterrollout render web --helm-release --chart web --repo http://ci:hunter@$HOST --version 1.x \
+                  -n shop -l env -f values.yaml --variant prod:env=prod:prod.yaml --variant other --set a=1 -- --set-string b=2";
+    let spec = render_spec(&shell, render).await;
+    assert_eq!(object_variants(&spec), ["rollout-web all", "web prod", "web other"]);
+    assert!(!spec.to_string().contains("hunter"), "{spec}");
+    assert_eq!(spec["manifests"][1]["spec"]["values"]["list"], json!([3]));
+    let release = &spec["manifests"][2]["spec"];
+    assert_eq!(release["chart"]["spec"]["version"], "1.0.0");
+    assert_eq!(release["values"], json!({"a": 1, "b": "2", "list": [1, 2], "probe": {"path": null}}));
+    assert_contains_all(&shell.run("cat stderr").await, &[".key ends up in Secret shop/login", "secretRef"]);
+}
+
+#[tokio::test]
+async fn helm_release_update_keeps_edits_and_lists_workloads_for_a_pause() {
+    let (dir, shell) = shell_with_files(&[]).await;
+    shell.run("helm create app").await;
+    let shell = serve_chart(&shell, dir.path(), Path::new("app")).await;
+    let create = r"helm repo add mine http://$HOST
+        kubectl-clusterrollout render app --helm-release --chart mine/app -n shop -l env --output-file rollout.yaml
+        sed -i 's/releaseName: app/&\n      serviceAccountName: tenant/' rollout.yaml
+        kubectl-clusterrollout render --check rollout.yaml
+        sed -i 's/setWeight: 10/{&, pause: 5m}/' rollout.yaml";
+    shell.run(create).await;
+    assert_contains_all(&shell.run("! kubectl-clusterrollout render --check rollout.yaml").await, &["spec.analysis"]);
+    let update = "kubectl-clusterrollout render --update rollout.yaml";
+    shell.run(&format!("{update} --force-conflicts; {update} --set replicaCount=2")).await;
+    let spec = render_spec(&shell, "cat rollout.yaml").await;
+    assert_eq!(spec["forceConflicts"], true);
+    assert_eq!(spec["manifests"][1]["spec"]["serviceAccountName"], "tenant");
+    let workloads = json!([{"kind": "Deployment", "namespace": "shop", "name": "app"}]);
+    assert_eq!(spec["analysis"]["successRate"]["workloads"], workloads);
 }
 
 /// Starts a registry that requires the user `ci` with the password `secret`.

@@ -2,15 +2,19 @@
 
 mod chart;
 mod check;
+mod helm_release;
 mod namespaces;
 mod record;
 mod rollout_file;
 mod source;
 mod strategy;
 mod validate;
+mod values;
 mod variants;
+mod workloads;
 mod yaml;
 
+use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::path::Path;
 
@@ -27,13 +31,19 @@ pub(crate) async fn run(arguments: &RenderArguments) -> Result<()> {
     let path = arguments.update.as_deref().or(arguments.check.as_deref()).or(arguments.output_file.as_deref());
     let dir = record::find_directory(path)?;
     let mut file = open_file(arguments)?;
+    if arguments.force_conflicts {
+        file.set(&["spec"], "forceConflicts", true.into())?;
+    }
     let original = file.rollout.clone();
     let recorded = record::read(&original)?;
     let mut source = record::apply_flags(&recorded, &arguments.source, &dir)?;
     check_source(&source)?;
     let variants = variants::build_variants(&source)?;
-    let metadata = chart::resolve_version(&mut source).await?;
-    let manifests = render_variants(&source, file.name()).await?;
+    let (metadata, manifests) = if source.helm_release {
+        render_helm_release(&mut source, &mut file).await?
+    } else {
+        (chart::resolve_version(&mut source).await?, render_variants(&source, file.name()).await?)
+    };
 
     let record = record::build(&source, &dir);
     let version = metadata.version.as_deref();
@@ -69,7 +79,15 @@ pub(crate) async fn run(arguments: &RenderArguments) -> Result<()> {
         eprintln!("Pushed {url}@{digest}");
     }
     record::print_notes(record, path.is_some());
+    if arguments.update.is_some() && file.rollout["spec"]["forceConflicts"] == true {
+        eprintln!("Note: spec.forceConflicts is true, and stays until you remove it from the file.");
+    }
     write_file(&file, path)
+}
+
+/// Returns the namespaces besides its own in which the `HelmRelease` of a rendered rollout has workloads.
+pub(super) fn read_workload_namespaces(rollout: &Value) -> BTreeSet<String> {
+    record::read(rollout).unwrap_or_default().workload_namespaces
 }
 
 /// Reads the file to update or check, or else returns a new rollout without a payload.
@@ -82,10 +100,7 @@ fn open_file(arguments: &RenderArguments) -> Result<RolloutFile> {
     if let Some(path) = &arguments.output_file {
         ensure!(!path.exists(), "{} already exists; use --update, or delete the file", path.display());
     }
-    let mut rollout = strategy::build_rollout(name.unwrap_or_default(), &arguments.targets)?;
-    if arguments.force_conflicts {
-        rollout["spec"]["forceConflicts"] = true.into();
-    }
+    let rollout = strategy::build_rollout(name.unwrap_or_default(), &arguments.targets)?;
     RolloutFile::parse(&yaml::format_block(&rollout, 0), name)
 }
 
@@ -108,8 +123,27 @@ fn check_source(source: &RenderSource) -> Result<()> {
         source.repo.is_some() || source.version.is_some() || !source.values.is_empty() || !source.set.is_empty();
     ensure!(source.chart.is_some() || !has_helm_options, "--repo, --version, --values and --set require --chart");
     let has_registry_options = source.plain_http || source.ca_file.is_some();
-    ensure!(source.push.is_some() || !has_registry_options, "--plain-http and --ca-file require --push");
+    ensure!(
+        source.push.is_some() || !has_registry_options,
+        "--plain-http and --ca-file require --push; to pass them to Helm, put them after --"
+    );
     Ok(())
+}
+
+/// Returns the chart's metadata and the Flux objects of all variants. Updates the workloads in the source and the file.
+async fn render_helm_release(
+    source: &mut RenderSource,
+    file: &mut RolloutFile,
+) -> Result<(chart::Metadata, Vec<Manifest>)> {
+    helm_release::check_source(source)?;
+    let chart = chart::locate(source).await?;
+    let metadata = chart::resolve_version(source).await?;
+    let release = helm_release::render(source, &chart, &file.rollout).await?;
+    let found = workloads::find_measurable(&release.previews);
+    workloads::update_gate(file, &source.workloads, &found)?;
+    source.workloads = found;
+    source.workload_namespaces = workloads::find_other_namespaces(&release.previews, source.namespace.as_deref());
+    Ok((metadata, release.manifests))
 }
 
 /// Returns the objects of all variants.
@@ -130,8 +164,8 @@ async fn render_manifests(source: &RenderSource, name: &str) -> Result<Vec<Manif
         eprintln!("Omitted {}: only install and upgrade hooks run", hook.object());
     }
     repeated.retain(|manifest| !manifest.is_excluded_hook());
-    if let Err(error) = validate::check_rendered(&manifests, &repeated) {
-        bail!("{error}{}", chart::suggest_secret_values(source, &manifests).await);
+    if let Err(error) = validate::check_rendered(&manifests, &repeated, source) {
+        bail!("{error}{}", chart::suggest_fixes(source, &manifests, &repeated).await);
     }
     let namespace = source.namespace.as_deref();
     for kind in namespaces::set_namespaces(&mut manifests, namespace, &source.cluster_scoped)? {

@@ -20,7 +20,7 @@ pub(super) struct Requirements {
     /// The objects of each variant. A binding needs the permissions of the role in its own variant.
     variants: BTreeMap<String, RequiredPermissions>,
     pub jobs: JobRequirements,
-    /// The namespaces of rollouts that change only the images of a built-in workload.
+    /// The namespaces of rollouts that change only the images of a built-in workload, and of Helm releases.
     image_namespaces: BTreeSet<String>,
     /// True if a patch changes a role or binding, so that the result is unknown here.
     patches_rbac: bool,
@@ -56,11 +56,23 @@ impl Requirements {
         if !manifest.is_excluded_hook() {
             check_object(&manifest.object())?;
             self.objects.add(manifest);
+            let object = manifest.object();
+            let spec = &manifest.0["spec"];
+            if object.group() == "helm.toolkit.fluxcd.io" && spec["kubeConfig"].is_null() {
+                self.add_release_namespace(spec["targetNamespace"].as_str().unwrap_or(&object.namespace));
+            }
             for variant in variants.iter().filter(|variant| manifest.is_in_variant(&variant.name)) {
                 self.variants.entry(variant.name.clone()).or_default().add(manifest);
             }
         }
         Ok(())
+    }
+
+    /// Lets the agent follow the workloads of a `HelmRelease`. It reads them only where it may change images.
+    pub fn add_release_namespace(&mut self, namespace: &str) {
+        if crds::is_dns_label(namespace) && !RESERVED_NAMESPACES.contains(&namespace) {
+            self.image_namespaces.insert(namespace.to_owned());
+        }
     }
 
     fn add_patch(&mut self, kind: &str, patch: &Value) {
@@ -214,6 +226,14 @@ mod tests {
         let mut values = yaml(existing);
         let warnings = requirements.extend_values(&mut values, &resources, false)?;
         Ok((values, warnings.concat()))
+    }
+
+    #[test]
+    fn workloads_of_a_helm_release_become_readable() {
+        let spec = "manifests: [{apiVersion: helm.toolkit.fluxcd.io/v2, kind: HelmRelease,
+            metadata: {namespace: b, name: x}, spec: {targetNamespace: c}}]";
+        assert_eq!(extend("workloads: {namespaces: [a]}", spec).unwrap().0["workloads"], yaml("namespaces: [a, c]"));
+        assert_eq!(extend("null", spec).unwrap().0["workloads"], Value::Null);
     }
 
     #[test]

@@ -1,21 +1,22 @@
-//! Reads the metadata and the default values of a Helm chart.
+//! Reads the location, the metadata and the default values of a Helm chart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use crds::Manifest;
 use flate2::read::GzDecoder;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::process::Command;
 
-use super::source::run_tool;
+use super::record::remove_credentials;
+use super::source::{run_tool, select_flags};
 use crate::arguments::RenderSource;
 
 /// The flags of `helm template` that `helm show` and `helm pull` need to find the same chart.
-const DOWNLOAD_FLAGS: [&str; 12] = [
+pub(super) const DOWNLOAD_FLAGS: [&str; 12] = [
     "--ca-file",
     "--cert-file",
     "--devel",
@@ -38,32 +39,78 @@ pub(super) struct Metadata {
     pub sources: Vec<String>,
 }
 
+/// A chart that Flux can download.
+#[derive(Debug)]
+pub(super) struct RemoteChart {
+    /// An HTTP, HTTPS or OCI URL without credentials.
+    pub repository: String,
+    pub name: String,
+}
+
+/// Returns the repository and the name of the source's chart.
+pub(super) async fn locate(source: &RenderSource) -> Result<RemoteChart> {
+    const FORMS: &str = "use --chart NAME --repo https://HOST/PATH or --chart oci://HOST/PATH/NAME, with --version";
+    ensure!(local_path(source).is_none(), "Flux cannot read a local chart. Publish it with helm push, and {FORMS}");
+    let chart = source.chart.as_deref().unwrap_or_default();
+    let (url, name) = match (&source.repo, chart.rsplit_once('/')) {
+        (Some(url), _) => (url.clone(), chart),
+        (None, Some((url, name))) if url.starts_with("oci://") && !url.contains('@') => (url.to_owned(), name),
+        (None, Some((alias, name))) if !alias.contains('/') => (resolve_alias(alias, source).await?, name),
+        _ => (String::new(), chart),
+    };
+    let is_supported = ["http://", "https://", "oci://"].iter().any(|scheme| url.starts_with(scheme));
+    ensure!(is_supported && !name.contains([':', '@']), "Flux needs a repository, a chart name and a version; {FORMS}");
+    ensure!(
+        !url.contains('?'),
+        "the repository's URL has a query, which may be confidential; use -- --username and --password"
+    );
+    Ok(RemoteChart { repository: remove_credentials(&url), name: name.to_owned() })
+}
+
+/// Returns the URL that `helm repo add` has stored.
+async fn resolve_alias(alias: &str, source: &RenderSource) -> Result<String> {
+    let config = select_flags(&source.args, &["--repository-config"]);
+    let (text, _) = run_tool(Command::new("helm").args(["repo", "list", "--output=json"]).args(config)).await?;
+    let entries: Vec<Value> = serde_json::from_str(&text).context("failed to parse the output of helm repo list")?;
+    let url = entries.iter().find(|entry| entry["name"] == alias).and_then(|entry| entry["url"].as_str());
+    url.map(str::to_owned).with_context(|| format!("Helm has no repository {alias}; use --chart NAME --repo URL"))
+}
+
 /// Returns the metadata of the source's chart, if it has one. Pins a chart from a repository to its latest version, unless
-/// the source has a version.
+/// the source has a version. For Flux, also resolves a range, which would upgrade all clusters at once.
 pub(super) async fn resolve_version(source: &mut RenderSource) -> Result<Metadata> {
     let Some(chart) = &source.chart else { return Ok(Metadata::default()) };
     let (text, _) = run_tool(&mut helm(&["show", "chart"], source)).await?;
     let metadata: Metadata = crds::yaml::from_str(&text).context("failed to parse the output of helm show chart")?;
     let has_tag = chart.rsplit('/').next().is_some_and(|name| name.contains(':'));
     let is_url = chart.starts_with("http://") || chart.starts_with("https://");
-    if source.version.is_none() && !has_tag && !is_url && local_path(source).is_none() {
+    if (source.version.is_none() || source.helm_release) && !has_tag && !is_url && local_path(source).is_none() {
         source.version.clone_from(&metadata.version);
     }
     Ok(metadata)
 }
 
-/// Returns a line that names the chart's values for existing Secrets. It is empty unless a Secret is refused.
-pub(super) async fn suggest_secret_values(source: &RenderSource, manifests: &[Manifest]) -> String {
-    if source.chart.is_none() || manifests.iter().all(|manifest| manifest.check_secret().is_ok()) {
+/// Returns lines of advice for a chart with a refused Secret or with random output, or else nothing.
+pub(super) async fn suggest_fixes(source: &RenderSource, manifests: &[Manifest], repeated: &[Manifest]) -> String {
+    let has_secret = manifests.iter().any(|manifest| manifest.check_secret().is_err());
+    if source.chart.is_none() || (!has_secret && manifests == repeated) {
         return String::new();
+    }
+    let advice = "\nAdd --helm-release, so that Flux installs the chart from its repository in each cluster.";
+    if !has_secret {
+        return format!("{advice}\nOr set the values that replace random strings and timestamps.");
     }
     // Another error would hide the refused Secret.
     let files = read_files(source).await.unwrap_or_default();
     let names = Vec::from_iter(find_secret_values(&files, Path::new(""), "")).join(", ");
     if names.is_empty() {
-        return names;
+        return advice.to_owned();
     }
-    format!("\nThe chart has these values for Secrets that already exist on the clusters: {names}")
+    format!(
+        "{advice}\nOr create the Secret in each cluster, for example with External Secrets, and use these values: {names}\n\
+         If the Secret belongs to an existing release, first annotate it with helm.sh/resource-policy=keep. Otherwise, a \
+         later helm upgrade deletes it."
+    )
 }
 
 fn local_path(source: &RenderSource) -> Option<&Path> {
@@ -77,11 +124,7 @@ fn helm(words: &[&str], source: &RenderSource) -> Command {
     if local_path(source).is_none() {
         command.args(source.repo.iter().map(|repo| format!("--repo={repo}")));
         command.args(source.version.iter().map(|version| format!("--version={version}")));
-        for flag in source.args.chunk_by(|_, next| !next.starts_with('-')) {
-            if DOWNLOAD_FLAGS.contains(&flag[0].split('=').next().unwrap_or_default()) {
-                command.args(flag);
-            }
-        }
+        command.args(select_flags(&source.args, &DOWNLOAD_FLAGS));
     }
     command.arg("--").args(&source.chart);
     command
@@ -143,6 +186,27 @@ fn collect_secret_keys(values: &Value, prefix: &str, names: &mut BTreeSet<String
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn only_charts_in_a_repository_are_located() {
+        for (text, expected) in [
+            ("{chart: web, repo: 'https://ci:hunter@example.com/a'}", Some("https://example.com/a web")),
+            ("chart: oci://example.com:5000/a/web", Some("oci://example.com:5000/a web")),
+            ("chart: oci://example.com/web:1.0.0", None),
+            ("chart: oci://ci:hunter@example.com/web", None),
+            ("chart: https://example.com/web-1.0.0.tgz", None),
+            ("{chart: web, repo: 'https://example.com?token=hunter'}", None),
+            ("{chart: web, repo: 's3://charts'}", None),
+            ("chart: ./src", None),
+        ] {
+            let chart = locate(&crds::yaml::from_str(text).unwrap()).await.ok();
+            assert_eq!(
+                chart.map(|chart| format!("{} {}", chart.repository, chart.name)).as_deref(),
+                expected,
+                "{text}"
+            );
+        }
+    }
 
     #[test]
     fn secret_values_include_those_of_subcharts_under_their_alias() {

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use super::yaml;
 use crate::arguments::RenderSource;
 
-/// The annotation that has a [`RenderSource`] as YAML. Only `render` reads it.
+/// The annotation that has a [`RenderSource`] as YAML. Only the plugin reads it.
 pub(super) const ANNOTATION: &str = "rollout.example.com/render";
 
 /// The arguments after `--` that are recorded. Others may be confidential, or would let a file run commands in CI.
@@ -164,7 +164,7 @@ fn make_relative(path: &Path, dir: &Path) -> String {
 }
 
 /// Removes `USER:PASSWORD@` from an HTTP or HTTPS URL.
-fn remove_credentials(url: &str) -> String {
+pub(super) fn remove_credentials(url: &str) -> String {
     let Some((scheme, rest)) = url.split_once("://").filter(|(scheme, _)| scheme.contains("http")) else {
         return url.to_owned();
     };

@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use crds::Manifest;
+use serde_json::Value;
 use tokio::process::Command;
 
+use super::record::remove_credentials;
 use crate::arguments::RenderSource;
 
 /// Files that mark a directory as the input of a tool, and the flag that runs the tool.
@@ -51,22 +53,29 @@ pub(super) async fn render_twice(source: &RenderSource, name: &str) -> Result<[V
         let manifests = read_path(Path::new(path))?;
         return Ok([manifests.clone(), manifests]);
     }
-    let mut command = Command::new(if source.chart.is_some() { "helm" } else { "kubectl" });
-    // After `--`, no recorded name can act as a flag.
-    match (&source.chart, &source.kustomize) {
-        (Some(chart), _) => {
-            let release = source.release_name.as_deref().unwrap_or(name);
-            command.args(helm_arguments(source)?).args(&source.args).args(["--", release, chart])
-        }
-        (None, Some(overlay)) => command.arg("kustomize").args(&source.args).args(["--", overlay]),
-        (None, None) => bail!("no source is given or recorded; add --chart, --kustomize or --path"),
-    };
-    let (first, warnings) = render_once(&mut command).await?;
+    let (first, warnings) = render_once(source, name).await?;
     eprint!("{warnings}");
     // A template that prints the time in seconds would give the same output twice within one second.
     let elapsed = u64::from(jiff::Timestamp::now().subsec_millisecond().unsigned_abs());
     tokio::time::sleep(Duration::from_millis(1000 - elapsed)).await;
-    Ok([first, render_once(&mut command).await?.0])
+    Ok([first, render_once(source, name).await?.0])
+}
+
+/// Returns the objects of one render, which may be random.
+pub(super) async fn render_chart(source: &RenderSource, name: &str) -> Result<Vec<Manifest>> {
+    let (manifests, warnings) = render_once(source, name).await?;
+    eprint!("{warnings}");
+    Ok(manifests)
+}
+
+/// Returns the name and the words of each flag in the arguments after `--`.
+pub(super) fn split_flags(args: &[String]) -> impl Iterator<Item = (&str, &[String])> {
+    args.chunk_by(|_, next| !next.starts_with('-')).map(|words| (words[0].split('=').next().unwrap_or_default(), words))
+}
+
+/// Returns the words of the flags that have one of these names.
+pub(super) fn select_flags(args: &[String], names: &[&str]) -> Vec<String> {
+    split_flags(args).filter(|(name, _)| names.contains(name)).flat_map(|(_, words)| words).cloned().collect()
 }
 
 fn helm_arguments(source: &RenderSource) -> Result<Vec<String>> {
@@ -94,12 +103,54 @@ fn helm_arguments(source: &RenderSource) -> Result<Vec<String>> {
     Ok(words)
 }
 
-/// Returns the objects that a command prints, and its warnings.
-async fn render_once(command: &mut Command) -> Result<(Vec<Manifest>, String)> {
-    let (output, warnings) = run_tool(command).await?;
-    let tool = command.as_std().get_program().display();
-    let manifests = parse_text(skip_progress(&output));
+/// Returns the objects that Helm or Kustomize prints, and its warnings.
+async fn render_once(source: &RenderSource, name: &str) -> Result<(Vec<Manifest>, String)> {
+    let tool = if source.chart.is_some() { "helm" } else { "kubectl" };
+    let release = source.release_name.as_deref().unwrap_or(name);
+    let mut command = Command::new(tool);
+    // After `--`, no recorded name can act as a flag.
+    match (&source.chart, &source.kustomize) {
+        (Some(chart), _) => command.args(helm_arguments(source)?).args(&source.args).args(["--", release, chart]),
+        (None, Some(overlay)) => command.arg("kustomize").args(&source.args).args(["--", overlay]),
+        (None, None) => bail!("no source is given or recorded; add --chart, --kustomize or --path"),
+    };
+    let (output, warnings) = run_tool(&mut command).await?;
+    let manifests = match (&source.chart, &source.namespace) {
+        (Some(_), Some(namespace)) => parse_release(skip_progress(&output), release, namespace),
+        _ => parse_text(skip_progress(&output)),
+    };
     Ok((manifests.with_context(|| format!("failed to parse the output of {tool}"))?, warnings))
+}
+
+/// Parses the output of `helm template`, and adds the metadata by which Helm recognizes the objects of a release. As with
+/// `helm install`, hooks and the `crds` directory get none.
+fn parse_release(output: &str, release: &str, namespace: &str) -> Result<Vec<Manifest>> {
+    let lines: Vec<_> = output.split_inclusive('\n').collect();
+    let files = lines.chunk_by(|line, next| *line != "---\n" || !next.starts_with("# Source: "));
+    let crd_files = files.filter(|file| file[0].contains("/crds/") && !file[0].contains("/templates/"));
+    let crds = parse_text(&crd_files.flatten().copied().collect::<String>())?;
+    let mut manifests = parse_text(output)?;
+    for manifest in manifests.iter_mut().filter(|manifest| !crds.contains(manifest) && !is_helm_hook(manifest)) {
+        let Some(metadata) = manifest.0.get_mut("metadata").filter(|metadata| metadata.is_object()) else { continue };
+        for (field, key, value) in [
+            ("annotations", "meta.helm.sh/release-name", release),
+            ("annotations", "meta.helm.sh/release-namespace", namespace),
+            ("labels", "app.kubernetes.io/managed-by", "Helm"),
+        ] {
+            ensure!(
+                matches!(metadata[field], Value::Null | Value::Object(_)),
+                "the {field} of {} must be a map",
+                metadata["name"]
+            );
+            metadata[field][key] = value.into();
+        }
+    }
+    Ok(manifests)
+}
+
+/// Returns true for a hook of any event. To Helm, a hook of Argo CD is an ordinary object.
+pub(super) fn is_helm_hook(manifest: &Manifest) -> bool {
+    manifest.0["metadata"]["annotations"]["helm.sh/hook"].is_string()
 }
 
 /// Returns the stdout and stderr of a command. There is no timeout, as when the user runs the tool.
@@ -107,7 +158,9 @@ pub(super) async fn run_tool(command: &mut Command) -> Result<(String, String)> 
     let tool = command.as_std().get_program().to_string_lossy().into_owned();
     let output = command.stdin(Stdio::null()).kill_on_drop(true).output().await;
     let output = output.with_context(|| format!("failed to run {tool}; make sure that it is on your PATH"))?;
-    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    // Helm's errors quote the repository's URL with its password.
+    let stderr: String =
+        String::from_utf8_lossy(&output.stderr).split_inclusive(char::is_whitespace).map(remove_credentials).collect();
     ensure!(output.status.success(), "{tool} failed: {}", stderr.trim());
     Ok((String::from_utf8(output.stdout).with_context(|| format!("the output of {tool} is not UTF-8"))?, stderr))
 }
@@ -149,6 +202,31 @@ fn read_path(path: &Path) -> Result<Vec<Manifest>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn errors_have_no_url_credentials() {
+        let script = "echo not in https://ci:hunter@example.com repository >&2; exit 1";
+        let error = run_tool(Command::new("sh").args(["-c", script])).await.unwrap_err();
+        assert_eq!(error.to_string(), "sh failed: not in https://example.com repository");
+    }
+
+    #[test]
+    fn release_metadata_is_not_added_to_hooks_or_the_crds_directory() {
+        let object = |metadata: &str| format!("apiVersion: v1\nkind: A\nmetadata: {{{metadata}}}\n");
+        let files = [
+            ("crds/a.yaml", format!("{}---\n{}", object("name: a"), object("name: b"))),
+            ("charts/crds/templates/c.yaml", object("name: c, labels: null")),
+            ("templates/d.yaml", object("name: d, annotations: {helm.sh/hook: pre-install}")),
+        ];
+        let output = files.map(|(path, text)| format!("---\n# Source: web/{path}\n{text}")).concat();
+        let mut expected = parse_text(&output).unwrap();
+        expected[2].0["metadata"] = serde_json::json!({
+            "name": "c",
+            "annotations": {"meta.helm.sh/release-name": "web", "meta.helm.sh/release-namespace": "shop"},
+            "labels": {"app.kubernetes.io/managed-by": "Helm"},
+        });
+        assert_eq!(parse_release(&output, "web", "shop").unwrap(), expected);
+    }
 
     #[test]
     fn only_progress_is_skipped() {

@@ -1,29 +1,34 @@
 //! Checks rendered objects before they are printed or pushed. No message contains the value of a field.
 
 use anyhow::{Result, bail, ensure};
-use crds::{BundleError, Manifest, ManifestBundle, Manifests};
+use crds::{BundleError, Manifest, ManifestBundle, Manifests, SecretError};
 use serde_json::Value;
+
+use crate::arguments::RenderSource;
 
 /// `kubectl apply` copies the rollout into an annotation. All annotations share 256 KiB, of which this leaves 4 KiB.
 const MAX_LAST_APPLIED_BYTES: usize = 252 * 1024;
 
 /// Checks that two renders are equal, and that their objects can be published. Reports all problems at once.
-pub(super) fn check_rendered(manifests: &[Manifest], repeated: &[Manifest]) -> Result<()> {
+pub(super) fn check_rendered(manifests: &[Manifest], repeated: &[Manifest], source: &RenderSource) -> Result<()> {
     ensure!(!manifests.is_empty(), "the input has no objects to apply");
     let mut problems = describe_differences(manifests, repeated);
     if !problems.is_empty() {
-        problems.push(
-            "Every render would start a new run. Set the values that replace random strings, timestamps and generated \
-             certificates."
-                .to_owned(),
-        );
+        problems.push("Every render would start a new run.".to_owned());
     }
     for manifest in manifests {
         let object = manifest.object();
         if [&object.api_version, &object.kind, &object.name].iter().any(|part| part.is_empty()) {
             problems.push(format!("object \"{object}\" must have apiVersion, kind and metadata.name"));
         }
-        problems.extend(manifest.check_secret().err().map(|error| format!("{object}: {error}")));
+        match manifest.check_secret() {
+            Ok(()) => {}
+            // A chart gets more specific advice than this error has.
+            Err(SecretError::Data(field)) if source.chart.is_some() => {
+                problems.push(format!("{object} has {field}, which anyone who can read the rollout could read"));
+            }
+            Err(error) => problems.push(format!("{object}: {error}")),
+        }
     }
     ensure!(problems.is_empty(), problems.join("\n"));
     Ok(())

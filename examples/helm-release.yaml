@@ -1,0 +1,60 @@
+apiVersion: rollout.example.com/v1alpha1
+kind: ClusterScopeRollout
+metadata:
+  name: greeter
+  annotations:
+    rollout.example.com/render: |
+      chart: greeter
+      repo: https://charts.example.com
+      version: "1.0.0"
+      helmRelease: true
+      namespace: shop
+    org.opencontainers.image.version: "1.0.0"
+spec:
+  rolloutStrategy:
+    stages:
+    - clusterSelector:
+        matchLabels:
+          env: staging
+      name: staging
+    - clusterSelector:
+        matchLabels:
+          env: prod
+      name: prod
+  manifests:
+  - apiVersion: source.toolkit.fluxcd.io/v1
+    kind: HelmRepository
+    metadata:
+      name: rollout-greeter
+      namespace: shop
+    spec:
+      interval: "1m"
+      url: https://charts.example.com
+  - apiVersion: helm.toolkit.fluxcd.io/v2
+    kind: HelmRelease
+    metadata:
+      name: greeter
+      namespace: shop
+    spec:
+      chart:
+        spec:
+          chart: greeter
+          sourceRef:
+            kind: HelmRepository
+            name: rollout-greeter
+          version: "1.0.0"
+      install:
+        disableWait: true
+        serverSideApply: false
+        strategy:
+          name: RemediateOnFailure
+      interval: "10m"
+      releaseName: greeter
+      storageNamespace: shop
+      targetNamespace: shop
+      upgrade:
+        chartNameChangeStrategy: InPlaceUpdate
+        disableWait: true
+        serverSideApply: disabled
+        strategy:
+          name: RemediateOnFailure

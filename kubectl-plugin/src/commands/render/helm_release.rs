@@ -1,0 +1,257 @@
+//! `render --helm-release`: builds a Flux `HelmRepository` and `HelmRelease` in place of the chart's objects.
+
+use anyhow::{Context as _, Result, ensure};
+use crds::{Manifest, VARIANTS_ANNOTATION};
+use serde_json::{Value, json};
+
+use super::chart::{self, RemoteChart};
+use super::source::{render_chart, split_flags};
+use super::{namespaces, values, variants};
+use crate::arguments::{RenderSource, VariantSource};
+
+/// The payload of a rollout, and what Flux is expected to install from it.
+pub(super) struct Release {
+    pub manifests: Vec<Manifest>,
+    /// The chart's objects for each variant, rendered locally. They may be confidential.
+    pub previews: Vec<Vec<Manifest>>,
+}
+
+/// Fails for options that Flux would not honor.
+pub(super) fn check_source(source: &RenderSource) -> Result<()> {
+    ensure!(source.chart.is_some(), "--helm-release requires --chart; render -k or --path as a new rollout without it");
+    ensure!(source.push.is_none(), "with --helm-release, each cluster pulls the chart itself; remove --push");
+    for (flag, _) in split_flags(&source.args) {
+        ensure!(
+            flag != "--insecure-skip-tls-verify",
+            "Flux always verifies TLS. Use --ca-file instead of {flag}, and add certSecretRef to the HelmRepository"
+        );
+        let is_honored = values::FLAGS.contains(&flag)
+            || chart::DOWNLOAD_FLAGS.contains(&flag)
+            || ["--no-hooks", "--skip-schema-validation", "--skip-tests"].contains(&flag);
+        ensure!(
+            is_honored,
+            "Flux would ignore {flag}. Remove it, and set the corresponding field of the HelmRelease in the output, such \
+             as timeout or postRenderers. --update keeps that field"
+        );
+    }
+    Ok(())
+}
+
+/// Builds the payload for `rollout`. Keeps the fields that were added by hand to its current payload.
+pub(super) async fn render(source: &RenderSource, chart: &RemoteChart, rollout: &Value) -> Result<Release> {
+    let name = rollout["metadata"]["name"].as_str().unwrap_or_default();
+    let namespace = source.namespace.as_deref().unwrap_or_default();
+    let defaults = build_defaults(name, source.release_name.as_deref().unwrap_or(name), namespace);
+    let previous = read_previous(&rollout["spec"], &defaults)?;
+    let unnamed = [VariantSource::default()];
+    let mut renders = Vec::new();
+    let mut previews = Vec::new();
+    for variant in if source.variants.is_empty() { &unnamed[..] } else { &source.variants } {
+        let source = variants::source_of(variant, source);
+        let mut preview = render_chart(&source, name).await?;
+        namespaces::set_namespaces(&mut preview, Some(namespace), &source.cluster_scoped)?;
+        let values = values::merge(&source).await?;
+        for warning in values::list_warnings(&values, &preview) {
+            eprintln!("Warning: {warning}");
+        }
+        let [mut repository, mut release] = defaults.each_ref().map(|new| find_base(&previous, new, &variant.name));
+        configure_repository(&mut repository, &source, chart)?;
+        configure_release(&mut release, &source, chart, values)?;
+        let mut manifests = vec![repository, release];
+        if source.create_namespace {
+            namespaces::add_namespace(&mut manifests, namespace);
+        }
+        renders.push((variant.name.as_str(), manifests));
+        previews.push(preview);
+    }
+    Ok(Release { manifests: variants::merge(renders)?, previews })
+}
+
+/// Returns the `HelmRepository` and the `HelmRelease` of a new rollout, without the fields that flags determine.
+fn build_defaults(rollout: &str, release: &str, namespace: &str) -> [Manifest; 2] {
+    let source_name = format!("rollout-{rollout}");
+    let repository = json!({
+        "apiVersion": "source.toolkit.fluxcd.io/v1",
+        "kind": "HelmRepository",
+        "metadata": {"namespace": namespace, "name": source_name},
+        // Flux finds a new version only in a fresh index, which must arrive well within the progress deadline.
+        "spec": {"interval": "1m"},
+    });
+    // Without `remediation`, this strategy leaves a failed release alone until the spec changes. It is explicit because a
+    // feature gate changes the default to retries.
+    let strategy = json!({"name": "RemediateOnFailure"});
+    let release = json!({
+        "apiVersion": "helm.toolkit.fluxcd.io/v2",
+        "kind": "HelmRelease",
+        "metadata": {"namespace": namespace, "name": release},
+        "spec": {
+            "interval": "10m",
+            "releaseName": release,
+            "targetNamespace": namespace,
+            "storageNamespace": namespace,
+            "chart": {"spec": {"sourceRef": {"kind": "HelmRepository", "name": source_name}}},
+            // The agent waits for the pods. If Flux did, its timeout would fail a slow release and delay a rollback.
+            // With server-side apply, a removed value would stay as long as the Helm CLI co-owns its field.
+            "install": {"disableWait": true, "serverSideApply": false, "strategy": strategy},
+            "upgrade": {
+                "disableWait": true,
+                "serverSideApply": "disabled",
+                "strategy": strategy,
+                // By default, Flux uninstalls the release when the chart's name changes.
+                "chartNameChangeStrategy": "InPlaceUpdate",
+            },
+        },
+    });
+    [repository, release].map(Manifest)
+}
+
+/// Returns the current payload. Fails if it has other objects, because pruning them could delete the application.
+fn read_previous(spec: &Value, defaults: &[Manifest]) -> Result<Vec<Manifest>> {
+    const ADVICE: &str = "Render a new file instead. To convert a running rollout, first delete it from the hub, which \
+                          leaves its objects running";
+    ensure!(spec["artifact"].is_null(), "the update would prune the objects of spec.artifact. {ADVICE}");
+    let previous: Vec<_> = spec["manifests"].as_array().into_iter().flatten().cloned().map(Manifest).collect();
+    for object in previous.iter().map(Manifest::object) {
+        let is_kept = object.is_namespace() || defaults.iter().any(|new| new.object() == object);
+        ensure!(is_kept, "the update would prune {object}. {ADVICE}");
+    }
+    Ok(previous)
+}
+
+/// Returns a variant's previous manifest of an object. A new variant starts from the first one, so that it does not lose
+/// a field such as `serviceAccountName`.
+fn find_base(previous: &[Manifest], new: &Manifest, variant: &str) -> Manifest {
+    let mut namesakes = previous.iter().filter(|manifest| manifest.object() == new.object());
+    let own = namesakes.clone().find(|manifest| manifest.is_in_variant(variant));
+    let mut base = own.or(namesakes.next()).unwrap_or(new).clone();
+    if let Some(metadata) = base.0["metadata"].as_object_mut()
+        && let Some(Value::Object(annotations)) = metadata.get_mut("annotations")
+        && annotations.remove(VARIANTS_ANNOTATION).is_some()
+        && annotations.is_empty()
+    {
+        metadata.remove("annotations");
+    }
+    base
+}
+
+fn configure_repository(repository: &mut Manifest, source: &RenderSource, chart: &RemoteChart) -> Result<()> {
+    let is_oci = chart.repository.starts_with("oci://");
+    set_field(repository, &["url"], json!(chart.repository))?;
+    set_field(repository, &["type"], json!(is_oci.then_some("oci")))?;
+    set_switch(repository, &["insecure"], json!(true), is_oci && is_enabled(source, "--plain-http"))?;
+    let has_flag = |name| split_flags(&source.args).any(|(flag, _)| flag == name);
+    for (field, is_needed) in [
+        ("secretRef", has_flag("--username") || source.repo.as_ref().is_some_and(|url| *url != chart.repository)),
+        ("certSecretRef", has_flag("--ca-file") || has_flag("--cert-file")),
+        ("passCredentials", is_enabled(source, "--pass-credentials")),
+    ] {
+        if is_needed && repository.0["spec"][field].is_null() {
+            eprintln!(
+                "Warning: Flux does not get your credentials or certificates. Add spec.{field} to the HelmRepository."
+            );
+        }
+    }
+    Ok(())
+}
+
+fn configure_release(release: &mut Manifest, source: &RenderSource, chart: &RemoteChart, values: Value) -> Result<()> {
+    set_field(release, &["chart", "spec", "chart"], json!(chart.name))?;
+    set_field(
+        release,
+        &["chart", "spec", "version"],
+        json!(source.version.as_ref().context("the chart has no version")?),
+    )?;
+    for action in ["install", "upgrade"] {
+        set_switch(release, &[action, "crds"], json!("Skip"), source.skip_crds)?;
+        for (field, flag) in [("disableHooks", "--no-hooks"), ("disableSchemaValidation", "--skip-schema-validation")] {
+            set_switch(release, &[action, field], json!(true), is_enabled(source, flag))?;
+        }
+    }
+    set_field(release, &["values"], if values == json!({}) { Value::Null } else { values })
+}
+
+fn is_enabled(source: &RenderSource, flag: &str) -> bool {
+    source.args.iter().any(|word| word.trim_end_matches("=true") == flag)
+}
+
+/// Sets or removes the value that stands for a flag. Another value, such as `crds: CreateReplace`, is not removed.
+fn set_switch(manifest: &mut Manifest, path: &[&str], value: Value, is_on: bool) -> Result<()> {
+    let was_on = *path.iter().fold(&manifest.0["spec"], |parent, key| &parent[key]) == value;
+    if is_on == was_on {
+        return Ok(());
+    }
+    set_field(manifest, path, if is_on { value } else { Value::Null })
+}
+
+/// Sets a field of the spec. Null removes it.
+fn set_field(manifest: &mut Manifest, path: &[&str], value: Value) -> Result<()> {
+    let [parents @ .., field] = path else { return Ok(()) };
+    let object = manifest.object();
+    let parent = parents.iter().fold("/spec".to_owned(), |pointer, key| format!("{pointer}/{key}"));
+    let fields = manifest.0.pointer_mut(&parent).and_then(Value::as_object_mut);
+    let fields = fields.with_context(|| format!("{object} must have a map at {parent}"))?;
+    if value.is_null() {
+        fields.remove(*field);
+    } else {
+        fields.insert((*field).to_owned(), value);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str) -> RenderSource {
+        crds::yaml::from_str(text).unwrap()
+    }
+
+    #[test]
+    fn options_that_flux_would_ignore_are_refused() {
+        check_source(&parse("{chart: a, args: [--plain-http, --set-string, a=1, --password=b]}")).unwrap();
+        for text in ["{path: a}", "{chart: a, push: b}", "{chart: a, args: [--post-renderer=hunter]}"] {
+            assert!(!check_source(&parse(text)).unwrap_err().to_string().contains("hunter"));
+        }
+    }
+
+    #[test]
+    fn update_that_would_prune_the_application_is_refused() {
+        let defaults = build_defaults("web", "web", "shop");
+        read_previous(&json!({"manifests": defaults}), &defaults).unwrap();
+        for spec in [
+            json!({"manifests": build_defaults("web", "other", "shop")}),
+            json!({"manifests": build_defaults("web", "web", "other")}),
+            json!({"manifests": [{"kind": "Deployment"}]}),
+            json!({"artifact": {}}),
+        ] {
+            assert!(read_previous(&spec, &defaults).is_err(), "{spec}");
+        }
+    }
+
+    #[test]
+    fn each_variant_keeps_its_own_edits() {
+        let [_, new] = build_defaults("web", "web", "shop");
+        let edited = |account: &str| {
+            let mut release = new.clone();
+            release.0["spec"]["serviceAccountName"] = account.into();
+            release
+        };
+        let previous = variants::merge(vec![("a", vec![edited("a")]), ("b", vec![edited("b")])]).unwrap();
+        assert_eq!(find_base(&previous, &new, "b"), edited("b"));
+        assert_eq!(find_base(&previous, &new, "added"), edited("a"));
+    }
+
+    #[test]
+    fn removed_flags_and_values_leave_no_fields() {
+        let chart = RemoteChart { repository: String::new(), name: "web".into() };
+        let [_, mut release] = build_defaults("web", "web", "shop");
+        release.0["spec"]["upgrade"]["crds"] = "CreateReplace".into();
+        configure_release(&mut release, &parse("version: '1'"), &chart, json!({})).unwrap();
+        let plain = release.clone();
+        configure_release(&mut release, &parse("{version: '2', args: [--no-hooks]}"), &chart, json!({"a": 1})).unwrap();
+        assert_eq!(release.0["spec"]["upgrade"]["disableHooks"], true);
+        assert_eq!(release.0["spec"]["upgrade"]["crds"], "CreateReplace");
+        configure_release(&mut release, &parse("version: '1'"), &chart, json!({})).unwrap();
+        assert_eq!(release, plain);
+    }
+}

@@ -1,0 +1,101 @@
+//! Computes the values of a `HelmRelease`. No message contains a value.
+
+use anyhow::{Context as _, Result};
+use crds::Manifest;
+use k8s_openapi::ByteString;
+use serde::Deserialize as _;
+use serde_json::Value;
+
+use super::source::{render_chart, select_flags};
+use crate::arguments::RenderSource;
+
+/// The flags of Helm that supply values.
+pub(super) const FLAGS: [&str; 7] =
+    ["-f", "--values", "--set", "--set-file", "--set-json", "--set-literal", "--set-string"];
+const TEMPLATE: &str =
+    "apiVersion: v1\nkind: Values\nmetadata: {name: values}\njson: {{ toJson .Values | b64enc | quote }}";
+/// A shorter value, such as `1` or `info`, is often part of a Secret's data by chance.
+const MIN_SUBSTRING_BYTES: usize = 5;
+
+/// Returns the user's values as Helm merges them. Renders a chart without defaults, so that nulls remain.
+pub(super) async fn merge(source: &RenderSource) -> Result<Value> {
+    let dir = tempfile::tempdir()?;
+    std::fs::create_dir(dir.path().join("templates"))?;
+    std::fs::write(dir.path().join("Chart.yaml"), "{apiVersion: v2, name: values, version: 1.0.0}")?;
+    std::fs::write(dir.path().join("templates/values.yaml"), TEMPLATE)?;
+    let chart = Some(dir.path().display().to_string());
+    let args = select_flags(&source.args, &FLAGS);
+    let printed =
+        render_chart(&RenderSource { chart, args, repo: None, version: None, ..source.clone() }, "values").await?;
+    let json = printed.first().and_then(|manifest| decode_base64(&manifest.0["json"]));
+    serde_json::from_str(&json.unwrap_or_default()).context("failed to parse the values that helm printed")
+}
+
+/// Names the values that the chart writes into a Secret, and those that `kubectl apply` can lose.
+pub(super) fn list_warnings(values: &Value, preview: &[Manifest]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (path, value) in list_leaves(values, "") {
+        if value.is_null() {
+            warnings.push(format!(
+                "the value {path} is null, which a client-side apply can drop. Use kubectl apply --server-side."
+            ));
+        } else if let Some(secret) = preview.iter().find(|manifest| is_in_secret(value, manifest)) {
+            warnings.push(format!(
+                "the value {path} ends up in {}, but anyone who can read the rollout can read it. If it is confidential, \
+                 remove it, and add spec.valuesFrom to the HelmRelease.",
+                secret.object()
+            ));
+        }
+    }
+    warnings
+}
+
+/// Returns each scalar with its path, such as `.users[0].password`.
+fn list_leaves<'a>(value: &'a Value, path: &str) -> Vec<(String, &'a Value)> {
+    match value {
+        Value::Object(fields) => {
+            fields.iter().flat_map(|(key, field)| list_leaves(field, &format!("{path}.{key}"))).collect()
+        }
+        Value::Array(items) => {
+            items.iter().enumerate().flat_map(|(index, item)| list_leaves(item, &format!("{path}[{index}]"))).collect()
+        }
+        _ => vec![(path.to_owned(), value)],
+    }
+}
+
+fn is_in_secret(value: &Value, manifest: &Manifest) -> bool {
+    let text = to_text(value);
+    if !manifest.object().is_secret() || value.is_boolean() || text.is_empty() {
+        return false;
+    }
+    let entries = ["data", "stringData"].into_iter().filter_map(|field| manifest.0[field].as_object()).flatten();
+    // Some charts expect a value that is already encoded.
+    let mut contents = entries.flat_map(|(_, entry)| decode_base64(entry).into_iter().chain([to_text(entry)]));
+    contents.any(|content| content.trim() == text || (text.len() >= MIN_SUBSTRING_BYTES && content.contains(&text)))
+}
+
+fn to_text(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), |text| text.trim().to_owned())
+}
+
+fn decode_base64(value: &Value) -> Option<String> {
+    Some(String::from_utf8_lossy(&ByteString::deserialize(value).ok()?.0).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn warnings_name_nulls_and_values_in_secrets() {
+        let secret = json!({"apiVersion": "v1", "kind": "Secret", "data": {"a": "eA==", "b": ""},
+            "stringData": {"url": "db://app:hunter@db1"}});
+        let values = json!({"a": "x", "b": [{"c": "hunter"}], "d": "eA==", "e": null, "replicas": 1, "empty": ""});
+        let warnings = list_warnings(&values, &[Manifest(secret)]);
+        let paths: Vec<_> = warnings.iter().map(|warning| warning.split(' ').nth(2).unwrap()).collect();
+        assert_eq!(paths, [".a", ".b[0].c", ".d", ".e"]);
+        assert!(!warnings.concat().contains("hunter"));
+    }
+}
