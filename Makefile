@@ -63,6 +63,7 @@ verify: ## Check formatting, lints, generated files, crate and module dependenci
 	$(TARGET)/debug/crdgen --check deploy/crds
 	scripts/reference --check
 	scripts/purity
+	scripts/pins
 	scripts/rules
 	$(TARGET)/debug/release modules
 	$(TARGET)/debug/release dependencies

@@ -22,7 +22,7 @@ jobs:
     container: registry.example.com/kubectl-clusterrollout:0.1.0
     environment: review  # Require reviewers, unless its credential is read-only.
     steps:
-    - uses: actions/checkout@v5
+    - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
     - run: printenv HUB_KUBECONFIG > "$KUBECONFIG"
       env: {HUB_KUBECONFIG: "${{ secrets.HUB_KUBECONFIG }}"}
     # Exit code 1 means that there are differences.
@@ -35,11 +35,11 @@ jobs:
     environment: production  # Restrict it to the branch main.
     concurrency: apply  # One apply at a time. The next one does not wait for the rollout.
     steps:
-    - uses: actions/checkout@v5
+    - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
     - run: printenv HUB_KUBECONFIG > "$KUBECONFIG"
       env: {HUB_KUBECONFIG: "${{ secrets.HUB_KUBECONFIG }}"}
     - run: kubectl apply -f rollout.yaml -o json > applied.json
-    - uses: actions/upload-artifact@v4
+    - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
       with: {name: applied, path: applied.json}
 
   wait:
@@ -48,7 +48,7 @@ jobs:
     container: registry.example.com/kubectl-clusterrollout:0.1.0
     environment: production
     steps:
-    - uses: actions/download-artifact@v5
+    - uses: actions/download-artifact@634f93cb2916e3fdff6788551b99b062d0335ce0 # v5.0.0
       with: {name: applied}
     - run: printenv HUB_KUBECONFIG > "$KUBECONFIG"
       env: {HUB_KUBECONFIG: "${{ secrets.HUB_KUBECONFIG }}"}

@@ -12,7 +12,7 @@ runs:
     - name: Install the toolchain from rust-toolchain.toml
       shell: bash
       run: rustup toolchain install
-    - uses: actions/setup-go@v6
+    - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
       with:
         go-version: stable
         cache: false
@@ -25,10 +25,10 @@ runs:
         sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
         # Same build settings as .ci/run.
         echo CARGO_INCREMENTAL=0 >>"$GITHUB_ENV"
-    - uses: Swatinem/rust-cache@v2
+    - uses: Swatinem/rust-cache@6323deb102c322ba6fcbdcafc7e3dddab59af2b6 # v2.9.2
       with:
         key: ${{ inputs.cache-key }}
-    - uses: actions/cache@v4
+    - uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
       with:
         path: ~/.cache/clusterrollout
         key: tools-${{ inputs.cache-key }}-${{ hashFiles('e2e/tools/**', 'e2e/src/assets/**', 'scripts/docs') }}

@@ -7,4 +7,6 @@ pub mod binaries;
 pub mod dependencies;
 pub mod image;
 pub mod modules;
+#[cfg(test)]
+mod pins_test;
 pub mod sbom;
