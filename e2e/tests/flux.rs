@@ -7,6 +7,7 @@
 
 #[path = "clusters/common/mod.rs"]
 mod common;
+mod flux_install;
 mod gitops_example;
 
 use std::path::{Path, PathBuf};

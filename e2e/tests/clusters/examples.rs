@@ -123,7 +123,7 @@ fn every_example_is_tested_and_indexed() {
         assert!(index.contains(&format!("({file})")), "examples/README.md does not link to {file}");
     }
     // `argo_cd.rs` and `flux.rs` in `e2e/tests` run these.
-    for repository in ["gitops/argo-cd", "gitops/flux"] {
+    for repository in ["gitops/argo-cd", "gitops/flux", "flux-controllers"] {
         assert!(index.contains(&format!("({repository})")), "examples/README.md does not link to {repository}");
     }
 }
