@@ -345,6 +345,7 @@ impl MemberController {
             client,
             hub,
             self.query_runner.has_prometheus(),
+            self.reconciler.applier.policy.manifests.clone(),
             connected,
             Arc::clone(&self.problems),
         );

@@ -6,5 +6,5 @@ pub mod rbac;
 mod required;
 mod rules;
 
-pub use required::{POD_SECURITY_LABEL_PREFIX, RequiredPermissions};
+pub use required::{POD_SECURITY_ENFORCE_LABEL, POD_SECURITY_LABEL_PREFIX, RequiredPermissions};
 pub use rules::{ClusterRules, ManifestRules, NamespaceRules, POD_RESOURCES, Rule, SYSTEM_NAMESPACE};

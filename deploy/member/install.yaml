@@ -528,6 +528,51 @@ metadata:
     app.kubernetes.io/name: cluster-agent
     app.kubernetes.io/part-of: rollout
     app.kubernetes.io/version: 0.1.0
+  name: cluster-agent-services-rollout-system
+spec:
+  failurePolicy: Fail
+  matchConditions:
+  - expression: (object != null && has(object.spec.externalIPs)) || (oldObject != null && has(oldObject.spec.externalIPs))
+    name: has-external-ips
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - ''
+      apiVersions:
+      - '*'
+      operations:
+      - CREATE
+      - UPDATE
+      - DELETE
+      resources:
+      - services
+      scope: '*'
+  validations:
+  - expression: '!(request.namespace in variables.presetNamespaces) || variables.newIPs.all(ip, ip in variables.oldIPs || ip in variables.allowedIPs) || (!variables.isAgent && authorizer.group('''').resource(''services'').check(''create'').allowed())'
+    message: new externalIPs must be listed in permissions.externalIPs in the rollout-member chart
+    reason: Forbidden
+  - expression: '!(request.namespace in variables.presetNamespaces) || !variables.isAgent || variables.oldIPs.all(ip, ip in variables.newIPs || ip in variables.allowedIPs)'
+    message: a rollback could not restore the externalIPs of this Service; remove them by hand, or list them in permissions.externalIPs in the rollout-member chart
+    reason: Forbidden
+  variables:
+  - expression: '[]'
+    name: presetNamespaces
+  - expression: '[]'
+    name: allowedIPs
+  - expression: 'oldObject != null && has(oldObject.spec.externalIPs) ? dyn(oldObject.spec.externalIPs) : dyn([])'
+    name: oldIPs
+  - expression: 'object != null && has(object.spec.externalIPs) ? dyn(object.spec.externalIPs) : dyn([])'
+    name: newIPs
+  - expression: request.userInfo.username == 'system:serviceaccount:rollout-system:cluster-agent'
+    name: isAgent
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  labels:
+    app.kubernetes.io/name: cluster-agent
+    app.kubernetes.io/part-of: rollout
+    app.kubernetes.io/version: 0.1.0
   name: cluster-agent-web-rollout-system
 spec:
   failurePolicy: Fail
@@ -559,7 +604,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   annotations:
-    rollout.example.com/values: '{"analysis":{"jobs":{"enabled":false,"secrets":[],"serviceAccounts":[],"unrestrictedNamespaces":[]},"web":{"enabled":false}},"manifests":{"cluster":{"rbacEscalation":false,"rules":[]},"createNamespaces":false,"namespaced":[],"podSecurityLabels":false},"permissions":{"namespaces":[],"preset":"images"},"workloads":{"namespaces":[]}}'
+    rollout.example.com/values: '{"analysis":{"jobs":{"enabled":false,"secrets":[],"serviceAccounts":[],"unrestrictedNamespaces":[]},"web":{"enabled":false}},"manifests":{"cluster":{"rbacEscalation":false,"rules":[]},"createNamespaces":false,"namespaced":[],"podSecurityLabels":false},"permissions":{"externalIPs":[],"namespaces":[],"preset":"images"},"workloads":{"namespaces":[]}}'
   labels:
     app.kubernetes.io/name: cluster-agent
     app.kubernetes.io/part-of: rollout
@@ -674,6 +719,9 @@ spec:
     reason: Forbidden
   - expression: '!variables.isGuardedNamespace || variables.allowsPodSecurityLabels || object == null || [variables.oldLabels, variables.newLabels].all(labels, labels.all(key, !key.startsWith(''pod-security.kubernetes.io/'') || (key in variables.oldLabels && key in variables.newLabels && variables.oldLabels[key] == variables.newLabels[key])))'
     message: the agent may not set or remove Pod Security labels without manifests.podSecurityLabels in the rollout-member chart
+    reason: Forbidden
+  - expression: '!variables.isGuardedNamespace || variables.allowsPodSecurityLabels || object == null || [variables.oldAnnotations, variables.newAnnotations].all(keys, keys.all(key, !key.startsWith(''scheduler.alpha.kubernetes.io/'') || (key in variables.oldAnnotations && key in variables.newAnnotations && variables.oldAnnotations[key] == variables.newAnnotations[key])))'
+    message: the agent may not change the scheduler annotations of a namespace without manifests.podSecurityLabels in the rollout-member chart
     reason: Forbidden
   - expression: variables.resource != 'rbac.authorization.k8s.io/roles' || object == null || !(variables.target in variables.guardedNamespaces) || !has(dyn(object).rules) || dyn(object).rules == null || !dyn(object).rules.exists(rule, '' in rule.apiGroups && rule.resources.exists(name, name in ['namespaces', 'secrets']))
     message: the agent may not grant access to namespaces or secrets without rbacEscalation in the rollout-member chart
@@ -850,6 +898,19 @@ metadata:
   name: cluster-agent-jobs-rollout-system
 spec:
   policyName: cluster-agent-jobs-rollout-system
+  validationActions:
+  - Deny
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  labels:
+    app.kubernetes.io/name: cluster-agent
+    app.kubernetes.io/part-of: rollout
+    app.kubernetes.io/version: 0.1.0
+  name: cluster-agent-services-rollout-system
+spec:
+  policyName: cluster-agent-services-rollout-system
   validationActions:
   - Deny
 ---

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crds::permissions::{ManifestRules, POD_SECURITY_ENFORCE_LABEL, Rule};
 use crds::{AgentInfo, Heartbeat, Heartbeats, ProblemReason, RegisterRequest};
-use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::api::core::v1::{Namespace, Node};
 use kube::api::ListParams;
-use kube::{Api, Client};
+use kube::{Api, Client, ResourceExt as _};
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior};
 
@@ -48,6 +49,7 @@ pub async fn register(
     kube_client: Client,
     hub: Arc<HubClient>,
     has_prometheus: bool,
+    rules: ManifestRules,
     connected: Arc<Notify>,
     problems: Arc<Problems>,
 ) {
@@ -55,7 +57,7 @@ pub async fn register(
     let (mut registered_info, mut latest_info, mut next_refresh) = (None, None, Instant::now());
     loop {
         if Instant::now() >= next_refresh {
-            let collected = limits::hold_responses(collect_agent_info(&kube_client)).await;
+            let collected = limits::hold_responses(collect_agent_info(&kube_client, &rules)).await;
             if latest_info.is_none() {
                 problems.record(ProblemReason::RegistrationFailed, &collected);
             }
@@ -99,7 +101,7 @@ pub async fn register(
     }
 }
 
-async fn collect_agent_info(kube_client: &Client) -> Result<AgentInfo, Error> {
+async fn collect_agent_info(kube_client: &Client, rules: &ManifestRules) -> Result<AgentInfo, Error> {
     let version = call("get the API server version", kube_client.apiserver_version()).await?;
     let api: Api<Node> = Api::all(kube_client.clone());
     let list = list_mapped("list nodes", &api, ListParams::default(), OnOversized::Skip, |node| Some(is_ready(&node)));
@@ -113,7 +115,28 @@ async fn collect_agent_info(kube_client: &Client) -> Result<AgentInfo, Error> {
         api_level: crds::AGENT_API_LEVEL,
         has_prometheus: None,
         certificate: None,
+        privileged_namespaces: find_privileged_namespaces(kube_client, rules).await,
     })
+}
+
+/// Returns the namespaces in which rollouts may create pods, and whose labels do not forbid privileged ones. The agent
+/// can read only a namespace whose entry names its Namespace object, as those of the preset do.
+async fn find_privileged_namespaces(kube_client: &Client, rules: &ManifestRules) -> Vec<String> {
+    let api: Api<Namespace> = Api::all(kube_client.clone());
+    let mut privileged = Vec::new();
+    for entry in &rules.namespaced {
+        let is_readable = entry.rules.iter().flat_map(Rule::pairs).any(|pair| pair == ("", "namespaces"));
+        if !is_readable || !rules.allows_pods(&entry.namespace) {
+            continue;
+        }
+        // An error must neither block the registration nor hide the warning.
+        let namespace = call("get a namespace", api.get(&entry.namespace)).await.unwrap_or_default();
+        let level = namespace.labels().get(POD_SECURITY_ENFORCE_LABEL).map(String::as_str);
+        if !matches!(level, Some("baseline" | "restricted")) {
+            privileged.push(entry.namespace.clone());
+        }
+    }
+    privileged
 }
 
 fn is_ready(node: &Node) -> bool {

@@ -38,6 +38,9 @@ pub struct ControllerHealth {
     pub ca_not_after: Option<u64>,
     /// The certificates that in-cluster agents have reported, by member.
     pub member_certificates: BTreeMap<String, CertificateValidity>,
+    /// The [`crate::AgentInfo::privileged_namespaces`] of each member that has any.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub privileged_namespaces: BTreeMap<String, Vec<String>>,
 }
 
 /// Whether a Prometheus source has series for the members.

@@ -11,6 +11,8 @@ use crate::v1alpha1::payload::manifest::Manifest;
 
 /// The prefix of the Pod Security admission labels on a namespace.
 pub const POD_SECURITY_LABEL_PREFIX: &str = "pod-security.kubernetes.io/";
+/// The label with the Pod Security level that a namespace enforces.
+pub const POD_SECURITY_ENFORCE_LABEL: &str = "pod-security.kubernetes.io/enforce";
 
 /// The permissions that a payload requires. Objects are added one at a time, and only RBAC objects are kept.
 #[derive(Debug, Default)]

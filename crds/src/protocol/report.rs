@@ -93,6 +93,9 @@ pub struct AgentInfo {
     /// The agent's client certificate. Unset for a remote agent, whose certificate belongs to no member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<crate::CertificateValidity>,
+    /// The namespaces of the preset `namespaces` that enforce neither the Pod Security level `baseline` nor `restricted`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub privileged_namespaces: Vec<String>,
 }
 
 /// The body of `POST /v1/register`, which an agent sends at startup and whenever its information changes.

@@ -93,8 +93,12 @@ permissions:
   # ServiceAccounts of their namespace, and can take over a node unless Pod Security admission prevents it.
   # `cluster-admin`: every kind, also in `kube-system`; the agent's token, which is on every node, controls the cluster.
   preset: images
-  # Namespaces for the preset `namespaces`, at most 50. Missing ones are created. Add further kinds with `manifests`.
+  # Namespaces for the preset `namespaces`, at most 50. Add further kinds with `manifests`. Missing ones are created
+  # with the Pod Security level `baseline`. `helm template` and Argo CD cannot see which are missing, and label none.
   namespaces: []
+  # Addresses that Services in these namespaces may add to `externalIPs`. Such a Service receives the whole cluster's
+  # traffic to the address.
+  externalIPs: []
 
 workloads:
   # Namespaces in which rollouts may change images. They must exist when the chart is installed. Defaults to all except

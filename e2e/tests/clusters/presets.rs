@@ -16,6 +16,9 @@ const ENROLL: &str = "kubectl clusterrollout enroll --label env=prod";
 const HELM: &str = "helm upgrade --install rollout-member deploy/charts/rollout-member --kube-context $WEST \
     --namespace rollout-system --take-ownership --force-conflicts --reuse-values";
 const RBAC: &str = "rbac.authorization.k8s.io";
+/// Prints the Pod Security level of the namespaces that follow.
+const GET_LEVELS: &str = r"kubectl get namespace \
+    -o=jsonpath='{range .items[*]}{.metadata.name}={.metadata.labels.pod-security\.kubernetes\.io/enforce},{end}'";
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-long"]
@@ -37,9 +40,12 @@ async fn rule_47_presets_grant_what_they_describe_in_several_contexts() {
     assert_contains_all(&output, &connected);
     assert_contains_all(&output, &["error: dead: ", "2 of 3 clusters succeeded", "--contexts dead"]);
 
+    only_new_namespaces_enforce_baseline(&fleet, &shell).await;
     chart_installs(&fleet).await;
     token_cannot_exceed_the_namespace_preset(&fleet).await;
+    external_ips_cannot_change(&fleet, &shell).await;
     further_kinds_survive_enrollment_and_match_the_chart(&fleet, &shell).await;
+    chart_labels_new_namespaces_and_allows_listed_ips(&fleet, &shell).await;
     cluster_admin_installs_an_add_on(&fleet, &shell).await;
 
     shell.run(&format!("{ENROLL} --contexts $EAST --permissions images")).await;
@@ -74,6 +80,53 @@ async fn invalid_input_changes_nothing(fleet: &InstalledFleet, shell: &Shell) {
     assert_eq!(fleet.hub.kubectl().ok(&["get", "mc", "-o=name"]).await.unwrap(), "");
 }
 
+/// The namespace `shop` existed before the enrollment.
+async fn only_new_namespaces_enforce_baseline(fleet: &InstalledFleet, shell: &Shell) {
+    assert_eq!(shell.run(&format!("{GET_LEVELS} shop web --context $EAST")).await, "shop=,web=baseline,");
+    eventually("check to warn about shop", || async {
+        let report = fleet.plugin.run(&["check"]).await?.stdout;
+        let warns = report.contains("! pod security: no level enforced on 2 of 2") && report.contains("pods in shop\n");
+        Ok(if warns { Ok(()) } else { Err(report) })
+    })
+    .await;
+}
+
+fn service_with_external_ip(address: &str) -> Value {
+    json!({"metadata": {"name": "a"}, "spec": {"ports": [{"port": 80}], "externalIPs": [address]}})
+}
+
+async fn external_ips_cannot_change(fleet: &InstalledFleet, shell: &Shell) {
+    let setup = "kubectl --context $EAST -n web expose deployment app --name old --port 80 --external-ip 192.0.2.1
+        kubectl --context $EAST -n web create role services --verb create,patch --resource services
+        kubectl --context $EAST -n web create rolebinding services --role services --serviceaccount web:app";
+    shell.run(setup).await;
+    let agent = StolenToken::of(&fleet.members[0], SYSTEM, "cluster-agent").await;
+    let pod = StolenToken::of(&fleet.members[0], "web", "app").await;
+    let services = core("web", "services");
+    for token in [&agent, &pod] {
+        token.assert_denied(Create(&services, service_with_external_ip("192.0.2.1")), "new externalIPs").await;
+        let addition = json!({"spec": {"externalIPs": ["192.0.2.1", "192.0.2.2"]}});
+        token.assert_denied(Patch(&services, "old", addition), "new externalIPs").await;
+        token.assert_allowed(Patch(&services, "old", json!({"spec": {"selector": {"app": "other"}}}))).await;
+    }
+    agent.assert_denied(Patch(&services, "old", json!({"spec": {"externalIPs": null}})), "could not restore").await;
+    agent.assert_denied(Delete(&services, "old"), "could not restore").await;
+}
+
+async fn chart_labels_new_namespaces_and_allows_listed_ips(fleet: &InstalledFleet, shell: &Shell) {
+    shell
+        .run(&format!("{HELM} --set 'permissions.namespaces={{pay,shop,web}},permissions.externalIPs={{192.0.2.1}}'"))
+        .await;
+    let token = StolenToken::of(&fleet.members[1], SYSTEM, "cluster-agent").await;
+    let services = core("pay", "services");
+    token.assert_denied(Create(&services, service_with_external_ip("192.0.2.2")), "new externalIPs").await;
+    token.assert_allowed(Create(&services, service_with_external_ip("192.0.2.1"))).await;
+    // The label survives this upgrade, in which the new namespace leaves the release.
+    shell.run(&format!("{HELM} --set-json permissions.externalIPs=[]")).await;
+    let levels = shell.run(&format!("{GET_LEVELS} pay shop web --context $WEST")).await;
+    assert_eq!(levels, "pay=baseline,shop=,web=baseline,");
+}
+
 async fn chart_installs(fleet: &InstalledFleet) {
     let crd = "{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition,
         metadata: {name: servicemonitors.monitoring.coreos.com},
@@ -103,13 +156,17 @@ async fn wait_for_success(fleet: &InstalledFleet, rollout: &str) {
 async fn token_cannot_exceed_the_namespace_preset(fleet: &InstalledFleet) {
     let (member, namespaces) = (&fleet.members[0], "/api/v1/namespaces");
     let enforce = "pod-security.kubernetes.io/enforce";
-    member.kubectl().ok(&["label", "namespace", "web", &format!("{enforce}=baseline")]).await.unwrap();
     let token = StolenToken::of(member, SYSTEM, "cluster-agent").await;
     let label = |key: &str, value: Value| json!({"metadata": {"labels": {key: value}}});
     token.assert_allowed(Patch(namespaces, "web", label("team", json!("other")))).await;
     for (name, value) in [("web", json!("privileged")), ("web", Value::Null), ("shop", json!("privileged"))] {
         token.assert_denied(Patch(namespaces, name, label(enforce, value)), "Pod Security labels").await;
     }
+    let any_node = json!({"metadata": {"annotations": {"scheduler.alpha.kubernetes.io/node-selector": ""}}});
+    token.assert_denied(Patch(namespaces, "web", any_node), "scheduler annotations").await;
+    let pod = json!({"metadata": {"name": "a"},
+        "spec": {"hostPID": true, "serviceAccountName": "app", "containers": [{"name": "a", "image": "a"}]}});
+    token.assert_denied(Create(&core("web", "pods"), pod), "violates PodSecurity").await;
 
     let [roles, bindings] = ["roles", "rolebindings"].map(|kind| format!("/apis/{RBAC}/v1/namespaces/web/{kind}"));
     let role = |rule: Value| json!({"metadata": {"name": "a"}, "rules": [rule]});
@@ -190,6 +247,17 @@ async fn cluster_admin_installs_an_add_on(fleet: &InstalledFleet, shell: &Shell)
 ";
     fleet.hub.kubectl().apply_server_side(&format!("{ADD_ON}{more}")).await.unwrap();
     wait_for_success(fleet, "add-on").await;
+}
+
+#[tokio::test]
+async fn rendered_preset_relabels_no_namespace_and_excludes_gitops_kinds() {
+    let values = ["--set", "permissions.preset=namespaces,permissions.namespaces={shop}"];
+    let objects = charts::render(&assets().await, "rollout-member", &values).await.unwrap();
+    let namespace = objects.iter().find(|object| object["kind"] == "Namespace").unwrap();
+    assert_eq!(namespace["metadata"]["labels"], Value::Null);
+    let role = objects.iter().find(|object| object["kind"] == "Role" && object["metadata"]["namespace"] == "shop");
+    let rules = role.unwrap()["rules"].to_string();
+    assert!(rules.contains("services") && !rules.contains("fluxcd.io") && !rules.contains("argoproj.io"), "{rules}");
 }
 
 #[tokio::test]

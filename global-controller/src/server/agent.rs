@@ -57,6 +57,8 @@ use crate::server::guard;
 const MAX_BODY_BYTES: usize = 2 * 1024 * 1024;
 /// Maximum length of a version string, matching the `MemberCluster` schema.
 const MAX_VERSION_CHARS: usize = 64;
+/// Maximum number of namespaces in a registration, matching the limit of the preset `namespaces`.
+const MAX_NAMESPACES: usize = 50;
 
 /// Returns the routes for agents and peer replicas.
 pub(crate) fn router(context: &Context, budgets: Arc<WriteBudgets>, peer_client: reqwest::Client) -> Router {
@@ -155,6 +157,8 @@ async fn register(
     for version in [&mut info.agent_version, &mut info.kubernetes_version] {
         *version = version.chars().take(MAX_VERSION_CHARS).collect();
     }
+    info.privileged_namespaces.retain(|name| crds::is_dns_label(name));
+    info.privileged_namespaces.truncate(MAX_NAMESPACES);
     if ingest.mirror.read().member(&member).and_then(|record| record.info.as_ref()) == Some(&info) {
         return Ok(StatusCode::NO_CONTENT);
     }

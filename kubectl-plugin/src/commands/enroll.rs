@@ -16,6 +16,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use crds::permissions::POD_SECURITY_ENFORCE_LABEL;
 use crds::{
     ADDRESS_KEY, AGENT_ARCHITECTURE_KEY, AGENT_IMAGE_KEY, CA_BUNDLE_KEY, ConnectionType, ENROLLMENT_AUDIENCE,
     ENROLLMENT_NAMESPACE, ENROLLMENT_SECRET, HUB_KEY, JOIN_CONFIG_MAP, MEMBER_KEY, MemberCluster, MemberClusterSpec,
@@ -141,6 +142,9 @@ impl Enrollment<'_> {
 
     async fn apply(&self, Target { name, access }: &Target, plan: Plan) -> Result<ExitCode> {
         let Self { hub, arguments, .. } = *self;
+        if let (Some(access), None) = (access, &plan.manager) {
+            create_preset_namespaces(access, &plan.installation).await?;
+        }
         match (access, &self.join_info) {
             (Some(access), Some(join_info)) => self.install_agent(name, access, &plan, join_info).await?,
             (Some(access), None) => {
@@ -174,6 +178,13 @@ impl Enrollment<'_> {
             "membercluster/{name} is ready to enroll. Within 1h, apply the manifests above in that cluster with \
             kubectl apply --server-side -f -\nWarning: the manifests contain a single-use enrollment token. Keep them secret."
         );
+        if !self.arguments.namespaces.is_empty() {
+            eprintln!(
+                "Warning: the manifests set no Pod Security level, because the namespaces may exist. To keep their pods from \
+                taking over a node, run in that cluster: kubectl label namespace {} {POD_SECURITY_ENFORCE_LABEL}=baseline",
+                self.arguments.namespaces.join(" ")
+            );
+        }
         if existing.is_some() && !self.arguments.no_agent {
             eprintln!(
                 "Warning: the manifests set the permissions of an existing agent to {}. To keep its permissions, add \
@@ -214,6 +225,24 @@ impl Enrollment<'_> {
         }
         Ok(())
     }
+}
+
+/// Creates the preset's missing namespaces with the Pod Security level `baseline`. The label is not among the applied
+/// manifests, which would set it on existing namespaces too.
+async fn create_preset_namespaces(member_access: &Connection, installation: &Installation) -> Result<()> {
+    for name in Permissions::from_values(&installation.values)?.namespaces {
+        let get = ["get", "namespace", &name, "--ignore-not-found", "--output=name"];
+        if !run_in_member(member_access, &get).await?.is_empty() {
+            continue;
+        }
+        let metadata = json!({"name": name, "labels": {POD_SECURITY_ENFORCE_LABEL: "baseline"}});
+        let manifest = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}).to_string();
+        let mut command = kubectl(member_access);
+        command.args(["create", "--filename=-"]);
+        let output = run_with_input(command, manifest.as_bytes()).await?;
+        check_output(&output).map_err(|stderr| anyhow!("failed to create namespace {name}: {stderr}"))?;
+    }
+    Ok(())
 }
 
 /// Deletes the roles and bindings that earlier permissions added, and that are not among the `desired` objects.
@@ -494,6 +523,7 @@ pub(super) async fn grant_permissions(member_access: &Connection, installation: 
     if !installation.values["workloads"]["namespaces"][0].is_null() {
         bail!("--apply cannot set workloads.namespaces; omit it, and pass the output to helm install --take-ownership");
     }
+    create_preset_namespaces(member_access, installation).await?;
     let (mut manifests, mut container) = (String::new(), Value::Null);
     for object in installation.objects()? {
         let (kind, name) = (&object["kind"], &object["metadata"]["name"]);

@@ -50,6 +50,7 @@ nodeSelector: {}
 operations:
   port: 8081
 permissions:
+  externalIPs: []
   namespaces: []
   preset: images
 podAnnotations: {}

@@ -183,6 +183,13 @@ spec:
       || (key in variables.oldLabels && key in variables.newLabels && variables.oldLabels[key] == variables.newLabels[key])))
     reason: Forbidden
     message: the agent may not set or remove Pod Security labels without manifests.podSecurityLabels in the rollout-member chart
+  # The admission plugins PodNodeSelector and PodTolerationRestriction confine a namespace to its nodes with these annotations.
+  - expression: >-
+      !variables.isGuardedNamespace || variables.allowsPodSecurityLabels || object == null
+      || [variables.oldAnnotations, variables.newAnnotations].all(keys, keys.all(key, !key.startsWith('scheduler.alpha.kubernetes.io/')
+      || (key in variables.oldAnnotations && key in variables.newAnnotations && variables.oldAnnotations[key] == variables.newAnnotations[key])))
+    reason: Forbidden
+    message: the agent may not change the scheduler annotations of a namespace without manifests.podSecurityLabels in the rollout-member chart
   # RBAC lets the agent pass its permissions on to another account, which these policies would not restrict.
   - expression: >-
       variables.resource != 'rbac.authorization.k8s.io/roles' || object == null

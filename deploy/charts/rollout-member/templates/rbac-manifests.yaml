@@ -45,6 +45,11 @@ apiVersion: v1
 kind: Namespace
 metadata:
   name: {{ quote .namespace }}
+  {{- /* `lookup` finds nothing in `helm template`. The namespace may then exist, and must keep its level. */}}
+  {{- if and (has .namespace $root.Values.permissions.namespaces) (lookup "v1" "Namespace" "" "kube-system") }}
+  labels:
+    pod-security.kubernetes.io/enforce: baseline
+  {{- end }}
   annotations:
     helm.sh/resource-policy: keep
     argocd.argoproj.io/sync-options: Prune=false,Delete=false

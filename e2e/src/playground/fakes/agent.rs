@@ -202,6 +202,7 @@ impl FakeAgent {
             api_level: AGENT_API_LEVEL,
             has_prometheus: Some(false),
             certificate: None,
+            privileged_namespaces: Vec::new(),
         };
         let request = RegisterRequest { member: self.member.clone(), info };
         loop {

@@ -68,6 +68,10 @@ async fn get_health(State(inspector): State<Inspector>) -> Json<ControllerHealth
         let certificate = caches.mirror.read().member(name)?.info.as_ref()?.certificate?;
         Some((name.clone(), certificate))
     };
+    let reported_namespaces = |name: &String| {
+        let namespaces = caches.mirror.read().member(name)?.info.as_ref()?.privileged_namespaces.clone();
+        (!namespaces.is_empty()).then(|| (name.clone(), namespaces))
+    };
     Json(ControllerHealth {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         replica: replica_id,
@@ -76,6 +80,7 @@ async fn get_health(State(inspector): State<Inspector>) -> Json<ControllerHealth
         certificate: credentials.as_ref().map(|own| own.validity_seconds().into()),
         ca_not_after: credentials.and_then(|own| own.ca_expiry_seconds()),
         member_certificates: caches.member_facts().keys().filter_map(reported_certificate).collect(),
+        privileged_namespaces: caches.member_facts().keys().filter_map(reported_namespaces).collect(),
     })
 }
 

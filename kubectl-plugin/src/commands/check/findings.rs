@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use crds::permissions::POD_SECURITY_ENFORCE_LABEL;
 use crds::{BLOCKED_CONDITION, CertificateValidity, ControllerHealth, MemberCluster, SourceData, SourceHealth};
 use jiff::Timestamp;
 use kube::ResourceExt as _;
@@ -174,7 +175,11 @@ pub(super) fn judge_members(
         let versions = health.and_then(|health| judge_versions(member, &health.version));
         let certificate = health.and_then(|health| health.member_certificates.get(&name));
         let certificate = certificate.map(|validity| judge_member_certificate(&name, *validity, now));
-        for (order, found) in [Some(judge_connection(member)), versions, certificate].into_iter().enumerate() {
+        let privileged = health.and_then(|health| health.privileged_namespaces.get(&name));
+        let pod_security = privileged.map(Vec::as_slice).map(judge_privileged_namespaces);
+        for (order, found) in
+            [Some(judge_connection(member)), versions, certificate, pod_security].into_iter().enumerate()
+        {
             let Some((kind, finding)) = found else { continue };
             groups.entry((order, finding.verdict, kind)).or_insert((finding, Vec::new())).1.push(name.clone());
         }
@@ -240,6 +245,14 @@ fn judge_member_certificate(name: &str, validity: CertificateValidity, now: Time
     let fix =
         format!("Search the agent's log for \"certificate\". To replace it, run: kubectl clusterrollout enroll {name}");
     ("not renewed".to_owned(), finding.with_fix(fix))
+}
+
+fn judge_privileged_namespaces(namespaces: &[String]) -> MemberFinding {
+    let message = format!("rollouts can run privileged pods in {}", format_names(namespaces));
+    let fix = format!(
+        "Agents read the level every 10 minutes. To set it, run in each cluster: kubectl label namespace NAME {POD_SECURITY_ENFORCE_LABEL}=baseline"
+    );
+    ("no level enforced".to_owned(), Verdict::Warning.of("pod security", message).with_fix(fix))
 }
 
 pub(super) fn judge_sources(sources: &[SourceHealth]) -> Vec<Finding> {

@@ -154,7 +154,7 @@ fn set_argument(object: &mut Value, prefix: &str, value: &Value) {
 }
 
 /// Sets a variable of an admission policy to a literal.
-fn set_variable(object: &mut Value, name: &str, literal: &Value) {
+pub(super) fn set_variable(object: &mut Value, name: &str, literal: &Value) {
     for variable in list_at(object, "/spec/variables").filter(|variable| variable["name"] == name) {
         variable["expression"] = json!(literal.to_string());
     }

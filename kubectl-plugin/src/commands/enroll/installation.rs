@@ -9,7 +9,7 @@ use crds::permissions::jobs::JobRules;
 use crds::{ENROLLMENT_NAMESPACE, HUB_AGENT_NAMESPACE, REMOTE_AGENT_NAMESPACE};
 use serde_json::{Value, json};
 
-use super::grants::{VALUES_ANNOTATION, add_grants, add_job_grants, add_web_grants};
+use super::grants::{VALUES_ANNOTATION, add_grants, add_job_grants, add_web_grants, set_variable};
 use super::preset::Permissions;
 use crate::arguments::{Connection, EnrollArguments, Preset};
 use crate::discovery::DEFAULT_NAMESPACE;
@@ -181,6 +181,10 @@ impl Installation {
             bail!("namespace {reserved} is reserved for ClusterRollout's components; use another namespace");
         }
         add_grants(&mut objects, &rules, &json!({"manifests": listed, "permissions": permissions}));
+        for object in &mut objects {
+            set_variable(object, "presetNamespaces", &json!(permissions.namespaces));
+            set_variable(object, "allowedIPs", &json!(permissions.external_ips));
+        }
         if let Some(value) = values.pointer("/analysis/jobs") {
             let jobs = JobRules::parse(&value.to_string()).map_err(|error| anyhow!("analysis.jobs: {error}"))?;
             add_job_grants(&mut objects, &jobs);

@@ -27,6 +27,9 @@ const MAX_NAMESPACES: usize = 50;
 pub(crate) struct Permissions {
     pub preset: Preset,
     pub namespaces: BTreeSet<String>,
+    /// The addresses that Services may add. Only the chart sets them.
+    #[serde(rename = "externalIPs", skip_serializing_if = "Vec::is_empty")]
+    pub external_ips: Vec<String>,
 }
 
 impl Permissions {
@@ -51,7 +54,7 @@ impl Permissions {
         if let Some(reserved) = RESERVED_NAMESPACES.iter().find(|name| namespaces.contains(**name)) {
             bail!("namespace {reserved} is reserved for ClusterRollout's components; remove it from --namespaces");
         }
-        Ok(Some(Self { preset, namespaces }))
+        Ok(Some(Self { preset, namespaces, external_ips: Vec::new() }))
     }
 
     /// Reads the permissions from the member chart's values.
