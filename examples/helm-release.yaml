@@ -33,6 +33,9 @@ spec:
   - apiVersion: helm.toolkit.fluxcd.io/v2
     kind: HelmRelease
     metadata:
+      annotations:
+        rollout.example.com/workloads: |
+          Deployment/shop/greeter
       name: greeter
       namespace: shop
     spec:

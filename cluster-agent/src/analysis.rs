@@ -14,7 +14,8 @@ use crds::{
 };
 use field_ownership::handover::helm_release;
 use futures::FutureExt as _;
-use kube::Client;
+use kube::api::DynamicObject;
+use kube::{Api, Client};
 use prometheus_query::with_causes;
 use serde_json::json;
 use tokio::sync::Semaphore;
@@ -170,7 +171,7 @@ impl QueryRunner {
         }
         let plural = format!("{}s", object.kind.to_lowercase());
         let resource = cluster::resource(object.group(), "v1", &object.kind, &plural);
-        let api = cluster::api(&self.client, &resource, &object.namespace);
+        let api: Api<DynamicObject> = cluster::api(&self.client, &resource, &object.namespace);
         match cluster::call("read the workload", api.get_opt(&object.name)).await {
             Ok(live) => {
                 let live = json!(live.filter(|live| GitOpsOwner::from_metadata(&live.metadata).is_none()));

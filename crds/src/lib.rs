@@ -97,6 +97,7 @@ pub use v1alpha1::payload::variant::{VARIANTS_ANNOTATION, Variant};
 pub use v1alpha1::payload::version::{
     COMMIT_ANNOTATION, RevisionInfo, SOURCE_ANNOTATION, VERSION_ANNOTATION, version_of_images,
 };
+pub use v1alpha1::payload::workloads::WORKLOADS_ANNOTATION;
 pub use v1alpha1::payload::{Content, FullPayload, OnNewRevision, Payload, Revision};
 pub use v1alpha1::policy::*;
 pub use v1alpha1::rollout::{

@@ -9,6 +9,7 @@
 mod common;
 mod flux_install;
 mod gitops_example;
+mod helm_release;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,6 +1,5 @@
 //! Command-line arguments. Doc comments in this file become the `--help` text.
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process;
 use std::time::Duration;
@@ -977,12 +976,6 @@ pub(crate) struct RenderSource {
     /// The flags whose values are not recorded, such as `--set image.tag`.
     #[arg(skip)]
     pub required_flags: Vec<String>,
-    /// The workloads of a `HelmRelease` that a success rate can measure.
-    #[arg(skip)]
-    pub workloads: Vec<crds::MeasuredWorkload>,
-    /// The namespaces besides its own in which a `HelmRelease` has workloads.
-    #[arg(skip)]
-    pub workload_namespaces: BTreeSet<String>,
 }
 
 const HELM_HEADING: &str = "Helm options";

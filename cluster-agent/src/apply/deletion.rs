@@ -95,7 +95,7 @@ impl Applier {
 
     /// Lists the claims in a namespace, or in all of them for an empty name.
     async fn list_claims(&self, namespace: &str) -> Result<Vec<ClaimOwners>, cluster::Error> {
-        let resource = cluster::resource("", "v1", "PersistentVolumeClaim", "persistentvolumeclaims");
+        let resource = cluster::claims::claim_resource();
         let summarize = |DynamicObject { metadata, .. }| {
             let owners = metadata.owner_references.unwrap_or_default();
             Some(ClaimOwners {

@@ -54,6 +54,17 @@ impl ManifestDiff<'_> {
             || self.job_failure(target).is_some()
     }
 
+    /// Returns the desired objects that exist, and the workloads of the Helm releases among them.
+    pub fn objects_and_workloads(&self) -> Vec<(&ObjectRef, &LiveObject)> {
+        let mut objects = Vec::new();
+        for target in &self.desired.objects {
+            let Some(live) = self.live_objects.get(&target.object) else { continue };
+            objects.push((&target.object, live));
+            objects.extend(live.workloads.0.iter().filter_map(|(object, live)| Some((object, live.as_ref()?))));
+        }
+        objects
+    }
+
     /// Returns the failure reason of a Job that failed and has since been deleted. The next run retries the Job.
     fn job_failure(&self, target: &DesiredObject) -> Option<&str> {
         let entry = self.state.entry(&target.object).filter(|_| self.has_started_apply());
@@ -399,9 +410,11 @@ impl LiveState for ManifestDiff<'_> {
                 .clone()
                 .or(leftover)
                 .map(|message| Box::new(RetainedObjects { message, runs_rejected_revision: runs_rejected })),
-            outdated_pods: live_objects()
-                .filter(|(target, live)| target.object.group() == "apps" && !has_readiness(*live, &Readiness::Ready))
-                .filter_map(|(_, live)| Workload::from_json(&live?.value.unpack()))
+            outdated_pods: self
+                .objects_and_workloads()
+                .into_iter()
+                .filter(|(object, live)| object.group() == "apps" && live.readiness != Readiness::Ready)
+                .filter_map(|(_, live)| Workload::from_json(&live.value.unpack()))
                 .any(|workload| has_outdated_pods(&workload)),
             has_deleted_objects: is_observing
                 && self.state.last_applied.iter().any(|applied| {

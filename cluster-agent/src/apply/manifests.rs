@@ -3,6 +3,7 @@
 //! This module does the I/O. The decisions are made by the state machine.
 
 mod config_restarts;
+mod helm_release;
 mod hooks;
 mod inherit;
 mod leftovers;
@@ -17,9 +18,7 @@ mod write;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crds::{
-    AssignedWorkload, Intent, ObjectRef, OnDrift, ROLLOUT_LABEL, ReportOutcome, WorkloadKind, WorkloadObservation,
-};
+use crds::{AssignedWorkload, Intent, ObjectRef, OnDrift, ROLLOUT_LABEL, ReportOutcome, WorkloadObservation};
 use serde_json::Value;
 
 pub use self::read::RolloutObjects;
@@ -79,7 +78,8 @@ impl Applier {
                         Box::pin(self.report_leftovers(&ctx, observed)).await;
                     }
                     if assessment.outcome == ReportOutcome::Healthy
-                        && let Some(untested) = ctx.describe_untested_config()
+                        && let Some(untested) =
+                            ctx.describe_untested_config().or_else(|| ctx.describe_undeclared_workload())
                     {
                         assessment.message = format!("{}; {untested}", assessment.message);
                         observed.untested_config = Some(untested);
@@ -303,23 +303,31 @@ impl Applier {
             self.check_lease()?;
             self.save_state(ctx).await?;
         }
-        let mut assessment = assessment;
-        for target in &ctx.desired.objects {
-            let unready_object =
-                ctx.live_objects.get(&target.object).filter(|live| !live.readiness.is_ready_or_unchecked());
-            let live = unready_object.and_then(|live| Workload::from_json(&live.value.unpack()));
-            let Some(live) = live.filter(|live| live.kind == WorkloadKind::StatefulSet) else { continue };
-            let assigned_workload = AssignedWorkload {
+        Ok((Box::pin(self.recover_stateful_sets(ctx, assessment)).await?, None))
+    }
+
+    /// Deletes the stuck pods of the `StatefulSet`s in the payload and in its Helm releases.
+    async fn recover_stateful_sets(
+        &self,
+        ctx: &SyncContext<'_>,
+        mut assessment: Assessment,
+    ) -> Result<Assessment, Error> {
+        let diff = ctx.diff();
+        let mut objects = diff.objects_and_workloads();
+        objects.retain(|(object, live)| object.kind == "StatefulSet" && !live.readiness.is_ready_or_unchecked());
+        for (object, live) in objects {
+            let Some(live) = Workload::from_json(&live.value.unpack()) else { continue };
+            let target = AssignedWorkload {
                 kind: live.kind,
-                namespace: target.object.namespace.clone(),
-                name: target.object.name.clone(),
+                namespace: object.namespace.clone(),
+                name: object.name.clone(),
                 images: live.images(),
             };
             assessment = self
-                .recover_stuck_pods(assignment, (&assigned_workload, Some(&live)), Some(BTreeMap::new()), assessment)
+                .recover_stuck_pods(ctx.assignment, (&target, Some(&live)), Some(BTreeMap::new()), assessment)
                 .await?;
         }
-        Ok((assessment, None))
+        Ok(assessment)
     }
 }
 

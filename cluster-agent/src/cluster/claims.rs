@@ -31,7 +31,7 @@ pub async fn list(client: &Client, set: &Value) -> Result<Vec<Claim>, Error> {
     let Some(templates) = set["spec"]["volumeClaimTemplates"].as_array() else { return Ok(Vec::new()) };
     let namespace = set["metadata"]["namespace"].as_str().unwrap_or_default();
     let suffix = format!("-{}", set["metadata"]["name"].as_str().unwrap_or_default());
-    let resource = resource("", "v1", "PersistentVolumeClaim", "persistentvolumeclaims");
+    let resource = claim_resource();
     let summarize = |claim: DynamicObject| {
         let name = claim.name_any();
         let (prefix, _) = name.rsplit_once('-').filter(|(_, ordinal)| ordinal.parse::<u32>().is_ok())?;
@@ -44,6 +44,22 @@ pub async fn list(client: &Client, set: &Value) -> Result<Vec<Claim>, Error> {
     let api = api(client, &resource, namespace);
     let claims = list_mapped("list volume claims", &api, ListParams::default(), OnOversized::Fail, summarize);
     limits::hold_responses(claims).await
+}
+
+/// Returns true if the object is a claim, and a list shows it.
+pub async fn exists(client: &Client, object: &ObjectRef) -> bool {
+    if object.kind != "PersistentVolumeClaim" || super::objects::validate_reference(object).is_some() {
+        return false;
+    }
+    let api: kube::Api<DynamicObject> = api(client, &claim_resource(), &object.namespace);
+    let parameters = ListParams::default().fields(&format!("metadata.name={}", object.name));
+    let found = list_mapped("list volume claims", &api, parameters, OnOversized::Fail, |_| Some(())).await;
+    found.is_ok_and(|found| !found.is_empty())
+}
+
+/// Returns the API resource of volume claims.
+pub fn claim_resource() -> kube::api::ApiResource {
+    resource("", "v1", "PersistentVolumeClaim", "persistentvolumeclaims")
 }
 
 fn describe_difference(claim: &Value, template: &Value) -> Option<String> {

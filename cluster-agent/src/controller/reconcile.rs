@@ -284,7 +284,9 @@ impl Reconciler {
         let manifests = assignment.spec.manifests.iter().filter(|_| assignment.spec.on_behalf_of.is_none());
         let mut footprint = match assignment.spec.workload.as_ref().zip(live.workload.as_ref()) {
             Some((target, workload)) => Footprint::of_workload(&target.namespace, &target.name, workload),
-            None => live.objects.footprint().with_listed(manifests.flat_map(|manifests| &manifests.workloads)),
+            None => {
+                live.objects.footprint(assignment).with_listed(manifests.flat_map(|manifests| &manifests.workloads))
+            }
         };
         footprint.retain_readable(|target| self.applier.policy.check_images(target).is_none());
         // Boxed to keep this future small: both syncs contain many API calls.

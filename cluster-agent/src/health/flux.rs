@@ -10,7 +10,7 @@ use kube::api::{DynamicObject, ListParams};
 use kube::{Api, Client};
 use serde_json::Value;
 
-use super::readiness::{Readiness, condition, items_at, readiness_of, string_at};
+use super::readiness::{Readiness, condition, is_status_stale, items_at, readiness_of, string_at};
 use crate::cluster::list::{OnOversized, list_mapped};
 use crate::cluster::{Error, resource};
 
@@ -30,6 +30,30 @@ const POD_KINDS: [&str; 6] = ["Deployment", "StatefulSet", "DaemonSet", "Rollout
 pub(super) fn is_source(object: &Value) -> bool {
     let group = string_at(object, "/apiVersion").split('/').next();
     group == Some(SOURCE_GROUP) && SOURCE_KINDS.contains(&string_at(object, "/kind"))
+}
+
+/// Ignores an outage of a chart repository once the current spec is released, because it says nothing about the revision.
+/// Otherwise adds Flux's error, which `Stalled` or an old `observedGeneration` would hide.
+pub(super) fn refine_readiness(object: &Value, readiness: Readiness) -> Readiness {
+    let is_flux = string_at(object, "/apiVersion").contains(".toolkit.fluxcd.io/");
+    let Some(ready) = condition(object, "Ready").filter(|_| is_flux) else { return readiness };
+    let generation = object["metadata"]["generation"].as_i64();
+    let holds = |kind| condition(object, kind).is_some_and(|one| one.status == "True" && one.generation == generation);
+    let has_released = match string_at(object, "/kind") {
+        "HelmRepository" => holds("ArtifactInStorage"),
+        "HelmRelease" => {
+            let is_rechecking = ready.status == "True" || ["SourceNotReady", "ArtifactFailed"].contains(&ready.reason);
+            is_rechecking && holds("Released")
+        }
+        _ => false,
+    };
+    if has_released && !is_status_stale(object) {
+        Readiness::Ready
+    } else if ready.status == "False" && ready.generation == generation {
+        readiness.with_cause(ready.message)
+    } else {
+        readiness
+    }
 }
 
 /// Lists the objects in the cluster that consume a source, directly, through a chart or through a Kustomization.

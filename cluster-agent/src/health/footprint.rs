@@ -21,7 +21,7 @@ use crate::cluster::workload::{Strategy, Workload};
 /// Maximum number of namespaces in a report, as limited by the CRD schema.
 const MAX_NAMESPACES: usize = 64;
 /// Maximum number of workloads to read for the Argo CD and Flux objects of one rollout. Each costs a request.
-pub(super) const MAX_MANAGED_WORKLOADS: usize = 32;
+pub const MAX_MANAGED_WORKLOADS: usize = 32;
 /// Selects the pods and `ReplicaSet`s of all Argo Rollouts.
 pub(super) const ARGO_ROLLOUT_SELECTOR: &str = "rollouts-pod-template-hash";
 
@@ -204,12 +204,19 @@ impl Footprint {
         self.pending_syncs.extend_from_slice(&other.pending_syncs);
     }
 
+    /// Replaces a workload that Flux deploys with its own footprint, because the agent has judged it.
+    pub fn replace_managed(&mut self, object: &crds::ObjectRef, footprint: &Self) {
+        self.managed.retain(|workload| workload.object() != *object);
+        self.add(footprint);
+    }
+
     /// Adds the workloads that a rollout lists, for Flux objects whose status names none. Other namespaces may belong to
     /// other tenants.
     #[must_use]
     pub fn with_listed<'a>(mut self, listed: impl Iterator<Item = &'a MeasuredWorkload>) -> Self {
         for MeasuredWorkload { kind, namespace, name } in listed {
-            if self.namespaces.contains(namespace) {
+            let is_judged = self.pod_sets.iter().any(|set| set.namespace == *namespace && set.name == *name);
+            if self.namespaces.contains(namespace) && !is_judged {
                 self.add_managed([namespace, name, if kind == "Rollout" { "argoproj.io" } else { "apps" }, kind]);
             }
         }

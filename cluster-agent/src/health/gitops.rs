@@ -163,7 +163,8 @@ fn is_deployer(group: &str, kind: &str) -> bool {
     )
 }
 
-pub(super) fn is_for_other_cluster(object: &Value) -> bool {
+/// Returns true if an Argo CD or Flux object deploys to another cluster.
+pub fn is_for_other_cluster(object: &Value) -> bool {
     let is_local = string_at(object, "/spec/destination/server").starts_with("https://kubernetes.default.svc")
         || string_at(object, "/spec/destination/name") == "in-cluster";
     object.pointer("/spec/kubeConfig").is_some() || (object["kind"] == "Application" && !is_local)
@@ -180,7 +181,7 @@ pub(super) fn managed_objects(object: &Value) -> impl Iterator<Item = [&str; 4]>
 }
 
 /// Returns the `apps/v1` workloads of an Argo CD `Application`, or in a Flux inventory.
-pub(super) fn managed_workloads(object: &Value) -> Vec<AssignedWorkload> {
+pub fn managed_workloads(object: &Value) -> Vec<AssignedWorkload> {
     managed_objects(object).filter_map(to_workload).collect()
 }
 

@@ -90,7 +90,7 @@ impl Inspector {
             }
             None => (None, Footprint::of_object(&value)),
         };
-        let mut readiness = readiness::readiness_of(&value, health.as_ref());
+        let mut readiness = flux::refine_readiness(&value, readiness::readiness_of(&value, health.as_ref()));
         if kind.has_status || readiness == Readiness::Ready {
             readiness = wait_for_controller(&value, readiness);
         }

@@ -25,6 +25,8 @@ pub struct LiveObject {
     pub is_partial: bool,
     /// What the object deploys.
     pub footprint: Footprint,
+    /// The workloads of a `HelmRelease`.
+    pub workloads: LiveObjects,
     /// The first comparison with a desired state. A reconcile needs the same one many times.
     pub comparison: OnceLock<Comparison>,
 }
@@ -50,6 +52,7 @@ impl LiveObject {
             readiness,
             is_partial: false,
             footprint: Footprint::default(),
+            workloads: LiveObjects::default(),
             comparison: OnceLock::new(),
         }
     }

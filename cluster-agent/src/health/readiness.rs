@@ -55,12 +55,15 @@ impl Readiness {
     pub(crate) fn with_cause(self, cause: &str) -> Self {
         // Conditions and Events often carry the same text, but Events are prefixed with their reason.
         let detail = cause.split_once(": ").map_or(cause, |(_, detail)| detail);
-        let append = |message: String| if message.contains(detail) { message } else { format!("{message}; {cause}") };
+        self.map_message(|message| if message.contains(detail) { message } else { format!("{message}; {cause}") })
+    }
+
+    pub(crate) fn map_message(self, change: impl FnOnce(String) -> String) -> Self {
         match self {
             Self::Ready | Self::Unchecked => self,
-            Self::InProgress(message) => Self::InProgress(append(message)),
-            Self::Held(message) => Self::Held(append(message)),
-            Self::Failed(message) => Self::Failed(append(message)),
+            Self::InProgress(message) => Self::InProgress(change(message)),
+            Self::Held(message) => Self::Held(change(message)),
+            Self::Failed(message) => Self::Failed(change(message)),
         }
     }
 

@@ -12,6 +12,7 @@ pub(crate) mod secret;
 pub(crate) mod substitution;
 pub(crate) mod variant;
 pub(crate) mod version;
+pub(crate) mod workloads;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -209,7 +210,7 @@ impl Revision {
                 text
             }
             // The hash covers the digest of an artifact.
-            Content::Manifests(Manifests { objects: _, omitted: _, hash, artifact: _ }) => {
+            Content::Manifests(Manifests { objects: _, omitted: _, declared_workloads: _, hash, artifact: _ }) => {
                 format!("manifests\n{hash}\n")
             }
             // `location` is excluded because the placeholder in the name already distinguishes objects on the hub.

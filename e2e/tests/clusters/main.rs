@@ -45,6 +45,7 @@ mod fields;
 mod freeze;
 mod gates;
 mod gitops_workflow;
+mod handover;
 mod health;
 mod history;
 mod hooks;

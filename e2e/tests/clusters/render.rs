@@ -252,24 +252,21 @@ async fn helm_release_has_an_exact_version_and_only_the_values_of_the_user() {
 }
 
 #[tokio::test]
-async fn helm_release_update_keeps_edits_and_lists_workloads_for_a_pause() {
+async fn helm_release_update_keeps_edits_and_lists_the_workloads() {
     let (dir, shell) = shell_with_files(&[]).await;
     shell.run("helm create app").await;
     let shell = serve_chart(&shell, dir.path(), Path::new("app")).await;
     let create = r"helm repo add mine http://$HOST
         kubectl-clusterrollout render app --helm-release --chart mine/app -n shop -l env --output-file rollout.yaml
         sed -i 's/releaseName: app/&\n      serviceAccountName: tenant/' rollout.yaml
-        kubectl-clusterrollout render --check rollout.yaml
-        sed -i 's/setWeight: 10/{&, pause: 5m}/' rollout.yaml";
+        kubectl-clusterrollout render --check rollout.yaml";
     shell.run(create).await;
-    assert_contains_all(&shell.run("! kubectl-clusterrollout render --check rollout.yaml").await, &["spec.analysis"]);
     let update = "kubectl-clusterrollout render --update rollout.yaml";
     shell.run(&format!("{update} --force-conflicts; {update} --set replicaCount=2")).await;
     let spec = render_spec(&shell, "cat rollout.yaml").await;
     assert_eq!(spec["forceConflicts"], true);
     assert_eq!(spec["manifests"][1]["spec"]["serviceAccountName"], "tenant");
-    let workloads = json!([{"kind": "Deployment", "namespace": "shop", "name": "app"}]);
-    assert_eq!(spec["analysis"]["successRate"]["workloads"], workloads);
+    assert_eq!(spec["manifests"][1]["metadata"]["annotations"][crds::WORKLOADS_ANNOTATION], "Deployment/shop/app\n");
 }
 
 /// Starts a registry that requires the user `ci` with the password `secret`.

@@ -234,6 +234,7 @@ fn payload_of(assignment: &RolloutAssignment) -> crds::Payload {
         let content = Content::Manifests(Manifests {
             objects: Vec::new().into(),
             omitted: [].into(),
+            declared_workloads: [].into(),
             hash: String::new(),
             artifact: None,
         });

@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 use self::values::Requirements;
 use super::enroll::{grant_permissions, installation::Installation};
 use super::plan::files::read_objects;
-use super::render::read_workload_namespaces;
 use crate::arguments::{Connection, Files, PermissionsArguments};
 use crate::kubectl::{kubectl, member_connection};
 use crate::output::sanitize_line;
@@ -115,9 +114,6 @@ async fn read_requirements(connection: &Connection, arguments: &PermissionsArgum
             bail!("{name} has no payload; set workload, manifests or artifact");
         }
         requirements.add_spec(&spec).with_context(|| format!("in {name}"))?;
-        for namespace in read_workload_namespaces(&rollout.0) {
-            requirements.add_release_namespace(&namespace);
-        }
         if let Some(artifact) = &spec.artifact {
             for manifest in pull_manifests(artifact, arguments.plain_http, arguments.ca_file.as_deref()).await? {
                 requirements.add_manifest(&manifest, &spec.variants)?;

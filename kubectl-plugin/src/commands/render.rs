@@ -11,10 +11,8 @@ mod strategy;
 mod validate;
 mod values;
 mod variants;
-mod workloads;
 mod yaml;
 
-use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::path::Path;
 
@@ -40,7 +38,7 @@ pub(crate) async fn run(arguments: &RenderArguments) -> Result<()> {
     check_source(&source)?;
     let variants = variants::build_variants(&source)?;
     let (metadata, manifests) = if source.helm_release {
-        render_helm_release(&mut source, &mut file).await?
+        render_helm_release(&mut source, &file).await?
     } else {
         (chart::resolve_version(&mut source).await?, render_variants(&source, file.name()).await?)
     };
@@ -85,11 +83,6 @@ pub(crate) async fn run(arguments: &RenderArguments) -> Result<()> {
     write_file(&file, path)
 }
 
-/// Returns the namespaces besides its own in which the `HelmRelease` of a rendered rollout has workloads.
-pub(super) fn read_workload_namespaces(rollout: &Value) -> BTreeSet<String> {
-    record::read(rollout).unwrap_or_default().workload_namespaces
-}
-
 /// Reads the file to update or check, or else returns a new rollout without a payload.
 fn open_file(arguments: &RenderArguments) -> Result<RolloutFile> {
     let name = arguments.name.as_deref();
@@ -130,20 +123,15 @@ fn check_source(source: &RenderSource) -> Result<()> {
     Ok(())
 }
 
-/// Returns the chart's metadata and the Flux objects of all variants. Updates the workloads in the source and the file.
+/// Returns the chart's metadata and the Flux objects of all variants.
 async fn render_helm_release(
     source: &mut RenderSource,
-    file: &mut RolloutFile,
+    file: &RolloutFile,
 ) -> Result<(chart::Metadata, Vec<Manifest>)> {
     helm_release::check_source(source)?;
     let chart = chart::locate(source).await?;
     let metadata = chart::resolve_version(source).await?;
-    let release = helm_release::render(source, &chart, &file.rollout).await?;
-    let found = workloads::find_measurable(&release.previews);
-    workloads::update_gate(file, &source.workloads, &found)?;
-    source.workloads = found;
-    source.workload_namespaces = workloads::find_other_namespaces(&release.previews, source.namespace.as_deref());
-    Ok((metadata, release.manifests))
+    Ok((metadata, helm_release::render(source, &chart, &file.rollout).await?))
 }
 
 /// Returns the objects of all variants.

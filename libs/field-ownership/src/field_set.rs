@@ -303,6 +303,7 @@ impl FieldSet {
         }
     }
 
+    /// Removes the field with this path of names, and all of its children.
     pub fn remove(&mut self, names: &[&str]) {
         let [name, rest @ ..] = names else { return };
         let step = PathStep::Field((*name).to_owned());

@@ -43,12 +43,14 @@ pub(crate) fn find_lost_data(target: &DesiredObject, live: &Value) -> Option<Ret
 /// helm-controller uninstalls a release before it installs one with another identity.
 fn find_uninstall(live: &Value, next: &Value) -> Option<Retention> {
     let installed = live["status"]["history"].get(0).filter(|_| !allows_data_loss(live) && !allows_data_loss(next))?;
-    let fields = [
+    let mut fields = vec![
         ("/spec/releaseName", &installed["name"]),
         ("/spec/targetNamespace", &installed["namespace"]),
         ("/spec/storageNamespace", &live["status"]["storageNamespace"]),
-        ("/spec/chart/spec/chart", &installed["chartName"]),
     ];
+    if next["spec"]["upgrade"]["chartNameChangeStrategy"] != "InPlaceUpdate" {
+        fields.push(("/spec/chart/spec/chart", &installed["chartName"]));
+    }
     let (pointer, _) = fields.into_iter().find(|(pointer, current)| {
         next.pointer(pointer).is_some_and(|value| value != *current && Some(value) != live.pointer(pointer))
     })?;

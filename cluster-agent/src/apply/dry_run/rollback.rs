@@ -49,7 +49,7 @@ impl Applier {
         let Some(kind) = self.find_target_kind(ctx.assignment, object).await? else { return Ok(()) };
         let Some(restored) = target.patch(live) else { return Ok(()) };
         if self.rolls_back_by_replacement(ctx, target, &kind).await? {
-            return Ok(self.check_replacement(object, live).await?);
+            return Ok(self.check_replacement(target, live).await?);
         }
         let also_rolls_back =
             |other: &DesiredObject| !other.is_in_sync(None, ctx.live_objects.get(&other.object), &ctx.manager);

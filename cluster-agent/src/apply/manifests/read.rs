@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use crds::{Intent, ObjectRef, RolloutAssignmentSpec};
 use futures::{StreamExt as _, stream};
 
+use super::helm_release::footprint_before_takeover;
 use super::unreadable::classify_read_error;
 use crate::apply::diff::completed_jobs::is_job;
 use crate::apply::errors::{Error, Rejection, SyncError};
@@ -14,7 +15,7 @@ use crate::apply::{Applier, MAX_CONCURRENCY, UnreadableObject};
 use crate::cluster::assignment::{Assignment, FinishedJob};
 use crate::cluster::chunks::Head;
 use crate::cluster::watch_scopes::{WatchRegistry, WatchScope};
-use crate::cluster::{self, limits, objects};
+use crate::cluster::{self, claims, limits, objects};
 use crate::health::footprint::Footprint;
 use crate::health::live_objects::{LiveObject, LiveObjects};
 
@@ -42,8 +43,8 @@ impl RolloutObjects {
     }
 
     /// Returns what the live objects deploy.
-    pub fn footprint(&self) -> Footprint {
-        let mut footprint = Footprint::default();
+    pub fn footprint(&self, assignment: &Assignment) -> Footprint {
+        let mut footprint = footprint_before_takeover(assignment, &self.live_objects);
         for live in self.live_objects.0.iter().flat_map(|(_, live)| live) {
             footprint.add(&live.footprint);
         }
@@ -133,11 +134,14 @@ impl Applier {
         }
         let was_read = |item: &&ObjectRef| objects.iter().any(|other| other.is_same(item));
         for object in rollout_objects.stored.state.retained.iter().filter(|item| !was_read(item)) {
-            // Retained objects are only listed in messages, so it is safe to skip those the agent may no longer read.
             match limits::hold_packed(self.read_object(assignment, object)).await {
                 Ok((scope, live)) => {
                     scopes.extend(scope);
                     rollout_objects.live_objects.insert(object, live);
+                }
+                // The agent may list the claims of a pruned `StatefulSet` even if rollouts may not manage claims.
+                Err(SyncError::Rejected(_)) if claims::exists(&self.client, object).await => {
+                    rollout_objects.live_objects.insert_name(object);
                 }
                 Err(SyncError::Rejected(_)) => {}
                 Err(SyncError::Failed(error)) => drop(classify_read_error(object, error)?),
@@ -178,7 +182,7 @@ impl Applier {
         let scope = WatchScope::new(&kind.resource, &object.namespace);
         match objects::read(&self.client, object, &kind).await {
             Ok(None) => Ok((Some(scope), None)),
-            Ok(Some(value)) => Ok((Some(scope), Some(self.inspector.assess_object(assignment, value, &kind).await?))),
+            Ok(Some(value)) => Ok((Some(scope), Some(self.assess_object(assignment, object, &kind, value).await?))),
             Err(error) => Err(SyncError::classify(object, error.into())),
         }
     }

@@ -90,7 +90,7 @@ impl Applier {
             let changed = limits::hold_packed(self.with_lease(change)).await;
             drop((live, patched));
             if let Some(changed) = changed.map_err(|error| SyncError::classify(object, error))? {
-                let live = self.inspector.assess_object(ctx.assignment, changed, &kind).await?;
+                let live = self.assess_object(ctx.assignment, object, &kind, changed).await?;
                 ctx.live_objects.insert(object, Some(live));
             }
             match limits::hold_packed(self.dry_run_apply(ctx, (&target, &kind), ctx.forces_conflicts(&target))).await {
@@ -261,7 +261,7 @@ impl Applier {
         let record = inventory_entry(ctx, target, &written, is_new);
         ctx.stored.state.upsert_entry(record);
         let assessed =
-            limits::hold_responses(self.inspector.assess_object(ctx.assignment, written.value.unpack(), &kind)).await?;
+            limits::hold_responses(self.assess_object(ctx.assignment, object, &kind, written.value.unpack())).await?;
         let live = LiveObject { readiness: assessed.readiness, is_partial: assessed.is_partial, ..written };
         ctx.live_objects.insert(object, Some(live));
         Ok(None)

@@ -100,6 +100,10 @@ pub struct Manifests {
     /// The indexes of the `objects` that each variant lacks, by its name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub omitted: BTreeMap<String, BTreeSet<usize>>,
+    /// The workloads in [`crate::WORKLOADS_ANNOTATION`], by the name of the variant. Empty unless all objects that deploy
+    /// workloads have the annotation.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub declared_workloads: BTreeMap<String, Vec<crate::MeasuredWorkload>>,
     /// The hash of the canonical JSON of all manifests, including excluded hooks, or [`Artifact::hash`].
     pub hash: String,
     /// The artifact that the manifests were read from. `None` for inline manifests.
@@ -120,6 +124,7 @@ impl Manifests {
         Self {
             objects: Vec::new().into(),
             omitted: BTreeMap::new(),
+            declared_workloads: BTreeMap::new(),
             hash: artifact.hash(),
             artifact: Some(artifact.clone().into()),
         }
@@ -133,6 +138,7 @@ impl Manifests {
         Self {
             objects: delivered.map(Manifest::object).collect(),
             omitted: BTreeMap::new(),
+            declared_workloads: BTreeMap::new(),
             hash: short_sha256(&text),
             artifact: None,
         }

@@ -11,6 +11,7 @@ pub mod decision_log;
 pub mod docs;
 pub mod gates;
 pub mod gitops;
+pub mod helm;
 pub mod installed;
 mod invariants;
 pub mod inventories;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use crds::{AssignedWorkload, IMAGES_API_LEVEL, Verdict, WorkloadKind};
 
-use crate::model::placeholders::list_workloads;
+use crate::model::placeholders::{has_namespace, list_workloads};
 use crate::{GateId, Inputs, Measurement, RolloutState, Run, RunPhase, Sample, SampleKey};
 
 /// The metric name in the keys of these samples. It is not a DNS label, so no metric has it.
@@ -52,7 +52,9 @@ fn find_workload(run: &Run, variant: &str) -> Option<AssignedWorkload> {
         return None;
     }
     list_workloads(&run.payload, variant).into_iter().find_map(|workload| {
-        let kind = WorkloadKind::from_name(&workload.kind)?;
+        // A declared workload may be in another tenant's namespace.
+        let kind =
+            WorkloadKind::from_name(&workload.kind).filter(|_| has_namespace(&run.payload, &workload.namespace))?;
         Some(AssignedWorkload { kind, namespace: workload.namespace, name: workload.name, images: BTreeMap::new() })
     })
 }

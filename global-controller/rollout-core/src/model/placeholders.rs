@@ -195,23 +195,23 @@ impl UnresolvedPlaceholder {
     }
 }
 
-/// Returns the workloads of a payload, or none if it also deploys workloads that it does not contain.
+/// Returns the workloads of a payload, or none if it also deploys workloads that it neither contains nor declares.
 pub(crate) fn list_workloads(payload: &Payload, variant: &str) -> Vec<MeasuredWorkload> {
-    let new = |kind: &str, namespace: &str, name: &str| MeasuredWorkload {
-        kind: kind.to_owned(),
-        namespace: namespace.to_owned(),
-        name: name.to_owned(),
-    };
-    if let Some(workload) = payload.workload() {
-        return vec![new(workload.kind.as_str(), &workload.namespace, &workload.name)];
+    if let Some(crds::WorkloadPayload { kind, namespace, name, .. }) = payload.workload() {
+        return vec![MeasuredWorkload { kind: kind.to_string(), namespace: namespace.clone(), name: name.clone() }];
     }
-    if payload.objects_in(variant).any(ObjectRef::deploys_other_objects) {
+    let by_variant = payload.manifests().into_iter().flat_map(|manifests| &manifests.declared_workloads);
+    let mut declared = by_variant.filter(|(name, _)| variant.is_empty() || *name == variant).peekable();
+    if declared.peek().is_none() && payload.objects_in(variant).any(ObjectRef::deploys_other_objects) {
         return Vec::new();
     }
-    let workloads = payload.objects_in(variant).filter(|object| object.serves_requests()).map(|object| {
-        new(if object.kind == "Service" { "KnativeService" } else { &object.kind }, &object.namespace, &object.name)
-    });
-    workloads.collect()
+    let mut workloads: Vec<_> = payload.objects_in(variant).filter_map(MeasuredWorkload::of).collect();
+    for workload in declared.flat_map(|(_, workloads)| workloads) {
+        if !workloads.contains(workload) {
+            workloads.push(workload.clone());
+        }
+    }
+    workloads
 }
 
 /// Returns the namespace and name of the workload that queries refer to. Each is empty unless it is unambiguous.

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{
-    Artifact, ClusterScopeRolloutSpec, HookEvent, Manifest, ManifestBundle, Manifests, ObjectRef, Override, Scopes,
-    Variant, version_of_images,
+    Artifact, ClusterScopeRolloutSpec, HookEvent, Manifest, ManifestBundle, Manifests, MeasuredWorkload, ObjectRef,
+    Override, Scopes, Variant, WORKLOADS_ANNOTATION, version_of_images,
 };
 
 use super::Problems;
@@ -14,6 +14,7 @@ use super::variants::{variant_names, variants_of};
 use crate::common::format;
 use crate::model::hooks::HookSummary;
 use crate::model::manifests::{OBJECT_LIMIT, apply_patch};
+use crate::model::placeholders::MAX_WORKLOADS;
 use crate::{FieldLimit, JsonSize, MANIFESTS_LIMIT, Problem, ProblemScope, Target};
 
 /// The limit on the objects of an artifact, with patches. Only one of them is parsed at a time.
@@ -30,6 +31,13 @@ const REFERENCES_LIMIT: FieldLimit<'static> = FieldLimit {
     ..ARTIFACT_LIMIT
 };
 
+/// The limit on the declared workloads of all variants, which are stored beside the references.
+const DECLARED_LIMIT: FieldLimit<'static> = FieldLimit {
+    field: WORKLOADS_ANNOTATION,
+    size: JsonSize { bytes: 32 * 1024, parsed: usize::MAX },
+    ..ARTIFACT_LIMIT
+};
+
 /// What decisions need to know about the objects of a payload.
 #[derive(Default)]
 pub(super) struct ObjectSummary {
@@ -37,6 +45,9 @@ pub(super) struct ObjectSummary {
     pub objects: Vec<ObjectRef>,
     /// The indexes of the objects that each variant lacks.
     pub omitted: BTreeMap<String, BTreeSet<usize>>,
+    /// The workloads that Flux or Argo CD deploys for each variant, as far as the manifests declare them.
+    pub declared_workloads: BTreeMap<String, Vec<MeasuredWorkload>>,
+    pub has_undeclared_workloads: bool,
     pub hooks: HookSummary,
     /// The image tag of the first container of the first workload.
     pub version: Option<String>,
@@ -152,6 +163,9 @@ impl ObjectPass<'_> {
         if manifest.is_excluded_hook() {
             return;
         }
+        if object.deploys_other_objects() {
+            self.add_declared_workloads(field, manifest, &variants);
+        }
         let events = manifest.hook().map(|hook| hook.events).unwrap_or_default();
         if self.summary.version.is_none() && events.is_empty() {
             let image = manifest.0.pointer("/spec/template/spec/containers/0/image");
@@ -169,6 +183,24 @@ impl ObjectPass<'_> {
         self.problems.require(!is_repeated, field, &object.to_string(), "must not be listed more than once");
         for variant in variants {
             listed.entry(variant).or_default().extend(events.iter().copied());
+        }
+    }
+
+    fn add_declared_workloads(&mut self, field: &str, manifest: &Manifest, variants: &[&str]) {
+        let Some(entries) = manifest.declared_workloads() else {
+            // A release pins its own version, so the repository deploys nothing.
+            self.summary.has_undeclared_workloads |= manifest.0["kind"] != "HelmRepository";
+            return;
+        };
+        // One more than the limit makes the gate ask for a selection.
+        let workloads = entries.take(MAX_WORKLOADS + 1).collect::<Result<Vec<_>, _>>().unwrap_or_else(|entry| {
+            let field = format!("{field}.metadata.annotations[{WORKLOADS_ANNOTATION}]");
+            self.problems.require(false, &field, entry, "must be KIND/NAMESPACE/NAME, such as Deployment/shop/web");
+            Vec::new()
+        });
+        for variant in variants {
+            let declared = self.summary.declared_workloads.entry((*variant).to_owned()).or_default();
+            declared.extend_from_slice(&workloads);
         }
     }
 
@@ -202,6 +234,7 @@ impl ObjectPass<'_> {
     }
 
     fn finish(&mut self, needs_objects: bool) {
+        self.problems.check_size(DECLARED_LIMIT, JsonSize::of_value(&self.summary.declared_workloads));
         for variant in variant_names(self.variants) {
             let has_object = self.targets.values().any(|listed| listed.get(variant).is_some_and(BTreeSet::is_empty));
             self.problems.require(

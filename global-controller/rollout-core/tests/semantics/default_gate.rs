@@ -77,6 +77,25 @@ fn rule_26_unknown_workloads_hold_before_any_change() {
 }
 
 #[test]
+fn rule_88_gate_measures_the_workloads_that_a_helm_release_declares() {
+    let release = "apiVersion: helm.toolkit.fluxcd.io/v2, kind: HelmRelease";
+    let undeclared = format!("{{{release}, metadata: {{namespace: shop, name: cart}}}}");
+    for (entries, other, phase) in [
+        ("Deployment/shop/web StatefulSet/shop/cache", "", Phase::RolledBack),
+        ("Deployment/shop/web StatefulSet/shop/cache", &undeclared, Phase::Holding),
+        ("Deployment/web", "", Phase::Invalid),
+    ] {
+        let annotations = format!("annotations: {{{}: {entries}}}", crds::WORKLOADS_ANNOTATION);
+        let manifests = format!("[{{{release}, metadata: {{namespace: shop, name: web, {annotations}}}}}, {other}]");
+        let mut sim = with_objects(&["v1 Service web"]);
+        sim.edit(|spec| spec.manifests = Some(manifests));
+        sim.stub_metric(CACHE, Some("m1"), of_thousand(900.0));
+        sim.run_for(60);
+        assert_eq!(sim.phase(), phase, "{}", sim.message());
+    }
+}
+
+#[test]
 fn rule_23_late_failures_and_late_silence_do_not_pass() {
     for (per_second, failure_rate, reason) in [(50.0, 0.02, "Quarantined"), (0.0, 0.0, "GateNoData")] {
         let mut sim = canaries(600, "");

@@ -60,6 +60,9 @@ impl Requirements {
             let spec = &manifest.0["spec"];
             if object.group() == "helm.toolkit.fluxcd.io" && spec["kubeConfig"].is_null() {
                 self.add_release_namespace(spec["targetNamespace"].as_str().unwrap_or(&object.namespace));
+                for workload in manifest.declared_workloads().into_iter().flatten().flatten() {
+                    self.add_release_namespace(&workload.namespace);
+                }
             }
             for variant in variants.iter().filter(|variant| manifest.is_in_variant(&variant.name)) {
                 self.variants.entry(variant.name.clone()).or_default().add(manifest);
@@ -69,7 +72,7 @@ impl Requirements {
     }
 
     /// Lets the agent follow the workloads of a `HelmRelease`. It reads them only where it may change images.
-    pub fn add_release_namespace(&mut self, namespace: &str) {
+    fn add_release_namespace(&mut self, namespace: &str) {
         if crds::is_dns_label(namespace) && !RESERVED_NAMESPACES.contains(&namespace) {
             self.image_namespaces.insert(namespace.to_owned());
         }

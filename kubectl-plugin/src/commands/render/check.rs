@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use crds::{Manifest, SOURCE_ANNOTATION, VERSION_ANNOTATION};
 use serde_json::Value;
 
-/// Fails if the payload, the measured workloads, the version or the link differ. Formatting and the commit do not count.
+/// Fails if the payload, the version or the link differ. Formatting and the commit do not count.
 pub(super) fn compare(original: &Value, rendered: &Value, path: &Path) -> Result<()> {
     let differences = list_differences(original, rendered);
     let path = path.display();
@@ -28,7 +28,7 @@ fn list_differences(original: &Value, rendered: &Value) -> Vec<String> {
             differences.push(format!("{key} is {old}, but should be {new}"));
         }
     }
-    for field in ["variants", "artifact", "manifests", "analysis"] {
+    for field in ["variants", "artifact", "manifests"] {
         if original["spec"][field] != rendered["spec"][field] {
             differences.push(format!("spec.{field} differs from the rendered source"));
         }

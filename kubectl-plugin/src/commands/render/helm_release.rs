@@ -1,20 +1,19 @@
 //! `render --helm-release`: builds a Flux `HelmRepository` and `HelmRelease` in place of the chart's objects.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context as _, Result, ensure};
-use crds::{Manifest, VARIANTS_ANNOTATION};
+use crds::deletion::may_have_dependents;
+use crds::{Manifest, MeasuredWorkload, ObjectRef, VARIANTS_ANNOTATION, WORKLOADS_ANNOTATION};
 use serde_json::{Value, json};
 
 use super::chart::{self, RemoteChart};
-use super::source::{render_chart, split_flags};
+use super::source::{is_helm_hook, render_chart, split_flags};
 use super::{namespaces, values, variants};
 use crate::arguments::{RenderSource, VariantSource};
 
-/// The payload of a rollout, and what Flux is expected to install from it.
-pub(super) struct Release {
-    pub manifests: Vec<Manifest>,
-    /// The chart's objects for each variant, rendered locally. They may be confidential.
-    pub previews: Vec<Vec<Manifest>>,
-}
+/// The number of workloads that an agent follows for one release.
+const MAX_FOLLOWED_WORKLOADS: usize = 32;
 
 /// Fails for options that Flux would not honor.
 pub(super) fn check_source(source: &RenderSource) -> Result<()> {
@@ -38,14 +37,13 @@ pub(super) fn check_source(source: &RenderSource) -> Result<()> {
 }
 
 /// Builds the payload for `rollout`. Keeps the fields that were added by hand to its current payload.
-pub(super) async fn render(source: &RenderSource, chart: &RemoteChart, rollout: &Value) -> Result<Release> {
+pub(super) async fn render(source: &RenderSource, chart: &RemoteChart, rollout: &Value) -> Result<Vec<Manifest>> {
     let name = rollout["metadata"]["name"].as_str().unwrap_or_default();
     let namespace = source.namespace.as_deref().unwrap_or_default();
     let defaults = build_defaults(name, source.release_name.as_deref().unwrap_or(name), namespace);
     let previous = read_previous(&rollout["spec"], &defaults)?;
     let unnamed = [VariantSource::default()];
     let mut renders = Vec::new();
-    let mut previews = Vec::new();
     for variant in if source.variants.is_empty() { &unnamed[..] } else { &source.variants } {
         let source = variants::source_of(variant, source);
         let mut preview = render_chart(&source, name).await?;
@@ -57,14 +55,14 @@ pub(super) async fn render(source: &RenderSource, chart: &RemoteChart, rollout: 
         let [mut repository, mut release] = defaults.each_ref().map(|new| find_base(&previous, new, &variant.name));
         configure_repository(&mut repository, &source, chart)?;
         configure_release(&mut release, &source, chart, values)?;
+        describe_workloads(&mut release, &preview)?;
         let mut manifests = vec![repository, release];
         if source.create_namespace {
             namespaces::add_namespace(&mut manifests, namespace);
         }
         renders.push((variant.name.as_str(), manifests));
-        previews.push(preview);
     }
-    Ok(Release { manifests: variants::merge(renders)?, previews })
+    variants::merge(renders)
 }
 
 /// Returns the `HelmRepository` and the `HelmRelease` of a new rollout, without the fields that flags determine.
@@ -90,11 +88,9 @@ fn build_defaults(rollout: &str, release: &str, namespace: &str) -> [Manifest; 2
             "targetNamespace": namespace,
             "storageNamespace": namespace,
             "chart": {"spec": {"sourceRef": {"kind": "HelmRepository", "name": source_name}}},
-            // The agent waits for the pods. If Flux did, its timeout would fail a slow release and delay a rollback.
             // With server-side apply, a removed value would stay as long as the Helm CLI co-owns its field.
-            "install": {"disableWait": true, "serverSideApply": false, "strategy": strategy},
+            "install": {"serverSideApply": false, "strategy": strategy},
             "upgrade": {
-                "disableWait": true,
                 "serverSideApply": "disabled",
                 "strategy": strategy,
                 // By default, Flux uninstalls the release when the chart's name changes.
@@ -168,6 +164,25 @@ fn configure_release(release: &mut Manifest, source: &RenderSource, chart: &Remo
         }
     }
     set_field(release, &["values"], if values == json!({}) { Value::Null } else { values })
+}
+
+/// Lists the workloads of the locally rendered chart for the gate, and decides who waits for them.
+fn describe_workloads(release: &mut Manifest, preview: &[Manifest]) -> Result<()> {
+    let objects: Vec<ObjectRef> = preview.iter().filter(|one| !is_helm_hook(one)).map(Manifest::object).collect();
+    let workloads = objects.iter().filter_map(MeasuredWorkload::of);
+    let entries: BTreeSet<String> = workloads.map(|workload| workload.to_entry() + "\n").collect();
+    // Flux's timeout holds a slow release and delays a rollback, so Flux waits only for kinds that the agent cannot read.
+    let needs_flux = |object: &ObjectRef| ["Job", "Pod"].contains(&object.kind.as_str()) || may_have_dependents(object);
+    let agent_waits = entries.len() <= MAX_FOLLOWED_WORKLOADS && !objects.iter().any(needs_flux);
+    for action in ["install", "upgrade"] {
+        if release.0["spec"][action]["disableWait"] != false {
+            set_switch(release, &[action, "disableWait"], json!(true), agent_waits)?;
+        }
+    }
+    let mut annotations = release.0["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
+    annotations.insert(WORKLOADS_ANNOTATION.to_owned(), String::from_iter(entries).into());
+    release.0["metadata"]["annotations"] = annotations.into();
+    Ok(())
 }
 
 fn is_enabled(source: &RenderSource, flag: &str) -> bool {

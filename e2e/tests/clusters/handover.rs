@@ -1,0 +1,108 @@
+//! The way from Helm and kubectl to a rollout and back, with client-side and server-side apply.
+
+use crds::Phase;
+use e2e::harness::TestDir;
+use e2e::playground::Playground;
+use futures::future::join_all;
+use serde_json::{Value, json};
+
+use crate::common::helm::HelmApp;
+use crate::common::{EAST, assert_contains_all, member_kubectl, rollout_of, shared, wait_for_output, wait_for_run};
+use crate::hooks::{Release, config};
+
+const UPDATE: &str = "kubectl clusterrollout render --update rollout.yaml; kubectl apply -f rollout.yaml";
+
+#[test]
+fn rule_87_helm_and_kubectl_manage_the_objects_again() {
+    shared::ONE.run(async |playground| {
+        let dir = TestDir::new("handover").unwrap();
+        let app = async |name: &str| HelmApp::new(playground, dir.path(), name).await;
+        let cases = [("by-client", false), ("by-server", true)].map(async |(name, is_server_side)| {
+            let chart = app(&format!("chart-{name}")).await;
+            let image = app(&format!("image-{name}")).await;
+            tokio::join!(
+                rendered_chart_returns_to_helm(&chart, is_server_side),
+                image_returns_to_helm(&image, is_server_side),
+                manifest_returns_to_kubectl(Release { playground, name }, is_server_side),
+            );
+        });
+        tokio::join!(join_all(cases), plugin_finishes_a_refused_handover(playground));
+    });
+}
+
+async fn rendered_chart_returns_to_helm(app: &HelmApp<'_>, is_server_side: bool) {
+    let password = app.install(is_server_side).await;
+    let installed = app.spec().await;
+    app.run("echo 'existingSecret: greeter' >> values.yaml").await;
+    app.follow("Adopting as a rendered chart").await;
+    assert_eq!(app.spec().await, installed);
+
+    // Drops the Service and a variable, adds a ServiceAccount, and restarts the pods for the ConfigMap.
+    app.run(&format!("printf 'debug: false\\nmode: b\\n' >> values.yaml; {UPDATE}")).await;
+    wait_for_run(app.playground, &app.name, 2, Phase::Succeeded).await;
+    assert_eq!(app.get("service").await, Value::Null);
+    let running = app.spec().await;
+    assert!(!running.to_string().contains("DEBUG"), "{running}");
+
+    app.follow("Deleting the rollout").await;
+    app.return_to_helm(&running).await;
+    assert_eq!(app.password().await, password);
+    app.helm("uninstall greeter").await;
+    assert_eq!(app.get("serviceaccount").await, Value::Null);
+}
+
+async fn image_returns_to_helm(app: &HelmApp<'_>, is_server_side: bool) {
+    let password = app.install(is_server_side).await;
+    let payload =
+        "workload: {kind: Deployment, namespace: shop, name: greeter, images: {app: 'registry.example.com/app:v2'}}";
+    let rollout = rollout_of("greeter", "targetClusters: [prod-eu]", payload, "{canary: {steps: [{setWeight: 100}]}}");
+    app.run(&format!("cat > rollout.yaml <<EOF\n{rollout}\nEOF")).await;
+    let url = crate::common::controllers::dashboard_url(app.playground);
+    let plan = app.run(&format!("kubectl clusterrollout plan -f rollout.yaml --controller {url}")).await;
+    assert_contains_all(&plan, &["Warning:", &format!("Helm release shop/{} on cluster {EAST}", app.name)]);
+    app.run("kubectl apply -f rollout.yaml; kubectl clusterrollout wait greeter; echo 'tag: v2' >> values.yaml").await;
+    let running = app.spec().await;
+    app.follow("Deleting the rollout").await;
+    app.return_to_helm(&running).await;
+    assert_eq!(app.password().await, password);
+    app.helm("uninstall greeter").await;
+}
+
+/// A recreated rollout takes the fields back without force, until kubectl has changed the object.
+async fn manifest_returns_to_kubectl(release: Release<'_>, is_server_side: bool) {
+    for value in ["one", "two"] {
+        let mut settings = config("app", value);
+        settings["data"][value] = json!("set");
+        release.roll_out(&[settings.clone()], 1, Phase::Succeeded).await;
+        release.playground.kubectl().ok(&["delete", "csro", release.name]).await.unwrap();
+        assert_eq!(release.get("configmap/app", ".data").await, settings["data"].to_string());
+    }
+    apply_with_kubectl(&release, is_server_side).await;
+    release.apply(&[config("app", "four")], "").await;
+    release.wait_for_report(crds::ReportOutcome::Rejected, "forceConflicts").await;
+}
+
+async fn apply_with_kubectl(release: &Release<'_>, is_server_side: bool) {
+    let apply = ["apply", "-n", release.name, "-f=-", &format!("--server-side={is_server_side}")];
+    member_kubectl(release.playground, EAST).ok_with_input(&apply, &config("app", "three").to_string()).await.unwrap();
+    assert_eq!(release.get("configmap/app", ".data").await, r#"{"value":"three"}"#);
+}
+
+async fn plugin_finishes_a_refused_handover(playground: &Playground) {
+    let release = Release { playground, name: "refused" };
+    let policy = "{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicy, metadata: {name: refused}, spec: {
+ matchConstraints: {resourceRules: [{apiGroups: [''], apiVersions: [v1], operations: [UPDATE], resources: [configmaps]}]},
+ validations: [{expression: \"request.namespace != 'refused' || !request.userInfo.username.endsWith('agent')\"}]}}";
+    let binding = "{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicyBinding, metadata: {name: refused},
+ spec: {policyName: refused, validationActions: [Deny]}}";
+    member_kubectl(playground, EAST).apply_unvalidated(&format!("---\n{policy}\n---\n{binding}")).await.unwrap();
+    release.roll_out(&[config("app", "one")], 1, Phase::Succeeded).await;
+    playground.kubectl().ok(&["delete", "csro", release.name]).await.unwrap();
+    let events = ["get", "events", "--field-selector=reason=HandoverIncomplete", "-o=jsonpath={..involvedObject.name}"];
+    wait_for_output(&playground.kubectl(), &events, release.name).await;
+    let member = format!("--member-kubeconfig={}", playground.member(EAST).unwrap().kubeconfig().display());
+    let output = playground.plugin().ok(&["hand-over", release.name, &member]).await.unwrap();
+    assert_contains_all(&output, &["ConfigMap refused/app", "Objects handed over: 1"]);
+    apply_with_kubectl(&release, true).await;
+    release.kubectl(&["delete", "validatingadmissionpolicybindings,validatingadmissionpolicies", "refused"]).await;
+}

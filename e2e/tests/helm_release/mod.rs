@@ -1,0 +1,218 @@
+//! `render --helm-release` with the real source-controller and helm-controller.
+
+use crds::Phase;
+use e2e::harness::TestDir;
+use e2e::playground::Options;
+use serde_json::{Value, json};
+
+use crate::Flux;
+use crate::common::docs::operations_blocks;
+use crate::common::helm::HelmApp;
+use crate::common::pods::{PodView, Pods};
+use crate::common::{EAST, assert_contains_all, start_fleet, stop_fleet, wait_for_run, wait_for_status};
+
+const APPLY: &str = "kubectl apply --server-side -f rollout.yaml";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_88_helm_release_is_taken_over_upgraded_rolled_back_and_handed_back() {
+    let dir = TestDir::new("helm-release").unwrap();
+    let rules = json!([
+        {"apiGroups": ["source.toolkit.fluxcd.io"], "resources": ["helmrepositories"]},
+        {"apiGroups": ["helm.toolkit.fluxcd.io"], "resources": ["helmreleases"]},
+        {"apiGroups": [""], "resources": ["configmaps"]},
+    ]);
+    let options = Options::new(dir.path(), 0, 1).named(&[EAST]).with_manifests("shop", rules).with_prometheus();
+    let playground = start_fleet(Options { nodes: 3, ..options }).await;
+    let flux = Flux::start(&playground, dir.path()).await;
+    let new = async |name| Release { app: HelmApp::new(&playground, dir.path(), name).await, registry: &flux.registry };
+    new("charts").await.push_charts().await;
+    let [client, server, ledger, first, blocked, measured] =
+        futures::future::join_all(["client", "server", "ledger", "first", "blocked", "measured"].map(new))
+            .await
+            .try_into()
+            .ok()
+            .unwrap();
+    tokio::join!(
+        client.round_trip(false),
+        server.round_trip(true),
+        ledger.stuck_pod_and_failed_upgrade_do_not_block_the_rollback(),
+        first.adopted_release_is_never_uninstalled(),
+        blocked.old_fault_does_not_fail_the_takeover(),
+        measured.gate_measures_the_workloads(),
+    );
+    flux.parts[0].stop().await;
+    ledger.registry_outage_is_no_fault().await;
+    flux.stop().await;
+    stop_fleet(playground).await;
+}
+
+struct Release<'a> {
+    app: HelmApp<'a>,
+    registry: &'a str,
+}
+
+impl Release<'_> {
+    async fn push_charts(&self) {
+        for (version, tag) in [("1.0.0", "v1"), ("2.0.0", "v2"), ("3.0.0", "never-ready"), ("4.0.0", "v4-e50")] {
+            self.check_out(version, tag).await;
+            let push =
+                format!("helm package chart; helm push app-{version}.tgz oci://{}/charts --plain-http", self.registry);
+            self.app.run(&push).await;
+        }
+    }
+
+    /// Makes `./chart` this version.
+    async fn check_out(&self, version: &str, tag: &str) {
+        self.app.run(&format!("sed -i 's/^version:.*/version: {version}/; s/^tag:.*/tag: {tag}/' chart/*.yaml")).await;
+    }
+
+    async fn add_value(&self, line: &str) {
+        self.app.run(&format!("echo '{line}' >> values.yaml")).await;
+    }
+
+    /// Follows the page, and shortens the deadline of later revisions.
+    async fn adopt(&self) {
+        let commands = operations_blocks("adopt-and-leave", "Adopting with a Flux HelmRelease").concat();
+        let commands =
+            commands.replace("registry.example.com", self.registry).replace("1.0.0", "1.0.0 -- --plain-http");
+        self.app.run(&commands).await;
+        self.edit(r"s/  rolloutStrategy:/&\n    progressDeadlineSeconds: 60/").await;
+    }
+
+    async fn edit(&self, expression: &str) {
+        self.app.run(&format!("sed -i '{expression}' rollout.yaml")).await;
+    }
+
+    async fn update(&self, version: &str) {
+        let render = "kubectl clusterrollout render";
+        let update = format!("{render} --update rollout.yaml --version {version} -- --plain-http");
+        self.app.run(&format!("{update}; {render} --check rollout.yaml -- --plain-http")).await;
+    }
+
+    /// Applies the file, and returns the status as JSON once the run has ended in `phase`.
+    async fn roll_out(&self, run: i64, phase: Phase) -> String {
+        let HelmApp { playground, name, .. } = &self.app;
+        self.app.run(APPLY).await;
+        let has_ended = |now| now == phase || now == Phase::RollingBack;
+        wait_for_status(playground, name, "to end", |status| status.run == run && status.phase.is_some_and(has_ended))
+            .await;
+        json!(wait_for_run(playground, name, run, phase).await).to_string()
+    }
+
+    async fn pods(&self) -> Pods {
+        Pods::of_workload(self.app.playground, EAST, &self.app.name).await
+    }
+
+    /// Checks the pods, and that `helm list` agrees with them.
+    async fn assert_runs(&self, version: &str, tag: &str) {
+        let pods = self.pods().await.list().await.unwrap();
+        assert!(pods.len() == 2 && pods.iter().all(|pod| pod.tag == tag && pod.is_ready()), "{pods:?}");
+        assert_contains_all(&self.app.helm("list --filter greeter").await, &["deployed", &format!("app-{version}")]);
+    }
+
+    async fn round_trip(&self, is_server_side: bool) {
+        let app = &self.app;
+        let password = app.install(is_server_side).await;
+        let installed = app.spec().await;
+        self.adopt().await;
+        assert_eq!(app.spec().await, installed);
+        self.assert_runs("1.0.0", "v1").await;
+
+        // A null removes the chart's default.
+        self.add_value("debug: null").await;
+        self.update("2.0.0").await;
+        self.roll_out(2, Phase::Succeeded).await;
+        self.assert_runs("2.0.0", "v2").await;
+        let running = app.spec().await;
+        assert!(!running.to_string().contains("DEBUG") && app.get("service").await.is_null(), "{running}");
+
+        self.update("3.0.0").await;
+        assert_contains_all(&self.roll_out(3, Phase::RolledBack).await, &[&format!("Deployment shop/{}", app.name)]);
+        self.assert_runs("2.0.0", "v2").await;
+
+        app.follow("Deleting the rollout").await;
+        app.follow("Removing the HelmRelease").await;
+        self.assert_runs("2.0.0", "v2").await;
+        self.check_out("2.0.0", "v2").await;
+        app.return_to_helm(&running).await;
+        assert_eq!(app.password().await, password);
+    }
+
+    async fn stuck_pod_and_failed_upgrade_do_not_block_the_rollback(&self) {
+        self.add_value("kind: StatefulSet").await;
+        self.adopt().await;
+        self.assert_runs("1.0.0", "v1").await;
+        self.update("3.0.0").await;
+        self.roll_out(2, Phase::RolledBack).await;
+        self.assert_runs("1.0.0", "v1").await;
+        self.add_value("replicas: -1").await;
+        self.update("2.0.0").await;
+        assert_contains_all(&self.roll_out(3, Phase::RolledBack).await, &["Helm upgrade failed"]);
+        self.assert_runs("1.0.0", "v1").await;
+        self.edit("s/replicas: -1/replicas: 2/").await;
+        self.roll_out(4, Phase::Succeeded).await;
+    }
+
+    async fn registry_outage_is_no_fault(&self) {
+        let member = "kubectl --context prod-eu -n shop";
+        let fail = format!(
+            "{member} delete helmchart shop-greeter
+             {member} annotate helmrelease greeter reconcile.fluxcd.io/requestedAt=now
+             {member} wait helmrelease greeter --for=condition=Ready=False"
+        );
+        self.app.run(&fail).await;
+        // A new revision makes the agent judge the release again.
+        self.edit(r"s/^      annotations:/&\n        example.com\/note: new/").await;
+        self.roll_out(5, Phase::Succeeded).await;
+    }
+
+    async fn adopted_release_is_never_uninstalled(&self) {
+        let app = &self.app;
+        let password = app.install(true).await;
+        self.adopt().await;
+        app.run(
+            "kubectl --context prod-eu -n shop annotate helmrelease greeter rollout.example.com/allow-data-loss=true",
+        )
+        .await;
+        app.run("kubectl clusterrollout rollback greeter --uninstall --reason=test").await;
+        self.wait_for_text("deleting it would uninstall the release").await;
+        self.update("2.0.0").await;
+        self.roll_out(2, Phase::Succeeded).await;
+        self.edit("/^  manifests:/,$c\\  manifests: [{apiVersion: v1, kind: ConfigMap, metadata: {namespace: shop, name: other}}]").await;
+        let status = self.roll_out(3, Phase::Succeeded).await;
+        assert_contains_all(&status, &["not pruned: HelmRelease shop/first, HelmRepository shop/rollout-first"]);
+        self.assert_runs("2.0.0", "v2").await;
+        assert_eq!(app.password().await, password);
+    }
+
+    /// Four pods need a host port on three nodes.
+    async fn old_fault_does_not_fail_the_takeover(&self) {
+        self.add_value("replicas: 4\nhostPort: 7201").await;
+        self.app.helm("install greeter ./chart -f values.yaml").await;
+        self.pods().await.wait_for(1, "unschedulable", PodView::is_unschedulable).await;
+        self.pods().await.wait_for(3, "ready", PodView::is_ready).await;
+        self.adopt().await;
+        self.wait_for_text("Excused").await;
+        self.edit("s/releaseName: .*/releaseName: renamed/").await;
+        self.app.run(APPLY).await;
+        self.wait_for_text("uninstalls its release").await;
+    }
+
+    async fn gate_measures_the_workloads(&self) {
+        self.app.install(true).await;
+        self.adopt().await;
+        self.edit("s/setWeight: 10/{&, pause: 60}/").await;
+        self.update("4.0.0").await;
+        let status: Value = self.roll_out(2, Phase::RolledBack).await.parse().unwrap();
+        assert_eq!(status["gate"]["verdict"], "Fail");
+        self.assert_runs("1.0.0", "v1").await;
+        self.edit("s/4.0.0/5.0.0/").await;
+        assert_contains_all(&self.roll_out(3, Phase::RolledBack).await, &["HelmChart"]);
+        self.assert_runs("1.0.0", "v1").await;
+    }
+
+    async fn wait_for_text(&self, text: &str) {
+        wait_for_status(self.app.playground, &self.app.name, text, |status| json!(status).to_string().contains(text))
+            .await;
+    }
+}
