@@ -46,18 +46,35 @@ spec:
             kind: HelmRepository
             name: rollout-greeter
           version: "1.0.0"
+      healthCheckExprs:
+      - apiVersion: apps/v1
+        current: "true"
       install:
         disableWait: true
         serverSideApply: false
         strategy:
           name: RemediateOnFailure
       interval: "10m"
+      postRenderers:
+      - kustomize:
+          patches:
+          - patch: |
+              kind: Any
+              metadata: {name: any, annotations: {helm.sh/resource-policy: keep}}
+            target:
+              kind: "Namespace|CustomResourceDefinition|PersistentVolume|PersistentVolumeClaim|Secret"
       releaseName: greeter
+      rollback:
+        disableWait: true
+        serverSideApply: disabled
       storageNamespace: shop
       targetNamespace: shop
+      timeout: "10m"
       upgrade:
         chartNameChangeStrategy: InPlaceUpdate
         disableWait: true
+        remediation:
+          remediateLastFailure: true
         serverSideApply: disabled
         strategy:
           name: RemediateOnFailure

@@ -14,6 +14,7 @@ pub mod diff;
 mod dry_run;
 mod enforce;
 pub mod errors;
+mod helm_release;
 pub mod images;
 pub mod manifests;
 mod ownership;

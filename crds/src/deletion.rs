@@ -20,8 +20,11 @@ pub const KEEP_ANNOTATIONS: [(&str, &str); 4] = [
     ("kustomize.toolkit.fluxcd.io/prune", "disabled"),
 ];
 
+/// The patch with which a `HelmRelease` from `render` makes Helm keep protected kinds and custom resources with dependents.
+pub const KEEP_PATCH: &str = "kind: Any\nmetadata: {name: any, annotations: {helm.sh/resource-policy: keep}}\n";
+
 /// Kinds whose deletion destroys objects or data that the rollout does not own, as (group, kind).
-const PROTECTED_KINDS: [(&str, &str); 5] = [
+pub const PROTECTED_KINDS: [(&str, &str); 5] = [
     ("", "Namespace"),
     ("apiextensions.k8s.io", "CustomResourceDefinition"),
     ("", "PersistentVolume"),
@@ -64,7 +67,7 @@ const STATELESS_GROUPS: [&str; 19] = [
 ];
 
 /// The endings of kinds that own no claims, in any API group.
-const STATELESS_KIND_SUFFIXES: [&str; 15] = [
+const STATELESS_KIND_SUFFIXES: [&str; 16] = [
     "Route",
     "Ingress",
     "NetworkPolicy",
@@ -80,6 +83,7 @@ const STATELESS_KIND_SUFFIXES: [&str; 15] = [
     "PrometheusRule",
     "GrafanaDashboard",
     "ExternalSecret",
+    "SealedSecret",
 ];
 
 /// Kinds in the [`STATELESS_GROUPS`] that own other objects, as (group, kind).
@@ -95,7 +99,7 @@ const OWNER_KINDS: [(&str, &str); 8] = [
 ];
 
 /// Kinds that also take over objects that existed before them, so that even a rollback must not delete them.
-const ADOPTING_KINDS: [&str; 3] = ["ApplicationSet", "ExternalSecret", "ClusterExternalSecret"];
+const ADOPTING_KINDS: [&str; 4] = ["ApplicationSet", "ExternalSecret", "ClusterExternalSecret", "SealedSecret"];
 
 /// Why an object must not be deleted. It displays as a clause, such as "its kind is never deleted".
 #[derive(Clone, Debug, PartialEq, Eq)]

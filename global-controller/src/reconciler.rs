@@ -214,7 +214,7 @@ impl<'a> Driver<'a> {
             epoch,
             queue: WorkQueue::default(),
             tracker: ChangeTracker::default(),
-            emitter: EventEmitter::new(&caches.hub, events, &metrics.events_dropped),
+            emitter: EventEmitter::new(events, &metrics.events_dropped),
             rollouts: BTreeMap::new(),
             resync: (BTreeSet::new(), Instant::now() + RESYNC_INTERVAL),
         }

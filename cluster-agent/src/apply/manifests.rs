@@ -3,7 +3,6 @@
 //! This module does the I/O. The decisions are made by the state machine.
 
 mod config_restarts;
-mod helm_release;
 mod hooks;
 mod inherit;
 mod leftovers;

@@ -9,10 +9,10 @@ use kube::api::ObjectMeta;
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::SyncContext;
 use super::desired::order;
 use super::errors::{ApplyErrors, SyncError};
 use super::snapshot::{InventoryEntry, ManifestState, uid};
+use super::{SyncContext, helm_release};
 use crate::apply::Applier;
 use crate::apply::change_log::WritePurpose;
 use crate::apply::errors::Error;
@@ -23,7 +23,7 @@ use crate::cluster::{claims, limits};
 use crate::health::live_objects::LiveObjects;
 
 /// The claims of a pruned `StatefulSet` that the status names. Each costs a request per reconcile.
-const MAX_NAMED_CLAIMS: usize = 5;
+const MAX_NAMED_CLAIMS: usize = 10;
 
 impl Applier {
     /// Prunes all objects that are no longer desired and not in use, and saves the state.
@@ -95,6 +95,18 @@ impl Applier {
         Ok(None)
     }
 
+    /// Marks the claims that outlive a `StatefulSet` as retained, except those of its `replacement`.
+    pub(super) async fn retain_claims(&self, ctx: &mut SyncContext<'_>, deleted: &Value, replacement: &Value) {
+        let used = claims::list(&self.client, replacement).await.unwrap_or_default();
+        let is_used = |object: &ObjectRef| used.iter().any(|claim| claim.object == *object);
+        ctx.stored.state.retained.retain(|object| !is_used(object));
+        let claims = claims::list(&self.client, deleted).await.unwrap_or_default();
+        for claim in claims.iter().filter(|claim| !is_used(&claim.object)).take(MAX_NAMED_CLAIMS) {
+            ctx.stored.state.mark_retained(&claim.object);
+            ctx.live_objects.insert_name(&claim.object);
+        }
+    }
+
     /// Deletes one of the rollout's own objects, unless it must be retained. Returns a wait reason if it is terminating.
     async fn delete_object(
         &self,
@@ -106,10 +118,13 @@ impl Applier {
         let is_needed =
             !allows_data_loss(live) && in_use::is_needed_by(object, &ctx.stored.state.retained, &ctx.live_objects);
         // The dependents of an object that a rejected revision added belong to that revision too.
-        let may_cascade =
-            !ctx.assignment.returns_to_earlier_state() && Retention::of_dependents(object, live).is_some();
-        if is_needed || may_cascade || self.delete_unless_retained(ctx.assignment, object, kind, live).await?.is_some()
-        {
+        let is_added = ctx.stored.state.saved(object).is_some_and(|saved| saved.fields.is_none());
+        let is_undone = is_added && ctx.assignment.returns_to_earlier_state();
+        let may_cascade = !is_undone && Retention::of_dependents(object, live).is_some();
+        let Some(assessed) = ctx.live_objects.get(object) else { return Ok(None) };
+        let is_retained = is_needed || may_cascade || helm_release::has_older_workloads(assessed);
+        let live = &helm_release::without_harmless_finalizer(assessed);
+        if is_retained || self.delete_unless_retained(ctx.assignment, object, kind, live).await?.is_some() {
             // The entry stays, so that an annotation can still permit the deletion.
             ctx.stored.state.mark_retained(object);
             return Ok(None);
@@ -117,11 +132,7 @@ impl Applier {
         tracing::info!(rollout = ctx.assignment.spec.rollout.name, %object, "pruned object");
         self.changes.record(ctx.assignment, WritePurpose::Prune, &format!("{object} (deleted)"));
         ctx.live_objects.insert(object, None);
-        // The claims of a `StatefulSet` outlive it.
-        for claim in claims::list(&self.client, live).await.unwrap_or_default().iter().take(MAX_NAMED_CLAIMS) {
-            ctx.stored.state.mark_retained(&claim.object);
-            ctx.live_objects.insert_name(&claim.object);
-        }
+        self.retain_claims(ctx, live, &Value::Null).await;
         let remaining = objects::read(&self.client, object, kind).await?;
         if let Some(remaining) = remaining.filter(|remaining| uid(remaining) == uid(live)) {
             let remaining = self.inspector.assess_object(ctx.assignment, remaining, kind).await?;

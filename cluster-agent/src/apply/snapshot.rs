@@ -54,6 +54,9 @@ pub struct ManifestState {
     /// The hooks of the last revision that was started. They are not in the inventory, and never pruned.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hooks: Vec<ObjectRef>,
+    /// The objects that Helm would not delete from the releases as they were before the most recently started change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kept_by_helm: Vec<ObjectRef>,
     /// The replica counts with which the objects that are being replaced are created again, by display name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub replaced_replicas: BTreeMap<String, Value>,

@@ -46,15 +46,15 @@ pub async fn list(client: &Client, set: &Value) -> Result<Vec<Claim>, Error> {
     limits::hold_responses(claims).await
 }
 
-/// Returns true if the object is a claim, and a list shows it.
-pub async fn exists(client: &Client, object: &ObjectRef) -> bool {
+/// Returns true if the object is a claim, and a list does not show it.
+pub async fn is_deleted(client: &Client, object: &ObjectRef) -> bool {
     if object.kind != "PersistentVolumeClaim" || super::objects::validate_reference(object).is_some() {
         return false;
     }
     let api: kube::Api<DynamicObject> = api(client, &claim_resource(), &object.namespace);
     let parameters = ListParams::default().fields(&format!("metadata.name={}", object.name));
     let found = list_mapped("list volume claims", &api, parameters, OnOversized::Fail, |_| Some(())).await;
-    found.is_ok_and(|found| !found.is_empty())
+    found.is_ok_and(|found| found.is_empty())
 }
 
 /// Returns the API resource of volume claims.

@@ -50,7 +50,9 @@ pub(super) fn refine_readiness(object: &Value, readiness: Readiness) -> Readines
     if has_released && !is_status_stale(object) {
         Readiness::Ready
     } else if ready.status == "False" && ready.generation == generation {
-        readiness.with_cause(ready.message)
+        // After a remediation, only `Released` has the error.
+        let failure = condition(object, "Released").filter(|one| one.status == "False" && one.generation == generation);
+        readiness.with_cause(failure.unwrap_or(ready).message)
     } else {
         readiness
     }

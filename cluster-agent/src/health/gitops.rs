@@ -171,7 +171,7 @@ pub fn is_for_other_cluster(object: &Value) -> bool {
 }
 
 /// Returns the namespace, name, group and kind of each object of an Argo CD `Application` or in a Flux inventory.
-pub(super) fn managed_objects(object: &Value) -> impl Iterator<Item = [&str; 4]> {
+pub fn managed_objects(object: &Value) -> impl Iterator<Item = [&str; 4]> {
     let argo_cd = items_at(object, "/status/resources")
         .filter(|_| object["kind"] == "Application")
         .map(|item| ["/namespace", "/name", "/group", "/kind"].map(|path| string_at(item, path)));

@@ -75,6 +75,7 @@ async fn manifest_returns_to_kubectl(release: Release<'_>, is_server_side: bool)
         settings["data"][value] = json!("set");
         release.roll_out(&[settings.clone()], 1, Phase::Succeeded).await;
         release.playground.kubectl().ok(&["delete", "csro", release.name]).await.unwrap();
+        release.wait_for(&format!("rolloutassignment/{}", release.name), ".metadata.name", "").await;
         assert_eq!(release.get("configmap/app", ".data").await, settings["data"].to_string());
     }
     apply_with_kubectl(&release, is_server_side).await;

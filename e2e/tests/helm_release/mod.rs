@@ -26,8 +26,8 @@ async fn rule_88_helm_release_is_taken_over_upgraded_rolled_back_and_handed_back
     let flux = Flux::start(&playground, dir.path()).await;
     let new = async |name| Release { app: HelmApp::new(&playground, dir.path(), name).await, registry: &flux.registry };
     new("charts").await.push_charts().await;
-    let [client, server, ledger, first, blocked, measured] =
-        futures::future::join_all(["client", "server", "ledger", "first", "blocked", "measured"].map(new))
+    let [client, server, ledger, first, blocked, measured, fresh] =
+        futures::future::join_all(["client", "server", "ledger", "first", "blocked", "measured", "fresh"].map(new))
             .await
             .try_into()
             .ok()
@@ -38,6 +38,7 @@ async fn rule_88_helm_release_is_taken_over_upgraded_rolled_back_and_handed_back
         ledger.stuck_pod_and_failed_upgrade_do_not_block_the_rollback(),
         first.adopted_release_is_never_uninstalled(),
         blocked.old_fault_does_not_fail_the_takeover(),
+        fresh.own_release_is_uninstalled_without_its_secret(),
         measured.gate_measures_the_workloads(),
     );
     flux.parts[0].stop().await;
@@ -112,6 +113,10 @@ impl Release<'_> {
 
     async fn round_trip(&self, is_server_side: bool) {
         let app = &self.app;
+        if is_server_side {
+            // Flux waits for the Job, but not for the pods.
+            self.add_value("job: {restartPolicy: Never, annotations: {}}").await;
+        }
         let password = app.install(is_server_side).await;
         let installed = app.spec().await;
         self.adopt().await;
@@ -145,11 +150,15 @@ impl Release<'_> {
         self.update("3.0.0").await;
         self.roll_out(2, Phase::RolledBack).await;
         self.assert_runs("1.0.0", "v1").await;
-        self.add_value("replicas: -1").await;
+        // The hook fails after Helm has added a ServiceAccount and a port.
+        self.add_value("debug: false\nhostPort: 7202").await;
+        self.add_value("job: {restartPolicy: Invalid, annotations: {helm.sh/hook: post-upgrade}}").await;
         self.update("2.0.0").await;
-        assert_contains_all(&self.roll_out(3, Phase::RolledBack).await, &["Helm upgrade failed"]);
+        assert_contains_all(&self.roll_out(3, Phase::RolledBack).await, &["post-upgrade"]);
+        assert!(self.app.get("serviceaccount").await.is_null());
+        assert!(!self.app.get("statefulset").await["spec"].to_string().contains("7202"));
         self.assert_runs("1.0.0", "v1").await;
-        self.edit("s/replicas: -1/replicas: 2/").await;
+        self.edit("s/Invalid/Never/").await;
         self.roll_out(4, Phase::Succeeded).await;
     }
 
@@ -185,6 +194,16 @@ impl Release<'_> {
         assert_eq!(app.password().await, password);
     }
 
+    async fn own_release_is_uninstalled_without_its_secret(&self) {
+        self.adopt().await;
+        let password = self.app.password().await;
+        self.app.run("kubectl clusterrollout rollback greeter --uninstall --reason=test").await;
+        wait_for_run(self.app.playground, &self.app.name, 1, Phase::RolledBack).await;
+        self.wait_for_text("kept by Helm: Secret shop/fresh").await;
+        assert!(self.app.get("deployment").await.is_null());
+        assert_eq!(self.app.password().await, password);
+    }
+
     /// Four pods need a host port on three nodes.
     async fn old_fault_does_not_fail_the_takeover(&self) {
         self.add_value("replicas: 4\nhostPort: 7201").await;
@@ -193,7 +212,7 @@ impl Release<'_> {
         self.pods().await.wait_for(3, "ready", PodView::is_ready).await;
         self.adopt().await;
         self.wait_for_text("Excused").await;
-        self.edit("s/releaseName: .*/releaseName: renamed/").await;
+        self.edit("/releaseName: /d").await;
         self.app.run(APPLY).await;
         self.wait_for_text("uninstalls its release").await;
     }

@@ -6,13 +6,14 @@
 
 use std::collections::BTreeMap;
 
-use crds::DecisionRecord;
+use crds::{ClusterScopeRollout, DecisionRecord};
 use kube::Resource as _;
+use kube::core::{ObjectMeta, PartialObjectMetaExt as _};
 use prometheus_client::metrics::counter::Counter;
 use rollout_core::Millis;
 use store::Store;
 
-use crate::cache::{SharedHub, SharedMirror};
+use crate::cache::SharedMirror;
 use crate::common::event_queue::EventQueue;
 use crate::common::records::decode;
 use crate::common::{clock, keys};
@@ -25,7 +26,6 @@ const LOOK_BACK_MILLIS: Millis = 10 * 60 * 1000;
 
 /// Queues the Events of decisions for the hub, in order and without gaps.
 pub(super) struct EventEmitter<'a> {
-    hub: &'a SharedHub,
     queue: &'a EventQueue,
     /// Counts the Events that did not fit into the queue.
     dropped: &'a Counter,
@@ -34,8 +34,8 @@ pub(super) struct EventEmitter<'a> {
 }
 
 impl<'a> EventEmitter<'a> {
-    pub fn new(hub: &'a SharedHub, queue: &'a EventQueue, dropped: &'a Counter) -> Self {
-        Self { hub, queue, dropped, last_queued: BTreeMap::new() }
+    pub fn new(queue: &'a EventQueue, dropped: &'a Counter) -> Self {
+        Self { queue, dropped, last_queued: BTreeMap::new() }
     }
 
     /// Queues the Events of a decision that this driver has just committed.
@@ -88,9 +88,11 @@ impl<'a> EventEmitter<'a> {
     }
 
     fn queue_events(&self, uid: &str, record: DecisionRecord) {
-        // A rollout that is gone from the hub has no object to attach Events to.
-        let Some(object) = self.hub.read().rollout_by_uid(uid).cloned() else { return };
-        let dropped = self.queue.push_decision_events(&object.object_ref(&()), record);
+        // The rollout may be gone from the hub while its members still roll back or hand over their objects.
+        let metadata =
+            ObjectMeta { name: Some(record.rollout.clone()), uid: Some(uid.to_owned()), ..ObjectMeta::default() };
+        let rollout = metadata.into_request_partial::<ClusterScopeRollout>();
+        let dropped = self.queue.push_decision_events(&rollout.object_ref(&()), record);
         self.dropped.inc_by(dropped);
     }
 }

@@ -42,19 +42,28 @@ pub(crate) fn find_lost_data(target: &DesiredObject, live: &Value) -> Option<Ret
 
 /// helm-controller uninstalls a release before it installs one with another identity.
 fn find_uninstall(live: &Value, next: &Value) -> Option<Retention> {
-    let installed = live["status"]["history"].get(0).filter(|_| !allows_data_loss(live) && !allows_data_loss(next))?;
-    let mut fields = vec![
-        ("/spec/releaseName", &installed["name"]),
-        ("/spec/targetNamespace", &installed["namespace"]),
-        ("/spec/storageNamespace", &live["status"]["storageNamespace"]),
-    ];
-    if next["spec"]["upgrade"]["chartNameChangeStrategy"] != "InPlaceUpdate" {
-        fields.push(("/spec/chart/spec/chart", &installed["chartName"]));
+    if live["status"]["history"][0].is_null() || allows_data_loss(live) || allows_data_loss(next) {
+        return None;
     }
-    let (pointer, _) = fields.into_iter().find(|(pointer, current)| {
-        next.pointer(pointer).is_some_and(|value| value != *current && Some(value) != live.pointer(pointer))
-    })?;
-    Some(Retention::Data(format!("changing {} uninstalls its release", pointer.replace('/', "."))))
+    let mut fields = release_identity(live).into_iter().zip(release_identity(next));
+    let mut changed = fields.find(|(old, new)| old != new).map(|((field, _), _)| field);
+    let [old, new] = [live, next].map(|release| release["spec"]["chart"]["spec"]["chart"].as_str());
+    // A rollback restores the old strategy together with the old name.
+    let reinstalls =
+        [live, next].iter().any(|one| one["spec"]["upgrade"]["chartNameChangeStrategy"] != "InPlaceUpdate");
+    if reinstalls && old.zip(new).is_some_and(|(old, new)| old.rsplit('/').next() != new.rsplit('/').next()) {
+        changed = Some("chart.spec.chart");
+    }
+    Some(Retention::Data(format!("changing spec.{} uninstalls its release", changed?)))
+}
+
+/// Returns the fields of a `HelmRelease` that identify its release, with Flux's defaults.
+fn release_identity(release: &Value) -> [(&'static str, String); 3] {
+    let [namespace, name] = ["namespace", "name"].map(|field| release["metadata"][field].as_str().unwrap_or_default());
+    let spec = &release["spec"];
+    let name = spec["targetNamespace"].as_str().map_or_else(|| name.to_owned(), |target| format!("{target}-{name}"));
+    [("targetNamespace", namespace), ("storageNamespace", namespace), ("releaseName", &name)]
+        .map(|(field, default)| (field, spec[field].as_str().unwrap_or(default).to_owned()))
 }
 
 fn find_lost_claims(live: &Value, next: &Value) -> Option<Retention> {

@@ -1,25 +1,35 @@
 //! Names what an earlier revision left in a healthy cluster, apart from the retained objects (rule 20).
 
-use crds::deletion::allows_replacement;
+use std::collections::BTreeSet;
+
+use crds::deletion::{allows_replacement, may_own_data};
 use crds::{ObjectRef, RetainedObjects, WorkloadObservation};
 
+use crate::apply::state_machine::LiveState as _;
 use crate::apply::{Applier, SyncContext};
 use crate::cluster::assignment::truncate_message;
 use crate::cluster::claims;
 use crate::common::logging::with_causes;
 
 impl Applier {
-    /// Adds the objects that are not pruned yet, and the claims that a replaced `StatefulSet` has kept.
+    /// Adds the objects that are not pruned yet or that Helm has kept, and the claims that a replaced `StatefulSet` has kept.
     pub(super) async fn report_leftovers(&self, ctx: &SyncContext<'_>, observed: &mut WorkloadObservation) {
         let mut parts = Vec::from_iter(describe_unpruned(ctx));
         for target in ctx.desired.objects.iter().filter(|target| target.object.kind == "StatefulSet") {
             parts.extend(self.describe_outdated_claims(ctx, &target.object).await);
         }
+        let current = BTreeSet::from_iter(ctx.list_kept_by_helm());
+        let dropped: Vec<_> = ctx.stored.state.kept_by_helm.iter().filter(|object| !current.contains(object)).collect();
+        if !dropped.is_empty() {
+            let names: Vec<String> = dropped.iter().map(ToString::to_string).collect();
+            parts.push(format!("dropped from the release, but kept by Helm: {}", names.join(", ")));
+        }
         if parts.is_empty() {
             return;
         }
         let retained = observed.retained.take();
-        let runs_rejected_revision = retained.as_ref().is_some_and(|retained| retained.runs_rejected_revision);
+        let runs_rejected_revision = retained.as_ref().is_some_and(|retained| retained.runs_rejected_revision)
+            || (ctx.desired.is_rollback && ctx.diff().has_started_apply() && dropped.into_iter().any(may_own_data));
         parts.extend(retained.map(|retained| retained.message));
         let message = truncate_message(&parts.join("; "));
         observed.retained = Some(Box::new(RetainedObjects { message, runs_rejected_revision }));

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use crds::{Intent, ObjectRef, RolloutAssignmentSpec};
 use futures::{StreamExt as _, stream};
 
-use super::helm_release::footprint_before_takeover;
 use super::unreadable::classify_read_error;
 use crate::apply::diff::completed_jobs::is_job;
 use crate::apply::errors::{Error, Rejection, SyncError};
+use crate::apply::helm_release::footprint_before_takeover;
 use crate::apply::snapshot::config_map::StoredState;
 use crate::apply::snapshot::{MAX_REFERENCES, ManifestState};
 use crate::apply::{Applier, MAX_CONCURRENCY, UnreadableObject};
@@ -140,11 +140,13 @@ impl Applier {
                     rollout_objects.live_objects.insert(object, live);
                 }
                 // The agent may list the claims of a pruned `StatefulSet` even if rollouts may not manage claims.
-                Err(SyncError::Rejected(_)) if claims::exists(&self.client, object).await => {
+                Err(SyncError::Rejected(_)) if claims::is_deleted(&self.client, object).await => {}
+                // An object that cannot be read may still exist.
+                Err(SyncError::Rejected(_)) => rollout_objects.live_objects.insert_name(object),
+                Err(SyncError::Failed(error)) => {
+                    classify_read_error(object, error)?;
                     rollout_objects.live_objects.insert_name(object);
                 }
-                Err(SyncError::Rejected(_)) => {}
-                Err(SyncError::Failed(error)) => drop(classify_read_error(object, error)?),
             }
         }
         watches.set(rollout, &scopes);

@@ -85,6 +85,7 @@ impl Applier {
         if !ctx.desired.is_rollback {
             ctx.stored.state.extend_snapshot(&SavedObject::capture_whole(object, live, &unsaved));
         }
+        self.retain_claims(ctx, live, &target.next_content(live)).await;
         self.check_lease()?;
         self.save_state(ctx).await?;
         let keeps_pods = keeps_pods(live, &target.next_content(live));

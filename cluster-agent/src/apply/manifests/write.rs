@@ -127,6 +127,9 @@ impl Applier {
         let current = ctx.diff().capture_for_rollback();
         let from_release = ctx.find_objects_of_replaced_release();
         ctx.retain_dropped_hooks();
+        if !ctx.diff().has_started_apply() {
+            ctx.stored.state.kept_by_helm = ctx.list_kept_by_helm();
+        }
         let (state, live_objects) = (&mut ctx.stored.state, &ctx.live_objects);
         state.retained.retain(|object| live_objects.get(object).is_some());
         if !ctx.desired.is_rollback {

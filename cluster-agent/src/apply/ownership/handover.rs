@@ -22,7 +22,13 @@ impl Applier {
     ///
     /// Fails if another attempt may succeed.
     pub async fn hand_over_all(&self, assignment: &Assignment, state: &ManifestState) -> Result<Option<String>, Error> {
-        let mut objects: BTreeSet<ObjectRef> = state.objects().chain(state.retained.iter().cloned()).collect();
+        let mut objects: BTreeSet<ObjectRef> = state.objects().collect();
+        for object in &state.retained {
+            // The claims of a `StatefulSet` are only named, and have none of the rollout's fields.
+            if !matches!(self.find_allowed_kind(object).await, Err(Error::NotAllowed(_))) {
+                objects.insert(object.clone());
+            }
+        }
         objects.extend(assignment.spec.workload.iter().map(|workload| workload.object()));
         let mut failures = Vec::new();
         for object in objects.iter().filter(|object| !object.is_secret()) {

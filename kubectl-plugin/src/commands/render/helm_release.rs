@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
-use crds::deletion::may_have_dependents;
+use crds::deletion::{ALLOW_DATA_LOSS_ANNOTATION, KEEP_PATCH, PROTECTED_KINDS, may_have_dependents};
 use crds::{Manifest, MeasuredWorkload, ObjectRef, VARIANTS_ANNOTATION, WORKLOADS_ANNOTATION};
 use serde_json::{Value, json};
 
@@ -11,9 +11,6 @@ use super::chart::{self, RemoteChart};
 use super::source::{is_helm_hook, render_chart, split_flags};
 use super::{namespaces, values, variants};
 use crate::arguments::{RenderSource, VariantSource};
-
-/// The number of workloads that an agent follows for one release.
-const MAX_FOLLOWED_WORKLOADS: usize = 32;
 
 /// Fails for options that Flux would not honor.
 pub(super) fn check_source(source: &RenderSource) -> Result<()> {
@@ -55,7 +52,9 @@ pub(super) async fn render(source: &RenderSource, chart: &RemoteChart, rollout: 
         let [mut repository, mut release] = defaults.each_ref().map(|new| find_base(&previous, new, &variant.name));
         configure_repository(&mut repository, &source, chart)?;
         configure_release(&mut release, &source, chart, values)?;
-        describe_workloads(&mut release, &preview)?;
+        let objects: Vec<ObjectRef> = preview.iter().filter(|one| !is_helm_hook(one)).map(Manifest::object).collect();
+        describe_workloads(&mut release, &objects)?;
+        protect_data(&mut release, &objects)?;
         let mut manifests = vec![repository, release];
         if source.create_namespace {
             namespaces::add_namespace(&mut manifests, namespace);
@@ -75,8 +74,7 @@ fn build_defaults(rollout: &str, release: &str, namespace: &str) -> [Manifest; 2
         // Flux finds a new version only in a fresh index, which must arrive well within the progress deadline.
         "spec": {"interval": "1m"},
     });
-    // Without `remediation`, this strategy leaves a failed release alone until the spec changes. It is explicit because a
-    // feature gate changes the default to retries.
+    // This strategy does not retry until the spec changes. It is explicit because a feature gate changes the default.
     let strategy = json!({"name": "RemediateOnFailure"});
     let release = json!({
         "apiVersion": "helm.toolkit.fluxcd.io/v2",
@@ -95,7 +93,14 @@ fn build_defaults(rollout: &str, release: &str, namespace: &str) -> [Manifest; 2
                 "strategy": strategy,
                 // By default, Flux uninstalls the release when the chart's name changes.
                 "chartNameChangeStrategy": "InPlaceUpdate",
+                // Our rollback is an upgrade, which Helm compares with the last successful release. Only a Helm rollback
+                // removes what a failed upgrade has added.
+                "remediation": {"remediateLastFailure": true},
             },
+            "rollback": {"disableWait": true, "serverSideApply": "disabled"},
+            // The agent waits for the workloads, because Flux's timeout would fail a slow release and delay a rollback.
+            "healthCheckExprs": [{"apiVersion": "apps/v1", "current": "true"}],
+            "timeout": "10m",
         },
     });
     [repository, release].map(Manifest)
@@ -103,8 +108,8 @@ fn build_defaults(rollout: &str, release: &str, namespace: &str) -> [Manifest; 2
 
 /// Returns the current payload. Fails if it has other objects, because pruning them could delete the application.
 fn read_previous(spec: &Value, defaults: &[Manifest]) -> Result<Vec<Manifest>> {
-    const ADVICE: &str = "Render a new file instead. To convert a running rollout, first delete it from the hub, which \
-                          leaves its objects running";
+    const ADVICE: &str = "Render a new file instead. To convert a running rollout, first delete it from the hub, and run \
+                          helm upgrade --install with the running chart and values in each cluster";
     ensure!(spec["artifact"].is_null(), "the update would prune the objects of spec.artifact. {ADVICE}");
     let previous: Vec<_> = spec["manifests"].as_array().into_iter().flatten().cloned().map(Manifest).collect();
     for object in previous.iter().map(Manifest::object) {
@@ -167,13 +172,12 @@ fn configure_release(release: &mut Manifest, source: &RenderSource, chart: &Remo
 }
 
 /// Lists the workloads of the locally rendered chart for the gate, and decides who waits for them.
-fn describe_workloads(release: &mut Manifest, preview: &[Manifest]) -> Result<()> {
-    let objects: Vec<ObjectRef> = preview.iter().filter(|one| !is_helm_hook(one)).map(Manifest::object).collect();
+fn describe_workloads(release: &mut Manifest, objects: &[ObjectRef]) -> Result<()> {
     let workloads = objects.iter().filter_map(MeasuredWorkload::of);
     let entries: BTreeSet<String> = workloads.map(|workload| workload.to_entry() + "\n").collect();
-    // Flux's timeout holds a slow release and delays a rollback, so Flux waits only for kinds that the agent cannot read.
+    // Flux waits only for kinds that can fail, and that the agent cannot read.
     let needs_flux = |object: &ObjectRef| ["Job", "Pod"].contains(&object.kind.as_str()) || may_have_dependents(object);
-    let agent_waits = entries.len() <= MAX_FOLLOWED_WORKLOADS && !objects.iter().any(needs_flux);
+    let agent_waits = !objects.iter().any(needs_flux);
     for action in ["install", "upgrade"] {
         if release.0["spec"][action]["disableWait"] != false {
             set_switch(release, &[action, "disableWait"], json!(true), agent_waits)?;
@@ -183,6 +187,27 @@ fn describe_workloads(release: &mut Manifest, preview: &[Manifest]) -> Result<()
     annotations.insert(WORKLOADS_ANNOTATION.to_owned(), String::from_iter(entries).into());
     release.0["metadata"]["annotations"] = annotations.into();
     Ok(())
+}
+
+/// Makes Helm keep the objects that an agent would not prune. Otherwise a wrong value deletes them before the gate.
+fn protect_data(release: &mut Manifest, objects: &[ObjectRef]) -> Result<()> {
+    let owners = objects.iter().filter(|object| may_have_dependents(object));
+    let kinds: BTreeSet<_> = owners.map(|object| (object.group(), &object.kind)).collect();
+    let mut targets = vec![json!({"kind": PROTECTED_KINDS.map(|(_, kind)| kind).join("|")})];
+    for (group, kind) in kinds {
+        let selector = format!("{ALLOW_DATA_LOSS_ANNOTATION}!=true");
+        targets.push(json!({"group": group, "kind": kind, "annotationSelector": selector}));
+    }
+    let patches: Vec<Value> = targets.iter().map(|target| json!({"target": target, "patch": KEEP_PATCH})).collect();
+    let mut renderers = release.0["spec"]["postRenderers"].as_array().cloned().unwrap_or_default();
+    for renderer in &mut renderers {
+        if let Some(Value::Array(patches)) = renderer.pointer_mut("/kustomize/patches") {
+            patches.retain(|patch| patch["patch"] != KEEP_PATCH);
+        }
+    }
+    renderers.retain(|renderer| *renderer != json!({"kustomize": {"patches": []}}));
+    renderers.push(json!({"kustomize": {"patches": patches}}));
+    set_field(release, &["postRenderers"], renderers.into())
 }
 
 fn is_enabled(source: &RenderSource, flag: &str) -> bool {

@@ -65,3 +65,18 @@ metadata:
 data:
   password: {{ dig "data" "password" (randAlphaNum 16 | b64enc) $existing }}
 {{- end }}
+{{- with .Values.job }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $.Release.Name }}
+  annotations: {{ toJson .annotations }}
+spec:
+  backoffLimit: 0
+  template:
+    spec:
+      restartPolicy: {{ .restartPolicy }}
+      containers:
+      - {name: app, image: "registry.example.com/app:v1"}
+{{- end }}

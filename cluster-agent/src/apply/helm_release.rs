@@ -2,7 +2,7 @@
 //!
 //! helm-controller checks them at most until its action ends, and with `disableWait` not at all.
 
-use crds::deletion::is_helm_release;
+use crds::deletion::{KEEP_PATCH, Retention, is_helm_release, is_protected_kind, may_have_dependents, may_own_data};
 use crds::{AssignedWorkload, Intent, Manifest, MeasuredWorkload, ObjectRef, WORKLOADS_ANNOTATION};
 use serde_json::Value;
 
@@ -12,9 +12,9 @@ use crate::cluster::assignment::Assignment;
 use crate::cluster::discovery::Kind;
 use crate::cluster::{limits, objects};
 use crate::health::footprint::{Footprint, MAX_MANAGED_WORKLOADS};
-use crate::health::gitops::{is_for_other_cluster, managed_workloads};
+use crate::health::gitops::{is_for_other_cluster, managed_objects, managed_workloads};
 use crate::health::live_objects::{LiveObject, LiveObjects};
-use crate::health::readiness::Readiness;
+use crate::health::readiness::{Readiness, items_at, string_at};
 
 impl Applier {
     /// Assesses an object of the payload. A `HelmRelease` is ready only while its workloads are.
@@ -29,10 +29,11 @@ impl Applier {
             return Ok(self.inspector.assess_object(assignment, value, kind).await?);
         }
         let targets = managed_workloads(&value);
-        let flux_waits = value["spec"]["upgrade"]["disableWait"] != true;
+        let flux_waits = value["spec"]["upgrade"]["disableWait"] != true
+            && !items_at(&value, "/spec/healthCheckExprs").any(|check| check["apiVersion"] == "apps/v1");
         let mut release = self.inspector.assess_object(assignment, value, kind).await?;
         let mut unreadable = (targets.len() > MAX_MANAGED_WORKLOADS)
-            .then(|| format!("the release has more than {MAX_MANAGED_WORKLOADS}; remove disableWait"));
+            .then(|| format!("the release has more than {MAX_MANAGED_WORKLOADS}; set disableWait to false, and remove healthCheckExprs"));
         for target in targets.iter().take(MAX_MANAGED_WORKLOADS) {
             if let Some(rejection) = self.policy.check_images(target) {
                 unreadable = Some(rejection);
@@ -91,7 +92,49 @@ pub(super) fn footprint_before_takeover(assignment: &Assignment, live_objects: &
     footprint
 }
 
+/// Returns true if the installation of a release took over running workloads, which an uninstall would delete.
+pub(super) fn has_older_workloads(release: &LiveObject) -> bool {
+    let created_at = |live: &LiveObject| string_at(&live.value.unpack(), "/metadata/creationTimestamp").to_owned();
+    release.workloads.0.iter().flat_map(|(_, live)| live).any(|live| created_at(live) < created_at(release))
+}
+
+/// Returns the object, without its finalizer if it is a `HelmRelease` whose uninstall deletes no data and stops all pods.
+pub(super) fn without_harmless_finalizer(release: &LiveObject) -> Value {
+    let mut value = release.value.unpack();
+    let Some(kept) = list_kept_objects(&value) else { return value };
+    let is_known = value["status"]["inventory"].is_object() || value["status"]["storageNamespace"].is_null();
+    let is_deletable =
+        |object: &ObjectRef| release.workloads.value(object).is_some_and(|live| Retention::of(object, &live).is_none());
+    if is_known
+        && !kept.iter().any(may_own_data)
+        && managed_workloads(&value).iter().all(|one| is_deletable(&one.object()))
+    {
+        value["metadata"]["finalizers"].take();
+    }
+    value
+}
+
+/// Lists the objects that Helm keeps because of [`KEEP_PATCH`], or returns `None` if the release lacks that patch.
+fn list_kept_objects(release: &Value) -> Option<Vec<ObjectRef>> {
+    let mut patches = items_at(release, "/spec/postRenderers").flat_map(|one| items_at(one, "/kustomize/patches"));
+    patches.find(|patch| patch["patch"] == KEEP_PATCH)?;
+    let objects = managed_objects(release).map(|[namespace, name, group, kind]| ObjectRef {
+        // Only the group matters.
+        api_version: format!("{group}/v1").trim_start_matches('/').to_owned(),
+        kind: kind.to_owned(),
+        namespace: namespace.to_owned(),
+        name: name.to_owned(),
+    });
+    Some(objects.filter(|object| is_protected_kind(object) || may_have_dependents(object)).collect())
+}
+
 impl SyncContext<'_> {
+    /// Lists the objects of the live releases that stay if a release drops them.
+    pub(super) fn list_kept_by_helm(&self) -> Vec<ObjectRef> {
+        let releases = self.live_objects.0.iter().filter(|(object, _)| is_helm_release(object));
+        releases.filter_map(|(_, live)| list_kept_objects(&live.as_ref()?.value.unpack())).flatten().collect()
+    }
+
     /// Describes a workload that `render` did not see, because of `valuesFrom` or `lookup`.
     pub(super) fn describe_undeclared_workload(&self) -> Option<String> {
         self.desired.objects.iter().filter(|target| is_helm_release(&target.object)).find_map(|target| {
