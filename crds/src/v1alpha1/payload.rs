@@ -154,6 +154,11 @@ impl Payload {
             .collect()
     }
 
+    /// Returns whether all members get the same content, so that the evidence of one counts for the others.
+    pub fn is_uniform(&self) -> bool {
+        self.variants.is_empty() && self.overrides.is_empty() && self.substitute.is_empty()
+    }
+
     /// Returns the minimum [`crate::AGENT_API_LEVEL`] that an agent needs to apply the payload.
     pub fn api_level(&self) -> i32 {
         match &self.content {

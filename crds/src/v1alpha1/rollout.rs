@@ -91,7 +91,8 @@ pub struct ClusterScopeRolloutSpec {
     /// A cluster gets the first variant that matches it: the objects that list its name in their annotation
     /// rollout.example.com/variants, and those without that annotation. kubectl clusterrollout render --variant writes
     /// both. No run starts while a selected cluster matches no variant (reason VariantMissing). A relabeled cluster changes
-    /// its variant once its new stage admits the revision. Variants are part of the payload. At most 16.
+    /// its variant once its new stage admits the revision. A variant that no cluster has passed goes through the steps and
+    /// approvals of that stage. Variants are part of the payload. At most 16.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "atomic"))]
     #[x_kube(validation = Rule::new("self.all(a, self.exists_one(b, a.name == b.name))").message("variant names must be unique").reason(Reason::FieldValueInvalid))]

@@ -203,6 +203,7 @@ fn changed_members(state: &RolloutState, before: &Inputs, inputs: &Inputs) -> Op
     for (name, old, new) in members.changes_since(&before.members) {
         match member_impact(state, desired, &hub.policies, name, old, new) {
             Impact::None => {}
+            Impact::Progress if can_repeat_stage(name, state, inputs) => return None,
             Impact::Progress => drop(changed.insert(name.clone())),
             Impact::Plan => return None,
         }
@@ -210,6 +211,14 @@ fn changed_members(state: &RolloutState, before: &Inputs, inputs: &Inputs) -> Op
     changed.extend(reports.changes_since(&before.reports).map(|(name, ..)| name.clone()));
     changed.extend(assignments.changes_since(&before.assignments).map(|(name, ..)| name.clone()));
     Some(changed)
+}
+
+/// Returns whether a stage that has succeeded runs again once the member is reachable (rule 80).
+fn can_repeat_stage(name: &str, state: &RolloutState, inputs: &Inputs) -> bool {
+    state.run().is_some_and(|run| {
+        run.untested_content(name, state, inputs).is_some()
+            && run.stage_at(inputs.stage_of(run, name, state.members.get(name))).has_succeeded()
+    })
 }
 
 fn has_new_action(state: &RolloutState, inputs: &Inputs) -> bool {

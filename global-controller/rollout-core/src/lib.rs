@@ -81,6 +81,7 @@ pub use model::alerts::{AlertKey, AlertKind, Alerts, RaisedAlert, Severity};
 pub use model::authors::{MAX_AUTHOR_CHARS, Provenance, RevisionOrigin, RunAction, RunAuthors};
 pub use model::claim_table::{Claim, ClaimTable, MemberClaims};
 pub use model::claims::{Claims, claim_of, targets, targets_of};
+pub use model::content_progress::{ContentId, ContentProgress};
 pub use model::decision::{Command, Decision, Event, EventKind, MIN_BATCH_SIZE};
 pub use model::dependencies::{Dependencies, DependencyInfo, Prerequisites};
 pub use model::failure_rules::FailureRules;

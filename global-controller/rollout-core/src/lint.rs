@@ -105,7 +105,11 @@ fn lint_approvals(
         let pending = run.pending_approvals(index);
         let given = applied.clone().filter(|action| action.spec.stage == stage.name).count();
         let required = previous.map_or(0, |previous| previous.pending_approvals(index).len());
-        let has_ended = !run.is_progressing() && !stage.has_succeeded();
+        // A repeated stage may end without its approvals if it passes no content.
+        let is_canceled = previous
+            .is_some_and(|old| old.stage_at(index).is_repeated && old.contents.passed == run.contents.passed)
+            && !stage.is_repeated;
+        let has_ended = is_canceled || (!run.is_progressing() && !stage.has_succeeded());
         violations.require(has_ended || pending.len() + given >= required, || {
             format!("an approval{location} is no longer pending, but was not given")
         });
@@ -182,7 +186,7 @@ fn lint_assignments(decision: &Decision, inputs: &Inputs, tally: Option<&Tally>,
         };
         let index = inputs.stage_of(run, member, state.members.get(member));
         let is_admitted =
-            run.stage_at(index).has_succeeded() || (index == run.stage_index && run.admitted.contains(member));
+            run.stage_at(index).has_passed() || (index == run.stage_index && run.admitted.contains(member));
         violations.require(is_admitted, || format!("{member} is assigned {intent_name}, but no step has reached it"));
         let holds_claims = is_claimed
             .entry((run.id, claims.held.get(member)))

@@ -6,6 +6,7 @@ pub(crate) mod authors;
 pub(crate) mod claim_table;
 pub(crate) mod claims;
 pub(crate) mod content;
+pub(crate) mod content_progress;
 pub(crate) mod decision;
 pub(crate) mod dependencies;
 pub(crate) mod failure_rules;

@@ -11,4 +11,5 @@ pub(crate) mod required_analysis;
 pub(crate) mod selection;
 pub(crate) mod stages;
 pub(crate) mod strategy;
+pub(crate) mod untested;
 pub(crate) mod withholding;

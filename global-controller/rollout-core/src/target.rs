@@ -81,7 +81,10 @@ impl<'a> Member<'a> {
     /// Returns how well the previous state replaces a rejected revision, or `None` if it must not be restored.
     fn judge_previous(&self, record: &MemberRecord, rejected: &Revision) -> Option<Previous> {
         let previous = record.previous.as_ref()?;
-        if !record.phase.is_assigned() && record.is_at_previous() {
+        if !record.phase.is_assigned()
+            && record.is_at_previous()
+            && !self.state.accepted_run().is_some_and(|run| run.can_undo(record))
+        {
             return None;
         }
         let is_live = self.state.live_runs().any(|run| previous.revision.as_ref() == Some(&run.revision));
@@ -109,7 +112,7 @@ impl<'a> Member<'a> {
             return false;
         }
         let index = self.inputs.stage_of(run, self.name, self.record);
-        if !run.stage_at(index).has_succeeded() {
+        if !run.stage_at(index).has_passed() || self.awaits_steps(run, index) {
             return run.is_progressing() && index == run.stage_index && run.admitted.contains(self.name);
         }
         if run.is_accepted() {
@@ -117,6 +120,18 @@ impl<'a> Member<'a> {
         }
         // An unreachable member that joins a finished stage must not hold the later ones.
         self.inputs.is_reachable(self.name) || self.record.is_some_and(|record| record.run == run.id)
+    }
+
+    /// Returns whether untested content keeps the member from catching up in its stage, which has this index (rule 80).
+    fn awaits_steps(&self, run: &Run, index: usize) -> bool {
+        if run.untested_content(self.name, self.state, self.inputs).is_none() {
+            return false;
+        }
+        let is_fallback = self.rejected.is_some_and(|rejected| *rejected != run.revision)
+            && run.pipeline.stage_at(index).approvals().next().is_none();
+        // Such a member gets no assignment, and the status lists it as deferred.
+        let is_deferred = run.stage_at(index).has_succeeded() && !self.inputs.is_available(self.name);
+        !is_fallback && !is_deferred
     }
 
     /// Returns whether the spec lets the member catch up. It may have gained stages that the accepted run does not know.

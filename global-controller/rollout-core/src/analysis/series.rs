@@ -245,9 +245,13 @@ impl<'a> AnalysisRun<'a> {
                 (MemberPhase::Unhealthy { .. }, None) => record.stability.healthy_since?,
                 _ => return None,
             };
+            // A repeated stage judges only its own updates, unless the others are still in their rollback window.
+            let is_final =
+                self.run.stage_at(self.stage).is_repeated && accepted.is_some_and(|one| one.window_ends_at.is_none());
             let is_measurable = inputs.stage_of(self.run, name, Some(record)) == self.stage
                 && inputs.is_reachable(name)
-                && !record.idle;
+                && !record.idle
+                && !is_final;
             is_measurable.then_some((name.as_str(), since.max(self.run.gating.degraded_until)))
         };
         state.records_in(self.run).filter_map(healthy_since).collect()

@@ -47,6 +47,15 @@ pub(super) fn supersede(draft: &mut Draft<'_>, id: RunId, next: &Run) {
 fn try_advance(draft: &mut Draft<'_>, id: RunId) -> bool {
     let Some(view) = draft.run_view(id).filter(|view| view.run.is_progressing()) else { return false };
     let Ok(rollout) = may_advance(view) else { return false };
+    // The members that the stage was repeated for have left, or have their old labels again.
+    if view.run.stage().is_repeated && view.run.stage().untested == 0 {
+        draft.update_run(id, |run, _| run.leave_stage());
+        draft.needs_replan = true;
+        if !start_next_stage(draft, id) {
+            mark_succeeded(draft, id);
+        }
+        return true;
+    }
     // The stage has admitted no member, and it is empty or a skipped stage before it has gained members.
     if view.run.admitted.is_empty() && view.run.next_stage().is_some_and(|next| next != view.run.stage_index) {
         draft.needs_replan = true;
@@ -88,7 +97,7 @@ fn find_replacement(view: RunView<'_>, rollout: &Rollout) -> Option<(String, Str
     let run = view.run;
     let state = view.rollout.state;
     let inputs = view.rollout.inputs;
-    if run.phase != RunPhase::Updating || view.stage(run.stage_index).assigned > 0 {
+    if run.phase != RunPhase::Updating || run.is_retesting() || view.stage(run.stage_index).assigned > 0 {
         return None;
     }
     let canary = view.in_stage(run.stage_index, Category::UnreachableUnassigned).next()?;
@@ -132,14 +141,39 @@ pub(super) fn start_next_stage(draft: &mut Draft<'_>, id: RunId) -> bool {
     let inputs = draft.inputs;
     let stage = draft.update_run(id, |run, state| {
         run.enter_stage(index);
+        run.count_members(&state.plan, state, inputs);
+        run.plan_contents(state, inputs);
         may_enter_stage(run, state, inputs).ok().map(|()| run.stage().clone())
     });
-    if let Some(stage) = stage.flatten().filter(|stage| !stage.name.is_empty() && stage.members > 0) {
+    if draft.state.find_run(id).is_some_and(|run| run.stage().is_repeated) {
+        report_restart(draft, id);
+    } else if let Some(stage) = stage.flatten().filter(|stage| !stage.name.is_empty() && stage.members > 0) {
         let message = format!("Stage {} started with {}", stage.name, format::clusters(stage.members));
         draft.emit_run_event(id, EventKind::Normal, "StageStarted", &message);
     }
     start_step(draft, id, 1);
     true
+}
+
+/// Restarts the current stage if it has gained untested content since its first step (rule 80).
+pub(super) fn restart_for_untested_content(draft: &mut Draft<'_>, id: RunId) {
+    let inputs = draft.inputs;
+    if draft.update_run(id, |run, state| run.plan_contents(state, inputs)) == Some(true) {
+        draft.update_run(id, |run, state| {
+            run.enter_stage(run.stage_index);
+            run.count_members(&state.plan, state, inputs);
+            run.plan_contents(state, inputs);
+        });
+        report_restart(draft, id);
+        start_step(draft, id, 1);
+    }
+}
+
+fn report_restart(draft: &mut Draft<'_>, id: RunId) {
+    let Some(run) = draft.state.find_run(id) else { return };
+    let Some(cause) = run.describe_untested(run.stage_index, &draft.state, draft.inputs) else { return };
+    let message = format!("Steps restarted{}: {cause}", format::in_stage(run.stage_name()));
+    draft.emit_run_event(id, EventKind::Normal, "StageRestarted", &message);
 }
 
 /// Marks the empty stages before index `end` as skipped.
@@ -192,7 +226,7 @@ fn describe_step(run: &Run, added: usize) -> String {
         format::in_stage(&stage.name),
         run.weight().percent(),
         run.admitted.len(),
-        format::clusters(stage.members),
+        format::clusters(stage.step_members()),
         stage.concurrency_limit(),
         tolerated.concat(),
         if run.needs_approval() { "; requires approval" } else { "" }
@@ -233,9 +267,8 @@ fn finish_step(draft: &mut Draft<'_>, id: RunId) {
         return start_step(draft, id, 1);
     }
     let name = run.stage_name().to_owned();
-    if let Some(stage) = run.stages.get_mut(run.stage_index) {
-        stage.phase = StagePhase::Succeeded;
-    }
+    let inputs = draft.inputs;
+    draft.update_run(id, |run, state| run.pass_stage(state, inputs));
     draft.needs_replan = true;
     draft.discard_tally();
     if !name.is_empty() {

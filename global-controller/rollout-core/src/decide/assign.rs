@@ -1,5 +1,7 @@
 //! Writes the assignments that bring members to their targets, as far as the holds and the limits allow.
 
+use std::collections::BTreeSet;
+
 use super::domains::DomainLimits;
 use super::draft::Draft;
 use super::{build_assignment, release, verify};
@@ -11,7 +13,7 @@ use crate::progress::reports::current_report;
 use crate::progress::tally::Group;
 use crate::progress::upkeep::{Upkeep, changed_policy};
 use crate::progress::view::RunView;
-use crate::{Effect, EventKind, MemberPhase, Run, RunId, UpdateStatus};
+use crate::{Effect, EventKind, MemberPhase, RollbackCheck, Run, RunId, UpdateStatus};
 
 /// Corrects the assignments that are out of date, and releases the members that have left.
 pub(super) fn maintain_assignments(draft: &mut Draft<'_>) {
@@ -131,6 +133,20 @@ fn assign_apply(draft: &mut Draft<'_>, id: RunId) {
     }
 }
 
+/// Returns a filter that updates the first member with untested content alone, because it runs the rollback check for that content.
+fn limit_unchecked_content(view: RunView<'_>) -> impl FnMut(&&String) -> bool {
+    let RunView { run, rollout } = view;
+    let unchecked = &run.contents.planned - &run.contents.rollback_checked;
+    let mut started = BTreeSet::new();
+    if !unchecked.is_empty() {
+        started.extend(view.members(Category::Applying).filter_map(|name| rollout.state.members.get(name)?.content));
+    }
+    move |name| {
+        let content = run.untested_content(name, rollout.state, rollout.inputs);
+        content.is_none_or(|content| !unchecked.contains(&content) || started.insert(content))
+    }
+}
+
 /// Returns the members of a stage that are updated now, within the limits and as far as the preflight allows (rule 26).
 fn next_members(view: RunView<'_>, stage: usize) -> Vec<String> {
     if !view.can_update(stage) {
@@ -140,6 +156,9 @@ fn next_members(view: RunView<'_>, stage: usize) -> Vec<String> {
     let mut ready: Box<dyn Iterator<Item = &String>> = Box::new(view.in_stage(stage, Category::Ready));
     if let Some(preflight) = Preflight::of(view.run, stage, view.rollout.state, inputs) {
         ready = Box::new(ready.filter(preflight.into_filter(view)));
+    }
+    if view.run.payload.workload().is_none() && view.run.rollback_check != RollbackCheck::Waived {
+        ready = Box::new(ready.filter(limit_unchecked_content(view)));
     }
     if let Some(mut domains) = DomainLimits::of(view) {
         ready = Box::new(ready.filter(move |name| domains.reserve(name)));

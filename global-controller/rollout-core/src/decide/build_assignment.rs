@@ -42,8 +42,8 @@ fn keeps_previous(draft: &Draft<'_>, run: &Run, name: &str) -> bool {
     if record.run == run.id && !record.phase.is_rollback_assigned() && !run.is_accepted() {
         return record.updated != UpdateStatus::No;
     }
-    // Confirming a revision must not end the possibility of rolling it back.
-    if is_confirmation(run, name, record, inputs) {
+    // Confirming a revision must not end the possibility of rolling it back, and untested content is nothing to return to.
+    if is_confirmation(run, name, record, inputs) || run.untested_update(record).is_some() {
         return true;
     }
     // The member has not restored its previous state because that would delete objects. Nor may a failed update.
@@ -113,7 +113,7 @@ fn record_update(draft: &mut Draft<'_>, run: &Run, name: &str, observed: &Worklo
 /// Returns whether a member is known to have none of the images of a revision.
 fn is_replaced_by_hand(state: &RolloutState, revision: &crds::Revision, observed: &WorkloadObservation) -> bool {
     let payload = state.history.payloads.get(revision);
-    let uniform = payload.filter(|payload| payload.overrides.is_empty() && payload.substitute.is_empty());
+    let uniform = payload.filter(|payload| payload.is_uniform());
     let Some(workload) = uniform.and_then(crds::Payload::workload) else { return false };
     // An admission webhook may have changed the registry or added a digest.
     workload.images.iter().all(|(container, image)| {
@@ -141,6 +141,10 @@ pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &str, observed: &Wor
     let stage = run.stages.get(draft.inputs.stage_of(run, name, draft.state.members.get(name)));
     let verification = draft.inputs.new_verification(run, name, draft.state.members.get(name));
     draft.state.header.verifying |= verification.is_some();
+    // A fallback has nothing better to return to, so no step judges its content later.
+    let content = run.untested_content(name, &draft.state, draft.inputs);
+    let is_fallback = content.is_some() && !run.admitted.contains(name);
+    draft.needs_replan |= is_fallback;
     record_update(draft, run, name, observed);
     draft.update_record(run.id, name, |record| {
         record.phase = MemberPhase::Applying { since };
@@ -149,6 +153,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &str, observed: &Wor
             record.verification = verification;
         }
         record.assigned_at = since;
+        record.content = if is_fallback { None } else { content };
         record.stage = stage.map(|stage| stage.name.clone());
         record.policy = run.apply_policy(record);
         record.outage = Outage::None;
@@ -176,6 +181,7 @@ pub(super) fn roll_back(draft: &mut Draft<'_>, id: RunId, name: &str) {
         record.phase = phase;
         record.updated = UpdateStatus::Yes;
         record.verification = None;
+        record.content = None;
         record.policy = AssignmentPolicy::default();
         record.ready_since = None;
         record.awaits_pod_deletion = false;
@@ -229,7 +235,12 @@ pub(super) fn replan(draft: &mut Draft<'_>, name: &str) {
     record.accepted_hashes = accepted_hashes.into();
     record.phase = MemberPhase::Planned;
     record.stage = None;
+    let id = record.run;
+    let inputs = draft.inputs;
     draft.needs_replan = true;
+    if draft.state.find_run(id).is_some_and(|run| run.admitted.contains(name)) {
+        draft.update_run(id, |run, state| run.unplan_content(name, state, inputs));
+    }
 }
 
 /// Reissues a member's assignment with a new policy and a new assignment fence, which makes the agent start over. The
@@ -258,6 +269,7 @@ fn accepted_hashes(draft: &Draft<'_>, name: &str) -> Vec<String> {
     let mut hashes = record.accepted_hashes.to_vec();
     if matches!(record.phase, MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. })
         && !record.is_unverified()
+        && draft.state.find_run(record.run).is_none_or(|run| run.untested_update(record).is_none())
         && let Some(current) = draft.inputs.assignments.get(name)
         && (draft.state.accepted_revision() == Some(&current.revision) || draft.state.has_passed_with(record))
     {

@@ -73,6 +73,7 @@ pub(super) fn fail_member(draft: &mut Draft<'_>, id: RunId, problem: &MemberProb
         return;
     };
     let Some(run) = draft.state.find_run_mut(id) else { return };
+    draft.needs_replan |= run.stage_at(index).untested > 0;
     let worst_before = run.worst_stage().name.clone();
     if let Some(stage) = run.stages.get_mut(index) {
         stage.failures += 1;
@@ -106,7 +107,12 @@ fn find_failure(view: RunView<'_>, has_more: bool) -> Option<(Cause, String)> {
         return Some((Cause::Members, run.describe_member_failures()));
     }
     let counts = view.stage(run.stage_index);
-    if counts.failed > 0 && counts.failed == counts.total && run.step_number() > 0 {
+    let have_all_failed = if counts.failed > 0 && run.is_retesting() && !run.admitted.is_empty() {
+        view.admitted_evidence().all(|category| matches!(category, Category::RollingBack | Category::RollbackEnded))
+    } else {
+        counts.failed == counts.total
+    };
+    if counts.failed > 0 && have_all_failed && run.step_number() > 0 {
         let location = format::in_stage(run.stage_name());
         return Some((
             Cause::Members,

@@ -95,11 +95,13 @@ fn update_rollback_check(draft: &mut Draft<'_>, name: &str) {
         return;
     };
     let Some((assignment, report)) = current_report(run, name, record.phase, draft.inputs) else { return };
+    let content = record.content;
     let is_open = matches!(run.rollback_check, RollbackCheck::Pending | RollbackCheck::Passed);
     if !is_open || assignment.intent != Intent::Apply || report.applied_hash.is_none() {
         return;
     }
     if let Some(run) = draft.state.find_run_mut(record.run) {
+        run.contents.rollback_checked.extend(content);
         run.rollback_check = match &report.rollback_rejection {
             Some(reason) => RollbackCheck::Rejected { member: name.to_owned(), reason: reason.clone() },
             None => RollbackCheck::Passed,

@@ -47,6 +47,7 @@ pub(super) fn sync_plan(draft: &mut Draft<'_>, rollout: &Rollout, before: &Arc<V
         });
     }
     for (id, count) in admitted {
+        advance::restart_for_untested_content(draft, id);
         refill_step(draft, id, count, !skipped.is_empty());
     }
     report_skips(draft, &skipped);
@@ -182,8 +183,9 @@ fn replace_lost_evidence(draft: &mut Draft<'_>, id: crate::RunId) {
     }
     let in_stage =
         state.plan.iter().filter(|name| inputs.stage_of(run, name, state.members.get(*name)) == run.stage_index);
-    let has_evidence =
-        in_stage.into_iter().any(|name| state.phase_in(run, name).is_assigned() || !inputs.has_uploaded(name));
+    let has_evidence = in_stage
+        .filter(|name| run.is_evidence(name, state, inputs))
+        .any(|name| state.phase_in(run, name).is_assigned() || !inputs.has_uploaded(name));
     let min_members = run.admitted.len() + 1;
     draft.update_run(id, |run, _| {
         run.phase = RunPhase::Updating;

@@ -80,7 +80,7 @@ fn start_run(draft: &mut Draft<'_>, mut run: Run, rollout: &Rollout) {
     if draft.state.is_revert(&run.revision) {
         run.effect = Effect::Changed;
     }
-    let message = describe_start(&run, &draft.state);
+    let message = describe_start(&run, &draft.state, draft.inputs);
     if run.number == id {
         supersede_active_runs(draft, &run, rollout);
     }
@@ -102,7 +102,7 @@ fn start_run(draft: &mut Draft<'_>, mut run: Run, rollout: &Rollout) {
     }
 }
 
-fn describe_start(run: &Run, state: &RolloutState) -> String {
+fn describe_start(run: &Run, state: &RolloutState, inputs: &Inputs) -> String {
     let revision = run.revision.short();
     let total = format::clusters(state.plan.len());
     let strategy = run.pipeline.strategy_name().map(|name| format!(" with RolloutStrategy {name}")).unwrap_or_default();
@@ -110,7 +110,10 @@ fn describe_start(run: &Run, state: &RolloutState) -> String {
         None => format!("updating {total} to revision {revision}{strategy}"),
         Some(_) if state.is_revert(&run.revision) => format!("confirming accepted revision {revision} on {total}"),
         Some(base) if base.is_accepted() && run.next_stage().is_some() => {
-            format!("a stage that accepted revision {revision} has not passed now has clusters")
+            let repeated = run.next_stage().filter(|index| run.stage_at(*index).has_succeeded());
+            let cause = repeated.and_then(|index| run.describe_untested(index, state, inputs));
+            cause
+                .unwrap_or_else(|| format!("a stage that accepted revision {revision} has not passed now has clusters"))
         }
         Some(base) => format!(
             "revision {revision} continues from run {} with the current stages, steps and analysis{strategy}. Updated clusters are left as they are.",

@@ -115,7 +115,7 @@ fn pass(draft: &mut Draft<'_>, member: &VerifiedMember<'_>, result: &GateEvaluat
 
 /// Returns whether a member has no pods, and others have passed its policies with the same content (rule 19).
 fn is_covered_by_others(member: &VerifiedMember<'_>, inputs: &Inputs) -> bool {
-    let run = member.run.filter(|run| run.payload.overrides.is_empty() && run.payload.substitute.is_empty());
+    let run = member.run.filter(|run| run.payload.is_uniform());
     member.health(inputs) == Health::Idle
         && run.is_some_and(|run| member.policies.iter().all(|policy| run.gating.passed_policies.contains(&policy.name)))
 }

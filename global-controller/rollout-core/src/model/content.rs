@@ -115,10 +115,10 @@ impl Inputs {
         }
     }
 
-    /// Returns whether a member's values have changed since it was assigned `Observe` in this run. The result of its
+    /// Returns whether a member's content has changed since it was assigned `Observe` in this run. The result of its
     /// dry run then says nothing about the content that it would apply.
     pub(crate) fn has_outdated_observation(&self, run: &Run, member: &str) -> bool {
-        (!run.payload.substitute.is_empty() || !run.payload.variants.is_empty())
+        !run.payload.is_uniform()
             && self.assignments.get(member).is_some_and(|spec| {
                 (spec.intent, spec.rollout.run) == (Intent::Observe, run.number)
                     && spec.content_hash() != Some(self.content_for(&run.payload, member).hash())

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use crds::{CopyOnWrite, OnDeadline, OnDrift, PreviousState, PreviousStateOrigin, Revision, RolloutAssignmentSpec};
 use serde::{Deserialize, Serialize};
 
-use crate::{Millis, OnConflict, RunId, Stability, Verification, VerificationPhase};
+use crate::{ContentId, Millis, OnConflict, RunId, Stability, Verification, VerificationPhase};
 
 /// The persisted state of one member in a rollout.
 // The flags are independent observations.
@@ -26,6 +26,9 @@ pub struct MemberRecord {
     /// The revision that the member was last assigned or has rolled back to. `None` if it has none of this rollout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Revision>,
+    /// The variant and overrides that a step of `run` has assigned, if they were untested at that time (rule 80).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub content: Option<ContentId>,
     /// The revision that the member may still have until it is healthy at `revision`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outgoing_revision: Option<Revision>,
@@ -241,6 +244,7 @@ impl MemberRecord {
         (self.previous, self.inherited, self.updated) = (None, None, UpdateStatus::No);
         self.replaced_previous = false;
         self.containers.clear();
+        self.content = None;
         self.verification.take_if(|verification| verification.phase != VerificationPhase::Passed);
     }
 
@@ -252,6 +256,7 @@ impl MemberRecord {
         self.run = id;
         self.phase = MemberPhase::Planned;
         self.stage = None;
+        self.content = None;
         self.ready_since = None;
         self.stability = Stability::default();
         self.idle = false;

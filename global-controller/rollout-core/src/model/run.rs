@@ -4,13 +4,14 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crds::{OnDrift, Revision, StagePhase};
+use crds::{OnDrift, Revision};
 use serde::{Deserialize, Serialize};
 
 use crate::common::format;
 use crate::{
-    Analysis, AssignmentPolicy, Coverage, FailureRules, Gate, GateDefaults, MemberPhase, MemberRecord, Millis,
-    OnConflict, Payload, Pipeline, Prerequisites, QueryEvidence, RunId, Stage, StageProgress, Step, Weight,
+    Analysis, AssignmentPolicy, ContentId, ContentProgress, Coverage, FailureRules, Gate, GateDefaults, MemberPhase,
+    MemberRecord, Millis, OnConflict, Payload, Pipeline, Prerequisites, QueryEvidence, RunId, Stage, StageProgress,
+    Step, Weight,
 };
 
 /// One attempt to bring the fleet to a revision.
@@ -46,6 +47,9 @@ pub struct Run {
     /// The members of the current stage that its steps have reached. A stage that has succeeded admits all its members.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub admitted: Arc<BTreeSet<String>>,
+    /// Which variants and overrides have been tested.
+    #[serde(default, skip_serializing_if = "crate::gate::sample::is_default")]
+    pub contents: ContentProgress,
     /// What counts as a failure and how it is handled. Like the next two fields, this follows the spec.
     pub rules: FailureRules,
     /// How agents handle drift after the run succeeds.
@@ -334,6 +338,7 @@ impl Run {
             stage_index: 0,
             step: 0,
             admitted: Arc::default(),
+            contents: ContentProgress::default(),
             rules: FailureRules::default(),
             on_drift: OnDrift::default(),
             on_conflict: OnConflict::default(),
@@ -410,14 +415,23 @@ impl Run {
     }
 
     /// Returns whether a rejection of this run would undo a member's update. Once the revision is accepted, that applies only
-    /// to the updates that were made for a further stage.
+    /// to the updates that were made for a further stage or with untested content.
     pub(crate) fn can_undo(&self, record: &MemberRecord) -> bool {
+        let is_further_stage = self.is_progressing() || self.is_rolled_back();
+        if self.is_accepted() && self.untested_update(record).is_some() {
+            return is_further_stage;
+        }
         if record.run != self.id || !record.phase.is_assigned() {
             return false;
         }
         let has_passed = record.stage.as_ref().is_some_and(|name| self.has_passed(name));
-        let is_further_stage = self.is_progressing() || self.is_rolled_back();
         !self.is_accepted() || (is_further_stage && !has_passed && record.assigned_at >= self.started_at)
+    }
+
+    /// Returns the untested content that a member has from this run, even if it has been relabeled since.
+    pub(crate) fn untested_update(&self, record: &MemberRecord) -> Option<ContentId> {
+        let is_managed = record.run == self.id && record.phase != MemberPhase::Withdrawing;
+        record.content.filter(|content| is_managed && !self.contents.passed.contains(content))
     }
 
     /// Returns the name of the `RolloutStrategy` that the run has followed from its beginning for all planned members.
@@ -448,17 +462,21 @@ impl Run {
 
     /// Returns whether the stage with this name has succeeded.
     pub(crate) fn has_passed(&self, name: &str) -> bool {
-        self.stages.iter().any(|stage| stage.name == name && stage.phase == StagePhase::Succeeded)
+        self.stages.iter().any(|stage| stage.name == name && stage.has_passed())
     }
 
     /// Returns whether any stage has succeeded.
     pub(crate) fn has_passed_any(&self) -> bool {
-        self.stages.iter().any(StageProgress::has_succeeded)
+        self.stages.iter().any(StageProgress::has_passed)
     }
 
     /// Returns whether a stage after the one with this index has passed a measured pause or soak. Its evidence outweighs a
     /// failure that only the earlier stage shows, such as that of a load test in staging (rule 83).
     pub(crate) fn has_later_evidence(&self, index: usize) -> bool {
+        // The later stages have passed with other content.
+        if self.stage().is_repeated {
+            return false;
+        }
         (index + 1..self.stages.len()).any(|later| {
             let (progress, stage) = (self.stage_at(later), self.pipeline.stage_at(later));
             let has_passed_pause = if progress.has_succeeded() {

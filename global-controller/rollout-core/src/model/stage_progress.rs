@@ -15,6 +15,12 @@ pub struct StageProgress {
     pub phase: StagePhase,
     /// The number of planned members.
     pub members: usize,
+    /// The number of members that need the steps for untested content (rule 80).
+    #[serde(default, skip_serializing_if = "crate::gate::sample::is_default")]
+    pub untested: usize,
+    /// Whether the stage has succeeded before, and now runs only for those members.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_repeated: bool,
     /// The largest number of members that the run has admitted. Percentages refer to it, so no limit shrinks when members leave.
     pub reached: usize,
     /// The number of failures, including those of departed members and of the catch-up.
@@ -44,6 +50,8 @@ impl StageProgress {
             name,
             phase: StagePhase::Pending,
             members: 0,
+            untested: 0,
+            is_repeated: false,
             reached: 0,
             failures: 0,
             max_concurrency: IntOrPercent::Count(1),
@@ -60,6 +68,16 @@ impl StageProgress {
 
     pub(crate) fn has_succeeded(&self) -> bool {
         self.phase == StagePhase::Succeeded
+    }
+
+    /// Returns whether members with tested content may catch up.
+    pub(crate) fn has_passed(&self) -> bool {
+        self.has_succeeded() || self.is_repeated
+    }
+
+    /// Returns the number of members that the weights of the steps refer to.
+    pub(crate) fn step_members(&self) -> usize {
+        if self.is_repeated { self.untested } else { self.members }
     }
 
     /// Returns `maxConcurrency` as a number of members, at least 1 (rule 12).

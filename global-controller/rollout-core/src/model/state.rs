@@ -271,6 +271,7 @@ impl RolloutState {
         let Some(run) = self.find_run(record.run).filter(|run| run.is_candidate()) else { return false };
         record.phase.is_assigned()
             && !record.is_unproven()
+            && run.untested_update(record).is_none()
             && record.stage.as_ref().is_some_and(|name| run.has_passed(name))
     }
 

@@ -64,7 +64,7 @@ fn needs_successor(run: &Run, rollout: &Rollout, state: &RolloutState, inputs: &
     if run.is_progressing() || run.is_catch_up_held() {
         return false;
     }
-    // The accepted revision must go through a stage that it has not passed.
+    // The accepted revision must go through a stage that it has not passed, or that has untested content.
     run.next_stage().is_some()
         || (has_newer_templates
             && state
@@ -164,6 +164,7 @@ pub(crate) fn build_run(
 /// Copies what an edit must not reset.
 fn continue_from(base: &Run, run: &mut Run) {
     run.id = base.id;
+    run.contents = base.contents.clone();
     run.acceptance = base.acceptance;
     run.payload.info = base.payload.info.clone();
     run.prerequisites.clone_from(&base.prerequisites);
@@ -189,7 +190,7 @@ fn continue_from(base: &Run, run: &mut Run) {
         let renamed = || Some(base.stage_at(run.pipeline.find_same_stage(index, &base.pipeline)?));
         if let Some(old) = base.stages.iter().find(|old| old.name == stage.name).or_else(renamed) {
             stage.failures = old.failures;
-            stage.reached = if old.has_succeeded() || old.failures > 0 { old.reached } else { 0 };
+            stage.reached = if old.has_passed() || old.failures > 0 { old.reached } else { 0 };
         }
     }
 }
@@ -213,7 +214,7 @@ fn keep_passed_stages(base: &Run, run: &mut Run, plan: &[String], state: &Rollou
         let spec = run.pipeline.stage_at(index);
         let same = run.pipeline.find_same_stage(index, &base.pipeline);
         let has_passed = match is_complete[index] {
-            _ if same.is_some_and(|old| base.stage_at(old).has_succeeded()) => true,
+            _ if same.is_some_and(|old| base.stage_at(old).has_passed()) => true,
             _ if !base.is_accepted() => false,
             None => base.has_passed(&spec.name),
             // A stage that was split has nothing left to update.

@@ -123,12 +123,10 @@ impl Inputs {
             return false;
         }
         // After a store loss, only the revision and the previous state are known.
-        let Payload { overrides, substitute, variants, .. } = &run.payload;
-        let is_uniform = overrides.is_empty() && substitute.is_empty() && variants.is_empty();
         let has_revision = record.revision.as_ref() == Some(&run.revision) && record.converged_at.is_some();
         let previous =
             record.previous.as_ref().filter(|one| one.healthy && one.revision.as_ref() == Some(&run.revision));
-        (is_uniform && has_revision && !record.is_unverified())
+        (run.payload.is_uniform() && has_revision && !record.is_unverified())
             || previous.is_some_and(|previous| self.runs_revision(run, member, &previous.images))
             || record.accepted_hashes.contains(&self.content_for(&run.payload, member).hash())
     }

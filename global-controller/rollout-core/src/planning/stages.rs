@@ -12,6 +12,7 @@ impl Run {
     pub(crate) fn enter_stage(&mut self, index: usize) {
         self.leave_stage();
         if let Some(stage) = self.stages.get_mut(index) {
+            stage.is_repeated = stage.has_succeeded();
             stage.phase = StagePhase::Progressing;
         }
         self.stage_index = index;
@@ -24,7 +25,8 @@ impl Run {
     pub(crate) fn leave_stage(&mut self) {
         self.admitted = Arc::default();
         for stage in self.stages.iter_mut().filter(|stage| stage.phase == StagePhase::Progressing) {
-            stage.phase = StagePhase::Pending;
+            stage.phase = if stage.is_repeated { StagePhase::Succeeded } else { StagePhase::Pending };
+            stage.is_repeated = false;
         }
     }
 
@@ -44,9 +46,10 @@ impl Run {
         }
     }
 
-    /// Returns the first stage that has not succeeded and is not skipped.
+    /// Returns the first stage that is not skipped, and has not succeeded or has untested content.
     pub(crate) fn next_stage(&self) -> Option<usize> {
-        let mut remaining = (0..self.stages.len()).filter(|index| !self.stage_at(*index).has_succeeded());
+        let mut remaining = (0..self.stages.len())
+            .filter(|index| !self.stage_at(*index).has_succeeded() || self.stage_at(*index).untested > 0);
         remaining.find(|index| self.stage_at(*index).members > 0 || self.holds_if_empty(*index))
     }
 
@@ -69,13 +72,14 @@ impl Run {
 
     /// Returns the number of the current stage's members that the current step covers.
     pub(crate) fn step_size(&self) -> usize {
-        self.weight().of(self.stage().members)
+        self.weight().of(self.stage().step_members())
     }
 
     /// Counts the members of each stage in `plan`, and forgets admitted members that have left the current one.
     pub(crate) fn count_members(&mut self, plan: &[String], state: &RolloutState, inputs: &Inputs) {
         let mut members = vec![0; self.stages.len()];
         let mut reached = members.clone();
+        let mut untested = members.clone();
         let mut admitted = Vec::new();
         for name in plan {
             let record = state.members.get(name);
@@ -84,12 +88,15 @@ impl Run {
             if !self.stage_at(index).has_succeeded() && self.is_candidate() && state.is_ahead(self, name, inputs) {
                 continue;
             }
-            let is_admitted = index == self.stage_index && self.admitted.contains(name);
+            let needs_steps = self.needs_steps(name, index, state, inputs);
+            let is_admitted =
+                index == self.stage_index && self.admitted.contains(name) && (needs_steps || !self.stage().is_repeated);
             let is_reached = is_admitted
                 || record.is_some_and(|record| self.phase_of(record).is_assigned() || record.failed_in == self.id);
             admitted.extend(is_admitted.then_some(name));
             if let Some((members, reached)) = members.get_mut(index).zip(reached.get_mut(index)) {
                 *members += 1;
+                untested[index] += usize::from(needs_steps);
                 *reached += usize::from(is_reached);
             }
         }
@@ -99,24 +106,34 @@ impl Run {
         let is_open = self.is_accepted() && !self.is_progressing();
         for (index, stage) in self.stages.iter_mut().enumerate() {
             stage.members = members[index];
+            stage.untested = untested[index];
             if is_open && stage.members > 0 && self.pipeline.stage_at(index).is_trivial() && self.failure.is_none() {
                 stage.phase = StagePhase::Succeeded;
             }
-            stage.reached = stage.reached.max(if stage.has_succeeded() { stage.members } else { reached[index] });
+            stage.reached = stage.reached.max(if stage.has_passed() { stage.members } else { reached[index] });
         }
     }
 
-    /// Admits members of the current stage until it has `size` of them. Those that already have the revision go first, then the
-    /// [canaries](is_canary), and then the others in the order of `plan`. Returns the number of members that lack the revision.
+    /// Admits members of the current stage until it has `size` of them. Those that the stage runs again for go first, then
+    /// those that already have the revision, the [canaries](is_canary), and then the others in the order of `plan`.
+    /// Returns the number of members that lack the revision.
     pub(crate) fn admit(&mut self, size: usize, plan: &[String], state: &RolloutState, inputs: &Inputs) -> usize {
         let mut waiting: Vec<&String> = plan
             .iter()
             .filter(|name| inputs.stage_of(self, name, state.members.get(*name)) == self.stage_index)
             .filter(|name| !self.admitted.contains(*name))
             .filter(|name| !state.is_ahead(self, name, inputs))
+            .filter(|name| !self.stage().is_repeated || self.needs_steps(name, self.stage_index, state, inputs))
             .collect();
         waiting.sort_by_cached_key(|name| {
-            (state.phase_in(self, name).is_unassigned(), !is_canary(state, &self.pipeline, name))
+            let is_unavailable = self.is_retesting() && !inputs.is_available(name);
+            let is_unassigned = state.phase_in(self, name).is_unassigned();
+            (
+                !self.is_evidence(name, state, inputs),
+                is_unavailable,
+                is_unassigned,
+                !is_canary(state, &self.pipeline, name),
+            )
         });
         waiting.truncate(size.saturating_sub(self.admitted.len()));
         let added = waiting.iter().filter(|name| state.phase_in(self, name).is_unassigned()).count();

@@ -81,7 +81,9 @@ fn has_own_canaries(run: &Run, index: usize, plan: &[String], state: &RolloutSta
     let Some(weight) = run.pipeline.stage_at(index).approvals().next().filter(|weight| *weight > Weight::ZERO) else {
         return false;
     };
-    if run.pending_approvals(index).len() < run.pipeline.stage_at(index).approvals().count() {
+    if run.stage_at(index).is_repeated
+        || run.pending_approvals(index).len() < run.pipeline.stage_at(index).approvals().count()
+    {
         return false;
     }
     let mut allowed = BTreeSet::new();
@@ -95,7 +97,9 @@ fn has_own_canaries(run: &Run, index: usize, plan: &[String], state: &RolloutSta
     }
     let mut planned = order_canaries_first(state, &run.pipeline, plan.to_vec(), inputs);
     planned.retain(|name| inputs.stage_of(run, name, state.members.get(name)) == index);
-    planned.sort_by_key(|name| (state.phase_in(run, name).is_unassigned(), !run.admitted.contains(name)));
+    planned.sort_by_key(|name| {
+        (!run.is_evidence(name, state, inputs), state.phase_in(run, name).is_unassigned(), !run.admitted.contains(name))
+    });
     let admitted = if index == run.stage_index { run.admitted.len() } else { 0 };
     planned.iter().take(weight.of(planned.len()).max(admitted)).any(|name| {
         !allowed.contains(name) && inputs.is_protected(run, name) && !state.phase_in(run, name).is_assigned()
@@ -152,5 +156,5 @@ fn is_late(run: &Run, name: &str, inputs: &Inputs) -> bool {
     let index = inputs.stage_of(run, name, None);
     let is_past_start = run.has_assigned() || run.stage_index > 0;
     let has_begun = run.step > 0 || (is_past_start && run.stage().reached > 0);
-    !run.is_progressing() || run.stage_at(index).has_succeeded() || (index == run.stage_index && has_begun)
+    !run.is_progressing() || run.stage_at(index).has_passed() || (index == run.stage_index && has_begun)
 }

@@ -124,6 +124,10 @@ fn needs_observe(member: &Member<'_>, run: &Run, phase: MemberPhase) -> bool {
     if phase.is_assigned() || (phase == MemberPhase::Observing && !inputs.has_outdated_observation(run, name)) {
         return false;
     }
+    let is_waiting = !inputs.is_reachable(name) && !run.admitted.contains(name);
+    if is_waiting && run.untested_content(name, member.state, inputs).is_some() {
+        return false;
+    }
     // After a store loss, assigning before the agent's upload would overwrite what it holds. A policy can block a member for days,
     // in which `Observe` would stop drift repair.
     inputs.has_uploaded(name)

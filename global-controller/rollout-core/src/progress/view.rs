@@ -153,7 +153,17 @@ impl<'a> RunView<'a> {
         if self.run.step_number() == 0 || self.run.stage().members == 0 {
             return self.total().healthy;
         }
+        if self.run.is_retesting() {
+            return self.admitted_evidence().filter(|category| *category == Category::Healthy).count();
+        }
         self.stage(self.run.stage_index).healthy
+    }
+
+    /// Returns the categories of the admitted members that have the content that the steps run for.
+    pub fn admitted_evidence(&self) -> impl Iterator<Item = Category> {
+        let RolloutView { state, inputs, tally, .. } = self.rollout;
+        let members = self.run.admitted.iter().filter(move |name| self.run.is_evidence(name, state, inputs));
+        members.filter_map(move |name| Some(tally.progress_of(name)?.category))
     }
 
     /// Returns how many more members of a stage may be assigned the revision.

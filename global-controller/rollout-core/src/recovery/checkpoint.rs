@@ -10,12 +10,15 @@ use crds::{ClusterScopeRolloutStatus, Revision, StagePhase};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Acceptance, Cause, Coverage, DepartedCluster, Effect, Failure, Inputs, MemberPhase, Millis, Payload, Pipeline,
-    QueryEvidence, RevisionHold, RolloutState, Run, RunId, RunPhase, Stage,
+    Acceptance, Cause, ContentId, ContentProgress, Coverage, DepartedCluster, Effect, Failure, Inputs, MemberPhase,
+    Millis, Payload, Pipeline, QueryEvidence, RevisionHold, RolloutState, Run, RunId, RunPhase, Stage,
 };
 
 /// The maximum number of unverified members that are listed. A full list stands for all members.
 const MAX_UNVERIFIED: usize = 64;
+/// The maximum number of entries in each set of a run's contents, which keeps them below half of the checkpoint's 64 KiB.
+/// Content that is omitted goes through the steps again.
+const MAX_CONTENTS: usize = 40;
 
 /// The fields are those of [`crate::Header`], unless they are described.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -50,6 +53,11 @@ pub(crate) struct SavedRun {
     stages: Vec<SavedStage>,
     stage_index: usize,
     step: usize,
+    /// Whether the current stage is repeated.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_repeated: bool,
+    #[serde(default, skip_serializing_if = "crate::gate::sample::is_default")]
+    contents: ContentProgress,
     effect: Effect,
     started_at: Millis,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -131,6 +139,10 @@ fn unverified_members(state: &RolloutState, inputs: &Inputs) -> BTreeSet<String>
     unverified.collect::<BTreeSet<_>>().into_iter().take(MAX_UNVERIFIED).cloned().collect()
 }
 
+fn truncate(contents: &BTreeSet<ContentId>) -> BTreeSet<ContentId> {
+    contents.iter().copied().take(MAX_CONTENTS).collect()
+}
+
 impl SavedRun {
     pub fn of(run: &Run) -> Self {
         // The pattern has no `..`, so a new field needs a decision on whether it survives.
@@ -145,6 +157,7 @@ impl SavedRun {
             stages,
             stage_index,
             step,
+            contents,
             coverage,
             expedited_by,
             effect,
@@ -183,6 +196,13 @@ impl SavedRun {
             stages: stages.collect(),
             stage_index: *stage_index,
             step: *step,
+            is_repeated: run.stage().is_repeated,
+            contents: ContentProgress {
+                passed: truncate(&contents.passed),
+                planned: truncate(&contents.planned),
+                late: truncate(&contents.late),
+                rollback_checked: BTreeSet::new(),
+            },
             effect: *effect,
             started_at: *started_at,
             finished_at: *finished_at,
@@ -215,9 +235,11 @@ impl SavedRun {
                 run.add_approval_before(index);
             }
             run.stages[index].phase = *phase;
+            run.stages[index].is_repeated = self.is_repeated && *phase == StagePhase::Progressing;
             run.stages[index].failures = *failures;
         }
         run.id = self.id;
+        run.contents = self.contents.clone();
         run.phase = self.phase;
         run.stage_index = self.stage_index.min(run.stages.len().saturating_sub(1));
         run.step = if own.is_some() { self.step } else { 0 };

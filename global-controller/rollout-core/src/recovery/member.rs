@@ -8,7 +8,7 @@ use crds::{
 use super::checkpoint::Checkpoint;
 use crate::progress::reports::proves_health;
 use crate::progress::rollback::convert_to_rollback;
-use crate::{AssignmentPolicy, Inputs, MemberPhase, MemberRecord, Millis, RolloutState, Run, UpdateStatus};
+use crate::{AssignmentPolicy, ContentId, Inputs, MemberPhase, MemberRecord, Millis, RolloutState, Run, UpdateStatus};
 
 /// A member as reconstructed from its uploaded assignment.
 #[derive(Clone, Debug, PartialEq)]
@@ -52,7 +52,14 @@ pub(crate) fn adopt_member(
         }
         return Some(adopted);
     }
-    if spec.rollout.run == run.number && run.number != run.id && run.phase != crate::RunPhase::Succeeded {
+    let is_from_successor = spec.rollout.run == run.number && run.number != run.id;
+    // The labels may have changed since the assignment.
+    if spec.content_hash() == Some(inputs.content_for(&run.payload, name).hash()) {
+        let content = ContentId::of(&run.payload, name, inputs.labels_of(name));
+        record.content =
+            content.filter(|one| !run.is_accepted() || is_from_successor || run.contents.planned.contains(one));
+    }
+    if is_from_successor && run.phase != crate::RunPhase::Succeeded {
         record.assigned_at = run.started_at;
     }
     // The results of the analysis were lost with the store.

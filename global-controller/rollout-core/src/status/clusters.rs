@@ -201,6 +201,12 @@ fn add_members_behind(view: &StatusView<'_>, list: &mut ClusterList) {
         }
         if run.is_some() {
             list.add(&name, "Deferred", &format!("Not updated to accepted revision {} yet", accepted.revision.short()));
+        } else if let Some(content) = accepted.untested_content(&name, state, inputs) {
+            let text = format!(
+                "No cluster has passed {}; the next run updates the cluster",
+                content.describe(&accepted.payload)
+            );
+            list.add(&name, "StageNotReached", &text);
         } else {
             let stage = &rollout.stage_of(&name, inputs).name;
             let text = format!("The accepted revision has not passed stage {stage}; the next run updates the cluster");

@@ -79,6 +79,7 @@ mod steps;
 mod strategies;
 mod templates;
 mod time;
+mod untested_content;
 mod validation;
 mod variables;
 mod variants;

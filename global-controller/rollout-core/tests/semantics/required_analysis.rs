@@ -581,6 +581,16 @@ fn rule_76_member_without_pods_does_not_pass_with_its_own_variables() {
 }
 
 #[test]
+fn rule_76_member_without_pods_does_not_pass_with_its_own_variant() {
+    let mut sim = evasive();
+    crate::untested_content::set_variants(&mut sim, "v2");
+    sim.set_label("prod1", "tier", "b");
+    sim.agents.get_mut("prod1").unwrap().desired = 0;
+    sim.run_for(40);
+    assert_eq!(sim.reason(), HELD);
+}
+
+#[test]
 fn rule_77_member_whose_update_was_canceled_is_updated_when_it_is_selected_again() {
     for is_unreachable in [false, true] {
         let mut sim = second_member_assigned();

@@ -11,7 +11,7 @@ use crate::validation::invalid_fields;
 const VARIANTS: &str =
     "[{name: dev, clusterSelector: {matchLabels: {env: dev}}}, {name: eu, clusterSelector: {matchLabels: {env: eu}}}]";
 
-fn deployment(name: &str, variants: &str, tag: &str) -> String {
+pub fn deployment(name: &str, variants: &str, tag: &str) -> String {
     let metadata =
         format!("{{namespace: shop, name: {name}, annotations: {{rollout.example.com/variants: '{variants}'}}}}");
     let spec = format!("{{template: {{spec: {{containers: [{{name: app, image: 'shop:{tag}'}}]}}}}}}");

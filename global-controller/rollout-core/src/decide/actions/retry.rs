@@ -249,6 +249,6 @@ fn forget_failures(draft: &mut Draft<'_>, id: RunId) {
         run.stages.iter_mut().for_each(|stage| stage.failures = 0);
         run.count_failures(state, inputs);
     });
-    // The members may have moved to other stages since they failed.
-    draft.needs_replan |= draft.state.find_run(id).is_some_and(|run| run.stages.len() > 1);
+    // The members may have moved to other stages or variants since they failed.
+    draft.needs_replan |= draft.state.find_run(id).is_some_and(|run| run.stages.len() > 1 || !run.payload.is_uniform());
 }

@@ -1,0 +1,50 @@
+//! Which variants and overrides of its revision a run has tested (rule 80).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crds::Payload;
+use serde::{Deserialize, Serialize};
+
+/// Identifies content within one payload: the index of the variant, and a bit for each of the at most 32 overrides.
+/// Variables are not part of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ContentId(usize, u32);
+
+impl ContentId {
+    /// Returns the content that a member's labels select. `None` if the payload offers no choice, or no variant matches.
+    pub(crate) fn of(payload: &Payload, member: &str, labels: &BTreeMap<String, String>) -> Option<Self> {
+        if payload.variants.is_empty() && payload.overrides.is_empty() {
+            return None;
+        }
+        let name = payload.variant_for(member, labels)?;
+        let variant = payload.variants.iter().position(|variant| variant.name == name).unwrap_or(0);
+        Some(Self(variant, payload.overrides_for(member, labels).iter().fold(0, |bits, index| bits | (1 << index))))
+    }
+
+    /// Names the content for users, such as `variant eu with spec.overrides[1]`.
+    pub(crate) fn describe(self, payload: &Payload) -> String {
+        let Self(variant, bits) = self;
+        let base =
+            payload.variants.get(variant).map_or("the payload".to_owned(), |one| format!("variant {}", one.name));
+        let overrides: Vec<u32> = (0..u32::BITS).filter(|index| bits & (1 << index) != 0).collect();
+        match overrides[..] {
+            _ if payload.overrides.is_empty() => base,
+            [] => format!("{base} without overrides"),
+            _ => format!("{base} with spec.overrides{overrides:?}"),
+        }
+    }
+}
+
+/// How far a run has tested each content. Empty for a payload without variants and overrides.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ContentProgress {
+    /// The content with which a member has passed a stage. All other content is *untested*.
+    pub passed: BTreeSet<ContentId>,
+    /// The untested content that the steps of the current stage have started with.
+    pub planned: BTreeSet<ContentId>,
+    /// The planned content for which the current stage has restarted. Its members go first.
+    pub late: BTreeSet<ContentId>,
+    /// The content for which a member has run the rollback check.
+    pub rollback_checked: BTreeSet<ContentId>,
+}
