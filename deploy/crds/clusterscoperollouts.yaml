@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+3e064513
+    rollout.example.com/release: 0.1.0+d5223f77
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -2247,7 +2247,8 @@ spec:
                   A cluster gets the first variant that matches it: the objects that list its name in their annotation
                   rollout.example.com/variants, and those without that annotation. kubectl clusterrollout render --variant writes
                   both. No run starts while a selected cluster matches no variant (reason VariantMissing). A relabeled cluster changes
-                  its variant once its new stage admits the revision. Variants are part of the payload. At most 16.
+                  its variant once its new stage admits the revision. A variant that no cluster has passed goes through the steps and
+                  approvals of that stage. Variants are part of the payload. At most 16.
                 items:
                   description: One render of the manifests, and the clusters that receive it.
                   properties:

@@ -146,7 +146,8 @@ impl Inspector {
     /// with their health.
     async fn find_cause(&self, object: &Value) -> Option<String> {
         let [namespace, uid] = ["/metadata/namespace", "/metadata/uid"].map(|path| string_at(object, path));
-        if Workload::from_json(object).is_some() || uid.is_empty() {
+        // The Events of a `HelmRelease` repeat its conditions, followed by Helm's debug log.
+        if Workload::from_json(object).is_some() || uid.is_empty() || object["kind"] == "HelmRelease" {
             return None;
         }
         // Avoid listing pods and Events on every reconcile while the object is making progress.

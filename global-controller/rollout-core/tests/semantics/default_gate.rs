@@ -80,10 +80,10 @@ fn rule_26_unknown_workloads_hold_before_any_change() {
 fn rule_88_gate_measures_the_workloads_that_a_helm_release_declares() {
     let release = "apiVersion: helm.toolkit.fluxcd.io/v2, kind: HelmRelease";
     let undeclared = format!("{{{release}, metadata: {{namespace: shop, name: cart}}}}");
-    for (entries, other, phase) in [
-        ("Deployment/shop/web StatefulSet/shop/cache", "", Phase::RolledBack),
-        ("Deployment/shop/web StatefulSet/shop/cache", &undeclared, Phase::Holding),
-        ("Deployment/web", "", Phase::Invalid),
+    for (entries, other, reason) in [
+        ("Deployment/shop/web StatefulSet/shop/cache", "", "Quarantined"),
+        ("Deployment/shop/web StatefulSet/shop/cache", &undeclared, "PlaceholderUnresolved"),
+        ("Deployment/web", "", "Invalid"),
     ] {
         let annotations = format!("annotations: {{{}: {entries}}}", crds::WORKLOADS_ANNOTATION);
         let manifests = format!("[{{{release}, metadata: {{namespace: shop, name: web, {annotations}}}}}, {other}]");
@@ -91,7 +91,7 @@ fn rule_88_gate_measures_the_workloads_that_a_helm_release_declares() {
         sim.edit(|spec| spec.manifests = Some(manifests));
         sim.stub_metric(CACHE, Some("m1"), of_thousand(900.0));
         sim.run_for(60);
-        assert_eq!(sim.phase(), phase, "{}", sim.message());
+        assert_eq!(sim.reason(), reason, "{}", sim.message());
     }
 }
 
