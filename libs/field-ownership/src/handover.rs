@@ -157,7 +157,10 @@ mod tests {
         ] {
             let live = object(&labels, &annotations);
             let next = hand_over(&live, MANAGER);
-            assert_eq!(Vec::from_iter(managed_entries(&next).map(|entry| entry_string(entry, "manager"))), managers);
+            assert_eq!(
+                managed_entries(&next).map(|entry| entry_string(entry, "manager")).collect::<Vec<_>>(),
+                managers
+            );
             assert_eq!(next["spec"], live["spec"]);
             assert_eq!(next["metadata"]["labels"][ROLLOUT_LABEL].is_string(), labels[ROLLOUT_LABEL] == "cart");
             assert_eq!(hand_over(&next, MANAGER), next, "a handover can be repeated");

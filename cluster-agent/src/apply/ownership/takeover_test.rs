@@ -193,12 +193,14 @@ fn fields_of_deleted_rollout_are_adopted() {
     let predicted_new = recorded_object("rolling");
     let adopted = adopter(false, &|name| name != "cart").plan_adoption(&live, Some(baseline(&predicted_new, &live)));
     assert_eq!(owners(&adopted), [OWN_MANAGER]);
-    assert!(adopter(false, &|name| name != "cart").is_deleted_rollout("rollout.example.com:cart"));
+    assert!(
+        adopter(false, &|name| name != "cart").is_from_deleted_rollout(&json!({"manager": "rollout.example.com:cart"}))
+    );
     let with_live_rollouts = adopter(false, &|_| true);
     assert!(
-        !with_live_rollouts.is_deleted_rollout("rollout.example.com:cart")
-            && !with_live_rollouts.is_deleted_rollout(OWN_MANAGER)
-            && !with_live_rollouts.is_deleted_rollout("kubectl")
+        !with_live_rollouts.is_from_deleted_rollout(&json!({"manager": "rollout.example.com:cart"}))
+            && !with_live_rollouts.is_from_deleted_rollout(&json!({"manager": OWN_MANAGER}))
+            && !with_live_rollouts.is_from_deleted_rollout(&json!({"manager": "kubectl"}))
     );
 }
 

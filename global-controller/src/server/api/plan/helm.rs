@@ -50,7 +50,7 @@ pub(super) async fn add_warning(planner: &Planner, workload: &ObjectRef, is_loca
     let answers = join_all(members.take(MAX_MEMBERS).map(|member| find_release(planner, member, workload))).await;
     if let Some(release) = answers.into_iter().flatten().next() {
         plan.warnings.push(format!(
-            "{workload} belongs to {release}. While the rollout exists, helm upgrade fails with a conflict, or the agent reverts its change. Roll out the chart with 'kubectl clusterrollout render', or give Helm the same image."
+            "{workload} belongs to {release}. While the rollout exists, helm upgrade fails with a conflict, or the agent reverts its change. Roll out the chart with the render command, or give Helm the same image."
         ));
     }
 }
