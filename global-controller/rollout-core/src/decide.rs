@@ -213,11 +213,13 @@ fn changed_members(state: &RolloutState, before: &Inputs, inputs: &Inputs) -> Op
     Some(changed)
 }
 
-/// Returns whether a stage that has succeeded runs again once the member is reachable (rule 80).
+/// Returns whether a stage may run again once the member is reachable (rule 80).
 fn can_repeat_stage(name: &str, state: &RolloutState, inputs: &Inputs) -> bool {
-    state.run().is_some_and(|run| {
-        run.untested_content(name, state, inputs).is_some()
-            && run.stage_at(inputs.stage_of(run, name, state.members.get(name))).has_succeeded()
+    state.active_runs().chain(state.run()).any(|run| {
+        let Some(content) = run.untested_content(name, state, inputs) else { return false };
+        let index = inputs.stage_of(run, name, state.members.get(name));
+        let can_restart = run.is_retesting() || !run.contents.planned.contains(&content);
+        run.stage_at(index).has_succeeded() || (index == run.stage_index && can_restart)
     })
 }
 

@@ -11,7 +11,7 @@ pub(crate) mod rollback;
 
 use crds::GateMode;
 
-use crate::analysis::holds::{GateHold, find_gate_hold, find_stopped_member, find_unmeasured_content};
+use crate::analysis::holds::{GateHold, find_gate_hold, find_stopped_member};
 use crate::analysis::required::{holds_step, pending_result};
 use crate::analysis::{GateEvaluation, find_blocked_jobs, find_step_delay, missing_source, missing_source_in_run};
 use crate::planning::approvals::has_irreplaceable_member;
@@ -213,8 +213,7 @@ pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
     }
     // This reads all records, so it waits for the end of the wave.
     if view.count(Category::Applying) + view.count(Category::Ready) == 0
-        && let Some(text) =
-            find_stopped_member(run, state, inputs).or_else(|| find_unmeasured_content(run, state, inputs))
+        && let Some(text) = find_stopped_member(run, state, inputs)
     {
         return Err(WaitingOn::GateHold { hold: GateHold::TrafficDropped, text });
     }

@@ -116,7 +116,10 @@ fn lint_approvals(
         if let Some(weight) = pending.first().filter(|_| index == run.stage_index) {
             let kept = previous.filter(|previous| previous.stage_index == index).map_or(0, |one| one.admitted.len());
             // A member that has failed is replaced if the others leave.
-            let allowed = weight.of(stage.members).max(kept).max(stage.failures + 1);
+            let mut allowed = weight.of(stage.members).max(kept).max(stage.failures + 1);
+            if run.is_retesting() {
+                allowed = allowed.max(run.contents.planned.union(&run.contents.late).count() + stage.failures);
+            }
             violations.require(run.admitted.len() <= allowed, || {
                 let count = run.admitted.len();
                 format!(

@@ -1,8 +1,6 @@
 //! Evidence that stops a run without rejecting it, because the revision may not be the cause. `resume` accepts it (rules 82
 //! and 83).
 
-use std::collections::BTreeSet;
-
 use crds::Verdict;
 
 use super::AnalysisRun;
@@ -48,7 +46,7 @@ pub(super) fn find_series_hold(
     inputs.samples.values().find(|sample| sample.gate.run == run.number && hold_of(sample).is_some())?;
     AnalysisRun::of_stages(run)
         .iter()
-        .filter(|active| active.subject() == subject && !run.ignores_failures_in(active.stage))
+        .filter(|active| active.subject == subject && !run.ignores_failures_in(active.stage))
         .find_map(|active| {
             active.series(state, inputs).iter().filter(|series| !series.is_waived).find_map(|series| {
                 let hold = hold_of(series.latest?)?;
@@ -65,20 +63,6 @@ fn hold_of(sample: &Sample) -> Option<GateHold> {
     }
     let is_persistent = sample.history.slowness.is_some_and(|slowness| slowness.is_persistent);
     (is_persistent && sample.verdict != Verdict::Pass).then_some(GateHold::SlowerThanBaseline)
-}
-
-/// Describes untested content that has no pods at the end of a pause, which would otherwise pass on other content (rule 19).
-pub(crate) fn find_unmeasured_content(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<String> {
-    if run.contents.planned.is_empty() || run.gating.gate.is_none() || run.phase.ends_at()? > inputs.now {
-        return None;
-    }
-    let reachable = state.records_in(run).filter(|(name, _)| inputs.is_reachable(name));
-    let (idle, serving): (Vec<_>, Vec<_>) = reachable.partition(|(_, record)| record.idle);
-    let measured: BTreeSet<_> = serving.iter().filter_map(|(_, record)| record.content).collect();
-    idle.into_iter().filter(|(_, record)| !run.gating.waivers.traffic.covers(record)).find_map(|(name, record)| {
-        let content = run.untested_update(record).filter(|content| !measured.contains(content))?;
-        Some(format!("cluster {name} has no pods, and no other cluster has tested {}", content.describe(&run.payload)))
-    })
 }
 
 /// Describes a member that served requests before its update, and has had no pods since. Such a member is not measured.

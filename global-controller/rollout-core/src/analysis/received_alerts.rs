@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use crds::{ObjectRef, Verdict};
 
+use super::run::Subject;
 use super::{AMBIGUOUS_SUFFIX, AnalysisRun};
 use crate::common::format;
 use crate::{AlertKind, AlertRule, Inputs, LOST_ALERTS_PREFIX, Millis, ReceivedAlert, RolloutState, Run, WatchdogRule};
@@ -127,6 +128,7 @@ fn deploys_to(payload: &crds::Payload, namespace: &str) -> bool {
 /// counts if it started after the run. An older alert may be the very problem that the run fixes (rule 29).
 pub(crate) fn alert_failure(
     run: &Run,
+    subject: Subject,
     is_wanted: impl Fn(usize) -> bool,
     state: &RolloutState,
     inputs: &Inputs,
@@ -134,15 +136,16 @@ pub(crate) fn alert_failure(
     let mut stages = (0..run.stages.len()).filter(|index| {
         let has_alerts =
             run.pipeline.analysis_of(*index).is_some_and(|one| one.parts().any(|part| part.alerts.is_some()));
-        has_alerts && is_wanted(*index)
+        has_alerts && run.can_reject(subject, *index) && is_wanted(*index)
     });
     stages.find_map(|index| {
-        run.gate_of(index)?.alerts.iter().find_map(|rule| stage_alert_failure(run, index, rule, state, inputs))
+        run.gate_of(index)?.alerts.iter().find_map(|rule| stage_alert_failure(run, subject, index, rule, state, inputs))
     })
 }
 
 fn stage_alert_failure(
     run: &Run,
+    subject: Subject,
     stage: usize,
     rule: &AlertRule,
     state: &RolloutState,
@@ -150,20 +153,22 @@ fn stage_alert_failure(
 ) -> Option<String> {
     let assignment_times: BTreeMap<&str, Millis> = state
         .records_in(run)
-        .filter(|(name, record)| inputs.stage_of(run, name, Some(record)) == stage)
+        .filter(|(name, record)| {
+            inputs.stage_of(run, name, Some(record)) == stage && run.counts_for(subject, stage, record)
+        })
         .filter(|(name, record)| record.outage != crate::Outage::Withheld && !inputs.is_withheld(run, name, record))
         .map(|(name, record)| (name.as_str(), record.assigned_at))
         .collect();
     // An edit in the rollback window starts a successor, which must not hide an alert.
-    let first =
-        state.history.runs.iter().find(|entry| entry.number == run.id && run.is_finished() && run.is_accepted());
+    let first = state.history.runs.iter().find(|entry| entry.number == run.id && subject == Subject::Window);
     let since = first.map_or(run.started_at, |entry| entry.started_at);
-    find_firing_alerts(rule, &assignment_times, since, run, state, inputs)
+    find_firing_alerts(rule, subject, &assignment_times, since, run, state, inputs)
 }
 
 /// Like [`alert_failure`], for one rule and the alerts that started at `since` or later.
 pub(super) fn find_firing_alerts(
     rule: &AlertRule,
+    subject: Subject,
     assignment_times: &BTreeMap<&str, Millis>,
     since: Millis,
     run: &Run,
@@ -181,6 +186,7 @@ pub(super) fn find_firing_alerts(
         let is_of_other_run = rule.names_member(alert, inputs)
             && inputs.desired.rollout().is_some_and(|rollout| rollout.is_pipelined(run));
         let names_rollout = !state.is_overtaken(run)
+            && !run.is_masked(subject)
             && !is_of_other_run
             && alert.labels.get(ROLLOUT).is_some_and(|name| *name == state.header.name);
         if (member.is_none() && !names_rollout) || !rule.concerns(alert, run, state, inputs) {
@@ -239,7 +245,7 @@ impl AnalysisRun<'_> {
                 return Some((Verdict::Inconclusive, format!("alert {} is firing{AMBIGUOUS_SUFFIX}", alert.name())));
             }
             let from_any_time = members.into_keys().map(|name| (name, Millis::MIN)).collect();
-            let alerts = find_firing_alerts(rule, &from_any_time, Millis::MIN, self.run, state, inputs)?;
+            let alerts = find_firing_alerts(rule, self.subject, &from_any_time, Millis::MIN, self.run, state, inputs)?;
             let text = format!("{alerts} before the update and did not resolve, which could hide a failure. Resolve the cause, or expedite the rollout");
             Some((Verdict::Inconclusive, text))
         })

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use crds::{Intent, Verdict};
 
 use super::received_alerts::find_firing_alerts;
+use super::run::Subject;
 use super::{AnalysisRun, GateEvaluation, PolicyScope};
 use crate::progress::reports::proves_health;
 use crate::{
@@ -107,6 +108,7 @@ impl VerifiedMember<'_> {
             let analysis = policy.analysis.as_deref()?;
             let ends_at = since + i64::from(analysis.min_duration_seconds) * 1000;
             let active = AnalysisRun {
+                subject: Subject::Run,
                 run: self.run?,
                 gate: Cow::Borrowed(&analysis.gate),
                 stage: 0,
@@ -169,8 +171,9 @@ impl VerifiedMember<'_> {
         let counts_alerts = !is_withheld && inputs.has_received_update(self.name, self.record);
         let alerts = self.policies.iter().filter(|_| counts_alerts).filter_map(|policy| {
             let mut rules = policy.analysis.as_ref()?.gate.alerts.iter();
-            let text = rules
-                .find_map(|rule| find_firing_alerts(rule, &assigned, self.assigned_at(), self.run?, state, inputs))?;
+            let text = rules.find_map(|rule| {
+                find_firing_alerts(rule, Subject::Run, &assigned, self.assigned_at(), self.run?, state, inputs)
+            })?;
             Some(with_name(policy, GateEvaluation::failed(text, QueryEvidence::default())))
         });
         let gates =

@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use crate::{Gate, GateId, Metric, Millis, RequiredAnalysis, Run, RunPhase};
+use crate::{Gate, GateId, MemberRecord, Metric, Millis, RequiredAnalysis, Run, RunPhase};
 
 /// The time after which a pause, or its hold, is likely to contain a blip that the revision did not cause.
 const LONG_PAUSE_MILLIS: Millis = 3_600_000;
@@ -20,6 +20,7 @@ pub(crate) struct AnalysisRun<'a> {
     pub gate: Cow<'a, Gate>,
     /// The index of the stage whose members are measured.
     pub stage: usize,
+    pub subject: Subject,
     pub id: GateId,
     /// The time from which the gate can pass. `None` while the rollout is paused, and outside of pauses.
     pub ends_at: Option<Millis>,
@@ -41,7 +42,7 @@ pub(crate) struct PolicyScope<'a> {
 
 /// What the measurements of a stage can reject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Subject {
+pub(crate) enum Subject {
     /// The run in progress.
     Run,
     /// The accepted revision, in its rollback window (rule 58).
@@ -54,16 +55,24 @@ impl Run {
         GateId { run: self.number, step: 0, started_at: self.gating.measured_since }
     }
 
-    /// Returns what the measurements of the stage with this index can reject, if anything.
-    pub(super) fn subject_of(&self, index: usize) -> Option<Subject> {
+    /// Returns whether the measurements of the stage with this index can reject `subject`. A repeated stage can have both.
+    pub(super) fn can_reject(&self, subject: Subject, index: usize) -> bool {
         let stage = self.stage_at(index);
-        if stage.reached == 0 {
-            return None;
+        match subject {
+            _ if stage.reached == 0 => false,
+            Subject::Run => self.is_progressing() && !(self.is_accepted() && stage.has_succeeded()),
+            Subject::Window => stage.has_passed() && self.window_ends_at().is_some(),
         }
-        if self.is_accepted() && stage.has_succeeded() {
-            return self.window_ends_at().map(|_| Subject::Window);
-        }
-        self.is_progressing().then_some(Subject::Run)
+    }
+
+    /// Returns whether a member of the stage with this index counts for `subject`. A repeat judges only its own updates.
+    pub(super) fn counts_for(&self, subject: Subject, index: usize, record: &MemberRecord) -> bool {
+        !self.stage_at(index).is_repeated || self.can_undo(record) == (subject == Subject::Run)
+    }
+
+    /// Returns whether untested content may be what a query or alert without a member shows, instead of `subject`.
+    pub(super) fn is_masked(&self, subject: Subject) -> bool {
+        subject == Subject::Window && self.stage().is_repeated
     }
 }
 
@@ -79,30 +88,51 @@ impl<'a> AnalysisRun<'a> {
         };
         let gate = Cow::Borrowed(run.gating.gate.as_ref()?);
         let id = GateId { run: run.number, step: run.step, started_at: run.gating.started_at };
-        Some(Self { run, gate, stage: run.stage_index, id, ends_at, is_outside_pause: false, policy: None })
+        Some(Self {
+            run,
+            gate,
+            stage: run.stage_index,
+            subject: Subject::Run,
+            id,
+            ends_at,
+            is_outside_pause: false,
+            policy: None,
+        })
     }
 
     /// Returns the analysis of each stage that is measured. A run without any pause or soak checks only health.
     pub fn of_stages(run: &'a Run) -> Vec<Self> {
         let has_pause = run.pipeline.longest_pause() > 0;
-        let stages = (0..run.stages.len()).filter(|index| match run.subject_of(*index) {
-            Some(Subject::Run) => has_pause,
-            Some(Subject::Window) => true,
-            None => false,
-        });
-        stages.filter_map(|stage| Self::of_stage(run, stage)).collect()
+        (0..run.stages.len())
+            .flat_map(|stage| [(stage, Subject::Run), (stage, Subject::Window)])
+            .filter(|(stage, subject)| run.can_reject(*subject, *stage) && (has_pause || *subject == Subject::Window))
+            .filter_map(|(stage, subject)| Self::of_stage(run, stage, subject))
+            .collect()
     }
 
-    fn of_stage(run: &'a Run, stage: usize) -> Option<Self> {
-        if let Some(pause) = Self::of_pause(run).filter(|pause| pause.stage == stage) {
+    fn of_stage(run: &'a Run, stage: usize, subject: Subject) -> Option<Self> {
+        if let Some(pause) = Self::of_pause(run).filter(|pause| pause.stage == stage && pause.subject == subject) {
             return Some(pause);
         }
         let gate = run.gate_of(stage)?;
-        Some(Self { run, gate, stage, id: run.analysis_id(), ends_at: None, is_outside_pause: true, policy: None })
+        Some(Self {
+            run,
+            gate,
+            stage,
+            subject,
+            id: run.analysis_id(),
+            ends_at: None,
+            is_outside_pause: true,
+            policy: None,
+        })
     }
 
-    pub(super) fn subject(&self) -> Subject {
-        self.run.subject_of(self.stage).unwrap_or(Subject::Run)
+    /// Returns whether a later stage outweighs a failure of this gate (rule 83).
+    pub(super) fn is_outweighed(&self) -> bool {
+        match self.subject {
+            Subject::Run => self.run.has_later_evidence(self.stage),
+            Subject::Window => self.run.has_later_pass(self.stage),
+        }
     }
 
     /// Identifies the analysis that this gate is a part of.
@@ -116,7 +146,7 @@ impl<'a> AnalysisRun<'a> {
             return self.ends_at.is_some() || !metric.rule.runs_once();
         }
         if metric.rule.is_comparison() {
-            return self.subject() == Subject::Run && !self.run.stage_at(self.stage).is_expedited;
+            return self.subject == Subject::Run && !self.run.stage_at(self.stage).is_expedited;
         }
         !(self.is_outside_pause && metric.rule.runs_once())
     }
@@ -139,7 +169,9 @@ impl<'a> AnalysisRun<'a> {
         if let Some(policy) = self.policy {
             return policy.has_passed && self.run.is_finished();
         }
-        let is_resting = self.run.stage_at(self.stage).has_succeeded() || self.run.phase == RunPhase::AwaitingApproval;
+        let is_resting = self.subject == Subject::Window
+            || self.run.stage_at(self.stage).has_succeeded()
+            || self.run.phase == RunPhase::AwaitingApproval;
         is_resting && (since < self.run.gating.passed_at || now > since + SETTLED_MILLIS)
     }
 

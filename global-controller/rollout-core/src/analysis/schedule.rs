@@ -298,7 +298,7 @@ fn build_request(
         is_baseline_stale: series.is_baseline_stale(state),
         may_hold: active.policy.is_none() && !series.is_waived,
         has_passed: active.has_passed(since, now),
-        can_recover: active.policy.is_none() && run.has_later_evidence(active.stage),
+        can_recover: active.policy.is_none() && active.is_outweighed(),
         slow_share: slowdown.map_or(1.0, |slowdown| f64::from(slowdown.slow.max(1)) / f64::from(slowdown.timed.max(1))),
     };
     MeasurementRequest {

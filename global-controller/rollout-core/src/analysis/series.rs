@@ -142,7 +142,7 @@ impl<'a> AnalysisRun<'a> {
             } else if metric.is_per_member() || self.policy.is_some() {
                 let members = updated.iter().filter(|(name, _)| self.covers(metric, name));
                 members.map(|(name, since)| (Some(*name), *since)).collect()
-            } else if state.is_overtaken_in(self.run, self.stage) {
+            } else if state.is_overtaken_in(self.run, self.stage) || self.run.is_masked(self.subject) {
                 Vec::new()
             } else {
                 vec![(None, last_healthy_at)]
@@ -245,13 +245,10 @@ impl<'a> AnalysisRun<'a> {
                 (MemberPhase::Unhealthy { .. }, None) => record.stability.healthy_since?,
                 _ => return None,
             };
-            // A repeated stage judges only its own updates, unless the others are still in their rollback window.
-            let is_final =
-                self.run.stage_at(self.stage).is_repeated && accepted.is_some_and(|one| one.window_ends_at.is_none());
             let is_measurable = inputs.stage_of(self.run, name, Some(record)) == self.stage
                 && inputs.is_reachable(name)
                 && !record.idle
-                && !is_final;
+                && self.run.counts_for(self.subject, self.stage, record);
             is_measurable.then_some((name.as_str(), since.max(self.run.gating.degraded_until)))
         };
         state.records_in(self.run).filter_map(healthy_since).collect()

@@ -45,8 +45,8 @@ impl GateEvaluation {
     /// Evaluates the gate of a run in progress. Returns `None` if no pause or soak is being measured and no alert or series
     /// has failed.
     pub fn of(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<Self> {
-        let can_reject = |stage: usize| run.subject_of(stage) == Some(Subject::Run) && !run.has_later_evidence(stage);
-        if let Some(text) = alert_failure(run, can_reject, state, inputs) {
+        let can_reject = |stage: usize| !run.has_later_evidence(stage);
+        if let Some(text) = alert_failure(run, Subject::Run, can_reject, state, inputs) {
             return Some(Self::failed(text, QueryEvidence::default()));
         }
         let evaluation = AnalysisRun::of_pause(run).map(|pause| Self::evaluate_active(&pause, state, inputs));
@@ -54,7 +54,7 @@ impl GateEvaluation {
         if evaluation.as_ref().is_some_and(|evaluation| evaluation.is_fleet_wide || evaluation.failure().is_some()) {
             return evaluation;
         }
-        Self::failure_outside_pause(run, can_reject, state, inputs)
+        Self::failure_outside_pause(run, Subject::Run, can_reject, state, inputs)
             .or_else(|| Some(evaluation?.with_earlier_stages(run, state, inputs)))
     }
 
@@ -82,19 +82,20 @@ impl GateEvaluation {
 
     /// Returns the failed evaluation of a stage whose evidence a later stage outweighs (rule 83).
     pub(super) fn failure_in_earlier_stage(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<Self> {
-        if !run.has_later_evidence(0) {
+        if !run.has_later_pass(0) {
             return None;
         }
-        let is_outweighed = |stage: usize| run.subject_of(stage) == Some(Subject::Run) && run.has_later_evidence(stage);
-        let alert = alert_failure(run, is_outweighed, state, inputs);
+        let is_outweighed = |stage: usize| run.has_later_evidence(stage);
+        let alert = alert_failure(run, Subject::Run, is_outweighed, state, inputs);
         let alert = alert.map(|text| Self::failed(text, QueryEvidence::default()));
-        alert.or_else(|| Self::failure_outside_pause(run, is_outweighed, state, inputs))
+        alert.or_else(|| Self::failure_outside_pause(run, Subject::Run, is_outweighed, state, inputs))
     }
 
     /// Returns the failed evaluation if a series has exceeded its failure limit in a stage that is in no pause, and whose index
     /// `is_wanted`.
     pub(super) fn failure_outside_pause(
         run: &Run,
+        subject: Subject,
         is_wanted: impl Fn(usize) -> bool,
         state: &RolloutState,
         inputs: &Inputs,
@@ -102,8 +103,8 @@ impl GateEvaluation {
         // Every decision asks, and listing the series is far more work than this.
         let id = run.analysis_id();
         inputs.samples.values().find(|sample| sample.history.has_failed && sample.history.analysis == id)?;
-        let stages = AnalysisRun::of_stages(run);
-        stages.iter().filter(|active| active.is_outside_pause && is_wanted(active.stage)).find_map(|active| {
+        let stages = AnalysisRun::of_stages(run).into_iter().filter(|active| active.subject == subject);
+        stages.filter(|active| active.is_outside_pause && is_wanted(active.stage)).find_map(|active| {
             let all_series = active.series(state, inputs);
             let controls = ControlGroup::list(&all_series);
             if controls.iter().any(ControlGroup::is_degraded) {

@@ -20,11 +20,11 @@ pub(crate) struct WindowFailure {
 /// Returns the most serious failure in an open rollback window.
 pub(crate) fn window_failure(state: &RolloutState, inputs: &Inputs) -> Option<WindowFailure> {
     let run = state.run_in_window()?;
-    if let Some(evaluation) = failure_in(run, |stage| !run.has_later_evidence(stage), state, inputs) {
+    if let Some(evaluation) = failure_in(run, |stage| !run.has_later_pass(stage), state, inputs) {
         return Some(WindowFailure { evaluation, no_rollback_reason: manual_rollback_reason(state, inputs) });
     }
-    if run.has_later_evidence(0)
-        && let Some(evaluation) = failure_in(run, |stage| run.has_later_evidence(stage), state, inputs)
+    if run.has_later_pass(0)
+        && let Some(evaluation) = failure_in(run, |stage| run.has_later_pass(stage), state, inputs)
     {
         return Some(WindowFailure { evaluation, no_rollback_reason: Some("only an earlier stage fails") });
     }
@@ -43,12 +43,11 @@ fn failure_in(
     if let Some(text) = find_crash_loop(run, &is_wanted, state, inputs) {
         return Some(GateEvaluation::failed(text, QueryEvidence::default()));
     }
-    let is_judged = |stage: usize| run.subject_of(stage) == Some(Subject::Window) && is_wanted(stage);
-    match alert_failure(run, is_judged, state, inputs) {
+    match alert_failure(run, Subject::Window, &is_wanted, state, inputs) {
         Some(text) => {
             Some(GateEvaluation::failed(format!("{text} during the rollback window"), QueryEvidence::default()))
         }
-        None => GateEvaluation::failure_outside_pause(run, is_judged, state, inputs),
+        None => GateEvaluation::failure_outside_pause(run, Subject::Window, &is_wanted, state, inputs),
     }
 }
 
@@ -73,7 +72,7 @@ pub(crate) fn window_result(state: &RolloutState, inputs: &Inputs) -> Option<(Op
     let without_queries = |verdict, text: &str| (Some(verdict), text.to_owned(), QueryEvidence::default());
     let severity = |verdict: Option<Verdict>| verdict.map_or(1, |verdict| if verdict == Verdict::Pass { 0 } else { 2 });
     let stages = AnalysisRun::of_stages(run);
-    let results = stages.iter().filter(|active| active.subject() == Subject::Window).filter_map(|active| {
+    let results = stages.iter().filter(|active| active.subject == Subject::Window).filter_map(|active| {
         if let Some((verdict, text)) = active.alert_hold(state, inputs) {
             return Some(without_queries(verdict, &text));
         }

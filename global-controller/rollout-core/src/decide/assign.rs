@@ -158,7 +158,8 @@ fn next_members(view: RunView<'_>, stage: usize) -> Vec<String> {
         ready = Box::new(ready.filter(preflight.into_filter(view)));
     }
     if view.run.payload.workload().is_none() && view.run.rollback_check != RollbackCheck::Waived {
-        ready = Box::new(ready.filter(limit_unchecked_content(view)));
+        // The preflight covers only the next members in the plan, so none may be passed over.
+        ready = Box::new(ready.take_while(limit_unchecked_content(view)));
     }
     if let Some(mut domains) = DomainLimits::of(view) {
         ready = Box::new(ready.filter(move |name| domains.reserve(name)));

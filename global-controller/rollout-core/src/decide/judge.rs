@@ -107,11 +107,13 @@ fn find_failure(view: RunView<'_>, has_more: bool) -> Option<(Cause, String)> {
         return Some((Cause::Members, run.describe_member_failures()));
     }
     let counts = view.stage(run.stage_index);
-    let have_all_failed = if counts.failed > 0 && run.is_retesting() && !run.admitted.is_empty() {
-        view.admitted_evidence().all(|category| matches!(category, Category::RollingBack | Category::RollbackEnded))
-    } else {
-        counts.failed == counts.total
-    };
+    let have_all_failed =
+        if counts.failed > 0 && run.is_accepted() && run.stage().is_repeated && !run.admitted.is_empty() {
+            view.admitted_evidence()
+                .all(|(_, category)| matches!(category, Category::RollingBack | Category::RollbackEnded))
+        } else {
+            counts.failed == counts.total
+        };
     if counts.failed > 0 && have_all_failed && run.step_number() > 0 {
         let location = format::in_stage(run.stage_name());
         return Some((

@@ -21,6 +21,10 @@ pub(super) fn reject(draft: &mut Draft<'_>, id: RunId, cause: Cause, message: &s
     run.phase = RunPhase::RollingBack;
     run.finished_at = None;
     run.retry_requested_at = None;
+    if run.is_accepted() && run.stage().is_repeated {
+        // A member that returns to tested content must not bring its failed series into the rollback window.
+        run.gating.measured_since = draft.inputs.now;
+    }
     let number = run.number;
     let revision = run.revision.clone();
     let has_passed_stage = run.has_passed_any();

@@ -473,13 +473,14 @@ impl Run {
     /// Returns whether a stage after the one with this index has passed a measured pause or soak. Its evidence outweighs a
     /// failure that only the earlier stage shows, such as that of a load test in staging (rule 83).
     pub(crate) fn has_later_evidence(&self, index: usize) -> bool {
-        // The later stages have passed with other content.
-        if self.stage().is_repeated {
-            return false;
-        }
+        !self.stage_at(index).is_repeated && self.has_later_pass(index)
+    }
+
+    /// Like [`Self::has_later_evidence`], but only for tested content, so it also applies to a repeated stage.
+    pub(crate) fn has_later_pass(&self, index: usize) -> bool {
         (index + 1..self.stages.len()).any(|later| {
             let (progress, stage) = (self.stage_at(later), self.pipeline.stage_at(later));
-            let has_passed_pause = if progress.has_succeeded() {
+            let has_passed_pause = if progress.has_passed() {
                 stage.longest_pause() > 0
             } else {
                 later == self.stage_index && self.gating.passed_in_stage == progress.name
@@ -593,7 +594,7 @@ impl Run {
     /// Returns whether failures keep members from catching up in the stages that have succeeded (rule 35).
     pub(crate) fn is_catch_up_held(&self) -> bool {
         self.gating.policy_failure.is_some()
-            || self.stages.iter().any(|stage| stage.has_succeeded() && stage.exceeds_budget())
+            || self.stages.iter().any(|stage| stage.has_passed() && stage.exceeds_budget())
     }
 
     /// Formats the member failures: "2 clusters failed, 1 allowed; first failure: cluster m1 was unhealthy for 60s".

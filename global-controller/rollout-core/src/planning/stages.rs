@@ -116,7 +116,7 @@ impl Run {
 
     /// Admits members of the current stage until it has `size` of them. Those that the stage runs again for go first, then
     /// those that already have the revision, the [canaries](is_canary), and then the others in the order of `plan`.
-    /// Returns the number of members that lack the revision.
+    /// Each retested content gets a member, even beyond `size`. Returns the number of members that lack the revision.
     pub(crate) fn admit(&mut self, size: usize, plan: &[String], state: &RolloutState, inputs: &Inputs) -> usize {
         let mut waiting: Vec<&String> = plan
             .iter()
@@ -135,7 +135,9 @@ impl Run {
                 !is_canary(state, &self.pipeline, name),
             )
         });
-        waiting.truncate(size.saturating_sub(self.admitted.len()));
+        let canaries = self.find_missing_canaries(waiting.iter().copied(), state, inputs);
+        waiting.sort_by_key(|name| !canaries.contains(name));
+        waiting.truncate(size.saturating_sub(self.admitted.len()).max(canaries.len()));
         let added = waiting.iter().filter(|name| state.phase_in(self, name).is_unassigned()).count();
         if !waiting.is_empty() {
             Arc::make_mut(&mut self.admitted).extend(waiting.into_iter().cloned());

@@ -41,7 +41,8 @@ impl Run {
         }
         let is_retried = self.is_accepted() && self.retry_requested_at.is_some();
         if !is_retried && state.members.get(name).is_some_and(|record| record.failed_in == self.id) {
-            return self.admitted.contains(name) && !has_succeeded;
+            // `maxFailures` covers such a member, but a repeat of the accepted revision fails with its canaries.
+            return self.admitted.contains(name) && self.is_accepted() && self.stage_at(index).is_repeated;
         }
         !has_succeeded || inputs.is_available(name)
     }
@@ -53,9 +54,36 @@ impl Run {
 
     /// Returns whether a member of the current stage has the content that the steps run for.
     pub(crate) fn is_evidence(&self, name: &str, state: &RolloutState, inputs: &Inputs) -> bool {
-        let late = &self.contents.late;
-        !self.is_retesting()
-            || self.untested_content(name, state, inputs).is_some_and(|one| late.is_empty() || late.contains(&one))
+        !self.is_retesting() || self.retested_content(name, state, inputs).is_some()
+    }
+
+    /// Returns the content of a member of the current stage, if the stage runs again for that content.
+    pub(crate) fn retested_content(&self, name: &str, state: &RolloutState, inputs: &Inputs) -> Option<ContentId> {
+        let retested = if self.stage().is_repeated { &self.contents.planned } else { &self.contents.late };
+        let content = self.untested_content(name, state, inputs).filter(|one| retested.contains(one))?;
+        self.needs_steps(name, self.stage_index, state, inputs).then_some(content)
+    }
+
+    /// Returns the first available member in `names` for each retested content that has no admitted member left.
+    pub(crate) fn find_missing_canaries<'a>(
+        &self,
+        names: impl Iterator<Item = &'a String>,
+        state: &RolloutState,
+        inputs: &Inputs,
+    ) -> Vec<&'a String> {
+        if !self.is_retesting() {
+            return Vec::new();
+        }
+        let admitted =
+            self.admitted.iter().filter(|name| state.members.get(*name).is_none_or(|one| one.failed_in != self.id));
+        let mut covered: BTreeSet<_> = admitted.filter_map(|name| self.retested_content(name, state, inputs)).collect();
+        // Otherwise an override per cluster would bypass the approval of a required strategy (rule 75).
+        let is_approved = self.pending_approvals(self.stage_index).is_empty();
+        names
+            .filter(|name| !self.admitted.contains(*name) && inputs.is_available(name))
+            .filter(|name| is_approved || !inputs.is_protected(self, name))
+            .filter(|name| self.retested_content(name, state, inputs).is_some_and(|one| covered.insert(one)))
+            .collect()
     }
 
     /// Returns the members that [need the steps](Self::needs_steps) of a stage, each with its content.
@@ -74,17 +102,20 @@ impl Run {
 
     /// Records the untested content of the current stage. Returns whether its steps must restart, because they have not covered it.
     pub(crate) fn plan_contents(&mut self, state: &RolloutState, inputs: &Inputs) -> bool {
-        let members = self.untested_members(self.stage_index, state, inputs);
-        let assigned = members.iter().filter(|(name, _)| state.phase_in(self, name).is_assigned());
-        let running: BTreeSet<ContentId> = assigned.map(|(_, content)| *content).collect();
+        let mut members = self.untested_members(self.stage_index, state, inputs);
         let has_begun = self.step > 0 || !self.admitted.is_empty();
+        if has_begun || self.is_retesting() {
+            members.retain(|(name, content)| self.contents.planned.contains(content) || inputs.is_available(name));
+        }
         let contents = &mut self.contents;
         let before = std::mem::replace(&mut contents.planned, members.iter().map(|(_, content)| *content).collect());
         let late = if has_begun { &contents.planned - &before } else { BTreeSet::new() };
-        contents.late.retain(|one| contents.planned.contains(one) && (late.is_empty() || !running.contains(one)));
+        contents.late.retain(|one| contents.planned.contains(one));
         contents.late.extend(&late);
         let has_evidence = self.admitted.iter().any(|name| self.is_evidence(name, state, inputs));
-        !(late.is_empty() && (has_evidence || self.admitted.is_empty()))
+        let missing = self.find_missing_canaries(members.iter().map(|(name, _)| *name), state, inputs);
+        let is_covered = members.is_empty() || self.admitted.is_empty() || (has_evidence && missing.is_empty());
+        !late.is_empty() || !is_covered
     }
 
     /// Makes the stage restart if a relabeled member of its steps gets content that none of them runs.

@@ -1,10 +1,12 @@
 //! Read-only views of a rollout and of one of its runs, from which holds, alerts and the status are derived.
 
+use std::collections::BTreeSet;
+
 use super::category::Category;
 use super::reports::{current_report, member_problem, rollback_problems};
 use super::rollback::RollbackCategory;
 use super::tally::{Group, StageCounts, Tally};
-use crate::{Inputs, MemberProblem, RollbackCheck, RolloutState, Run, ShortList};
+use crate::{ContentId, Inputs, MemberProblem, RollbackCheck, RolloutState, Run, ShortList, Weight};
 
 /// A rollout's state and inputs, with the tally of its members.
 #[derive(Clone, Copy)]
@@ -113,7 +115,7 @@ impl<'a> RunView<'a> {
 
     /// Like [`Self::problems`], without the members that a later stage outweighs.
     pub fn decisive_problems(&self, category: Category) -> ShortList<MemberProblem> {
-        if !self.run.has_later_evidence(0) {
+        if !self.run.has_later_pass(0) {
             return self.problems(category);
         }
         let ShortList { first, total } = self.members(category).filter(|name| !self.is_outweighed(name)).collect();
@@ -154,16 +156,23 @@ impl<'a> RunView<'a> {
             return self.total().healthy;
         }
         if self.run.is_retesting() {
-            return self.admitted_evidence().filter(|category| *category == Category::Healthy).count();
+            let (healthy, others): (Vec<_>, Vec<_>) =
+                self.admitted_evidence().partition(|(_, one)| *one == Category::Healthy);
+            let proven: BTreeSet<_> = healthy.iter().map(|(content, _)| content).collect();
+            let is_complete =
+                others.iter().all(|(content, one)| *one == Category::RollbackEnded || proven.contains(content));
+            // At the full weight, no further member depends on the evidence.
+            return if is_complete || self.run.weight() == Weight::FULL { healthy.len() } else { 0 };
         }
         self.stage(self.run.stage_index).healthy
     }
 
-    /// Returns the categories of the admitted members that have the content that the steps run for.
-    pub fn admitted_evidence(&self) -> impl Iterator<Item = Category> {
+    /// Returns the content and the category of each admitted member that the stage runs again for.
+    pub fn admitted_evidence(&self) -> impl Iterator<Item = (ContentId, Category)> {
         let RolloutView { state, inputs, tally, .. } = self.rollout;
-        let members = self.run.admitted.iter().filter(move |name| self.run.is_evidence(name, state, inputs));
-        members.filter_map(move |name| Some(tally.progress_of(name)?.category))
+        self.run.admitted.iter().filter_map(move |name| {
+            Some((self.run.retested_content(name, state, inputs)?, tally.progress_of(name)?.category))
+        })
     }
 
     /// Returns how many more members of a stage may be assigned the revision.

@@ -4,8 +4,9 @@ use crds::ActionKind::{Abort, Approve, Resume, Retry};
 use crds::{ActionKind, Phase};
 use rollout_core::Reachability;
 
+use crate::simulation::metrics::of_thousand;
 use crate::simulation::policies::freeze;
-use crate::simulation::stages::{APPROVAL, staged};
+use crate::simulation::stages::{APPROVAL, numbered, staged};
 use crate::simulation::{Simulation, events};
 use crate::variants::deployment;
 
@@ -154,7 +155,7 @@ fn rule_80_restoring_the_labels_ends_the_run_and_passes_nothing() {
 
 #[test]
 fn rule_80_abort_restores_a_member_that_was_relabeled_twice() {
-    for (members, variants) in [("prod3", "aaca"), (PROD, "aabc")] {
+    for (members, variants) in [("prod3", "aacb"), (PROD, "caba")] {
         let mut sim = at_canary();
         relabel(&mut sim, members, "c");
         expect(&mut sim, "Approval", variants);
@@ -283,12 +284,11 @@ fn rule_80_new_set_of_overrides_repeats_the_stage() {
 }
 
 #[test]
-fn rule_19_variant_without_pods_does_not_pass_on_the_evidence_of_another() {
+fn rule_19_standby_variant_does_not_hold_a_release() {
     let mut sim = fleet("prod1 prod2", &[("prod", "soak: 30")]);
     relabel(&mut sim, "prod2", "b");
     sim.agents.get_mut("prod2").unwrap().desired = 0;
-    expect(&mut sim, "TrafficDropped", "ab");
-    act(&mut sim, Resume, "done", "ab");
+    expect(&mut sim, "done", "ab");
 }
 
 #[test]
@@ -297,4 +297,138 @@ fn rule_80_each_variant_has_its_own_rollback_check() {
     relabel(&mut sim, "prod3 prod4", "b");
     sim.agents.get_mut("prod3").unwrap().rollback_rejection = Some("immutable field".to_owned());
     expect(&mut sim, "RollbackBlocked", "aab-");
+}
+
+/// Returns two stages in the rollback window of their second revision. One of them is repeated for `member`.
+fn repeated_in_window(member: &str) -> Simulation {
+    let mut sim = fleet("dev1 dev2 prod1 prod2", &[("dev", "soak: 150"), ("prod", "soak: 150")]);
+    sim.set_analysis("{interval: 10, successRate: {}, alerts: {match: {alertname: Leak}}}");
+    sim.run_for(320);
+    set_variants(&mut sim, "v3");
+    sim.edit(|spec| spec.rollback = Some("{window: 2h}".to_owned()));
+    sim.run_for(220);
+    expect(&mut sim, "done", "aaaa");
+    relabel(&mut sim, member, "b");
+    sim.run_for(5);
+    sim
+}
+
+#[test]
+fn rule_58_window_covers_the_other_members_of_a_repeated_stage() {
+    for (is_aborted, is_alert) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut sim = repeated_in_window("prod2");
+        if is_aborted {
+            act(&mut sim, Abort, "StageFailed", "aaaa");
+        }
+        if is_alert {
+            sim.fire_alert("1", &[("alertname", "Leak"), ("cluster", "prod1")], 0);
+        } else {
+            sim.degrade("prod1");
+        }
+        sim.run_for(400);
+        assert_eq!(sim.status.run, 3);
+        assert_eq!(sim.reason(), "Quarantined", "{}", sim.message());
+        assert_eq!(running(&sim), "----");
+    }
+}
+
+#[test]
+fn rule_58_failed_variant_does_not_reject_the_accepted_revision() {
+    let mut sim = repeated_in_window("prod2");
+    let mut alerted = sim.clone();
+    sim.degrade("prod2");
+    expect(&mut sim, "StageFailed", "aaaa");
+    sim.stub_metric("success-rate", Some("prod2"), of_thousand(1000.0));
+    relabel(&mut sim, "prod2", "a");
+    expect(&mut sim, "StageFailed", "aaaa");
+    alerted.fire_alert("1", &[("alertname", "Leak"), ("cluster", "prod2"), ("rollout", &sim.state.header.name)], 0);
+    expect(&mut alerted, "StageFailed", "aaaa");
+}
+
+#[test]
+fn rule_83_later_stage_outweighs_tested_content_while_a_stage_is_repeated() {
+    for (member, variants) in [("prod2", "aaab"), ("dev2", "abaa")] {
+        let mut sim = repeated_in_window(member);
+        sim.fire_alert("1", &[("alertname", "Leak"), ("cluster", "dev1")], 0);
+        sim.run_for(100);
+        expect(&mut sim, "DegradedAfterSuccess", variants);
+    }
+}
+
+/// Returns a fleet in its soak, which `members` have just joined with the variant `b`.
+fn joined_in_soak(members: &str) -> Simulation {
+    let mut sim = fleet(PROD, &[("prod", "steps: [{setWeight: 10, pause: 30}], soak: 30")]);
+    sim.edit(|spec| spec.max_failures = Some("1".to_owned()));
+    sim.run_for(40);
+    sim.join(members);
+    relabel(&mut sim, members, "b");
+    sim
+}
+
+#[test]
+fn rule_80_max_failures_covers_a_joiner_with_a_new_variant() {
+    for (members, variants) in [("prod5", "aaaa-"), ("prod5 prod6 prod7", "aaaa-bb")] {
+        let mut sim = joined_in_soak(members);
+        sim.agents.get_mut("prod5").unwrap().never_healthy = true;
+        sim.run_for(10);
+        sim.advance(3600);
+        sim.run_for(10);
+        assert!(running(&sim).ends_with('-'));
+        sim.run_for(100);
+        assert_eq!((sim.phase(), running(&sim).as_str()), (Phase::Succeeded, variants), "{}", sim.message());
+    }
+}
+
+#[test]
+fn rule_80_new_variant_counts_once_a_member_is_available() {
+    let mut sim = joined_in_soak("prod5");
+    let mut cordoned = sim.clone();
+    cordoned.cordon("prod5", true);
+    expect(&mut cordoned, "Deferred", "aaaa-");
+    sim.set_unreachable("prod5");
+    sim.run_for(5);
+    expect(&mut sim.clone(), "Deferred", "aaaa-");
+    sim.set_reachability("prod5", Reachability::Reachable);
+    assert_eq!(events(&sim.decide(), "StageRestarted").len(), 1);
+    expect(&mut sim, "done", "aaaab");
+}
+
+#[test]
+fn rule_80_each_new_variant_needs_its_own_canary() {
+    let mut sim = released();
+    sim.edit(|spec| spec.max_unreachable = Some("1".to_owned()));
+    relabel(&mut sim, "prod1 prod2", "b");
+    relabel(&mut sim, "prod3 prod4", "c");
+    sim.run_for(10);
+    sim.set_unreachable("prod3");
+    expect(&mut sim, "MemberUnreachable", "baca");
+    sim.set_reachability("prod3", Reachability::Reachable);
+    expect(&mut sim, "Approval", "baca");
+    act(&mut sim, Approve, "done", "bbcc");
+}
+
+#[test]
+fn rule_26_rollback_check_lets_no_member_skip_its_preflight() {
+    let steps = "maxConcurrency: 2, steps: [{setWeight: 1, pause: 30}], soak: 30";
+    let mut sim = fleet(&numbered("prod", 20), &[("prod", steps)]);
+    let names = sim.member_names();
+    relabel(&mut sim, &names[1..19].join(" "), "b");
+    relabel(&mut sim, &names[19], "c");
+    sim.run_for(10);
+    sim.stub_preflight(&names[19], crds::QueryResult::Failed("server returned HTTP 401".to_owned()));
+    sim.run_for(100);
+    assert!(running(&sim).starts_with("abb") && running(&sim).ends_with('-'), "{}", running(&sim));
+}
+
+#[test]
+fn rule_35_catch_up_keeps_its_failure_budget_after_an_aborted_repeat() {
+    let mut sim = at_canary();
+    act(&mut sim, Abort, "StageFailed", "aaaa");
+    sim.join("prod5");
+    sim.agents.get_mut("prod5").unwrap().never_healthy = true;
+    sim.run_for(10);
+    sim.advance(3600);
+    sim.run_for(10);
+    sim.join("prod6");
+    expect(&mut sim, "StageFailed", "aaaa--");
 }

@@ -128,7 +128,10 @@ impl Simulation {
                 } else {
                     before.admitted.contains(member)
                 };
+                // A repeated stage of the accepted revision leaves tested content to the rollback window.
+                let is_tested = record.content.is_none_or(|content| before.contents.passed.contains(&content));
                 record.run == before.id
+                    && !(is_tested && before.is_accepted() && before.stage().is_repeated)
                     && is_in_stage
                     && matches!(record.phase, MemberPhase::Healthy { .. })
                     && !record.idle
