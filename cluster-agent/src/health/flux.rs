@@ -50,9 +50,14 @@ pub(super) fn refine_readiness(object: &Value, readiness: Readiness) -> Readines
     if has_released && !is_status_stale(object) {
         Readiness::Ready
     } else if ready.status == "False" && ready.generation == generation {
-        // After a remediation, only `Released` has the error.
-        let failure = condition(object, "Released").filter(|one| one.status == "False" && one.generation == generation);
-        readiness.with_cause(failure.unwrap_or(ready).message)
+        match condition(object, "Released").filter(|one| one.status == "False" && one.generation == generation) {
+            // After a remediation, only `Released` has the error. It follows the names of the release and the chart.
+            Some(failure) => {
+                let error = failure.message.split_once(": ").map_or(failure.message, |(_, error)| error);
+                readiness.map_message(|_| format!("{}: {error}", failure.reason))
+            }
+            None => readiness.with_cause(ready.message),
+        }
     } else {
         readiness
     }
