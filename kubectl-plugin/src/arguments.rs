@@ -348,8 +348,8 @@ Examples:
     Rebind(RebindArguments),
     /// Return the objects of a cluster to Helm and kubectl after its agent was removed
     ///
-    /// Removes the labels and field managers of rollouts, and changes no value. An agent does this itself when a rollout is
-    /// deleted, and takes back the objects of a rollout that still exists. Needs permission to list all kinds in the member.
+    /// Removes the assignments, labels and field managers of rollouts, and changes no value. An agent does this itself when a
+    /// rollout is deleted, and takes back the objects of a rollout that still exists. Needs permission to list all kinds in the member.
     /// Does not contact the hub.
     #[command(after_help = "Examples:
   # Hand over the objects of all rollouts

@@ -4,7 +4,7 @@ pub(super) mod completed_jobs;
 
 use std::collections::BTreeMap;
 
-use crds::deletion::{Retention, may_have_dependents, may_own_data};
+use crds::deletion::{ALLOW_DATA_LOSS_ANNOTATION, Retention, is_helm_release, may_have_dependents, may_own_data};
 use crds::{Intent, ObjectRef, OnDrift, RetainedObjects, WorkloadObservation};
 use field_ownership::{FieldSet, owner_of};
 use serde_json::{Value, json};
@@ -316,8 +316,13 @@ impl ManifestDiff<'_> {
         if !names.is_empty() {
             parts.push(format!("not pruned: {}", names.join(", ")));
         }
-        if retained.filter(|object| self.state.entry(object).is_some()).any(may_have_dependents) {
-            parts.push("deleting a custom resource may also delete what it owns".to_owned());
+        if retained
+            .filter(|object| self.state.entry(object).is_some() && !is_helm_release(object))
+            .any(may_have_dependents)
+        {
+            parts.push(format!(
+                "to prune a custom resource and what it owns, annotate it with {ALLOW_DATA_LOSS_ANNOTATION}=true"
+            ));
         }
         if let Some(snapshot) = self.state.snapshot(&self.desired.hash) {
             let targets: BTreeMap<_, _> = self.desired.objects.iter().map(|target| (&target.object, target)).collect();

@@ -85,8 +85,9 @@ async fn fleet_survives_ca_compromise_and_hub_replacement_with_history() {
     volumes_are_expanded_without_a_restart(&shell).await;
     uninstall_job_is_harmless_while_the_controller_exists(&shell).await;
     shell.run_section("clusters", "Removing a cluster").await;
-    let workload =
-        shell.run("kubectl --context prod-eu -n shop get deploy checkout -o yaml --show-managed-fields").await;
+    let workload = shell
+        .run("kubectl --context prod-eu -n shop get deploy,rolloutassignments -o yaml --show-managed-fields")
+        .await;
     assert!(!workload.contains("rollout.example.com"), "{workload}");
     let remaining = shell.run("kubectl --context prod-eu get daemonsets,namespaces -A -o name").await;
     assert!(remaining.contains("namespace/rollout-system") && !remaining.contains("cluster-agent"), "{remaining}");

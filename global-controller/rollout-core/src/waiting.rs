@@ -312,6 +312,8 @@ pub enum WaitingOn {
         members: usize,
         /// The revision of the run.
         revision: Revision,
+        /// The untested content for which the stage runs again, such as "variant small".
+        untested: Option<String>,
     },
     /// The run is in the soak of a stage.
     Soak {
@@ -390,7 +392,16 @@ impl WaitingOn {
     pub(crate) fn approval(run: &Run, members: usize) -> Self {
         let step = run.step_number();
         let steps = run.stage_spec().step_count();
-        Self::Approval { stage: run.stage_name().to_owned(), step, steps, members, revision: run.revision.clone() }
+        let contents: Vec<String> = run.retested_contents().iter().map(|one| one.describe(&run.payload)).collect();
+        let untested = (!contents.is_empty()).then(|| crate::common::format::list(&contents));
+        Self::Approval {
+            stage: run.stage_name().to_owned(),
+            step,
+            steps,
+            members,
+            revision: run.revision.clone(),
+            untested,
+        }
     }
 
     /// Returns the waiting reason for the worst `result` of the members that have yet to pass the analysis of a policy.

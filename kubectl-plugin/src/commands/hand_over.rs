@@ -1,9 +1,9 @@
 //! `hand-over`: does with the user's credentials what an agent does when it releases a cluster (rule 87).
 
-use anyhow::{Result, bail, ensure};
-use crds::WORKLOAD_MANAGER_PREFIX;
+use anyhow::{Context as _, Result, bail, ensure};
+use crds::{RolloutAssignment, WORKLOAD_MANAGER_PREFIX};
 use field_ownership::handover::{KUBECTL_CLIENT, hand_over};
-use kube::api::{ApiResource, DynamicObject, ListParams, ObjectMeta, PostParams};
+use kube::api::{ApiResource, DeleteParams, DynamicObject, ListParams, ObjectMeta, PartialObjectMeta, PostParams};
 use kube::discovery::{self, verbs};
 use kube::{Api, Client};
 use rollout_client::with_timeout;
@@ -32,6 +32,9 @@ pub(crate) async fn run(connection: &Connection, arguments: &HandOverArguments) 
     let client = crate::hub::connect(&member).await?.client();
     let groups = with_timeout(client.list_api_groups()).await?.groups;
     let mut search = Search { client, rollouts: &arguments.rollouts, count: 0, errors: Vec::new() };
+    if groups.iter().any(|group| group.name == crds::GROUP) {
+        search.delete_assignments().await.context("failed to delete the RolloutAssignments; no object was changed")?;
+    }
     for name in groups.iter().map(|group| group.name.as_str()).chain([""]) {
         match with_timeout(discovery::group(&search.client, name)).await {
             Ok(group) => search.hand_over_group(&group).await,
@@ -45,6 +48,21 @@ pub(crate) async fn run(connection: &Connection, arguments: &HandOverArguments) 
 }
 
 impl Search<'_> {
+    fn is_selected(&self, rollout: &str) -> bool {
+        self.rollouts.is_empty() || self.rollouts.iter().any(|selected| selected == rollout)
+    }
+
+    /// An agent that returns without its hub would otherwise revert the next tool's changes as drift.
+    async fn delete_assignments(&self) -> Result<()> {
+        let api = Api::<PartialObjectMeta<RolloutAssignment>>::all(self.client.clone());
+        let assignments = with_timeout(api.list(&ListParams::default())).await?;
+        for name in assignments.into_iter().filter_map(|one| one.metadata.name).filter(|name| self.is_selected(name)) {
+            with_timeout(api.delete(&name, &DeleteParams::default())).await?;
+            println!("{}", sanitize_line(&format!("RolloutAssignment {name} deleted")));
+        }
+        Ok(())
+    }
+
     async fn hand_over_group(&mut self, group: &discovery::ApiGroup) {
         for (resource, capabilities) in group.resources_by_stability() {
             let is_writable = [verbs::LIST, verbs::UPDATE].iter().all(|verb| capabilities.supports_operation(verb));
@@ -58,7 +76,7 @@ impl Search<'_> {
     }
 
     async fn hand_over_kind(&mut self, resource: &ApiResource) -> Result<()> {
-        let api = Api::<kube::api::PartialObjectMeta<DynamicObject>>::all_with(self.client.clone(), resource);
+        let api = Api::<PartialObjectMeta<DynamicObject>>::all_with(self.client.clone(), resource);
         let mut parameters = ListParams::default().limit(PAGE_SIZE);
         loop {
             let page = with_timeout(api.list(&parameters)).await?;
@@ -77,7 +95,7 @@ impl Search<'_> {
         for entry in metadata.managed_fields.iter().flatten() {
             let manager = entry.manager.as_deref().unwrap_or_default();
             let Some(rollout) = manager.strip_prefix(WORKLOAD_MANAGER_PREFIX) else { continue };
-            if !self.rollouts.is_empty() && !self.rollouts.iter().any(|selected| selected == rollout) {
+            if !self.is_selected(rollout) {
                 continue;
             }
             let (api, object) = match &metadata.namespace {

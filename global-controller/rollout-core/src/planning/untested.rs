@@ -57,10 +57,15 @@ impl Run {
         !self.is_retesting() || self.retested_content(name, state, inputs).is_some()
     }
 
+    /// Returns the content for which the current stage runs again.
+    pub(crate) fn retested_contents(&self) -> &BTreeSet<ContentId> {
+        if self.stage().is_repeated { &self.contents.planned } else { &self.contents.late }
+    }
+
     /// Returns the content of a member of the current stage, if the stage runs again for that content.
     pub(crate) fn retested_content(&self, name: &str, state: &RolloutState, inputs: &Inputs) -> Option<ContentId> {
-        let retested = if self.stage().is_repeated { &self.contents.planned } else { &self.contents.late };
-        let content = self.untested_content(name, state, inputs).filter(|one| retested.contains(one))?;
+        let content =
+            self.untested_content(name, state, inputs).filter(|one| self.retested_contents().contains(one))?;
         self.needs_steps(name, self.stage_index, state, inputs).then_some(content)
     }
 

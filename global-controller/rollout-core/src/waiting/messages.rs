@@ -88,7 +88,7 @@ impl WaitingOn {
                 rejected.short()
             ),
             Self::StageFailed { revision, cause } => format!(
-                "Accepted revision {} failed on further clusters, which were rolled back: {cause}. The other clusters keep it. To retry, run: kubectl clusterrollout retry {rollout} --reason REASON",
+                "Accepted revision {} failed on further clusters, which were rolled back: {cause}. The other clusters keep it. Check the labels of the failed ones. To retry, run: kubectl clusterrollout retry {rollout} --reason REASON",
                 revision.short()
             ),
             Self::Rollback { members, cause, rolled_back, updated, has_next_revision } => {
@@ -192,8 +192,9 @@ impl WaitingOn {
             Self::Pause { until, members } => {
                 format!("Step paused until {}: {} healthy", format::time(*until), format::clusters(*members))
             }
-            Self::Approval { stage, step, steps, members, revision } => {
-                format!("{} --revision {}", format_approval(stage, (*step, *steps), *members, rollout), revision.short())
+            Self::Approval { stage, step, steps, members, revision, untested } => {
+                let cause = untested.as_ref().map(|content| format!("No cluster has passed {content}. "));
+                format!("{}{} --revision {}", cause.unwrap_or_default(), format_approval(stage, (*step, *steps), *members, rollout), revision.short())
             }
             Self::StageEmpty { stage, policy: Some(policy) } => format!(
                 "Stage {stage} has no clusters, and RolloutPolicy {policy} requires it before the later stages. Select a cluster of this stage that has the workload and that no other rollout has claimed. If the strategy has approvals, that edit requires the verb approve."
