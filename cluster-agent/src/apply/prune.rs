@@ -30,7 +30,7 @@ impl Applier {
     pub(super) async fn prune_all(&self, ctx: &mut SyncContext<'_>) -> Result<(), SyncError> {
         let mut in_use = self.find_in_use(&ctx.desired.to_prune, &ctx.live_objects).await?;
         // These are retained too, instead of waiting forever.
-        in_use.retain(|object, _| !in_use::is_needed_by(object, &ctx.stored.state.retained, &ctx.live_objects));
+        in_use.retain(|object, _| !is_needed(ctx, object));
         let prune_result = self.prune_matching(ctx, |object| !in_use.contains_key(object)).await;
         let save_result = self.save_state(ctx).await;
         prune_result?;
@@ -115,8 +115,7 @@ impl Applier {
         kind: &Kind,
         live: &Value,
     ) -> Result<Option<String>, Error> {
-        let is_needed =
-            !allows_data_loss(live) && in_use::is_needed_by(object, &ctx.stored.state.retained, &ctx.live_objects);
+        let is_needed = !allows_data_loss(live) && is_needed(ctx, object);
         // The dependents of an object that a rejected revision added belong to that revision too.
         let is_added = ctx.stored.state.saved(object).is_some_and(|saved| saved.fields.is_none());
         let is_undone = is_added && ctx.assignment.returns_to_earlier_state();
@@ -142,6 +141,18 @@ impl Applier {
         ctx.stored.state.remove_entry(object);
         Ok(None)
     }
+}
+
+/// Returns true if an object that must not be deleted needs this one. Dropped hooks and adopted objects are only named in the
+/// status, and must not keep a rollback from deleting a policy that selects their pods.
+fn is_needed(ctx: &SyncContext<'_>, object: &ObjectRef) -> bool {
+    let state = &ctx.stored.state;
+    let mut protected = state.retained.clone();
+    protected.retain(|other| {
+        state.entry(other).is_some()
+            || ctx.live_objects.value(other).is_some_and(|live| Retention::of(other, &live).is_some())
+    });
+    in_use::is_needed_by(object, &protected, &ctx.live_objects)
 }
 
 /// Returns true if Argo CD or Flux has applied the object, as after a chart has moved into a `HelmRelease`.

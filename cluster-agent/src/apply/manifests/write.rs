@@ -26,6 +26,8 @@ use crate::health::readiness::{self, Readiness};
 
 /// Time for new CRDs, policies and quotas to take effect in the API server, in milliseconds. Usually it takes a second.
 const PROPAGATION_MILLIS: i64 = 15_000;
+/// A hook with the version in its name leaves an object in every release. The message has no room for more than these.
+const MAX_NAMED_HOOKS: usize = 32;
 
 impl Applier {
     /// Saves a snapshot of the live state, then applies all out-of-sync objects. Returns a wait reason if it cannot
@@ -359,7 +361,9 @@ impl SyncContext<'_> {
         let state = &mut self.stored.state;
         let hooks: Vec<ObjectRef> = self.desired.hooks.iter().map(|hook| hook.target.object.clone()).collect();
         for object in std::mem::take(&mut state.hooks) {
-            state.mark_retained(&object);
+            if !hooks.contains(&object) && state.retained.len() < MAX_NAMED_HOOKS {
+                state.mark_retained(&object);
+            }
         }
         state.retained.retain(|object| !hooks.iter().any(|hook| hook.is_same(object)));
         state.hooks = hooks;
