@@ -1,4 +1,4 @@
-//! Installs `examples/flux-controllers` with the commands of the GitOps guide. The controllers' pods are simulated.
+//! Installs `examples/flux-controllers` with the commands of `gitops.md`. The controllers' pods are simulated.
 
 use crate::common::docs::{Shell, shell_blocks};
 use crate::common::installed::InstalledFleet;
