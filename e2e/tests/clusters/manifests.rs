@@ -264,7 +264,12 @@ async fn removed_objects_are_pruned(playground: &Playground) {
     wait_for_run(playground, ROLLOUT, 3, Phase::Succeeded).await;
     assert_eq!(image_tags(playground, "deployment/web").await, ["v2"; 3]);
     assert_eq!(field_values(playground, "statefulset/db", ".metadata.name").await, [""; 3]);
-    assert_eq!(field_values(playground, "crontab/nightly", ".spec.at").await, [""; 3]);
+    assert_eq!(field_values(playground, "crontab/nightly", ".spec.at").await, ["5 * * * *"; 3], "its kind is unknown");
+    let permit = format!("{}=true", crds::deletion::ALLOW_DATA_LOSS_ANNOTATION);
+    for member in playground.member_names() {
+        crate::common::kubectl_on(playground, &member, &["annotate", "crontabs", "--all", "-A", &permit]).await;
+        wait_for_field(playground, &member, "crontab/nightly", ".spec.at", "").await;
+    }
     assert_eq!(field_values(playground, "configmap/web", ".data.size").await, [""; 3]);
     assert_eq!(
         field_values(playground, "namespace/extra", ".metadata.name").await,
