@@ -105,7 +105,9 @@ pub(super) fn without_harmless_finalizer(release: &LiveObject) -> Value {
     let is_known = value["status"]["inventory"].is_object() || value["status"]["storageNamespace"].is_null();
     let is_deletable =
         |object: &ObjectRef| release.workloads.value(object).is_some_and(|live| Retention::of(object, &live).is_none());
+    // Flux does not uninstall a suspended release, so its pods would outlive the rollback.
     if is_known
+        && value["spec"]["suspend"] != true
         && !kept.iter().any(may_own_data)
         && managed_workloads(&value).iter().all(|one| is_deletable(&one.object()))
     {
