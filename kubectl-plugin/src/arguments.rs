@@ -349,7 +349,7 @@ Examples:
     /// Return the objects of a cluster to Helm and kubectl after its agent was removed
     ///
     /// Removes the assignments, labels and field managers of rollouts, and changes no value. An agent does this itself when a
-    /// rollout is deleted, and takes back the objects of a rollout that still exists. Needs permission to list all kinds in the member.
+    /// rollout is deleted, and reapplies the objects of a rollout that still exists. Needs permission to list all kinds in the member.
     /// Does not contact the hub.
     #[command(after_help = "Examples:
   # Hand over the objects of all rollouts

@@ -85,10 +85,11 @@ impl Applier {
         if !ctx.desired.is_rollback {
             ctx.stored.state.extend_snapshot(&SavedObject::capture_whole(object, live, &unsaved));
         }
-        self.retain_claims(ctx, live, &target.next_content(live)).await;
+        let next = target.next_content(live);
+        self.retain_claims(ctx, live, &next).await;
         self.check_lease()?;
         self.save_state(ctx).await?;
-        let keeps_pods = keeps_pods(live, &target.next_content(live));
+        let keeps_pods = keeps_pods(live, &next);
         let propagation = if keeps_pods { PropagationPolicy::Orphan } else { PropagationPolicy::Background };
         self.check_fence(ctx.assignment).await?;
         self.with_lease(objects::delete_with(&self.client, object, kind, &uid(live), propagation)).await?;
