@@ -3,6 +3,7 @@
 mod event;
 mod examples;
 mod fleet;
+mod net;
 mod oracle;
 mod random;
 mod regressions;

@@ -69,6 +69,7 @@ impl Fleet {
             if self.is_verbose {
                 println!("== {event:?} at {} {}", self.versions(), self.sim.reason());
             }
+            crate::simulation::trace(|| format!("== {event:?} at {}", self.versions()));
             self.apply(*event);
             self.decide();
         }
