@@ -75,7 +75,7 @@ pub(crate) fn may_start(
     inputs: &Inputs,
 ) -> Result<Vec<String>, WaitingOn> {
     if let NextRun::New(payload) = next
-        && state.header.quarantine.contains(&payload.revision)
+        && state.header.revisions.is_quarantined(&payload.revision)
     {
         let run = state.runs.iter().rfind(|run| run.revision == payload.revision);
         return Err(WaitingOn::Quarantined {
@@ -262,11 +262,9 @@ fn check_rejections(id: RunId, revision: &crds::Revision, state: &RolloutState) 
             has_next_revision: true,
         });
     }
-    match &state.header.revision_hold {
-        Some(hold) if hold.revisions.contains(revision) => {
-            Err(WaitingOn::EarlierRevisionRejected { revision: revision.clone(), rejected: hold.rejected.clone() })
-        }
-        _ => Ok(()),
+    match state.header.revisions.held_by(revision) {
+        Some(rejected) => Err(WaitingOn::EarlierRevisionRejected { revision: revision.clone(), rejected: rejected.clone() }),
+        None => Ok(()),
     }
 }
 

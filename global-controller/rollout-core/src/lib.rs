@@ -95,12 +95,13 @@ pub use model::policy::{ClosedPeriod, Policies, Policy};
 pub use model::problem::{Problem, ProblemScope};
 pub use model::required_analysis::{RequiredAnalysis, Verification, VerificationPhase};
 pub use model::retained::{PayloadKind, RetainedState, RetainedStates};
+pub use model::revisions::{Quarantine, RevisionEvent, Revisions, Standing};
 pub use model::rollout::{OnConflict, Payload, Rollout};
 pub use model::run::{Acceptance, Cause, Clock, Effect, Failure, GateProgress, RollbackCheck, Run, RunPhase, Waivers};
 pub use model::size::{FIELDS_LIMIT, FieldLimit, JsonSize, MANIFESTS_LIMIT, OVERRIDES_LIMIT, STAGES_LIMIT};
 pub use model::stability::Stability;
 pub use model::stage_progress::StageProgress;
-pub use model::state::{DepartedCluster, Header, RevisionHold, RolloutState};
+pub use model::state::{DepartedCluster, Header, RolloutState};
 pub use model::strategy::{Coverage, NamedStrategy, strategy_key};
 pub use model::target::{Target, TargetError};
 pub use model::templates::{

@@ -80,7 +80,7 @@ pub(crate) fn lint_with_tally(
 fn is_same_position(before: &RolloutState, state: &RolloutState) -> bool {
     let positions = [before, state].map(|state| {
         let runs: Vec<_> = state.runs.iter().map(|run| (run.number, run.stage_index, run.step, run.phase)).collect();
-        (runs, state.header.rebuilt_at, state.header.deleting, state.header.quarantine.len())
+        (runs, state.header.rebuilt_at, state.header.deleting, state.header.revisions.quarantined().count())
     });
     positions[0] == positions[1] && Arc::ptr_eq(&before.plan, &state.plan)
 }
@@ -139,6 +139,9 @@ fn lint_runs(state: &RolloutState, violations: &mut Violations) {
     violations.require(state.run().is_none_or(|run| run.number == header.runs_started), || {
         "the latest run is not the most recently started run".to_owned()
     });
+    if let Some(revision) = header.revisions.find_outdated(&state.runs) {
+        violations.0.push(format!("the standing of revision {} does not match the runs", revision.short()));
+    }
     for run in &state.runs {
         let Run { number, phase, step, .. } = run;
         let steps = run.stage_spec().steps.len();
@@ -155,7 +158,7 @@ fn lint_runs(state: &RolloutState, violations: &mut Violations) {
         violations.require(run.is_rolled_back() == run.failure.is_some(), || {
             format!("run {number} must have a cause if and only if it is rejected")
         });
-        violations.require(!run.evaluates_members() || !header.quarantine.contains(&run.revision), || {
+        violations.require(!run.evaluates_members() || !header.revisions.is_quarantined(&run.revision), || {
             format!("run {number} is in progress or accepted, but its revision is quarantined")
         });
         let is_automatic =

@@ -15,7 +15,7 @@ use crds::{
 };
 
 use crate::planning::promotion::MAX_ACTIVE_RUNS;
-use crate::{
+use crate::{RevisionEvent, 
     Cause, Failure, Inputs, Payload, Pipeline, Recovery, RolloutState, Run, RunId, RunPhase, Stage, select_members,
 };
 
@@ -68,21 +68,16 @@ pub(crate) fn adopt_state(stored: &RolloutState, recovery: &Recovery, inputs: &I
     state.header.settled_run = state.header.settled_run.max(status.settled_run.min(status.run));
     state.header.strategy_has_approvals |= status.strategy_has_approvals;
     if is_status_newer(stored, status) {
-        let Checkpoint { runs, unaccepted, departed, unlocated_leavers, revision_hold, .. } =
+        let Checkpoint { runs, revisions, departed, unlocated_leavers, .. } =
             Checkpoint::decode(status);
         state.header.runs_started = status.run;
-        state.header.unaccepted = unaccepted;
+        state.header.revisions = revisions;
         state.header.departed = departed;
         state.header.unlocated_leavers.extend(unlocated_leavers);
-        state.header.revision_hold = revision_hold;
         state.runs = runs.iter().filter_map(|saved| restore_run(saved, stored, recovery, inputs)).collect();
     }
-    for revision in &status.quarantined_revisions {
-        state.header.add_to_quarantine(revision);
-    }
-    let accepted = state.accepted_revision().cloned();
-    state.header.quarantine.retain(|revision| accepted.as_ref() != Some(revision));
     adopt_later_run(&mut state, recovery, inputs);
+    recover_standings(&mut state, stored.header.revisions.quarantined().chain(&status.quarantined_revisions), inputs);
     state.plan = Arc::new(match inputs.desired.rollout() {
         Some(rollout) => select_members(rollout, &inputs.members).members,
         None => stored
@@ -92,20 +87,11 @@ pub(crate) fn adopt_state(stored: &RolloutState, recovery: &Recovery, inputs: &I
             .cloned()
             .collect(),
     });
-    for run in &mut state.runs {
+    for run in &state.runs {
         state.history.record_payload(&run.revision, &run.payload);
-        // The run may have assigned members since the status was written.
-        if run.is_candidate() {
-            state.header.add_unaccepted(&run.revision);
-        }
-        if run.is_candidate() && state.header.quarantine.contains(&run.revision) {
-            let message = "the revision was rejected before the store was lost".to_owned();
-            run.failure = Some(Failure { cause: Cause::Members, message, at: inputs.now, after_success: false });
-            run.phase = RunPhase::RollingBack;
-        }
     }
     let unfinished = state.runs.iter().filter(|run| run.phase != RunPhase::RolledBack).map(|run| run.revision.clone());
-    state.header.unlocated = state.header.unaccepted.iter().cloned().chain(unfinished).collect();
+    state.header.unlocated = state.header.revisions.unaccepted().cloned().chain(unfinished).collect();
     let is_finished = state.run().is_some_and(Run::is_finished)
         && matches!(status.phase, Some(Phase::Succeeded | Phase::RolledBack | Phase::Failed));
     if !(is_finished && recovery.is_current && status.run == state.header.runs_started) {
@@ -114,11 +100,37 @@ pub(crate) fn adopt_state(stored: &RolloutState, recovery: &Recovery, inputs: &I
     state
 }
 
+/// Makes the standings agree with the recovered runs, and with the revisions that any source has `quarantined`.
+fn recover_standings<'a>(state: &mut RolloutState, quarantined: impl Iterator<Item = &'a Revision>, inputs: &Inputs) {
+    // The runs may have assigned members since the status was written.
+    let candidates = state.runs.iter().filter(|run| run.is_candidate());
+    for revision in candidates.map(|run| run.revision.clone()).collect::<Vec<_>>() {
+        state.record_event(&revision, RevisionEvent::Assigned);
+    }
+    for revision in quarantined {
+        for run in state.runs.iter_mut().filter(|run| run.is_candidate() && run.revision == *revision) {
+            let message = "the revision was rejected before the store was lost".to_owned();
+            run.failure = Some(Failure { cause: Cause::Members, message, at: inputs.now, after_success: false });
+            run.phase = RunPhase::RollingBack;
+        }
+        state.record_event(revision, RevisionEvent::Failed);
+        state.header.revisions.release_holds(|held| held == revision);
+    }
+    // A backup may still quarantine a revision that was retried and accepted since.
+    if let Some(accepted) = state.accepted_revision().cloned() {
+        state.record_event(&accepted, RevisionEvent::Accepted);
+    }
+    // A run is lost if no source has any payload.
+    if let Some(lost) = state.header.revisions.find_outdated(&state.runs).cloned() {
+        state.record_event(&lost, RevisionEvent::RunStopped);
+    }
+}
+
 /// Returns whether the status is at least as recent as the stored records. It is never ahead of the store that it was
 /// computed from, but a backup of that store may have started a later run or a rollback after success.
 fn is_status_newer(stored: &RolloutState, status: &ClusterScopeRolloutStatus) -> bool {
     let header = &stored.header;
-    let lacks_rollback = status.accepted_revision.as_ref().is_some_and(|one| header.quarantine.contains(one));
+    let lacks_rollback = status.accepted_revision.as_ref().is_some_and(|one| header.revisions.is_quarantined(one));
     let is_adopted = header.rebuilt_at.is_some() && status.checkpoint.is_empty();
     status.run > header.runs_started || (status.run == header.runs_started && !lacks_rollback && !is_adopted)
 }

@@ -163,7 +163,7 @@ impl StatusView<'_> {
             runs: self.state().active_runs().map(|run| self.run_status(run)).collect(),
             revisions: self.revisions(),
             accepted_revision: self.state().accepted_revision().cloned(),
-            quarantined_revisions: self.state().header.quarantine.clone(),
+            quarantined_revisions: self.state().header.revisions.quarantined().cloned().collect(),
             settled_run: self.state().header.settled_run,
             checkpoint: Checkpoint::encode(self.state(), self.inputs()),
             waiting_on: self.waiting.as_ref().map(|waiting| waiting.status(self.name(), self.inputs())),

@@ -3,7 +3,7 @@
 //! The target depends only on the current state. It does not matter what rejected a revision, or whether the member
 //! joined late, was unreachable or is a canary. Whether the member may be changed *now* is up to `holds`.
 
-use crds::{Revision, RunOutcome};
+use crds::Revision;
 
 use crate::{Inputs, MemberPhase, MemberRecord, Millis, RolloutState, Run, RunPhase, targets_of};
 
@@ -91,9 +91,9 @@ impl<'a> Member<'a> {
         let is_outdated = record.replaced_previous && self.state.accepted_run().is_some() && !is_live;
         // Restoring manifests deletes objects, and a revision that was accepted may have served for months.
         let may_delete = self.state.run().is_some_and(|run| run.payload.manifests().is_some());
-        let is_rejected = previous.revision.as_ref().is_some_and(|revision| self.state.is_rejected(revision))
-            || previous.matched_revision.as_ref().is_some_and(|one| self.state.header.quarantine.contains(one));
-        let has_served = was_ever_accepted(rejected, self.state);
+        let is_rejected = previous.revision.as_ref().is_some_and(|revision| self.state.standing(revision).is_rejected())
+            || previous.matched_revision.as_ref().is_some_and(|one| self.state.header.revisions.is_quarantined(one));
+        let has_served = self.state.standing(rejected).is_untrusted() && self.state.header.revisions.was_accepted(rejected);
         if is_outdated && may_delete && has_served {
             return None;
         }
@@ -174,7 +174,7 @@ impl<'a> Member<'a> {
         // A run in progress does replace the revision of an even earlier one.
         if run.is_accepted()
             && record.run > run.number
-            && record.revisions().any(|revision| self.state.header.is_untrusted(revision))
+            && record.revisions().any(|revision| self.state.standing(revision).is_untrusted())
         {
             return false;
         }
@@ -267,7 +267,7 @@ pub(crate) fn rejected_revision<'a>(
 ) -> Option<&'a Revision> {
     let Some(record) = record else { return rejected_revision_without_record(name, state, inputs) };
     let mut revisions = record.revision.iter().chain(state.least_trusted_revision(record));
-    if let Some(revision) = revisions.find(|revision| state.is_rejected(revision)) {
+    if let Some(revision) = revisions.find(|revision| state.standing(revision).is_rejected()) {
         return Some(revision);
     }
     // A rejected run also undoes what it inherited, and its updates in a further stage of the accepted revision.
@@ -284,18 +284,11 @@ fn rejected_revision_without_record<'a>(name: &str, state: &'a RolloutState, inp
     let departed = header.departed.iter().filter(|cluster| {
         cluster.is_member(name, inputs)
             && (inputs.is_selected(name)
-                || header.unaccepted.contains(&cluster.revision)
+                || state.standing(&cluster.revision).is_unaccepted()
                 || state.runs.iter().any(|run| run.revision == cluster.revision))
     });
     let is_unknown =
         !inputs.has_uploaded(name) && (inputs.is_selected(name) || header.unlocated_leavers.contains(name));
     let unlocated = if is_unknown { &header.unlocated[..] } else { &[] };
-    departed.map(|cluster| &cluster.revision).chain(unlocated).find(|revision| state.is_rejected(revision))
-}
-
-/// Returns whether a rejected revision had been accepted.
-fn was_ever_accepted(revision: &Revision, state: &RolloutState) -> bool {
-    let mut successes = state.history.runs.iter().filter(|entry| entry.outcome == Some(RunOutcome::Succeeded));
-    state.header.is_untrusted(revision)
-        && (!state.header.unaccepted.contains(revision) || successes.any(|entry| entry.revision == *revision))
+    departed.map(|cluster| &cluster.revision).chain(unlocated).find(|revision| state.standing(revision).is_rejected())
 }

@@ -52,7 +52,7 @@ impl StoredRollout {
     fn read_by_dependents(&self) -> impl PartialEq + use<> {
         (
             self.state.accepted_revision().cloned(),
-            self.state.header.quarantine.clone(),
+            self.state.header.revisions.quarantined().cloned().collect::<Vec<_>>(),
             self.accepted_generation(),
             self.state.passed_stages(),
         )

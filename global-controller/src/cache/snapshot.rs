@@ -180,7 +180,7 @@ impl Caches {
                 uid,
                 generation: desired.generation(),
                 revision: revision.cloned(),
-                is_quarantined: header.zip(revision).is_some_and(|(header, one)| header.quarantine.contains(one)),
+                is_quarantined: header.zip(revision).is_some_and(|(header, one)| header.revisions.is_quarantined(one)),
                 accepted_revision: stored.and_then(|stored| stored.state.accepted_revision().cloned()),
                 accepted_generation: stored.map_or(0, StoredRollout::accepted_generation),
                 passed: stored.map(|stored| stored.state.passed_stages()).unwrap_or_default(),

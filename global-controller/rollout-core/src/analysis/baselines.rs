@@ -62,7 +62,7 @@ impl TrustedState {
         let Some(record) = state.members.get(member) else {
             return Self { revision: None, seconds: Some(BASELINE_SECONDS) };
         };
-        let is_rejected = record.revision.as_ref().is_some_and(|revision| state.is_rejected(revision));
+        let is_rejected = record.revision.as_ref().is_some_and(|revision| state.standing(revision).is_rejected());
         if record.updated != UpdateStatus::No || is_rejected {
             let revision = record.previous.as_ref().and_then(|previous| previous.revision.clone());
             return Self { revision, seconds: None };

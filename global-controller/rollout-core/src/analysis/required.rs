@@ -64,7 +64,7 @@ pub(crate) fn verified_members<'a>(state: &'a RolloutState, inputs: &'a Inputs) 
 
 /// Returns whether a member has yet to pass, or has passed and is in a pause of its stage or in the rollback window.
 pub(crate) fn is_measured(state: &RolloutState, record: &MemberRecord) -> bool {
-    let Some(verification) = record.verification.as_ref().filter(|one| !state.is_rejected(&one.revision)) else {
+    let Some(verification) = record.verification.as_ref().filter(|one| !state.standing(&one.revision).is_rejected()) else {
         return false;
     };
     let is_in_pause = |run: &Run| {

@@ -11,7 +11,7 @@ use crate::common::format;
 use crate::holds::{may_advance, may_end_phase, may_enter_stage, may_follow_spec};
 use crate::progress::category::Category;
 use crate::progress::view::RunView;
-use crate::{Acceptance, Effect, EventKind, MemberPhase, Rollout, Run, RunId, RunPhase, WaitingOn};
+use crate::{RevisionEvent, Acceptance, Effect, EventKind, MemberPhase, Rollout, Run, RunId, RunPhase, WaitingOn};
 
 /// Each iteration ends a phase or a run, so the number of steps bounds the loops.
 pub(super) fn advance_runs(draft: &mut Draft<'_>) {
@@ -40,6 +40,8 @@ pub(super) fn supersede(draft: &mut Draft<'_>, id: RunId, next: &Run) {
         next.revision.short()
     );
     run.supersede(draft.inputs.now);
+    let revision = run.revision.clone();
+    draft.state.record_event(&revision, RevisionEvent::RunStopped);
     draft.discard_tally();
     draft.emit_run_event(id, EventKind::Normal, "Superseded", &message);
 }
@@ -354,10 +356,10 @@ fn accept(draft: &mut Draft<'_>, id: RunId) {
     for run in draft.state.runs.iter_mut().filter(|run| Some(run.id) != previous) {
         run.acceptance = (run.id == id).then_some(acceptance);
     }
+    draft.state.record_event(&revision, RevisionEvent::Accepted);
     let header = &mut draft.state.header;
-    header.unaccepted.retain(|other| *other != revision);
     let mut departed = std::mem::take(&mut header.departed);
-    departed.retain(|cluster| cluster.revision == revision || header.is_untrusted(&cluster.revision));
+    departed.retain(|cluster| cluster.revision == revision || header.revisions.standing(&cluster.revision).is_untrusted());
     header.departed = departed;
     draft.state.prune_runs();
     draft.discard_tally();

@@ -14,7 +14,7 @@ use crate::model::content::MemberContent;
 use crate::model::decision::Command;
 use crate::progress::rollback::convert_to_rollback;
 use crate::target::rejected_revision;
-use crate::{AssignmentPolicy, MemberPhase, Outage, Reachability, RolloutState, Run, RunId, UpdateStatus};
+use crate::{RevisionEvent, AssignmentPolicy, MemberPhase, Outage, Reachability, RolloutState, Run, RunId, UpdateStatus};
 
 /// Assigns `Observe`. The state that the agent reports becomes the member's previous state when it is updated, unless the
 /// member keeps an earlier one.
@@ -77,11 +77,11 @@ fn record_update(draft: &mut Draft<'_>, run: &Run, name: &str, observed: &Worklo
     if record.updated == UpdateStatus::No {
         // Of a cluster that has returned, only one of the revisions that it may have is known.
         outgoing.take_if(|revision| {
-            let mut candidates = state.header.unaccepted.iter().chain([&*revision]);
-            state.header.is_untrusted(revision) && candidates.all(|one| is_replaced_by_hand(state, one, observed))
+            let mut candidates = state.header.revisions.unaccepted().chain([&*revision]);
+            state.standing(revision).is_untrusted() && candidates.all(|one| is_replaced_by_hand(state, one, observed))
         });
     }
-    record.verification.take_if(|verification| state.is_rejected(&verification.revision));
+    record.verification.take_if(|verification| state.standing(&verification.revision).is_rejected());
     if record.updated == UpdateStatus::No {
         // With overrides, a new revision may leave a member at the content of the accepted one, or at what it ran before.
         let is_applied_by_hand = (observed.matches_payload || inputs.runs_revision(run, name, &observed.images))
@@ -103,8 +103,8 @@ fn record_update(draft: &mut Draft<'_>, run: &Run, name: &str, observed: &Worklo
     }
     record.revision = Some(run.revision.clone());
     record.containers.retain(|container| observed.images.contains_key(container));
-    if !run.is_accepted() && !draft.state.header.unaccepted.contains(&run.revision) {
-        draft.state.header.add_unaccepted(&run.revision);
+    if !run.is_accepted() && !draft.state.standing(&run.revision).is_unaccepted() {
+        draft.state.record_event(&run.revision, RevisionEvent::Assigned);
         draft.discard_tally();
     }
     draft.set_record(name, record);
@@ -125,7 +125,7 @@ fn is_replaced_by_hand(state: &RolloutState, revision: &crds::Revision, observed
 /// Adds the previous image of each container that a revision changed without being accepted and that `spec` omits.
 fn restore_dropped_images(spec: &mut RolloutAssignmentSpec, state: &RolloutState) {
     let Some((workload, record)) = spec.workload.as_mut().zip(state.members.get(&spec.member)) else { return };
-    if !record.outgoing_revision.as_ref().is_some_and(|revision| state.header.is_untrusted(revision)) {
+    if !record.outgoing_revision.as_ref().is_some_and(|revision| state.standing(revision).is_untrusted()) {
         return;
     }
     for (container, image) in record.previous.iter().flat_map(|previous| previous.images.iter()) {

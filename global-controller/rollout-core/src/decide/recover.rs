@@ -13,7 +13,7 @@ use crate::model::decision::{Command, EventKind};
 use crate::recovery::checkpoint::Checkpoint;
 use crate::recovery::hub::missing_hold_end;
 use crate::recovery::{AdoptedMember, adopt_member, adopt_state, is_outdated, needs_adoption, recover_payloads};
-use crate::{
+use crate::{RevisionEvent, 
     Claim, DepartedCluster, Recovery, RolloutState, RunPhase, SeenSpec, Target, detect_hub_restore, is_missing,
 };
 
@@ -190,7 +190,7 @@ fn adopt_upload(draft: &mut Draft<'_>, name: &str, assignment: &RolloutAssignmen
     let spec = &assignment.spec;
     let is_unaccepted = draft.state.accepted_revision() != Some(&spec.revision);
     if spec.intent == crds::Intent::Apply && spec.rollout.run > draft.state.header.settled_run && is_unaccepted {
-        draft.state.header.add_unaccepted(&spec.revision);
+        draft.state.record_event(&spec.revision, RevisionEvent::Assigned);
     }
     // An assignment names only one of the revisions that a cluster has returned with.
     if spec.intent == crds::Intent::Observe && spec.previous.is_none() && departed.len() > 1 {

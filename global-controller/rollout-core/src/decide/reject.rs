@@ -8,7 +8,7 @@ use crds::Revision;
 
 use super::draft::Draft;
 use crate::common::format;
-use crate::{Cause, EventKind, Failure, RevisionHold, RunId, RunPhase};
+use crate::{Cause, EventKind, Failure, RevisionEvent, RunId, RunPhase};
 
 /// Rejects a run, and returns a description of the effect. `message` is a lowercase fragment that describes the cause.
 ///
@@ -31,6 +31,7 @@ pub(super) fn reject(draft: &mut Draft<'_>, id: RunId, cause: Cause, message: &s
     draft.needs_replan = true;
     draft.discard_tally();
     if !is_quarantined {
+        draft.state.record_event(&revision, RevisionEvent::RunStopped);
         return format!("The clusters that run {number} updated are being rolled back.");
     }
     quarantine(draft, &revision);
@@ -64,13 +65,14 @@ pub(super) fn reject_accepted(draft: &mut Draft<'_>, id: RunId, cause: Cause, me
 
 /// Keeps a revision from being rolled out, and from being returned to.
 pub(super) fn quarantine(draft: &mut Draft<'_>, revision: &Revision) {
-    draft.state.header.add_to_quarantine(revision);
     for run in draft.state.runs.iter_mut().filter(|run| run.revision == *revision) {
         run.acceptance = None;
         if run.is_progressing() {
             run.supersede(draft.inputs.now);
         }
     }
+    draft.state.record_event(revision, RevisionEvent::Failed);
+    draft.state.header.revisions.release_holds(|held| held == revision);
     draft.discard_tally();
 }
 
@@ -82,12 +84,12 @@ fn reinstate_previous(draft: &mut Draft<'_>) -> Option<Revision> {
     run.gating.policy_failure = None;
     run.stages.iter_mut().for_each(|stage| stage.failures = 0);
     let revision = run.revision.clone();
-    state.header.unaccepted.retain(|other| *other != revision);
-    state.header.revision_hold.iter_mut().for_each(|hold| hold.revisions.retain(|other| *other != revision));
     // A second run of the revision has nothing left to prove.
     for run in state.runs.iter_mut().filter(|run| run.is_progressing() && run.revision == revision) {
         run.supersede(draft.inputs.now);
     }
+    state.record_event(&revision, RevisionEvent::Accepted);
+    state.header.revisions.release_holds(|held| *held == revision);
     Some(revision)
 }
 
@@ -99,19 +101,18 @@ fn hold_later_revisions(draft: &mut Draft<'_>, id: RunId, rejected: &Revision) {
         None => state.header.origin.as_ref().map(|origin| &origin.revision),
     };
     let in_progress = state.runs.iter().filter(|run| run.is_progressing() && run.id > id).map(|run| &run.revision);
-    let held = state.header.revision_hold.iter().flat_map(|hold| &hold.revisions);
+    let held = state.header.revisions.holds().map(|(held, _)| held);
     let is_earlier = |revision: &Revision| state.live_runs().any(|run| run.id < id && run.revision == *revision);
     let later =
         in_progress.chain(submitted).filter(|later| !is_earlier(later) && state.accepted_revision() != Some(later));
-    let revisions: BTreeSet<&Revision> =
-        later.chain(held).filter(|one| !state.header.quarantine.contains(one)).collect();
-    if !revisions.is_empty() {
-        let revisions = revisions.into_iter().cloned().collect();
-        draft.state.header.revision_hold = Some(RevisionHold { rejected: rejected.clone(), revisions });
+    let revisions: BTreeSet<Revision> =
+        later.chain(held).filter(|one| !state.header.revisions.is_quarantined(one)).cloned().collect();
+    for revision in revisions {
+        draft.state.header.revisions.hold(&revision, rejected);
     }
 }
 
-/// Ends the hold of a revision that is quarantined, or is neither in the spec nor in progress.
+/// Ends the hold of a revision that is neither in the spec nor in progress.
 pub(super) fn release_replaced_revisions(draft: &mut Draft<'_>) {
     let Some(rollout) = draft.inputs.desired.rollout() else { return };
     if !draft.inputs.hub_fresh || draft.inputs.hub.restored.is_some() {
@@ -119,8 +120,5 @@ pub(super) fn release_replaced_revisions(draft: &mut Draft<'_>) {
     }
     let mut current: Vec<Revision> = draft.state.active_runs().map(|run| run.revision.clone()).collect();
     current.extend(rollout.revision().cloned());
-    let header = &mut draft.state.header;
-    let Some(hold) = &mut header.revision_hold else { return };
-    hold.revisions.retain(|held| current.contains(held) && !header.quarantine.contains(held));
-    header.revision_hold.take_if(|hold| hold.revisions.is_empty());
+    draft.state.header.revisions.release_holds(|held| !current.contains(held));
 }

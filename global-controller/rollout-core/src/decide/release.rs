@@ -87,7 +87,7 @@ fn forget_member(draft: &mut Draft<'_>, name: &str) {
 fn record_departure(draft: &mut Draft<'_>, name: &str) {
     let state = &draft.state;
     let mut departed = DepartedCluster::of(name, state, draft.inputs);
-    departed.retain(|one| state.accepted_revision() == Some(&one.revision) || state.header.is_untrusted(&one.revision));
+    departed.retain(|one| state.accepted_revision() == Some(&one.revision) || state.standing(&one.revision).is_untrusted());
     let Some(cluster) = departed.first().filter(|_| !state.header.deleting) else { return };
     // After a rename, the new member may already have a record.
     let renamed = draft.changed_members.iter().find(|other| *other != name && cluster.is_member(other, draft.inputs));

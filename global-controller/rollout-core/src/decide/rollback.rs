@@ -9,7 +9,7 @@ use crate::progress::rollback::RollbackCategory;
 use crate::progress::tally::Group;
 use crate::progress::view::RolloutView;
 use crate::target::rejected_revision;
-use crate::{EventKind, Millis, RolloutState, Run, RunId, RunPhase};
+use crate::{RevisionEvent, EventKind, Millis, RolloutState, Run, RunId, RunPhase};
 
 /// Assigns the rollbacks that are due, within `rollback.maxConcurrency`. Unreachable members take no slot.
 pub(super) fn assign_rollbacks(draft: &mut Draft<'_>) {
@@ -74,21 +74,22 @@ pub(super) fn end_rollbacks(draft: &mut Draft<'_>) {
     if let Some(id) = due.map(|run| run.id) {
         end_rollback(draft, id);
     } else if is_complete && draft.state.runs.iter().all(Run::is_finished) {
-        forget_unaccepted_revisions(draft);
+        record_removed_revisions(draft);
     }
 }
 
-/// Forgets the unaccepted revisions that no cluster has or can return to.
-fn forget_unaccepted_revisions(draft: &mut Draft<'_>) {
-    let RolloutState { header, members, .. } = &mut draft.state;
-    let count = header.unaccepted.len();
-    header.unaccepted.retain(|revision| {
+/// Records which unaccepted revisions no cluster has or can return to.
+fn record_removed_revisions(draft: &mut Draft<'_>) {
+    let unaccepted: Vec<_> = draft.state.header.revisions.unaccepted().cloned().collect();
+    for revision in unaccepted {
+        let RolloutState { header, members, .. } = &draft.state;
         let mut previous_states = members.values().filter_map(|record| record.previous.as_ref());
-        header.departed.iter().any(|cluster| cluster.revision == *revision)
-            || previous_states.any(|previous| previous.revision.as_ref() == Some(revision))
-    });
-    if header.unaccepted.len() < count {
-        draft.discard_tally();
+        let remains = header.departed.iter().any(|cluster| cluster.revision == revision)
+            || previous_states.any(|previous| previous.revision.as_ref() == Some(&revision));
+        if !remains {
+            draft.state.record_event(&revision, RevisionEvent::Removed);
+            draft.discard_tally();
+        }
     }
 }
 

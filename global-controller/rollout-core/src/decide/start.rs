@@ -9,7 +9,7 @@ use crate::holds::{may_follow_spec, may_start};
 use crate::planning::dependencies::prerequisites;
 use crate::planning::next_run::{build_run, next_run};
 use crate::planning::promotion::MAX_ACTIVE_RUNS;
-use crate::{Cause, Effect, EventKind, Inputs, MemberPhase, Rollout, RolloutState, Run, RunId};
+use crate::{RevisionEvent, Cause, Effect, EventKind, Inputs, MemberPhase, Rollout, RolloutState, Run, RunId};
 
 /// Returns whether the next decision would start a run.
 pub(super) fn is_start_due(state: &RolloutState, inputs: &Inputs) -> bool {
@@ -88,12 +88,10 @@ fn start_run(draft: &mut Draft<'_>, mut run: Run, rollout: &Rollout) {
     state.header.runs_started = run.number;
     state.header.epoch = draft.inputs.recovery.as_ref().map_or(0, |recovery| recovery.epoch);
     state.history.record_start(&run, rollout.generation);
-    // The order of the unaccepted revisions says which is later.
-    if state.header.unaccepted.extract_if(.., |other| *other == run.revision).count() > 0 {
-        state.header.add_unaccepted(&run.revision);
-    }
+    let revision = run.revision.clone();
     state.runs.retain(|other| other.id != id);
     state.runs.push(run);
+    state.record_event(&revision, RevisionEvent::RunStarted);
     state.prune_runs();
     draft.discard_tally();
     draft.emit_run_event(id, EventKind::Normal, "RunStarted", &message);

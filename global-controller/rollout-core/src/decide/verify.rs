@@ -162,7 +162,7 @@ fn roll_back(draft: &mut Draft<'_>, member: &VerifiedMember<'_>, result: GateEva
         reject::reject_accepted(draft, *id, cause, &message);
         return;
     }
-    let is_unproven = draft.state.header.is_untrusted(revision);
+    let is_unproven = draft.state.standing(revision).is_untrusted();
     match member.run {
         Some(run) if is_unproven || run.judges_health(member.record) => {
             let effect = reject::reject(draft, *id, cause, &message);

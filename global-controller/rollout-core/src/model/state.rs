@@ -11,10 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::alerts::Alerts;
 use crate::model::actions::ActionLog;
-use crate::{History, Inputs, Map, MemberPhase, MemberRecord, Millis, Prerequisites, Run, RunId, RunPhase, SeenSpec};
+use crate::{RevisionEvent, Revisions, Standing, History, Inputs, Map, MemberPhase, MemberRecord, Millis, Prerequisites, Run, RunId, RunPhase, SeenSpec};
 
-/// The maximum number of quarantined revisions, and of unaccepted ones. The oldest is evicted first.
-const MAX_REVISIONS: usize = 64;
 /// The maximum number of superseded runs that are kept. Each has a copy of its payload and its pipeline.
 const MAX_SUPERSEDED_RUNS: usize = 4;
 
@@ -54,9 +52,8 @@ pub struct Header {
     /// protection (rule 44).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub strategy_has_approvals: bool,
-    /// The revisions that members may have although no run has accepted them, oldest first.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub unaccepted: Vec<Revision>,
+    /// The standing of each revision.
+    pub revisions: Revisions,
     /// The revisions that a member may have if it has not uploaded its assignment since a store loss.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unlocated: Vec<Revision>,
@@ -66,9 +63,6 @@ pub struct Header {
     /// The clusters that left the rollout with a revision that can still be rejected, oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub departed: Vec<DepartedCluster>,
-    /// The revisions that wait for a user because an earlier one was rejected.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub revision_hold: Option<RevisionHold>,
     /// The queued revision, so that it emits only one Event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub queued: Option<Revision>,
@@ -83,9 +77,6 @@ pub struct Header {
     pub prerequisites: Option<Prerequisites>,
     /// The number of consecutive runs that were superseded before they reached all members.
     pub superseded_runs: u32,
-    /// The revisions whose runs failed or were aborted, oldest first. They are not rolled out again unless retried.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub quarantine: Vec<Revision>,
     /// The number of decisions that changed something.
     pub decisions: u64,
     /// The time of the latest decision. Later decisions never use an earlier time.
@@ -152,7 +143,7 @@ impl DepartedCluster {
         let Some((record, binding)) = state.members.get(name).zip(binding) else { return Vec::new() };
         // What someone applied by hand is no longer the rollout's concern.
         let mut revisions: Vec<&Revision> = record.revisions().collect();
-        if record.phase.has_pending_rollback() && !revisions.iter().any(|one| state.header.is_untrusted(one)) {
+        if record.phase.has_pending_rollback() && !revisions.iter().any(|one| state.standing(one).is_untrusted()) {
             revisions = record.previous.iter().flat_map(|previous| &previous.revision).collect();
         }
         let describe = |revision: &Revision| Self {
@@ -173,55 +164,21 @@ impl DepartedCluster {
     }
 }
 
-/// Holds the revisions that were already submitted when an earlier one was rejected, because they probably have the same
-/// defect (rule 57).
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RevisionHold {
-    /// The rejected revision.
-    pub rejected: Revision,
-    /// The revisions of runs in progress, and that of the spec.
-    pub revisions: Vec<Revision>,
-}
-
-impl Header {
-    /// Returns whether a revision waits for a user because an earlier one was rejected.
-    pub(crate) fn holds_revision(&self, revision: &Revision) -> bool {
-        self.revision_hold.as_ref().is_some_and(|hold| hold.revisions.contains(revision))
-    }
-
-    /// Records that a member may get a revision that is not accepted.
-    pub(crate) fn add_unaccepted(&mut self, revision: &Revision) {
-        push_revision(&mut self.unaccepted, revision);
-    }
-
-    /// Orders the unaccepted revisions by their submission. Any other revision comes before them.
-    fn position_of(&self, revision: &Revision) -> Option<usize> {
-        self.unaccepted.iter().position(|other| other == revision)
-    }
-
-    /// Keeps a revision from being rolled out, and from staying on any member.
-    pub(crate) fn add_to_quarantine(&mut self, revision: &Revision) {
-        push_revision(&mut self.quarantine, revision);
-    }
-
-    /// Returns whether a revision is quarantined or has yet to be accepted.
-    pub(crate) fn is_untrusted(&self, revision: &Revision) -> bool {
-        self.quarantine.contains(revision) || self.unaccepted.contains(revision)
-    }
-}
-
-fn push_revision(list: &mut Vec<Revision>, revision: &Revision) {
-    if !list.contains(revision) {
-        list.push(revision.clone());
-        list.drain(..list.len().saturating_sub(MAX_REVISIONS));
-    }
-}
-
 impl RolloutState {
     /// Creates the state of a rollout before its first decision.
     pub fn new(name: &str, uid: &str) -> Self {
         let header = Header { name: name.to_owned(), uid: uid.to_owned(), ..Header::default() };
         Self { header, runs: Vec::new(), plan: Arc::default(), members: Map::new(), history: History::default() }
+    }
+
+    /// Returns the standing of a revision.
+    pub fn standing(&self, revision: &Revision) -> Standing {
+        self.header.revisions.standing(revision)
+    }
+
+    /// Updates the standings after something has happened to a revision. The runs must already reflect the event.
+    pub fn record_event(&mut self, revision: &Revision, event: RevisionEvent) {
+        self.header.revisions.record(revision, event, &self.runs);
     }
 
     /// Returns the latest run, finished or not.
@@ -252,7 +209,7 @@ impl RolloutState {
     /// Returns whether a member has a later revision than that of a run, and may keep it.
     pub(crate) fn is_ahead(&self, run: &Run, name: &str, inputs: &Inputs) -> bool {
         // A candidate that has yet to update a member has no later run ahead of it.
-        let is_unlisted = run.is_candidate() && self.header.position_of(&run.revision).is_none();
+        let is_unlisted = run.is_candidate() && self.header.revisions.position_of(&run.revision).is_none();
         if run.number == self.header.runs_started || is_unlisted {
             return false;
         }
@@ -261,7 +218,7 @@ impl RolloutState {
             None => self.header.departed.iter().rfind(|one| one.is_member(name, inputs)).map(|one| &one.revision),
         };
         revision.is_some_and(|revision| {
-            self.header.position_of(revision) > self.header.position_of(&run.revision) && !self.is_rejected(revision)
+            self.header.revisions.position_of(revision) > self.header.revisions.position_of(&run.revision) && !self.standing(revision).is_rejected()
         })
     }
 
@@ -317,7 +274,7 @@ impl RolloutState {
             unverified.filter_map(|record| Some(record.verification.as_ref()?.run)).collect();
         let RolloutState { header, runs, .. } = self;
         runs.retain(|run| {
-            let may_be_running = run.phase == RunPhase::Superseded && header.unaccepted.contains(&run.revision);
+            let may_be_running = run.phase == RunPhase::Superseded && header.revisions.standing(&run.revision).is_unaccepted();
             let is_current = run.number == header.runs_started || run.is_accepted() || !run.is_finished();
             is_current || (!run.is_rolled_back() && (may_be_running || measured.contains(&run.id)))
         });
@@ -333,12 +290,12 @@ impl RolloutState {
 
     /// Returns whether a run waits for the rollback of an earlier one, or for a user after that rollback (rule 57).
     pub(crate) fn is_held(&self, run: &Run) -> bool {
-        run.is_candidate() && (self.rollback_before(run.id).is_some() || self.header.holds_revision(&run.revision))
+        run.is_candidate() && (self.rollback_before(run.id).is_some() || self.header.revisions.held_by(&run.revision).is_some())
     }
 
     /// Returns whether a rejected run has ended and its revision may run again, because it was retried or only reverted.
     pub(crate) fn awaits_rerun(&self, run: &Run) -> bool {
-        run.is_finished() && !run.is_accepted() && !self.header.quarantine.contains(&run.revision)
+        run.is_finished() && !run.is_accepted() && !self.header.revisions.is_quarantined(&run.revision)
     }
 
     /// Returns whether the payload of a run is known. After a store loss, it may not be.
@@ -418,8 +375,8 @@ impl RolloutState {
     /// Returns whether a later run may have caused what is measured for the rollout as a whole, and not for a member.
     pub(crate) fn is_overtaken(&self, run: &Run) -> bool {
         let Some(latest) = self.run().filter(|latest| latest.id != run.id) else { return false };
-        // The damage of a run in between can outlast its rollback.
-        latest.has_assigned() || latest.id > run.number + 1 || (run.is_finished() && !self.header.unaccepted.is_empty())
+        // If v3 ran and was rolled back after v2, its errors may still be measured. They must not reject v2.
+        latest.has_assigned() || latest.id > run.number + 1 || (run.is_finished() && self.header.revisions.unaccepted().next().is_some())
     }
 
     /// Returns whether such measurements of a stage say nothing about a run, because it has left the stage to later runs.
@@ -474,32 +431,20 @@ impl RolloutState {
         if record.updated == crate::UpdateStatus::No || matches!(record.phase, MemberPhase::RolledBack { .. }) {
             return false;
         }
-        record.revisions().any(|revision| self.header.is_untrusted(revision))
+        record.revisions().any(|revision| self.standing(revision).is_untrusted())
             || record.phase.has_pending_rollback()
             || record.is_unproven()
     }
 
-    /// Returns whether no member may keep a revision: it is quarantined, or it was never accepted and neither it nor a later
-    /// revision is in progress.
-    pub(crate) fn is_rejected(&self, revision: &Revision) -> bool {
-        if self.header.quarantine.contains(revision) {
-            return true;
-        }
-        let Some(position) = self.header.position_of(revision) else { return false };
-        // A candidate that is not listed has yet to update a member.
-        let is_as_new = |run: &Run| self.header.position_of(&run.revision).is_none_or(|other| other >= position);
-        !self.runs.iter().any(|run| run.is_candidate() && is_as_new(run))
-    }
-
     /// Returns the oldest rejected revision that a member may have, or else the oldest one that has yet to be accepted.
     fn untrusted_revision<'a>(&self, record: &'a MemberRecord) -> Option<&'a Revision> {
-        let rejected = record.revisions().find(|revision| self.is_rejected(revision));
-        rejected.or_else(|| record.revisions().find(|revision| self.header.is_untrusted(revision)))
+        let rejected = record.revisions().find(|revision| self.standing(revision).is_rejected());
+        rejected.or_else(|| record.revisions().find(|revision| self.standing(revision).is_untrusted()))
     }
 
     /// Returns the revision that matters most among those that a member may have.
     pub(crate) fn least_trusted_revision<'a>(&self, record: &'a MemberRecord) -> Option<&'a Revision> {
-        let matched = record.restored_match().filter(|revision| self.header.quarantine.contains(revision));
+        let matched = record.restored_match().filter(|revision| self.header.revisions.is_quarantined(revision));
         matched.or(self.untrusted_revision(record)).or(record.revision.as_ref())
     }
 

@@ -123,7 +123,7 @@ impl Tally {
         let mut unrecorded = header.departed.iter().map(|cluster| &cluster.revision).chain(&header.unlocated);
         let mut others: BTreeSet<&String> =
             state.members.keys().filter(|name| tally.position(name).is_none()).collect();
-        if unrecorded.any(|revision| state.is_rejected(revision)) {
+        if unrecorded.any(|revision| state.standing(revision).is_rejected()) {
             others.extend(inputs.members.keys().filter(|name| tally.position(name).is_none()));
         }
         if !others.is_empty() {

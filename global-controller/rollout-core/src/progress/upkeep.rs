@@ -32,7 +32,7 @@ pub(super) fn assess_upkeep(member: &Member<'_>, target: MemberTarget<'_>) -> Op
         MemberTarget::Keep | MemberTarget::Advance(_) => {}
     }
     if matches!(record.phase, MemberPhase::Applying { .. }) && inputs.assignments.contains_key(name) {
-        let is_rejected = record.revision.as_ref().is_some_and(|revision| state.is_rejected(revision));
+        let is_rejected = record.revision.as_ref().is_some_and(|revision| state.standing(revision).is_rejected());
         if is_rejected || state.live_runs().any(|run| inputs.needs_recall(run, name, record)) {
             return Some(Upkeep::Recall);
         }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Acceptance, Cause, ContentId, ContentProgress, Coverage, DepartedCluster, Effect, Failure, Inputs, MemberPhase,
-    Millis, Payload, Pipeline, QueryEvidence, RevisionHold, RolloutState, Run, RunId, RunPhase, Stage,
+    Millis, Payload, Pipeline, QueryEvidence, Revisions, RolloutState, Run, RunId, RunPhase, Stage,
 };
 
 /// The maximum number of unverified members that are listed. A full list stands for all members.
@@ -26,15 +26,12 @@ const MAX_CONTENTS: usize = 40;
 pub(crate) struct Checkpoint {
     /// The runs, oldest first.
     pub runs: Vec<SavedRun>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub unaccepted: Vec<Revision>,
+    pub revisions: Revisions,
     /// Includes the members that are about to depart or have just returned.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub departed: Vec<DepartedCluster>,
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub unlocated_leavers: BTreeSet<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub revision_hold: Option<RevisionHold>,
     /// The members that have yet to pass the analysis of a policy with the accepted revision.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     unverified: BTreeSet<String>,
@@ -100,10 +97,9 @@ impl Checkpoint {
         let departing = at_risk.flat_map(|(name, _)| DepartedCluster::of(name, state, inputs));
         let checkpoint = Self {
             runs: state.runs.iter().map(SavedRun::of).collect(),
-            unaccepted: header.unaccepted.clone(),
+            revisions: header.revisions.clone(),
             departed: departing.chain(header.departed.iter().cloned()).take(DepartedCluster::LIMIT).collect(),
             unlocated_leavers: header.unlocated_leavers.clone(),
-            revision_hold: header.revision_hold.clone(),
             unverified: unverified_members(state, inputs),
         };
         serde_json::to_string(&checkpoint).unwrap_or_default()

@@ -75,7 +75,7 @@ pub fn properties() -> Vec<Property<Fleet>> {
         Property::sometimes(REQUESTS_QUARANTINED, |fleet: &Fleet, state: &State| {
             let payload = fleet.rollouts[state.requested].payload.as_ref();
             let quarantined =
-                payload.is_some_and(|payload| state.committed.state.header.quarantine.contains(&payload.revision));
+                payload.is_some_and(|payload| state.committed.state.header.revisions.is_quarantined(&payload.revision));
             quarantined && state.requested > 0
         }),
         Property::sometimes(PASSES_STAGES, |_, state: &State| {
@@ -200,7 +200,7 @@ fn find_assignment_violation(
     proposal: &Proposal,
     spec: &RolloutAssignmentSpec,
 ) -> Option<Guarantee> {
-    if before.header.quarantine.contains(&spec.revision) {
+    if before.header.revisions.is_quarantined(&spec.revision) {
         return Some(Guarantee::Quarantine);
     }
     let member = fleet.names.iter().position(|name| *name == spec.member).unwrap();

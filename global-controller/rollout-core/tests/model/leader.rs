@@ -236,7 +236,9 @@ fn store_after(fleet: &Fleet, before: &StoreContents, decision: &Decision) -> Sh
         });
     }
     if fleet.has_bug(Bug::QuarantineLost) {
-        after.state.header.quarantine.clear();
+        for revision in decision.state.header.revisions.quarantined() {
+            after.state.record_event(revision, rollout_core::RevisionEvent::Retried);
+        }
     }
     for command in &decision.commands {
         match command {

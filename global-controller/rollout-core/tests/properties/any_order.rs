@@ -522,7 +522,7 @@ impl Scenario {
         self.check_rollbacks();
         self.check_actions();
         let header = &self.sim.state.header;
-        let is_rollback_after_success = accepted.as_ref().is_some_and(|revision| header.quarantine.contains(revision));
+        let is_rollback_after_success = accepted.as_ref().is_some_and(|revision| header.revisions.is_quarantined(revision));
         if is_rollback_after_success {
             // A member that has caught up since has another previous state.
             self.before_success.retain(|member, _| !self.original.contains_key(member));
@@ -986,7 +986,7 @@ proptest! {
             scenario.apply_event(event);
             scenario.decide_all();
             let restored = restored.filter(|_| scenario.sim.state.runs.iter().flat_map(|run| &run.failure).all(|failure| !failure.after_success));
-            prop_assert!(restored.is_none_or(|revision| !scenario.sim.state.header.quarantine.contains(&revision)));
+            prop_assert!(restored.is_none_or(|revision| !scenario.sim.state.header.revisions.is_quarantined(&revision)));
             prop_assert_ne!(scenario.sim.waiting_on(), Some(WaitingOn::Decision));
         }
         scenario.heal(6);

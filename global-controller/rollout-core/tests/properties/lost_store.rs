@@ -117,7 +117,7 @@ impl Scenario {
     fn decide(&mut self) {
         let decision = self.sim.propose();
         self.check(&decision);
-        self.quarantined.extend(decision.state.header.quarantine.iter().cloned());
+        self.quarantined.extend(decision.state.header.revisions.quarantined().cloned());
         self.sim.commit(decision);
     }
 

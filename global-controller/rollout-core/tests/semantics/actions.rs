@@ -159,7 +159,7 @@ fn rule_29_retry_lifts_quarantine_and_starts_a_new_run() {
     );
     assert!(sim.outcome_of(&retry).starts_with("Applied: Revision v2 is released from quarantine"));
     sim.run_to_completion();
-    assert_eq!((sim.phase(), sim.state.header.quarantine.len()), (Phase::Succeeded, 0));
+    assert_eq!((sim.phase(), sim.state.header.revisions.quarantined().count()), (Phase::Succeeded, 0));
     assert!(sim.agents.values().all(|agent| agent.live_images == Some(images("v2"))));
 }
 

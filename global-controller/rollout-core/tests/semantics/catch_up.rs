@@ -57,7 +57,7 @@ fn rule_35_catch_up_over_budget_holds_without_rolling_back_the_fleet() {
     let images_of = |sim: &Simulation, member: &str| sim.agents[member].live_images.clone();
     assert_eq!((images_of(&sim, "m05"), images_of(&sim, "m07")), (Some(images("v1")), Some(images("v1"))));
     assert_eq!((images_of(&sim, "m04"), images_of(&sim, "m06")), (Some(images("v2")), Some(images("v1"))));
-    assert_eq!(sim.state.header.quarantine, []);
+    assert_eq!(sim.state.header.revisions.quarantined().count(), 0);
     sim.edit(|spec| spec.max_failures = Some("2".to_owned()));
     sim.run_to_completion();
     assert_eq!((sim.reason(), images_of(&sim, "m07")), ("done", Some(images("v2"))));
@@ -185,7 +185,7 @@ fn rule_35_catch_up_failure_rolls_back_only_that_member_and_holds_over_budget() 
         assert_eq!(sim.agents[member].live_images, Some(images("v1")), "{member}");
     }
     assert_eq!(sim.agents["m01"].live_images, Some(images("v2")));
-    assert_eq!(sim.state.header.quarantine.len(), 1, "the accepted revision is not quarantined");
+    assert_eq!(sim.state.header.revisions.quarantined().count(), 1, "the accepted revision is not quarantined");
 }
 
 #[test]

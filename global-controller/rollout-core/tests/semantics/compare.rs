@@ -89,7 +89,7 @@ fn fleet_wide_degradation_holds_the_run_until_it_ends() {
     let lines = sim.run_for(30);
     assert_eq!(events(&lines, "ControlGroupRecovered").len(), 1);
     assert_eq!((sim.phase(), sim.reason()), (Phase::Verifying, "Pause"), "the pause restarts in full");
-    assert_eq!(sim.state.header.quarantine.len(), 0);
+    assert_eq!(sim.state.header.revisions.quarantined().count(), 0);
     sim.run_for(121);
     assert_eq!(sim.reason(), "done", "samples from the degradation must be discarded: {}", sim.message());
 }

@@ -60,7 +60,7 @@ fn corrupt_member_record_is_detected() {
 #[test]
 fn corrupt_rollback_is_detected() {
     let quarantine = "run 1 is in progress or accepted, but its revision is quarantined";
-    assert_eq!(findings(|state| state.header.quarantine.push(state.run().unwrap().revision.clone())), [quarantine]);
+    assert_eq!(findings(|state| state.record_event(&state.run().unwrap().revision.clone(), rollout_core::RevisionEvent::Failed)), [quarantine]);
     assert_eq!(
         findings(|state| state.runs[0].stages[0].failures = 1),
         ["run 1 is progressing although 1 cluster failed, 0 allowed"]
@@ -138,7 +138,7 @@ fn assignments_violating_a_limit_or_the_quarantine_are_detected() {
     assert_eq!(
         findings_after(|_, decision| {
             let revision = run(decision).revision.clone();
-            decision.state.header.quarantine.push(revision);
+            decision.state.record_event(&revision, rollout_core::RevisionEvent::Failed);
         }),
         ["run 1 is in progress or accepted, but its revision is quarantined"]
     );

@@ -71,7 +71,7 @@ fn rule_29_failed_gate_rolls_back_the_fleet_and_quarantines_the_revision() {
     for member in ["m1", "m2"] {
         assert!(matches!(sim.state.phase_of(member), MemberPhase::RolledBack { .. }), "{member}");
     }
-    assert_eq!(sim.state.header.quarantine.len(), 1);
+    assert_eq!(sim.state.header.revisions.quarantined().count(), 1);
     let degraded = sim.condition("Degraded");
     assert!(degraded.message.contains("success-rate failed on cluster m2 (94%"), "{degraded:?}");
 }

@@ -156,5 +156,5 @@ fn rule_51_recreation_with_the_previous_state_follows_the_steps() {
     });
     sim.settle();
     assert_eq!((sim.running_tags().as_str(), sim.reason()), ("v1 v2 v1", "Approval"));
-    assert!(sim.state.header.quarantine.is_empty());
+    assert_eq!(sim.state.header.revisions.quarantined().count(), 0);
 }

@@ -163,7 +163,7 @@ fn rule_76_edits_neither_reset_nor_suspend_the_analysis() {
         sim.run_for(14);
         fail(&mut sim);
         sim.run_for(1);
-        assert_eq!((sim.count_running("v1"), sim.state.header.quarantine.len()), (3, 1), "edit {index}");
+        assert_eq!((sim.count_running("v1"), sim.state.header.revisions.quarantined().count()), (3, 1), "edit {index}");
     }
 }
 
@@ -200,7 +200,7 @@ fn rule_76_superseded_revision_is_still_measured() {
         });
         fail(&mut sim);
         after(&mut sim, 5, reason, tags);
-        assert!(!sim.state.header.quarantine.contains(&sim.revision_of("v3")));
+        assert!(!sim.state.header.revisions.is_quarantined(&sim.revision_of("v3")));
     }
 }
 
@@ -485,7 +485,7 @@ fn rule_76_superseded_update_gets_its_full_deadline_after_a_closed_window() {
     sim.advance(DAY);
     sim.send_report("prod1", ReportOutcome::Progressing);
     sim.settle();
-    assert_eq!((sim.state.header.quarantine.len(), sim.status.run), (0, 2), "{:?}", sim.run_outcomes());
+    assert_eq!((sim.state.header.revisions.quarantined().count(), sim.status.run), (0, 2), "{:?}", sim.run_outcomes());
 }
 
 #[test]

@@ -79,7 +79,7 @@ fn rule_52_revert_succeeds_at_once_from_any_state() {
         set_image(&mut sim, "v2");
         let lines = settle(&mut sim);
         assert_eq!((sim.phase(), sim.condition("Ready").status), (Phase::Succeeded, Some(true)), "{name}");
-        assert_eq!(sim.state.header.quarantine.len(), quarantined, "{name}");
+        assert_eq!(sim.state.header.revisions.quarantined().count(), quarantined, "{name}");
         assert!(!lines.iter().any(|line| line.contains("StepStarted")), "{name}: {lines:#?}");
         assert!(sim.alerts().iter().all(|alert| alert.until.is_some()), "{name}");
     }
@@ -133,7 +133,7 @@ fn rule_52_unreachable_or_unhealthy_member_delays_success_without_a_quarantine()
     sim.agents.get_mut("m04").unwrap().never_healthy = false;
     sim.agents.get_mut("m04").unwrap().healthy = true;
     settle(&mut sim);
-    assert_eq!((sim.reason(), sim.state.header.quarantine.len()), ("done", 0));
+    assert_eq!((sim.reason(), sim.state.header.revisions.quarantined().count()), ("done", 0));
 }
 
 #[test]
@@ -193,6 +193,6 @@ fn rule_52_store_loss_during_a_revert_quarantines_nothing() {
         sim.lose_and_adopt();
         sim.resolve_hold(ActionKind::Resume);
         settle(&mut sim);
-        assert_eq!((sim.reason(), sim.state.header.quarantine.len()), ("done", 0), "after {decisions} decisions");
+        assert_eq!((sim.reason(), sim.state.header.revisions.quarantined().count()), ("done", 0), "after {decisions} decisions");
     }
 }

@@ -426,7 +426,7 @@ impl Simulation {
             lines.extend(self.settle());
             let next = self.wake_at.into_iter().chain(self.due_measurements().next_at).min();
             // A run that waits for a user is measured forever.
-            if self.wake_at.is_none() && self.state.header.revision_hold.is_some() {
+            if self.wake_at.is_none() && self.state.header.revisions.holds().next().is_some() {
                 return lines;
             }
             // A failed preflight is repeated forever.

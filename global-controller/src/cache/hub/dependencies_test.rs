@@ -49,7 +49,7 @@ fn rule_60_dependent_is_notified_only_of_what_it_reads() {
     state.runs.push(run);
     assert_eq!(store(&state), ["app"]);
     assert_eq!(read()["db"].accepted_revision.as_ref(), Some(&revision));
-    state.header.quarantine.push(revision);
+    state.record_event(&revision, rollout_core::RevisionEvent::Failed);
     assert_eq!(store(&state), ["app"]);
     assert!(read()["db"].is_quarantined);
 

@@ -41,7 +41,7 @@ fn to_api_history(state: &RolloutState) -> RolloutHistory {
         rollout: header.name.clone(),
         uid: header.uid.clone(),
         accepted_revision: state.accepted_revision().cloned(),
-        quarantined_revisions: header.quarantine.clone(),
+        quarantined_revisions: header.revisions.quarantined().cloned().collect(),
         runs: history.runs.iter().map(|run| to_api_run(state, run)).collect(),
         payloads: history.payloads.clone(),
     }
@@ -70,7 +70,7 @@ mod tests {
             authors: rollout_core::RunAuthors::default(),
             strategy: None,
         });
-        state.header.quarantine.push(Revision("7a".into()));
+        state.record_event(&Revision("7a".into()), rollout_core::RevisionEvent::Failed);
         assert_eq!(
             json!(to_api_history(&state)),
             json!({

@@ -69,7 +69,7 @@ fn check_can_expedite(draft: &Draft<'_>, action: &ActionInfo) -> Result<(), Reje
     let run = earlier.or(state.run()).filter(|run| run.revision == *revision);
     let problem = if state.header.rebuilt_at.is_some() {
         "the rollout is on hold after a store loss. Resume it first."
-    } else if state.header.quarantine.contains(revision) {
+    } else if state.header.revisions.is_quarantined(revision) {
         "it is quarantined. Retry it first."
     } else if run.is_some_and(|run| run.phase == RunPhase::Succeeded) {
         "it has already succeeded."

@@ -22,8 +22,10 @@ pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> Actio
         check_revision(action, &run.revision, "the run")?;
     }
     if !hold_to_release(draft, action)? {
-        if let Some(hold) = draft.state.header.revision_hold.take() {
-            let effect = format!("The revisions that were submitted after {} continue.", hold.rejected.short());
+        let hold = draft.state.header.revisions.holds().next();
+        if let Some((_, rejected)) = hold {
+            let effect = format!("The revisions that were submitted after {} continue.", rejected.short());
+            draft.state.header.revisions.release_holds(|_| true);
             draft.emit_event(
                 EventKind::Normal,
                 "Resumed",

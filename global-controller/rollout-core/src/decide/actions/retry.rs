@@ -15,7 +15,7 @@ use crate::holds::may_follow_spec;
 use crate::planning::next_run::{NextRun, next_run};
 use crate::progress::category::Category;
 use crate::progress::view::RunView;
-use crate::{ActionInfo, EventKind, MemberPhase, Outage, Rollout, RunId, RunPhase};
+use crate::{RevisionEvent, ActionInfo, EventKind, MemberPhase, Outage, Rollout, RunId, RunPhase};
 
 pub(super) fn handle_retry(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
     check_not_deleted(draft)?;
@@ -56,7 +56,7 @@ pub(super) fn handle_retry(draft: &mut Draft<'_>, action: &ActionInfo) -> Action
 
 fn lift_quarantine(draft: &mut Draft<'_>, revision: &Revision) -> Result<String, Rejection> {
     let state = &mut draft.state;
-    if !state.header.quarantine.contains(revision) {
+    if !state.header.revisions.is_quarantined(revision) {
         let revision = revision.short();
         return Err(Rejection(format!(
             "Revision {revision} is not quarantined. Its run starts automatically once nothing blocks it."
@@ -65,11 +65,11 @@ fn lift_quarantine(draft: &mut Draft<'_>, revision: &Revision) -> Result<String,
     if let Some(run) = state.runs.iter().rfind(|run| run.revision == *revision && !run.is_finished()) {
         return Err(Rejection(format!("Run {} is rolling back. Retry after it ends.", run.number)));
     }
-    state.header.quarantine.retain(|other| other != revision);
     // Members that have not rolled back must still do so if no run follows.
     if state.runs.iter().any(|run| run.revision == *revision && run.phase == RunPhase::Failed) {
-        state.header.add_unaccepted(revision);
+        state.record_event(revision, RevisionEvent::Assigned);
     }
+    state.record_event(revision, RevisionEvent::Retried);
     let number = state.header.runs_started + 1;
     Ok(format!(
         "Revision {} is released from quarantine. Run {number} starts once nothing blocks it.",

@@ -47,7 +47,7 @@ pub(super) fn handle_rollback(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
     hold_to_release(draft, action)?;
     let state = &draft.state;
     let revision = &action.spec.revision;
-    if state.header.quarantine.contains(revision) {
+    if state.header.revisions.is_quarantined(revision) {
         return Ok(ActionProgress::Repeated(format!("Revision {} is already rejected.", revision.short())));
     }
     let mut runs =
@@ -86,7 +86,7 @@ pub(super) fn handle_rollback(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
 /// Rejects a revision whose run is no longer kept, although members may still have it.
 fn reject_without_run(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
     let revision = &action.spec.revision;
-    if !draft.state.header.unaccepted.contains(revision) {
+    if !draft.state.standing(revision).is_unaccepted() {
         return Err(Rejection(format!(
             "Revision {revision} is neither in progress nor the accepted revision. To roll out an earlier revision, use undo."
         )));
