@@ -263,7 +263,9 @@ fn check_rejections(id: RunId, revision: &crds::Revision, state: &RolloutState) 
         });
     }
     match state.header.revisions.held_by(revision) {
-        Some(rejected) => Err(WaitingOn::EarlierRevisionRejected { revision: revision.clone(), rejected: rejected.clone() }),
+        Some(rejected) => {
+            Err(WaitingOn::EarlierRevisionRejected { revision: revision.clone(), rejected: rejected.clone() })
+        }
         None => Ok(()),
     }
 }

@@ -81,6 +81,7 @@ pub use model::alerts::{AlertKey, AlertKind, Alerts, RaisedAlert, Severity};
 pub use model::authors::{MAX_AUTHOR_CHARS, Provenance, RevisionOrigin, RunAction, RunAuthors};
 pub use model::claim_table::{Claim, ClaimTable, MemberClaims};
 pub use model::claims::{Claims, claim_of, targets, targets_of};
+pub use model::cluster_content::{ClusterContent, RestorePoint, UpdateStatus};
 pub use model::content_progress::{ContentId, ContentProgress};
 pub use model::decision::{Command, Decision, Event, EventKind, MIN_BATCH_SIZE};
 pub use model::dependencies::{Dependencies, DependencyInfo, Prerequisites};
@@ -89,9 +90,10 @@ pub use model::history::{History, MAX_PAST_RUNS, RunHistoryEntry};
 pub use model::hub::{HubInfo, HubMember, HubRestore, MemberInfo, Reachability, SeenSpec, SpecHash};
 pub use model::inputs::{DesiredState, Inputs, Recovery};
 pub use model::manifests;
-pub use model::member::{AssignmentPolicy, MemberPhase, MemberRecord, Outage, UpdateStatus};
+pub use model::member::{AssignmentPolicy, MemberPhase, MemberRecord, Outage};
 pub use model::pipeline::{Pipeline, Stage, Step, Weight, WeightError};
 pub use model::policy::{ClosedPeriod, Policies, Policy};
+pub use model::presence::{FormerMember, Unlocated};
 pub use model::problem::{Problem, ProblemScope};
 pub use model::required_analysis::{RequiredAnalysis, Verification, VerificationPhase};
 pub use model::retained::{PayloadKind, RetainedState, RetainedStates};
@@ -101,7 +103,7 @@ pub use model::run::{Acceptance, Cause, Clock, Effect, Failure, GateProgress, Ro
 pub use model::size::{FIELDS_LIMIT, FieldLimit, JsonSize, MANIFESTS_LIMIT, OVERRIDES_LIMIT, STAGES_LIMIT};
 pub use model::stability::Stability;
 pub use model::stage_progress::StageProgress;
-pub use model::state::{DepartedCluster, Header, RolloutState};
+pub use model::state::{Header, RolloutState};
 pub use model::strategy::{Coverage, NamedStrategy, strategy_key};
 pub use model::target::{Target, TargetError};
 pub use model::templates::{

@@ -241,9 +241,10 @@ fn lint_member(name: &str, record: &MemberRecord, state: &RolloutState, violatio
         format!("{name} refers to run {}, but the latest run is {latest}", record.run)
     });
     if !record.phase.is_unassigned() {
-        violations
-            .require(record.previous.is_some(), || format!("{name} was updated without a recorded previous state"));
-        violations.require(record.updated != UpdateStatus::No, || {
+        violations.require(record.restore_point.is_some(), || {
+            format!("{name} was updated without a recorded previous state")
+        });
+        violations.require(record.updated() != UpdateStatus::No, || {
             format!("{name} was assigned Apply or Rollback, but is not marked as updated")
         });
     }

@@ -15,8 +15,9 @@ use crds::{
 };
 
 use crate::planning::promotion::MAX_ACTIVE_RUNS;
-use crate::{RevisionEvent, 
-    Cause, Failure, Inputs, Payload, Pipeline, Recovery, RolloutState, Run, RunId, RunPhase, Stage, select_members,
+use crate::{
+    Cause, Failure, Inputs, Payload, Pipeline, Recovery, RevisionEvent, RolloutState, Run, RunId, RunPhase, Stage,
+    select_members,
 };
 
 use checkpoint::{Checkpoint, SavedRun};
@@ -68,12 +69,10 @@ pub(crate) fn adopt_state(stored: &RolloutState, recovery: &Recovery, inputs: &I
     state.header.settled_run = state.header.settled_run.max(status.settled_run.min(status.run));
     state.header.strategy_has_approvals |= status.strategy_has_approvals;
     if is_status_newer(stored, status) {
-        let Checkpoint { runs, revisions, departed, unlocated_leavers, .. } =
-            Checkpoint::decode(status);
+        let Checkpoint { runs, revisions, unlocated_members, .. } = Checkpoint::decode(status);
         state.header.runs_started = status.run;
         state.header.revisions = revisions;
-        state.header.departed = departed;
-        state.header.unlocated_leavers.extend(unlocated_leavers);
+        state.header.unlocated.add_deselected(&unlocated_members);
         state.runs = runs.iter().filter_map(|saved| restore_run(saved, stored, recovery, inputs)).collect();
     }
     adopt_later_run(&mut state, recovery, inputs);
@@ -91,7 +90,7 @@ pub(crate) fn adopt_state(stored: &RolloutState, recovery: &Recovery, inputs: &I
         state.history.record_payload(&run.revision, &run.payload);
     }
     let unfinished = state.runs.iter().filter(|run| run.phase != RunPhase::RolledBack).map(|run| run.revision.clone());
-    state.header.unlocated = state.header.revisions.unaccepted().cloned().chain(unfinished).collect();
+    state.header.unlocated.revisions = state.header.revisions.unaccepted().cloned().chain(unfinished).collect();
     let is_finished = state.run().is_some_and(Run::is_finished)
         && matches!(status.phase, Some(Phase::Succeeded | Phase::RolledBack | Phase::Failed));
     if !(is_finished && recovery.is_current && status.run == state.header.runs_started) {
@@ -128,7 +127,7 @@ fn recover_standings<'a>(state: &mut RolloutState, quarantined: impl Iterator<It
 
 /// Returns whether the status is at least as recent as the stored records. It is never ahead of the store that it was
 /// computed from, but a backup of that store may have started a later run or a rollback after success.
-fn is_status_newer(stored: &RolloutState, status: &ClusterScopeRolloutStatus) -> bool {
+pub(crate) fn is_status_newer(stored: &RolloutState, status: &ClusterScopeRolloutStatus) -> bool {
     let header = &stored.header;
     let lacks_rollback = status.accepted_revision.as_ref().is_some_and(|one| header.revisions.is_quarantined(one));
     let is_adopted = header.rebuilt_at.is_some() && status.checkpoint.is_empty();

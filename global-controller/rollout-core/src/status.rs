@@ -221,7 +221,7 @@ impl StatusView<'_> {
         let run = state.run_in_stage(name).or(state.accepted_run().filter(|run| run.pipeline.stage(name).is_none()))?;
         let healthy = state.members.iter().filter(|(name, record)| {
             let observed = inputs.reports.get(*name).and_then(|report| report.workload.as_ref());
-            record.revision.as_ref() == Some(&run.revision)
+            record.content.revision() == Some(&run.revision)
                 && !record.phase.is_updating()
                 && !record.phase.has_pending_rollback()
                 && inputs.stage_of(latest, name, Some(record)) == index
@@ -315,9 +315,9 @@ impl StatusView<'_> {
         for (name, record) in self.state().members.iter() {
             let observed = inputs.reports.get(name).and_then(|report| report.workload.as_ref());
             let is_healthy = inputs.is_reachable(name) && observed.is_some_and(|workload| workload.healthy);
-            let is_in_progress = self.state().active_runs().any(|run| record.revision.as_ref() == Some(&run.revision));
+            let is_in_progress = self.state().active_runs().any(|run| record.content.revision() == Some(&run.revision));
             total += 1;
-            healthy += usize::from(is_healthy && (record.revision.as_ref() == accepted || is_in_progress));
+            healthy += usize::from(is_healthy && (record.content.revision() == accepted || is_in_progress));
         }
         if self.state().active_runs().next().is_some() {
             return format!("{healthy}/{total} at earlier revisions");

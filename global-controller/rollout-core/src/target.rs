@@ -5,7 +5,11 @@
 
 use crds::Revision;
 
-use crate::{Inputs, MemberPhase, MemberRecord, Millis, RolloutState, Run, RunPhase, targets_of};
+use crate::model::presence::Presence;
+use crate::{
+    ClusterContent, FormerMember, Inputs, MemberPhase, MemberRecord, Millis, Quarantine, RolloutState, Run, RunPhase,
+    Standing, targets_of,
+};
 
 /// What a member should run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +24,32 @@ pub(crate) enum MemberTarget<'a> {
     Release,
 }
 
+/// Whether the spec wants a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Selection {
+    /// It is in the plan.
+    Planned,
+    /// It is selected, but lacks the workload or is claimed by another rollout.
+    Excluded,
+    /// It is not selected.
+    Deselected,
+    /// No agent acts for it, because its `MemberCluster` is gone.
+    Deleted,
+}
+
+impl Selection {
+    /// Returns why a member is not in the plan.
+    pub fn of_unplanned(name: &str, inputs: &Inputs) -> Self {
+        if !inputs.has_agent(name) {
+            Self::Deleted
+        } else if inputs.members.contains_key(name) && inputs.is_selected(name) {
+            Self::Excluded
+        } else {
+            Self::Deselected
+        }
+    }
+}
+
 /// One member, and what its target depends on.
 #[derive(Clone, Copy)]
 pub(crate) struct Member<'a> {
@@ -29,76 +59,172 @@ pub(crate) struct Member<'a> {
     pub run: Option<&'a Run>,
     /// A revision that the member may have and must not keep.
     pub rejected: Option<&'a Revision>,
-    is_planned: bool,
+    pub selection: Selection,
     pub state: &'a RolloutState,
     pub inputs: &'a Inputs,
 }
 
 impl<'a> Member<'a> {
-    pub fn new(name: &'a str, is_planned: bool, state: &'a RolloutState, inputs: &'a Inputs) -> Self {
+    pub fn new(name: &'a str, selection: Selection, state: &'a RolloutState, inputs: &'a Inputs) -> Self {
         let record = state.members.get(name);
-        let rejected = rejected_revision(name, record, state, inputs);
-        let mut member = Self { name, record, run: None, rejected, is_planned, state, inputs };
-        if is_planned {
+        let rejected = rejected_revision(name, state, inputs);
+        let mut member = Self { name, record, run: None, rejected, selection, state, inputs };
+        if selection == Selection::Planned {
             member.run = state.live_runs().rfind(|run| member.is_admitted_by(run));
         }
         member
     }
 
-    /// Returns what the member should run. The first match wins.
+    /// Returns what the member should run. Rule 30 has the same rows as a table.
     pub fn target(&self) -> MemberTarget<'a> {
-        if !self.is_planned && self.record.is_some() && !self.inputs.has_agent(self.name) {
-            return MemberTarget::Release;
+        use MemberTarget::{Advance, Keep, Release, Restore};
+        let update = self.run.filter(|run| self.can_advance(run));
+        let Some(record) = self.record else {
+            // Without a record, there is nothing to restore and nothing to release.
+            return match (self.rejected, update) {
+                (None, Some(run)) if self.state.is_ahead(run, self.name, self.inputs) => Keep,
+                (_, Some(run)) => Advance(run),
+                (_, None) => Keep,
+            };
+        };
+        if self.selection == Selection::Deleted {
+            return Release;
         }
-        if self.must_finish_rollback() {
-            return MemberTarget::Restore;
+        if let Some(target) = self.continue_rollback(record, update) {
+            return target;
         }
         if let Some(rejected) = self.rejected
-            && let Some(replacement) = self.replace(rejected)
+            && let Some(target) = self.replace(rejected, record, update)
         {
-            return replacement;
+            return target;
         }
-        match self.run {
-            Some(run) if self.has_failed_in(run) && self.has_lost_rollback() => MemberTarget::Restore,
-            Some(run) if self.can_advance(run) && self.needs(run) => MemberTarget::Advance(run),
-            _ if self.has_left() && !self.may_still_roll_back() => MemberTarget::Release,
-            _ => MemberTarget::Keep,
+        match (update, self.selection) {
+            (Some(run), _) => self.follow(run, record),
+            (None, Selection::Deselected) => self.leave(record),
+            (None, _) => match (record.phase, &record.restore_point) {
+                // It failed, was deselected before it had rolled back, and is selected again.
+                (MemberPhase::Withdrawing, Some(_)) if self.run.is_some_and(|run| self.has_failed_in(run)) => Restore,
+                _ => Keep,
+            },
+        }
+    }
+
+    /// Returns `Restore` while the member is rolling back. Once that is overdue, a later run takes over, because it may be the fix.
+    fn continue_rollback(&self, record: &MemberRecord, update: Option<&Run>) -> Option<MemberTarget<'a>> {
+        let is_overdue = self.rollback_deadline().is_some_and(|deadline| deadline <= self.inputs.now);
+        match (record.phase, update) {
+            (MemberPhase::RollingBack { .. }, Some(run))
+                if is_overdue && run.number > record.run && run.id != record.run =>
+            {
+                None
+            }
+            (MemberPhase::RollingBack { .. } | MemberPhase::Deferred, _) => Some(MemberTarget::Restore),
+            _ => None,
         }
     }
 
     /// Returns what replaces a rejected revision, or `None` if nothing can.
-    fn replace(&self, rejected: &Revision) -> Option<MemberTarget<'a>> {
-        let update = self.run.filter(|run| self.can_advance(run));
-        let previous = self.record.and_then(|record| self.judge_previous(record, rejected));
-        match (update, previous) {
-            (Some(run), _) if self.is_being_updated_by(run) => Some(MemberTarget::Advance(run)),
-            (_, Some(Previous::Good)) | (None, Some(Previous::Poor)) => Some(MemberTarget::Restore),
-            (Some(run), _) => Some(MemberTarget::Advance(run)),
-            (None, None) => None,
+    fn replace(&self, rejected: &Revision, record: &MemberRecord, update: Option<&'a Run>) -> Option<MemberTarget<'a>> {
+        match (update, self.rate_previous(record, rejected)) {
+            (Some(run), _) if self.is_being_updated_by(run, record) => Some(MemberTarget::Advance(run)),
+            (_, Previous::Good) | (None, Previous::Poor) => Some(MemberTarget::Restore),
+            (Some(run), Previous::Poor | Previous::Unusable) => Some(MemberTarget::Advance(run)),
+            (None, Previous::Unusable) => None,
         }
     }
 
-    /// Returns how well the previous state replaces a rejected revision, or `None` if it must not be restored.
-    fn judge_previous(&self, record: &MemberRecord, rejected: &Revision) -> Option<Previous> {
-        let previous = record.previous.as_ref()?;
-        if !record.phase.is_assigned()
-            && record.is_at_previous()
-            && !self.state.accepted_run().is_some_and(|run| run.can_undo(record))
+    /// Returns how well the previous state replaces a rejected revision.
+    fn rate_previous(&self, record: &MemberRecord, rejected: &Revision) -> Previous {
+        let state = self.state;
+        let Some(point) = &record.restore_point else { return Previous::Unusable };
+        let accepted = state.accepted_run();
+        // With another variant of the same revision, a rollback still changes the member.
+        let has_update = record.phase.is_assigned() || accepted.is_some_and(|run| run.can_undo(record));
+        if !has_update && record.restored_state().is_some() {
+            return Previous::Unusable;
+        }
+
+        // A member that joined at v3 would return to having no objects, although v2 is accepted again.
+        let is_live = state.live_runs().any(|run| point.state.revision.as_ref() == Some(&run.revision));
+        if point.is_replaced && accepted.is_some() && !is_live {
+            let may_delete = state.run().is_some_and(|run| run.payload.manifests().is_some());
+            let has_served = state.standing(rejected).is_untrusted() && state.header.revisions.was_accepted(rejected);
+            if may_delete && has_served {
+                return Previous::Unusable;
+            }
+            if may_delete || has_served {
+                return Previous::Poor;
+            }
+        }
+        let assigned = point.state.revision.as_ref().map(|revision| state.standing(revision));
+        let applied_by_hand = point.state.matched_revision.as_ref().map(|revision| state.standing(revision));
+        match (assigned, applied_by_hand) {
+            (Some(Standing::Rejected | Standing::Quarantined(_)), _) | (_, Some(Standing::Quarantined(_))) => {
+                Previous::Poor
+            }
+            _ => Previous::Good,
+        }
+    }
+
+    /// Returns the target of a member that has no rejected revision, and that `run` can update.
+    fn follow(&self, run: &'a Run, record: &MemberRecord) -> MemberTarget<'a> {
+        use MemberTarget::{Advance, Keep};
+        let Self { name, state, inputs, .. } = *self;
+        if state.is_ahead(run, name, inputs) || run.phase_of(record) == MemberPhase::Skipped {
+            return Keep;
+        }
+        // The latest run confirms its revision on every member, and an earlier one on those of its current step.
+        if record.run == run.id || run.number == state.header.runs_started || run.admitted.contains(name) {
+            return Advance(run);
+        }
+        // If v4 has superseded v3, a member at v3 waits for v4. The accepted v2 does not take it back.
+        if run.is_accepted()
+            && record.run > run.number
+            && record.content.revisions().any(|revision| state.standing(revision).is_untrusted())
         {
-            return None;
+            return Keep;
         }
-        let is_live = self.state.live_runs().any(|run| previous.revision.as_ref() == Some(&run.revision));
-        let is_outdated = record.replaced_previous && self.state.accepted_run().is_some() && !is_live;
-        // Restoring manifests deletes objects, and a revision that was accepted may have served for months.
-        let may_delete = self.state.run().is_some_and(|run| run.payload.manifests().is_some());
-        let is_rejected = previous.revision.as_ref().is_some_and(|revision| self.state.standing(revision).is_rejected())
-            || previous.matched_revision.as_ref().is_some_and(|one| self.state.header.revisions.is_quarantined(one));
-        let has_served = self.state.standing(rejected).is_untrusted() && self.state.header.revisions.was_accepted(rejected);
-        if is_outdated && may_delete && has_served {
-            return None;
+        match &record.content {
+            ClusterContent::At { revision, .. } if *revision == run.revision && !self.needs_repair(run, record) => Keep,
+            _ => Advance(run),
         }
-        let is_poor = is_rejected || (is_outdated && (may_delete || has_served));
-        Some(if is_poor { Previous::Poor } else { Previous::Good })
+    }
+
+    /// Returns whether a member that has the revision of `run` must be assigned it again.
+    fn needs_repair(&self, run: &Run, record: &MemberRecord) -> bool {
+        let Self { name, state, inputs, .. } = *self;
+        let observed = inputs.report(name).and_then(|(_, report)| report.workload.as_ref());
+        let has_deleted_objects = observed.is_some_and(|observed| observed.has_deleted_objects);
+        match record.phase {
+            MemberPhase::Withdrawing => true,
+            // v3 observed the member, which stopped drift repair, and was aborted. No rollback restores the objects.
+            MemberPhase::Observing if has_deleted_objects && state.active_runs().all(|other| other.id <= run.id) => {
+                true
+            }
+            // The member has rolled back to the accepted revision, but has been relabeled for another variant.
+            _ => !run.payload.variants.is_empty() && run.is_accepted() && !inputs.has_run_content(run, name, record),
+        }
+    }
+
+    /// Returns the target of a deselected member. It keeps its assignment while a rollback may need that (rule 36).
+    fn leave(&self, record: &MemberRecord) -> MemberTarget<'a> {
+        use MemberTarget::{Keep, Release};
+        let state = self.state;
+        let Some(latest) = state.run() else { return Release };
+        if record.is_unverified() && self.rejected.is_none() {
+            return Keep;
+        }
+        // The record also keeps a member that has failed from being updated again.
+        let has_failed = state.active_runs().chain([latest]).any(|run| self.has_failed_in(run));
+        if state.runs.iter().all(Run::is_finished) || !(state.is_updated(record) || has_failed) {
+            return Release;
+        }
+        match (record.phase, latest.payload.workload(), record.inherited()) {
+            // Only the agent can restore manifests or verify an inherited state, and only until the withdrawal. The record has
+            // the previous images, so it outlives their withdrawal.
+            (MemberPhase::Withdrawing, ..) | (_, None, _) | (_, _, Some(_)) => Keep,
+            _ => Release,
+        }
     }
 
     /// Returns whether a run has updated the member, has reached it in a step, or has passed its stage (rule 55).
@@ -158,65 +284,19 @@ impl<'a> Member<'a> {
             && (is_newest || self.inputs.claims.find_conflict(uid, self.name, &targets_of(&run.payload)).is_none())
     }
 
-    /// Returns whether a run is responsible for the member. The latest run confirms its revision on every member, and an earlier one
-    /// on those of its current step. Otherwise it serves only those that lack it, and leaves the revision of a superseded run to the run in progress.
-    fn needs(&self, run: &Run) -> bool {
-        if self.state.is_ahead(run, self.name, self.inputs) {
-            return false;
-        }
-        let Some(record) = self.record else { return true };
-        if run.phase_of(record) == MemberPhase::Skipped {
-            return false;
-        }
-        if record.run == run.id || run.number == self.state.header.runs_started || run.admitted.contains(self.name) {
-            return true;
-        }
-        // A run in progress does replace the revision of an even earlier one.
-        if run.is_accepted()
-            && record.run > run.number
-            && record.revisions().any(|revision| self.state.standing(revision).is_untrusted())
-        {
-            return false;
-        }
-        // An observation repairs no drift, and a member that was only observed gets no rollback.
-        let observed = self.inputs.report(self.name).and_then(|(_, report)| report.workload.as_ref());
-        let has_deleted_objects =
-            record.phase == MemberPhase::Observing && observed.is_some_and(|observed| observed.has_deleted_objects);
-        record.revision.as_ref() != Some(&run.revision)
-            || record.converged_at.is_none()
-            || record.phase == MemberPhase::Withdrawing
-            || (has_deleted_objects && self.state.active_runs().all(|other| other.id <= run.id))
-            || self.has_other_variant(run, record)
-    }
-
-    /// Returns whether a member has rolled back to the accepted revision, but not to the variant that it has been relabeled for.
-    fn has_other_variant(&self, run: &Run, record: &MemberRecord) -> bool {
-        !run.payload.variants.is_empty() && run.is_accepted() && !self.inputs.has_run_content(run, self.name, record)
-    }
-
     pub fn has_failed_in(&self, run: &Run) -> bool {
         self.record.is_some_and(|record| record.failed_in == run.id)
     }
 
-    /// Returns whether a member that failed and left has returned, so that it needs its rollback assignment again.
-    fn has_lost_rollback(&self) -> bool {
-        self.record.is_some_and(|record| record.phase == MemberPhase::Withdrawing && record.previous.is_some())
-    }
-
-    /// An observation alone delays no rollback. A rollback that need not finish counts as replaced.
-    fn is_being_updated_by(&self, run: &Run) -> bool {
-        let phase = self.record.map_or(MemberPhase::Planned, |record| run.phase_of(record));
-        phase.is_assigned()
-            || (phase == MemberPhase::Observing && self.state.rolling_back_run().is_none())
-            || self.record.is_some_and(|record| record.phase.has_pending_rollback())
-    }
-
-    /// Returns whether the member is rolling back. Once that is overdue, a later run may replace it, because it may be the fix.
-    fn must_finish_rollback(&self) -> bool {
-        let Some(record) = self.record.filter(|record| record.phase.has_pending_rollback()) else { return false };
-        let has_later_run =
-            self.run.is_some_and(|run| run.number > record.run && run.id != record.run && self.can_advance(run));
-        !has_later_run || self.rollback_deadline().is_none_or(|deadline| deadline > self.inputs.now)
+    /// Returns whether `run` has begun to replace what the member runs.
+    fn is_being_updated_by(&self, run: &Run, record: &MemberRecord) -> bool {
+        match run.phase_of(record) {
+            MemberPhase::Applying { .. } | MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. } => true,
+            // The run applies nothing during a rollback, so waiting for it would keep the rejected revision.
+            MemberPhase::Observing => self.state.rolling_back_run().is_none(),
+            // The run takes over from an overdue rollback.
+            _ => record.phase.has_pending_rollback(),
+        }
     }
 
     /// Returns the time at which the rollback of a reachable member is overdue. It could not report while there was no leader.
@@ -224,29 +304,6 @@ impl<'a> Member<'a> {
         let MemberPhase::RollingBack { since } = self.record?.phase else { return None };
         let deadline = since.max(self.inputs.leading_since) + self.state.run()?.rules.deadline_millis();
         self.inputs.is_reachable(self.name).then_some(deadline)
-    }
-
-    /// Returns whether the member is no longer selected. One that is skipped, or that another rollout has claimed, still is.
-    pub fn has_left(&self) -> bool {
-        !self.is_planned
-            && self.record.is_some()
-            && !(self.inputs.members.contains_key(self.name) && self.inputs.is_selected(self.name))
-    }
-
-    /// Returns whether a member that has left must keep its assignment, because its update can still be rejected (rule 36).
-    fn may_still_roll_back(&self) -> bool {
-        let Some((record, run)) = self.record.zip(self.state.run()) else { return false };
-        if record.is_unverified() && self.rejected.is_none() {
-            return true;
-        }
-        // The record also keeps a member that has failed from being updated again.
-        let is_updated =
-            self.state.is_updated(record) || self.state.active_runs().chain([run]).any(|run| self.has_failed_in(run));
-        // Only the agent knows the previous state of manifests, and only until the withdrawal.
-        let needs_assignment = run.payload.workload().is_none() || record.inherited.is_some();
-        is_updated
-            && !self.state.runs.iter().all(Run::is_finished)
-            && (needs_assignment || record.phase == MemberPhase::Withdrawing)
     }
 }
 
@@ -256,39 +313,43 @@ enum Previous {
     Good,
     /// It is rejected too, or is older than the accepted revision.
     Poor,
+    /// There is none, the member is already in it, or it would uninstall a revision that has served.
+    Unusable,
 }
 
 /// Returns a revision that a member may have and must not keep.
-pub(crate) fn rejected_revision<'a>(
-    name: &str,
-    record: Option<&'a MemberRecord>,
-    state: &'a RolloutState,
-    inputs: &Inputs,
-) -> Option<&'a Revision> {
-    let Some(record) = record else { return rejected_revision_without_record(name, state, inputs) };
-    let mut revisions = record.revision.iter().chain(state.least_trusted_revision(record));
+pub(crate) fn rejected_revision<'a>(name: &str, state: &'a RolloutState, inputs: &Inputs) -> Option<&'a Revision> {
+    let left_with = match state.presence_of(name, inputs) {
+        Presence::Managed(record) => return rejected_on_member(record, state),
+        Presence::Left(former) => rejected_on_former_member(name, former, state, inputs),
+        Presence::Unknown => None,
+    };
+    let unlocated = state.header.unlocated.revisions_of(name, inputs);
+    left_with.or_else(|| unlocated.iter().find(|revision| state.standing(revision).is_rejected()))
+}
+
+fn rejected_on_member<'a>(record: &'a MemberRecord, state: &'a RolloutState) -> Option<&'a Revision> {
+    let mut revisions = record.content.revision().into_iter().chain(state.least_trusted_revision(record));
     if let Some(revision) = revisions.find(|revision| state.standing(revision).is_rejected()) {
         return Some(revision);
     }
     // A rejected run also undoes what it inherited, and its updates in a further stage of the accepted revision.
-    let is_inherited = record.inherited.is_some();
+    let is_inherited = record.inherited().is_some();
     let mut rejected = state.runs.iter().filter(|run| run.is_rolled_back());
     let run = rejected.rfind(|run| run.can_undo(record) || (is_inherited && run.phase == RunPhase::RollingBack))?;
     Some(&run.revision)
 }
 
-/// A cluster can have a revision without a record if it has left and returned, or has not uploaded since a store loss.
-fn rejected_revision_without_record<'a>(name: &str, state: &'a RolloutState, inputs: &Inputs) -> Option<&'a Revision> {
-    let header = &state.header;
-    // A deselected cluster that left with an accepted revision concerns only the rollback of that revision.
-    let departed = header.departed.iter().filter(|cluster| {
-        cluster.is_member(name, inputs)
-            && (inputs.is_selected(name)
-                || state.standing(&cluster.revision).is_unaccepted()
-                || state.runs.iter().any(|run| run.revision == cluster.revision))
-    });
-    let is_unknown =
-        !inputs.has_uploaded(name) && (inputs.is_selected(name) || header.unlocated_leavers.contains(name));
-    let unlocated = if is_unknown { &header.unlocated[..] } else { &[] };
-    departed.map(|cluster| &cluster.revision).chain(unlocated).find(|revision| state.standing(revision).is_rejected())
+fn rejected_on_former_member<'a>(
+    name: &str,
+    former: &'a FormerMember,
+    state: &RolloutState,
+    inputs: &Inputs,
+) -> Option<&'a Revision> {
+    former.content.revisions().find(|revision| match state.standing(revision) {
+        Standing::Rejected | Standing::Quarantined(Quarantine::BeforeSuccess) => true,
+        // A cluster that was deselected with the accepted v2 makes the rollback of v2 incomplete, but not that of v3.
+        Standing::Quarantined(_) => inputs.is_selected(name) || state.runs.iter().any(|run| run.revision == **revision),
+        _ => false,
+    })
 }

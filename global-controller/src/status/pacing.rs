@@ -75,7 +75,8 @@ fn milestone(caches: &Caches, uid: &str) -> Option<u64> {
     hub.templates.resolved.get(uid).map(|(_, desired)| desired.generation()).hash(&mut hasher);
     if let Some(state) = mirror.rollout(uid).map(|stored| &stored.state) {
         let header = Some(&state.header).filter(|header| !header.finalizer_released)?;
-        (header.epoch, header.rebuilt_at.is_some(), &header.held_for, header.revisions.quarantined().count()).hash(&mut hasher);
+        (header.epoch, header.rebuilt_at.is_some(), &header.held_for, header.revisions.quarantined().count())
+            .hash(&mut hasher);
         for run in &state.runs {
             (run.number, run.stage_index, run.step, run.phase.as_str()).hash(&mut hasher);
         }

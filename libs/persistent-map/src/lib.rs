@@ -124,7 +124,7 @@ impl<V, K: Ord> Map<V, K> {
     }
 
     /// Iterates in key order over the entries whose key is at least `first`.
-    pub fn iter_from<Q: Ord + ?Sized>(&self, first: &Q) -> impl Iterator<Item = (&K, &V)>
+    pub fn iter_from<Q: Ord + ?Sized>(&self, first: &Q) -> impl Iterator<Item = (&K, &V)> + use<'_, Q, K, V>
     where
         K: Borrow<Q>,
     {

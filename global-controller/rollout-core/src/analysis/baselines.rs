@@ -7,7 +7,10 @@ use crds::{MetricConvention, QueryResult, Revision};
 use crate::gate::baseline::{BASELINE_SECONDS, BaselinePeriod, COMPARABLE_MILLIS, Discovery};
 use crate::gate::comparison::millis_to_f64;
 use crate::gate::measure::parse_request_counts;
-use crate::{Baseline, Condition, Inputs, Instrumentation, Millis, RolloutState, Run, Sample, SampleKey, UpdateStatus};
+use crate::{
+    Baseline, ClusterContent, Condition, Inputs, Instrumentation, Millis, RolloutState, Run, Sample, SampleKey,
+    UpdateStatus,
+};
 
 /// The metric name in the keys of preflight samples. It is not a DNS label, so no metric has it.
 pub(crate) const PREFLIGHT_SERIES: &str = "_preflight";
@@ -62,17 +65,20 @@ impl TrustedState {
         let Some(record) = state.members.get(member) else {
             return Self { revision: None, seconds: Some(BASELINE_SECONDS) };
         };
-        let is_rejected = record.revision.as_ref().is_some_and(|revision| state.standing(revision).is_rejected());
-        if record.updated != UpdateStatus::No || is_rejected {
-            let revision = record.previous.as_ref().and_then(|previous| previous.revision.clone());
+        let is_rejected = record.content.revision().is_some_and(|revision| state.standing(revision).is_rejected());
+        if record.updated() != UpdateStatus::No || is_rejected {
+            let revision = record.previous().and_then(|previous| previous.revision.clone());
             return Self { revision, seconds: None };
         }
-        let settled_seconds = match (record.converged_at, &record.revision) {
-            (Some(at), _) => (now - at) / 1000,
-            (None, Some(_)) => 0,
-            (None, None) => BASELINE_SECONDS,
+        let settled_seconds = match record.content {
+            ClusterContent::At { since, .. } | ClusterContent::Restored { since } => (now - since) / 1000,
+            ClusterContent::Changing { .. } => 0,
+            ClusterContent::Untouched => BASELINE_SECONDS,
         };
-        Self { revision: record.revision.clone(), seconds: PERIODS.into_iter().find(|one| *one <= settled_seconds) }
+        Self {
+            revision: record.content.revision().cloned(),
+            seconds: PERIODS.into_iter().find(|one| *one <= settled_seconds),
+        }
     }
 }
 

@@ -64,7 +64,7 @@ pub(super) fn unchanged_members<'a>(
     /// The median of five ignores two clusters that have problems of their own.
     const COUNT: usize = 5;
     let is_unchanged =
-        |record: &crate::MemberRecord| record.assigned_at < since && record.revision.as_ref() != Some(&run.revision);
+        |record: &crate::MemberRecord| record.assigned_at < since && record.content.revision() != Some(&run.revision);
     let unchanged = state.plan.iter().filter(|name| state.members.get(*name).is_none_or(is_unchanged));
     unchanged.filter(|name| inputs.is_reachable(name)).take(COUNT).map(String::as_str).collect()
 }

@@ -64,7 +64,8 @@ pub(crate) fn verified_members<'a>(state: &'a RolloutState, inputs: &'a Inputs) 
 
 /// Returns whether a member has yet to pass, or has passed and is in a pause of its stage or in the rollback window.
 pub(crate) fn is_measured(state: &RolloutState, record: &MemberRecord) -> bool {
-    let Some(verification) = record.verification.as_ref().filter(|one| !state.standing(&one.revision).is_rejected()) else {
+    let Some(verification) = record.verification.as_ref().filter(|one| !state.standing(&one.revision).is_rejected())
+    else {
         return false;
     };
     let is_in_pause = |run: &Run| {
@@ -76,7 +77,7 @@ pub(crate) fn is_measured(state: &RolloutState, record: &MemberRecord) -> bool {
     let has_previous = state.previous_revision().is_some();
     let is_in_window = window_of(state, record).is_some_and(|run| has_previous || run.payload.manifests().is_none());
     let is_assigned =
-        record.revision.as_ref() == Some(&verification.revision) && record.phase != crate::MemberPhase::Withdrawing;
+        record.content.revision() == Some(&verification.revision) && record.phase != crate::MemberPhase::Withdrawing;
     record.is_unverified()
         || (is_assigned && !state.header.deleting && (is_in_window || state.active_runs().any(is_in_pause)))
 }

@@ -105,7 +105,7 @@ impl Series<'_> {
             return true;
         }
         // `since` moves whenever a pod is briefly unready, but the baseline gets no younger.
-        let converged_at = record.and_then(|record| record.converged_at).unwrap_or(self.since);
+        let converged_at = record.and_then(|record| record.content.converged_at()).unwrap_or(self.since);
         let is_settled = now > converged_at + self.metric.schedule.initial_delay_millis() + COMPARABLE_MILLIS
             && self.latest.is_none_or(|latest| latest.history.slowness.is_none());
         self.baseline.is_some_and(|baseline| baseline.duration.is_some()) && !self.is_waived && !is_settled
@@ -234,7 +234,7 @@ impl<'a> AnalysisRun<'a> {
         let healthy_since = |(name, record): (&'s String, &MemberRecord)| {
             let accepted = if self.run.can_undo(record) { None } else { self.run.acceptance };
             let since = match (record.phase, accepted.map(|acceptance| acceptance.at)) {
-                _ if record.run != self.run.id => record.converged_at?,
+                _ if record.run != self.run.id => record.content.converged_at()?,
                 // Otherwise the window of a member that keeps crashing would restart before it has enough data.
                 (MemberPhase::Healthy { since } | MemberPhase::Unhealthy { since }, Some(end))
                     if record.assigned_at <= end =>

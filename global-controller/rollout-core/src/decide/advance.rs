@@ -11,7 +11,7 @@ use crate::common::format;
 use crate::holds::{may_advance, may_end_phase, may_enter_stage, may_follow_spec};
 use crate::progress::category::Category;
 use crate::progress::view::RunView;
-use crate::{RevisionEvent, Acceptance, Effect, EventKind, MemberPhase, Rollout, Run, RunId, RunPhase, WaitingOn};
+use crate::{Acceptance, Effect, EventKind, MemberPhase, RevisionEvent, Rollout, Run, RunId, RunPhase, WaitingOn};
 
 /// Each iteration ends a phase or a run, so the number of steps bounds the loops.
 pub(super) fn advance_runs(draft: &mut Draft<'_>) {
@@ -357,10 +357,6 @@ fn accept(draft: &mut Draft<'_>, id: RunId) {
         run.acceptance = (run.id == id).then_some(acceptance);
     }
     draft.state.record_event(&revision, RevisionEvent::Accepted);
-    let header = &mut draft.state.header;
-    let mut departed = std::mem::take(&mut header.departed);
-    departed.retain(|cluster| cluster.revision == revision || header.revisions.standing(&cluster.revision).is_untrusted());
-    header.departed = departed;
     draft.state.prune_runs();
     draft.discard_tally();
 }

@@ -74,7 +74,7 @@ fn assign_observe(draft: &mut Draft<'_>, id: RunId) {
     let members = view.rollout.tally.members(Group::Unobserved(id)).filter(|name| {
         !is_paused
             || state.members.get(*name).is_none_or(|record| {
-                record.updated == UpdateStatus::No || (record.inherited.is_some() && record.assigned_at == 0)
+                record.updated() == UpdateStatus::No || (record.inherited().is_some() && record.assigned_at == 0)
             })
     });
     let members: Vec<String> = members.take(view.rollout.inputs.batch_size + 1).cloned().collect();
@@ -139,7 +139,9 @@ fn limit_unchecked_content(view: RunView<'_>) -> impl FnMut(&&String) -> bool {
     let unchecked = &run.contents.planned - &run.contents.rollback_checked;
     let mut started = BTreeSet::new();
     if !unchecked.is_empty() {
-        started.extend(view.members(Category::Applying).filter_map(|name| rollout.state.members.get(name)?.content));
+        started.extend(
+            view.members(Category::Applying).filter_map(|name| rollout.state.members.get(name)?.untested_content),
+        );
     }
     move |name| {
         let content = run.untested_content(name, rollout.state, rollout.inputs);

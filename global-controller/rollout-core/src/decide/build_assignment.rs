@@ -14,7 +14,10 @@ use crate::model::content::MemberContent;
 use crate::model::decision::Command;
 use crate::progress::rollback::convert_to_rollback;
 use crate::target::rejected_revision;
-use crate::{RevisionEvent, AssignmentPolicy, MemberPhase, Outage, Reachability, RolloutState, Run, RunId, UpdateStatus};
+use crate::{
+    AssignmentPolicy, ClusterContent, MemberPhase, Outage, Reachability, RestorePoint, RevisionEvent, RolloutState,
+    Run, RunId, UpdateStatus,
+};
 
 /// Assigns `Observe`. The state that the agent reports becomes the member's previous state when it is updated, unless the
 /// member keeps an earlier one.
@@ -24,7 +27,7 @@ pub(super) fn observe(draft: &mut Draft<'_>, run: &Run, name: &str) {
     let updated = if keeps_previous(draft, run, name) { UpdateStatus::Yes } else { UpdateStatus::No };
     draft.update_record(run.id, name, |record| {
         record.accepted_hashes = accepted_hashes.into();
-        record.updated = updated;
+        record.set_updated(updated);
         record.phase = MemberPhase::Observing;
         record.outage = Outage::None;
         record.policy = policy;
@@ -38,23 +41,23 @@ pub(super) fn observe(draft: &mut Draft<'_>, run: &Run, name: &str) {
 /// Returns whether a member keeps its previous state through an update by `run`.
 fn keeps_previous(draft: &Draft<'_>, run: &Run, name: &str) -> bool {
     let Draft { state, inputs, .. } = draft;
-    let Some(record) = state.members.get(name).filter(|record| record.previous.is_some()) else { return false };
+    let Some(record) = state.members.get(name) else { return false };
+    let Some(point) = &record.restore_point else { return false };
     if record.run == run.id && !record.phase.is_rollback_assigned() && !run.is_accepted() {
-        return record.updated != UpdateStatus::No;
+        return record.updated() != UpdateStatus::No;
     }
     // Confirming a revision must not end the possibility of rolling it back, and untested content is nothing to return to.
     if is_confirmation(run, name, record, inputs) || run.untested_update(record).is_some() {
         return true;
     }
     // The member has not restored its previous state because that would delete objects. Nor may a failed update.
-    let is_fallback =
-        !record.phase.has_pending_rollback() && rejected_revision(name, Some(record), state, inputs).is_some();
+    let is_fallback = !record.phase.has_pending_rollback() && rejected_revision(name, state, inputs).is_some();
     if run.payload.manifests().is_some() && is_fallback && record.run != run.id {
         return false;
     }
     // If all revisions in progress fail, only the previous state has an image for a container that the accepted one omits.
     let sets_all = |run: &Run| {
-        run.payload.workload().is_none_or(|one| record.containers.iter().all(|name| one.images.contains_key(name)))
+        run.payload.workload().is_none_or(|one| point.containers.iter().all(|name| one.images.contains_key(name)))
     };
     let has_fallback =
         run.payload.workload().is_none() || (sets_all(run) && state.accepted_run().is_some_and(sets_all));
@@ -63,9 +66,7 @@ fn keeps_previous(draft: &Draft<'_>, run: &Run, name: &str) -> bool {
 
 /// Returns whether a member already runs the content that it gets from the accepted `run`.
 fn is_confirmation(run: &Run, name: &str, record: &crate::MemberRecord, inputs: &crate::Inputs) -> bool {
-    record.revision.as_ref() == Some(&run.revision)
-        && record.converged_at.is_some()
-        && inputs.has_run_content(run, name, record)
+    record.content.converged_revision() == Some(&run.revision) && inputs.has_run_content(run, name, record)
 }
 
 /// Records that a member is updated from the `observed` state to the revision of `run`.
@@ -74,7 +75,7 @@ fn record_update(draft: &mut Draft<'_>, run: &Run, name: &str, observed: &Worklo
     let Some(mut record) = state.members.get(name).cloned() else { return };
     let is_confirmation = is_confirmation(run, name, &record, inputs);
     let mut outgoing = state.least_trusted_revision(&record).cloned();
-    if record.updated == UpdateStatus::No {
+    if record.updated() == UpdateStatus::No {
         // Of a cluster that has returned, only one of the revisions that it may have is known.
         outgoing.take_if(|revision| {
             let mut candidates = state.header.revisions.unaccepted().chain([&*revision]);
@@ -82,27 +83,29 @@ fn record_update(draft: &mut Draft<'_>, run: &Run, name: &str, observed: &Worklo
         });
     }
     record.verification.take_if(|verification| state.standing(&verification.revision).is_rejected());
-    if record.updated == UpdateStatus::No {
+    if record.updated() == UpdateStatus::No {
         // With overrides, a new revision may leave a member at the content of the accepted one, or at what it ran before.
         let is_applied_by_hand = (observed.matches_payload || inputs.runs_revision(run, name, &observed.images))
             && run.payload.overrides_for(name, inputs.labels_of(name)).is_empty()
             && !record.accepted_hashes.contains(&inputs.content_for(&run.payload, name).hash());
         record.forget_previous();
-        record.updated = UpdateStatus::Maybe;
-        record.previous = Some(PreviousState {
+        let previous = PreviousState {
             revision: outgoing.clone(),
             matched_revision: is_applied_by_hand.then(|| run.revision.clone()),
             ..PreviousState::from_observation(observed, &run.revision)
-        });
-    }
-    if outgoing.as_ref() != Some(&run.revision) {
-        record.outgoing_revision = outgoing;
+        };
+        record.restore_point = Some(RestorePoint::new(previous, UpdateStatus::Maybe));
     }
     if !is_confirmation {
-        record.converged_at = None;
+        // If the update from v2 to v3 is assigned again, the member may still have v2.
+        let from = if outgoing.as_ref() == Some(&run.revision) { record.content.outgoing().cloned() } else { outgoing };
+        record.content = ClusterContent::Changing { from, to: run.revision.clone() };
     }
-    record.revision = Some(run.revision.clone());
-    record.containers.retain(|container| observed.images.contains_key(container));
+    if let Some(point) = &mut record.restore_point {
+        point.containers.retain(|container| observed.images.contains_key(container));
+        let assigned = run.payload.workload().into_iter().flat_map(|workload| workload.images.keys().cloned());
+        point.containers.extend(assigned);
+    }
     if !run.is_accepted() && !draft.state.standing(&run.revision).is_unaccepted() {
         draft.state.record_event(&run.revision, RevisionEvent::Assigned);
         draft.discard_tally();
@@ -125,11 +128,12 @@ fn is_replaced_by_hand(state: &RolloutState, revision: &crds::Revision, observed
 /// Adds the previous image of each container that a revision changed without being accepted and that `spec` omits.
 fn restore_dropped_images(spec: &mut RolloutAssignmentSpec, state: &RolloutState) {
     let Some((workload, record)) = spec.workload.as_mut().zip(state.members.get(&spec.member)) else { return };
-    if !record.outgoing_revision.as_ref().is_some_and(|revision| state.standing(revision).is_untrusted()) {
+    if !record.content.outgoing().is_some_and(|revision| state.standing(revision).is_untrusted()) {
         return;
     }
-    for (container, image) in record.previous.iter().flat_map(|previous| previous.images.iter()) {
-        if record.containers.contains(container) && !workload.images.contains_key(container) {
+    let Some(point) = &record.restore_point else { return };
+    for (container, image) in point.state.images.iter() {
+        if point.containers.contains(container) && !workload.images.contains_key(container) {
             workload.images.insert(container.clone(), image.clone());
         }
     }
@@ -153,14 +157,12 @@ pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &str, observed: &Wor
             record.verification = verification;
         }
         record.assigned_at = since;
-        record.content = if is_fallback { None } else { content };
+        record.untested_content = if is_fallback { None } else { content };
         record.stage = stage.map(|stage| stage.name.clone());
         record.policy = run.apply_policy(record);
         record.outage = Outage::None;
         record.ready_since = None;
         record.awaits_pod_deletion = false;
-        let images = run.payload.workload().into_iter().flat_map(|workload| workload.images.keys().cloned());
-        record.containers.extend(images);
     });
     let previous = previous_state_of(draft, name);
     let mut spec = build_spec(draft, run, name, Intent::Apply, previous);
@@ -179,24 +181,24 @@ pub(super) fn roll_back(draft: &mut Draft<'_>, id: RunId, name: &str) {
     let is_reachability_unknown = draft.inputs.reachability(name) == Reachability::Unknown;
     draft.update_record(id, name, |record| {
         record.phase = phase;
-        record.updated = UpdateStatus::Yes;
+        record.set_updated(UpdateStatus::Yes);
         record.verification = None;
-        record.content = None;
+        record.untested_content = None;
         record.policy = AssignmentPolicy::default();
         record.ready_since = None;
         record.awaits_pod_deletion = false;
         record.outage = if is_reachability_unknown { Outage::Ongoing } else { Outage::None };
     });
     let Some(record) = draft.state.members.get(name) else { return };
-    let Some(previous) = &record.previous else { return };
+    let Some(point) = &record.restore_point else { return };
     let Some(run) = draft.state.find_run(id).or(draft.state.run()) else { return };
-    let mut spec = build_spec(draft, run, name, Intent::Rollback, Some(previous.clone()));
+    let mut spec = build_spec(draft, run, name, Intent::Rollback, Some(point.state.clone()));
     // Of a run that is no longer kept, only the number and the revision are known.
     if run.id != id {
         spec.rollout.run = id;
-        spec.revision = record.revision.clone().unwrap_or(spec.revision);
+        spec.revision = record.content.revision().cloned().unwrap_or(spec.revision);
     }
-    convert_to_rollback(&mut spec, record, previous);
+    convert_to_rollback(&mut spec, point);
     push_assignment(draft, spec);
 }
 
@@ -214,7 +216,7 @@ pub(super) fn recall(draft: &mut Draft<'_>, name: &str) {
     let Some((current, record)) = inputs.assignments.get(name).zip(draft.record_mut(name)) else { return };
     let policy = AssignmentPolicy { on_conflict: record.policy.on_conflict, ..AssignmentPolicy::default() };
     record.phase = MemberPhase::Observing;
-    record.updated = UpdateStatus::Yes;
+    record.set_updated(UpdateStatus::Yes);
     record.policy = policy;
     record.awaits_pod_deletion = false;
     let mut spec = RolloutAssignmentSpec {
@@ -283,13 +285,13 @@ fn accepted_hashes(draft: &Draft<'_>, name: &str) -> Vec<String> {
 fn running_revision(draft: &Draft<'_>, name: &str, intent: Intent) -> Option<crds::Revision> {
     let record = draft.state.members.get(name)?;
     if intent == Intent::Apply {
-        return record.outgoing_revision.clone();
+        return record.content.outgoing().cloned();
     }
     draft.state.least_trusted_revision(record).cloned()
 }
 
 fn previous_state_of(draft: &Draft<'_>, name: &str) -> Option<PreviousState> {
-    draft.state.members.get(name)?.previous.clone()
+    draft.state.members.get(name)?.previous().cloned()
 }
 
 fn build_spec(
@@ -307,7 +309,7 @@ fn build_spec(
             let hashes = accepted_hashes(draft, member);
             let record = draft.state.members.get(member);
             let is_earlier = run.is_accepted() || run.number < header.runs_started;
-            let is_fallback = is_earlier && rejected_revision(member, record, &draft.state, draft.inputs).is_some();
+            let is_fallback = is_earlier && rejected_revision(member, &draft.state, draft.inputs).is_some();
             let is_return =
                 is_fallback || record.is_some_and(|record| draft.inputs.has_run_content(run, member, record));
             let skip_hooks = assigned.fields.is_none() && (is_return || hashes.last() == Some(&assigned.hash));
@@ -336,7 +338,7 @@ fn build_spec(
         on_behalf_of: on_behalf_of.map(Into::into),
         expected_hash: None,
         previous,
-        inherited: draft.state.members.get(member).and_then(|record| record.inherited.clone()),
+        inherited: draft.state.members.get(member).and_then(|record| record.inherited().cloned()),
         retain_snapshot: false,
         running_revision: running_revision(draft, member, intent),
         deadline_seconds: run.rules.progress_deadline_seconds,

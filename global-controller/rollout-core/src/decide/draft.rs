@@ -7,7 +7,7 @@ use crate::common::format::{MAX_MESSAGE_CHARS, truncate_middle};
 use crate::model::decision::{Command, Event, EventKind};
 use crate::progress::tally::{Group, Tally};
 use crate::progress::view::{RolloutView, RunView};
-use crate::{Inputs, MemberRecord, RolloutState, Run, RunId};
+use crate::{ClusterContent, FormerMember, Inputs, MemberRecord, RolloutState, Run, RunId};
 
 /// A decision under construction.
 pub(super) struct Draft<'a> {
@@ -29,6 +29,8 @@ pub(super) struct Draft<'a> {
     pub is_incremental: bool,
     /// The members whose reports or reachability may not be in their records yet.
     pub unobserved: BTreeSet<String>,
+    /// The number of writes to the records of former members.
+    former_writes: usize,
     tally: Option<Tally>,
     /// The members whose records or inputs have changed since the tally examined them.
     stale_members: BTreeSet<String>,
@@ -45,6 +47,7 @@ impl<'a> Draft<'a> {
             changed_members: BTreeSet::new(),
             is_incremental: false,
             unobserved: BTreeSet::new(),
+            former_writes: 0,
             tally: None,
             stale_members: BTreeSet::new(),
         }
@@ -65,10 +68,15 @@ impl<'a> Draft<'a> {
         !self.has_more && !self.needs_replan
     }
 
+    /// Returns whether the transaction has room for another member. A member takes three operations, and a former one takes one.
+    pub fn has_capacity(&self) -> bool {
+        self.changed_members.len() + self.former_writes / 3 < self.inputs.batch_size
+    }
+
     /// Reserves transaction capacity to change a member. If there is none, sets `has_more` and returns `false`.
     pub fn reserve_member(&mut self, member: &str) -> bool {
         let fits = self.changed_members.contains(member)
-            || (self.changed_members.len() < self.inputs.batch_size && self.changed_members.insert(member.to_owned()));
+            || (self.has_capacity() && self.changed_members.insert(member.to_owned()));
         self.has_more |= !fits;
         fits
     }
@@ -116,26 +124,38 @@ impl<'a> Draft<'a> {
 
     /// Applies `change` to a member's record. First creates the record if necessary, and makes it refer to a run.
     pub fn update_record(&mut self, id: RunId, member: &str, change: impl FnOnce(&mut MemberRecord)) {
-        let mut record = self.state.members.get(member).cloned().unwrap_or_else(|| {
-            let mut record = MemberRecord::new(id);
-            for revision in self.take_departed(member) {
-                record.add_returned_revision(revision);
-            }
-            record
-        });
+        let mut record = self
+            .state
+            .members
+            .get(member)
+            .cloned()
+            .unwrap_or_else(|| MemberRecord { content: self.take_former_content(member), ..MemberRecord::new(id) });
         record.enter_run(id);
         change(&mut record);
         self.set_record(member, record);
     }
 
-    /// Records that a member's cluster has returned, and returns the revisions that it had left with.
-    pub fn take_departed(&mut self, member: &str) -> Vec<crds::Revision> {
-        let returned = self.state.header.departed.extract_if(.., |cluster| cluster.is_member(member, self.inputs));
-        let revisions: Vec<_> = returned.map(|cluster| cluster.revision).collect();
-        if !revisions.is_empty() {
-            self.discard_tally();
-        }
-        revisions
+    /// Records that a member's cluster has returned, and returns what it had left with.
+    pub fn take_former_content(&mut self, member: &str) -> ClusterContent {
+        let Some(former) = self.state.find_former_member(member, self.inputs).cloned() else {
+            return ClusterContent::Untouched;
+        };
+        self.remove_former_member(&former.key());
+        former.content
+    }
+
+    /// Stores the record of a cluster that has left.
+    pub fn add_former_member(&mut self, former: FormerMember) {
+        self.former_writes += 1;
+        self.state.former_members.insert(former.key(), former);
+        self.discard_tally();
+    }
+
+    /// Removes the record of a cluster that has left.
+    pub fn remove_former_member(&mut self, key: &str) {
+        self.former_writes += 1;
+        self.state.former_members.remove(key);
+        self.discard_tally();
     }
 
     /// Returns a member's record mutably, without changing the run that it refers to.

@@ -16,7 +16,9 @@ use crate::model::claims::targets_of;
 use crate::model::decision::{Command, EventKind};
 use crate::progress::reports::rollback_report;
 use crate::progress::rollback::convert_to_rollback;
-use crate::{MemberPhase, MemberRecord, PayloadKind, RetainedState, Run, Target, UpdateStatus};
+use crate::{
+    ClusterContent, MemberPhase, MemberRecord, PayloadKind, RestorePoint, RetainedState, Run, Target, UpdateStatus,
+};
 
 /// The maximum number of deleted rollouts in [`PreviousStateOrigin::rollouts`], as set by the schema. A rollout is added to an
 /// existing list only if it was deleted before its agent reported.
@@ -52,21 +54,22 @@ fn state_to_retain(draft: &Draft<'_>, name: &str) -> Option<RetainedState> {
     if !draft.state.is_updated(record) {
         return None;
     }
-    let mut origin = record.inherited.clone().unwrap_or(
-        PreviousStateOrigin { applied: record.updated == UpdateStatus::Yes, ..PreviousStateOrigin::default() }.into(),
+    let point = record.restore_point.as_ref()?;
+    let mut origin = record.inherited().cloned().unwrap_or(
+        PreviousStateOrigin { applied: record.updated() == UpdateStatus::Yes, ..PreviousStateOrigin::default() }.into(),
     );
-    if record.inherited.is_none() || record.assigned_at != 0 || record.phase.is_rollback_assigned() {
+    if record.inherited().is_none() || record.assigned_at != 0 || record.phase.is_rollback_assigned() {
         let name = if run.payload.is_on_hub() { format!("{}.{name}", header.name) } else { header.name.clone() };
         origin.rollouts.insert(0, DeletedRollout { name, uid: header.uid.clone() });
         origin.rollouts.truncate(MAX_ORIGINS);
     }
-    origin.containers = record.containers.iter().cloned().collect();
+    origin.containers = point.containers.iter().cloned().collect();
     Some(RetainedState {
         since: draft.inputs.now,
         targets: BTreeSet::new().into(),
         binding_serial: draft.inputs.binding(name)?.serial,
         kind: PayloadKind::of(&run.payload.content),
-        previous: record.previous.clone()?,
+        previous: point.state.clone(),
         origin: origin.into_inner(),
     })
 }
@@ -108,7 +111,7 @@ pub(super) fn inherit_previous_states(draft: &mut Draft<'_>) {
 
 fn can_inherit(draft: &Draft<'_>, run: &Run, name: &str, state: &RetainedState) -> bool {
     let is_untouched = |record: &MemberRecord| {
-        record.updated == UpdateStatus::No && matches!(record.phase, MemberPhase::Planned | MemberPhase::Withdrawing)
+        record.updated() == UpdateStatus::No && matches!(record.phase, MemberPhase::Planned | MemberPhase::Withdrawing)
     };
     let is_same_cluster = draft.inputs.binding(name).is_some_and(|binding| binding.serial == state.binding_serial);
     is_same_cluster
@@ -119,22 +122,22 @@ fn can_inherit(draft: &Draft<'_>, run: &Run, name: &str, state: &RetainedState) 
 fn inherit(record: &mut MemberRecord, run: &Run, state: &RetainedState) {
     let manifests = run.payload.manifests().into_iter().flat_map(|manifests| manifests.objects.iter());
     let objects: Vec<_> = manifests.chain(run.payload.fields().map(|fields| &fields.object)).cloned().collect();
-    record.inherited =
-        Some(PreviousStateOrigin { scopes: Scopes::from_objects(&objects), ..state.origin.clone() }.into());
-    record.previous = Some(PreviousState { revision: None, ..state.previous.clone() });
-    record.converged_at = None;
-    record.containers = state.origin.containers.iter().cloned().collect();
-    record.updated = UpdateStatus::Yes;
+    record.content = ClusterContent::unconfirmed(record.content.revisions());
+    record.restore_point = Some(RestorePoint {
+        inherited: Some(PreviousStateOrigin { scopes: Scopes::from_objects(&objects), ..state.origin.clone() }.into()),
+        containers: state.origin.containers.iter().cloned().collect(),
+        ..RestorePoint::new(PreviousState { revision: None, ..state.previous.clone() }, UpdateStatus::Yes)
+    });
 }
 
 /// Discards an inherited previous state unless the agent's observation confirms it.
 pub(super) fn verify_inherited(record: &mut MemberRecord, observed: &WorkloadObservation) {
-    if record.inherited.is_some() && !observed.inherits_previous {
+    if record.inherited().is_some() && !observed.inherits_previous {
         record.forget_previous();
     }
     // For containers that no rollout has assigned, the live image is the previous one.
-    if let Some(previous) = record.previous.as_mut().filter(|_| record.inherited.is_some()) {
-        let unassigned = observed.images.iter().filter(|(container, _)| !record.containers.contains(*container));
+    if let Some(RestorePoint { state: previous, containers, inherited: Some(_), .. }) = &mut record.restore_point {
+        let unassigned = observed.images.iter().filter(|(container, _)| !containers.contains(*container));
         previous.images.extend(unassigned.map(|(container, image)| (container.clone(), image.clone())));
     }
 }
@@ -145,7 +148,7 @@ pub(super) fn verify_inherited(record: &mut MemberRecord, observed: &WorkloadObs
 /// Returns `false` if the transaction is full.
 pub(super) fn replace_outdated_previous(draft: &mut Draft<'_>, name: &str) -> bool {
     let is_inherited =
-        draft.state.members.get(name).is_some_and(|one| one.phase.has_pending_rollback() && one.inherited.is_some());
+        draft.state.members.get(name).is_some_and(|one| one.phase.has_pending_rollback() && one.inherited().is_some());
     let Some((assignment, report)) = rollback_report(name, draft.inputs)
         .filter(|(_, report)| is_inherited && report.outcome == ReportOutcome::PreviousChanged)
     else {
@@ -159,18 +162,19 @@ pub(super) fn replace_outdated_previous(draft: &mut Draft<'_>, name: &str) -> bo
     }
     let since = draft.inputs.now;
     let Some(record) = draft.record_mut(name) else { return true };
-    let previous = PreviousState::from_observation(observed, &assignment.revision);
-    (record.previous, record.inherited) = (Some(previous.clone()), None);
+    let Some(point) = &mut record.restore_point else { return true };
+    point.state = PreviousState::from_observation(observed, &assignment.revision);
+    point.inherited = None;
     if record.phase != MemberPhase::Deferred {
         record.phase = MemberPhase::RollingBack { since };
     }
     let mut spec = RolloutAssignmentSpec {
         fence: Fence::default(),
-        previous: Some(previous.clone()),
+        previous: Some(point.state.clone()),
         inherited: None,
         ..assignment.clone()
     };
-    convert_to_rollback(&mut spec, record, &previous);
+    convert_to_rollback(&mut spec, point);
     draft.push_command(Command::Assign { member: name.to_owned(), spec: Box::new(spec) });
     true
 }

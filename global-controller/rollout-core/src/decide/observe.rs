@@ -95,7 +95,7 @@ fn update_rollback_check(draft: &mut Draft<'_>, name: &str) {
         return;
     };
     let Some((assignment, report)) = current_report(run, name, record.phase, draft.inputs) else { return };
-    let content = record.content;
+    let content = record.untested_content;
     let is_open = matches!(run.rollback_check, RollbackCheck::Pending | RollbackCheck::Passed);
     if !is_open || assignment.intent != Intent::Apply || report.applied_hash.is_none() {
         return;
@@ -144,13 +144,13 @@ fn record_after_report(
         (MemberPhase::Applying { .. }, ReportOutcome::PreviousChanged) => {
             // Nothing was applied, so observe the current state again.
             next.phase = MemberPhase::Planned;
-            if record.updated == UpdateStatus::Maybe && report.applied_hash.is_none() {
+            if record.updated() == UpdateStatus::Maybe && report.applied_hash.is_none() {
                 next.return_to_previous(now);
                 next.forget_previous();
             }
         }
         (MemberPhase::Applying { .. } | MemberPhase::Unhealthy { .. }, _) if is_healthy => {
-            next.updated = UpdateStatus::Yes;
+            next.set_updated(UpdateStatus::Yes);
             mark_healthy_when_ready(&mut next, ready_millis, now);
         }
         (
@@ -160,8 +160,8 @@ fn record_after_report(
             | ReportOutcome::Healthy
             | ReportOutcome::HookFailed
             | ReportOutcome::Reverted,
-        ) => next.updated = UpdateStatus::Yes,
-        (MemberPhase::Applying { .. }, _) if report.is_drifted() => next.updated = UpdateStatus::Yes,
+        ) => next.set_updated(UpdateStatus::Yes),
+        (MemberPhase::Applying { .. }, _) if report.is_drifted() => next.set_updated(UpdateStatus::Yes),
         (MemberPhase::Healthy { .. }, outcome) if !is_healthy && outcome != ReportOutcome::Accepted => {
             next.phase = MemberPhase::Unhealthy { since: now };
             next.outage = Outage::None;
@@ -210,7 +210,11 @@ fn update_inherited(next: &mut MemberRecord, report: &RolloutAssignmentStatus) {
         (MemberPhase::Observing, ReportOutcome::Observed, Some(observed)) => {
             inherit::verify_inherited(next, observed);
         }
-        (phase, ..) if phase.is_assigned() && report.applied_hash.is_some() => next.inherited = None,
+        (phase, ..) if phase.is_assigned() && report.applied_hash.is_some() => {
+            if let Some(point) = &mut next.restore_point {
+                point.inherited = None;
+            }
+        }
         _ => {}
     }
 }
@@ -222,9 +226,7 @@ fn mark_healthy_when_ready(next: &mut MemberRecord, ready_millis: Option<Millis>
     if since + ready_millis <= now {
         next.ready_since = None;
         next.phase = MemberPhase::Healthy { since: now };
-        next.replaced_previous = true;
-        next.outgoing_revision = None;
-        next.converged_at.get_or_insert(now);
+        next.converge(now);
     }
 }
 

@@ -12,7 +12,9 @@ use crate::planning::dependencies::run_prerequisites;
 use crate::planning::selection::select_members_for;
 use crate::planning::strategy::{coverage_after, protect_stages};
 use crate::progress::reports::{current_report, member_problem};
-use crate::{EventKind, Inputs, MemberPhase, MemberProblem, Rollout, RolloutState, Run, RunPhase, UpdateStatus};
+use crate::{
+    ClusterContent, EventKind, Inputs, MemberPhase, MemberProblem, Rollout, RolloutState, Run, RunPhase, UpdateStatus,
+};
 
 /// Syncs the plan, which was `before` at the start of the decision. Returns whether it stays current until the spec, a policy,
 /// a claim or a member's labels change.
@@ -114,7 +116,7 @@ fn sync_skips(draft: &mut Draft<'_>, skips_members: bool) -> Vec<MemberProblem> 
             && skips_members
             && record.phase == MemberPhase::Observing
             // A member that was already updated may need a rollback, so the run waits for it instead.
-            && (record.updated == UpdateStatus::No || record.inherited.is_some())
+            && (record.updated() == UpdateStatus::No || record.inherited().is_some())
             && current_report(run, name, record.phase, inputs).is_some_and(|(_, one)| one.outcome == ReportOutcome::WorkloadMissing)
         {
             changes.push((name.clone(), MemberPhase::Skipped));
@@ -133,7 +135,7 @@ fn sync_skips(draft: &mut Draft<'_>, skips_members: bool) -> Vec<MemberProblem> 
         let report = inputs.report(&name).map(|(_, report)| report);
         // A workload that only lacks a container still runs its revision, which can be rejected.
         if report.is_none_or(|report| report.workload.is_none()) {
-            record.revision = None;
+            record.content = ClusterContent::Untouched;
             record.forget_previous();
         }
         skipped.push(member_problem(&name, report));

@@ -9,13 +9,14 @@ use crds::{Fence, RolloutAssignment};
 
 use super::draft::Draft;
 use super::{deletion, release};
+use crate::common::format;
 use crate::model::decision::{Command, EventKind};
-use crate::recovery::checkpoint::Checkpoint;
+use crate::recovery::checkpoint::{Checkpoint, MAX_FORMER_MEMBERS};
 use crate::recovery::hub::missing_hold_end;
-use crate::recovery::{AdoptedMember, adopt_member, adopt_state, is_outdated, needs_adoption, recover_payloads};
-use crate::{RevisionEvent, 
-    Claim, DepartedCluster, Recovery, RolloutState, RunPhase, SeenSpec, Target, detect_hub_restore, is_missing,
+use crate::recovery::{
+    AdoptedMember, adopt_member, adopt_state, is_outdated, is_status_newer, needs_adoption, recover_payloads,
 };
+use crate::{Claim, Recovery, RevisionEvent, RolloutState, RunPhase, SeenSpec, Target, detect_hub_restore, is_missing};
 
 /// Returns `Break` if the decision must do nothing else.
 pub(super) fn recover_records(draft: &mut Draft<'_>) -> ControlFlow<()> {
@@ -97,12 +98,16 @@ fn undo_deletion(draft: &mut Draft<'_>) {
 fn adopt_after_store_loss(draft: &mut Draft<'_>) -> bool {
     let Some(recovery) = draft.inputs.recovery.as_deref() else { return false };
     record_unlocated_leavers(draft);
+    let checkpoint = std::cell::LazyCell::new(|| Checkpoint::decode(&recovery.status));
     if needs_adoption(&draft.state, recovery) {
+        let is_checkpoint_newer = is_status_newer(&draft.state, &recovery.status);
         draft.state = adopt_state(&draft.state, recovery, draft.inputs);
         emit_adopted_event(draft);
+        if is_checkpoint_newer {
+            adopt_former_members(draft, &checkpoint);
+        }
         draft.has_more = true;
     }
-    let checkpoint = std::cell::LazyCell::new(|| Checkpoint::decode(&recovery.status));
     for (name, assignment) in recovery.assignments.iter() {
         // A member without a `MemberCluster` has no agent to send an assignment to.
         if draft.inputs.has_agent(name) {
@@ -126,7 +131,7 @@ fn adopt_after_store_loss(draft: &mut Draft<'_>) -> bool {
             });
         }
     } else {
-        forget_located_revisions(draft);
+        draft.state.header.unlocated.forget_uploaded(draft.inputs);
     }
     draft.has_more
 }
@@ -135,26 +140,28 @@ fn adopt_after_store_loss(draft: &mut Draft<'_>) -> bool {
 fn record_unlocated_leavers(draft: &mut Draft<'_>) {
     let inputs = draft.inputs;
     let RolloutState { header, plan, .. } = &mut draft.state;
-    if header.unlocated.is_empty() || inputs.desired.is_deleted() {
+    if header.unlocated.revisions.is_empty() || inputs.desired.is_deleted() {
         return;
     }
-    for name in plan.iter().filter(|name| !inputs.has_uploaded(name) && !inputs.is_selected(name)) {
-        if header.unlocated_leavers.len() < DepartedCluster::LIMIT {
-            header.unlocated_leavers.insert(name.clone());
-        }
-    }
+    header.unlocated.add_deselected(plan.iter().filter(|name| !inputs.has_uploaded(name) && !inputs.is_selected(name)));
 }
 
-/// Forgets the unlocated revisions once every member that may have one has uploaded.
-fn forget_located_revisions(draft: &mut Draft<'_>) {
-    let inputs = draft.inputs;
-    let header = &mut draft.state.header;
-    header.unlocated_leavers.retain(|name| !inputs.has_uploaded(name));
-    if !header.unlocated.is_empty()
-        && header.unlocated_leavers.is_empty()
-        && inputs.members.keys().all(|name| inputs.has_uploaded(name) || !inputs.is_selected(name))
-    {
-        header.unlocated.clear();
+/// Restores the records of the clusters that have no assignment to upload. They fit in one transaction.
+fn adopt_former_members(draft: &mut Draft<'_>, checkpoint: &Checkpoint) {
+    for former in checkpoint.former_members.iter().take(MAX_FORMER_MEMBERS) {
+        let is_adopted = draft.inputs.assignments.get(&former.name).is_some_and(|assignment| {
+            assignment.fence.epoch == draft.state.header.epoch && former.is_member(&former.name, draft.inputs)
+        });
+        if !is_adopted {
+            draft.add_former_member(former.clone());
+        }
+    }
+    if checkpoint.omitted_members > 0 {
+        let message = format!(
+            "The status had no room for the records of {} that had left the rollout, so a rollback may not report them. Check what the clusters outside the selection run.",
+            format::clusters(checkpoint.omitted_members)
+        );
+        draft.emit_event(EventKind::Warning, "Adopted", &message);
     }
 }
 
@@ -180,7 +187,7 @@ fn adopt_upload(draft: &mut Draft<'_>, name: &str, assignment: &RolloutAssignmen
         return;
     }
     draft.push_command(Command::DeleteUpload { member: name.to_owned() });
-    let departed = draft.take_departed(name);
+    let left_with = draft.take_former_content(name);
     recover_payloads(&mut draft.state, assignment);
     let Some(AdoptedMember { mut record, assignment: mut reissued }) =
         adopt_member(name, assignment, checkpoint, &draft.state, draft.inputs)
@@ -193,11 +200,8 @@ fn adopt_upload(draft: &mut Draft<'_>, name: &str, assignment: &RolloutAssignmen
         draft.state.record_event(&spec.revision, RevisionEvent::Assigned);
     }
     // An assignment names only one of the revisions that a cluster has returned with.
-    if spec.intent == crds::Intent::Observe && spec.previous.is_none() && departed.len() > 1 {
-        for revision in departed {
-            record.add_returned_revision(revision);
-        }
-        record.converged_at = None;
+    if spec.intent == crds::Intent::Observe && spec.previous.is_none() && left_with.outgoing().is_some() {
+        record.content = left_with;
     }
     draft.set_record(name, record);
 

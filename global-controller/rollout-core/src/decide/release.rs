@@ -1,11 +1,17 @@
 //! Releases members: withdraws their assignments, which changes no workload, and then forgets their records.
 
+use std::collections::BTreeSet;
+
 use crds::{Intent, ReportOutcome};
 
 use super::build_assignment;
 use super::draft::Draft;
 use crate::model::decision::{Command, EventKind};
-use crate::{DepartedCluster, MemberPhase, RunPhase};
+use crate::{ClusterContent, FormerMember, MemberPhase, RunPhase};
+
+/// The maximum number of former members of a rollout whose clusters are no longer registered. Each takes about 300 bytes. The
+/// others are bounded by the size of the fleet.
+const MAX_UNREGISTERED: usize = 1000;
 
 /// Forgets members that were bound to another cluster since their assignment was made, so that the new cluster is
 /// observed afresh and never gets the old one's previous state (rule 53).
@@ -85,28 +91,47 @@ fn forget_member(draft: &mut Draft<'_>, name: &str) {
 
 /// Remembers the revisions of a member that is forgotten, so that no rollback claims to have removed them.
 fn record_departure(draft: &mut Draft<'_>, name: &str) {
-    let state = &draft.state;
-    let mut departed = DepartedCluster::of(name, state, draft.inputs);
-    departed.retain(|one| state.accepted_revision() == Some(&one.revision) || state.standing(&one.revision).is_untrusted());
-    let Some(cluster) = departed.first().filter(|_| !state.header.deleting) else { return };
+    let Some(mut former) = FormerMember::of(name, &draft.state, draft.inputs) else { return };
+    former.content = ClusterContent::unconfirmed(former.revisions_at_risk(&draft.state));
+    if former.content == ClusterContent::Untouched || draft.state.header.deleting {
+        return;
+    }
     // After a rename, the new member may already have a record.
-    let renamed = draft.changed_members.iter().find(|other| *other != name && cluster.is_member(other, draft.inputs));
+    let renamed = draft.changed_members.iter().find(|other| *other != name && former.is_member(other, draft.inputs));
     if let Some(record) = renamed.cloned().and_then(|other| draft.record_mut(&other)) {
-        if record.revision.is_none() {
-            for cluster in departed {
-                record.add_returned_revision(cluster.revision);
-            }
+        if record.content.revision().is_none() {
+            record.content = former.content;
         }
         return;
     }
     // The new member of a renamed cluster may be ahead of an earlier run.
     draft.needs_replan |= draft.state.active_runs().count() > 1;
-    let header = &mut draft.state.header;
-    for cluster in departed {
-        if header.departed.len() >= DepartedCluster::LIMIT {
-            let deleted = header.departed.iter().position(|cluster| !draft.inputs.has_agent(&cluster.member));
-            header.departed.remove(deleted.unwrap_or(0));
+    draft.add_former_member(former);
+}
+
+/// Forgets the former members whose revisions can no longer be rejected, and the oldest beyond [`MAX_UNREGISTERED`].
+pub(super) fn prune_former_members(draft: &mut Draft<'_>) {
+    let Draft { state, inputs, .. } = &*draft;
+    // Only the end of a run changes a standing in an incremental decision. A restored hub lacks members that still exist.
+    if (draft.is_incremental && !draft.needs_replan) || inputs.hub.restored.is_some() {
+        return;
+    }
+    let (mut expired, mut kept): (Vec<_>, Vec<_>) = state
+        .former_members
+        .values()
+        .partition(|former| state.header.finalizer_released || former.revisions_at_risk(state).next().is_none());
+    if kept.len() > MAX_UNREGISTERED {
+        let found = inputs.members.keys().filter_map(|name| state.find_former_member(name, inputs));
+        let registered: BTreeSet<_> = found.map(|former| (&former.cluster_id, &former.name)).collect();
+        kept.retain(|former| !registered.contains(&(&former.cluster_id, &former.name)));
+        kept.sort_by_key(|former| std::cmp::Reverse(former.assigned_at));
+        expired.extend(kept.into_iter().skip(MAX_UNREGISTERED));
+    }
+    for key in expired.into_iter().map(FormerMember::key).collect::<Vec<_>>() {
+        if !draft.has_capacity() {
+            draft.has_more = true;
+            return;
         }
-        header.departed.push(cluster);
+        draft.remove_former_member(&key);
     }
 }

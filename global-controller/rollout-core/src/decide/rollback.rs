@@ -9,7 +9,7 @@ use crate::progress::rollback::RollbackCategory;
 use crate::progress::tally::Group;
 use crate::progress::view::RolloutView;
 use crate::target::rejected_revision;
-use crate::{RevisionEvent, EventKind, Millis, RolloutState, Run, RunId, RunPhase};
+use crate::{EventKind, Millis, RevisionEvent, RolloutState, Run, RunId, RunPhase};
 
 /// Assigns the rollbacks that are due, within `rollback.maxConcurrency`. Unreachable members take no slot.
 pub(super) fn assign_rollbacks(draft: &mut Draft<'_>) {
@@ -31,7 +31,7 @@ pub(super) fn assign_rollbacks(draft: &mut Draft<'_>) {
 fn find_rejected_run(draft: &Draft<'_>, name: &str) -> RunId {
     let state = &draft.state;
     let record = state.members.get(name);
-    let revision = rejected_revision(name, record, state, draft.inputs);
+    let revision = rejected_revision(name, state, draft.inputs);
     let mut rejected = state.runs.iter().filter(|run| run.is_rolled_back());
     let run = rejected.clone().rfind(|run| Some(&run.revision) == revision).or(rejected.next_back());
     let superseded = state.runs.iter().rfind(|run| Some(&run.revision) == revision);
@@ -80,16 +80,15 @@ pub(super) fn end_rollbacks(draft: &mut Draft<'_>) {
 
 /// Records which unaccepted revisions no cluster has or can return to.
 fn record_removed_revisions(draft: &mut Draft<'_>) {
-    let unaccepted: Vec<_> = draft.state.header.revisions.unaccepted().cloned().collect();
-    for revision in unaccepted {
-        let RolloutState { header, members, .. } = &draft.state;
-        let mut previous_states = members.values().filter_map(|record| record.previous.as_ref());
-        let remains = header.departed.iter().any(|cluster| cluster.revision == revision)
-            || previous_states.any(|previous| previous.revision.as_ref() == Some(&revision));
-        if !remains {
-            draft.state.record_event(&revision, RevisionEvent::Removed);
-            draft.discard_tally();
-        }
+    let RolloutState { header, members, former_members, .. } = &draft.state;
+    let removed = header.revisions.unaccepted().filter(|revision| {
+        let left_with = former_members.values().flat_map(|former| former.content.revisions());
+        let restorable = members.values().filter_map(|record| record.previous()?.revision.as_ref());
+        left_with.chain(restorable).all(|other| other != *revision)
+    });
+    for revision in removed.cloned().collect::<Vec<_>>() {
+        draft.state.record_event(&revision, RevisionEvent::Removed);
+        draft.discard_tally();
     }
 }
 

@@ -9,7 +9,7 @@ use crate::holds::{may_follow_spec, may_start};
 use crate::planning::dependencies::prerequisites;
 use crate::planning::next_run::{build_run, next_run};
 use crate::planning::promotion::MAX_ACTIVE_RUNS;
-use crate::{RevisionEvent, Cause, Effect, EventKind, Inputs, MemberPhase, Rollout, RolloutState, Run, RunId};
+use crate::{Cause, Effect, EventKind, Inputs, MemberPhase, RevisionEvent, Rollout, RolloutState, Run, RunId};
 
 /// Returns whether the next decision would start a run.
 pub(super) fn is_start_due(state: &RolloutState, inputs: &Inputs) -> bool {

@@ -41,9 +41,7 @@ pub(crate) fn incomplete_rollback(view: RolloutView<'_>) -> Option<WaitingOn> {
     let found: ShortList<_> = view
         .rollbacks(&RollbackCategory::REMAINING)
         .chain(view.rollbacks(&RollbackCategory::IN_PROGRESS))
-        .filter(|(_, name)| {
-            failed.is_some() || rejected_revision(name, state.members.get(*name), state, inputs).is_some()
-        })
+        .filter(|(_, name)| failed.is_some() || rejected_revision(name, state, inputs).is_some())
         .collect();
     let (category, name) = found.first.first()?;
     let first = found.first.iter().map(|(category, name)| describe_remaining(view, *category, name)).collect();
@@ -51,7 +49,7 @@ pub(crate) fn incomplete_rollback(view: RolloutView<'_>) -> Option<WaitingOn> {
     if RollbackCategory::IN_PROGRESS.contains(category) && !state.runs.iter().any(Run::is_rolled_back) {
         return Some(WaitingOn::MemberRollback { members });
     }
-    let rejected = rejected_revision(name, state.members.get(*name), state, inputs);
+    let rejected = rejected_revision(name, state, inputs);
     let revision = rejected.or(failed.map(|run| &run.revision))?;
     let revision = match state.history.payloads.get(revision) {
         Some(payload) => PayloadDescription::of(revision, payload).revision_with_content(),

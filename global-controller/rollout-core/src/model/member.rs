@@ -3,12 +3,13 @@
 //! Starting a run does not rewrite these records. Each record carries the ID of the run that it refers to, and a
 //! record from another run counts as [`MemberPhase::Planned`].
 
-use std::collections::BTreeSet;
-
-use crds::{CopyOnWrite, OnDeadline, OnDrift, PreviousState, PreviousStateOrigin, Revision, RolloutAssignmentSpec};
+use crds::{CopyOnWrite, OnDeadline, OnDrift, PreviousState, PreviousStateOrigin, RolloutAssignmentSpec};
 use serde::{Deserialize, Serialize};
 
-use crate::{ContentId, Millis, OnConflict, RunId, Stability, Verification, VerificationPhase};
+use crate::{
+    ClusterContent, ContentId, Millis, OnConflict, RestorePoint, RunId, Stability, UpdateStatus, Verification,
+    VerificationPhase,
+};
 
 /// The persisted state of one member in a rollout.
 // The flags are independent observations.
@@ -16,40 +17,21 @@ use crate::{ContentId, Millis, OnConflict, RunId, Stability, Verification, Verif
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MemberRecord {
-    /// The run that `phase` refers to.
+    /// The run that last gave the member an assignment.
     pub run: RunId,
-    /// The member's phase in that run.
+    /// How far the member is with its assignment.
     pub phase: MemberPhase,
-    /// The stage in which the member was assigned that run's revision. Later label changes do not move it (rule 55).
+    /// The stage in which the member was updated, whatever its labels are now (rule 55).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stage: Option<String>,
-    /// The revision that the member was last assigned or has rolled back to. `None` if it has none of this rollout.
+    /// What the member runs.
+    pub content: ClusterContent,
+    /// What a rollback would restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub revision: Option<Revision>,
-    /// The variant and overrides that a step of `run` has assigned, if they were untested at that time (rule 80).
+    pub restore_point: Option<RestorePoint>,
+    /// The variant and overrides that a step has assigned, if they were untested at that time (rule 80).
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub content: Option<ContentId>,
-    /// The revision that the member may still have until it is healthy at `revision`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub outgoing_revision: Option<Revision>,
-    /// The time at which the member first became healthy at `revision`, or finished rolling back to it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub converged_at: Option<Millis>,
-    /// The state that a rollback restores. Only an update replaces it, and only if the one before was final.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub previous: Option<PreviousState>,
-    /// Set if `previous` is inherited from a deleted rollout, until the agent has applied this rollout's revision. Until
-    /// then, `previous` is valid only while the member still runs what the deleted rollout applied (rule 51).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub inherited: Option<CopyOnWrite<PreviousStateOrigin>>,
-    /// Whether the next update keeps `previous`.
-    pub updated: UpdateStatus,
-    /// Whether a revision has been healthy on the member since it last ran `previous`, in this run or a superseded one.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub replaced_previous: bool,
-    /// The containers whose images were assigned since `previous` was observed. A rollback restores these.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub containers: CopyOnWrite<BTreeSet<String>>,
+    pub untested_content: Option<ContentId>,
     /// Whether the member was unreachable while it was updating.
     #[serde(default)]
     pub outage: Outage,
@@ -131,18 +113,6 @@ pub enum Outage {
     },
 }
 
-/// Whether the rollout has changed a member since it last observed it in a final state.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum UpdateStatus {
-    /// The member is certainly unchanged, so its next update replaces `previous`.
-    #[default]
-    No,
-    /// The first `Apply` was assigned, and the agent may still report that it applied nothing.
-    Maybe,
-    /// The member was changed, or an `Apply` was superseded before the agent reported on it.
-    Yes,
-}
-
 /// The phase of a member in a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", tag = "name")]
@@ -199,7 +169,7 @@ impl MemberRecord {
     /// Returns whether the member was assigned `Apply` in some run and never reported healthy in it, or has yet to pass
     /// the analysis of a policy.
     pub(crate) fn is_unproven(&self) -> bool {
-        self.updated != UpdateStatus::No && (self.converged_at.is_none() || self.is_unverified())
+        self.updated() != UpdateStatus::No && (self.content.converged_at().is_none() || self.is_unverified())
     }
 
     /// Returns whether the member has an update that has yet to pass the analysis of a policy.
@@ -207,44 +177,58 @@ impl MemberRecord {
         self.verification.as_ref().is_some_and(|verification| verification.phase != VerificationPhase::Passed)
     }
 
-    /// Returns the revisions that the member may have, the older one first.
-    pub(crate) fn revisions(&self) -> impl Iterator<Item = &Revision> {
-        self.outgoing_revision.iter().chain(&self.revision)
+    /// Returns the state that a rollback restores.
+    pub fn previous(&self) -> Option<&PreviousState> {
+        self.restore_point.as_ref().map(|point| &point.state)
     }
 
-    /// Records that the cluster has returned with a revision. If it may have two, the older one comes first.
-    pub(crate) fn add_returned_revision(&mut self, revision: Revision) {
-        self.outgoing_revision = self.revision.take().filter(|older| *older != revision);
-        self.revision = Some(revision);
+    /// Returns the deleted rollouts from which the restore point is inherited (rule 51).
+    pub fn inherited(&self) -> Option<&CopyOnWrite<PreviousStateOrigin>> {
+        self.restore_point.as_ref()?.inherited.as_ref()
     }
 
-    /// Returns whether restoring the previous state would leave the member at the revision that it has.
-    pub(crate) fn is_at_previous(&self) -> bool {
-        self.previous.as_ref().is_some_and(|previous| previous.revision == self.revision)
-            && self.outgoing_revision.is_none()
-            && self.inherited.is_none()
+    /// Returns whether the member has an update that is not final.
+    pub fn updated(&self) -> UpdateStatus {
+        self.restore_point.as_ref().map_or(UpdateStatus::No, |point| point.updated)
     }
 
-    /// Returns the revision that the member has after its rollback because someone had applied it by hand.
-    pub(crate) fn restored_match(&self) -> Option<&Revision> {
-        if self.is_at_previous() { self.previous.as_ref()?.matched_revision.as_ref() } else { None }
+    /// Records whether the member has an update that is not final. Without a restore point, it has none.
+    pub fn set_updated(&mut self, updated: UpdateStatus) {
+        if let Some(point) = &mut self.restore_point {
+            point.updated = updated;
+        }
+    }
+
+    /// Returns the previous state, if restoring it would leave the member at the revision that it has.
+    pub(crate) fn restored_state(&self) -> Option<&PreviousState> {
+        match (&self.content, self.restore_point.as_ref()?) {
+            (ClusterContent::Changing { from: Some(_), .. }, _) | (_, RestorePoint { inherited: Some(_), .. }) => None,
+            (content, RestorePoint { state, .. }) => (state.revision.as_ref() == content.revision()).then_some(state),
+        }
+    }
+
+    /// Records that the member is healthy with the revision that it was assigned.
+    pub(crate) fn converge(&mut self, now: Millis) {
+        if let ClusterContent::Changing { to, .. } = &self.content {
+            self.content = ClusterContent::At { revision: to.clone(), since: now };
+        }
+        if let Some(point) = &mut self.restore_point {
+            point.is_replaced = true;
+        }
     }
 
     /// Records that the member runs its previous state.
     pub(crate) fn return_to_previous(&mut self, now: Millis) {
-        self.revision = self.previous.as_ref().and_then(|previous| previous.revision.clone());
-        self.outgoing_revision = None;
-        self.converged_at = Some(now);
-        self.replaced_previous = false;
-        self.inherited = None;
+        let Some(point) = &mut self.restore_point else { return };
+        self.content = ClusterContent::converged(point.state.revision.clone(), now);
+        point.is_replaced = false;
+        point.inherited = None;
     }
 
     /// Discards the previous state, so that the next observation becomes the rollback target.
     pub(crate) fn forget_previous(&mut self) {
-        (self.previous, self.inherited, self.updated) = (None, None, UpdateStatus::No);
-        self.replaced_previous = false;
-        self.containers.clear();
-        self.content = None;
+        self.restore_point = None;
+        self.untested_content = None;
         self.verification.take_if(|verification| verification.phase != VerificationPhase::Passed);
     }
 
@@ -256,7 +240,7 @@ impl MemberRecord {
         self.run = id;
         self.phase = MemberPhase::Planned;
         self.stage = None;
-        self.content = None;
+        self.untested_content = None;
         self.ready_since = None;
         self.stability = Stability::default();
         self.idle = false;

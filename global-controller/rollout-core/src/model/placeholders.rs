@@ -150,7 +150,7 @@ impl Run {
         }
         let index = inputs.stage_of(self, member, record);
         // Nothing delays the return of a changed member to the accepted revision.
-        let is_return = self.is_accepted() && record.is_some_and(|record| record.revision.is_some());
+        let is_return = self.is_accepted() && record.is_some_and(|record| record.content.revision().is_some());
         if is_return || self.pipeline.stage_at(index).longest_pause() == 0 {
             return None;
         }

@@ -431,7 +431,7 @@ impl Run {
     /// Returns the untested content that a member has from this run, even if it has been relabeled since.
     pub(crate) fn untested_update(&self, record: &MemberRecord) -> Option<ContentId> {
         let is_managed = record.run == self.id && record.phase != MemberPhase::Withdrawing;
-        record.content.filter(|content| is_managed && !self.contents.passed.contains(content))
+        record.untested_content.filter(|content| is_managed && !self.contents.passed.contains(content))
     }
 
     /// Returns the name of the `RolloutStrategy` that the run has followed from its beginning for all planned members.
@@ -637,8 +637,9 @@ impl Run {
     /// Returns whether a member that does not become healthy is rolled back. One that has already been healthy with the accepted
     /// revision is only being confirmed, and has nothing better to return to.
     pub(crate) fn rolls_back(&self, record: &MemberRecord) -> bool {
-        let is_confirming =
-            self.is_accepted() && matches!(record.phase, MemberPhase::Applying { .. }) && record.converged_at.is_some();
+        let is_confirming = self.is_accepted()
+            && matches!(record.phase, MemberPhase::Applying { .. })
+            && record.content.converged_at().is_some();
         self.rules.mode == crds::RollbackMode::Automatic && !is_confirming
     }
 

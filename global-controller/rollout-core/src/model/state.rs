@@ -1,7 +1,7 @@
 //! The persisted state of a rollout.
 //!
 //! It is stored as separate records so that the cost of a write is proportional to the change: the header with the
-//! latest run, the plan with the earlier runs, the history, each payload, and one record per member.
+//! latest run, the plan with the earlier runs, the history, each payload, and one record per cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,8 +10,12 @@ use crds::Revision;
 use serde::{Deserialize, Serialize};
 
 use super::alerts::Alerts;
+use super::presence::Presence;
 use crate::model::actions::ActionLog;
-use crate::{RevisionEvent, Revisions, Standing, History, Inputs, Map, MemberPhase, MemberRecord, Millis, Prerequisites, Run, RunId, RunPhase, SeenSpec};
+use crate::{
+    FormerMember, History, Inputs, Map, MemberPhase, MemberRecord, Millis, Prerequisites, RevisionEvent, Revisions,
+    Run, RunId, RunPhase, SeenSpec, Standing, Unlocated,
+};
 
 /// The maximum number of superseded runs that are kept. Each has a copy of its payload and its pipeline.
 const MAX_SUPERSEDED_RUNS: usize = 4;
@@ -28,6 +32,8 @@ pub struct RolloutState {
     pub plan: Arc<Vec<String>>,
     /// The records of the members that have had an assignment.
     pub members: Map<MemberRecord>,
+    /// The records of the clusters that have left with a revision, by [`FormerMember::key`].
+    pub former_members: Map<FormerMember>,
     /// The runs of the rollout and their payloads.
     pub history: History,
 }
@@ -54,15 +60,9 @@ pub struct Header {
     pub strategy_has_approvals: bool,
     /// The standing of each revision.
     pub revisions: Revisions,
-    /// The revisions that a member may have if it has not uploaded its assignment since a store loss.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub unlocated: Vec<Revision>,
-    /// The members that were deselected before they uploaded, and may therefore have those revisions too.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub unlocated_leavers: BTreeSet<String>,
-    /// The clusters that left the rollout with a revision that can still be rejected, oldest first.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub departed: Vec<DepartedCluster>,
+    /// What members may run whose records were lost with the store.
+    #[serde(skip_serializing_if = "crate::gate::sample::is_default")]
+    pub unlocated: Unlocated,
     /// The queued revision, so that it emits only one Event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub queued: Option<Revision>,
@@ -119,56 +119,18 @@ pub struct Header {
     pub alerts: Alerts,
 }
 
-/// A cluster whose member was deselected, deleted or rebound while it had a revision (rules 36 and 53).
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct DepartedCluster {
-    /// The name of its member at the time.
-    pub member: String,
-    /// The cluster ID. Empty if the member was unbound.
-    pub cluster_id: String,
-    /// The revision that it was left with.
-    pub revision: Revision,
-    /// The time at which it was assigned the revision.
-    pub assigned_at: Millis,
-}
-
-impl DepartedCluster {
-    /// The maximum number in a header, which then grows by 3 KiB. One is enough to report a rollback as incomplete.
-    pub(crate) const LIMIT: usize = 16;
-
-    /// Describes a member as if it departed now, once for each revision that matters, the older one first.
-    pub(crate) fn of(name: &str, state: &RolloutState, inputs: &Inputs) -> Vec<Self> {
-        let binding = inputs.assignments.get(name).map(|spec| &*spec.binding).or(inputs.binding(name));
-        let Some((record, binding)) = state.members.get(name).zip(binding) else { return Vec::new() };
-        // What someone applied by hand is no longer the rollout's concern.
-        let mut revisions: Vec<&Revision> = record.revisions().collect();
-        if record.phase.has_pending_rollback() && !revisions.iter().any(|one| state.standing(one).is_untrusted()) {
-            revisions = record.previous.iter().flat_map(|previous| &previous.revision).collect();
-        }
-        let describe = |revision: &Revision| Self {
-            member: name.to_owned(),
-            cluster_id: binding.cluster_id.clone(),
-            revision: revision.clone(),
-            assigned_at: record.assigned_at,
-        };
-        revisions.into_iter().map(describe).collect()
-    }
-
-    /// Returns whether a member is this cluster. Another member with its ID that was bound before the update is a clone.
-    pub(crate) fn is_member(&self, name: &str, inputs: &Inputs) -> bool {
-        let Some(binding) = inputs.binding(name) else { return false };
-        let is_renamed =
-            !self.cluster_id.is_empty() && inputs.hub.member.is_none() && binding.serial > self.assigned_at;
-        binding.cluster_id == self.cluster_id && (name == self.member || is_renamed)
-    }
-}
-
 impl RolloutState {
     /// Creates the state of a rollout before its first decision.
     pub fn new(name: &str, uid: &str) -> Self {
         let header = Header { name: name.to_owned(), uid: uid.to_owned(), ..Header::default() };
-        Self { header, runs: Vec::new(), plan: Arc::default(), members: Map::new(), history: History::default() }
+        Self {
+            header,
+            runs: Vec::new(),
+            plan: Arc::default(),
+            members: Map::new(),
+            former_members: Map::new(),
+            history: History::default(),
+        }
     }
 
     /// Returns the standing of a revision.
@@ -213,12 +175,14 @@ impl RolloutState {
         if run.number == self.header.runs_started || is_unlisted {
             return false;
         }
-        let revision = match self.members.get(name) {
-            Some(record) => record.revision.as_ref().filter(|_| record.run > run.number),
-            None => self.header.departed.iter().rfind(|one| one.is_member(name, inputs)).map(|one| &one.revision),
+        let revision = match self.presence_of(name, inputs) {
+            Presence::Managed(record) if record.run > run.number => record.content.revision(),
+            Presence::Left(former) => former.content.revision(),
+            Presence::Managed(_) | Presence::Unknown => None,
         };
         revision.is_some_and(|revision| {
-            self.header.revisions.position_of(revision) > self.header.revisions.position_of(&run.revision) && !self.standing(revision).is_rejected()
+            self.header.revisions.position_of(revision) > self.header.revisions.position_of(&run.revision)
+                && !self.standing(revision).is_rejected()
         })
     }
 
@@ -274,7 +238,8 @@ impl RolloutState {
             unverified.filter_map(|record| Some(record.verification.as_ref()?.run)).collect();
         let RolloutState { header, runs, .. } = self;
         runs.retain(|run| {
-            let may_be_running = run.phase == RunPhase::Superseded && header.revisions.standing(&run.revision).is_unaccepted();
+            let may_be_running =
+                run.phase == RunPhase::Superseded && header.revisions.standing(&run.revision).is_unaccepted();
             let is_current = run.number == header.runs_started || run.is_accepted() || !run.is_finished();
             is_current || (!run.is_rolled_back() && (may_be_running || measured.contains(&run.id)))
         });
@@ -290,7 +255,8 @@ impl RolloutState {
 
     /// Returns whether a run waits for the rollback of an earlier one, or for a user after that rollback (rule 57).
     pub(crate) fn is_held(&self, run: &Run) -> bool {
-        run.is_candidate() && (self.rollback_before(run.id).is_some() || self.header.revisions.held_by(&run.revision).is_some())
+        run.is_candidate()
+            && (self.rollback_before(run.id).is_some() || self.header.revisions.held_by(&run.revision).is_some())
     }
 
     /// Returns whether a rejected run has ended and its revision may run again, because it was retried or only reverted.
@@ -369,14 +335,16 @@ impl RolloutState {
 
     /// Returns whether the rollout is deleted and all members have forgotten it, so that its records can be removed.
     pub fn is_fully_deleted(&self) -> bool {
-        self.header.finalizer_released && self.members.is_empty()
+        self.header.finalizer_released && self.members.is_empty() && self.former_members.is_empty()
     }
 
     /// Returns whether a later run may have caused what is measured for the rollout as a whole, and not for a member.
     pub(crate) fn is_overtaken(&self, run: &Run) -> bool {
         let Some(latest) = self.run().filter(|latest| latest.id != run.id) else { return false };
         // If v3 ran and was rolled back after v2, its errors may still be measured. They must not reject v2.
-        latest.has_assigned() || latest.id > run.number + 1 || (run.is_finished() && self.header.revisions.unaccepted().next().is_some())
+        latest.has_assigned()
+            || latest.id > run.number + 1
+            || (run.is_finished() && self.header.revisions.unaccepted().next().is_some())
     }
 
     /// Returns whether such measurements of a stage say nothing about a run, because it has left the stage to later runs.
@@ -399,9 +367,9 @@ impl RolloutState {
             }
             // A later run may have observed the member. If it has updated it, the damage can outlast the rollback.
             run.is_accepted()
-                && record.revision.as_ref() == Some(&run.revision)
+                && record.content.revision() == Some(&run.revision)
                 && matches!(record.phase, MemberPhase::Planned | MemberPhase::Observing)
-                && !record.is_at_previous()
+                && record.restored_state().is_none()
         })
     }
 
@@ -428,24 +396,26 @@ impl RolloutState {
     /// Returns whether a member has, or may have, an update that is not final. Its previous state is then kept through
     /// later updates.
     pub(crate) fn is_updated(&self, record: &MemberRecord) -> bool {
-        if record.updated == crate::UpdateStatus::No || matches!(record.phase, MemberPhase::RolledBack { .. }) {
+        if record.updated() == crate::UpdateStatus::No || matches!(record.phase, MemberPhase::RolledBack { .. }) {
             return false;
         }
-        record.revisions().any(|revision| self.standing(revision).is_untrusted())
+        record.content.revisions().any(|revision| self.standing(revision).is_untrusted())
             || record.phase.has_pending_rollback()
             || record.is_unproven()
     }
 
     /// Returns the oldest rejected revision that a member may have, or else the oldest one that has yet to be accepted.
     fn untrusted_revision<'a>(&self, record: &'a MemberRecord) -> Option<&'a Revision> {
-        let rejected = record.revisions().find(|revision| self.standing(revision).is_rejected());
-        rejected.or_else(|| record.revisions().find(|revision| self.standing(revision).is_untrusted()))
+        let rejected = record.content.revisions().find(|revision| self.standing(revision).is_rejected());
+        rejected.or_else(|| record.content.revisions().find(|revision| self.standing(revision).is_untrusted()))
     }
 
     /// Returns the revision that matters most among those that a member may have.
     pub(crate) fn least_trusted_revision<'a>(&self, record: &'a MemberRecord) -> Option<&'a Revision> {
-        let matched = record.restored_match().filter(|revision| self.header.revisions.is_quarantined(revision));
-        matched.or(self.untrusted_revision(record)).or(record.revision.as_ref())
+        // If someone applied v3 by hand before its run, the rollback of v3 restores v3.
+        let applied_by_hand = record.restored_state().and_then(|state| state.matched_revision.as_ref());
+        let matched = applied_by_hand.filter(|revision| self.header.revisions.is_quarantined(revision));
+        matched.or(self.untrusted_revision(record)).or(record.content.revision())
     }
 
     /// Returns whether a spec with this revision returns to the accepted revision from a later run (rule 52).

@@ -75,13 +75,7 @@ fn concerns_member(state: &RolloutState, desired: &DesiredState, name: &str, inf
         DesiredState::Invalid { problems, .. } => problems.iter().any(|problem| problem.affects(name, info)),
         DesiredState::Deleted { .. } => false,
     };
-    is_selected
-        || state.header.unlocated_leavers.contains(name)
-        || state
-            .header
-            .departed
-            .iter()
-            .any(|cluster| cluster.member == name || cluster.cluster_id == info.binding.cluster_id)
+    is_selected || state.header.unlocated.was_selected(name) || state.has_former_member(name, &info.binding.cluster_id)
 }
 
 fn impact_if_involved(state: &RolloutState, desired: &DesiredState, before: &MemberInfo, after: &MemberInfo) -> Impact {

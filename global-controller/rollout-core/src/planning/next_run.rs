@@ -203,8 +203,7 @@ fn keep_passed_stages(base: &Run, run: &mut Run, plan: &[String], state: &Rollou
     let mut is_complete = vec![None; run.stages.len()];
     for name in plan {
         let record = state.members.get(name);
-        let has_revision = record
-            .is_some_and(|record| record.revision.as_ref() == Some(&run.revision) && record.converged_at.is_some());
+        let has_revision = record.is_some_and(|record| record.content.converged_revision() == Some(&run.revision));
         if let Some(slot) = is_complete.get_mut(inputs.stage_of(run, name, record)) {
             *slot = Some(slot.unwrap_or(true) && has_revision);
         }

@@ -123,9 +123,8 @@ impl Inputs {
             return false;
         }
         // After a store loss, only the revision and the previous state are known.
-        let has_revision = record.revision.as_ref() == Some(&run.revision) && record.converged_at.is_some();
-        let previous =
-            record.previous.as_ref().filter(|one| one.healthy && one.revision.as_ref() == Some(&run.revision));
+        let has_revision = record.content.converged_revision() == Some(&run.revision);
+        let previous = record.previous().filter(|one| one.healthy && one.revision.as_ref() == Some(&run.revision));
         (run.payload.is_uniform() && has_revision && !record.is_unverified())
             || previous.is_some_and(|previous| self.runs_revision(run, member, &previous.images))
             || record.accepted_hashes.contains(&self.content_for(&run.payload, member).hash())

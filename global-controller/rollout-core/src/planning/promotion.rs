@@ -27,7 +27,8 @@ impl RolloutState {
     /// Returns whether it is worth waiting for a run before `next` starts. What would let the run continue usually arrives together
     /// with a new payload.
     pub(crate) fn can_finish(&self, run: &Run, next: &crds::Revision, inputs: &Inputs) -> bool {
-        let is_replaced = self.header.revisions.held_by(&run.revision).is_some() && self.header.revisions.held_by(next).is_none();
+        let is_replaced =
+            self.header.revisions.held_by(&run.revision).is_some() && self.header.revisions.held_by(next).is_none();
         let cannot_start = !run.has_assigned() && run.empty_stage().is_some();
         let must_restart =
             || inputs.desired.rollout().is_some_and(|rollout| needs_restart(run, rollout, &self.plan, self, inputs));

@@ -85,7 +85,7 @@ impl Inputs {
             || match self.assignments.get(member) {
                 Some(spec) if is_recalled(record) => report.is_some_and(|report| has_applied(spec, report)),
                 // The member may also run an earlier update that has not passed.
-                _ if record.updated == UpdateStatus::Yes => true,
+                _ if record.updated() == UpdateStatus::Yes => true,
                 Some(spec) => spec.intent == Intent::Apply && has_started(spec, report, record),
                 None => false,
             }
@@ -128,7 +128,7 @@ fn has_started(spec: &RolloutAssignmentSpec, report: Option<&RolloutAssignmentSt
         // Every `Apply` follows an `Observed` report, so this progress is not that of another update.
         Some(report) if report.fence.epoch == spec.fence.epoch => report.outcome == ReportOutcome::Progressing,
         // After a store loss, the record is rebuilt from the member's own copy.
-        _ => record.updated == UpdateStatus::Yes,
+        _ => record.updated() == UpdateStatus::Yes,
     }
 }
 

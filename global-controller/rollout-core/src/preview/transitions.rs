@@ -95,8 +95,8 @@ fn applied_version(state: &RolloutState, member: &str, inputs: &Inputs) -> Optio
         let manifests = assignment.manifests.as_deref().filter(|_| is_applied)?;
         return Some(version(&assignment.revision, MemberContent::Manifests(manifests.clone())));
     }
-    let is_at_previous = record.updated == UpdateStatus::No || matches!(record.phase, MemberPhase::RolledBack { .. });
-    let revision = record.revision.as_ref().filter(|_| is_at_previous)?;
+    let is_at_previous = record.updated() == UpdateStatus::No || matches!(record.phase, MemberPhase::RolledBack { .. });
+    let revision = record.content.revision().filter(|_| is_at_previous)?;
     // The hash differs if the member's labels or annotations have changed since.
     let content = inputs.content_for(state.history.payloads.get(revision)?, member);
     record.accepted_hashes.contains(&content.hash()).then(|| version(revision, content))

@@ -45,7 +45,7 @@ pub(crate) fn find_crash_loop(
     }
     let mut by_stage = BTreeMap::new();
     let mut converged =
-        state.records_in(run).filter(|(_, record)| record.converged_at.is_some() && !run.can_undo(record));
+        state.records_in(run).filter(|(_, record)| record.content.converged_at().is_some() && !run.can_undo(record));
     converged.find_map(|(name, record)| {
         let (_, report) = inputs.report(name)?;
         let looping = report.workload.as_ref().filter(|one| one.pod_state == Some(crds::PodState::CrashLooping))?;

@@ -1,10 +1,10 @@
 //! Tracks which of a rollout's updated members have rolled back to their previous state.
 
-use crds::{AssignedManifests, PreviousState, ReportOutcome, RolloutAssignmentSpec, RolloutAssignmentStatus};
+use crds::{AssignedManifests, ReportOutcome, RolloutAssignmentSpec, RolloutAssignmentStatus};
 
 use super::reports::confirms_applied;
 use crate::target::{Member, MemberTarget};
-use crate::{MemberPhase, MemberRecord, Reachability};
+use crate::{MemberPhase, MemberRecord, Reachability, RestorePoint};
 
 /// The rollback category of an updated member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,10 +68,11 @@ pub(super) fn assess_rollback(member: &Member<'_>, target: MemberTarget<'_>) -> 
 
 /// Converts an assignment into a rollback. For images, it restores the containers that this rollout changed. For
 /// manifests, it refers to the snapshot that the agent stores.
-pub(crate) fn convert_to_rollback(spec: &mut RolloutAssignmentSpec, record: &MemberRecord, previous: &PreviousState) {
+pub(crate) fn convert_to_rollback(spec: &mut RolloutAssignmentSpec, point: &RestorePoint) {
+    let previous = &point.state;
     if let Some(workload) = &mut spec.workload {
         workload.images.clone_from(&previous.images);
-        workload.images.retain(|container, _| record.containers.contains(container));
+        workload.images.retain(|container, _| point.containers.contains(container));
     }
     if let Some(manifests) = &mut spec.manifests {
         let hash = previous.snapshot.clone().unwrap_or_default();
@@ -89,7 +90,8 @@ pub(crate) fn proves_rollback(
     report: &RolloutAssignmentStatus,
     accepted: Option<&crds::Revision>,
 ) -> bool {
-    let Some(previous) = &record.previous else { return false };
+    let Some(point) = &record.restore_point else { return false };
+    let previous = &point.state;
     let as_healthy = match report.outcome {
         ReportOutcome::Healthy => true,
         // An error is also reported as `Progressing`.
@@ -97,7 +99,7 @@ pub(crate) fn proves_rollback(
             !previous.healthy && report.applied_hash.is_some()
         }
         // The workload that a deleted rollout had updated no longer exists.
-        ReportOutcome::WorkloadMissing => return record.inherited.is_some() && report.workload.is_none(),
+        ReportOutcome::WorkloadMissing => return record.inherited().is_some() && report.workload.is_none(),
         _ => false,
     };
     // A member that never had the accepted revision gets it next, also for its retained objects.
@@ -105,7 +107,7 @@ pub(crate) fn proves_rollback(
     // Once a member was healthy after an update, every outdated pod runs a rejected revision. An unhealthy previous
     // state may never replace those pods.
     let runs_rejected_pods = report.workload.as_ref().is_some_and(|workload| {
-        (record.replaced_previous && workload.outdated_pods)
+        (point.is_replaced && workload.outdated_pods)
             || workload.retained.as_ref().is_some_and(|retained| retained.runs_rejected_revision && !catches_up)
     });
     as_healthy && !runs_rejected_pods && confirms_applied(assignment, report)

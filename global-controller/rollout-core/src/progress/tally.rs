@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::category::{Category, Progress, assess_progress, next_observation};
 use super::rollback::{RollbackCategory, assess_rollback};
 use super::upkeep::{Upkeep, assess_upkeep};
-use crate::target::Member;
+use crate::target::{Member, Selection};
 use crate::{Inputs, Millis, RolloutState, RunId};
 
 /// A set of members. A member is in at most one group of each kind.
@@ -119,8 +119,8 @@ impl Tally {
             stages: BTreeMap::new(),
         };
         tally.index_names();
-        let header = &state.header;
-        let mut unrecorded = header.departed.iter().map(|cluster| &cluster.revision).chain(&header.unlocated);
+        let left_with = state.former_members.values().flat_map(|former| former.content.revisions());
+        let mut unrecorded = left_with.chain(&state.header.unlocated.revisions);
         let mut others: BTreeSet<&String> =
             state.members.keys().filter(|name| tally.position(name).is_none()).collect();
         if unrecorded.any(|revision| state.standing(revision).is_rejected()) {
@@ -161,7 +161,9 @@ impl Tally {
 
     fn update(&mut self, position: usize, state: &RolloutState, inputs: &Inputs) {
         let Some(name) = self.name(position) else { return };
-        let next = Entry::of(&Member::new(name, position < self.plan.len(), state, inputs));
+        let selection =
+            if position < self.plan.len() { Selection::Planned } else { Selection::of_unplanned(name, inputs) };
+        let next = Entry::of(&Member::new(name, selection, state, inputs));
         let before = std::mem::replace(&mut self.entries[position], next);
         if before == next {
             return;

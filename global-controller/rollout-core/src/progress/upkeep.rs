@@ -2,7 +2,7 @@
 
 use crds::{Intent, OnDrift};
 
-use crate::target::{Member, MemberTarget};
+use crate::target::{Member, MemberTarget, Selection};
 use crate::{AssignmentPolicy, Inputs, MemberPhase, MemberRecord, RolloutState, Run, RunPhase};
 
 /// How a member's assignment is out of date.
@@ -26,13 +26,15 @@ pub(super) fn assess_upkeep(member: &Member<'_>, target: MemberTarget<'_>) -> Op
     match target {
         MemberTarget::Release => return Some(Upkeep::Release),
         MemberTarget::Restore => return None,
-        MemberTarget::Keep if member.has_left() && inputs.is_undeliverable(state, name, record) => {
+        MemberTarget::Keep
+            if member.selection == Selection::Deselected && inputs.is_undeliverable(state, name, record) =>
+        {
             return Some(Upkeep::Cancel);
         }
         MemberTarget::Keep | MemberTarget::Advance(_) => {}
     }
     if matches!(record.phase, MemberPhase::Applying { .. }) && inputs.assignments.contains_key(name) {
-        let is_rejected = record.revision.as_ref().is_some_and(|revision| state.standing(revision).is_rejected());
+        let is_rejected = record.content.revision().is_some_and(|revision| state.standing(revision).is_rejected());
         if is_rejected || state.live_runs().any(|run| inputs.needs_recall(run, name, record)) {
             return Some(Upkeep::Recall);
         }

@@ -10,10 +10,14 @@ use crds::{ClusterScopeRolloutStatus, Revision, StagePhase};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Acceptance, Cause, ContentId, ContentProgress, Coverage, DepartedCluster, Effect, Failure, Inputs, MemberPhase,
-    Millis, Payload, Pipeline, QueryEvidence, Revisions, RolloutState, Run, RunId, RunPhase, Stage,
+    Acceptance, Cause, ClusterContent, ContentId, ContentProgress, Coverage, Effect, Failure, FormerMember, Inputs,
+    MemberPhase, Millis, Payload, Pipeline, QueryEvidence, Revisions, RolloutState, Run, RunId, RunPhase, Stage,
 };
 
+/// The limit of `status.checkpoint` in the schema.
+const MAX_BYTES: usize = 65_536;
+/// The maximum number of former members that are listed. Their records are restored in one transaction of 90 operations.
+pub(crate) const MAX_FORMER_MEMBERS: usize = 64;
 /// The maximum number of unverified members that are listed. A full list stands for all members.
 const MAX_UNVERIFIED: usize = 64;
 /// The maximum number of entries in each set of a run's contents, which keeps them below half of the checkpoint's 64 KiB.
@@ -27,11 +31,15 @@ pub(crate) struct Checkpoint {
     /// The runs, oldest first.
     pub runs: Vec<SavedRun>,
     pub revisions: Revisions,
-    /// Includes the members that are about to depart or have just returned.
+    /// Includes the members that are about to leave or have just returned.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub departed: Vec<DepartedCluster>,
+    pub former_members: Vec<FormerMember>,
+    /// The number of former members that did not fit.
+    #[serde(skip_serializing_if = "crate::gate::sample::is_default")]
+    pub omitted_members: usize,
+    /// See [`crate::Unlocated::deselected`].
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub unlocated_leavers: BTreeSet<String>,
+    pub unlocated_members: BTreeSet<String>,
     /// The members that have yet to pass the analysis of a policy with the accepted revision.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     unverified: BTreeSet<String>,
@@ -89,20 +97,22 @@ impl Checkpoint {
         if header.runs_started == 0 {
             return String::new();
         }
-        // The agent of a cluster that was withdrawn or has just returned may have no assignment to upload.
-        let at_risk = state.members.iter().filter(|(name, record)| {
-            let has_returned = record.previous.is_none() && record.converged_at.is_none();
-            !header.deleting && (has_returned || record.phase == MemberPhase::Withdrawing || !inputs.is_selected(name))
-        });
-        let departing = at_risk.flat_map(|(name, _)| DepartedCluster::of(name, state, inputs));
-        let checkpoint = Self {
+        let (former_members, omitted_members) = summarize_former_members(state, inputs);
+        let mut checkpoint = Self {
             runs: state.runs.iter().map(SavedRun::of).collect(),
             revisions: header.revisions.clone(),
-            departed: departing.chain(header.departed.iter().cloned()).take(DepartedCluster::LIMIT).collect(),
-            unlocated_leavers: header.unlocated_leavers.clone(),
+            former_members,
+            omitted_members,
+            unlocated_members: header.unlocated.deselected.clone(),
             unverified: unverified_members(state, inputs),
         };
-        serde_json::to_string(&checkpoint).unwrap_or_default()
+        loop {
+            let text = serde_json::to_string(&checkpoint).unwrap_or_default();
+            if text.len() <= MAX_BYTES || checkpoint.former_members.pop().is_none() {
+                return text;
+            }
+            checkpoint.omitted_members += 1;
+        }
     }
 
     /// Reads the checkpoint of a status. An unreadable one is empty, so that no run counts as finished.
@@ -116,6 +126,25 @@ impl Checkpoint {
     }
 }
 
+/// Returns the former members that matter most, and the number of the others.
+fn summarize_former_members(state: &RolloutState, inputs: &Inputs) -> (Vec<FormerMember>, usize) {
+    // The agent of a cluster that was withdrawn or has just returned may have no assignment to upload.
+    let at_risk = state.members.iter().filter(|(name, record)| {
+        let has_returned = record.restore_point.is_none() && matches!(record.content, ClusterContent::Changing { .. });
+        !state.header.deleting
+            && (has_returned || record.phase == MemberPhase::Withdrawing || !inputs.is_selected(name))
+    });
+    let leaving: Vec<FormerMember> = at_risk.filter_map(|(name, _)| FormerMember::of(name, state, inputs)).collect();
+    let mut all: Vec<&FormerMember> = leaving.iter().chain(state.former_members.values()).collect();
+    // A registered cluster with a revision that has not passed is the likeliest to make a rollback incomplete.
+    all.sort_by_cached_key(|former| {
+        let is_trusted = !former.content.revisions().any(|revision| state.standing(revision).is_untrusted());
+        (!former.is_member(&former.name, inputs), is_trusted)
+    });
+    let omitted = all.len().saturating_sub(MAX_FORMER_MEMBERS);
+    (all.into_iter().take(MAX_FORMER_MEMBERS).cloned().collect(), omitted)
+}
+
 /// The status lags, so a member is listed from before it is assigned the revision.
 fn unverified_members(state: &RolloutState, inputs: &Inputs) -> BTreeSet<String> {
     let Some(accepted) = state.accepted_run() else { return BTreeSet::new() };
@@ -125,7 +154,7 @@ fn unverified_members(state: &RolloutState, inputs: &Inputs) -> BTreeSet<String>
     let recovery = inputs.recovery.as_deref();
     let published = recovery.map(|recovery| Checkpoint::decode(&recovery.status)).unwrap_or_default();
     let unverified = state.plan.iter().filter(|name| match state.members.get(*name) {
-        Some(record) if record.revision.as_ref() == Some(&accepted.revision) => record.is_unverified(),
+        Some(record) if record.content.revision() == Some(&accepted.revision) => record.is_unverified(),
         Some(record) => record.run == accepted.id,
         None if !inputs.has_uploaded(name) || recovery.is_some_and(|one| one.assignments.contains_key(*name)) => {
             published.is_unverified(name)

@@ -8,7 +8,10 @@ use crds::{
 use super::checkpoint::Checkpoint;
 use crate::progress::reports::proves_health;
 use crate::progress::rollback::convert_to_rollback;
-use crate::{AssignmentPolicy, ContentId, Inputs, MemberPhase, MemberRecord, Millis, RolloutState, Run, UpdateStatus};
+use crate::{
+    AssignmentPolicy, ClusterContent, ContentId, Inputs, MemberPhase, MemberRecord, Millis, RestorePoint, RolloutState,
+    Run, UpdateStatus,
+};
 
 /// A member as reconstructed from its uploaded assignment.
 #[derive(Clone, Debug, PartialEq)]
@@ -56,14 +59,14 @@ pub(crate) fn adopt_member(
     // The labels may have changed since the assignment.
     if spec.content_hash() == Some(inputs.content_for(&run.payload, name).hash()) {
         let content = ContentId::of(&run.payload, name, inputs.labels_of(name));
-        record.content =
+        record.untested_content =
             content.filter(|one| !run.is_accepted() || is_from_successor || run.contents.planned.contains(one));
     }
     if is_from_successor && run.phase != crate::RunPhase::Succeeded {
         record.assigned_at = run.started_at;
     }
     // The results of the analysis were lost with the store.
-    if run.is_accepted() && (record.converged_at.is_none() || checkpoint.is_unverified(name)) {
+    if run.is_accepted() && (record.content.converged_at().is_none() || checkpoint.is_unverified(name)) {
         record.verification = inputs.new_verification(run, name, None);
         record.assigned_at = inputs.now;
     } else if !run.is_accepted() && !run.is_rolled_back() {
@@ -80,44 +83,43 @@ fn recover_record(
 ) -> MemberRecord {
     let spec = &assignment.spec;
     let mut record = MemberRecord::new(run.map_or(spec.rollout.run, |run| run.id));
-    record.previous.clone_from(&spec.previous);
-    record.inherited.clone_from(&spec.inherited);
-    match spec.intent {
-        Intent::Observe => record.updated = if spec.previous.is_some() { UpdateStatus::Yes } else { UpdateStatus::No },
-        Intent::Apply => {
-            let applied = content_report(assignment).is_some_and(|report| report.applied_hash.is_some());
-            record.updated = if applied { UpdateStatus::Yes } else { UpdateStatus::Maybe };
-            record.policy.rollback_after = (spec.on_deadline == OnDeadline::Rollback).then_some(spec.deadline_seconds);
-        }
-        Intent::Rollback | Intent::Withdraw => record.updated = UpdateStatus::Yes,
-    }
-    if spec.previous.is_none() {
-        record.updated = UpdateStatus::No;
+    record.restore_point = recover_restore_point(assignment);
+    if spec.intent == Intent::Apply && spec.on_deadline == OnDeadline::Rollback {
+        record.policy.rollback_after = Some(spec.deadline_seconds);
     }
     if matches!(spec.intent, Intent::Apply | Intent::Rollback) {
         record.policy.on_drift = spec.on_drift;
     }
-    // A member that is only observed may have been updated by an earlier run.
-    if record.updated != UpdateStatus::No {
-        record.containers = spec.images().keys().cloned().collect();
-        let live = assignment.status.as_ref().and_then(|report| report.workload.as_ref());
-        if let Some((live, previous)) = live.zip(spec.previous.as_ref())
-            && matches!(spec.intent, Intent::Observe | Intent::Withdraw)
-        {
-            let changed = previous.images.iter().filter(|(name, image)| live.images.get(*name) != Some(image));
-            record.containers.extend(changed.map(|(name, _)| name.clone()));
-        }
-    }
-    record.containers.extend(spec.inherited.iter().flat_map(|inherited| inherited.containers.clone()));
     record.phase = recover_phase(assignment, now);
-    recover_revisions(&mut record, spec, now);
+    recover_content(&mut record, spec, now);
     if spec.intent != Intent::Withdraw && run.is_none() && is_from_unknown_run(assignment, state) {
         // The member gets a new assignment and keeps its previous state in case it must roll back.
         record.run = state.run().map_or(0, |run| run.id);
         record.phase = MemberPhase::Planned;
-        record.updated = if record.updated == UpdateStatus::No { UpdateStatus::No } else { UpdateStatus::Yes };
+        record.set_updated(UpdateStatus::Yes);
     }
     record
+}
+
+fn recover_restore_point(assignment: &RolloutAssignment) -> Option<RestorePoint> {
+    let spec = &assignment.spec;
+    let previous = spec.previous.as_ref()?;
+    let mut point = RestorePoint::new(previous.clone(), UpdateStatus::Yes);
+    if spec.intent == Intent::Apply && content_report(assignment).is_none_or(|report| report.applied_hash.is_none()) {
+        point.updated = UpdateStatus::Maybe;
+    }
+    point.is_replaced = spec.intent != Intent::Rollback && previous.revision != spec.running_revision;
+    point.inherited.clone_from(&spec.inherited);
+    point.containers = spec.images().keys().cloned().collect();
+    point.containers.extend(spec.inherited.iter().flat_map(|inherited| inherited.containers.clone()));
+    // A member that is only observed may have been updated by an earlier run.
+    if matches!(spec.intent, Intent::Observe | Intent::Withdraw)
+        && let Some(live) = assignment.status.as_ref().and_then(|report| report.workload.as_ref())
+    {
+        let changed = previous.images.iter().filter(|(name, image)| live.images.get(*name) != Some(image));
+        point.containers.extend(changed.map(|(name, _)| name.clone()));
+    }
+    Some(point)
 }
 
 fn recover_phase(assignment: &RolloutAssignment, now: Millis) -> MemberPhase {
@@ -168,32 +170,30 @@ fn has_reverted(assignment: &RolloutAssignment) -> bool {
 }
 
 /// Restores what the member runs.
-fn recover_revisions(record: &mut MemberRecord, spec: &RolloutAssignmentSpec, now: Millis) {
-    record.revision.clone_from(&spec.running_revision);
-    record.replaced_previous = spec.intent != Intent::Rollback
-        && spec.previous.as_ref().is_some_and(|previous| previous.revision != spec.running_revision);
+fn recover_content(record: &mut MemberRecord, spec: &RolloutAssignmentSpec, now: Millis) {
+    let running = spec.running_revision.clone();
+    record.content = match spec.intent {
+        Intent::Apply => ClusterContent::Changing { from: running.clone(), to: spec.revision.clone() },
+        Intent::Observe | Intent::Rollback | Intent::Withdraw => ClusterContent::unconfirmed(&running),
+    };
     match record.phase {
-        MemberPhase::Applying { .. } => record.outgoing_revision = record.revision.replace(spec.revision.clone()),
-        MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. } => {
-            record.revision = Some(spec.revision.clone());
-            record.converged_at = Some(now);
-            record.replaced_previous = true;
-        }
+        MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. } => record.converge(now),
         MemberPhase::RolledBack { .. } => record.return_to_previous(now),
         MemberPhase::Withdrawing if spec.manifests.is_some() => record.forget_previous(),
-        _ => record.converged_at = spec.previous.is_none().then_some(now),
+        _ if spec.previous.is_none() => record.content = ClusterContent::converged(running, now),
+        _ => {}
     }
 }
 
 fn adopt_as_rollback(AdoptedMember { record, assignment }: &mut AdoptedMember, state: &RolloutState, now: Millis) {
     record.phase = MemberPhase::RollingBack { since: now };
-    record.updated = UpdateStatus::Yes;
+    record.set_updated(UpdateStatus::Yes);
     record.policy = AssignmentPolicy::default();
     assignment.intent = Intent::Rollback;
     assignment.expected_hash = None;
     assignment.running_revision = state.least_trusted_revision(record).cloned();
     record.policy.write_to(assignment);
-    if let Some(previous) = &record.previous {
-        convert_to_rollback(assignment, record, previous);
+    if let Some(point) = &record.restore_point {
+        convert_to_rollback(assignment, point);
     }
 }

@@ -223,7 +223,8 @@ pub(crate) fn run_alerts(state: &RolloutState, inputs: &Inputs) -> BTreeMap<Aler
     let gate_alert =
         (matches!(run.cause(), Some(Cause::Analysis(_))) && is_rolling_back).then_some(AlertKind::GateFailed);
     let headline = if is_rolling_back { "Rolling back" } else { "Rolled back" };
-    let verdict = if state.header.revisions.is_quarantined(&run.revision) { "is quarantined" } else { "stays accepted" };
+    let verdict =
+        if state.header.revisions.is_quarantined(&run.revision) { "is quarantined" } else { "stays accepted" };
     let text = format!(
         "{headline}: {}. Revision {} {verdict}",
         run.describe_failure().trim_end_matches('.'),

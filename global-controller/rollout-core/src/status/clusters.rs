@@ -12,7 +12,7 @@ use crate::progress::category::Category;
 use crate::progress::rollback::RollbackCategory;
 use crate::progress::tally::Group;
 use crate::progress::view::RunView;
-use crate::target::Member;
+use crate::target::{Member, Selection};
 use crate::waiting::NO_REPORT_YET;
 use crate::{
     MAX_CLUSTERS_IN_STATUS, MemberPhase, MemberProblem, MemberSelection, Run, ShortList, WaitingOn, select_members,
@@ -192,10 +192,10 @@ fn add_members_behind(view: &StatusView<'_>, list: &mut ClusterList) {
     for name in select_members(rollout, &inputs.members).members {
         // A planned member has the revision only in another variant.
         let record = state.members.get(&name).filter(|record| record.phase != MemberPhase::Planned);
-        if record.is_some_and(|one| one.revision.as_ref() == Some(&accepted.revision) && one.converged_at.is_some()) {
+        if record.is_some_and(|one| one.content.converged_revision() == Some(&accepted.revision)) {
             continue;
         }
-        let run = Member::new(&name, true, state, inputs).run;
+        let run = Member::new(&name, Selection::Planned, state, inputs).run;
         if run.is_some_and(Run::is_candidate) {
             continue;
         }
@@ -222,7 +222,7 @@ fn add_members_ahead(view: &StatusView<'_>, list: &mut ClusterList) {
         let Some(run) = state.find_run(record.run).filter(|run| run.is_candidate()) else { continue };
         let index = inputs.stage_of(run, name, None);
         let is_reached = index < run.stage_index || (index == run.stage_index && !run.admitted.is_empty());
-        if record.revision.as_ref() == Some(&run.revision)
+        if record.content.revision() == Some(&run.revision)
             && !is_reached
             && !run.stage_at(index).has_succeeded()
             && inputs.is_selected(name)
@@ -323,7 +323,7 @@ fn partial_message(view: &StatusView<'_>, name: &str) -> String {
 /// Returns the message for a member that has rolled back. Members that are still rolling back are already listed.
 fn rolled_back_message(view: &StatusView<'_>, name: &str) -> String {
     let images =
-        view.state().members.get(name).and_then(|record| record.previous.as_ref()).map(|previous| &previous.images);
+        view.state().members.get(name).and_then(crate::MemberRecord::previous).map(|previous| &previous.images);
     let images: Vec<String> =
         images.into_iter().flat_map(|images| images.iter()).map(|(name, image)| format!("{name}={image}")).collect();
     let suffix = if images.is_empty() { String::new() } else { format!(": {}", format::list(&images)) };

@@ -231,7 +231,7 @@ fn store_after(fleet: &Fleet, before: &StoreContents, decision: &Decision) -> Sh
     if fleet.has_bug(Bug::RevisionLost) {
         update_members(&mut after.state.members, |record| {
             if record.phase == rollout_core::MemberPhase::Observing {
-                record.revision = None;
+                record.content = rollout_core::ClusterContent::Untouched;
             }
         });
     }

@@ -459,7 +459,7 @@ impl Scenario {
         let Some(agent) = self.sim.agents.get_mut(member) else { return };
         agent.live_images = Some(images(tag));
         // A change between two rollouts makes the live state the previous state, unless an `Apply` is under way.
-        if self.sim.state.members.get(member).is_none_or(|record| record.inherited.is_some())
+        if self.sim.state.members.get(member).is_none_or(|record| record.inherited().is_some())
             && self.original.remove(member).is_some()
         {
             self.exempt.insert(member.to_owned());
@@ -522,7 +522,8 @@ impl Scenario {
         self.check_rollbacks();
         self.check_actions();
         let header = &self.sim.state.header;
-        let is_rollback_after_success = accepted.as_ref().is_some_and(|revision| header.revisions.is_quarantined(revision));
+        let is_rollback_after_success =
+            accepted.as_ref().is_some_and(|revision| header.revisions.is_quarantined(revision));
         if is_rollback_after_success {
             // A member that has caught up since has another previous state.
             self.before_success.retain(|member, _| !self.original.contains_key(member));
@@ -565,7 +566,7 @@ impl Scenario {
         self.original.retain(|member, _| {
             let caught_up = records.get(member).is_some_and(|record| {
                 let is_settled =
-                    record.run <= header.settled_run && record.revision.as_ref() == self.sim.state.accepted_revision();
+                    record.run <= header.settled_run && record.content.revision() == self.sim.state.accepted_revision();
                 (is_settled && matches!(record.phase, MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. }))
                     || matches!(record.phase, MemberPhase::RolledBack { .. })
             });
@@ -630,14 +631,15 @@ impl Scenario {
     fn check_previous(&mut self) {
         // A superseded Apply without a report counts as an update. If it was never carried out, it is unknown whether
         // the member's current images were set before or after it.
-        let updated = self.sim.state.members.iter().filter(|(_, record)| record.updated == UpdateStatus::Yes);
+        let updated = self.sim.state.members.iter().filter(|(_, record)| record.updated() == UpdateStatus::Yes);
         self.exempt
             .extend(updated.map(|(member, _)| member.clone()).filter(|member| !self.original.contains_key(member)));
         for (member, original) in &self.original {
             let Some(record) = self.sim.state.members.get(member) else { continue };
-            let in_current_run = record.run > self.sim.state.header.settled_run && record.updated == UpdateStatus::Yes;
+            let in_current_run =
+                record.run > self.sim.state.header.settled_run && record.updated() == UpdateStatus::Yes;
             if in_current_run && !self.exempt.contains(member) {
-                let previous = record.previous.as_ref().map(|previous| &*previous.images);
+                let previous = record.previous().map(|previous| &*previous.images);
                 assert_eq!(previous, Some(original), "{member} lost its previous state");
             }
         }

@@ -178,7 +178,11 @@ fn rule_33_and_35_retry_of_the_accepted_revision_lifts_the_hold() {
     assert_eq!(sim.outcome_of(&retry), "Applied: Revision v2 is applied again to cluster m05.", "{lines:#?}");
     assert_eq!((images_of(&sim, "m05"), images_of(&sim, "m06")), (Some(images("v2")), Some(images("v2"))));
     assert_eq!((catch_up_failures(&sim), sim.state.header.runs_started), (0, 2));
-    assert_eq!((sim.phase(), sim.state.header.revisions.quarantined().count()), (Phase::RolledBack, 1), "nothing else is retried");
+    assert_eq!(
+        (sim.phase(), sim.state.header.revisions.quarantined().count()),
+        (Phase::RolledBack, 1),
+        "nothing else is retried"
+    );
     let second_retry = retry_catch_up(&mut sim);
     sim.decide();
     assert!(sim.outcome_of(&second_retry).starts_with("Rejected: "), "{}", sim.outcome_of(&second_retry));

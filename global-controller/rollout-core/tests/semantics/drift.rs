@@ -118,8 +118,8 @@ fn rule_22_changed_enforce_updates_assignments_without_a_new_attempt() {
     assert!(sim.assignments.values().all(|assignment| assignment.spec.on_deadline == OnDeadline::Hold));
     let after = &sim.state.members["m1"];
     assert_eq!(
-        (after.phase, &after.previous, after.updated, after.assigned_at),
-        (before.phase, &before.previous, before.updated, before.assigned_at)
+        (after.phase, &after.restore_point, after.assigned_at),
+        (before.phase, &before.restore_point, before.assigned_at)
     );
     sim.run_to_completion();
     assert_eq!((&sim.agents["m2"].live_images, sim.summary().status.counts.healthy), (&Some(images("v2")), 3));

@@ -48,11 +48,11 @@ fn corrupt_member_record_is_detected() {
         |corrupt: fn(&mut rollout_core::MemberRecord)| findings(|state| corrupt(state.members.get_mut("m1").unwrap()));
     assert!(member(|record| record.run = 9).contains(&"m1 refers to run 9, but the latest run is 1".to_owned()));
     assert!(
-        member(|record| record.previous = None)
+        member(|record| record.restore_point = None)
             .contains(&"m1 was updated without a recorded previous state".to_owned())
     );
     assert_eq!(
-        member(|record| record.updated = UpdateStatus::No),
+        member(|record| record.set_updated(UpdateStatus::No)),
         ["m1 was assigned Apply or Rollback, but is not marked as updated"]
     );
 }
@@ -60,7 +60,12 @@ fn corrupt_member_record_is_detected() {
 #[test]
 fn corrupt_rollback_is_detected() {
     let quarantine = "run 1 is in progress or accepted, but its revision is quarantined";
-    assert_eq!(findings(|state| state.record_event(&state.run().unwrap().revision.clone(), rollout_core::RevisionEvent::Failed)), [quarantine]);
+    assert_eq!(
+        findings(
+            |state| state.record_event(&state.run().unwrap().revision.clone(), rollout_core::RevisionEvent::Failed)
+        ),
+        [quarantine]
+    );
     assert_eq!(
         findings(|state| state.runs[0].stages[0].failures = 1),
         ["run 1 is progressing although 1 cluster failed, 0 allowed"]

@@ -262,7 +262,7 @@ fn rule_30_member_unhealthy_before_the_run_is_rolled_back_while_awaiting_pod_del
     let mut sim = fixture(|_| {});
     for (member, healthy) in [("m1", false), ("m2", true)] {
         let record = sim.state.members.get_mut(member).unwrap();
-        record.previous.as_mut().unwrap().healthy = healthy;
+        record.restore_point.as_mut().unwrap().state.healthy = healthy;
         sim.assignments.get_mut(member).unwrap().spec.previous.as_mut().unwrap().healthy = healthy;
     }
     sim.send_reports(&["m1", "m2"], ReportOutcome::Progressing);

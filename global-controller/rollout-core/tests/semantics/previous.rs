@@ -135,7 +135,7 @@ fn rule_13_superseding_never_overwrites_the_previous_state() {
 #[test]
 fn rule_13_superseded_apply_without_report_counts_as_updated() {
     let mut sim = applying();
-    assert_eq!(sim.state.members["m1"].updated, UpdateStatus::Maybe);
+    assert_eq!(sim.state.members["m1"].updated(), UpdateStatus::Maybe);
     sim.edit(|spec| spec.image = Some("v3".to_owned()));
     assert_eq!(sim.decide_commands(), ["Observe m1: run 2 v3, previous v1"]);
     // The first assignment was applied, but its report was lost.

@@ -102,7 +102,7 @@ fn rule_51_retained_states_expire_and_belong_to_their_objects() {
     let workload = "{kind: Deployment, namespace: pay, name: checkout, images: {app: 'shop:v3'}}";
     sim.edit(|spec| spec.workload = Some(workload.to_owned()));
     sim.decide();
-    assert!(sim.state.members.values().all(|record| record.previous.is_none()));
+    assert!(sim.state.members.values().all(|record| record.previous().is_none()));
     let expired_after = |days: i64| sim.claims.retained.expired(sim.now + days * 86_400_000).count();
     assert_eq!((expired_after(6), expired_after(7)), (0, 2));
 }

@@ -193,6 +193,10 @@ fn rule_52_store_loss_during_a_revert_quarantines_nothing() {
         sim.lose_and_adopt();
         sim.resolve_hold(ActionKind::Resume);
         settle(&mut sim);
-        assert_eq!((sim.reason(), sim.state.header.revisions.quarantined().count()), ("done", 0), "after {decisions} decisions");
+        assert_eq!(
+            (sim.reason(), sim.state.header.revisions.quarantined().count()),
+            ("done", 0),
+            "after {decisions} decisions"
+        );
     }
 }

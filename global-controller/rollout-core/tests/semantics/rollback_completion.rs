@@ -60,7 +60,7 @@ fn rule_30_member_unhealthy_before_the_run_need_not_be_healthy_after_rollback() 
     let mut sim = two_of_three_failed();
     for name in ["m01", "m02", "m03"] {
         let record = sim.state.members.get_mut(name).unwrap();
-        record.previous.as_mut().unwrap().healthy = false;
+        record.restore_point.as_mut().unwrap().state.healthy = false;
     }
     for name in sim.assignments.clone().keys() {
         let assignment = sim.assignments.get_mut(name).unwrap();

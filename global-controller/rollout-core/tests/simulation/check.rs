@@ -57,6 +57,8 @@ impl Simulation {
         assigned.dedup();
         assert_eq!(assigned.len(), assignments, "a member has two assignments in one decision");
         let affected: BTreeSet<&String> = assigned.into_iter().chain(&decision.changed_members).collect();
+        let former_writes = decision.state.former_members.changes_since(&self.state.former_members).count();
+        assert!(affected.len() + former_writes / 3 <= MIN_BATCH_SIZE + 1, "{former_writes} former members changed");
         assert!(affected.len() <= MIN_BATCH_SIZE, "{} members in one transaction", affected.len());
         let is_behind = decision.state.header.settled_run < self.state.header.settled_run;
         assert!(
@@ -129,7 +131,7 @@ impl Simulation {
                     before.admitted.contains(member)
                 };
                 // A repeated stage of the accepted revision leaves tested content to the rollback window.
-                let is_tested = record.content.is_none_or(|content| before.contents.passed.contains(&content));
+                let is_tested = record.untested_content.is_none_or(|content| before.contents.passed.contains(&content));
                 record.run == before.id
                     && !(is_tested && before.is_accepted() && before.stage().is_repeated)
                     && is_in_stage

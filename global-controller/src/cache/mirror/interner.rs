@@ -6,7 +6,7 @@ use std::hash::Hash;
 use crds::{
     AssignedManifests, AssignedRollout, AssignedWorkload, CopyOnWrite, RolloutAssignmentSpec, RolloutAssignmentStatus,
 };
-use rollout_core::{MemberRecord, RetainedState, Target};
+use rollout_core::{ClusterContent, MemberRecord, RetainedState, Target};
 
 /// One shared copy of each value that is in use.
 #[derive(Clone, Debug)]
@@ -82,12 +82,19 @@ impl RecordInterner {
     }
 
     pub fn intern_record(&mut self, record: &mut MemberRecord) {
-        self.containers.intern(Some(&mut record.containers));
-        self.images.intern(record.previous.as_mut().map(|previous| &mut previous.images));
         self.hashes.intern(Some(&mut record.accepted_hashes));
-        let previous = record.previous.as_mut().and_then(|previous| previous.revision.as_mut());
-        for revision in [record.revision.as_mut(), record.outgoing_revision.as_mut(), previous] {
-            self.revisions.intern(revision.map(|revision| &mut revision.0));
+        if let Some(point) = &mut record.restore_point {
+            self.containers.intern(Some(&mut point.containers));
+            self.images.intern(Some(&mut point.state.images));
+            self.revisions.intern(point.state.revision.as_mut().map(|revision| &mut revision.0));
+        }
+        match &mut record.content {
+            ClusterContent::Changing { from, to } => {
+                self.revisions.intern(from.as_mut().map(|revision| &mut revision.0));
+                self.revisions.intern(Some(&mut to.0));
+            }
+            ClusterContent::At { revision, .. } => self.revisions.intern(Some(&mut revision.0)),
+            ClusterContent::Untouched | ClusterContent::Restored { .. } => {}
         }
     }
 }

@@ -6,7 +6,7 @@ use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{Intent, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation, truncate_middle, version_of_images};
-use rollout_core::{MemberInfo, MemberPhase, RolloutState};
+use rollout_core::{ClusterContent, MemberInfo, MemberPhase, RolloutState};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -118,14 +118,10 @@ impl<'a> Placement<'a> {
                 Intent::Apply,
                 Some(ReportOutcome::Healthy | ReportOutcome::Progressing | ReportOutcome::ManualPodDeletion),
             ) => &spec.revision,
-            _ => {
-                let record = self.snapshot.state.members.get(self.member)?;
-                if record.converged_at.is_some() {
-                    record.revision.as_ref()?
-                } else {
-                    record.outgoing_revision.as_ref()?
-                }
-            }
+            _ => match &self.snapshot.state.members.get(self.member)?.content {
+                ClusterContent::At { revision, .. } | ClusterContent::Changing { from: Some(revision), .. } => revision,
+                _ => return None,
+            },
         };
         let version = revision_info(&self.snapshot.state, revision).map_or("", |info| &info.version);
         Some(if version.is_empty() { revision.short() } else { version }.to_owned())

@@ -15,7 +15,7 @@ use crate::holds::may_follow_spec;
 use crate::planning::next_run::{NextRun, next_run};
 use crate::progress::category::Category;
 use crate::progress::view::RunView;
-use crate::{RevisionEvent, ActionInfo, EventKind, MemberPhase, Outage, Rollout, RunId, RunPhase};
+use crate::{ActionInfo, EventKind, MemberPhase, Outage, RevisionEvent, Rollout, RunId, RunPhase};
 
 pub(super) fn handle_retry(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
     check_not_deleted(draft)?;

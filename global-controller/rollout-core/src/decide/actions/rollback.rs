@@ -62,7 +62,7 @@ pub(super) fn handle_rollback(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
     // Users of `kubectl rollout undo --to-revision` may name the revision that they want back.
     if run.is_accepted()
         && state.accepted_revision() != Some(revision)
-        && !state.members.values().any(|record| record.revisions().any(|one| one == revision))
+        && !state.members.values().any(|record| record.content.revisions().any(|one| one == revision))
     {
         return Err(Rejection(format!(
             "No cluster runs revision {revision}. Name the revision to reject, not the one to return to. To roll out an earlier revision, use undo."
