@@ -199,7 +199,7 @@ fn rule_42_member_without_upload_is_listed_and_adopted_later() {
     assert_eq!(sim.settle(), Vec::<String>::new(), "a member gets no assignment before it has uploaded");
     sim.upload("m1");
     sim.settle();
-    let previous = sim.state.members["m1"].previous.clone().unwrap();
+    let previous = sim.state.members["m1"].previous().cloned().unwrap();
     assert_eq!(previous.images, images("v1").into(), "the previous state must not be the canary image");
     sim.resolve_hold(ActionKind::Resume);
     sim.run_to_completion();

@@ -18,7 +18,7 @@ fn applying() -> Simulation {
 }
 
 fn previous_images(sim: &Simulation, member: &str) -> Option<BTreeMap<String, String>> {
-    sim.state.members[member].previous.as_ref().map(|previous| (*previous.images).clone())
+    sim.state.members[member].previous().map(|previous| (*previous.images).clone())
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn rule_13_observation_comes_first_and_becomes_the_previous_state() {
         matched_revision: None,
         revision: None,
     };
-    assert_eq!(sim.state.members["m1"].previous.as_ref(), Some(&previous));
+    assert_eq!(sim.state.members["m1"].previous(), Some(&previous));
 }
 
 #[test]
