@@ -66,6 +66,7 @@ verify: ## Check formatting, lints, generated files, crate and module dependenci
 	scripts/pins
 	scripts/rules
 	$(TARGET)/debug/release modules
+	$(TARGET)/debug/release style
 	$(TARGET)/debug/release dependencies
 
 fix: ## Format the code, and regenerate deploy/crds and docs/reference

@@ -10,3 +10,5 @@ pub mod modules;
 #[cfg(test)]
 mod pins_test;
 pub mod sbom;
+pub mod style;
+mod tokens;

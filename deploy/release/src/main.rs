@@ -37,6 +37,8 @@ enum Command {
     Dependencies,
     /// Check that sibling modules do not import each other in a cycle
     Modules,
+    /// Check that shipped crates have no tuple parameters, and no filters that ignore their item
+    Style,
 }
 
 fn main() -> Result<()> {
@@ -55,6 +57,7 @@ fn main() -> Result<()> {
             println!("{count} crates checked: sources, licenses and bans are OK");
         }
         Command::Modules => println!("{} modules checked: no import cycles", release::modules::check(&repository)?),
+        Command::Style => println!("{} files checked: no style violations", release::style::check(&repository)?),
     }
     Ok(())
 }

@@ -3,7 +3,6 @@
 //! A module imports everything that its descendants import. A parent and its own child may import each other. Named
 //! re-exports are followed to the module that defines the item. Code under `#[cfg(test)]` is ignored.
 
-mod tokens;
 mod tree;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -28,16 +27,21 @@ struct Workspace {
     members: Vec<String>,
 }
 
+/// Returns the directories of the workspace members.
+pub(crate) fn workspace_members(repository: &Path) -> Result<Vec<String>> {
+    let manifest = fs::read_to_string(repository.join("Cargo.toml")).context("failed to read Cargo.toml")?;
+    let Manifest { workspace } = toml::from_str(&manifest).context("failed to parse Cargo.toml")?;
+    Ok(workspace.members)
+}
+
 /// Checks the library and the main binary of every workspace member. Returns the number of modules checked.
 ///
 /// # Errors
 ///
 /// Lists each cycle with the imports that form it.
 pub fn check(repository: &Path) -> Result<usize> {
-    let manifest = fs::read_to_string(repository.join("Cargo.toml")).context("failed to read Cargo.toml")?;
-    let Manifest { workspace } = toml::from_str(&manifest).context("failed to parse Cargo.toml")?;
     let (mut modules, mut report) = (0, Vec::new());
-    for member in &workspace.members {
+    for member in &workspace_members(repository)? {
         let roots = ["src/lib.rs", "src/main.rs"].map(|file| Path::new(member).join(file));
         for root in roots.iter().filter(|root| repository.join(root).is_file()) {
             let tree = ModuleTree::load(repository, root)?;

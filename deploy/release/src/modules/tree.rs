@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result};
 
-use super::tokens::{Token, is_word_char, tokenize};
+use crate::tokens::{Token, is_word_char, tokenize};
 
 /// Maximum length of a chain of re-exports. The limit ends a chain that refers to itself.
 const MAX_RE_EXPORTS: usize = 8;

@@ -1,14 +1,14 @@
-//! Splits Rust source into words and punctuation, which is enough to find modules and paths.
+//! Splits Rust source into words and punctuation, which is enough to find modules, paths and signatures.
 
 /// A word, a literal, `::` or another single character.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Token<'a> {
-    pub(super) text: &'a str,
-    pub(super) line: usize,
+pub(crate) struct Token<'a> {
+    pub(crate) text: &'a str,
+    pub(crate) line: usize,
 }
 
 /// Returns the tokens of `source`, without whitespace and comments.
-pub(super) fn tokenize(source: &str) -> Vec<Token<'_>> {
+pub(crate) fn tokenize(source: &str) -> Vec<Token<'_>> {
     let (mut tokens, mut rest, mut line) = (Vec::new(), source, 1);
     while let Some(first) = rest.chars().next() {
         let (text, after) = rest.split_at(token_len(rest, first).unwrap_or(rest.len()));
@@ -22,7 +22,7 @@ pub(super) fn tokenize(source: &str) -> Vec<Token<'_>> {
 }
 
 /// Returns true if `character` can be part of an identifier.
-pub(super) fn is_word_char(character: char) -> bool {
+pub(crate) fn is_word_char(character: char) -> bool {
     character.is_alphanumeric() || character == '_'
 }
 
