@@ -65,6 +65,7 @@ pub struct ControlPlane {
     role: Role,
     kubeconfig: PathBuf,
     kubectl: PathBuf,
+    helm: PathBuf,
     server: Server,
     parts: Vec<Arc<Part>>,
     client: OnceCell<Client>,
@@ -104,6 +105,7 @@ impl ControlPlane {
             name: spec.name.clone(),
             role: spec.role,
             kubectl: assets.path(Tool::Kubectl).to_path_buf(),
+            helm: assets.path(Tool::Helm).to_path_buf(),
             parts: parts(assets, spec, &port_numbers, &server, &kubeconfig),
             kubeconfig,
             server,
@@ -175,7 +177,7 @@ impl ControlPlane {
 
     /// Returns a kubectl that uses the admin kubeconfig.
     pub fn kubectl(&self) -> Kubectl {
-        Kubectl::new(&self.kubectl, &self.kubeconfig)
+        Kubectl::new(&self.kubectl, &self.kubeconfig).with_tool(&self.helm)
     }
 
     /// Returns the admin client. Callers share its connections, because a TLS handshake costs more than most requests.

@@ -48,6 +48,13 @@ impl Kubectl {
         Self { binary: binary.to_path_buf(), kubeconfig: kubeconfig.to_path_buf(), cache_dir, search_path }
     }
 
+    /// Appends the directory of `tool` to the `PATH`, so that a plugin can run the tool.
+    pub(crate) fn with_tool(mut self, tool: &Path) -> Self {
+        self.search_path.push(":");
+        self.search_path.push(tool.parent().unwrap_or(tool));
+        self
+    }
+
     /// Returns a runner for the plugin at `binary` with the same kubeconfig.
     #[must_use]
     pub fn plugin(&self, binary: &Path) -> Self {

@@ -772,7 +772,7 @@ pub(crate) struct PermissionsArguments {
 }
 
 /// What rollouts may change in a member cluster.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[allow(clippy::doc_markdown)] // The variant comments are help text, not Markdown.
 pub(crate) enum Preset {

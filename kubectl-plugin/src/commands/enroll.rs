@@ -5,7 +5,7 @@
 //! user's own credentials.
 
 mod agentless;
-mod grants;
+mod chart;
 pub(super) mod installation;
 pub(super) mod preset;
 mod takeover;
@@ -108,6 +108,8 @@ struct Enrollment<'a> {
 /// What the checks found out about one cluster.
 struct Plan {
     installation: Installation,
+    /// The agent's objects. Empty if the agent is installed separately.
+    objects: Vec<Value>,
     /// Empty if unknown.
     cluster_id: String,
     holder: NameHolder,
@@ -120,10 +122,17 @@ impl Enrollment<'_> {
     async fn plan(&self, Target { name, access }: &Target) -> Result<Plan> {
         let mut installation = Installation::plan(name, access.as_ref(), &self.hub_namespace, self.arguments).await?;
         if let Some(permissions) = &self.permissions {
-            installation.set_permissions(permissions)?;
+            installation.set_permissions(permissions);
         }
         let Some(access) = access else {
-            return Ok(Plan { installation, cluster_id: String::new(), holder: NameHolder::Unknown, manager: None });
+            let objects = if self.arguments.no_agent { Vec::new() } else { installation.render().await? };
+            return Ok(Plan {
+                installation,
+                objects,
+                cluster_id: String::new(),
+                holder: NameHolder::Unknown,
+                manager: None,
+            });
         };
         let namespace = &installation.namespace;
         let cluster_id = takeover::read_cluster_id(access).await?;
@@ -136,8 +145,11 @@ impl Enrollment<'_> {
             Some(manager) if self.permissions.is_some() => bail!(
                 "the agent is managed by {manager}; omit --permissions, and set permissions.preset in the member chart"
             ),
-            _ => Ok(Plan { installation, cluster_id, holder, manager }),
+            _ => {}
         }
+        let installs_agent = !self.arguments.no_agent && manager.is_none();
+        let objects = if installs_agent { installation.render().await? } else { Vec::new() };
+        Ok(Plan { installation, objects, cluster_id, holder, manager })
     }
 
     async fn apply(&self, Target { name, access }: &Target, plan: Plan) -> Result<ExitCode> {
@@ -148,7 +160,8 @@ impl Enrollment<'_> {
         match (access, &self.join_info) {
             (Some(access), Some(join_info)) => self.install_agent(name, access, &plan, join_info).await?,
             (Some(access), None) => {
-                let connection = agentless::prepare(hub, access, name, plan.holder, &plan.installation).await?;
+                let namespace = &plan.installation.namespace;
+                let connection = agentless::prepare(hub, access, name, plan.holder, namespace, plan.objects).await?;
                 create_or_update_member(hub, name, &arguments.labels, Some(connection)).await?;
                 println!("{name}: kubeconfig stored on the hub for a remote agent");
             }
@@ -167,8 +180,7 @@ impl Enrollment<'_> {
     async fn register(&self, name: &str, plan: &Plan, join_info: &JoinInfo) -> Result<String> {
         let member_uid = create_or_update_member(self.hub, name, &self.arguments.labels, None).await?;
         let token = create_token(self.hub, name, &member_uid).await?;
-        let with_agent = !self.arguments.no_agent && plan.manager.is_none();
-        render_manifests(name, &plan.installation, join_info, &token, with_agent)
+        render_manifests(name, &plan.installation.namespace, plan.objects.clone(), join_info, &token)
     }
 
     async fn print_manifests(&self, name: &str, plan: &Plan, join_info: &JoinInfo) -> Result<()> {
@@ -201,7 +213,7 @@ impl Enrollment<'_> {
         let manifests = self.register(name, plan, join_info).await?;
         // Old grants go first, because the new admission policies no longer restrict them.
         if self.permissions.is_some() {
-            revoke_other_grants(access, &plan.installation.objects()?).await?;
+            revoke_other_grants(access, &plan.objects).await?;
         }
         apply_manifests(access, &manifests).await?;
         // The agent only reads its name and the hub address at startup.
@@ -257,7 +269,7 @@ async fn revoke_other_grants(member_access: &Connection, desired: &[Value]) -> R
     let desired: Vec<_> = desired.iter().map(identify).collect();
     let live = list["items"].as_array().into_iter().flatten().map(identify);
     for [kind, name, namespace] in live.filter(|object| !desired.contains(object)) {
-        if grants::GRANT_NAMES.contains(&name.as_str()) {
+        if chart::GRANT_NAMES.contains(&name.as_str()) {
             let delete = ["delete", &kind, &name, "--namespace", &namespace, "--ignore-not-found"];
             run_in_member(member_access, &delete).await?;
         }
@@ -465,25 +477,27 @@ async fn create_token(hub: &HubClient, name: &str, member_uid: &str) -> Result<S
         .context("the hub returned no token")
 }
 
-/// Renders the member cluster's manifests as YAML.
+/// Returns the agent's `objects` and the enrollment Secret as YAML.
 fn render_manifests(
     name: &str,
-    installation: &Installation,
+    namespace: &str,
+    mut objects: Vec<Value>,
     join_info: &JoinInfo,
     token: &str,
-    with_agent: bool,
 ) -> Result<String> {
     let secret = json!({
         "apiVersion": "v1",
         "kind": "Secret",
-        "metadata": {"name": ENROLLMENT_SECRET, "namespace": installation.namespace},
+        "metadata": {"name": ENROLLMENT_SECRET, "namespace": namespace},
         "stringData": {
             MEMBER_KEY: name, HUB_KEY: join_info.address, CA_BUNDLE_KEY: join_info.ca_bundle, TOKEN_KEY: token,
         },
     });
-    let mut objects = if with_agent { agent_objects(installation, join_info, token)? } else { Vec::new() };
-    // A pod that starts before the Secret is updated would find the new token only at its next periodic check.
     let daemon_set = objects.iter().position(|object| object["kind"] == "DaemonSet");
+    if let Some(index) = daemon_set {
+        configure_pods(&mut objects[index], join_info, token);
+    }
+    // A pod that starts before the Secret is updated would find the new token only at its next periodic check.
     objects.insert(daemon_set.unwrap_or_default(), secret);
     let mut text = String::new();
     for object in objects {
@@ -492,18 +506,15 @@ fn render_manifests(
     Ok(text)
 }
 
-/// Returns the agent's objects with the hub's image. The pod template is annotated with a hash of the token, so that each
+/// Sets the agent image that the hub publishes. The pod template is annotated with a hash of the token, so that each
 /// enrollment restarts the pods. They only read the hub address at startup.
-fn agent_objects(installation: &Installation, join_info: &JoinInfo, token: &str) -> Result<Vec<Value>> {
-    let mut objects = installation.objects()?;
-    let daemon_set = objects.iter_mut().find(|object| object["kind"] == "DaemonSet");
-    let template = &mut daemon_set.context("the agent manifests contain no DaemonSet")?["spec"]["template"];
+fn configure_pods(daemon_set: &mut Value, join_info: &JoinInfo, token: &str) {
+    let template = &mut daemon_set["spec"]["template"];
     template["spec"]["containers"][0]["image"] = json!(join_info.image);
     if let Some(architecture) = &join_info.architecture {
         template["spec"]["nodeSelector"]["kubernetes.io/arch"] = json!(architecture);
     }
     template["metadata"]["annotations"][ENROLLMENT_ANNOTATION] = json!(short_sha256(token));
-    Ok(objects)
 }
 
 pub(crate) async fn apply_manifests(member_access: &Connection, manifests: &str) -> Result<()> {
@@ -523,14 +534,15 @@ pub(super) async fn grant_permissions(member_access: &Connection, installation: 
     if !installation.values["workloads"]["namespaces"][0].is_null() {
         bail!("--apply cannot set workloads.namespaces; omit it, and pass the output to helm install --take-ownership");
     }
+    let objects = installation.render().await?;
     create_preset_namespaces(member_access, installation).await?;
     let (mut manifests, mut container) = (String::new(), Value::Null);
-    for object in installation.objects()? {
+    for object in objects {
         let (kind, name) = (&object["kind"], &object["metadata"]["name"]);
         if kind == "ValidatingAdmissionPolicy"
             || kind == "ValidatingAdmissionPolicyBinding"
             || kind == "ClusterRole"
-            || grants::GRANT_NAMES.iter().any(|grant| name == grant)
+            || chart::is_grant(&object)
             || (kind == "Namespace" && name != namespace)
         {
             write!(manifests, "---\n{}", crds::yaml::to_string(&object)?)?;
@@ -650,7 +662,7 @@ mod tests {
     fn token_is_applied_before_the_pods_that_read_it() {
         let join_info =
             JoinInfo { ca_bundle: "ca".into(), address: "hub".into(), image: "agent".into(), architecture: None };
-        let text = render_manifests("a", &Installation::on_member("agents"), &join_info, "token", true).unwrap();
+        let text = render_manifests("a", "agents", chart::default_objects("agents"), &join_info, "token").unwrap();
         let objects: Vec<Value> = crds::yaml::documents(&text).unwrap();
         let position = |kind: &str| objects.iter().position(|object| object["kind"] == kind).unwrap();
         assert!(position("Namespace") < position("Secret") && position("Secret") < position("DaemonSet"));
@@ -687,7 +699,8 @@ mod tests {
             architecture: Some("arm64".to_owned()),
         };
         let daemon_set_for = |token: &str| {
-            let objects = agent_objects(&Installation::on_member("elsewhere"), &join_info, token).unwrap();
+            let text = render_manifests("a", "elsewhere", chart::default_objects("elsewhere"), &join_info, token);
+            let objects: Vec<Value> = crds::yaml::documents(&text.unwrap()).unwrap();
             objects.into_iter().find(|object| object["kind"] == "DaemonSet").unwrap()
         };
         let first = daemon_set_for("a");

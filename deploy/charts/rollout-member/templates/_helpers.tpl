@@ -16,14 +16,14 @@
 {{ include "rollout-member.hubNamespace" . | default "rollout-system" }}
 {{- end }}
 
-{{- /* The `manifests` value together with the preset, as JSON. preset.rs in the kubectl plugin does the same for `enroll`. */ -}}
+{{- /* The `manifests` value together with the preset, as JSON. */ -}}
 {{- define "rollout-member.manifests" -}}
 {{- $manifests := deepCopy .Values.manifests -}}
 {{- $permissions := .Values.permissions -}}
 {{- if eq (eq $permissions.preset "namespaces") (empty $permissions.namespaces) -}}
 {{- fail "permissions.preset=namespaces and permissions.namespaces must be set together" -}}
 {{- end -}}
-{{- $rules := .Files.Get "files/namespace-preset.yaml" | fromYamlArray -}}
+{{- $preset := index (.Files.Get "files/presets.yaml" | fromYaml) $permissions.preset -}}
 {{- range $namespace := sortAlpha (deepCopy $permissions.namespaces) -}}
 {{- if eq $namespace "kube-system" -}}
 {{- fail "pods in kube-system can control the cluster; remove it from permissions.namespaces, or set permissions.preset=cluster-admin" -}}
@@ -38,12 +38,10 @@
 {{- if not $entry.rules -}}
 {{- $_ := set $manifests "namespaced" (append $manifests.namespaced $entry) -}}
 {{- end -}}
-{{- $_ := set $entry "rules" (concat $entry.rules $rules) -}}
-{{- $_ := set $manifests "createNamespaces" true -}}
+{{- $_ := set $entry "rules" (concat $entry.rules $preset.rules) -}}
 {{- end -}}
-{{- if eq $permissions.preset "cluster-admin" -}}
-{{- $_ := set $manifests "clusterAdmin" true -}}
-{{- $_ := set $manifests "podSecurityLabels" true -}}
+{{- range $field, $value := omit $preset "rules" -}}
+{{- $_ := set $manifests $field $value -}}
 {{- end -}}
 {{- toJson $manifests -}}
 {{- end }}

@@ -33,7 +33,6 @@ spec:
       scope: "*"
       resources: [jobs]
   {{- include "rollout-member.agentRequest" . | nindent 2 }}
-  # `kubectl clusterrollout enroll` sets these six variables by name.
   - {name: jobsEnabled, expression: {{ toJson $jobs.enabled | quote }}}
   - {name: jobSecrets, expression: {{ toJson $jobs.secrets | quote }}}
   - {name: jobServiceAccounts, expression: {{ toJson $jobs.serviceAccounts | quote }}}

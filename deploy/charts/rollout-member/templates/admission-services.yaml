@@ -17,7 +17,6 @@ spec:
   - name: has-external-ips
     expression: (object != null && has(object.spec.externalIPs)) || (oldObject != null && has(oldObject.spec.externalIPs))
   variables:
-  # `kubectl clusterrollout enroll` sets these two variables by name.
   - {name: presetNamespaces, expression: {{ sortAlpha (deepCopy .Values.permissions.namespaces) | toJson | quote }}}
   - {name: allowedIPs, expression: {{ toJson .Values.permissions.externalIPs | quote }}}
   - {name: oldIPs, expression: "oldObject != null && has(oldObject.spec.externalIPs) ? dyn(oldObject.spec.externalIPs) : dyn([])"}

@@ -25,7 +25,6 @@ spec:
   matchConditions:
   - name: requested-by-agent
     expression: request.userInfo.username == 'system:serviceaccount:{{ .Values.namespace }}:{{ .Values.serviceAccount.name }}'
-  # `kubectl clusterrollout enroll` sets these variables by name.
   variables:
   - {name: controllerNamespace, expression: "'{{ include "rollout-member.controllerNamespace" . }}'"}
   - {name: listsKubeSystem, expression: {{ or $manifests.clusterAdmin (has "kube-system" $listed) | quote }}}

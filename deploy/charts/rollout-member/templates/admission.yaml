@@ -128,7 +128,7 @@ spec:
   {{- $guarded = append $guarded .namespace }}
   {{- end }}
   {{- end }}
-  # `kubectl clusterrollout enroll` sets these three variables by name. The agent may patch the guarded Namespace objects.
+  # The agent may patch the guarded Namespace objects.
   - {name: guardedNamespaces, expression: {{ toJson $guarded | quote }}}
   - {name: allowsPodSecurityLabels, expression: {{ toJson $manifests.podSecurityLabels | quote }}}
   - {name: controllerNamespace, expression: "'{{ include "rollout-member.controllerNamespace" . }}'"}

@@ -2,7 +2,7 @@
 {{- $manifests := include "rollout-member.manifests" . | fromJson -}}
 {{- /* Permissions for rollouts with spec.manifests. Only the resources listed in the values are granted. */ -}}
 {{- $name := printf "%s-manifests" (include "rollout-member.name" .) -}}
-{{- /* Takes rules, whether they are for a Role, and rbacEscalation. grants.rs in the kubectl plugin renders the same for `enroll`. */ -}}
+{{- /* Takes rules, whether they are for a Role, and rbacEscalation. */ -}}
 {{- define "rollout-member.manifestRules" -}}
 {{- range $rule := first . }}
 {{- range $group := $rule.apiGroups }}

@@ -17,7 +17,6 @@ use kube::api::{Patch, PatchParams};
 use rollout_client::{FIELD_MANAGER, HubClient, with_timeout};
 use serde_json::{Value, json};
 
-use super::installation::Installation;
 use super::takeover::{NameHolder, check_secret};
 use crate::arguments::Connection;
 use crate::commands::enroll::apply_manifests;
@@ -38,13 +37,13 @@ pub(super) async fn prepare(
     member_access: &Connection,
     name: &str,
     holder: NameHolder,
-    installation: &Installation,
+    namespace: &str,
+    agent_objects: Vec<Value>,
 ) -> Result<crds::Connection> {
-    let namespace = &installation.namespace;
     let cluster = cluster_entry(member_access).await?;
     let secret_name = format!("{name}-kubeconfig");
     check_secret(hub, name, holder, &secret_name, &cluster).await?;
-    apply_manifests(member_access, &account_manifests(installation)?).await?;
+    apply_manifests(member_access, &account_manifests(namespace, agent_objects)?).await?;
     let extension = json!({"name": AGENT_EXTENSION, "extension": {"namespace": namespace}});
     let kubeconfig = json!({
         "apiVersion": "v1",
@@ -91,8 +90,7 @@ async fn cluster_entry(member_access: &Connection) -> Result<Value> {
 
 /// Renders the agent's `ServiceAccount`, RBAC rules and token Secret, without any workload. The rules for Secrets are
 /// left out, because a remote agent stores no certificate in the member.
-fn account_manifests(installation: &Installation) -> Result<String> {
-    let mut objects = installation.objects()?;
+fn account_manifests(namespace: &str, mut objects: Vec<Value>) -> Result<String> {
     let own = objects.iter_mut().filter(|object| object["metadata"]["name"] == ACCOUNT);
     for rules in own.filter_map(|object| object.get_mut("rules")?.as_array_mut()) {
         rules.retain(|rule| rule["resources"] != json!(["secrets"]));
@@ -104,7 +102,7 @@ fn account_manifests(installation: &Installation) -> Result<String> {
         "type": "kubernetes.io/service-account-token",
         "metadata": {
             "name": TOKEN_SECRET,
-            "namespace": installation.namespace,
+            "namespace": namespace,
             "annotations": {"kubernetes.io/service-account.name": ACCOUNT},
         },
     }));
@@ -131,10 +129,11 @@ async fn wait_for_token(member_access: &Connection, namespace: &str) -> Result<S
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::commands::enroll::chart::default_objects;
 
     #[test]
     fn agentless_cluster_gets_an_account_but_no_workload() {
-        let text = account_manifests(&Installation::on_member("elsewhere")).unwrap();
+        let text = account_manifests("elsewhere", default_objects("elsewhere")).unwrap();
         let objects: Vec<Value> = crds::yaml::documents(&text).unwrap();
         let kinds: Vec<&str> = objects.iter().filter_map(|object| object["kind"].as_str()).collect();
         assert!(kinds.contains(&"ServiceAccount") && kinds.contains(&"ClusterRoleBinding"), "{kinds:?}");

@@ -5,20 +5,17 @@
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use crds::permissions::ManifestRules;
-use crds::permissions::jobs::JobRules;
 use crds::{ENROLLMENT_NAMESPACE, HUB_AGENT_NAMESPACE, REMOTE_AGENT_NAMESPACE};
 use serde_json::{Value, json};
 
-use super::grants::{VALUES_ANNOTATION, add_grants, add_job_grants, add_web_grants, set_variable};
+use super::chart;
 use super::preset::Permissions;
 use crate::arguments::{Connection, EnrollArguments, Preset};
 use crate::discovery::DEFAULT_NAMESPACE;
 use crate::kubectl::{KUBECTL_NOT_FOUND, check_output, kubectl};
 
-/// The agent's manifests, generated from its chart with default values.
-const AGENT_MANIFESTS: &str = include_str!("../../../../deploy/member/install.yaml");
-/// The annotation of the agent's `ClusterRoleBinding` that the hub's admission policy checks.
-const CONTROLLER_NAMESPACE_ANNOTATION: &str = "rollout.example.com/controller-namespace";
+/// The annotation of the scope policy that holds the chart values for the agent's permissions, as JSON.
+const VALUES_ANNOTATION: &str = "rollout.example.com/values";
 /// The default name of the hub as a member.
 const HUB_MEMBER: &str = "hub";
 
@@ -136,14 +133,12 @@ impl Installation {
         Ok(Self { namespace: namespace.to_owned(), controller_namespace, values: Value::Null })
     }
 
-    /// Replaces the preset, and checks that the result can be rendered. `images` promises images only, so it also drops
-    /// the other values.
-    pub fn set_permissions(&mut self, permissions: &Permissions) -> Result<()> {
+    /// Replaces the preset. `images` promises images only, so it also drops the other values.
+    pub fn set_permissions(&mut self, permissions: &Permissions) {
         if permissions.preset == Preset::Images || !self.values.is_object() {
             self.values = json!({});
         }
         self.values["permissions"] = json!(permissions);
-        self.objects().map(drop)
     }
 
     /// Describes what rollouts may change.
@@ -158,55 +153,45 @@ impl Installation {
     }
 
     /// Returns the objects that the agent's chart renders for these namespaces and values.
-    pub fn objects(&self) -> Result<Vec<Value>> {
-        let Self { namespace, controller_namespace, values } = self;
-        let flag = |namespace: &str| format!("--controller-namespace={namespace}");
-        let default_flag = flag(DEFAULT_NAMESPACE);
-        let parts = AGENT_MANIFESTS.split(&default_flag).map(|part| part.replace(DEFAULT_NAMESPACE, namespace));
-        let text = parts.collect::<Vec<_>>().join(&flag(controller_namespace));
-        let mut objects: Vec<Value> = crds::yaml::documents(&text).context("failed to parse the agent manifests")?;
-        for object in &mut objects {
-            if object["kind"] == "ClusterRoleBinding" {
-                object["metadata"]["annotations"][CONTROLLER_NAMESPACE_ANNOTATION] = json!(controller_namespace);
-            }
-            let variables = object.pointer_mut("/spec/variables").and_then(Value::as_array_mut);
-            for variable in variables.into_iter().flatten().filter(|entry| entry["name"] == "controllerNamespace") {
-                variable["expression"] = json!(format!("'{controller_namespace}'"));
-            }
-        }
-        let (permissions, listed) = (Permissions::from_values(values)?, self.listed_rules()?);
-        let rules = permissions.extend(&listed)?;
+    pub async fn render(&self) -> Result<Vec<Value>> {
+        let rules = Permissions::from_values(&self.values)?.extend(&self.listed_rules()?)?;
         let mut opened = rules.namespaced.iter().map(|entry| &entry.namespace);
-        if let Some(reserved) = opened.find(|opened| [namespace, controller_namespace].contains(opened)) {
+        if let Some(reserved) = opened.find(|opened| [&self.namespace, &self.controller_namespace].contains(opened)) {
             bail!("namespace {reserved} is reserved for ClusterRollout's components; use another namespace");
         }
-        add_grants(&mut objects, &rules, &json!({"manifests": listed, "permissions": permissions}));
-        for object in &mut objects {
-            set_variable(object, "presetNamespaces", &json!(permissions.namespaces));
-            set_variable(object, "allowedIPs", &json!(permissions.external_ips));
-        }
-        if let Some(value) = values.pointer("/analysis/jobs") {
-            let jobs = JobRules::parse(&value.to_string()).map_err(|error| anyhow!("analysis.jobs: {error}"))?;
-            add_job_grants(&mut objects, &jobs);
-        }
-        if values["analysis"]["web"]["enabled"] == true {
-            add_web_grants(&mut objects);
-        }
-        Ok(objects)
+        chart::render(&self.namespace, &self.chart_values()).await
     }
-}
 
-#[cfg(test)]
-impl Installation {
-    /// Returns the installation on a member that is not the hub.
-    pub fn on_member(namespace: &str) -> Self {
-        Self { namespace: namespace.to_owned(), controller_namespace: namespace.to_owned(), values: Value::Null }
+    /// Returns the values that the plugin manages. `permissions --values` may have supplied others, which are ignored.
+    fn chart_values(&self) -> Value {
+        let mut values = json!({});
+        for key in ["analysis", "manifests", "permissions"] {
+            if let Some(value) = self.values.get(key) {
+                values[key] = value.clone();
+            }
+        }
+        // On a member, both are usually `rollout-system`. The chart would reject that as an agent in the hub's namespace.
+        if self.controller_namespace != self.namespace {
+            values["hub"] = json!({"namespace": self.controller_namespace});
+        }
+        values
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn chart_gets_only_the_permissions_and_the_namespace_to_stay_out_of() {
+        let values_in = |namespace: &str| {
+            let values = json!({"manifests": {}, "extraArgs": ["--other"]});
+            Installation { namespace: namespace.into(), controller_namespace: DEFAULT_NAMESPACE.into(), values }
+                .chart_values()
+        };
+        assert_eq!(values_in(DEFAULT_NAMESPACE), json!({"manifests": {}}));
+        assert_eq!(values_in("agents"), json!({"manifests": {}, "hub": {"namespace": DEFAULT_NAMESPACE}}));
+    }
 
     #[test]
     fn agent_never_shares_a_namespace_with_the_hub() {

@@ -1,8 +1,6 @@
 //! The `permissions` value of the member chart, which `enroll --permissions` sets. No I/O.
-//!
-//! This mirrors `rollout-member.manifests` in the chart's `_helpers.tpl`. A cluster test compares the results.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use crds::permissions::{ManifestRules, Rule, SYSTEM_NAMESPACE};
@@ -16,10 +14,21 @@ use crate::discovery::DEFAULT_NAMESPACE;
 /// The namespaces that no value opens.
 pub(crate) const RESERVED_NAMESPACES: [&str; 4] =
     [DEFAULT_NAMESPACE, HUB_AGENT_NAMESPACE, REMOTE_AGENT_NAMESPACE, ENROLLMENT_NAMESPACE];
-/// The rules for each namespace of [`Preset::Namespaces`].
-const NAMESPACE_RULES: &str = include_str!("../../../../deploy/charts/rollout-member/files/namespace-preset.yaml");
+/// The [`PresetDefinition`] of each preset, by name.
+const PRESETS: &str = include_str!("../../../../deploy/charts/rollout-member/files/presets.yaml");
 /// Each namespace adds over 1 KB to a CEL expression, which may have 100,000 characters.
 const MAX_NAMESPACES: usize = 50;
+
+/// What a preset adds to the `manifests` value.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+struct PresetDefinition {
+    /// The rules for each of the preset's namespaces.
+    rules: Vec<Rule>,
+    create_namespaces: bool,
+    cluster_admin: bool,
+    pod_security_labels: bool,
+}
 
 /// A preset and its namespaces.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -65,21 +74,15 @@ impl Permissions {
 
     /// Returns the rules of the `manifests` value together with those of the preset.
     pub fn extend(&self, listed: &ManifestRules) -> Result<ManifestRules> {
+        let presets: HashMap<Preset, PresetDefinition> = crds::yaml::from_str(PRESETS)?;
+        let preset = presets.get(&self.preset).context("the member chart does not define the preset")?;
         let mut rules = listed.clone();
-        match self.preset {
-            Preset::Images => {}
-            Preset::Namespaces => {
-                let preset_rules: Vec<Rule> = crds::yaml::from_str(NAMESPACE_RULES)?;
-                for namespace in &self.namespaces {
-                    rules.entry(namespace).0.extend_from_slice(&preset_rules);
-                }
-                rules.create_namespaces = true;
-            }
-            Preset::ClusterAdmin => {
-                rules.cluster_admin = true;
-                rules.pod_security_labels = true;
-            }
+        for namespace in &self.namespaces {
+            rules.entry(namespace).0.extend_from_slice(&preset.rules);
         }
+        rules.create_namespaces |= preset.create_namespaces;
+        rules.cluster_admin |= preset.cluster_admin;
+        rules.pod_security_labels |= preset.pod_security_labels;
         Ok(rules)
     }
 
