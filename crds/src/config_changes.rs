@@ -52,8 +52,8 @@ impl ConfigChanges {
         }
         // A new reference changes the pod template anyway, as with the hashed names of Kustomize.
         let config_map = self.find_changed(old).and(self.find_changed(new))?;
-        match find_obstacle(old, new) {
-            Some(obstacle) if setting != "true" => {
+        match check_restart(old, new) {
+            Err(obstacle) if setting != "true" => {
                 let [namespace, name] = ["namespace", "name"].map(|field| text(&new["metadata"][field]));
                 Some(ConfigEffect::Untested(format!(
                     "the change to ConfigMap {namespace}/{config_map} is untested: {} {namespace}/{name} is not restarted, because {obstacle}. To restart it with such changes, annotate it with {RESTART_ANNOTATION}: \"true\"",
@@ -90,18 +90,18 @@ fn list_references(pod: &Value) -> Vec<&Value> {
     references
 }
 
-/// Returns why a restart would mean downtime or do nothing. A field that `new` omits has its value from `old`.
-fn find_obstacle(old: &Value, new: &Value) -> Option<&'static str> {
+/// Fails if a restart would mean downtime or do nothing. A field that `new` omits has its value from `old`.
+fn check_restart(old: &Value, new: &Value) -> Result<(), &'static str> {
     let field = |path: &str| new.pointer(path).or(old.pointer(path)).unwrap_or(&Value::Null);
     let is_single = field("/spec/replicas").as_i64().unwrap_or(1) == 1;
     let max_surge = field("/spec/strategy/rollingUpdate/maxSurge");
     let stops_first = max_surge == 0 || max_surge == "0%";
     match (text(&new["apiVersion"]), text(&new["kind"])) {
-        _ if field("/spec/strategy/type") == "Recreate" => Some("its strategy is Recreate"),
-        _ if field("/spec/updateStrategy/type") == "OnDelete" => Some("its strategy is OnDelete"),
-        (_, kind) if is_single && (kind == "StatefulSet" || stops_first) => Some("its only pod would be down"),
-        ("apps/v1", "Deployment" | "StatefulSet" | "DaemonSet") | ("argoproj.io/v1alpha1", "Rollout") => None,
-        _ => Some("its controller may not replace its pods gradually"),
+        _ if field("/spec/strategy/type") == "Recreate" => Err("its strategy is Recreate"),
+        _ if field("/spec/updateStrategy/type") == "OnDelete" => Err("its strategy is OnDelete"),
+        (_, kind) if is_single && (kind == "StatefulSet" || stops_first) => Err("its only pod would be down"),
+        ("apps/v1", "Deployment" | "StatefulSet" | "DaemonSet") | ("argoproj.io/v1alpha1", "Rollout") => Ok(()),
+        _ => Err("its controller may not replace its pods gradually"),
     }
 }
 

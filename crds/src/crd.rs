@@ -48,7 +48,8 @@ pub fn for_member() -> CustomResourceDefinition {
 ///
 /// A downgrade keeps the newer CRD, because the older schema could prune fields from stored objects.
 pub fn should_replace_crd(bundled: &CustomResourceDefinition, installed: &CustomResourceDefinition) -> bool {
-    let (bundled, installed) = (release_annotation(bundled), release_annotation(installed));
+    let bundled = release_annotation(bundled);
+    let installed = release_annotation(installed);
     bundled != installed && parse_version(bundled) >= parse_version(installed)
 }
 

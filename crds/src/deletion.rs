@@ -213,7 +213,8 @@ fn may_have_adopted_release(live: &Value) -> bool {
 /// Returns true if the pods of a `StatefulSet` keep running when `next` replaces `current`. Kubernetes cannot adopt pods
 /// that lack a selected label, and cannot add a claim to a pod or change its subdomain.
 pub fn keeps_pods(current: &Value, next: &Value) -> bool {
-    let (old, new) = (&current["spec"], &next["spec"]);
+    let old = &current["spec"];
+    let new = &next["spec"];
     let mut labels = new["selector"]["matchLabels"].as_object().into_iter().flatten();
     current["kind"] == "StatefulSet"
         && labels.all(|(key, value)| old["template"]["metadata"]["labels"][key] == *value)

@@ -174,7 +174,7 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let router = Router::new().route("/base/api/v1/query", post(query));
         tokio::spawn(async move { axum::serve(listener, router).await });
-        Address::parse(&format!("{address}/base/"), false).unwrap()
+        Address::parse(&format!("{address}/base/")).unwrap()
     }
 
     #[tokio::test]

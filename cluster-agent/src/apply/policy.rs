@@ -201,7 +201,7 @@ impl Policy {
                 "{object}: rollouts may not set or remove the Pod Security label {label}; enable {value} to allow it; {COMMAND_HINT}"
             ));
         }
-        let escalation = rbac::find_escalation(object, next, role, &self.manifests)?;
+        let escalation = rbac::check_grant(object, next, role, &self.manifests).err()?;
         Some(format!("{object}: {escalation}; enable {} to allow it; {COMMAND_HINT}", self.escalation_value(object)))
     }
 
@@ -211,7 +211,7 @@ impl Policy {
         if object.group() != rbac::GROUP || self.manifests.allows_escalation(object) {
             return None;
         }
-        let escalation = rbac::find_escalation(object, live, role, &self.manifests)?;
+        let escalation = rbac::check_grant(object, live, role, &self.manifests).err()?;
         Some(format!(
             "{object}: a rollback could not restore the existing object, because {escalation}; change the object by hand first, or enable {}",
             self.escalation_value(object)

@@ -302,7 +302,8 @@ fn parse_prometheus(
     token_file: Option<PathBuf>,
     ca_file: Option<PathBuf>,
 ) -> Result<MemberPrometheus, String> {
-    let url = Address::parse(url, token_file.is_some() || ca_file.is_some());
+    let prefers_https = token_file.is_some() || ca_file.is_some();
+    let url = if prefers_https { Address::parse_preferring_https(url) } else { Address::parse(url) };
     let url = url.map_err(|error| format!("--prometheus-url {error}"))?;
     if url.has_credentials() && token_file.is_some() {
         return Err("--prometheus-url must not contain credentials if --prometheus-token-file is set".to_owned());

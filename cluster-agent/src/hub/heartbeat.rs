@@ -75,7 +75,10 @@ pub async fn register(
             }
         }
         let credentials = hub.identity.as_ref().and_then(|identity| identity.credentials());
-        let certificate = credentials.map(|credentials| credentials.validity_seconds().into());
+        let certificate = credentials.map(|credentials| {
+            let (not_before, not_after) = credentials.validity_seconds();
+            crds::CertificateValidity { not_before, not_after }
+        });
         let current_info = latest_info.clone().map(|info| AgentInfo { certificate, ..info });
         if let Some(info) = current_info.filter(|info| registered_info.as_ref() != Some(info)) {
             match hub.post("/v1/register", &RegisterRequest { member: member.clone(), info: info.clone() }).await {

@@ -14,12 +14,6 @@ pub struct CertificateValidity {
     pub not_after: u64,
 }
 
-impl From<(u64, u64)> for CertificateValidity {
-    fn from((not_before, not_after): (u64, u64)) -> Self {
-        Self { not_before, not_after }
-    }
-}
-
 /// The state of one controller replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -24,7 +24,8 @@ const RAW_VALUE_KEY: &[u8] = b"$serde_json::private::RawValue";
 /// `$serde_json::private::RawValue`, because such a document can overflow the parser's stack. Add results with
 /// `saturating_add`. For malformed JSON, the estimate covers what the parser builds before it fails.
 pub fn parsed_size(json: &[u8]) -> usize {
-    let (mut size, mut rest) = (0_usize, json);
+    let mut size = 0_usize;
+    let mut rest = json;
     while let Some((&byte, after)) = rest.split_first() {
         rest = after;
         let cost = match byte {

@@ -46,7 +46,8 @@ fn cut_middle(text: &str, max_chars: usize) -> String {
         return text.to_owned();
     }
     let budget = max_chars.saturating_sub(3);
-    let (head, tail) = (budget - budget * 2 / 3, budget * 2 / 3);
+    let head = budget - budget * 2 / 3;
+    let tail = budget * 2 / 3;
     let head: String = text.chars().take(head).collect();
     let tail: String = text.chars().skip(count - tail).collect();
     format!("{} … {}", head.trim_end(), tail.trim_start()).chars().take(max_chars).collect()
@@ -92,7 +93,9 @@ fn elide_long_values(message: &str) -> String {
 
 /// Returns the end offset of a value that starts with a brace. Braces within quoted strings are ignored.
 fn end_of_value(value: &str) -> Option<usize> {
-    let (mut depth, mut is_quoted, mut is_escaped) = (0_u32, false, false);
+    let mut depth = 0_u32;
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     for (index, character) in value.char_indices() {
         match character {
             _ if is_escaped => is_escaped = false,

@@ -20,7 +20,8 @@ pub fn bound_role(object: &ObjectRef, binding: &Value) -> Option<ObjectRef> {
     if (object.group(), object.kind.as_str()) != (GROUP, "RoleBinding") {
         return None;
     }
-    let (kind, name) = (binding["roleRef"]["kind"].as_str()?, binding["roleRef"]["name"].as_str()?);
+    let kind = binding["roleRef"]["kind"].as_str()?;
+    let name = binding["roleRef"]["name"].as_str()?;
     let namespace = match kind {
         "Role" => object.namespace.clone(),
         "ClusterRole" => String::new(),
@@ -29,50 +30,56 @@ pub fn bound_role(object: &ObjectRef, binding: &Value) -> Option<ObjectRef> {
     Some(ObjectRef { api_version: format!("{GROUP}/v1"), kind: kind.to_owned(), namespace, name: name.to_owned() })
 }
 
-/// Describes how an RBAC object with the content `next` exceeds the resources that `rules` name for its
-/// namespace. `role` is the content of a binding's role.
-pub fn find_escalation(
+/// Checks that an RBAC object with the content `next` grants only the resources that `rules` name for its namespace.
+/// `role` is the content of a binding's role.
+///
+/// # Errors
+///
+/// Describes the first permission that rollouts may not grant.
+pub fn check_grant(
     object: &ObjectRef,
     next: &Value,
     role: Option<&Value>,
     rules: &ManifestRules,
-) -> Option<String> {
+) -> Result<(), String> {
     let is_allowed = |group: &str, resource: &str| rules.allows(&object.namespace, group, resource);
     match (object.kind.as_str(), bound_role(object, next).zip(role)) {
-        ("Role", _) => find_excess(next, is_allowed).map(|excess| format!("rollouts may not grant {excess}")),
-        ("RoleBinding", Some((reference, role))) => find_excess(role, is_allowed)
-            .map(|excess| format!("rollouts may not bind {reference}, which grants {excess}")),
+        ("Role", _) => check_role(next, is_allowed).map_err(|excess| format!("rollouts may not grant {excess}")),
+        ("RoleBinding", Some((reference, role))) => check_role(role, is_allowed)
+            .map_err(|excess| format!("rollouts may not bind {reference}, which grants {excess}")),
         // The role could be created later, with any rules.
-        ("RoleBinding", None) => Some("rollouts may not bind a role that the agent cannot read".to_owned()),
+        ("RoleBinding", None) => Err("rollouts may not bind a role that the agent cannot read".to_owned()),
         // A ClusterRole can be bound or aggregated already, and cluster-wide permissions reach protected namespaces.
-        _ => Some("rollouts may not grant cluster-wide permissions".to_owned()),
+        _ => Err("rollouts may not grant cluster-wide permissions".to_owned()),
     }
 }
 
-/// Describes the first permission of a role that is not allowed. Wildcards and subresources match no rule, and
+/// Fails with the first permission of a role that is not allowed. Wildcards and subresources match no rule, and
 /// `resourceNames` only narrow a permission.
-fn find_excess(role: &Value, is_allowed: impl Fn(&str, &str) -> bool) -> Option<String> {
+fn check_role(role: &Value, is_allowed: impl Fn(&str, &str) -> bool) -> Result<(), String> {
     if !role["aggregationRule"].is_null() {
-        return Some("aggregated permissions".to_owned());
+        return Err("aggregated permissions".to_owned());
     }
     // A Role that covers namespaces lets its subjects change the Pod Security labels of their own namespace. A rule
     // for Secrets lets rollouts create only empty ones.
     let is_grantable = |group: &str, resource: &str| {
         !matches!((group, resource), ("", "namespaces" | "secrets") | (crate::GROUP, _)) && is_allowed(group, resource)
     };
-    role["rules"].as_array().into_iter().flatten().find_map(|rule| {
+    for rule in role["rules"].as_array().into_iter().flatten() {
         let names = |key: &str| rule[key].as_array().into_iter().flatten().map(|name| name.as_str().unwrap_or("*"));
         if let Some(url) = names("nonResourceURLs").next() {
-            return Some(format!("access to the URL '{url}'"));
+            return Err(format!("access to the URL '{url}'"));
         }
         if let Some(verb) = names("verbs").find(|verb| !VERBS.contains(verb)) {
-            return Some(format!("the verb '{verb}'"));
+            return Err(format!("the verb '{verb}'"));
         }
         // Sets remove duplicates, so the first excess ends the search within the size of the configured rules.
         let [groups, resources] = ["apiGroups", "resources"].map(|key| names(key).collect::<BTreeSet<_>>());
-        groups.iter().find_map(|group| {
-            let resource = resources.iter().find(|resource| !is_grantable(group, resource))?;
-            Some(format!("access to '{resource}' in API group '{group}'"))
-        })
-    })
+        for group in groups {
+            if let Some(resource) = resources.iter().find(|resource| !is_grantable(group, resource)) {
+                return Err(format!("access to '{resource}' in API group '{group}'"));
+            }
+        }
+    }
+    Ok(())
 }

@@ -36,7 +36,8 @@ impl RequiredPermissions {
 
     /// Adds an object that members receive.
     pub fn add(&mut self, manifest: &Manifest) {
-        let (object, content) = (manifest.object(), &manifest.0);
+        let object = manifest.object();
+        let content = &manifest.0;
         let text = |pointer: &str| content.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned();
         match (object.group(), object.kind.as_str()) {
             ("apiextensions.k8s.io", "CustomResourceDefinition") => {
@@ -64,7 +65,7 @@ impl RequiredPermissions {
         let escalating = self.rbac_objects.iter().filter(|(object, content)| {
             let bound = rbac::bound_role(object, content);
             let role = self.rbac_objects.iter().find(|(other, _)| bound.as_ref() == Some(other)).map(|(_, role)| role);
-            !rules.allows_escalation(object) && rbac::find_escalation(object, content, role, rules).is_some()
+            !rules.allows_escalation(object) && rbac::check_grant(object, content, role, rules).is_err()
         });
         escalating.map(|(object, _)| object).collect()
     }

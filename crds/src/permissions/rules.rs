@@ -102,7 +102,7 @@ impl ManifestRules {
     /// Returns true if a rule names the resource. `namespace` is empty for a cluster-scoped resource.
     pub fn allows(&self, namespace: &str, group: &str, resource: &str) -> bool {
         let entries = self.namespaced.iter().filter(|entry| entry.namespace == namespace);
-        let cluster = self.cluster.rules.iter().filter(|_| namespace != SYSTEM_NAMESPACE);
+        let cluster: &[Rule] = if namespace == SYSTEM_NAMESPACE { &[] } else { &self.cluster.rules };
         let mut rules = entries.flat_map(|entry| &entry.rules).chain(cluster);
         self.cluster_admin || rules.any(|rule| rule.matches(group, resource))
     }
@@ -145,7 +145,8 @@ impl ManifestRules {
         if self.allows_escalation(object) {
             return;
         }
-        let (group, resource) = (object.group(), rbac_resource(object));
+        let group = object.group();
+        let resource = rbac_resource(object);
         let (rules, rbac_escalation) = self.entry(&object.namespace);
         *rbac_escalation = true;
         if !rules.iter().any(|rule| rule.matches(group, &resource)) {

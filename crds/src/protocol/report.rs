@@ -165,7 +165,8 @@ impl Report {
     #[must_use]
     pub fn from_hub(mut self) -> Self {
         if let Some(on_behalf_of) = &self.on_behalf_of {
-            (self.member, self.rollout) = (on_behalf_of.member.clone(), on_behalf_of.rollout.clone());
+            self.member = on_behalf_of.member.clone();
+            self.rollout = on_behalf_of.rollout.clone();
         }
         self
     }

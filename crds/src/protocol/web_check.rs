@@ -114,7 +114,8 @@ impl<'a> ServiceUrl<'a> {
     pub fn parse(url: &'a str) -> Result<Self, WebRequestError> {
         let (scheme, host, port, path) = split_url(url);
         let mut labels = host.splitn(3, '.');
-        let (name, namespace) = (labels.next().unwrap_or_default(), labels.next());
+        let name = labels.next().unwrap_or_default();
+        let namespace = labels.next();
         let is_service = matches!(scheme, "http" | "https")
             && [Some(name), namespace, port].into_iter().flatten().all(is_dns_label)
             && matches!(labels.next(), None | Some("svc" | "svc.cluster.local" | "svc.cluster.local."));

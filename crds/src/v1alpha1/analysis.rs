@@ -409,7 +409,8 @@ fn parse_millionths(text: &str) -> Option<u32> {
 
 impl fmt::Display for Percentage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (whole, rest) = (self.0 / 10_000, self.0 % 10_000);
+        let whole = self.0 / 10_000;
+        let rest = self.0 % 10_000;
         let decimals = format!("{rest:04}");
         match decimals.trim_end_matches('0') {
             "" => write!(f, "{whole}%"),

@@ -551,8 +551,8 @@ impl RolloutAssignment {
     #[must_use]
     pub fn to_hub(mut self, hub: &str) -> Self {
         let Some(on_behalf_of) = &self.spec.on_behalf_of else { return self };
-        let (name, object) =
-            (on_behalf_of.assignment_name(), on_behalf_of.name.replace(CLUSTER_PLACEHOLDER, &on_behalf_of.member));
+        let name = on_behalf_of.assignment_name();
+        let object = on_behalf_of.name.replace(CLUSTER_PLACEHOLDER, &on_behalf_of.member);
         self.rename(hub, name, object);
         self
     }

@@ -25,7 +25,8 @@ impl FromStr for Seconds {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let error = || ParseSecondsError(text.to_owned());
-        let (mut rest, mut total) = (text, 0);
+        let mut rest = text;
+        let mut total = 0;
         for (unit, seconds) in [('h', 3600), ('m', 60), ('s', 1)] {
             if let Some((digits, tail)) = rest.split_once(unit) {
                 total += i64::from(digits.parse::<u32>().map_err(|_| error())?) * seconds;

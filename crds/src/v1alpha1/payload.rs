@@ -281,13 +281,15 @@ impl Workload {
     pub fn content(&self) -> Content {
         let Self { namespace, name, location, images, set, if_missing, .. } = self.clone();
         let is_plain = is_apps_v1(&self.api_version) && set.is_empty() && location.is_member();
-        let kind = WorkloadKind::from_name(&self.kind).filter(|_| is_plain);
-        if let Some(kind) = kind {
+        if is_plain && let Some(kind) = WorkloadKind::from_name(&self.kind) {
             return Content::Images(WorkloadPayload { kind, namespace, name, images, if_missing });
         }
         let object = self.object();
-        let mut set: Vec<FieldValue> =
-            images.iter().map(|image| FieldValue::from_image(&object, image)).chain(set).collect();
+        let mut set: Vec<FieldValue> = images
+            .iter()
+            .map(|(container, image)| FieldValue::from_image(&object, container, image))
+            .chain(set)
+            .collect();
         set.sort_by(|one, other| one.path.cmp(&other.path));
         Content::Fields(FieldsPayload { object, location, set, if_missing })
     }

@@ -100,7 +100,8 @@ impl fmt::Display for ClusterSelector {
 
 impl fmt::Display for SelectorRequirement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (key, values) = (&self.key, self.values.join(","));
+        let key = &self.key;
+        let values = self.values.join(",");
         match self.operator {
             SelectorOperator::In => write!(f, "{key} in ({values})"),
             SelectorOperator::NotIn => write!(f, "{key} notin ({values})"),

@@ -132,7 +132,7 @@ mod tests {
         let section: Section = crds::yaml::from_str(text).unwrap();
         let settings = validate(
             section,
-            &[SourceConfig::new("central", prometheus_query::Address::parse("prometheus:9090", false).unwrap())],
+            &[SourceConfig::new("central", prometheus_query::Address::parse("prometheus:9090").unwrap())],
             &BTreeMap::new(),
             &mut problems,
         );

@@ -165,7 +165,9 @@ fn check_source(source: SourceSection, path: &str, problems: &mut Problems) -> O
 fn check_server(fields: ServerFields, path: &str, problems: &mut Problems) -> (Option<Address>, Server) {
     let has_credentials = fields.count_authorizations() > 0;
     let prefers_https = has_credentials || fields.tls.is_some() || fields.headers.secret_sources().next().is_some();
-    let (parsed, field) = (Address::parse(&fields.address, prefers_https), format!("{path}.address"));
+    let parsed =
+        if prefers_https { Address::parse_preferring_https(&fields.address) } else { Address::parse(&fields.address) };
+    let field = format!("{path}.address");
     let address = parsed.map_err(|error| problems.require(false, &field, || error.to_string())).ok();
     problems.require(!(has_credentials && address.as_ref().is_some_and(Address::has_credentials)), &field, || {
         "must not contain a user name or password if the source has other credentials".to_owned()
@@ -192,7 +194,7 @@ mod tests {
         assert_eq!(problems, "");
         let expected = SourceConfig {
             name: "central".into(),
-            address: Address::parse("http://prometheus:9090/base", false).unwrap(),
+            address: Address::parse("http://prometheus:9090/base").unwrap(),
             query_language: QueryLanguage::PromQl,
             tls: ServerTls::default(),
             credentials: Credentials::None,

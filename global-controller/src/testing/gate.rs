@@ -46,7 +46,7 @@ impl FakePrometheus {
                 }
             })
         };
-        let address = prometheus_query::Address::parse(&serve(Router::new().fallback(handler)).await, false).unwrap();
+        let address = prometheus_query::Address::parse(&serve(Router::new().fallback(handler)).await).unwrap();
         let config =
             SourceConfig { retries: 0, timeout: Duration::from_mins(1), ..SourceConfig::new("central", address) };
         Self { config, queries }

@@ -13,7 +13,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(30);
 pub fn config(address: &str) -> SourceConfig {
     SourceConfig {
         name: "central".to_owned(),
-        address: prometheus_query::Address::parse(address, false).unwrap(),
+        address: prometheus_query::Address::parse(address).unwrap(),
         query_language: crds::QueryLanguage::PromQl,
         tls: ServerTls::default(),
         credentials: Credentials::None,

@@ -22,7 +22,7 @@ pub(crate) async fn run(hub: &HubClient, arguments: CanIArguments) -> Result<Exi
     scopes.kinds.extend(kinds);
     let mut missing_permissions = Vec::new();
     for (resource, name) in scopes.resources() {
-        if !hub.can_in_scope(verb.as_str(), (resource, name)).await? {
+        if !hub.can_in_scope(verb.as_str(), resource, name).await? {
             missing_permissions.push(format!("{verb} on {resource} {name}", verb = verb.as_str()));
         }
     }

@@ -54,7 +54,7 @@ async fn check_installation(hub: &HubClient, connection: &Connection, options: &
     let (replicas, controller, members) =
         tokio::join!(read_replicas(hub, connection, options), read_health(connection, options), list_members(hub));
     let mut findings = vec![match &replicas {
-        Ok((namespace, Some(counts))) => findings::judge_replicas(namespace, *counts),
+        Ok((namespace, Some((ready, desired)))) => findings::judge_replicas(namespace, *ready, *desired),
         Ok((namespace, None)) => {
             let missing = format!("no controller StatefulSet in namespace {namespace}");
             if controller.is_ok() {

@@ -81,7 +81,8 @@ async fn print_diff(hub: &HubClient, new: &ClusterScopeRollout, arguments: &Diff
 
 /// Warns if the new revision would not be rolled out, and if the clusters do not run the spec on the hub.
 fn format_warnings(old: &ClusterScopeRollout, new: &ClusterScopeRollout) -> String {
-    let (name, status) = (old.name_any(), old.status.clone().unwrap_or_default());
+    let name = old.name_any();
+    let status = old.status.clone().unwrap_or_default();
     let mut warnings = Vec::new();
     if let Some(revision) = spec_revision(new).filter(|revision| status.quarantined_revisions.contains(revision)) {
         warnings.push(format!(

@@ -209,7 +209,8 @@ impl Enrollment<'_> {
     }
 
     async fn install_agent(&self, name: &str, access: &Connection, plan: &Plan, join_info: &JoinInfo) -> Result<()> {
-        let (namespace, address) = (&plan.installation.namespace, &join_info.address);
+        let namespace = &plan.installation.namespace;
+        let address = &join_info.address;
         let manifests = self.register(name, plan, join_info).await?;
         // Old grants go first, because the new admission policies no longer restrict them.
         if self.permissions.is_some() {
@@ -536,9 +537,11 @@ pub(super) async fn grant_permissions(member_access: &Connection, installation: 
     }
     let objects = installation.render().await?;
     create_preset_namespaces(member_access, installation).await?;
-    let (mut manifests, mut container) = (String::new(), Value::Null);
+    let mut manifests = String::new();
+    let mut container = Value::Null;
     for object in objects {
-        let (kind, name) = (&object["kind"], &object["metadata"]["name"]);
+        let kind = &object["kind"];
+        let name = &object["metadata"]["name"];
         if kind == "ValidatingAdmissionPolicy"
             || kind == "ValidatingAdmissionPolicyBinding"
             || kind == "ClusterRole"
@@ -599,7 +602,8 @@ async fn run_in_member(member_access: &Connection, arguments: &[&str]) -> Result
 /// Waits until the agent is connected to the hub.
 async fn wait_for_agent(hub: &HubClient, name: &str, arguments: &EnrollArguments, namespace: &str) -> Result<ExitCode> {
     let EnrollArguments { wait_seconds, agentless, .. } = arguments;
-    let (mut last_message, mut last_mismatch) = (None, None);
+    let mut last_message = None;
+    let mut last_mismatch = None;
     let members: Api<MemberCluster> = Api::all(hub.client());
     let accounts: Api<ServiceAccount> = Api::namespaced(hub.client(), ENROLLMENT_NAMESPACE);
     for _ in 0..*wait_seconds {
@@ -609,8 +613,11 @@ async fn wait_for_agent(hub: &HubClient, name: &str, arguments: &EnrollArguments
         // The condition may describe an earlier agent until the new one has used its token.
         let is_enrolled = *agentless || with_timeout(accounts.get_opt(name)).await?.is_none();
         let mismatch = conditions.iter().find(|found| found.type_ == crds::BOUND_CONDITION && found.status == "False");
-        let mismatch = mismatch.filter(|_| is_enrolled).map(|found| crate::output::sanitize_line(&found.message));
-        if let Some(message) = mismatch.filter(|message| last_mismatch.as_ref() != Some(message)) {
+        let mismatch = mismatch.map(|found| crate::output::sanitize_line(&found.message));
+        if is_enrolled
+            && let Some(message) = mismatch
+            && last_mismatch.as_ref() != Some(&message)
+        {
             eprintln!("{name}: {message}");
             last_mismatch = Some(message);
         }

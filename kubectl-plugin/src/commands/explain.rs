@@ -77,7 +77,9 @@ pub(crate) fn format_explanation(rollout: &ClusterScopeRollout, now: Timestamp) 
     for (description, command) in fixes.chain(optional_steps(rollout, status)) {
         write_line("Next:", &format!("{description}: {command}"));
     }
-    if let Some(uid) = rollout.metadata.uid.as_ref().filter(|_| status.run > 0) {
+    if status.run > 0
+        && let Some(uid) = rollout.metadata.uid.as_ref()
+    {
         write_line("Trace:", &crds::trace_id(uid, status.run));
     }
     text

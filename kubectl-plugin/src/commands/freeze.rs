@@ -25,19 +25,21 @@ pub(crate) async fn freeze(hub: &HubClient, arguments: &FreezeArguments) -> Resu
         print!("{}", format_freezes(&list_freezes(hub).await?));
         return Ok(());
     }
-    let (policies, author) = (Api::<RolloutPolicy>::all(hub.client()), hub.username().await?);
-    let create = async |end, dry_run| {
-        let parameters = PostParams { dry_run, field_manager: Some(FIELD_MANAGER.to_owned()) };
+    let policies = Api::<RolloutPolicy>::all(hub.client());
+    let author = hub.username().await?;
+    let parameters = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
+    let dry_run = PostParams { dry_run: true, ..parameters.clone() };
+    let create = async |end, parameters: PostParams| {
         let policy = build_freeze(arguments, &author, end);
         with_timeout(policies.create(&parameters, &policy)).await.context("nothing was frozen")
     };
     // A dry run returns the hub's time. A local clock that is behind would end the freeze early.
-    let now = create(None, true).await?.creation_timestamp().context("the API server returned no creation time")?.0;
+    let now = create(None, dry_run).await?.creation_timestamp().context("the API server returned no creation time")?.0;
     let end = arguments.duration.map(|duration| now.checked_add(duration)).transpose().context("--for is too long")?;
     let end = end.or(arguments.until);
     ensure!(end.is_none_or(|end| end > now), "nothing was frozen: the end must be after the hub's current time, {now}");
     let clusters = describe_clusters(hub, arguments).await?;
-    let name = create(end, false).await?.name_any();
+    let name = create(end, parameters).await?.name_any();
     let namespaces = match arguments.namespaces.as_slice() {
         [] => "all namespaces".to_owned(),
         [name] => format!("namespace {name}"),
@@ -105,13 +107,16 @@ pub(crate) async fn unfreeze(
     let (selected, remaining): (Vec<_>, Vec<_>) = freezes.into_iter().partition(|freeze| {
         *all || names.contains(&freeze.name_any()) || (selector.is_some() && normalized_selector(freeze) == *selector)
     });
-    if let Some(selector) = selector.as_ref().filter(|_| selected.is_empty()) {
+    if selected.is_empty()
+        && let Some(selector) = selector.as_ref()
+    {
         bail!("no freeze has exactly the selector \"{selector}\"\n{}", format_freezes(&remaining).trim_end());
     }
     for freeze in &selected {
         // The object may have become an ordinary policy since it was listed.
         let preconditions = Preconditions { uid: freeze.uid(), resource_version: freeze.resource_version() };
-        let (name, parameters) = (freeze.name_any(), DeleteParams::default().preconditions(preconditions));
+        let name = freeze.name_any();
+        let parameters = DeleteParams::default().preconditions(preconditions);
         with_timeout(untyped_policies(hub).delete(&name, &parameters))
             .await
             .with_context(|| format!("failed to delete {name}"))?;
@@ -150,7 +155,8 @@ fn format_freezes(freezes: &[DynamicObject]) -> String {
 }
 
 fn format_row(freeze: &DynamicObject, now: Timestamp) -> [String; 8] {
-    let (name, author) = (freeze.name_any(), freeze.annotations().get(AUTHOR_ANNOTATION).cloned().unwrap_or_default());
+    let name = freeze.name_any();
+    let author = freeze.annotations().get(AUTHOR_ANNOTATION).cloned().unwrap_or_default();
     let Some(spec) = read_spec(freeze) else {
         return [name.as_str(), author.as_str(), "", "", "", "", "", "<unreadable>"].map(str::to_owned);
     };

@@ -71,13 +71,13 @@ async fn extend_permissions(
     for warning in requirements.extend_values(&mut values, &resources, arguments.agentless)? {
         eprintln!("Warning: {}", sanitize_line(&warning));
     }
-    match member.zip(installation).filter(|_| arguments.apply) {
-        Some((member, mut installation)) => {
+    match member.zip(installation) {
+        Some((member, mut installation)) if arguments.apply => {
             installation.values = values;
             let note = grant_permissions(&member, &installation).await?;
             println!("{}: permissions granted; {note}", member.context.as_deref().unwrap_or("current context"));
         }
-        None => print!("{}", crds::yaml::to_string(&values)?),
+        _ => print!("{}", crds::yaml::to_string(&values)?),
     }
     Ok(())
 }

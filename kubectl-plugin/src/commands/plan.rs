@@ -77,7 +77,10 @@ async fn plan_on_leader(
     request: &PlanRequest,
     plan: &PlanResponse,
 ) -> Option<PlanResponse> {
-    let leader = plan.leader.as_deref().filter(|_| arguments.controller.url.is_none())?;
+    if arguments.controller.url.is_some() {
+        return None;
+    }
+    let leader = plan.leader.as_deref()?;
     let address = forward_to_pod(connection, &arguments.controller, Some(leader)).await.ok()?;
     controller::request_plan(&address.url, request).await.ok()
 }
@@ -167,7 +170,8 @@ fn format_steps(plan: &PlanResponse) -> String {
     ];
     let mut lines = vec![header.map(str::to_owned)];
     for step in &plan.steps {
-        let (pause, soak) = (format_duration(step.pause_seconds.into()), format_duration(step.soak_seconds.into()));
+        let pause = format_duration(step.pause_seconds.into());
+        let soak = format_duration(step.soak_seconds.into());
         let wait = match (step.pause_seconds, step.soak_seconds) {
             (_, 0) => pause,
             (0, _) => format!("{soak} soak"),
@@ -282,7 +286,8 @@ Back-test of the last {window}, against the revisions running at the time:
     text.push_str(&align_columns(&lines, &["STAGE"]));
     for gate in &back_test.gates {
         for example in &gate.examples {
-            let (at, verdict) = (example.started_at.0, example.verdict.as_str());
+            let at = example.started_at.0;
+            let verdict = example.verdict.as_str();
             // Print the exact time too, so that the user can repeat the query in Prometheus.
             let age = format_relative(at, back_test.to.0);
             let step = format_step(&gate.stage, gate.step);

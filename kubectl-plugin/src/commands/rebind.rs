@@ -13,7 +13,8 @@ use crate::output::sanitize_line;
 
 /// Writes the new binding to the member's annotation, from which the controller takes it.
 pub(crate) async fn run(hub: &HubClient, arguments: &RebindArguments) -> Result<()> {
-    let (members, name) = (Api::<MemberCluster>::all(hub.client()), &arguments.name);
+    let members = Api::<MemberCluster>::all(hub.client());
+    let name = &arguments.name;
     let member =
         with_timeout(members.get_opt(name)).await?.with_context(|| format!("MemberCluster {name} not found"))?;
     let Some((binding, mode)) = next_binding(&member, arguments, Timestamp::now().as_millisecond())? else {
@@ -60,8 +61,10 @@ fn next_binding(
     let wanted =
         if *ignore || *unbound { Some(String::new()) } else { cluster_id.clone().or(status.observed_cluster_id) };
     let stops_ignoring = old_mode == BindingMode::Ignored && mode == BindingMode::Exclusive;
-    if let Some(problem) = problem.filter(|_| !stops_ignoring)
-        && if is_duplicate { mode == BindingMode::Exclusive } else { wanted.is_none() }
+    let is_unresolved = if is_duplicate { mode == BindingMode::Exclusive } else { wanted.is_none() };
+    if let Some(problem) = problem
+        && is_unresolved
+        && !stops_ignoring
     {
         bail!("{}", sanitize_line(&problem.message));
     }

@@ -159,7 +159,9 @@ async fn render_manifests(source: &RenderSource, name: &str) -> Result<Vec<Manif
     for kind in namespaces::set_namespaces(&mut manifests, namespace, &source.cluster_scoped)? {
         eprintln!("Warning: assuming that {kind} is namespaced. If it is not, add --cluster-scoped={kind}");
     }
-    if let Some(namespace) = namespace.filter(|_| source.create_namespace) {
+    if source.create_namespace
+        && let Some(namespace) = namespace
+    {
         namespaces::add_namespace(&mut manifests, namespace);
     }
     validate::remove_duplicates(manifests)

@@ -27,7 +27,8 @@ pub(crate) async fn print_all(controller_url: &str, name: &str, format: Format) 
     loop {
         let page = controller::list_runs(controller_url, name, all_runs.next.as_deref()).await?;
         all_runs.runs.extend(page.runs);
-        (all_runs.next, all_runs.gaps) = (page.next, page.gaps);
+        all_runs.next = page.next;
+        all_runs.gaps = page.gaps;
         if all_runs.next.is_none() {
             break;
         }

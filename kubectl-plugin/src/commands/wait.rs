@@ -223,7 +223,10 @@ impl<'a> Target<'a> {
         let to_stage =
             |stage: &crds::StageStatus| Stage { name: stage.name.clone(), optional: true, ..Stage::default() };
         let stages: Vec<Stage> = status.stages.iter().map(to_stage).collect();
-        (owns_run || outcome.is_some()).then(|| self.observe_stage(&stages, status, owns_run, outcome)).flatten()
+        if !owns_run && outcome.is_none() {
+            return None;
+        }
+        self.observe_stage(&stages, status, owns_run, outcome)
     }
 
     /// Checks whether an earlier run has passed the awaited stage.
@@ -253,7 +256,7 @@ impl<'a> Target<'a> {
         let Some(name) = self.stage else { return outcome };
         let in_spec = stages.iter().find(|stage| stage.name == name);
         let in_status = status.stages.iter().find(|stage| stage.name == name);
-        let in_run = in_status.filter(|_| owns_run);
+        let in_run = if owns_run { in_status } else { None };
         let is_implicit = name == IMPLICIT_STAGE && !stages.is_empty();
         if in_spec.is_none() && in_run.is_none() && !is_implicit && self.stage_had_clusters != Some(true) {
             return Some(WaitResult::StageUnknown);

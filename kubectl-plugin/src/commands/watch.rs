@@ -147,7 +147,8 @@ pub(super) fn print_status(
 
 /// Formats a status line, for example "checkout v2 (ccaf0e5): Holding, run 2, step 1/2 (10%), 1/4 healthy: …".
 fn format_status(rollout: &ClusterScopeRollout) -> String {
-    let (name, status) = (rollout.name_any(), rollout.status.clone().unwrap_or_default());
+    let name = rollout.name_any();
+    let status = rollout.status.clone().unwrap_or_default();
     let mut parts = vec![status.phase.map_or("not observed yet", Phase::as_str).to_owned()];
     if status.run > 0 {
         let step = format_step(&status.stage, &status.step_summary);

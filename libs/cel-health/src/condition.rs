@@ -105,7 +105,8 @@ fn rewrite(node: &mut IdedExpr) {
     match &mut node.expr {
         // `optMap` iterates over a list literal, which is empty for an absent value.
         Expr::Comprehension(macro_call) if !matches!(macro_call.iter_range.expr, Expr::List(_)) => {
-            let (func_name, args) = (NONEMPTY_FUNCTION.to_owned(), vec![std::mem::take(&mut macro_call.iter_range)]);
+            let func_name = NONEMPTY_FUNCTION.to_owned();
+            let args = vec![std::mem::take(&mut macro_call.iter_range)];
             macro_call.iter_range = node_of(Expr::Call(CallExpr { func_name, target: None, args }));
         }
         Expr::Call(call) if call.args.iter().any(|node| matches!(node.expr, Expr::Literal(LiteralValue::Null))) => {}
@@ -136,7 +137,8 @@ pub(crate) fn functions() -> Vec<(&'static str, Function)> {
 fn equality_function(operator: &'static str) -> Function {
     Box::new(move |call| {
         let [left, right] = &call.args[..] else { return Err(ExecutionError::MissingArgumentOrTarget) };
-        let (left, right) = (left.as_ref(), right.as_ref());
+        let left = left.as_ref();
+        let right = right.as_ref();
         let [left_type, right_type] = [left, right].map(|value| match to_double(value) {
             Some(number) if number.is_nan() => "NaN",
             None if value.downcast_ref::<CelUInt>().is_none() => value.get_type().name(),
@@ -154,7 +156,8 @@ fn arithmetic_function(operator: &'static str) -> Function {
     Box::new(move |call| {
         let error = |message| ExecutionError::function_error(operator.trim_matches('_'), message);
         let [left, right] = &call.args[..] else { return Err(ExecutionError::MissingArgumentOrTarget) };
-        let (left, right) = (left.as_ref(), right.as_ref());
+        let left = left.as_ref();
+        let right = right.as_ref();
         let has_double = left.downcast_ref::<CelDouble>().or(right.downcast_ref::<CelDouble>()).is_some();
         if let (Some(left), Some(right)) = (to_double(left), to_double(right))
             && (has_double || operator == operators::DIVIDE)

@@ -71,7 +71,9 @@ impl<'a> Evaluator<'a> {
     fn bind_variables(&mut self, node: &mut IdedExpr) -> Result<(), ExecutionError> {
         if let Expr::Ident(name) = &node.expr {
             let name = name.trim_start_matches('.');
-            if let Some(field) = self.object.get(name).filter(|_| self.context.get_variable(name).is_none()) {
+            if let Some(field) = self.object.get(name)
+                && self.context.get_variable(name).is_none()
+            {
                 self.context.add_variable_as_val(name, to_cel_value(field, &self.meter)?);
             }
         }

@@ -138,7 +138,8 @@ fn expand_optional_macro(node: &mut IdedExpr) {
         let target = Some(Box::new(node_of(Expr::Ident("optional".to_owned()))));
         node_of(Expr::Call(CallExpr { func_name: name.to_owned(), target, args }))
     };
-    let (elements, body) = (vec![std::mem::take(target.as_mut())], std::mem::take(body));
+    let elements = vec![std::mem::take(target.as_mut())];
+    let body = std::mem::take(body);
     node.expr = Expr::Comprehension(Box::new(ComprehensionExpr {
         iter_range: node_of(Expr::List(ListExpr { elements, optional_indices: vec![0] })),
         iter_var: std::mem::take(variable),

@@ -181,7 +181,8 @@ impl FieldSet {
                     let (step, set) = self.children.iter().find(|(step, _)| step.selects(element))?;
                     let owned = owned.and_then(|owned| owned.children.get(step));
                     // An element with no child fields in the set is atomic.
-                    set.project_value(element, owned.filter(|_| !set.children.is_empty()))
+                    let owned = if set.children.is_empty() { None } else { owned };
+                    set.project_value(element, owned)
                 };
                 let picked: Vec<Value> = elements.iter().filter_map(pick).collect();
                 let is_found = !picked.is_empty();
@@ -378,7 +379,10 @@ impl From<&Value> for FieldSet {
         for (text, child) in fields.as_object().into_iter().flatten() {
             match PathStep::parse(text) {
                 Some(step) => set.insert(step, Self::parse_children(child)),
-                None if text == ATOMIC_MARKER => (set.is_member, set.atomic) = (true, true),
+                None if text == ATOMIC_MARKER => {
+                    set.is_member = true;
+                    set.atomic = true;
+                }
                 None => set.is_member |= text == ".",
             }
         }

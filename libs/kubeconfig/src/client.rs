@@ -118,7 +118,8 @@ fn build(config: Config, credentials: Credentials) -> Result<ClientBuilder<Servi
         .option_layer(config.default_retry.then(|| RetryLayer::new(retry)))
         .layer(headers);
     let namespace = config.default_namespace.clone();
-    let (now, lifetime) = (Instant::now(), credentials.lifetime);
+    let now = Instant::now();
+    let lifetime = credentials.lifetime;
     let session = Ok(Arc::new(Session::new(&config, credentials, None)?));
     let state = Mutex::new(CachedSession { session, obtained_at: now, lifetime });
     let transport = Arc::new(Transport { config, state });
@@ -170,10 +171,13 @@ impl Transport {
             }
         }
         // `kube` takes a redirect for a success, and would report that its body is not JSON.
-        if let Some(location) = response.headers().get(LOCATION).filter(|_| response.status().is_redirection()) {
+        if response.status().is_redirection()
+            && let Some(location) = response.headers().get(LOCATION)
+        {
             // The path and the query of a login page may contain credentials.
             let target = Uri::try_from(location.as_bytes()).unwrap_or_default();
-            let (host, status) = (target.host().unwrap_or("another path"), response.status());
+            let host = target.host().unwrap_or("another path");
+            let status = response.status();
             let advice = "Redirects are not followed; set cluster.server to the API server's own address";
             return Err(Error(format!("the server redirects to {host} ({status}). {advice}")).into());
         }
@@ -211,7 +215,8 @@ impl Transport {
         texts.dedup();
         let server = self.config.cluster_url.to_string();
         let proxy = self.config.proxy_url.as_ref().and_then(Uri::host).map(|host| format!(" through proxy {host}"));
-        let (proxy, reason) = (proxy.unwrap_or_default(), explanation.unwrap_or_else(|| texts.join(": ")));
+        let proxy = proxy.unwrap_or_default();
+        let reason = explanation.unwrap_or_else(|| texts.join(": "));
         Error(format!("cannot connect to {}{proxy}: {reason}", server.trim_end_matches('/'))).into()
     }
 }

@@ -112,10 +112,13 @@ pub fn to_config(selected: &Kubeconfig) -> Result<Config, Error> {
     let mut user: AuthInfo = selected.auth_infos.first().and_then(|entry| entry.auth_info.clone()).unwrap_or_default();
     let server = cluster.server.as_deref().unwrap_or_default().parse();
     let mut config = Config::new(server.map_err(|_| Error("cluster.server is not a valid URL".to_owned()))?);
-    let (ca_data, ca_file) = (cluster.certificate_authority_data.as_deref(), cluster.certificate_authority.as_deref());
+    let ca_data = cluster.certificate_authority_data.as_deref();
+    let ca_file = cluster.certificate_authority.as_deref();
     let ca = read_field("cluster.certificate-authority", ca_data, ca_file)?;
     config.root_cert = ca.as_deref().map(client_tls::parse_roots).transpose()?;
-    config.root_cert_file = ca_file.filter(|_| ca_data.is_none()).map(PathBuf::from);
+    if ca_data.is_none() {
+        config.root_cert_file = ca_file.map(PathBuf::from);
+    }
     config.accept_invalid_certs = cluster.insecure_skip_tls_verify.unwrap_or_default();
     config.tls_server_name.clone_from(&cluster.tls_server_name);
     let proxy = cluster.proxy_url.clone().or_else(|| proxy_from_environment(&config.cluster_url));

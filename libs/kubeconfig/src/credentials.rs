@@ -60,7 +60,8 @@ impl Credentials {
 
     /// Returns the credentials that are in the kubeconfig or in files.
     pub fn read(user: &AuthInfo) -> Result<Self, Error> {
-        let (certificate_data, certificate_file) = (&user.client_certificate_data, &user.client_certificate);
+        let certificate_data = &user.client_certificate_data;
+        let certificate_file = &user.client_certificate;
         let chain = read_field("user.client-certificate", certificate_data.as_deref(), certificate_file.as_deref())?;
         let key_data = user.client_key_data.as_ref().map(secrecy::SecretString::expose_secret);
         let identity = match (chain, read_field("user.client-key", key_data, user.client_key.as_deref())?) {
@@ -151,7 +152,8 @@ async fn run_plugin(command: &str, exec: &ExecConfig) -> Result<Vec<u8>, String>
     let hint = exec.install_hint.as_ref().map(|hint| format!(". {}", hint.trim())).unwrap_or_default();
     let mut child = child.map_err(|error| format!("cannot be started: {error}{hint}"))?;
     let timeout = if has_user { LOGIN_TIMEOUT } else { PLUGIN_TIMEOUT };
-    let (pipe, mut errors) = (child.stderr.take(), Vec::new());
+    let pipe = child.stderr.take();
+    let mut errors = Vec::new();
     let failure = {
         let mut read_errors = pin!(read_tail(pipe, &mut errors));
         let output = tokio::select! {

@@ -53,7 +53,8 @@ impl BodyLimiter {
 
     /// Returns the body, with a permit if the body is large. Returns `None` if the body is too large or was truncated.
     async fn read(&self, mut body: Body) -> Option<(Vec<u8>, Option<SemaphorePermit<'_>>)> {
-        let (mut bytes, mut permit) = (Vec::new(), None);
+        let mut bytes = Vec::new();
+        let mut permit = None;
         loop {
             // The hint is the rest of `Content-Length`, so a declared size is checked before the first byte is read.
             let size = usize::try_from(body.size_hint().lower()).ok()?.checked_add(bytes.len())?;
@@ -79,8 +80,11 @@ impl BodyLimiter {
 /// The server adds the client's [`BodyLimiter`] to the request extensions. Replicas have none, because they stream
 /// their bodies.
 pub async fn buffer_body(request: Request, next: Next) -> Response {
+    if request.body().is_end_stream() {
+        return next.run(request).await;
+    }
     let limiter = request.extensions().get::<Arc<BodyLimiter>>().cloned();
-    let Some(limiter) = limiter.filter(|_| !request.body().is_end_stream()) else { return next.run(request).await };
+    let Some(limiter) = limiter else { return next.run(request).await };
     let (parts, body) = request.into_parts();
     let (reason, status, message) = match timeout(BODY_TIMEOUT, limiter.read(body)).await {
         Ok(Some((bytes, _permit))) => return next.run(Request::from_parts(parts, Body::from(bytes))).await,

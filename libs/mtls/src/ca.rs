@@ -104,7 +104,8 @@ impl CertificateAuthority {
         let created_millis = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();
         params.distinguished_name.push(DnType::CommonName, format!("{} {created_millis}", role.organization()));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        (params.not_before, params.not_after) = ((now - BACKDATE).into(), (now + lifetime).into());
+        params.not_before = (now - BACKDATE).into();
+        params.not_after = (now + lifetime).into();
         let certificate = params.self_signed(&key).map_err(malformed("self-sign the CA certificate"))?.pem();
         Ok(Self { certificate, issuer: Issuer::new(params, key), expires: now + lifetime })
     }
@@ -156,7 +157,8 @@ impl CertificateAuthority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
-        (params.not_before, params.not_after) = ((now - BACKDATE).into(), (now + lifetime).into());
+        params.not_before = (now - BACKDATE).into();
+        params.not_after = (now + lifetime).into();
         let signed = params.signed_by(&csr.0.public_key, &self.issuer);
         Ok(signed.map_err(malformed("sign the certificate"))?.pem())
     }

@@ -105,9 +105,13 @@ impl SlotTable {
     fn eviction_candidate(&self) -> Option<(Owner, u64)> {
         let (owner, slots) =
             self.groups.iter().max_by_key(|(_, slots)| (slots.len(), Reverse(slots.keys().next().copied())))?;
-        let oldest_idle = || slots.iter().find(|(_, state)| state.requests_in_flight.load(Ordering::Relaxed) == 0);
-        let is_authenticated = matches!(owner, Owner::Authenticated(_));
-        let (slot_id, _) = is_authenticated.then(oldest_idle).flatten().or_else(|| slots.first_key_value())?;
+        if matches!(owner, Owner::Authenticated(_))
+            && let Some((oldest_idle, _)) =
+                slots.iter().find(|(_, state)| state.requests_in_flight.load(Ordering::Relaxed) == 0)
+        {
+            return Some((owner.clone(), *oldest_idle));
+        }
+        let (slot_id, _) = slots.first_key_value()?;
         Some((owner.clone(), *slot_id))
     }
 
@@ -125,7 +129,8 @@ impl ConnectionSlot {
     /// Moves this connection to a limiter of authenticated connections, where it counts against `user`. Returns true if
     /// another connection was evicted to make room.
     pub fn move_to(&self, limiter: &Arc<ConnectionLimiter>, user: Option<&str>) -> bool {
-        let (mut entry, owner) = (self.entry.lock(), Owner::Authenticated(user.map(Arc::from)));
+        let mut entry = self.entry.lock();
+        let owner = Owner::Authenticated(user.map(Arc::from));
         if Arc::ptr_eq(&entry.limiter, limiter) && entry.owner == owner {
             return false;
         }

@@ -60,7 +60,8 @@ pub async fn serve_plain(
     rejections: Arc<RejectionCounters>,
     shutdown: CancellationToken,
 ) -> std::io::Result<()> {
-    let (anonymous, authenticated) = (ConnectionLimiter::new(MAX_CONNECTIONS), ConnectionLimiter::new(MAX_CONNECTIONS));
+    let anonymous = ConnectionLimiter::new(MAX_CONNECTIONS);
+    let authenticated = ConnectionLimiter::new(MAX_CONNECTIONS);
     let graceful = GracefulShutdown::new();
     while let Some((stream, address)) = next_connection(&listener, &shutdown).await {
         let (slot, evicted) = anonymous.acquire(Some(address.ip().into()));
@@ -99,7 +100,8 @@ fn connection(
         request.extensions_mut().insert(ConnectInfo(address));
         request.extensions_mut().insert(Source::from(address.ip()));
         request.extensions_mut().insert(open.clone());
-        let (request_guard, response) = (open.slot.start_request(), router.clone().oneshot(request));
+        let request_guard = open.slot.start_request();
+        let response = router.clone().oneshot(request);
         async move {
             let response: Response = response.await?;
             Ok::<_, Infallible>(response.map(|body| track_body(body, request_guard)))

@@ -144,7 +144,9 @@ pub async fn serve_all(
     });
     let graceful = GracefulShutdown::new();
     while let Some((stream, address)) = next_connection(&listener, &shutdown).await {
-        let (server, watcher, shutdown) = (Arc::clone(&server), graceful.watcher(), shutdown.clone());
+        let server = Arc::clone(&server);
+        let watcher = graceful.watcher();
+        let shutdown = shutdown.clone();
         tokio::spawn(async move {
             tokio::select! {
                 () = server.handle_connection(stream, address.ip().into(), watcher) => {}
@@ -266,12 +268,14 @@ impl Server {
         let Some(mut stream) = Box::pin(self.handshake(stream, source)).await else { return };
         let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         // The handshake has already validated the subject, and whether a certificate is optional.
-        let (peer, has_certificate) = (certificate.and_then(Peer::from_certificate), certificate.is_some());
+        let peer = certificate.and_then(Peer::from_certificate);
+        let has_certificate = certificate.is_some();
         if has_certificate != peer.is_some() {
             return;
         }
         let is_replica = peer.as_ref().is_some_and(|peer| peer.role == Role::Replica);
-        let Some(runtime) = self.routes.replica_runtime.clone().filter(|_| is_replica) else {
+        let runtime = if is_replica { self.routes.replica_runtime.clone() } else { None };
+        let Some(runtime) = runtime else {
             return self.serve(stream, peer, source, watcher).await;
         };
         let serving = runtime.spawn(async move {

@@ -51,7 +51,8 @@ pub fn unpack(layer: &[u8]) -> Result<ManifestBundle, Error> {
     for_each_file(layer, |path, size, content| {
         let Some(selected) = selection.get(path) else { return Ok(()) };
         // A file is ignored only as a whole. Otherwise a stray `---` would silently cut an object short.
-        let (mut has_manifests, mut first_error) = (*selected == SelectionReason::AsResource, None);
+        let mut has_manifests = *selected == SelectionReason::AsResource;
+        let mut first_error = None;
         for document in parse_documents(&read_text(size, content)?) {
             let document = document?;
             has_manifests |= document.resembles_manifest();
@@ -63,7 +64,10 @@ pub fn unpack(layer: &[u8]) -> Result<ManifestBundle, Error> {
                 Err(error) => first_error = first_error.or(Some(error)),
             }
         }
-        first_error.filter(|_| has_manifests).map_or(Ok(()), Err)
+        if has_manifests && let Some(error) = first_error {
+            return Err(error);
+        }
+        Ok(())
     })?;
     if is_empty {
         return Err(Error::NotManifests("an archive or container image without Kubernetes objects"));
@@ -116,7 +120,8 @@ fn check_entry(entry: &mut Entry<'_, impl Read>, name: &str) -> Result<Option<St
     if name.len() > MAX_PATH_BYTES {
         return Err(Error::TooLarge("the path exceeds 1024 bytes"));
     }
-    let path = resolve("", name).filter(|_| !name.split(['/', '\\']).any(|segment| segment == ".."));
+    let has_parent_segment = name.split(['/', '\\']).any(|segment| segment == "..");
+    let path = if has_parent_segment { None } else { resolve("", name) };
     let path =
         path.ok_or_else(|| Error::invalid("path traversal: a path must be relative and must not contain '..'"))?;
     match kind {

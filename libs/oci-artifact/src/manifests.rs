@@ -17,7 +17,14 @@ const MAX_LIST_DEPTH: usize = 4;
 /// Ends after the first error.
 pub fn parse_manifests(text: &str) -> impl Iterator<Item = Result<Manifest, Error>> {
     let manifests = parse_documents(text).map(|document| document?.into_manifest());
-    manifests.scan(false, |has_failed, result| (!std::mem::replace(has_failed, result.is_err())).then_some(result))
+    let mut has_failed = false;
+    manifests.map_while(move |result| {
+        if has_failed {
+            return None;
+        }
+        has_failed = result.is_err();
+        Some(result)
+    })
 }
 
 /// A document or list item, which need not be a Kubernetes object.
@@ -66,7 +73,9 @@ fn split_documents(text: &str) -> Stream<'_, (usize, Cow<'_, str>)> {
     if !text.trim_start().starts_with('{') || values().any(|value| value.is_err()) {
         return Box::new(yaml::Documents::new(text).map(|document| document.map(|(line, json)| (line, json.into()))));
     }
-    let (mut values, mut line, mut counted) = (values(), 1, 0);
+    let mut values = values();
+    let mut line = 1;
+    let mut counted = 0;
     Box::new(std::iter::from_fn(move || {
         let json = values.next()?.ok()?.get();
         let start = values.byte_offset() - json.len();

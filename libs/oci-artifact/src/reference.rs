@@ -22,10 +22,12 @@ fn is_name(text: &str) -> bool {
 pub(crate) fn parse_url(url: &str, default_tag: &str) -> Result<Reference, Error> {
     let (untagged, tag) = url.rsplit_once(':').filter(|(_, tag)| is_name(tag)).unwrap_or((url, default_tag));
     let parts = untagged.strip_prefix("oci://").and_then(|rest| rest.split_once('/'));
-    let (host, repository) = parts
-        .filter(|_| is_url_prefix(untagged))
-        .ok_or_else(|| Error::Reference(printable(url), "oci://HOST/REPOSITORY in lowercase, with an optional :TAG"))?;
-    Ok(Reference::with_tag(host.to_owned(), repository.to_owned(), tag.to_owned()))
+    if is_url_prefix(untagged)
+        && let Some((host, repository)) = parts
+    {
+        return Ok(Reference::with_tag(host.to_owned(), repository.to_owned(), tag.to_owned()));
+    }
+    Err(Error::Reference(printable(url), "oci://HOST/REPOSITORY in lowercase, with an optional :TAG"))
 }
 
 pub(crate) fn check_digest(digest: &str) -> Result<(), Error> {

@@ -54,7 +54,8 @@ impl Files {
 
     /// Returns the paths of the files to read.
     pub(crate) fn select(&self) -> Result<BTreeMap<&str, SelectionReason>, Error> {
-        let (mut selected, mut visited) = (BTreeMap::new(), BTreeSet::new());
+        let mut selected = BTreeMap::new();
+        let mut visited = BTreeSet::new();
         for path in &self.paths {
             let mut ancestors = [""].into_iter().chain(path.match_indices('/').map(|(end, _)| &path[..end]));
             let name = split(path).1;

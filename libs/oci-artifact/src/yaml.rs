@@ -53,7 +53,8 @@ impl<'a> Documents<'a> {
     }
 
     fn read_document(&mut self) -> Result<Option<(usize, String)>, Error> {
-        (self.anchors, self.size) = (BTreeMap::new(), 0);
+        self.anchors = BTreeMap::new();
+        self.size = 0;
         loop {
             match self.next_event()? {
                 Event::StreamEnd => return Ok(None),
@@ -218,7 +219,9 @@ fn parse_number(text: &str) -> Option<String> {
         [b'0', ..] => (8, unsigned),
         _ => (10, unsigned),
     };
-    if let Some(value) = u64::from_str_radix(digits, radix).ok().filter(|_| !digits.starts_with('+')) {
+    if !digits.starts_with('+')
+        && let Ok(value) = u64::from_str_radix(digits, radix)
+    {
         return Some((i128::from(value) * if text.starts_with('-') { -1 } else { 1 }).to_string());
     }
     // Like Go, print whole numbers without a fraction, so that `replicas: 1e+06` is an integer.

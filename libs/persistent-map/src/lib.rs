@@ -25,7 +25,17 @@ pub type MapEntry<V, K = String> = Arc<(K, V)>;
 type Chunk<V, K> = Arc<Vec<MapEntry<V, K>>>;
 
 /// The index of a chunk, and an index in that chunk.
-type Position = (usize, usize);
+#[derive(Clone, Copy)]
+struct Position {
+    chunk: usize,
+    index: usize,
+}
+
+impl Position {
+    fn start_of(chunk: usize) -> Self {
+        Self { chunk, index: 0 }
+    }
+}
 
 /// An ordered map, usually keyed by name, whose clones share structure.
 pub struct Map<V, K: Ord = String> {
@@ -41,12 +51,13 @@ impl<V, K: Ord> Map<V, K> {
         Self { chunks: Arc::default(), len: 0, hint: AtomicUsize::new(0) }
     }
 
-    fn entry_at(&self, (chunk, index): Position) -> Option<&MapEntry<V, K>> {
-        self.chunks.get(chunk)?.get(index)
+    fn entry_at(&self, position: Position) -> Option<&MapEntry<V, K>> {
+        self.chunks.get(position.chunk)?.get(position.index)
     }
 
-    fn position_after(&self, (chunk, index): Position) -> Position {
-        if self.entry_at((chunk, index + 1)).is_some() { (chunk, index + 1) } else { (chunk + 1, 0) }
+    fn position_after(&self, position: Position) -> Position {
+        let next = Position { index: position.index + 1, ..position };
+        if self.entry_at(next).is_some() { next } else { Position::start_of(position.chunk + 1) }
     }
 
     /// Returns the position of a key or, as the error, the position at which to insert it.
@@ -56,17 +67,18 @@ impl<V, K: Ord> Map<V, K> {
     {
         let compare = |entry: &MapEntry<V, K>| entry.0.borrow().cmp(key);
         let hint = self.hint.load(Relaxed);
-        let last = (hint / CHUNK_SIZE, hint % CHUNK_SIZE);
+        let last = Position { chunk: hint / CHUNK_SIZE, index: hint % CHUNK_SIZE };
         let mut nearby = [last, self.position_after(last)].into_iter();
-        let position = if let Some(hit) =
-            nearby.find(|at| self.entry_at(*at).is_some_and(|entry| compare(entry).is_eq()))
-        {
-            hit
-        } else {
-            let chunk = self.chunks.partition_point(|chunk| compare(&chunk[0]).is_le()).saturating_sub(1);
-            (chunk, self.chunks.get(chunk).ok_or((0, 0))?.binary_search_by(compare).map_err(|index| (chunk, index))?)
-        };
-        self.hint.store(position.0 * CHUNK_SIZE + position.1, Relaxed);
+        let position =
+            if let Some(hit) = nearby.find(|at| self.entry_at(*at).is_some_and(|entry| compare(entry).is_eq())) {
+                hit
+            } else {
+                let chunk = self.chunks.partition_point(|chunk| compare(&chunk[0]).is_le()).saturating_sub(1);
+                let entries = self.chunks.get(chunk).ok_or(Position::start_of(0))?;
+                let index = entries.binary_search_by(compare).map_err(|index| Position { chunk, index })?;
+                Position { chunk, index }
+            };
+        self.hint.store(position.chunk * CHUNK_SIZE + position.index, Relaxed);
         Ok(position)
     }
 
@@ -96,7 +108,7 @@ impl<V, K: Ord> Map<V, K> {
         K: Borrow<Q> + Clone,
         V: Clone,
     {
-        let (chunk, index) = self.find(key).ok()?;
+        let Position { chunk, index } = self.find(key).ok()?;
         Some(&mut Arc::make_mut(&mut self.chunk_mut(chunk)[index]).1)
     }
 
@@ -128,7 +140,7 @@ impl<V, K: Ord> Map<V, K> {
     where
         K: Borrow<Q>,
     {
-        let (Ok((chunk, index)) | Err((chunk, index))) = self.find(first);
+        let (Ok(Position { chunk, index }) | Err(Position { chunk, index })) = self.find(first);
         self.chunks.iter().skip(chunk).flat_map(|chunk| chunk.iter()).skip(index).map(|entry| (&entry.0, &entry.1))
     }
 
@@ -162,9 +174,12 @@ impl<V, K: Ord> Map<V, K> {
     /// Inserts an entry, replacing any existing one with its key.
     pub fn insert_entry(&mut self, entry: MapEntry<V, K>) {
         match self.find(&entry.0) {
-            Ok((chunk, index)) => self.chunk_mut(chunk)[index] = entry,
-            Err(_) if self.is_empty() => (self.chunks, self.len) = (Arc::new(vec![Arc::new(vec![entry])]), 1),
-            Err((chunk, index)) => {
+            Ok(Position { chunk, index }) => self.chunk_mut(chunk)[index] = entry,
+            Err(_) if self.is_empty() => {
+                self.chunks = Arc::new(vec![Arc::new(vec![entry])]);
+                self.len = 1;
+            }
+            Err(Position { chunk, index }) => {
                 self.len += 1;
                 let entries = self.chunk_mut(chunk);
                 entries.insert(index, entry);
@@ -181,7 +196,7 @@ impl<V, K: Ord> Map<V, K> {
     where
         K: Borrow<Q>,
     {
-        let Ok((chunk, index)) = self.find(key) else { return false };
+        let Ok(Position { chunk, index }) = self.find(key) else { return false };
         self.len -= 1;
         self.chunk_mut(chunk).remove(index);
         if self.chunks[chunk].is_empty() {
@@ -198,26 +213,37 @@ impl<V: PartialEq, K: Ord> Map<V, K> {
         &'a self,
         before: &'a Self,
     ) -> impl Iterator<Item = (&'a K, Option<&'a V>, Option<&'a V>)> {
-        let start = (if Arc::ptr_eq(&self.chunks, &before.chunks) { self.chunks.len() } else { 0 }, 0);
-        let (mut old_at, mut new_at) = (start, start);
+        let start = Position::start_of(if Arc::ptr_eq(&self.chunks, &before.chunks) { self.chunks.len() } else { 0 });
+        let mut old_at = start;
+        let mut new_at = start;
         std::iter::from_fn(move || {
             loop {
-                let (old, new) = (before.entry_at(old_at), self.entry_at(new_at));
+                let old = before.entry_at(old_at);
+                let new = self.entry_at(new_at);
                 let order = match (old, new) {
                     (Some(old), Some(new)) if Arc::ptr_eq(old, new) => {
-                        (old_at, new_at) = if Arc::ptr_eq(&before.chunks[old_at.0], &self.chunks[new_at.0]) {
-                            ((old_at.0 + 1, 0), (new_at.0 + 1, 0))
+                        if Arc::ptr_eq(&before.chunks[old_at.chunk], &self.chunks[new_at.chunk]) {
+                            old_at = Position::start_of(old_at.chunk + 1);
+                            new_at = Position::start_of(new_at.chunk + 1);
                         } else {
-                            (before.position_after(old_at), self.position_after(new_at))
-                        };
+                            old_at = before.position_after(old_at);
+                            new_at = self.position_after(new_at);
+                        }
                         continue;
                     }
                     (Some(old), Some(new)) => old.0.cmp(&new.0),
                     (Some(_), None) => Ordering::Less,
                     (None, _) => Ordering::Greater,
                 };
-                let old = old.filter(|_| order.is_le()).inspect(|_| old_at = before.position_after(old_at));
-                let new = new.filter(|_| order.is_ge()).inspect(|_| new_at = self.position_after(new_at));
+                // If the keys differ, only one map has the smaller key. The other entry waits for its turn.
+                let old = if order.is_le() { old } else { None };
+                let new = if order.is_ge() { new } else { None };
+                if old.is_some() {
+                    old_at = before.position_after(old_at);
+                }
+                if new.is_some() {
+                    new_at = self.position_after(new_at);
+                }
                 let change = (&old.or(new)?.0, old.map(|entry| &entry.1), new.map(|entry| &entry.1));
                 if change.1 != change.2 {
                     return Some(change);

@@ -40,20 +40,30 @@ pub enum AddressError {
 }
 
 impl Address {
-    /// Parses an address. Without a scheme, it is https if the port is 443, if it contains credentials, or if
-    /// `prefer_https` is set because credentials or certificates are configured for it. Otherwise it is http.
+    /// Parses an address. Without a scheme, it is https if the port is 443 or if it contains credentials.
+    /// Otherwise it is http.
     ///
     /// # Errors
     ///
     /// Fails if `text` is not an http or https URL, or is a known endpoint that does not serve queries.
-    pub fn parse(text: &str, prefer_https: bool) -> Result<Self, AddressError> {
+    pub fn parse(text: &str) -> Result<Self, AddressError> {
+        Self::parse_with_default_scheme(text, "http://")
+    }
+
+    /// Like [`Self::parse`], but an address without a scheme is always https. Use this if credentials or certificates are
+    /// configured for the address.
+    pub fn parse_preferring_https(text: &str) -> Result<Self, AddressError> {
+        Self::parse_with_default_scheme(text, "https://")
+    }
+
+    fn parse_with_default_scheme(text: &str, default_scheme: &str) -> Result<Self, AddressError> {
         let text = text.trim();
         let authority = text.split(['/', '?', '#']).next().unwrap_or_default();
         let scheme = match authority {
             scheme if scheme.ends_with(':') => "",
             "" => return Err(AddressError::Malformed),
-            host if prefer_https || host.contains('@') || host.ends_with(":443") => "https://",
-            _ => "http://",
+            host if host.contains('@') || host.ends_with(":443") => "https://",
+            _ => default_scheme,
         };
         let mut url = Url::parse(&format!("{scheme}{text}")).map_err(|_| AddressError::Malformed)?;
         // An unescaped slash in a password would turn the rest of the password into the path, which is displayed.
@@ -135,9 +145,9 @@ mod tests {
             ("me:secret@a/query", "https://me:secret@a/query/api/v1/query"),
             ("[::1]:9090", "http://[::1]:9090/api/v1/query"),
         ] {
-            assert_eq!(Address::parse(text, false).unwrap().endpoint("query").as_str(), expected);
+            assert_eq!(Address::parse(text).unwrap().endpoint("query").as_str(), expected);
         }
-        assert!(Address::parse("a:9090", true).unwrap().is_https());
+        assert!(Address::parse_preferring_https("a:9090").unwrap().is_https());
     }
 
     #[test]
@@ -153,13 +163,13 @@ mod tests {
             ("http://a/select/0/vmui/#/?g0.expr=up", AddressError::WebUi),
             ("http://a/query?g0.expr=up", AddressError::WebUi),
         ] {
-            assert_eq!(Address::parse(text, false), Err(expected), "{text}");
+            assert_eq!(Address::parse(text), Err(expected), "{text}");
         }
     }
 
     #[test]
     fn rule_46_credentials_are_never_displayed() {
-        let address = Address::parse("https://me:secret@a/base?authKey=secret", false).unwrap();
+        let address = Address::parse("https://me:secret@a/base?authKey=secret").unwrap();
         assert_eq!(format!("{address} {address:?}"), "https://a/base https://a/base");
     }
 }

@@ -47,7 +47,8 @@ pub async fn send_query(
     let (endpoint, mut parameters) = match request.times {
         EvalTimes::At(at) => ("query", vec![("time", format!("{}.{:03}", at.div_euclid(1000), at.rem_euclid(1000)))]),
         EvalTimes::Range { first, step, count } => {
-            let (first, step) = (first.div_euclid(1000), (step / 1000).max(1));
+            let first = first.div_euclid(1000);
+            let step = (step / 1000).max(1);
             let times = [("start", first), ("end", first + step * (count - 1).max(0)), ("step", step)];
             ("query_range", times.map(|(name, seconds)| (name, seconds.to_string())).into())
         }

@@ -136,7 +136,8 @@ impl ActionRequest<'_> {
 
     /// Returns the revision of an action on the latest run.
     fn default_revision(self, rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutStatus) -> Result<Revision> {
-        let (name, latest) = (rollout.name_any(), status.revision.clone());
+        let name = rollout.name_any();
+        let latest = status.revision.clone();
         match self {
             Self::Retry { catch_up: true, .. } => {
                 let accepted = status.accepted_revision.clone();
@@ -153,7 +154,8 @@ impl ActionRequest<'_> {
 
     /// Builds the action, without its user and reason. `seen_run` is the run that the user was looking at.
     fn to_spec(self, rollout: &ClusterScopeRollout, seen_run: Option<i64>) -> Result<RolloutActionSpec> {
-        let (name, status) = (rollout.name_any(), rollout.status.clone().unwrap_or_default());
+        let name = rollout.name_any();
+        let status = rollout.status.clone().unwrap_or_default();
         let needs_run = !matches!(self, Self::AcceptHub | Self::Expedite { .. });
         ensure!(status.run > 0 || !needs_run, "rollout {name} has no runs yet");
         let named = self.named_revision(rollout, &status)?;

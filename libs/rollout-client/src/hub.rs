@@ -92,8 +92,10 @@ impl HubClient {
     pub(crate) async fn rollout_for_action(&self, name: &str) -> Result<ClusterScopeRollout> {
         let json = self.rollout_json(name).await?;
         let fits = crds::parsed_size(json.as_bytes()) <= MAX_PARSED_BYTES;
-        let rollout = fits.then(|| serde_json::from_str(&json).ok()).flatten();
-        rollout.map_or_else(|| outline(&json).with_context(|| format!("failed to parse rollout \"{name}\"")), Ok)
+        if fits && let Ok(rollout) = serde_json::from_str(&json) {
+            return Ok(rollout);
+        }
+        outline(&json).with_context(|| format!("failed to parse rollout \"{name}\""))
     }
 
     async fn rollout_json(&self, name: &str) -> Result<String> {
@@ -130,7 +132,8 @@ impl HubClient {
         let review = with_timeout(reviews.create(&PostParams::default(), &request)).await?;
         let mut candidates = BTreeSet::new();
         for rule in review.status.map(|status| status.resource_rules).unwrap_or_default() {
-            let (groups, resources) = (rule.api_groups.unwrap_or_default(), rule.resources.unwrap_or_default());
+            let groups = rule.api_groups.unwrap_or_default();
+            let resources = rule.resources.unwrap_or_default();
             if rule_list_contains(&rule.verbs, "get")
                 && rule_list_contains(&groups, GROUP)
                 && rule_list_contains(&resources, "clusterscoperollouts")
@@ -151,13 +154,13 @@ impl HubClient {
     /// Returns true if the user has `verb` in all of these scopes (namespaces and cluster-scoped kinds). Returns false
     /// if there are none.
     pub async fn can_in_scopes(&self, verb: &str, scopes: &Scopes) -> Result<bool> {
-        let checks = scopes.resources().map(|scope| self.can_in_scope(verb, scope));
+        let checks = scopes.resources().map(|(resource, name)| self.can_in_scope(verb, resource, name));
         let results = futures::future::try_join_all(checks).await?;
         Ok(!results.is_empty() && results.into_iter().all(|allowed| allowed))
     }
 
     /// Returns true if the user has `verb` in one scope, given as a resource, such as `namespaces`, and a name.
-    pub async fn can_in_scope(&self, verb: &str, (resource, name): (&str, &str)) -> Result<bool> {
+    pub async fn can_in_scope(&self, verb: &str, resource: &str, name: &str) -> Result<bool> {
         self.can_on_resource(verb, resource, Some(name)).await
     }
 
@@ -197,7 +200,8 @@ impl HubClient {
     /// Returns the username as authenticated by the API server.
     pub async fn username(&self) -> Result<String> {
         let reviews: Api<SelfSubjectReview> = Api::all(self.client.clone());
-        let (parameters, request) = (PostParams::default(), SelfSubjectReview::default());
+        let parameters = PostParams::default();
+        let request = SelfSubjectReview::default();
         let review = with_timeout(reviews.create(&parameters, &request)).await?;
         let user = review.status.and_then(|status| status.user_info);
         user.and_then(|user| user.username).context("the API server returned no username")

@@ -30,7 +30,9 @@ pub async fn write_spec(
     mut rollout: ClusterScopeRollout,
     build_patch: impl Fn(&ClusterScopeRollout) -> Value,
 ) -> Result<()> {
-    let (name, uid, generation) = (rollout.name_any(), rollout.uid(), rollout.metadata.generation);
+    let name = rollout.name_any();
+    let uid = rollout.uid();
+    let generation = rollout.metadata.generation;
     // A change must not fail only because its author cannot be named.
     let author = hub.username().await.ok();
     for _ in 0..MAX_ATTEMPTS {

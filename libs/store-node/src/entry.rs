@@ -36,7 +36,8 @@ pub fn write_entry(writer: &mut Writer, entry: &Entry) {
 
 /// Reads an entry written by [`write_entry`].
 pub fn read_entry(reader: &mut Reader) -> Result<Entry, Error> {
-    let (term, index) = (reader.u64("entry term")?, reader.u64("entry index")?);
+    let term = reader.u64("entry term")?;
+    let index = reader.u64("entry index")?;
     let mut entry = Entry { term, index, ..Entry::default() };
     match reader.u8("entry kind")? {
         TRANSACTION => entry.data = reader.bytes("entry data", MAX_TXN_BYTES)?,

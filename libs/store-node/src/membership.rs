@@ -186,7 +186,8 @@ impl ReplicaInfo {
     }
 
     pub(crate) fn decode(reader: &mut Reader) -> Result<Self, codec::Error> {
-        let (name, url) = (reader.string("name", MAX_NAME_BYTES)?, reader.string("url", MAX_URL_BYTES)?);
+        let name = reader.string("name", MAX_NAME_BYTES)?;
+        let url = reader.string("url", MAX_URL_BYTES)?;
         Ok(Self { name, url, incarnation: reader.u64("incarnation")? })
     }
 }

@@ -101,7 +101,8 @@ impl<S: StateMachine> Node<S> {
         let membership = snapshot.membership.clone();
         hard_state.commit = hard_state.commit.max(index);
         let log = MemoryLog::new(hard_state, snapshot, entries);
-        let (commit, last) = (log.hard_state().commit, log.last());
+        let commit = log.hard_state().commit;
+        let last = log.last();
         if commit > last || state.applied().index != index || (index == 0 && !is_joining) {
             return Err(Error::InconsistentLog { snapshot: index, last, commit });
         }
@@ -295,7 +296,9 @@ impl<S: StateMachine> Node<S> {
 
     /// Transfers leadership to the most up-to-date voter.
     pub(crate) fn transfer_leadership(&mut self) {
-        if let Some(target) = self.transfer_target().filter(|_| self.is_leader()) {
+        if self.is_leader()
+            && let Some(target) = self.transfer_target()
+        {
             self.raw.transfer_leader(target);
         }
     }

@@ -76,7 +76,9 @@ impl EmbeddedStore {
     ) -> Result<JournalPage, ReadError> {
         self.confirm_read().await?;
         // This reads up to a few MiB from disk.
-        let (shared, retention, name) = (Arc::clone(&self.shared), partition.retention, partition.name.to_owned());
+        let shared = Arc::clone(&self.shared);
+        let retention = partition.retention;
+        let name = partition.name.to_owned();
         let before = before.map(|(at, name)| (at, name.to_owned()));
         let read = move || {
             let before = before.as_ref().map(|(at, name)| (*at, name.as_str()));
@@ -113,7 +115,7 @@ impl EmbeddedStore {
     /// Shuts down gracefully: transfers leadership, persists queued writes and stops the threads.
     pub async fn close(self) {
         self.shared.send_command(Command::Close).await;
-        let startup_guard = self.shared.block_startup(false).await;
+        let startup_guard = self.shared.block_startup().await;
         self.shared.join_threads().await;
         self.shared.closed.cancel();
         if self.is_removed()
@@ -128,7 +130,8 @@ impl EmbeddedStore {
     /// Stops the threads immediately, without transferring leadership or persisting queued writes. Simulates a crash.
     pub async fn abort(self) {
         self.shared.aborted.store(true, Ordering::Relaxed);
-        let startup_guard = self.shared.block_startup(true).await;
+        let startup_guard = self.shared.block_startup().await;
+        self.shared.closed.cancel();
         self.shared.join_threads().await;
         drop(startup_guard);
     }

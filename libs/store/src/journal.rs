@@ -180,7 +180,9 @@ impl<'a> RecordKey<'a> {
     pub(crate) fn parse(key: &'a str) -> Option<Self> {
         let (retention, rest) = key.strip_prefix(RECORDS)?.split_once('/')?;
         let mut parts = rest.rsplitn(3, '/');
-        let (name, at, partition) = (parts.next()?, parts.next()?, parts.next()?);
+        let name = parts.next()?;
+        let at = parts.next()?;
+        let partition = parts.next()?;
         Some(Self { retention: Retention::parse(retention)?, partition, at_millis: at.parse().ok()?, name })
     }
 

@@ -149,7 +149,8 @@ pub(crate) fn check_pending_backup(layout: &Layout, identity: &Identity) -> Resu
 
 fn read_restored_backup(layout: &Layout, restored: &RestoreMarker) -> Result<Backup, Error> {
     let backup = Backup::read(&layout.restored_backup_file())?;
-    let (expected, found) = (restored.checksum.clone(), backup.summary().checksum.clone());
+    let expected = restored.checksum.clone();
+    let found = backup.summary().checksum.clone();
     if expected == found { Ok(backup) } else { Err(Error::ChecksumMismatch { expected, found }) }
 }
 

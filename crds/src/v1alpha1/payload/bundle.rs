@@ -68,7 +68,8 @@ impl ManifestBundle {
 
     /// Returns the JSON of each object, in order and within the limits. Ends after the first error.
     pub fn lines(&self) -> impl Iterator<Item = Result<String, BundleError>> {
-        let (mut reader, mut totals) = (Some(BufReader::new(GzDecoder::new(self.as_bytes()))), Totals::default());
+        let mut reader = Some(BufReader::new(GzDecoder::new(self.as_bytes())));
+        let mut totals = Totals::default();
         std::iter::from_fn(move || {
             let mut line = String::new();
             let result = match reader.as_mut()?.take(Self::MAX_OBJECT_BYTES as u64 + 1).read_line(&mut line) {
@@ -76,7 +77,9 @@ impl ManifestBundle {
                 Ok(_) => totals.add(line.as_bytes(), || "an object".to_owned()),
                 Err(error) => Err(error.into()),
             };
-            reader.take_if(|_| result.is_err());
+            if result.is_err() {
+                reader = None;
+            }
             Some(result.map(|()| line))
         })
     }

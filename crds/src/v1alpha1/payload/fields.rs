@@ -152,7 +152,9 @@ impl FieldValue {
         let mut segments = Vec::new();
         let mut rest = self.path.as_str();
         while !rest.is_empty() {
-            if let Some(bracket) = rest.strip_prefix('[').filter(|_| !segments.is_empty()) {
+            if !segments.is_empty()
+                && let Some(bracket) = rest.strip_prefix('[')
+            {
                 let (segment, after) = if let Some(quoted) = bracket.strip_prefix('"') {
                     let (name, after) = quoted.split_once("\"]")?;
                     (PathSegment::Field(name.to_owned()), after)
@@ -186,11 +188,8 @@ impl FieldValue {
         (self.value.is_string() && !name.contains(']')).then_some(name)
     }
 
-    pub(super) fn from_image(object: &ObjectRef, (container, image): (&String, &String)) -> Self {
-        Self {
-            path: format!("{}.containers[name={container}].image", object.pod_spec_path()),
-            value: image.clone().into(),
-        }
+    pub(super) fn from_image(object: &ObjectRef, container: &str, image: &str) -> Self {
+        Self { path: format!("{}.containers[name={container}].image", object.pod_spec_path()), value: image.into() }
     }
 }
 
@@ -230,7 +229,7 @@ impl Workload {
 impl FieldsPayload {
     /// Returns `set` with the given images added or replaced.
     pub(crate) fn with_images(&self, mut set: Vec<FieldValue>, images: &BTreeMap<String, String>) -> Vec<FieldValue> {
-        for image in images.iter().map(|image| FieldValue::from_image(&self.object, image)) {
+        for image in images.iter().map(|(container, image)| FieldValue::from_image(&self.object, container, image)) {
             match set.iter_mut().find(|field| field.path == image.path) {
                 Some(field) => *field = image,
                 None => set.push(image),

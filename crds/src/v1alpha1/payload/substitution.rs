@@ -52,7 +52,8 @@ impl<'a> Substitution<'a> {
 
     /// Substitutes in one string.
     pub fn apply_to_string(&mut self, text: &mut String) -> Result<(), SubstitutionError> {
-        let (mut result, mut copied) = (String::new(), 0);
+        let mut result = String::new();
+        let mut copied = 0;
         for (range, name, value) in references(text, self.variables) {
             let escaped_bytes = Value::from(value.as_str()).to_string().len() - 2;
             self.added += escaped_bytes.saturating_sub(range.len());
@@ -92,7 +93,10 @@ fn references<'a>(
     text.match_indices('$').filter_map(move |(start, _)| {
         let rest = text[start..].strip_prefix("${")?;
         let (name, after) = rest.split_at(rest.bytes().position(|byte| !is_name_byte(byte))?);
-        let (name, value) = variables.get_key_value(name).filter(|_| after.starts_with('}'))?;
+        if !after.starts_with('}') {
+            return None;
+        }
+        let (name, value) = variables.get_key_value(name)?;
         Some((start..start + name.len() + "${}".len(), name, value))
     })
 }

@@ -67,7 +67,7 @@ impl Sources {
             // Servers that are still in use are recreated, with new connections.
             by_address.clear();
         }
-        let parsed = prometheus_query::Address::parse(address, false);
+        let parsed = prometheus_query::Address::parse(address);
         let parsed = parsed.map_err(|error| QueryFailure::Misconfigured(format!("the address {error}")))?;
         let config = SourceConfig::new(address, parsed);
         let source = Arc::new(Source::new(config, self.secrets.clone(), self.metrics.clone()));
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     fn config(name: &str, address: &str) -> SourceConfig {
-        SourceConfig::new(name, prometheus_query::Address::parse(address, false).unwrap())
+        SourceConfig::new(name, prometheus_query::Address::parse(address).unwrap())
     }
 
     #[tokio::test]

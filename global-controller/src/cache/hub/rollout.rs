@@ -430,7 +430,7 @@ pub(crate) fn syntax_problems(field: &str, analysis: &Analysis, gates: &GateSett
 
 fn address_problem(field: &str, analysis: &Analysis) -> Option<Problem> {
     let value = analysis.address.as_ref()?.to_string();
-    let message = prometheus_query::Address::parse(&value, false).err()?.to_string();
+    let message = prometheus_query::Address::parse(&value).err()?.to_string();
     Some(Problem { field: format!("{field}.prometheus.address"), value, message, scope: ProblemScope::Field })
 }
 

@@ -77,7 +77,10 @@ async fn get_health(State(inspector): State<Inspector>) -> Json<ControllerHealth
         replica: replica_id,
         leader,
         store_error,
-        certificate: credentials.as_ref().map(|own| own.validity_seconds().into()),
+        certificate: credentials.as_ref().map(|own| {
+            let (not_before, not_after) = own.validity_seconds();
+            crds::CertificateValidity { not_before, not_after }
+        }),
         ca_not_after: credentials.and_then(|own| own.ca_expiry_seconds()),
         member_certificates: caches.member_facts().keys().filter_map(reported_certificate).collect(),
         privileged_namespaces: caches.member_facts().keys().filter_map(reported_namespaces).collect(),

@@ -94,7 +94,7 @@ pub(super) fn judge_kubernetes(version: &str) -> Finding {
     verdict.of("kubernetes", format!("the hub runs {version}")).with_fix(kubernetes_fix())
 }
 
-pub(super) fn judge_replicas(namespace: &str, (ready, desired): (i32, i32)) -> Finding {
+pub(super) fn judge_replicas(namespace: &str, ready: i32, desired: i32) -> Finding {
     let verdict = if ready >= desired.max(1) { Verdict::Passed } else { Verdict::Failed };
     let fix = if desired == 0 {
         "Restore replicaCount in the rollout-hub chart.".to_owned()
@@ -221,7 +221,8 @@ fn judge_connection(member: &MemberCluster) -> MemberFinding {
 /// Applies the skew policy in `docs/reference/versioning.md`. Returns `None` if no agent has registered.
 fn judge_versions(member: &MemberCluster, controller: &str) -> Option<MemberFinding> {
     let status = member.status.as_ref()?;
-    let (agent, kubernetes) = (status.agent_version.as_ref()?, status.kubernetes_version.as_ref()?);
+    let agent = status.agent_version.as_ref()?;
+    let kubernetes = status.kubernetes_version.as_ref()?;
     let align = format!(
         "Run version {controller} of the agent. Always upgrade the hub first. See docs/operations/upgrades.md."
     );
@@ -312,7 +313,7 @@ mod tests {
         Timestamp::from_second(number * 86_400).unwrap()
     }
 
-    fn member(name: &str, agent: Option<&str>, (kind, status, reason): (&str, &str, &str)) -> MemberCluster {
+    fn member(name: &str, agent: Option<&str>, kind: &str, status: &str, reason: &str) -> MemberCluster {
         let condition = json!({"type": kind, "status": status, "reason": reason, "message": "m", "lastTransitionTime": "2026-01-01T00:00:00Z"});
         let status = json!({"conditions": [condition], "agentVersion": agent, "kubernetesVersion": "v1.30.1-eks"});
         serde_json::from_value(json!({"metadata": {"name": name}, "spec": {}, "status": status})).unwrap()
@@ -328,7 +329,7 @@ mod tests {
             ("0.3.0", Verdict::Failed),
             ("1.5.0", Verdict::Failed),
         ] {
-            let (_, finding) = judge_versions(&member("m", Some(agent), ("Reachable", "True", "")), "0.5.0").unwrap();
+            let (_, finding) = judge_versions(&member("m", Some(agent), "Reachable", "True", ""), "0.5.0").unwrap();
             assert_eq!(finding.verdict, expected, "{agent}");
         }
         assert_eq!(judge_kubernetes("v1.29.9").verdict, Verdict::Failed);
@@ -342,7 +343,12 @@ mod tests {
             (None, ("Reachable", "False", "NeverConnected"), Verdict::Warning),
             (Some("0.1.0"), ("Reachable", "False", "DuplicateIgnored"), Verdict::Warning),
         ] {
-            assert_eq!(judge_connection(&member("m", agent, condition)).1.verdict, expected, "{condition:?}");
+            let (kind, status, reason) = condition;
+            assert_eq!(
+                judge_connection(&member("m", agent, kind, status, reason)).1.verdict,
+                expected,
+                "{condition:?}"
+            );
         }
     }
 
@@ -367,7 +373,7 @@ mod tests {
     fn report_does_not_grow_with_the_fleet() {
         let down = |number| {
             let version = format!("0.{number}.0");
-            member(&format!("m{number}"), Some(&version), ("Reachable", "False", "HeartbeatTimeout"))
+            member(&format!("m{number}"), Some(&version), "Reachable", "False", "HeartbeatTimeout")
         };
         let members: Vec<_> = (0..10_000).map(down).collect();
         let health = ControllerHealth { version: "0.1.0".into(), ..Default::default() };

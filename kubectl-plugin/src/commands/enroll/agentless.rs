@@ -60,7 +60,8 @@ pub(super) async fn prepare(
         "stringData": {KUBECONFIG_KEY: kubeconfig.to_string()},
     });
     let secrets: Api<Secret> = Api::namespaced(hub.client(), REMOTE_AGENT_NAMESPACE);
-    let (parameters, patch) = (PatchParams::apply(FIELD_MANAGER).force(), Patch::Apply(object));
+    let parameters = PatchParams::apply(FIELD_MANAGER).force();
+    let patch = Patch::Apply(object);
     with_timeout(secrets.patch(&secret_name, &parameters, &patch)).await.with_context(|| {
         format!(
             "enrolling an agentless cluster requires create and patch on secrets in namespace {REMOTE_AGENT_NAMESPACE}"

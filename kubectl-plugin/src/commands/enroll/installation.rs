@@ -84,9 +84,9 @@ impl Installation {
         // any other cluster, a namespace with the name of the hub's is an ordinary one.
         let may_be_hub = member_access.is_none() && requested.is_some_and(|namespace| namespace != DEFAULT_NAMESPACE);
         let chosen = Self::choose(installed, requested, if may_be_hub { hub_namespace } else { DEFAULT_NAMESPACE })?;
-        match member_access.filter(|_| !arguments.no_agent) {
-            Some(access) => chosen.with_current_values(access).await,
-            None => Ok(chosen),
+        match member_access {
+            Some(access) if !arguments.no_agent => chosen.with_current_values(access).await,
+            _ => Ok(chosen),
         }
     }
 

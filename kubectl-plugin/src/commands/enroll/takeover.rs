@@ -123,7 +123,10 @@ pub(super) async fn check_secret(
     let secrets: Api<Secret> = Api::namespaced(hub.client(), REMOTE_AGENT_NAMESPACE);
     let stored = with_timeout(secrets.get(secret)).await.ok().and_then(|found| found.data?.remove(KUBECONFIG_KEY));
     let stored = stored.and_then(|text| kubeconfig::parse(&text.0, MAX_SECRET_BYTES).ok());
-    let Some(stored) = stored.filter(|_| holder == NameHolder::Unknown) else { return Ok(()) };
+    if holder != NameHolder::Unknown {
+        return Ok(());
+    }
+    let Some(stored) = stored else { return Ok(()) };
     let is_same = |old: &kube::config::Cluster| {
         old.server.as_deref() == cluster["server"].as_str()
             && old.certificate_authority_data.as_deref() == cluster["certificate-authority-data"].as_str()

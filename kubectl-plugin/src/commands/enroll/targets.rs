@@ -91,7 +91,8 @@ pub(super) fn summarize(results: &[(&Target, Result<ExitCode>)]) -> ExitCode {
                 exit_code = ExitCode::FAILURE;
             }
         }
-        let (name, context) = (&target.name, target.context());
+        let name = &target.name;
+        let context = target.context();
         remaining.push(if name == derive_name(context) { context.to_owned() } else { format!("{name}={context}") });
     }
     println!("{} of {} clusters succeeded", results.len() - remaining.len(), results.len());

@@ -32,7 +32,7 @@ impl JobRequirements {
             let inline = items(&spec["manifests"]).map(|manifest| &manifest["metadata"]["namespace"]);
             let all = inline.chain(items(&spec["artifact"]["namespaces"])).chain([&spec["workload"]["namespace"]]);
             let namespaces: BTreeSet<String> = all.filter_map(Value::as_str).map(str::to_owned).collect();
-            let namespace = namespaces.first().filter(|_| namespaces.len() == 1);
+            let namespace = if namespaces.len() == 1 { namespaces.first() } else { None };
             self.references
                 .extend(spec["strategyRef"]["name"].as_str().map(|name| (name.to_owned(), namespace.cloned())));
             let owners = items(&spec["rolloutStrategy"]["stages"]).chain([spec]);
@@ -57,7 +57,9 @@ impl JobRequirements {
         rules.enabled = true;
         for (namespace, template) in jobs.iter().filter(|(namespace, _)| !manifests.allows_pods(namespace)) {
             for missing in rules.find_missing(namespace, template) {
-                let (field, entry, key) = (&missing.field, &missing.entry, missing.grant.key());
+                let field = &missing.field;
+                let entry = &missing.entry;
+                let key = missing.grant.key();
                 if entry.contains("{{") {
                     warnings.push(format!("{entry} has a placeholder; add its values to analysis.jobs.{key}"));
                     continue;

@@ -85,7 +85,10 @@ fn find_in_schema(schema: &Value, name: &str, depth: usize) -> Option<String> {
     {
         return Some(field_name.to_owned());
     }
-    let properties = schema["properties"].as_object().filter(|_| depth > 0)?;
+    if depth == 0 {
+        return None;
+    }
+    let properties = schema["properties"].as_object()?;
     let nested_paths = properties.iter().filter(|(field, _)| *field != "status").filter_map(|(field, field_schema)| {
         let items = field_schema.get("items");
         let path = find_in_schema(items.unwrap_or(field_schema), name, depth - 1)?;

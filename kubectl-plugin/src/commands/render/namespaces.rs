@@ -80,7 +80,10 @@ pub(super) fn add_namespace(manifests: &mut Vec<Manifest>, name: &str) {
 
 /// For a CRD, returns `KIND.GROUP` and whether it is cluster-scoped.
 fn defined_kind(Manifest(object): &Manifest) -> Option<(String, bool)> {
-    let spec = object.get("spec").filter(|_| object["kind"] == "CustomResourceDefinition")?;
+    if object["kind"] != "CustomResourceDefinition" {
+        return None;
+    }
+    let spec = object.get("spec")?;
     Some((format!("{}.{}", spec["names"]["kind"].as_str()?, spec["group"].as_str()?), spec["scope"] == "Cluster"))
 }
 

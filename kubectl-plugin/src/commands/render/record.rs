@@ -134,7 +134,7 @@ fn set_fields(source: &RenderSource) -> Map<String, Value> {
 
 /// Returns the fields that are either a path or a URL.
 fn locations(source: &mut RenderSource) -> impl Iterator<Item = &mut String> {
-    let chart = source.chart.as_mut().filter(|_| source.repo.is_none());
+    let chart = if source.repo.is_none() { source.chart.as_mut() } else { None };
     let single = [chart, source.kustomize.as_mut(), source.path.as_mut(), source.ca_file.as_mut()];
     let of_variants = source.variants.iter_mut().flat_map(|variant| &mut variant.paths);
     single.into_iter().flatten().chain(&mut source.values).chain(of_variants)
@@ -174,7 +174,8 @@ pub(super) fn remove_credentials(url: &str) -> String {
 
 /// Returns the keys in the value of a `--set` flag, such as `a=1,b={2,3},c=4\,5`.
 fn list_keys(text: &str) -> Vec<&str> {
-    let (mut is_escaped, mut is_in_list) = (false, false);
+    let mut is_escaped = false;
+    let mut is_in_list = false;
     let pairs = text.split(|character| {
         if std::mem::take(&mut is_escaped) {
             return false;

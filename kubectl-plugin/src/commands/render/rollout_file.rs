@@ -64,7 +64,9 @@ impl RolloutFile {
     /// Returns the text with the value that `rollout` has at `path`. A parent in flow style is rewritten as a whole.
     fn replace_lines(&self, path: &[&str], rollout: &Value) -> String {
         let lines: Vec<&str> = self.text.split_inclusive('\n').collect();
-        let (mut range, mut indent, mut value) = (self.document.clone(), 0, rollout);
+        let mut range = self.document.clone();
+        let mut indent = 0;
+        let mut value = rollout;
         let mut block = String::new();
         for (depth, field) in path.iter().enumerate() {
             value = &value[field];
@@ -90,7 +92,8 @@ fn is_replaced_by(key: &str, field: &str) -> bool {
 
 /// Returns the line numbers and the content of the rollout's document.
 fn find_rollout(lines: &[&str], name: Option<&str>) -> Result<(Range<usize>, Value)> {
-    let (mut start, mut found) = (0, Vec::new());
+    let mut start = 0;
+    let mut found = Vec::new();
     for document in lines.chunk_by(|_, next| !next.starts_with("---")) {
         let object: Value = crds::yaml::from_str(&document.concat())
             .with_context(|| format!("invalid YAML in the document that starts at line {}", start + 1))?;

@@ -105,7 +105,8 @@ fn format_header(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutStat
     if status.run == 0 {
         return format!("{name}  {phase}");
     }
-    let (from, until) = (status.started_at.as_ref(), status.finished_at.as_ref().map_or(now, |time| time.0));
+    let from = status.started_at.as_ref();
+    let until = status.finished_at.as_ref().map_or(now, |time| time.0);
     let elapsed =
         from.map_or_else(String::new, |from| format!(", {}", format_age(until.as_second() - from.0.as_second())));
     let failed = if status.counts.failed == 0 { String::new() } else { format!(", {} failed", status.counts.failed) };
@@ -120,7 +121,7 @@ fn step_lines(
     now: Timestamp,
 ) -> Vec<Line> {
     // While a revision is queued, the spec may have other steps than the run.
-    let canary = steps_in_spec(rollout, &status.stage).filter(|_| status.queued_revision.is_none());
+    let canary = if status.queued_revision.is_none() { steps_in_spec(rollout, &status.stage) } else { None };
     let mut steps: Vec<(i32, String)> = (1..).zip(canary.iter().flat_map(format_steps)).collect();
     if status.run > 0 && status.step == 0 {
         steps.insert(0, (0, "approval before the stage".to_owned()));
@@ -129,7 +130,8 @@ fn step_lines(
     }
     let mut lines = Vec::new();
     for (index, (number, text)) in steps.iter().enumerate() {
-        let (is_last, is_current) = (index + 1 == steps.len(), *number == status.step && status.run > 0);
+        let is_last = index + 1 == steps.len();
+        let is_current = *number == status.step && status.run > 0;
         let node_status = match status.phase {
             _ if *number < status.step => NodeStatus::Done,
             phase if is_current => NodeStatus::from_phase(phase),

@@ -49,7 +49,8 @@ impl FieldSet {
     /// strategy), deprecated aliases, and previously applied fields that the manifest omits, even if they have a
     /// default.
     pub fn stale_fields(live: &Value, baseline: Baseline<'_>, others: &Self) -> Self {
-        let (managed, applied) = (all_managed_fields(live), all_managed_fields(baseline.predicted_new));
+        let managed = all_managed_fields(live);
+        let applied = all_managed_fields(baseline.predicted_new);
         let cursor = Cursor {
             kind: live.get("kind").and_then(Value::as_str).unwrap_or_default(),
             parent: "",

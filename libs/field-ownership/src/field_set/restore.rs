@@ -45,12 +45,13 @@ impl FieldSet {
 
     fn restore_list(&self, live: Option<&Value>, before: Option<&Value>, owned: Option<&Self>) -> Option<Value> {
         let list = |value: Option<&Value>| value.and_then(Value::as_array).cloned().unwrap_or_default();
-        let (mut elements, previous) = (list(live), list(before));
+        let mut elements = list(live);
+        let previous = list(before);
         for (step, set) in &self.children {
             let saved: Vec<&Value> = previous.iter().filter(|item| step.selects(item)).collect();
             let live_indexes: Vec<usize> =
                 (0..elements.len()).filter(|index| step.selects(&elements[*index])).collect();
-            let owned = owned.and_then(|owned| owned.children.get(step)).filter(|_| !set.children.is_empty());
+            let owned = if set.children.is_empty() { None } else { owned.and_then(|owned| owned.children.get(step)) };
             if let ([saved], [index]) = (saved.as_slice(), live_indexes.as_slice()) {
                 if let Some(element) = set.restore_value(Some(&elements[*index]), Some(saved), owned) {
                     elements[*index] = element;

@@ -144,7 +144,8 @@ impl MembershipChange {
     fn decode(bytes: Bytes) -> Result<Self, codec::Error> {
         let mut reader = Reader::new(bytes);
         reader.version("change version", ENCODING_VERSION)?;
-        let (kind, raft_id) = (reader.u8("change")?, reader.u64("number")?);
+        let kind = reader.u8("change")?;
+        let raft_id = reader.u64("number")?;
         let change = match kind {
             ADD_LEARNER => Self::AddLearner { raft_id, info: ReplicaInfo::decode(&mut reader)? },
             PROMOTE => Self::Promote { raft_id },

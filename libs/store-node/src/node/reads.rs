@@ -38,7 +38,9 @@ pub(crate) struct Reads {
 
 impl Reads {
     pub(crate) fn new(raft_id: u64, boot_id: u64, injected_bug: InjectedBug) -> Self {
-        let (waiting, rounds, confirmed) = (Vec::new(), VecDeque::new(), BTreeMap::new());
+        let waiting = Vec::new();
+        let rounds = VecDeque::new();
+        let confirmed = BTreeMap::new();
         Self { raft_id, boot_id, counter: 0, injected_bug, now: 0, waiting, rounds, confirmed }
     }
 

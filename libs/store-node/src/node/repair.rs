@@ -68,7 +68,8 @@ impl<S: StateMachine> Node<S> {
     /// Asks the leader to resume replication from the current end of this log. The request depends only on the term,
     /// which is durable by then.
     pub(crate) fn request_repair(&mut self, out: &mut Outputs) {
-        let (leader, term) = (self.raw.raft.leader_id, self.raw.raft.term);
+        let leader = self.raw.raft.leader_id;
+        let term = self.raw.raft.term;
         let must_wait = self.fsync_queue.has_pending_term_or_vote()
             || self.fsync_queue.is_installing_snapshot()
             || leader == raft::INVALID_ID;
@@ -83,8 +84,12 @@ impl<S: StateMachine> Node<S> {
         let last = self.raw.raft.raft_log.last_index();
         let mut message = Message::default();
         message.set_msg_type(MessageType::MsgAppendResponse);
-        (message.from, message.to, message.term) = (self.config.raft_id, leader, term);
-        (message.reject, message.index, message.reject_hint) = (true, last, last);
+        message.from = self.config.raft_id;
+        message.to = leader;
+        message.term = term;
+        message.reject = true;
+        message.index = last;
+        message.reject_hint = last;
         message.log_term = self.raw.raft.raft_log.term(last).unwrap_or(0);
         // Raft ignores its own snapshot request below the match index. This store uses the field to mean "reset my
         // match index".

@@ -37,7 +37,8 @@ impl SnapshotSchedule {
 
     /// Resets the counters, because a snapshot of the current state exists or is being written.
     pub(crate) fn reset(&mut self) {
-        (self.entries, self.bytes) = (0, 0);
+        self.entries = 0;
+        self.bytes = 0;
     }
 
     /// Starts a snapshot. Returns false while another one is in progress; the thresholds are checked again afterwards.

@@ -44,7 +44,8 @@ pub fn from_data_dir(
 /// Loads a stopped replica's state from its newest valid snapshot and its WAL. Fails if the directory is known to be
 /// incomplete.
 fn load_state(dir: &Path, entries: Entries, scratch_dir: &Path) -> Result<(Identity, Table), Error> {
-    let (path, layout) = (|| dir.to_owned(), Layout::at(dir));
+    let path = || dir.to_owned();
+    let layout = Layout::at(dir);
     let identity = Identity::read(&layout).map_err(|source| Error::Identity { path: path(), source })?;
     if identity.formation.is_none() {
         return Err(Error::NotBootstrapped { path: path() });

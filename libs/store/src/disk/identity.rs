@@ -120,7 +120,8 @@ impl Identity {
 
     /// Creates the identity of a new data directory.
     pub(crate) fn new(cluster: &str, id: &str, raft_id: u64, incarnation: u64) -> Self {
-        let (cluster, id) = (cluster.to_owned(), id.to_owned());
+        let cluster = cluster.to_owned();
+        let id = id.to_owned();
         Self { format: FORMAT, cluster, id, number: raft_id, incarnation, formation: None, restored: None }
     }
 
@@ -135,7 +136,8 @@ impl Identity {
             return Err(Error::Cluster { found: self.cluster.clone(), expected: cluster.to_owned() });
         }
         if self.id != id || self.number != raft_id {
-            let (found, found_raft_id) = (self.id.clone(), self.number);
+            let found = self.id.clone();
+            let found_raft_id = self.number;
             return Err(Error::Replica { found, found_raft_id, expected: id.to_owned(), expected_raft_id: raft_id });
         }
         Ok(())

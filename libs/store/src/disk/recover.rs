@@ -241,7 +241,9 @@ fn reconcile_snapshot_and_wal(
         // The WAL was moved aside. The repair marker holds its term and vote.
         None => (marker_hard_state()?.ok_or(Error::NoHardState)?, true),
     };
-    if let Some(problem) = find_gap(&snapshot, &entries, &hard_state, &unreadable).filter(|_| has_peers) {
+    if let Some(problem) = find_gap(&snapshot, &entries, &hard_state, &unreadable)
+        && has_peers
+    {
         // This also applies during a repair, because entries acknowledged since it began count too.
         let last = last_position_bound(&hard_state, &entries, &unreadable);
         start_repair(layout, RepairMarker::new(problem.to_string(), &hard_state, last))?;
@@ -308,13 +310,16 @@ fn align_wal_with_snapshot(
 }
 
 fn reset_wal(wal: &mut Wal, snapshot: &SnapshotMeta, hard_state: &HardState) -> Result<(), Error> {
-    let (snapshot, hard_state) = (Some(snapshot.clone()), hard_state.clone());
+    let snapshot = Some(snapshot.clone());
+    let hard_state = hard_state.clone();
     Ok(wal.write(&[Batch { snapshot, hard_state, must_sync: true, ..Batch::default() }])?)
 }
 
 fn load_newest_snapshot(layout: &Layout) -> Result<NewestSnapshot, Error> {
     let files = snapshot::list(&layout.snapshots_dir())?;
-    let (file_count, mut problems, mut unreadable) = (files.len(), Vec::new(), Vec::new());
+    let file_count = files.len();
+    let mut problems = Vec::new();
+    let mut unreadable = Vec::new();
     for file in files {
         match snapshot::load(&file.path) {
             Ok(table) if table.meta().position == file.position => return Ok(NewestSnapshot { table, unreadable }),

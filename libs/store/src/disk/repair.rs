@@ -45,7 +45,8 @@ impl RepairMarker {
     /// Merges this loss with an earlier one that has not been repaired yet.
     pub(crate) fn merge(self, earlier: Option<Self>) -> Self {
         let Some(earlier) = earlier else { return self };
-        let (last_term, last_index) = (self.last_term.max(earlier.last_term), self.last_index.max(earlier.last_index));
+        let last_term = self.last_term.max(earlier.last_term);
+        let last_index = self.last_index.max(earlier.last_index);
         Self { last_term, last_index, ..self }
     }
 

@@ -252,7 +252,8 @@ fn read_with(
         return Err(corrupt("invalid magic number"));
     }
     let mut table = read_header(read_block(input)?)?;
-    let (mut origin, mut journal) = (None, BTreeSet::new());
+    let mut origin = None;
+    let mut journal = BTreeSet::new();
     loop {
         let mut block = Reader::new(read_block(input)?);
         match block.u8("block kind")? {
@@ -298,7 +299,8 @@ fn read_header(block: Bytes) -> Result<Table, Error> {
         return Err(corrupt("first block is not a header"));
     }
     let position = Position { term: header.u64("term")?, index: header.u64("index")? };
-    let (revision, epoch) = (header.u64("revision")?, header.u64("epoch")?);
+    let revision = header.u64("revision")?;
+    let epoch = header.u64("epoch")?;
     let membership = Membership::decode(&mut header)?;
     header.finish()?;
     Ok(Table::with_header(SnapshotMeta { position, membership }, revision, epoch))

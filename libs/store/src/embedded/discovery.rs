@@ -25,7 +25,10 @@ async fn poll_peers(shared: &ReplicaState) {
     let identity = shared.identity();
     for peer in shared.known_peers() {
         let Ok(hello) = hello::handshake(shared, &peer).await else { continue };
-        let Some(roster) = hello.roster.filter(|_| hello.formation == identity.formation) else { continue };
+        if hello.formation != identity.formation {
+            continue;
+        }
+        let Some(roster) = hello.roster else { continue };
         let known_incarnation = shared.roster.borrow().by_name(&hello.id).map(|peer| peer.incarnation);
         // A peer that lists this exact replica is as trustworthy as one in the local roster.
         let was_removed = roster.retired.get(&identity.number) == Some(&identity.id);

@@ -84,9 +84,11 @@ fn prepare_replica_state(
     let layout = swap::activate_staged(&path).and_then(|()| Layout::new(&path));
     let layout = layout.map_err(|source| OpenError::DataDir { path: path.clone(), source })?;
     let identity_error = |source: identity::Error| OpenError::Identity { path: path.clone(), source };
-    let assigned_raft_id =
-        Identity::read(&layout).ok().filter(|_| config.has_fixed_names()).map(|stored| stored.number);
-    let (id, raft_id) = (config.own_replica.id.as_str(), assigned_raft_id.unwrap_or(config.own_replica.raft_id));
+    let id = config.own_replica.id.as_str();
+    let raft_id = match Identity::read(&layout) {
+        Ok(stored) if config.has_fixed_names() => stored.number,
+        _ => config.own_replica.raft_id,
+    };
     let identity = Identity::open(&layout, &config.inner.cluster, id, raft_id).map_err(identity_error)?;
     config.check_stage(Stage::of(&config.inner, &identity))?;
     restore::check_pending_backup(&layout, &identity)
@@ -186,7 +188,8 @@ async fn start_now(
     commands: Receiver<Command>,
     initialize: impl FnOnce(&ReplicaState) -> Result<(), OpenError> + Send + 'static,
 ) -> Result<(), OpenError> {
-    let (starting, runtime) = (Arc::clone(shared), tokio::runtime::Handle::current());
+    let starting = Arc::clone(shared);
+    let runtime = tokio::runtime::Handle::current();
     run_blocking(move || {
         initialize(&starting)?;
         start::start(&starting, commands, &runtime)

@@ -96,8 +96,10 @@ impl ReplicaState {
         let listing_error = |replica: &str, reason: &str| {
             not_applied(format!("failed to list the journal files of '{replica}' ({reason}); retry in a minute"))
         };
-        let (own_raft_id, members) = (self.raft_id(), self.roster.borrow().members.clone());
-        let (mut leaving_digests, mut remaining_digests) = (None, Vec::new());
+        let own_raft_id = self.raft_id();
+        let members = self.roster.borrow().members.clone();
+        let mut leaving_digests = None;
+        let mut remaining_digests = Vec::new();
         for peer in members.iter().filter(|peer| peer.number == raft_id || peer.role == Role::Voter) {
             let digests = if peer.number != own_raft_id {
                 journal::list_files(self, peer).await
@@ -150,7 +152,7 @@ impl ReplicaState {
         }
         let handshake = hello::handshake(self, &candidate).await;
         let hello = handshake.map_err(|error| not_applied(format!("'{id}' at '{url}': {}", error_chain(&error))))?;
-        if let Some(reason) = rejection_reason(&hello, raft_id) {
+        if let Err(reason) = check_candidate(&hello, raft_id) {
             return Err(not_applied(format!("'{id}' {reason}")));
         }
         let info = ReplicaInfo { name: candidate.id, url: candidate.url, incarnation: hello.incarnation };
@@ -173,18 +175,21 @@ impl ReplicaState {
     }
 }
 
-/// Returns the reason why the replica cannot be added under this Raft ID, if any.
-fn rejection_reason(hello: &Hello, raft_id: u64) -> Option<String> {
+/// Checks that the replica can be added under this Raft ID.
+fn check_candidate(hello: &Hello, raft_id: u64) -> Result<(), String> {
     if let Some(formation) = &hello.formation {
-        return Some(format!("is not empty: it belongs to a store bootstrapped by {:?}", formation.members));
+        return Err(format!("is not empty: it belongs to a store bootstrapped by {:?}", formation.members));
     }
     if let Some(restored) = &hello.restored {
-        return Some(format!("is not empty: it was restored from backup {} to start a new store", restored.checksum));
+        return Err(format!("is not empty: it was restored from backup {} to start a new store", restored.checksum));
     }
     if hello.number != raft_id {
-        return Some(format!("is configured with number {}", hello.number));
+        return Err(format!("is configured with number {}", hello.number));
     }
-    (!hello.joins).then(|| "is not configured to join a store".to_owned())
+    if !hello.joins {
+        return Err("is not configured to join a store".to_owned());
+    }
+    Ok(())
 }
 
 fn build_replica_statuses(roster: Roster, progress: &[Progress], leader: Option<&str>) -> Vec<ReplicaStatus> {
@@ -222,12 +227,12 @@ mod tests {
             roster: None,
             restored: None,
         };
-        assert_eq!(rejection_reason(&hello, 4), None);
-        assert_eq!(rejection_reason(&hello, 5), Some("is configured with number 4".to_owned()));
+        assert_eq!(check_candidate(&hello, 4), Ok(()));
+        assert_eq!(check_candidate(&hello, 5), Err("is configured with number 4".to_owned()));
         let bootstrapping = Hello { joins: false, ..hello.clone() };
-        assert_eq!(rejection_reason(&bootstrapping, 4), Some("is not configured to join a store".to_owned()));
+        assert_eq!(check_candidate(&bootstrapping, 4), Err("is not configured to join a store".to_owned()));
         let restored = Hello { restored: Some(RestoreMarker { checksum: "sum".to_owned(), epoch: 1 }), ..hello };
-        let reason = rejection_reason(&restored, 4).unwrap_or_default();
+        let reason = check_candidate(&restored, 4).unwrap_err();
         assert!(reason.contains("is not empty: it was restored from backup sum"), "{reason}");
     }
 }

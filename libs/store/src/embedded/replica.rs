@@ -163,17 +163,13 @@ impl ReplicaState {
     /// Waits for any startup in progress, which may still write files and spawn threads. The returned guard blocks
     /// further startups.
     ///
-    /// Cancels the `closed` token if a startup is in progress, because it may be waiting for disk space, or if
-    /// `cancel_now` is set.
-    pub(crate) async fn block_startup(&self, cancel_now: bool) -> tokio::sync::MutexGuard<'_, ()> {
-        let lock_attempt = self.startup_lock.try_lock();
-        if cancel_now || lock_attempt.is_err() {
-            self.closed.cancel();
+    /// Cancels the `closed` token if a startup is in progress, because it may be waiting for disk space.
+    pub(crate) async fn block_startup(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        if let Ok(guard) = self.startup_lock.try_lock() {
+            return guard;
         }
-        match lock_attempt {
-            Ok(guard) => guard,
-            Err(_) => self.startup_lock.lock().await,
-        }
+        self.closed.cancel();
+        self.startup_lock.lock().await
     }
 
     /// Waits for all threads to exit.

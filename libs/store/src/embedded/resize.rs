@@ -98,7 +98,9 @@ fn plan_changes(
     roster: &Roster,
     empty_incarnations: &BTreeMap<String, u64>,
 ) -> Vec<MembershipChange> {
-    let (mut dead_removals, mut additions, mut removals) = (Vec::new(), Vec::new(), Vec::new());
+    let mut dead_removals = Vec::new();
+    let mut additions = Vec::new();
+    let mut removals = Vec::new();
     for status in statuses {
         let raft_id = status.number;
         let is_desired = desired.iter().any(|replica| replica.id == status.id);

@@ -48,11 +48,13 @@ impl Cursor {
             self.retained_after.store(self.position, Ordering::Relaxed);
             match self.history.scan_after(self.position, &self.prefix) {
                 HistoryScan::Compacted { latest } => {
-                    (self.position, self.reported_revision) = (latest, Some(latest));
+                    self.position = latest;
+                    self.reported_revision = Some(latest);
                     return Some(WatchEvent::Resync { revision: latest });
                 }
                 HistoryScan::Found { revision, changes } => {
-                    (self.position, self.reported_revision) = (revision, Some(revision));
+                    self.position = revision;
+                    self.reported_revision = Some(revision);
                     return Some(WatchEvent::Changes { revision, changes });
                 }
                 HistoryScan::NoChanges { upto, more } => {

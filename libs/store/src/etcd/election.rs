@@ -128,7 +128,8 @@ impl Election {
     async fn try_create_leader_key(&mut self) -> Result<(), RequestError> {
         self.publish_no_leader();
         let connection = &self.shared.connection;
-        let (mut leases, mut client) = (connection.lease().await, connection.kv().await);
+        let mut leases = connection.lease().await;
+        let mut client = connection.kv().await;
         let granted = timeout(ATTEMPT_DEADLINE, Lease::grant(&mut leases, self.lease_duration)).await;
         let lease = granted.map_err(|_| RequestError::Indeterminate("lease grant timed out".to_owned()))??;
         self.lease = Some(lease);
@@ -151,7 +152,8 @@ impl Election {
         let mut leases = self.shared.connection.lease().await;
         let is_valid = Instant::now() < lease.valid_until();
         if is_valid {
-            let (leader, url) = (Some(self.own_candidate.id.clone()), Some(self.own_candidate.url.clone()));
+            let leader = Some(self.own_candidate.id.clone());
+            let url = Some(self.own_candidate.url.clone());
             self.publish(Leadership { leader, url, term: leader_key.term, fence: Some(TermFence(leader_key.term)) });
             sleep_until(lease.renew_at()).await;
         } else {

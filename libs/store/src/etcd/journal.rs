@@ -27,8 +27,10 @@ pub(super) async fn read(
     before: Option<(u64, &str)>,
     limit: usize,
 ) -> Result<JournalPage, ReadError> {
-    let (keys, limit) = (&shared.keys, limit.min(MAX_PAGE));
-    let (prefix, upto) = (partition.prefix(), before.map(|(at, name)| partition.key(at, name)));
+    let keys = &shared.keys;
+    let limit = limit.min(MAX_PAGE);
+    let prefix = partition.prefix();
+    let upto = before.map(|(at, name)| partition.key(at, name));
     let read = shared.read(|client| reading::page_descending(client, keys, &prefix, upto.as_deref(), limit)).await?;
     // Read after the records, because the truncation marker is written before the deletion.
     let marker_key = truncation_key(partition.retention);
@@ -64,7 +66,8 @@ enum Error {
 
 impl EtcdState {
     async fn enforce_retention(&self, limits: JournalLimits, fence: TermFence) -> Result<(), Error> {
-        let (mut bytes_by_hour, mut after): (BTreeMap<(Retention, u64), u64>, _) = (BTreeMap::new(), None);
+        let mut bytes_by_hour: BTreeMap<(Retention, u64), u64> = BTreeMap::new();
+        let mut after = None;
         loop {
             let (records, next) = self.list_records(after).await?;
             for (key, bytes) in &records {
@@ -81,7 +84,8 @@ impl EtcdState {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         for (retention, (until_millis, reason)) in retention_cutoffs(&bytes_by_hour, limits, now) {
             tracing::info!(retention = retention.as_str(), ?reason, "deleting the oldest journal records");
-            let (keys, key) = (&self.keys, truncation_key(retention));
+            let keys = &self.keys;
+            let key = truncation_key(retention);
             let before = self.read(|client| reading::get(client, keys, &key)).await?;
             let marker = truncation_op(retention, before.as_ref(), TruncationMarker { until_millis, reason })?;
             if !(self.commit(fence, marker.into_iter().collect()).await?
@@ -129,14 +133,15 @@ impl EtcdState {
 
     /// Returns the keys and sizes of one page of records, and the key to continue after.
     async fn list_records(&self, after: Option<String>) -> Result<(Vec<(String, u64)>, Option<String>), Error> {
-        let (keys, after) = (&self.keys, after.as_deref());
+        let keys = &self.keys;
+        let after = after.as_deref();
         let page = self.read(|client| reading::page(client, keys, RECORDS, after, SCAN_PAGE_RECORDS)).await?;
         let records = page.items.into_iter().map(|item| {
             let bytes = item.key.len() + item.value.len();
             (item.key, bytes as u64)
         });
         let records: Vec<(String, u64)> = records.collect();
-        let next = records.last().filter(|_| page.more).map(|(key, _)| key.clone());
+        let next = if page.more { records.last().map(|(key, _)| key.clone()) } else { None };
         Ok((records, next))
     }
 }
@@ -148,7 +153,8 @@ fn retention_cutoffs(
     limits: JournalLimits,
     now: Duration,
 ) -> BTreeMap<Retention, (u64, ExceededLimit)> {
-    let (mut bytes, mut cutoffs) = (bytes_by_hour.values().sum::<u64>(), BTreeMap::new());
+    let mut bytes = bytes_by_hour.values().sum::<u64>();
+    let mut cutoffs = BTreeMap::new();
     for ((retention, hour), hour_bytes) in bytes_by_hour {
         let last_millis = (hour + 1) * HOUR_MILLIS - 1;
         let oldest_retained = now.saturating_sub(limits.max_age(*retention)).as_millis();

@@ -40,7 +40,8 @@ pub(super) async fn page(
     after: Option<&str>,
     limit: usize,
 ) -> Result<(Page, u64), RequestError> {
-    let (mut page, revision) = range(client, keys, keys.bounds(prefix, after), limit, SortOrder::None).await?;
+    let (start, end) = keys.bounds(prefix, after);
+    let (mut page, revision) = range(client, keys, start, end, limit, SortOrder::None).await?;
     if limit == 0 {
         page.more = !page.items.is_empty();
         page.items.clear();
@@ -59,14 +60,15 @@ pub(super) async fn page_descending(
 ) -> Result<(Page, u64), RequestError> {
     let (start, end) = keys.bounds(prefix, None);
     let end = before.map_or(end, |before| keys.to_etcd_key(before).into_bytes());
-    range(client, keys, (start, end), limit, SortOrder::Descend).await
+    range(client, keys, start, end, limit, SortOrder::Descend).await
 }
 
 /// Returns the keys in a range. Requests at least one key, because etcd treats a limit of zero as unlimited.
 async fn range(
     mut client: KvClient,
     keys: &Keys,
-    (start, end): (Vec<u8>, Vec<u8>),
+    start: Vec<u8>,
+    end: Vec<u8>,
     limit: usize,
     order: SortOrder,
 ) -> Result<(Page, u64), RequestError> {
@@ -80,7 +82,8 @@ async fn range(
             response => break response?,
         }
     };
-    let (revision, more) = (header_revision(response.header()), response.more());
+    let revision = header_revision(response.header());
+    let more = response.more();
     let mut items = Vec::with_capacity(response.kvs().len());
     for found in response.take_kvs() {
         let mod_revision = to_unsigned(found.mod_revision());

@@ -108,7 +108,8 @@ impl Watcher {
     }
 
     async fn connect(&mut self) -> Result<(), RequestError> {
-        let (kv, mut client) = (self.shared.connection.kv().await, self.shared.connection.watch().await);
+        let kv = self.shared.connection.kv().await;
+        let mut client = self.shared.connection.watch().await;
         // This also refreshes an expired auth token, which the watch request does not.
         let latest = with_timeout(latest_revision(kv, &self.shared.keys)).await?;
         if latest < self.stream_revision {
@@ -181,8 +182,10 @@ impl Watcher {
     async fn resync(&mut self) -> Result<(), RequestError> {
         let kv = self.shared.connection.kv().await;
         let current_revision = with_timeout(latest_revision(kv, &self.shared.keys)).await?;
-        (self.position, self.stream_revision, self.has_reported_progress, self.stream) =
-            (current_revision, current_revision, true, None);
+        self.position = current_revision;
+        self.stream_revision = current_revision;
+        self.has_reported_progress = true;
+        self.stream = None;
         self.queued.push_back(WatchEvent::Resync { revision: current_revision });
         Ok(())
     }

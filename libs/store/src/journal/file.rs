@@ -103,7 +103,9 @@ pub(crate) fn save(dir: &Path, name: &str, records: &[KeyValue]) -> Result<FileI
 fn write(path: &Path, records: &[KeyValue]) -> Result<FileIndex, Error> {
     let mut output = BlockWriter { file: BufWriter::new(File::create(path)?), offset: 0 };
     output.write(&MAGIC)?;
-    let (mut block, mut partitions, mut sum) = (Vec::with_capacity(BLOCK_BYTES), Vec::new(), Sha256::new());
+    let mut block = Vec::with_capacity(BLOCK_BYTES);
+    let mut partitions = Vec::new();
+    let mut sum = Sha256::new();
     let mut in_block: Vec<PartitionBlock> = Vec::new();
     for record in records {
         let bytes = encode_record(record);
@@ -119,7 +121,8 @@ fn write(path: &Path, records: &[KeyValue]) -> Result<FileIndex, Error> {
         output.compress_block(&block)?;
         partitions.append(&mut in_block);
     }
-    let (index_offset, digest) = (output.offset, sum.finalize());
+    let index_offset = output.offset;
+    let digest = sum.finalize();
     output.write_block(&encode_index(&partitions))?;
     let mut footer = Writer::with_capacity(FOOTER_BYTES);
     footer.u64(index_offset);
@@ -135,9 +138,13 @@ fn write(path: &Path, records: &[KeyValue]) -> Result<FileIndex, Error> {
 /// Adds a record to the index of the current block. Records of a partition are adjacent.
 fn index_record(entries: &mut Vec<PartitionBlock>, key: &str, offset: u64) {
     let Some(location) = RecordKey::parse(key) else { return };
-    let (partition, at) = (location.partition().prefix(), location.at_millis);
+    let partition = location.partition().prefix();
+    let at = location.at_millis;
     match entries.last_mut().filter(|last| last.partition == partition) {
-        Some(last) => (last.first_millis, last.last_millis) = (last.first_millis.min(at), last.last_millis.max(at)),
+        Some(last) => {
+            last.first_millis = last.first_millis.min(at);
+            last.last_millis = last.last_millis.max(at);
+        }
         None => entries.push(PartitionBlock { partition, offset, first_millis: at, last_millis: at }),
     }
 }
@@ -222,8 +229,8 @@ pub(crate) fn verify(path: &Path) -> Result<FileIndex, Error> {
     if magic != MAGIC {
         return Err(corrupt("invalid magic number"));
     }
-    let (mut sum, mut offsets): (_, Vec<u64>) =
-        (Sha256::new(), index.partitions.iter().map(|partition| partition.offset).collect());
+    let mut sum = Sha256::new();
+    let mut offsets: Vec<u64> = index.partitions.iter().map(|partition| partition.offset).collect();
     offsets.dedup();
     for offset in offsets {
         for record in read_block_records(path, offset)? {
@@ -237,7 +244,8 @@ fn read_block(file: &mut File, bound: usize) -> Result<Bytes, Error> {
     let mut head = [0; 8];
     file.read_exact(&mut head)?;
     let mut head = Reader::new(Bytes::copy_from_slice(&head));
-    let (length, sum) = (head.count("block length", bound)?, head.u32("block checksum")?);
+    let length = head.count("block length", bound)?;
+    let sum = head.u32("block checksum")?;
     let mut bytes = vec![0; length];
     file.read_exact(&mut bytes)?;
     if crc32fast::hash(&bytes) == sum { Ok(bytes.into()) } else { Err(corrupt("block checksum mismatch")) }
@@ -250,7 +258,8 @@ fn decompress_block(compressed: &[u8]) -> Result<Vec<KeyValue>, Error> {
     let mut reader = Reader::new(bytes.into());
     let mut records = Vec::new();
     while reader.remaining() > 0 {
-        let (key, revision) = (reader.string("key", MAX_KEY_BYTES)?, reader.u64("revision")?);
+        let key = reader.string("key", MAX_KEY_BYTES)?;
+        let revision = reader.u64("revision")?;
         records.push(KeyValue { key, revision, value: reader.bytes("value", MAX_TXN_BYTES)? });
     }
     Ok(records)

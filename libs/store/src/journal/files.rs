@@ -179,7 +179,8 @@ impl JournalFiles {
 
     /// Returns the digests of the local files that have no known read error. Peers can rely on these files.
     pub(crate) fn intact_digests(&self) -> BTreeMap<String, String> {
-        let (mut digests, corrupt_files) = (self.digests(), self.corrupt_files().clone());
+        let mut digests = self.digests();
+        let corrupt_files = self.corrupt_files().clone();
         digests.retain(|name, _| !corrupt_files.contains(name));
         digests
     }
@@ -229,7 +230,8 @@ impl JournalFiles {
         before: Option<(u64, &str)>,
     ) -> Result<Vec<(String, PartitionBlock)>, IndexError> {
         let digests = self.digests();
-        let (prefix, mut blocks) = (partition.prefix(), Vec::new());
+        let prefix = partition.prefix();
+        let mut blocks = Vec::new();
         for entry in self.index.scan_prefix(format!("{prefix}\0")) {
             let (key, times) = entry?;
             let Some((name, offset, first, last)) = parse_index_entry(&key[prefix.len() + 1..], &times) else {

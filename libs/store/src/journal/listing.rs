@@ -77,7 +77,8 @@ pub(crate) fn records(
 
 /// Reads all keys under a prefix, page by page.
 pub(crate) fn all_pages(prefix: &str, page: impl Fn(&str, Option<&str>) -> (Vec<KeyValue>, bool)) -> Vec<KeyValue> {
-    let (mut found, mut more) = (Vec::<KeyValue>::new(), true);
+    let mut found = Vec::<KeyValue>::new();
+    let mut more = true;
     while more {
         let last = found.last().map(|item| item.key.clone());
         let (mut items, has_more) = page(prefix, last.as_deref());

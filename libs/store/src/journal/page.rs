@@ -40,11 +40,14 @@ pub(crate) fn read(
     let limit = limit.min(MAX_PAGE);
     // Read the table first. Any record that the leader deletes from it in the meantime is already in a file.
     let mut found = read_from_table(table, partition, before);
-    let (listings, digests, replaced_before) = (current_listings(table), files.digests(), files.replaced_file_count());
+    let listings = current_listings(table);
+    let digests = files.digests();
+    let replaced_before = files.replaced_file_count();
     // Read one extra record to find out whether older ones exist.
     files.collect_newest(partition, before, limit + 1, &mut found)?;
     // A file that was added or removed during the read may have been skipped.
-    let (digests_after, corrupt) = (files.digests(), files.corrupt_files().clone());
+    let digests_after = files.digests();
+    let corrupt = files.corrupt_files().clone();
     let was_fully_read = |name: &String, digest: &String| {
         digests.get(name) == Some(digest) && digests_after.get(name) == Some(digest) && !corrupt.contains(name)
     };

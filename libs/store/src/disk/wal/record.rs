@@ -94,7 +94,9 @@ impl RecordView {
         if !head.starts_with(&MAGIC) {
             return None;
         }
-        let (checksum, length, count) = (u32_at(head, 4)?, u32_at(head, 8)? as usize, u32_at(head, 12)? as usize);
+        let checksum = u32_at(head, 4)?;
+        let length = u32_at(head, 8)? as usize;
+        let count = u32_at(head, 12)? as usize;
         let entries = rest.get(..length)?;
         let mut hasher = crc32fast::Hasher::new();
         hasher.update(head.get(CHECKSUM_START..)?);

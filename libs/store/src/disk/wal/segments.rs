@@ -225,7 +225,8 @@ impl Worker {
     }
 
     fn describe_error(&self, error: &io::Error) -> String {
-        let (needed, dir) = (self.segment_bytes.div_ceil(MIB), self.dir.display());
+        let needed = self.segment_bytes.div_ceil(MIB);
+        let dir = self.dir.display();
         let free = free_bytes(&self.dir).map_or("unknown".to_owned(), |bytes| format!("{} MiB", bytes / MIB));
         format!("failed to allocate the next WAL segment of {needed} MiB in '{dir}' (free space: {free}): {error}")
     }

@@ -83,7 +83,9 @@ impl Wal {
         });
         // The previous process may have exited between its write and its fsync.
         current.file.sync_data().map_err(io_error(&current.path))?;
-        let (wal_id, hard_state, last) = (scan.wal_id(), scan.hard_state(), scan.last());
+        let wal_id = scan.wal_id();
+        let hard_state = scan.hard_state();
+        let last = scan.last();
         let (written_sequence, confirmed_on_disk) =
             scan.newest_record.map_or((0, 0), |newest| (newest.sequence, newest.fsynced_sequence));
         let wal = Self {
@@ -149,7 +151,8 @@ impl Wal {
         if let Some(meta) = &batch.snapshot {
             self.last = meta.position;
         }
-        let (mut reset, mut rest) = (batch.snapshot.is_some(), batch.entries.as_slice());
+        let mut reset = batch.snapshot.is_some();
+        let mut rest = batch.entries.as_slice();
         loop {
             let (count, bytes) = count_fitting_entries(rest, PART_BYTES.min(self.quarter_segment()));
             let (part, later) = rest.split_at(count);
@@ -170,7 +173,8 @@ impl Wal {
                 self.obsolete_below = self.current_segment.number;
                 self.first_retained = first_retained;
             }
-            (reset, rest) = (false, later);
+            reset = false;
+            rest = later;
             if rest.is_empty() {
                 return Ok(());
             }
@@ -202,8 +206,9 @@ impl Wal {
             self.rotate()?;
         }
         self.written_sequence += 1;
-        (header.segment, header.sequence, header.fsynced_sequence) =
-            (self.current_segment.number, self.written_sequence, self.fsynced_sequence);
+        header.segment = self.current_segment.number;
+        header.sequence = self.written_sequence;
+        header.fsynced_sequence = self.fsynced_sequence;
         record::push(&mut self.buffer, &header, entries);
         self.offset += bytes as u64;
         self.hard_state = header.hard_state;

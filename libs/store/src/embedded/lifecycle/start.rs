@@ -70,7 +70,8 @@ pub(super) fn start(
     let writer = WalWriter { shared: Arc::clone(shared), wal, batches: batch_receiver };
     let requests = Requests::default();
     let thread = NodeThread { shared: Arc::clone(shared), node, commands, batches, tasks, links, requests };
-    let (maintainer, runtime) = (JournalMaintainer { shared: Arc::clone(shared) }, runtime.clone());
+    let maintainer = JournalMaintainer { shared: Arc::clone(shared) };
+    let runtime = runtime.clone();
     spawn(shared, "store-worker", || worker.run())?;
     spawn(shared, "store-writer", || writer.run())?;
     spawn(shared, "store-node", || thread.run())?;

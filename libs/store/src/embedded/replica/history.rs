@@ -96,7 +96,8 @@ impl History {
 
     /// Retains the revisions after the returned position, within the limits, until it is dropped.
     pub(crate) fn retain_after(&self, position: u64) -> Arc<AtomicU64> {
-        let (position, mut positions) = (Arc::new(AtomicU64::new(position)), self.positions.lock());
+        let position = Arc::new(AtomicU64::new(position));
+        let mut positions = self.positions.lock();
         positions.retain(|position| position.strong_count() > 0);
         positions.push(Arc::downgrade(&position));
         position

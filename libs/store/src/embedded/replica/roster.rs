@@ -38,7 +38,8 @@ impl Roster {
         let mut members = Vec::new();
         for (role, replicas) in [(Role::Voter, &membership.voters), (Role::Learner, &membership.learners)] {
             for (raft_id, ReplicaInfo { name, url, incarnation }) in replicas {
-                let (id, url) = (name.clone(), url.clone());
+                let id = name.clone();
+                let url = url.clone();
                 members.push(RosterEntry { number: *raft_id, id, url, incarnation: *incarnation, role });
             }
         }

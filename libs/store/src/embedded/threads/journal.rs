@@ -123,7 +123,8 @@ impl JournalMaintainer {
     }
 
     async fn save_file(&self, name: &str, records: Vec<KeyValue>) -> Result<file::FileIndex, Error> {
-        let (shared, name) = (Arc::clone(&self.shared), name.to_owned());
+        let shared = Arc::clone(&self.shared);
+        let name = name.to_owned();
         Ok(tokio::task::spawn_blocking(move || shared.journal.save(&name, &records)).await??)
     }
 
@@ -157,7 +158,8 @@ impl JournalMaintainer {
         }
         let revision = unsealed.iter().map(|record| record.revision).max().unwrap_or_default();
         let last_millis = unsealed.iter().filter_map(|record| Some(RecordKey::parse(&record.key)?.at_millis)).max();
-        let (name, records) = (format!("{}-{revision:020}", retention.as_str()), unsealed.len());
+        let name = format!("{}-{revision:020}", retention.as_str());
+        let records = unsealed.len();
         let index = self.save_file(&name, unsealed).await?;
         let last_millis = last_millis.unwrap_or_default();
         let listing = Listing { retention, revision, records, bytes: index.bytes, last_millis, digest: index.digest };
@@ -172,8 +174,8 @@ impl JournalMaintainer {
         let own_raft_id = self.shared.raft_id();
         let members = self.shared.roster.borrow().members.clone();
         let voters: Vec<_> = members.into_iter().filter(|member| member.role == Role::Voter).collect();
-        let (mut holders, needed) =
-            (usize::from(voters.iter().any(|voter| voter.number == own_raft_id)), voters.len() / 2 + 1);
+        let mut holders = usize::from(voters.iter().any(|voter| voter.number == own_raft_id));
+        let needed = voters.len() / 2 + 1;
         for voter in voters.iter().filter(|voter| voter.number != own_raft_id) {
             if holders >= needed {
                 break;

@@ -150,7 +150,8 @@ async fn download(
         .with_extension(format!("{}.tmp", crate::random_id::random_id()));
     let downloaded = async {
         let mut file = tokio::fs::File::create(&temporary).await.map_err(|error| error_chain(&error))?;
-        let (mut stream, mut length) = (response.bytes_stream(), 0_u64);
+        let mut stream = response.bytes_stream();
+        let mut length = 0_u64;
         while let Some(chunk) = stream.next().await {
             let chunk = chunk.map_err(|error| error_chain(&error))?;
             length += chunk.len() as u64;
@@ -160,7 +161,8 @@ async fn download(
             file.write_all(&chunk).await.map_err(|error| error_chain(&error))?;
         }
         file.sync_all().await.map_err(|error| error_chain(&error))?;
-        let (from, digest) = (temporary.clone(), digest.to_owned());
+        let from = temporary.clone();
+        let digest = digest.to_owned();
         let checked = tokio::task::spawn_blocking(move || {
             let index = verify(&from).map_err(|error| error_chain(&error))?;
             if index.digest != digest {

@@ -76,7 +76,8 @@ impl Links {
     /// them of their removal.
     pub(crate) fn connect_new_replicas(&mut self) {
         for (raft_id, peer) in self.desired_peers() {
-            let (shared, runtime) = (&self.shared, &self.runtime);
+            let shared = &self.shared;
+            let runtime = &self.runtime;
             self.by_raft_id.entry(raft_id).or_insert_with(|| Link::start(shared, runtime, peer));
         }
     }

@@ -111,7 +111,8 @@ pub(crate) async fn receive(
         }
     };
     let (reply, processed) = oneshot::channel();
-    let (message, table) = (Box::new(message), Box::new(table));
+    let message = Box::new(message);
+    let table = Box::new(table);
     let command = Command::SnapshotReceived { message, table, file: file.clone(), reply };
     if shared.inbox.try_send(command).is_err() {
         let _ = tokio::fs::remove_file(&file).await;
