@@ -83,8 +83,9 @@ pub async fn run(settings: RemoteAgentSettings, stop: CancellationToken) -> Resu
     let identity = identity::init(settings.tls_dir.as_deref(), Role::RemoteAgent, &settings.common.process_name)?;
     let http_client = mtls::remote_agent_client(&identity, settings.proxy.as_deref())?;
     let operations = listen(settings.operations_address).await?;
-    let (metrics, health, changes) =
-        (Arc::<Metrics>::default(), Arc::<HealthTracker>::default(), Arc::<Notify>::default());
+    let metrics = Arc::<Metrics>::default();
+    let health = Arc::<HealthTracker>::default();
+    let changes = Arc::<Notify>::default();
     metrics.watch_certificate(&identity);
     tracing::info!(identity = settings.common.process_name, "starting remote agent");
 
@@ -102,7 +103,8 @@ pub async fn run(settings: RemoteAgentSettings, stop: CancellationToken) -> Resu
         Arc::clone(&identity),
         Arc::clone(&problems),
     ));
-    let (peer_watch, peer_changes) = (Arc::clone(&peers), Arc::clone(&changes));
+    let peer_watch = Arc::clone(&peers);
+    let peer_changes = Arc::clone(&changes);
     tasks.spawn(async move { peer_watch.run(&peer_changes).await });
     if let Some(dir) = &dir {
         tasks.spawn(Arc::clone(dir).watch(hub_kube_client.clone(), Arc::clone(&changes)));

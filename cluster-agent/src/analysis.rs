@@ -152,8 +152,8 @@ impl QueryRunner {
     }
 
     async fn read_images(&self, target: &AssignedWorkload) -> QueryResult {
-        if let Some(rejection) = self.policy.check_images(target) {
-            return QueryResult::Failed(rejection);
+        if let Err(denied) = self.policy.check_images(target) {
+            return QueryResult::Failed(denied.to_string());
         }
         match workload::read(&self.client, target).await {
             Ok(live) => QueryResult::Finished(Verdict::Pass, json!(live.map(|live| live.images())).to_string()),
@@ -166,8 +166,8 @@ impl QueryRunner {
         if !is_workload && !object.is_cron_job() {
             return QueryResult::Failed(format!("{object} is not a workload"));
         }
-        if let Some(rejection) = self.policy.check_images_of(object) {
-            return QueryResult::Failed(rejection);
+        if let Err(denied) = self.policy.check_images_of(object) {
+            return QueryResult::Failed(denied.to_string());
         }
         let plural = format!("{}s", object.kind.to_lowercase());
         let resource = cluster::resource(object.group(), "v1", &object.kind, &plural);

@@ -126,7 +126,10 @@ impl Applier {
     fn pod_classifier(&self, assignment: &Assignment, assessment: &Assessment) -> Option<PodClassifier<'_>> {
         let is_unhealthy =
             assessment.outcome == ReportOutcome::Progressing && assignment.effective_intent() == Intent::Apply;
-        Some(PodClassifier { client: &self.client, healthy_at: assignment.healthy_at().filter(|_| is_unhealthy)? })
+        if !is_unhealthy {
+            return None;
+        }
+        Some(PodClassifier { client: &self.client, healthy_at: assignment.healthy_at()? })
     }
 
     /// Checks that this pod holds the Lease.

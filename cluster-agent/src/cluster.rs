@@ -11,6 +11,7 @@ pub mod crd_install;
 pub mod discovery;
 pub mod gitops;
 pub mod id;
+pub(crate) mod json_object;
 pub(crate) mod kubeconfig;
 pub mod lease;
 pub mod limits;
@@ -190,7 +191,10 @@ impl Error {
     /// temporary are excluded, such as a role that is not bound yet, a CRD that is being replaced, or an admission
     /// webhook.
     pub fn invalid_object(&self) -> Option<&str> {
-        self.rejection().filter(|_| matches!(self, Self::Status { code: 400 | 413 | 422, .. }))
+        match self {
+            Self::Status { code: 400 | 413 | 422, .. } => self.rejection(),
+            _ => None,
+        }
     }
 }
 

@@ -122,14 +122,16 @@ impl MemberController {
         let CommonSettings { namespace, process_name, policy, log_lines } = settings;
         let cluster_id = ClusterId::new(client);
         let client = cluster_id.guarded_client();
-        let (health, problems) = (Arc::<HealthTracker>::default(), Arc::<Problems>::default());
+        let health = Arc::<HealthTracker>::default();
+        let problems = Arc::<Problems>::default();
         let (cache, writer) = AssignmentCache::new();
         let (leader_elector, lease_watch) =
             LeaderElector::new(client.clone(), namespace, process_name, Arc::clone(&health), Arc::clone(&problems));
         let fences = FenceStore::new(client.clone(), namespace);
         let outbox = Arc::new(Outbox::new(Arc::clone(&metrics)));
         let resync = Arc::new(Resync::default());
-        let (acceptor_cache, acceptor_metrics) = (Arc::clone(&cache), Arc::clone(&metrics));
+        let acceptor_cache = Arc::clone(&cache);
+        let acceptor_metrics = Arc::clone(&metrics);
         let acceptor = Acceptor::new(
             member,
             Arc::clone(&cluster_id),
@@ -208,8 +210,10 @@ impl MemberController {
     /// immediately. The Lease holder's tasks start only once a certificate for the hub is available.
     pub async fn run(&self, writer: Writer, identity: &Identity, stop: &CancellationToken) -> Result<(), TaskExited> {
         let mut tasks: JoinSet<&'static str> = JoinSet::new();
-        let (cache, queue) = (Arc::clone(&self.cache), Arc::clone(&self.queue));
-        let (resync, metrics) = (Arc::clone(&self.resync), Arc::clone(&self.metrics));
+        let cache = Arc::clone(&self.cache);
+        let queue = Arc::clone(&self.queue);
+        let resync = Arc::clone(&self.resync);
+        let metrics = Arc::clone(&self.metrics);
         let reconciler = Arc::clone(&self.reconciler);
         let forget = move |rollout: &str| reconciler.forget_rollout(rollout);
         let subscribers = watches::assignments::Subscribers {
@@ -339,7 +343,8 @@ impl MemberController {
         let mut tasks = JoinSet::new();
         self.spawn_as_holder(&mut tasks, stream.run());
         self.spawn_as_holder(&mut tasks, heartbeat::send_heartbeats(self.member.clone(), Arc::clone(&self.hub)));
-        let (client, hub) = (self.client.clone(), Arc::clone(&self.hub));
+        let client = self.client.clone();
+        let hub = Arc::clone(&self.hub);
         let registration = heartbeat::register(
             self.member.clone(),
             client,
@@ -350,9 +355,11 @@ impl MemberController {
             Arc::clone(&self.problems),
         );
         self.spawn_as_holder(&mut tasks, registration);
-        let (outbox, hub) = (Arc::clone(&self.outbox), Arc::clone(&self.hub));
+        let outbox = Arc::clone(&self.outbox);
+        let hub = Arc::clone(&self.hub);
         self.spawn_as_holder(&mut tasks, async move { outbox.run(&hub).await });
-        let (cache, queue) = (Arc::clone(&self.cache), Arc::clone(&self.queue));
+        let cache = Arc::clone(&self.cache);
+        let queue = Arc::clone(&self.queue);
         self.spawn_as_holder(
             &mut tasks,
             watches::workloads::run(

@@ -8,7 +8,7 @@ pub mod causes;
 pub mod crashes;
 mod custom_checks;
 pub mod disruption;
-mod flux;
+pub(crate) mod flux;
 pub mod footprint;
 pub mod gitops;
 pub mod inspector;
@@ -69,7 +69,7 @@ pub fn health(workload: &Workload) -> Health {
         ..WorkloadObservation::default()
     };
     let message = if is_observed { message(workload, healthy) } else { NOT_OBSERVED_MESSAGE.to_owned() };
-    let cause = primary_cause(workload).cloned().filter(|_| is_observed && !healthy);
+    let cause = if is_observed && !healthy { primary_cause(workload).cloned() } else { None };
     Health { observation, message, awaits_pod_deletion: is_observed && awaits_pod_deletion(workload), cause }
 }
 
@@ -145,7 +145,7 @@ fn message(workload: &Workload, healthy: bool) -> String {
         1 => ", 1 old pod remains".to_owned(),
         count => format!(", {count} old pods remain"),
     };
-    let cause = primary_cause(workload).filter(|_| !healthy);
+    let cause = if healthy { None } else { primary_cause(workload) };
     let cause = cause.map_or_else(String::new, |cause| format!("; {cause}"));
     format!("{counts}{old}{excluded}{cause}")
 }

@@ -145,7 +145,8 @@ impl HubClient {
 
     /// Fetches the bytes of a bundle. Stops reading once they exceed the limit for a bundle.
     pub async fn fetch_bundle(&self, request: &BundleRequest) -> Result<Vec<u8>, Error> {
-        let (mut response, mut bytes) = (self.send("/v1/bundles", request, BUNDLE_TIMEOUT).await?, Vec::new());
+        let mut response = self.send("/v1/bundles", request, BUNDLE_TIMEOUT).await?;
+        let mut bytes = Vec::new();
         while bytes.len() <= ManifestBundle::MAX_COMPRESSED_BYTES {
             match response.chunk().await {
                 Ok(Some(chunk)) => bytes.extend_from_slice(&chunk),

@@ -121,7 +121,8 @@ pub(crate) struct Owner {
 impl Owner {
     /// Returns the owner that is recorded on a member, or `None` if the member was not imported.
     pub(crate) fn of(member: &impl ResourceExt) -> Option<Self> {
-        let (inventory, origin) = (member.labels().get(INVENTORY_LABEL)?, member.annotations().get(ORIGIN_ANNOTATION)?);
+        let inventory = member.labels().get(INVENTORY_LABEL)?;
+        let origin = member.annotations().get(ORIGIN_ANNOTATION)?;
         Some(Self { inventory: inventory.clone(), origin: origin.clone() })
     }
 

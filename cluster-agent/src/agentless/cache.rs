@@ -54,16 +54,22 @@ impl HubCache {
         let members = Api::<DynamicObject>::all_with(hub_kube_client.clone(), &resource);
         let secrets = Api::<Secret>::namespaced(hub_kube_client.clone(), REMOTE_AGENT_NAMESPACE);
         let secret_watch_config = watcher::Config::default().labels(&format!("{KUBECONFIG_LABEL}=true"));
-        let (members_writer, secrets_writer) = (Writer::new(resource), Writer::new(()));
-        let (members_reader, secrets_reader) = (members_writer.as_reader(), secrets_writer.as_reader());
+        let members_writer = Writer::new(resource);
+        let secrets_writer = Writer::new(());
+        let members_reader = members_writer.as_reader();
+        let secrets_reader = secrets_writer.as_reader();
         let synced_kinds = Arc::new(AtomicUsize::new(0));
-        let signals = || (Arc::clone(&synced_kinds), Arc::clone(changes));
-        tasks.spawn(
-            run_watch(members, watcher::Config::default(), members_writer, signals()).map(|()| "MemberCluster watch"),
+        let members_watch = run_watch(
+            members,
+            watcher::Config::default(),
+            members_writer,
+            Arc::clone(&synced_kinds),
+            Arc::clone(changes),
         );
-        tasks.spawn(
-            run_watch(secrets, secret_watch_config, secrets_writer, signals()).map(|()| "kubeconfig Secret watch"),
-        );
+        let secrets_watch =
+            run_watch(secrets, secret_watch_config, secrets_writer, Arc::clone(&synced_kinds), Arc::clone(changes));
+        tasks.spawn(members_watch.map(|()| "MemberCluster watch"));
+        tasks.spawn(secrets_watch.map(|()| "kubeconfig Secret watch"));
         Self { members: members_reader, secrets: secrets_reader, synced_kinds }
     }
 
@@ -116,7 +122,8 @@ async fn run_watch<K>(
     api: Api<K>,
     config: watcher::Config,
     writer: Writer<K>,
-    (synced_kinds, changes): (Arc<AtomicUsize>, Arc<Notify>),
+    synced_kinds: Arc<AtomicUsize>,
+    changes: Arc<Notify>,
 ) where
     K: kube::Resource + Clone + std::fmt::Debug + DeserializeOwned + Send + 'static,
     K::DynamicType: Eq + std::hash::Hash + Clone,
@@ -128,7 +135,8 @@ async fn run_watch<K>(
     while let Some(event) = events.next().await {
         match event {
             Ok(Event::InitDone) => {
-                if !std::mem::replace(&mut has_synced, true) {
+                if !has_synced {
+                    has_synced = true;
                     synced_kinds.fetch_add(1, Ordering::Relaxed);
                 }
                 changes.notify_one();

@@ -69,7 +69,8 @@ impl ConnectedConditionWriter {
         });
         let mut body = empty_apply_body(&self.member);
         body["status"] = json!({"conditions": [condition]});
-        let (parameters, body) = (PatchParams::apply(FIELD_MANAGER).force(), Patch::Apply(body));
+        let parameters = PatchParams::apply(FIELD_MANAGER).force();
+        let body = Patch::Apply(body);
         let request = self.members.patch_status(&self.member, &parameters, &body);
         match call("update the Connected condition", request).await {
             Ok(_) => self.last_written = Some(next),

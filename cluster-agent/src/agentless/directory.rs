@@ -62,7 +62,8 @@ impl KubeconfigDir {
         let members = self.members.lock();
         let contexts = members.get(member)?;
         let access = match owner {
-            Some(owner) => contexts.get(&owner.origin).filter(|_| owner.inventory == self.settings.name),
+            Some(owner) if owner.inventory == self.settings.name => contexts.get(&owner.origin),
+            Some(_) => None,
             None => contexts.values().next(),
         };
         access.cloned()
@@ -72,7 +73,8 @@ impl KubeconfigDir {
     pub(super) async fn watch(self: Arc<Self>, hub_kube_client: Client, changes: Arc<Notify>) -> &'static str {
         // The operator chooses the files, so a context may define the hub's member.
         let mut syncer = InventorySyncer::new(&hub_kube_client, &self.settings.name, None);
-        let (mut files, mut synced) = (BTreeMap::new(), None);
+        let mut files = BTreeMap::new();
+        let mut synced = None;
         let mut next_sync = Instant::now();
         loop {
             let path = self.settings.path.clone();
@@ -81,7 +83,8 @@ impl KubeconfigDir {
             files = latest;
             let content = (contexts_in(&files), unreadable);
             if synced.as_ref() != Some(&content) || Instant::now() >= next_sync {
-                let result = self.sync(&mut syncer, &content, &changes).await;
+                let (contexts, unreadable) = &content;
+                let result = self.sync(&mut syncer, contexts, unreadable, &changes).await;
                 if let Err(error) = &result {
                     tracing::warn!(error = with_causes(error), "failed to sync the kubeconfig directory");
                 }
@@ -96,7 +99,8 @@ impl KubeconfigDir {
     async fn sync(
         &self,
         syncer: &mut InventorySyncer,
-        (contexts, unreadable): &(Contexts, UnreadableFiles),
+        contexts: &Contexts,
+        unreadable: &UnreadableFiles,
         changes: &Notify,
     ) -> Result<bool, cluster::Error> {
         let existing = syncer.list_members().await?;
@@ -145,7 +149,8 @@ fn read_kubeconfigs(
             );
         }
     };
-    let (mut files, mut unreadable) = (BTreeMap::new(), UnreadableFiles::new());
+    let mut files = BTreeMap::new();
+    let mut unreadable = UnreadableFiles::new();
     for path in entries.iter().map(std::fs::DirEntry::path) {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         // Skip hidden entries, such as volume metadata and editor files. A broken link is unreadable, not removed.
@@ -188,9 +193,11 @@ fn name_contexts(
     });
     let described: Vec<_> = described.collect();
     let names = assign_names(&described, holders);
-    let (mut members, mut entries) = (DirMembers::new(), BTreeMap::new());
+    let mut members = DirMembers::new();
+    let mut entries = BTreeMap::new();
     for (context, access) in described.iter().zip(contexts.values()) {
-        let (origin, name) = (context.origin(), names.get(&context.origin()));
+        let origin = context.origin();
+        let name = names.get(&context.origin());
         if let Some(name) = name {
             members.entry(name.clone()).or_default().insert(origin.clone(), access.clone());
         }

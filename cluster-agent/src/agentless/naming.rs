@@ -56,7 +56,10 @@ pub(super) fn assign_names(contexts: &[Context<'_>], members: &BTreeMap<String, 
         clusters_by_name.entry(member_name(context.name)).or_default().extend(&context.fingerprint);
     }
     for context in contexts {
-        let Some(fingerprint) = context.fingerprint.as_ref().filter(|_| !names.contains_key(&context.origin())) else {
+        if names.contains_key(&context.origin()) {
+            continue;
+        }
+        let Some(fingerprint) = context.fingerprint.as_ref() else {
             continue;
         };
         let name = copies.entry(fingerprint.clone()).or_insert_with(|| {
@@ -96,7 +99,8 @@ pub(super) fn find_new_origin(member: &str, origin: &str, names: &BTreeMap<Strin
 /// cluster is in no file does the member stay with its origin, whose new address or CA the cluster ID then verifies.
 fn keep_names(contexts: &[Context<'_>], members: &BTreeMap<String, Holder>) -> BTreeMap<String, String> {
     let origins: Vec<String> = contexts.iter().map(Context::origin).collect();
-    let (mut names, mut kept) = (BTreeMap::new(), BTreeSet::new());
+    let mut names = BTreeMap::new();
+    let mut kept = BTreeSet::new();
     for (same_origin, same_cluster) in [(true, true), (false, true), (true, false)] {
         for (name, holder) in members {
             let Holder::Context { origin, fingerprint } = holder else { continue };
@@ -120,8 +124,8 @@ fn keep_names(contexts: &[Context<'_>], members: &BTreeMap<String, Holder>) -> B
 fn fallback_names(context: &Context<'_>, is_alone_in_file: bool) -> impl Iterator<Item = String> {
     let stem = Path::new(context.file).file_stem().unwrap_or_default().to_string_lossy();
     let both = format!("{stem}-{}", context.name);
-    let readable =
-        [is_alone_in_file.then_some(&*stem), Some(both.as_str()).filter(|_| both.len() <= crds::MAX_NAME_BYTES)];
+    let both_fit = both.len() <= crds::MAX_NAME_BYTES;
+    let readable = [is_alone_in_file.then_some(&*stem), both_fit.then_some(both.as_str())];
     let readable: Vec<String> = readable.into_iter().flatten().filter_map(member_name).collect();
     // The end of an ARN or a GKE name is the cluster's own name.
     let own = member_name(context.name).unwrap_or_else(|| "cluster".to_owned());
@@ -188,7 +192,8 @@ mod tests {
     #[test]
     fn every_context_gets_its_own_dns_label() {
         let arn = format!("all arn:aws:eks:ap-southeast-2:123456789012:cluster/{}", "checkout-".repeat(3));
-        let (blue, green) = (format!("{arn}blue A"), format!("{arn}green B"));
+        let blue = format!("{arn}blue A");
+        let green = format!("{arn}green B");
         let directory = [
             ("all gke_shop_europe-west1_prod C", "gke-shop-europe-west1-prod"),
             ("all shop/api-ocp-example-com:6443/kube:admin D", "shop-api-ocp-example-com-6443-kube-admin"),

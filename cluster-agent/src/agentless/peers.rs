@@ -123,7 +123,8 @@ impl Peers {
         };
         let labels = Some([(LEASE_LABEL.to_owned(), "true".to_owned())].into());
         let metadata = ObjectMeta { name: Some(self.process_name.clone()), labels, ..ObjectMeta::default() };
-        let (parameters, lease) = (PatchParams::apply(FIELD_MANAGER).force(), Lease { metadata, spec: Some(spec) });
+        let parameters = PatchParams::apply(FIELD_MANAGER).force();
+        let lease = Lease { metadata, spec: Some(spec) };
         call("renew the remote agent's Lease", self.api.patch(&self.process_name, &parameters, &Patch::Apply(lease)))
             .await?;
         let list = call("list remote agent Leases", self.api.list(&ListParams::default().labels(LEASE_LABEL))).await?;
@@ -157,11 +158,13 @@ mod tests {
 
     #[test]
     fn adding_a_peer_moves_only_its_share_of_members() {
-        let (ten, eleven) = (peer_names(10), peer_names(11));
+        let ten = peer_names(10);
+        let eleven = peer_names(11);
         let members: Vec<String> = (0..1_000).map(|number| format!("member-{number}")).collect();
         let mut shares = BTreeMap::<&String, usize>::new();
         for member in &members {
-            let (before, after) = (owner_of(member, &ten), owner_of(member, &eleven));
+            let before = owner_of(member, &ten);
+            let after = owner_of(member, &eleven);
             assert!(after == before || after.is_some_and(|peer| peer == "agent-10"), "{member}: {before:?}, {after:?}");
             *shares.entry(after.unwrap()).or_default() += 1;
         }
@@ -171,7 +174,8 @@ mod tests {
 
     #[test]
     fn peer_expiry_uses_only_the_local_clock() {
-        let (mut renewals, start) = (PeerRenewals::default(), Instant::now());
+        let mut renewals = PeerRenewals::default();
+        let start = Instant::now();
         let observed = |renewed: &str| [("a".to_owned(), renewed.to_owned()), ("b".to_owned(), "1999".to_owned())];
         renewals.record(&observed("1"), start);
         renewals.record(&observed("2"), start + LEASE_DURATION);

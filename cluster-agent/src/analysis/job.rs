@@ -23,6 +23,7 @@ use crate::apply::policy::Policy;
 use crate::cluster::assignment_cache::AssignmentCache;
 use crate::cluster::discovery::Kind;
 use crate::cluster::lease::LeaseWatch;
+use crate::cluster::objects::WriteMode;
 use crate::cluster::scale::ReplicasPath;
 use crate::cluster::{self, objects, pods};
 use crate::common::clock::now;
@@ -111,8 +112,8 @@ impl JobProvider {
         query: &JobQuery<'_>,
         operation: impl Future<Output = Result<QueryResult, Error>>,
     ) -> QueryResult {
-        if let Some(rejection) = self.policy.check_job(&query.object()) {
-            return QueryResult::Failed(rejection);
+        if let Err(denied) = self.policy.check_job(&query.object()) {
+            return QueryResult::Failed(denied.to_string());
         }
         let Ok(result) = tokio::time::timeout(query.timeout, self.lease_watch.while_held(operation)).await else {
             let seconds = query.timeout.as_secs();
@@ -130,7 +131,9 @@ impl JobProvider {
 
     async fn dry_run_job(&self, query: &JobQuery<'_>) -> Result<QueryResult, Error> {
         let body = manifest::build(query.check, query.job, "", &self.policy).map_err(Error::Refused)?;
-        match objects::create_strict(&self.client, (&query.object(), &self.kind), &body, FIELD_MANAGER, true).await {
+        match objects::create_strict(&self.client, &query.object(), &self.kind, &body, FIELD_MANAGER, WriteMode::DryRun)
+            .await
+        {
             // The revision may create the namespace. The ServiceAccount is needed only for the pods.
             Err(error) if !error.is_not_found() => Err(error.into()),
             _ => Ok(QueryResult::DONE),
@@ -138,7 +141,8 @@ impl JobProvider {
     }
 
     async fn start_job(&self, query: &JobQuery<'_>) -> Result<QueryResult, Error> {
-        let (check, object) = (query.check, query.object());
+        let check = query.check;
+        let object = query.object();
         let existing = objects::read(&self.client, &object, &self.kind).await?;
         if existing.as_ref().is_some_and(|live| !query.owns(live)) {
             return Err(Error::Refused(format!("{object} exists and was not created by this analysis; delete it")));
@@ -153,7 +157,7 @@ impl JobProvider {
         if existing.is_none() {
             let body = manifest::build(check, query.job, &assignment.spec.rollout.uid, &self.policy)
                 .map_err(Error::Refused)?;
-            objects::create_strict(&self.client, (&object, &self.kind), &body, FIELD_MANAGER, false).await?;
+            objects::create_strict(&self.client, &object, &self.kind, &body, FIELD_MANAGER, WriteMode::Persist).await?;
             self.tracked.insert(&assignment, &object.namespace);
             tracing::info!(rollout = check.rollout, metric = check.metric, %object, "started analysis Job");
         }

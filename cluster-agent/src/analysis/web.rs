@@ -62,9 +62,10 @@ impl Provider<WebCheck> for WebProvider<'_> {
 impl WebProvider<'_> {
     async fn resolve_target<'c>(&self, check: &'c WebCheck) -> Result<Target<'c>, QueryResult> {
         let url = ServiceUrl::parse(&check.url).map_err(|error| QueryResult::Failed(format!("web.url {error}")))?;
-        let (namespace, headers) = (check.namespace().unwrap_or_default(), request_headers(check)?);
-        if let Some(rejection) = self.policy.check_web(namespace, url.name) {
-            return Err(QueryResult::Failed(rejection));
+        let namespace = check.namespace().unwrap_or_default();
+        let headers = request_headers(check)?;
+        if let Err(denied) = self.policy.check_web(namespace, url.name) {
+            return Err(QueryResult::Failed(denied.to_string()));
         }
         let services: Api<Service> = Api::namespaced(self.client.clone(), namespace);
         let service = call("read the Service", services.get_opt(url.name)).await.map_err(|error| {
@@ -159,7 +160,8 @@ mod tests {
 
     #[test]
     fn port_is_selected_by_number_name_or_default() {
-        let (one, several) = (json!([{"port": 8080}]), json!([{"port": 9000, "name": "admin"}, {"port": 80}]));
+        let one = json!([{"port": 8080}]);
+        let several = json!([{"port": 9000, "name": "admin"}, {"port": 80}]);
         for (url, ports, expected) in [
             ("http://app", &one, Some(8080)),
             ("http://app:80", &one, None),

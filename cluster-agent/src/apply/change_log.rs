@@ -100,7 +100,8 @@ pub fn describe_images(
         let old = before.get(container).filter(|old| *old != image)?;
         Some(format!("{container}={image} (was {old})"))
     });
-    let (target, changed) = (Target::from(&assignment.spec), changed.collect::<Vec<_>>().join(", "));
+    let target = Target::from(&assignment.spec);
+    let changed = changed.collect::<Vec<_>>().join(", ");
     if changed.is_empty() { target.to_string() } else { format!("{target}: {changed}") }
 }
 
@@ -114,7 +115,8 @@ pub fn next_log(assignment: &Assignment, status: &RolloutAssignmentStatus, now: 
         let summary = describe_images(assignment, &before.images, &after.images);
         log_write(&mut log, assignment, WritePurpose::Apply, &summary, now);
     }
-    let (version, mut is_superseded) = (log.next_version(now), false);
+    let version = log.next_version(now);
+    let mut is_superseded = false;
     let cause = status.cause.as_ref().map_or("", |cause| &cause.message);
     for entry in log.entries.iter_mut().rev() {
         let is_active = !is_superseded && is_current(entry, assignment);
@@ -126,10 +128,12 @@ pub fn next_log(assignment: &Assignment, status: &RolloutAssignmentStatus, now: 
         };
         let needs_cause = outcome == ChangeOutcome::Failed || entry.kind == ChangeKind::AgentRollback;
         if needs_cause && entry.message.is_empty() && !cause.is_empty() {
-            (entry.message, entry.updated_at) = (truncate_middle(cause, AppliedChange::MAX_CHARS), version);
+            entry.message = truncate_middle(cause, AppliedChange::MAX_CHARS);
+            entry.updated_at = version;
         }
         if outcome != entry.outcome {
-            (entry.outcome, entry.updated_at) = (outcome, version);
+            entry.outcome = outcome;
+            entry.updated_at = version;
         }
     }
     log
@@ -140,7 +144,8 @@ fn observed_change<'a>(
     assignment: &'a Assignment,
     status: &'a RolloutAssignmentStatus,
 ) -> Option<(&'a WorkloadObservation, &'a WorkloadObservation)> {
-    let (before, after) = (assignment.status.as_ref()?.workload.as_ref()?, status.workload.as_ref()?);
+    let before = assignment.status.as_ref()?.workload.as_ref()?;
+    let after = status.workload.as_ref()?;
     let is_newly_applied = status.applied_hash.as_deref() != assignment.applied_hash();
     let snapshots_differ = before.snapshot.as_ref().zip(after.snapshot.as_ref()).is_some_and(|(old, new)| old != new);
     let differs = before.images != after.images || (snapshots_differ && !before.matches_payload);
@@ -186,7 +191,8 @@ mod tests {
 
     #[test]
     fn rule_78_writes_share_an_entry_until_another_assignment_interrupts_them() {
-        let (mut assignment, unsaved) = (read_accepted(&assignment(5)), UnsavedChanges::default());
+        let mut assignment = read_accepted(&assignment(5));
+        let unsaved = UnsavedChanges::default();
         unsaved.record(&assignment, WritePurpose::Apply, "a");
         unsaved.record(&assignment, WritePurpose::Apply, "b");
         assignment.spec.intent = Intent::Rollback;

@@ -75,7 +75,9 @@ mod tests {
 
     #[test]
     fn rule_22_third_change_within_an_hour_exhausts_repairs() {
-        let (repairs, assignment, start) = (DriftRepairs::default(), read_accepted(&assignment(5)), Instant::now());
+        let repairs = DriftRepairs::default();
+        let assignment = read_accepted(&assignment(5));
+        let start = Instant::now();
         assert!(!repairs.are_exhausted(&assignment, start));
         repairs.record(&assignment, start);
         assert!(!repairs.are_exhausted(&assignment, start + TENTH_OF_WINDOW));
@@ -90,7 +92,9 @@ mod tests {
 
     #[test]
     fn rule_22_repairs_are_counted_per_fence_and_rollout() {
-        let (repairs, first, start) = (DriftRepairs::default(), read_accepted(&assignment(5)), Instant::now());
+        let repairs = DriftRepairs::default();
+        let first = read_accepted(&assignment(5));
+        let start = Instant::now();
         repairs.record(&first, start);
         repairs.record(&first, start);
         let next = read_accepted(&assignment(6));

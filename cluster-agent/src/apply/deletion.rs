@@ -90,7 +90,7 @@ impl Applier {
                 }
             }
         }
-        Ok(doubt.filter(|_| may_own_data(object)))
+        if may_own_data(object) { Ok(doubt) } else { Ok(None) }
     }
 
     /// Lists the claims in a namespace, or in all of them for an empty name.
@@ -117,7 +117,7 @@ impl Applier {
     ) -> Result<Option<Vec<OwnerReference>>, cluster::Error> {
         let OwnerReference { api_version, kind, name, .. } = owner.clone();
         let mut object = ObjectRef { api_version, kind, namespace: namespace.to_owned(), name };
-        if objects::validate_reference(&object).is_some() || object.is_secret() {
+        if objects::validate_reference(&object).is_err() || object.is_secret() {
             return Ok(None);
         }
         let Some(kind) = self.kinds.find(&self.client, &object).await? else { return Ok(None) };

@@ -102,10 +102,12 @@ pub struct DesiredObject {
 
 impl DesiredObject {
     pub(crate) fn from_manifest(manifest: &Manifest) -> Self {
-        let (object, manifest) = (manifest.object(), normalize::normalize_manifest(&manifest.0));
+        let object = manifest.object();
+        let manifest = normalize::normalize_manifest(&manifest.0);
         let replicas = ReplicasPath::default();
         let has_pod_template = manifest.pointer("/spec/template/spec").is_some();
-        let (declared_kinds, manifest) = (declared_kinds(&manifest), PackedJson::new(manifest));
+        let declared_kinds = declared_kinds(&manifest);
+        let manifest = PackedJson::new(manifest);
         let manifest_hash = short_sha256(&manifest.json());
         Self {
             declared_kinds,
@@ -125,7 +127,8 @@ impl DesiredObject {
     pub(crate) fn from_fields(object: &ObjectRef, set: PackedJson<FieldSet>, values: PackedJson) -> Self {
         let manifest = objects::manifest(object, &values.unpack());
         let has_pod_template = manifest.pointer("/spec/template/spec").is_some();
-        let (declared_kinds, manifest) = (declared_kinds(&manifest), PackedJson::new(manifest));
+        let declared_kinds = declared_kinds(&manifest);
+        let manifest = PackedJson::new(manifest);
         Self {
             object: object.clone(),
             declared_kinds,
@@ -172,7 +175,10 @@ impl DesiredObject {
         let is_in_manifest = || self.replicas.find(&self.manifest.unpack()).is_some();
         let is_set_by_rollout =
             || self.replicas.find(&FieldSet::applied_by(manager, live).unwrap_or_default().project(live)).is_some();
-        let count = self.replicas.find(live).filter(|_| self.fields.is_none() && !is_in_manifest())?;
+        let count = self.replicas.find(live)?;
+        if self.fields.is_some() || is_in_manifest() {
+            return None;
+        }
         (*count != 0 || !is_set_by_rollout()).then_some(count)
     }
 
@@ -236,7 +242,8 @@ pub fn owned_fields_hash(live: &Value, manager: &str) -> String {
 }
 
 fn declared_kinds(manifest: &Value) -> Vec<String> {
-    let (mut kinds, mut pending) = (Vec::new(), vec![manifest]);
+    let mut kinds = Vec::new();
+    let mut pending = vec![manifest];
     while let Some(value) = pending.pop() {
         match value {
             Value::Array(elements) => pending.extend(elements),
@@ -283,7 +290,7 @@ pub fn desired_state(
             return Err(Rejection::Invalid(MANIFESTS_LOST.to_owned()));
         }
         let hash = spec.content_hash().unwrap_or_default();
-        return Ok(build_desired_state(hash, objects, state, false));
+        return Ok(build_desired_state(hash, objects, state, Source::Payload));
     }
     let snapshot_id = assignment.snapshot_id().ok_or_else(|| Rejection::Invalid(NO_PREVIOUS_STATE.to_owned()))?;
     match state.snapshot(snapshot_id) {
@@ -293,7 +300,7 @@ pub fn desired_state(
                 .into_iter()
                 .map(|target| DesiredObject { is_field_patch, ..target })
                 .collect();
-            Ok(build_desired_state(snapshot_id.to_owned(), objects, state, true))
+            Ok(build_desired_state(snapshot_id.to_owned(), objects, state, Source::Snapshot))
         }
         // The rollback was requested before anything was applied, or is already complete.
         None if is_unchanged_since(assignment, state, snapshot_id) => Ok(DesiredObjects {
@@ -341,12 +348,22 @@ fn is_unchanged_since(assignment: &Assignment, state: &ManifestState, snapshot_i
     has_reliable_status && !is_applied && !state.is_snapshot_lost() && assignment.spec.inherited.is_none()
 }
 
+/// Where the desired objects come from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    /// The assignment's manifests or fields.
+    Payload,
+    /// The snapshot that a rollback restores.
+    Snapshot,
+}
+
 fn build_desired_state(
     hash: String,
     objects: Vec<DesiredObject>,
     state: &ManifestState,
-    is_rollback: bool,
+    source: Source,
 ) -> DesiredObjects {
+    let is_rollback = source == Source::Snapshot;
     let is_undesired = |object: &&ObjectRef| !objects.iter().any(|target| target.object.is_same(object));
     // A rollback prunes only objects that the snapshot records as missing. The other objects may have existed before
     // the change.
@@ -356,9 +373,13 @@ fn build_desired_state(
         state.inventory.iter().map(|entry| &entry.object).filter(is_undesired).filter(may_prune).cloned().collect();
     let mut desired = DesiredObjects { hash, objects: Vec::new(), hooks: Vec::new(), to_prune, is_rollback };
     for target in objects {
-        match Hook::parse(&target.manifest.unpack()).filter(|_| !is_rollback && !target.is_field_patch) {
-            Some(settings) => desired.hooks.push(DesiredHook { target, settings }),
-            None => desired.objects.push(target),
+        if !is_rollback
+            && !target.is_field_patch
+            && let Some(settings) = Hook::parse(&target.manifest.unpack())
+        {
+            desired.hooks.push(DesiredHook { target, settings });
+        } else {
+            desired.objects.push(target);
         }
     }
     desired

@@ -67,10 +67,16 @@ impl ManifestDiff<'_> {
 
     /// Returns the failure reason of a Job that failed and has since been deleted. The next run retries the Job.
     fn job_failure(&self, target: &DesiredObject) -> Option<&str> {
-        let entry = self.state.entry(&target.object).filter(|_| self.has_started_apply());
+        if !self.has_started_apply() {
+            return None;
+        }
+        let entry = self.state.entry(&target.object);
         let has_same_manifest = entry.is_some_and(|entry| entry.manifest_hash.as_ref() == Some(&target.manifest_hash));
-        completed_jobs::failure(self.assignment, target, self.live_objects.get(&target.object))
-            .filter(|_| has_same_manifest)
+        if has_same_manifest {
+            completed_jobs::failure(self.assignment, target, self.live_objects.get(&target.object))
+        } else {
+            None
+        }
     }
 
     /// Captures the current state of all desired and previously applied objects, limited to the fields that the rollout
@@ -90,7 +96,7 @@ impl ManifestDiff<'_> {
         for hook in self.desired.hooks.iter().filter(|hook| hook.is_lasting()) {
             let DesiredObject { object, manifest, .. } = &hook.target;
             let set = FieldSet::content_of(&manifest.unpack());
-            objects.push(SavedObject::capture(object, self.live_objects.value(object).as_ref(), set, false));
+            objects.push(SavedObject::capture(object, self.live_objects.value(object).as_ref(), set));
         }
         id(&objects)
     }
@@ -114,20 +120,26 @@ impl ManifestDiff<'_> {
                     && let Some(live) = &self.live_objects.value(&saved.object)
                 {
                     let set = saved.set.unpack().union(&FieldSet::patched_by(self.manager, live));
-                    *saved = SavedObject::capture(&saved.object, Some(live), set, saved.ready);
+                    *saved = SavedObject::capture(&saved.object, Some(live), set).with_ready(saved.ready);
                 }
                 let replica_count = |object: Value| ReplicasPath::default().find(&object).cloned();
                 let is_replica_count_saved =
                     saved.fields.as_ref().map(PackedJson::unpack).and_then(replica_count).is_some();
-                saved.replicas =
-                    self.live_objects.value(&saved.object).and_then(replica_count).filter(|_| !is_replica_count_saved);
+                saved.replicas = if is_replica_count_saved {
+                    None
+                } else {
+                    self.live_objects.value(&saved.object).and_then(replica_count)
+                };
             }
-            let Some(predicted) = self.predicted.get(&saved.object).filter(|_| saved.fields.is_some()) else {
+            if saved.fields.is_none() {
+                continue;
+            }
+            let Some(predicted) = self.predicted.get(&saved.object) else {
                 continue;
             };
             if let Some(live) = &self.live_objects.value(&saved.object) {
                 let set = saved.set.unpack().union(&FieldSet::difference(live, &predicted.unpack()));
-                *saved = SavedObject::capture(&saved.object, Some(live), set, saved.ready);
+                *saved = SavedObject::capture(&saved.object, Some(live), set).with_ready(saved.ready);
             }
         }
         saved_objects
@@ -141,7 +153,9 @@ impl ManifestDiff<'_> {
         let live = unpacked.as_ref();
         let owned = |value: &Value| FieldSet::applied_by(self.manager, value).unwrap_or_default();
         let mut set = live.map(owned).unwrap_or_default();
-        if let Some(predicted) = self.predicted.get(object).filter(|_| live.is_some()) {
+        if live.is_some()
+            && let Some(predicted) = self.predicted.get(object)
+        {
             set = set.union(&owned(&predicted.unpack()));
         }
         let target = self.desired.objects.iter().find(|target| target.object.is_same(object));
@@ -155,13 +169,14 @@ impl ManifestDiff<'_> {
         if let Some(target) = target.filter(preserves_replicas) {
             set.remove(&target.replicas.names());
         }
-        SavedObject::capture(object, live, set, is_ready)
+        SavedObject::capture(object, live, set).with_ready(is_ready)
     }
 
     /// Describes drift. Returns the field manager of the first change and a list of the changes, with any other
     /// managers in parentheses.
     fn describe_drift(&self) -> Option<(String, String)> {
-        let (mut first_manager, mut changes) = (None::<String>, Vec::new());
+        let mut first_manager = None::<String>;
+        let mut changes = Vec::new();
         let mut add_change = |changed_by: &str, detail: String| {
             let attribution = if first_manager.get_or_insert_with(|| changed_by.to_owned()) == changed_by {
                 String::new()
@@ -436,7 +451,7 @@ impl LiveState for ManifestDiff<'_> {
             observation,
             message: self.health_message(ready, unchecked, &problems, retained),
             awaits_pod_deletion: !healthy && !runs_rejected && live_objects().all(is_healthy_or_held),
-            cause: problems.into_iter().next().filter(|_| !healthy),
+            cause: if healthy { None } else { problems.into_iter().next() },
         }
     }
 

@@ -21,6 +21,7 @@ use crate::apply::errors::Error;
 use crate::apply::{Applier, state_machine};
 use crate::cluster::assignment::Assignment;
 use crate::cluster::discovery::Kind;
+use crate::cluster::objects::WriteMode;
 use crate::cluster::{self, limits, objects};
 use crate::common::packed::PackedJson;
 use staged::PendingObject;
@@ -77,21 +78,27 @@ struct DryRunResult {
 impl Applier {
     /// Dry-runs all out-of-sync objects.
     pub(super) async fn dry_run_all(&self, ctx: &SyncContext<'_>) -> Result<DryRunResults, Error> {
-        let (diff, needs_dry_run) = (ctx.diff(), needs_dry_run(ctx.assignment, ctx.desired.is_rollback));
+        let diff = ctx.diff();
+        let needs_dry_run = needs_dry_run(ctx.assignment, ctx.desired.is_rollback);
         let is_selected = |target: &&DesiredObject| needs_dry_run && !diff.is_object_in_sync(target);
         let targets: Vec<&DesiredObject> = ctx.desired.objects.iter().filter(is_selected).collect();
         let capacity = Semaphore::new(MAX_CONCURRENT_BYTES as usize);
         let requests: Vec<_> = targets.iter().map(|target| self.dry_run_within(&capacity, ctx, target)).collect();
         let responses: Vec<DryRunResult> = stream::iter(requests).buffered(MAX_CONCURRENCY).try_collect().await?;
-        let unreadable = ctx.unreadable_objects.iter().filter(|_| !ctx.desired.is_rollback);
-        let pending = unreadable.filter_map(|(object, error)| ctx.pending_object(object, error)).collect();
+        let pending = if ctx.desired.is_rollback {
+            Vec::new()
+        } else {
+            ctx.unreadable_objects.iter().filter_map(|(object, error)| ctx.pending_object(object, error)).collect()
+        };
         let irreversible = if needs_dry_run { self.preflight_rollback(ctx, &targets).await? } else { Vec::new() };
         let mut results = DryRunResults { pending, ..DryRunResults::default() };
         for (target, DryRunResult { predicted, adoption, pending, conflicts, rejected, is_replaced }) in
             targets.into_iter().zip(responses)
         {
             // A missing object has nothing to diff against.
-            if let Some(predicted) = predicted.filter(|_| ctx.live_objects.get(&target.object).is_some()) {
+            if let Some(predicted) = predicted
+                && ctx.live_objects.get(&target.object).is_some()
+            {
                 results.predicted.insert(target.object.clone(), predicted);
             }
             if let Some(adoption) = adoption {
@@ -128,7 +135,7 @@ impl Applier {
         };
         if ctx.desired.is_rollback {
             // Nothing blocks a rollback. This dry run only identifies drift.
-            let predicted = self.dry_run_apply(ctx, (target, &kind), true).await.ok().map(PackedJson::new);
+            let predicted = self.dry_run_forced_apply(ctx, target, &kind).await.ok().map(PackedJson::new);
             return Ok(DryRunResult { predicted, ..DryRunResult::default() });
         }
         if !ctx.assignment.sets_only_cron_job_images(object)
@@ -153,30 +160,31 @@ impl Applier {
             && let Some(patched) = target.patch(live)
         {
             let response =
-                objects::patch_object(&self.client, (object, &kind), (live, &patched), &ctx.manager, true).await;
+                objects::patch_object(&self.client, object, &kind, live, &patched, &ctx.manager, WriteMode::DryRun)
+                    .await;
             // A field patch has no conflicts with other managers to examine.
             return ctx.classify_dry_run(target, response.map(|_| None));
         }
         let Some(live) = &live else {
-            return match self.dry_run_apply(ctx, (target, &kind), ctx.forces_conflicts(target)).await {
+            return match self.dry_run_apply(ctx, target, &kind).await {
                 // The object depends on one that is applied earlier, such as its namespace or a binding's role.
                 Err(error) if error.is_not_found() && names_missing_object(ctx, &error) => Ok(DryRunResult::default()),
                 response => ctx.classify_dry_run(target, response.map(|_| None)),
             };
         };
-        self.dry_run_existing(ctx, (target, &kind), live).await
+        self.dry_run_existing(ctx, target, &kind, live).await
     }
 
     /// Dry-runs an object that already exists, and plans which fields the rollout takes over from other managers.
     async fn dry_run_existing(
         &self,
         ctx: &SyncContext<'_>,
-        object_and_kind: (&DesiredObject, &Kind),
+        target: &DesiredObject,
+        kind: &Kind,
         live: &Value,
     ) -> Result<DryRunResult, Error> {
-        let (target, _) = object_and_kind;
         // 1. Dry-run the apply. After a conflict, repeat it with force to get a prediction.
-        let first_response = self.dry_run_apply(ctx, object_and_kind, ctx.forces_conflicts(target)).await;
+        let first_response = self.dry_run_apply(ctx, target, kind).await;
         // Further dry runs are pointless while a webhook is unreachable.
         if first_response.as_ref().is_err_and(|error| error.webhook_failure().is_some()) {
             return ctx.classify_dry_run(target, first_response.map(|_| None));
@@ -184,11 +192,10 @@ impl Applier {
         let mut conflicts = first_response.as_ref().err().map(cluster::Error::field_conflicts).unwrap_or_default();
         let has_conflicts = !conflicts.is_empty();
         let is_schema_mismatch = first_response.as_ref().err().is_some_and(|error| error.schema_mismatch().is_some());
-        let response =
-            if has_conflicts { self.dry_run_apply(ctx, object_and_kind, true).await } else { first_response };
+        let response = if has_conflicts { self.dry_run_forced_apply(ctx, target, kind).await } else { first_response };
         let response = response.map(PackedJson::new);
         // 2. Predict the object that the manifest alone would create. Nothing is created.
-        let predicted_new = match self.dry_run_create(ctx, object_and_kind).await {
+        let predicted_new = match self.dry_run_create(ctx, target, kind).await {
             Ok(predicted_new) => predicted_new,
             // A conflict may have ended the first dry run before any webhook was called.
             Err(Error::Object { source, .. }) if source.webhook_failure().is_some() => {
@@ -204,11 +211,11 @@ impl Applier {
             ..ctx.adopter(target, live, &rollout_exists)
         };
         let with_unified_versions =
-            takeover::unify_managed_versions(live).filter(|_| is_schema_mismatch && predicted_new.is_some());
-        let with_restored_owners = self.restore_managed_fields(ctx, object_and_kind, live).await?;
+            if is_schema_mismatch && predicted_new.is_some() { takeover::unify_managed_versions(live) } else { None };
+        let with_restored_owners = self.restore_managed_fields(ctx, target, kind, live).await?;
         let live = with_unified_versions.as_ref().or(with_restored_owners.as_ref()).unwrap_or(live);
         let recreated = match &predicted_new {
-            Some(predicted_new) => self.dry_run_recreate(ctx, object_and_kind, (live, predicted_new)).await?,
+            Some(predicted_new) => self.dry_run_recreate(ctx, target, kind, live, predicted_new).await?,
             None => None,
         };
         let baseline =
@@ -255,7 +262,7 @@ impl Applier {
         };
         // 6. Build the result: the prediction or rejection, the conflict messages and the adoption plan.
         let mut result = ctx.classify_dry_run(target, response)?;
-        let predicted = result.predicted.as_ref().filter(|_| has_conflicts).map(PackedJson::unpack);
+        let predicted = if has_conflicts { result.predicted.as_ref().map(PackedJson::unpack) } else { None };
         let predicted = predicted.as_ref().unwrap_or(live);
         let mut messages: Vec<String> =
             conflicts.iter().map(|field| rejections::describe_conflict(field, live, predicted)).collect();
@@ -265,7 +272,9 @@ impl Applier {
         if !messages.is_empty() {
             result.conflicts = Some(rejections::conflict_message(&target.object, messages));
         }
-        if let Some(predicted) = result.predicted.as_mut().filter(|_| !adoption.stale_if_forced.is_empty()) {
+        if !adoption.stale_if_forced.is_empty()
+            && let Some(predicted) = result.predicted.as_mut()
+        {
             predicted.edit(|predicted| record_stale_fields(predicted, &ctx.manager, &adoption.stale_if_forced));
         }
         adoption.stale_fields.remove(&["metadata"]);
@@ -377,7 +386,8 @@ impl SyncContext<'_> {
         live: &Value,
         rollout_exists: &'a (dyn Fn(&str) -> bool + Sync),
     ) -> Adopter<'a> {
-        let (manager, is_forced) = (self.manager.as_str(), self.is_forced());
+        let manager = self.manager.as_str();
+        let is_forced = self.is_forced();
         let preserved_replicas = target.preserved_replicas(live, &self.manager).map(|_| &target.replicas);
         Adopter {
             manager,
@@ -461,7 +471,8 @@ mod tests {
 
     fn assignment_with(intent: Intent, on_drift: OnDrift, outcome: ReportOutcome) -> Assignment {
         let mut spec = manifest_assignment().spec;
-        (spec.intent, spec.on_drift) = (intent, on_drift);
+        spec.intent = intent;
+        spec.on_drift = on_drift;
         Assignment::from_object(&with_status(&spec, outcome, None))
     }
 
@@ -496,7 +507,9 @@ mod tests {
             ("spec.loadBalancerClass", "spec loadBalancerClass"),
             ("data", "data"),
         ] {
-            let (code, message, causes) = (422, String::new(), vec![cause(field)]);
+            let code = 422;
+            let message = String::new();
+            let causes = vec![cause(field)];
             let error = cluster::Error::Status { operation: "apply an object", code, message, causes };
             assert_eq!(rejected_locations(&error)[0].join(" "), location);
         }

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::desired::DesiredObject;
 use super::errors::Error;
-use super::policy::Policy;
+use super::policy::{Denied, Policy};
 use super::{Applier, SyncContext};
 use crate::cluster::assignment::Assignment;
 use crate::cluster::discovery::Kind;
@@ -17,9 +17,10 @@ impl Applier {
     /// Every request for a rollout's object needs a [`Kind`], so this check covers reads, dry runs, writes, pruning and
     /// rollbacks, whether the reference comes from the assignment or from the stored state.
     pub(super) async fn find_allowed_kind(&self, object: &ObjectRef) -> Result<Option<Kind>, Error> {
-        reject(self.policy.check_object(object))?;
+        self.policy.check_object(object)?;
         let Some(kind) = self.kinds.find(&self.client, object).await? else { return Ok(None) };
-        reject(kind.check_scope(object).or_else(|| self.policy.check_resource(object, &kind.resource.plural)))?;
+        kind.check_scope(object).map_err(Error::NotAllowed)?;
+        self.policy.check_resource(object, &kind.resource.plural)?;
         Ok(Some(kind))
     }
 
@@ -32,7 +33,7 @@ impl Applier {
     ) -> Result<Option<Kind>, Error> {
         match self.find_allowed_kind(object).await {
             Err(Error::NotAllowed(_)) if assignment.sets_only_cron_job_images(object) => {
-                reject(self.policy.check_images_of(object))?;
+                self.policy.check_images_of(object)?;
                 Ok(self.kinds.find(&self.client, object).await?)
             }
             result => result,
@@ -46,7 +47,7 @@ impl Applier {
         }
         let live = ctx.live_objects.value(&target.object);
         let patched = live.as_ref().and_then(|live| target.patch(live));
-        let live = live.as_ref().filter(|_| patched.is_some());
+        let live = if patched.is_some() { live.as_ref() } else { None };
         let next = &patched.unwrap_or_else(|| target.manifest.unpack());
         let role = match Policy::bound_role(&target.object, next) {
             Some(role) => match ctx.desired.objects_and_hooks().find(|other| other.object.is_same(&role)) {
@@ -55,7 +56,7 @@ impl Applier {
             },
             None => None,
         };
-        reject(self.policy.check_change(target, (live, next), role.as_ref()))
+        Ok(self.policy.check_change(target, live, next, role.as_ref())?)
     }
 
     /// Returns a rejection for each object that the change would update or prune, and that a rollback may not restore.
@@ -67,7 +68,8 @@ impl Applier {
         ctx: &SyncContext<'_>,
         targets: &[&DesiredObject],
     ) -> Result<Vec<String>, Error> {
-        let (desired, mut rejected) = (&ctx.desired, Vec::new());
+        let desired = &ctx.desired;
+        let mut rejected = Vec::new();
         let has_started = ctx.assignment.applied_hash() == Some(&desired.hash)
             || ctx.stored.state.has_started(&desired.hash, &ctx.assignment.spec.rollout);
         if desired.is_rollback || has_started {
@@ -75,7 +77,10 @@ impl Applier {
         }
         let updated: Vec<&ObjectRef> = targets.iter().map(|target| &target.object).collect();
         for object in updated.into_iter().chain(&desired.to_prune) {
-            let Some(live) = ctx.live_objects.get(object).filter(|_| self.policy.restricts_content(object)) else {
+            if !self.policy.restricts_content(object) {
+                continue;
+            }
+            let Some(live) = ctx.live_objects.get(object) else {
                 continue;
             };
             let live = &live.value.unpack();
@@ -83,7 +88,9 @@ impl Applier {
                 Some(role) => self.read_role(&role).await?,
                 None => None,
             };
-            rejected.extend(self.policy.check_restore(object, live, role.as_ref()));
+            if let Err(denied) = self.policy.check_restore(object, live, role.as_ref()) {
+                rejected.push(denied.to_string());
+            }
         }
         Ok(rejected)
     }
@@ -92,7 +99,8 @@ impl Applier {
     pub(super) async fn check_write(
         &self,
         ctx: &SyncContext<'_>,
-        (target, kind): (&DesiredObject, &Kind),
+        target: &DesiredObject,
+        kind: &Kind,
         live: Option<&Value>,
     ) -> Result<(), Error> {
         if !self.policy.restricts_content(&target.object) {
@@ -100,13 +108,13 @@ impl Applier {
         }
         let next = match live.and_then(|live| target.patch(live)) {
             Some(patched) => patched,
-            None => self.dry_run_apply(ctx, (target, kind), true).await?,
+            None => self.dry_run_forced_apply(ctx, target, kind).await?,
         };
         let role = match Policy::bound_role(&target.object, &next) {
             Some(role) => self.read_role(&role).await?,
             None => None,
         };
-        reject(self.policy.check_change(target, (live, &next), role.as_ref()))
+        Ok(self.policy.check_change(target, live, &next, role.as_ref())?)
     }
 
     /// Reads the role of a binding. Returns `None` if it does not exist or the agent may not read it.
@@ -119,6 +127,8 @@ impl Applier {
     }
 }
 
-fn reject(rejection: Option<String>) -> Result<(), Error> {
-    rejection.map_or(Ok(()), |message| Err(Error::NotAllowed(message)))
+impl From<Denied> for Error {
+    fn from(denied: Denied) -> Self {
+        Self::NotAllowed(denied.to_string())
+    }
 }

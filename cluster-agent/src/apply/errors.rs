@@ -272,7 +272,8 @@ mod tests {
 
     fn assignment_with(intent: Intent) -> Assignment {
         let mut spec = objects::manifest_assignment().spec;
-        (spec.intent, spec.on_deadline) = (intent, crds::OnDeadline::Rollback);
+        spec.intent = intent;
+        spec.on_deadline = crds::OnDeadline::Rollback;
         Assignment::from_object(&accepted(&spec, None))
     }
 

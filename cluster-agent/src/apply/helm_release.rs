@@ -35,15 +35,16 @@ impl Applier {
         let mut unreadable = (targets.len() > MAX_MANAGED_WORKLOADS)
             .then(|| format!("the release has more than {MAX_MANAGED_WORKLOADS}; set disableWait to false, and remove healthCheckExprs"));
         for target in targets.iter().take(MAX_MANAGED_WORKLOADS) {
-            if let Some(rejection) = self.policy.check_images(target) {
-                unreadable = Some(rejection);
+            if let Err(denied) = self.policy.check_images(target) {
+                unreadable = Some(denied.to_string());
                 continue;
             }
             let live = limits::hold_packed(Box::pin(self.read_release_workload(assignment, target))).await?;
             release.workloads.insert(&target.object(), live);
         }
         if release.readiness == Readiness::Ready {
-            judge_workloads(&mut release, unreadable.filter(|_| !flux_waits));
+            let unchecked = if flux_waits { None } else { unreadable };
+            judge_workloads(&mut release, unchecked);
         }
         Ok(release)
     }

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use crds::{AssignedWorkload, Intent, ReportOutcome, images_hash};
+use kube::api::PatchParams;
 
 pub(super) use self::patch::field_manager_name;
 use self::plan::{ImageStep, plan_image_step};
@@ -43,12 +44,13 @@ impl Applier {
         target: &AssignedWorkload,
         mut live: Option<Workload>,
     ) -> Result<Option<SyncResult>, Error> {
-        if let Some(message) = self.policy.check_images(target) {
+        if let Err(denied) = self.policy.check_images(target) {
+            let message = denied.to_string();
             return Ok(Some(plan::build_assessment(assignment, None, ReportOutcome::Rejected, message).into()));
         }
         if let Some(live) = &mut live {
             self.detect_rewritten_images(assignment, target, live).await;
-            if let Some(message) = self.check_images_gitops(assignment, target, live).await {
+            if let Some(message) = self.find_image_gitops_conflict(assignment, target, live).await {
                 let assessment =
                     plan::build_assessment(assignment, Some(live), ReportOutcome::ManagedByGitOps, message);
                 return Ok(Some(assessment.into()));
@@ -63,10 +65,10 @@ impl Applier {
                         Box::pin(classifier.classify_workload(&target.namespace, &target.name, live)).await;
                 }
                 let images = plan::desired_images(assignment);
-                Ok(Some(self.recover_stuck_pods(assignment, (target, live), images, *assessment).await?.into()))
+                Ok(Some(self.recover_stuck_pods(assignment, target, live, images, *assessment).await?.into()))
             }
             (ImageStep::Apply { images, drifted }, Some(live)) => {
-                self.apply_images(assignment, (target, live), &images, drifted).await
+                self.apply_images(assignment, target, live, &images, drifted).await
             }
             // Unreachable: the caller handles withdrawals, and the plan never applies to a missing workload.
             (ImageStep::Withdraw | ImageStep::Apply { .. }, _) => Ok(None),
@@ -74,13 +76,16 @@ impl Applier {
     }
 
     /// Returns a message for the user if Argo CD or Flux would revert the images.
-    async fn check_images_gitops(
+    async fn find_image_gitops_conflict(
         &self,
         assignment: &Assignment,
         target: &AssignedWorkload,
         live: &Workload,
     ) -> Option<String> {
-        let owner = live.gitops_owner.as_ref().filter(|_| gitops::needs_gitops_check(assignment))?;
+        if !gitops::needs_gitops_check(assignment) {
+            return None;
+        }
+        let owner = live.gitops_owner.as_ref()?;
         let desired = plan::desired_images(assignment).filter(|desired| !live.runs_images(desired))?;
         let manager = field_manager_name(&assignment.spec.rollout.name);
         let paths: Vec<String> = desired.keys().filter_map(|name| live.image_paths.get(name).cloned()).collect();
@@ -90,7 +95,7 @@ impl Applier {
             live.last_image_manager(name, &manager).is_some_and(|other_manager| owner.is_manager(other_manager))
         };
         let was_applied = assignment.applied_hash() == Some(&images_hash(&desired));
-        owner.check_conflict(&self.client, assignment, fields, was_applied && desired.keys().any(is_reverted)).await
+        owner.find_conflict(&self.client, assignment, fields, was_applied && desired.keys().any(is_reverted)).await
     }
 
     /// Detects images that an admission policy has rewritten, for example to point to a registry mirror.
@@ -110,7 +115,8 @@ impl Applier {
         }
         let manager = field_manager_name(&assignment.spec.rollout.name);
         let body = patch::build_apply_body(target, live, &desired, &manager);
-        if let Ok(admitted) = patch::apply(&self.client, target, &body, (&manager, true)).await {
+        let parameters = PatchParams::apply(&manager).force().dry_run();
+        if let Ok(admitted) = patch::apply(&self.client, target, &body, &parameters).await {
             live.record_rewritten(&desired, &admitted);
         }
     }
@@ -125,7 +131,8 @@ impl Applier {
         let images = plan::previous_images(assignment)?;
         let manager = field_manager_name(&assignment.spec.rollout.name);
         let body = patch::build_apply_body(target, live, &images, &manager);
-        let error = patch::apply(&self.client, target, &body, (&manager, true)).await.err()?;
+        let parameters = PatchParams::apply(&manager).force().dry_run();
+        let error = patch::apply(&self.client, target, &body, &parameters).await.err()?;
         let workload_name = format!("{} {}/{}", target.kind, target.namespace, target.name);
         error.rejection().map(|message| format!("{workload_name}: {message}"))
     }
@@ -136,7 +143,8 @@ impl Applier {
     pub(super) async fn recover_stuck_pods(
         &self,
         assignment: &Assignment,
-        (target, live): (&AssignedWorkload, Option<&Workload>),
+        target: &AssignedWorkload,
+        live: Option<&Workload>,
         images: Option<BTreeMap<String, String>>,
         mut assessment: Assessment,
     ) -> Result<Assessment, Error> {
@@ -155,7 +163,7 @@ impl Applier {
                 self.policy.pod_deletion_value()
             )
         };
-        let detail = match self.delete_stuck_pod(assignment, (target, live), images).await {
+        let detail = match self.delete_stuck_pod(assignment, target, live, images).await {
             Ok(None) => return Ok(assessment),
             Ok(Some(pod)) => format!("deleted unready pod '{pod}' of an earlier revision"),
             Err(Error::NotAllowed(reason)) => needs_deletion(&reason),
@@ -172,7 +180,8 @@ impl Applier {
     async fn delete_stuck_pod(
         &self,
         assignment: &Assignment,
-        (target, live): (&AssignedWorkload, &Workload),
+        target: &AssignedWorkload,
+        live: &Workload,
         images: Option<BTreeMap<String, String>>,
     ) -> Result<Option<String>, Error> {
         let pods = stuck_pods::list_pods(&self.client, target, live).await?;
@@ -199,20 +208,23 @@ impl Applier {
     async fn apply_images(
         &self,
         assignment: &Assignment,
-        (target, live): (&AssignedWorkload, &Workload),
+        target: &AssignedWorkload,
+        live: &Workload,
         images: &BTreeMap<String, String>,
         drifted: bool,
     ) -> Result<Option<SyncResult>, Error> {
         self.check_fence(assignment).await?;
         let manager = field_manager_name(&assignment.spec.rollout.name);
         let body = patch::build_apply_body(target, live, images, &manager);
-        let change = patch::apply(&self.client, target, &body, (&manager, false));
+        let parameters = PatchParams::apply(&manager).force();
+        let change = patch::apply(&self.client, target, &body, &parameters);
         let mut applied = match self.with_lease(change).await {
             Err(Error::Cluster(error)) => return self.handle_apply_error(assignment, live, error).map(Some),
             result => result?,
         };
         self.metrics.record_apply(apply_result_label(assignment, drifted));
-        let (rollout, intent) = (&assignment.spec.rollout.name, assignment.spec.intent.as_str());
+        let rollout = &assignment.spec.rollout.name;
+        let intent = assignment.spec.intent.as_str();
         tracing::info!(rollout, intent, fence = %assignment.spec.fence, drifted, "applied images");
         let purpose = if drifted { WritePurpose::Repair } else { WritePurpose::Apply };
         self.changes.record(assignment, purpose, &describe_images(assignment, &live.images(), &applied.images()));
@@ -240,7 +252,8 @@ impl Applier {
         live: &Workload,
         error: cluster::Error,
     ) -> Result<SyncResult, Error> {
-        let Some(message) = error.rejection().filter(|_| !error.is_not_found()).map(ToOwned::to_owned) else {
+        let rejection = if error.is_not_found() { None } else { error.rejection() };
+        let Some(message) = rejection.map(ToOwned::to_owned) else {
             self.metrics.record_apply(if error.is_conflict() { "conflict" } else { "failed" });
             return Err(error.into());
         };

@@ -148,9 +148,7 @@ impl Applier {
                 target.leave_replicas_to_autoscaler(live);
             }
         }
-        if let Some(message) = policy::validate_manifests(&desired, rollout) {
-            return Err(Rejection::Invalid(message));
-        }
+        policy::validate_manifests(&desired, rollout).map_err(Rejection::Invalid)?;
         unreadable::exclude_unreadable(&mut desired, unreadable.iter().map(|(object, _)| object).chain(&forbidden));
         let manager = images::field_manager_name(rollout);
         stored.state.recover_inventory(&manager, |object| live_objects.get(object));
@@ -196,7 +194,7 @@ impl Applier {
             ));
         }
         Box::pin(self.restore_recreated(ctx)).await?;
-        if let Some(message) = self.check_objects_gitops(ctx).await {
+        if let Some(message) = self.find_gitops_conflict(ctx).await {
             let workload = Some(ctx.diff().health().observation);
             return Ok((
                 state_machine::build_assessment(assignment, workload, ReportOutcome::ManagedByGitOps, message),
@@ -204,7 +202,8 @@ impl Applier {
             ));
         }
         // Nothing has been changed yet, so no deadline applies.
-        if let Some(rejection) = ctx.dry_runs.blocking_rejection().filter(|_| assignment.spec.intent == Intent::Observe)
+        if assignment.spec.intent == Intent::Observe
+            && let Some(rejection) = ctx.dry_runs.blocking_rejection()
         {
             return Err(SyncError::Rejected(rejection));
         }
@@ -247,7 +246,7 @@ impl Applier {
         {
             let objects = ctx.desired.objects.iter().filter_map(|target| ctx.live_objects.get(&target.object));
             let unready = objects.filter(|live| !live.readiness.is_ready_or_unchecked()).collect();
-            let may_read = |target: &AssignedWorkload| self.policy.check_images(target).is_none();
+            let may_read = |target: &AssignedWorkload| self.policy.check_images(target).is_ok();
             observation.pod_state = Box::pin(classifier.classify_objects(unready, may_read)).await;
         }
     }
@@ -323,7 +322,7 @@ impl Applier {
                 images: live.images(),
             };
             assessment = self
-                .recover_stuck_pods(ctx.assignment, (&target, Some(&live)), Some(BTreeMap::new()), assessment)
+                .recover_stuck_pods(ctx.assignment, &target, Some(&live), Some(BTreeMap::new()), assessment)
                 .await?;
         }
         Ok(assessment)

@@ -31,7 +31,12 @@ pub enum Chart {
     Hub,
 }
 
-/// Limits what rollouts may change. Each check returns the reason for a rejection, or `None` if it passes.
+/// A refusal by the [`Policy`]. Holds the message for the user.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Denied(String);
+
+/// Limits what rollouts may change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Policy {
     /// The chart whose values rejections name.
@@ -54,7 +59,7 @@ pub struct Policy {
 
 impl Policy {
     /// Checks that rollouts may read this workload and change its images.
-    pub fn check_images(&self, target: &AssignedWorkload) -> Option<String> {
+    pub fn check_images(&self, target: &AssignedWorkload) -> Result<(), Denied> {
         let AssignedWorkload { kind, namespace, name, images: _ } = target;
         let object = ObjectRef {
             api_version: "apps/v1".to_owned(),
@@ -66,24 +71,22 @@ impl Policy {
     }
 
     /// Checks that rollouts may read this `apps/v1` workload or `CronJob` and change its images.
-    pub fn check_images_of(&self, object: &ObjectRef) -> Option<String> {
+    pub fn check_images_of(&self, object: &ObjectRef) -> Result<(), Denied> {
         let namespace = &object.namespace;
-        if let Some(rejection) = validate_reference(object).or_else(|| self.check_hub_namespace(object, namespace)) {
-            return Some(rejection);
-        }
+        self.check_reference(object, namespace)?;
         let is_protected = ["", &self.agent_namespace].contains(&namespace.as_str())
             || (namespace == SYSTEM_NAMESPACE && !self.manifests.cluster_admin);
         if self.image_namespaces.contains(namespace) || (self.image_namespaces.is_empty() && !is_protected) {
-            return None;
+            return Ok(());
         }
         let listed = self.image_namespaces.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
         let allowed = if listed.is_empty() { listed } else { format!(" (allowed: {listed})") };
         let value = self.chart_value("workloads.namespaces", "workloadNamespaces");
-        Some(format!("image changes in namespace '{namespace}' are not allowed{allowed}; add it to {value}"))
+        Err(Denied(format!("image changes in namespace '{namespace}' are not allowed{allowed}; add it to {value}")))
     }
 
     /// Checks the part of the policy that does not depend on API discovery: the object's namespace, group and name.
-    pub fn check_object(&self, object: &ObjectRef) -> Option<String> {
+    pub fn check_object(&self, object: &ObjectRef) -> Result<(), Denied> {
         let namespace = object.scope_namespace();
         let is_own_crd = (object.group(), object.kind.as_str()) == ("apiextensions.k8s.io", "CustomResourceDefinition")
             && object.name.split_once('.').is_some_and(|(_, group)| group == crds::GROUP);
@@ -92,44 +95,47 @@ impl Policy {
             || is_own_crd
             || (object.is_namespace() && namespace == SYSTEM_NAMESPACE)
         {
-            return Some(format!("{object}: rollouts may not change the agent's own objects or system namespaces"));
+            return Err(Denied(format!(
+                "{object}: rollouts may not change the agent's own objects or system namespaces"
+            )));
         }
         if (object.group(), object.kind.as_str()) == ("batch", "Job") && object.name.starts_with(JOB_NAME_PREFIX) {
-            return Some(format!(
+            return Err(Denied(format!(
                 "{object}: the prefix {JOB_NAME_PREFIX} is reserved for analysis Jobs; rename the Job"
-            ));
+            )));
         }
-        validate_reference(object).or_else(|| self.check_hub_namespace(object, namespace))
+        self.check_reference(object, namespace)
     }
 
     /// Checks that an analysis may run this Job, which requires that rollouts can already run code in its namespace.
-    pub fn check_job(&self, job: &ObjectRef) -> Option<String> {
+    pub fn check_job(&self, job: &ObjectRef) -> Result<(), Denied> {
         if !self.jobs.enabled {
-            return Some(format!("analysis Jobs are disabled; set {} to true", self.jobs_value("enabled")));
+            return Err(Denied(format!("analysis Jobs are disabled; set {} to true", self.jobs_value("enabled"))));
         }
         self.check_analysis_namespace(job)
     }
 
     /// Checks that a web check may call this Service. Code that a rollout runs in the namespace could call it too.
-    pub fn check_web(&self, namespace: &str, service: &str) -> Option<String> {
+    pub fn check_web(&self, namespace: &str, service: &str) -> Result<(), Denied> {
         if !self.allows_web_checks {
             let value = self.chart_value("analysis.web.enabled", "analysis.web.enabled");
-            return Some(format!("web checks of Services are disabled; set {value} to true"));
+            return Err(Denied(format!("web checks of Services are disabled; set {value} to true")));
         }
         let [api_version, kind, namespace, name] = ["v1", "Service", namespace, service].map(str::to_owned);
         self.check_analysis_namespace(&ObjectRef { api_version, kind, namespace, name })
     }
 
-    fn check_analysis_namespace(&self, object: &ObjectRef) -> Option<String> {
+    fn check_analysis_namespace(&self, object: &ObjectRef) -> Result<(), Denied> {
         let namespace = &object.namespace;
         if namespace.is_empty() || *namespace == self.agent_namespace {
-            return Some(format!("an analysis cannot run in namespace '{namespace}'; use another namespace"));
+            return Err(Denied(format!("an analysis cannot run in namespace '{namespace}'; use another namespace")));
         }
         if self.manifests.allows_pods(namespace) {
-            return validate_reference(object).or_else(|| self.check_hub_namespace(object, namespace));
+            return self.check_reference(object, namespace);
         }
-        self.check_images_of(object)
-            .map(|reason| format!("an analysis needs a namespace in which rollouts can run an image: {reason}"))
+        self.check_images_of(object).map_err(|reason| {
+            Denied(format!("an analysis needs a namespace in which rollouts can run an image: {reason}"))
+        })
     }
 
     /// Limits the pod template of an analysis Job to what deploying in the namespace allows (rule 68).
@@ -137,7 +143,7 @@ impl Policy {
     /// # Errors
     ///
     /// Returns the fields that are not allowed, and the chart values that would allow them.
-    pub fn restrict_job_pod(&self, namespace: &str, template: &mut Value) -> Result<(), String> {
+    pub fn restrict_job_pod(&self, namespace: &str, template: &mut Value) -> Result<(), Denied> {
         if self.manifests.allows_pods(namespace) || self.jobs.has(JobGrant::Unrestricted, namespace) {
             return Ok(());
         }
@@ -146,7 +152,7 @@ impl Policy {
         };
         let missing: Vec<String> = self.jobs.find_missing(namespace, template).into_iter().map(describe).collect();
         if !missing.is_empty() {
-            return Err(missing.join("; "));
+            return Err(Denied(missing.join("; ")));
         }
         // The default account can have permissions that no workload in the namespace has.
         if !self.jobs.has(JobGrant::ServiceAccount, &format!("{namespace}/{}", service_account(template))) {
@@ -156,18 +162,18 @@ impl Policy {
     }
 
     /// Checks that rollouts may read and change this object. `resource` is the plural name of its kind.
-    pub fn check_resource(&self, object: &ObjectRef, resource: &str) -> Option<String> {
+    pub fn check_resource(&self, object: &ObjectRef, resource: &str) -> Result<(), Denied> {
         if self.manifests.allows_object(object, resource) {
-            return None;
+            return Ok(());
         }
         let group = if object.group().is_empty() { "the core API group" } else { object.group() };
         let value = match object.namespace.as_str() {
             "" => self.manifests_value("cluster.rules"),
             namespace => self.manifests_value(&format!("namespaced for namespace '{namespace}'")),
         };
-        Some(format!(
+        Err(Denied(format!(
             "{object}: rollouts may not manage this kind here; add {resource} of {group} to {value}; {COMMAND_HINT}"
-        ))
+        )))
     }
 
     /// Returns true if the object's content can grant privileges, so that [`Self::check_change`] must see each write.
@@ -181,12 +187,13 @@ impl Policy {
     pub fn check_change(
         &self,
         target: &DesiredObject,
-        (live, next): (Option<&Value>, &Value),
+        live: Option<&Value>,
+        next: &Value,
         role: Option<&Value>,
-    ) -> Option<String> {
+    ) -> Result<(), Denied> {
         let object = &target.object;
         if !self.restricts_content(object) {
-            return None;
+            return Ok(());
         }
         if object.is_namespace() {
             let manifest = target.manifest.unpack();
@@ -195,32 +202,33 @@ impl Policy {
             let label = labels.find(|label| {
                 live.map_or(&Value::Null, |live| &live["metadata"]["labels"][label])
                     != &next["metadata"]["labels"][label]
-            })?;
+            });
+            let Some(label) = label else { return Ok(()) };
             let value = self.manifests_value("podSecurityLabels");
-            return Some(format!(
+            return Err(Denied(format!(
                 "{object}: rollouts may not set or remove the Pod Security label {label}; enable {value} to allow it; {COMMAND_HINT}"
-            ));
+            )));
         }
-        let escalation = rbac::check_grant(object, next, role, &self.manifests).err()?;
-        Some(format!("{object}: {escalation}; enable {} to allow it; {COMMAND_HINT}", self.escalation_value(object)))
+        let Err(escalation) = rbac::check_grant(object, next, role, &self.manifests) else { return Ok(()) };
+        Err(Denied(format!("{object}: {escalation}; enable {} to allow it; {COMMAND_HINT}", self.escalation_value(object))))
     }
 
     /// Checks that [`Self::check_change`] would let a rollback restore `live`, the current content of an object. `role`
     /// is as for that function.
-    pub fn check_restore(&self, object: &ObjectRef, live: &Value, role: Option<&Value>) -> Option<String> {
+    pub fn check_restore(&self, object: &ObjectRef, live: &Value, role: Option<&Value>) -> Result<(), Denied> {
         if object.group() != rbac::GROUP || self.manifests.allows_escalation(object) {
-            return None;
+            return Ok(());
         }
-        let escalation = rbac::check_grant(object, live, role, &self.manifests).err()?;
-        Some(format!(
+        let Err(escalation) = rbac::check_grant(object, live, role, &self.manifests) else { return Ok(()) };
+        Err(Denied(format!(
             "{object}: a rollback could not restore the existing object, because {escalation}; change the object by hand first, or enable {}",
             self.escalation_value(object)
-        ))
+        )))
     }
 
     /// Returns the role that a `RoleBinding` grants, or `None` for other objects and for an invalid reference.
     pub fn bound_role(object: &ObjectRef, binding: &Value) -> Option<ObjectRef> {
-        rbac::bound_role(object, binding).filter(|role| validate_reference(role).is_none())
+        rbac::bound_role(object, binding).filter(|role| validate_reference(role).is_ok())
     }
 
     /// Returns the chart value that lets the agent delete stuck pods, for messages.
@@ -240,14 +248,23 @@ impl Policy {
         }
     }
 
+    /// Checks that the reference is valid and that `namespace` does not belong to the hub.
+    fn check_reference(&self, object: &ObjectRef, namespace: &str) -> Result<(), Denied> {
+        validate_reference(object).map_err(Denied)?;
+        self.check_hub_namespace(object, namespace)
+    }
+
     /// Rejects the hub's namespaces, which hold the CA keys and the members' credentials. No value opens them.
-    fn check_hub_namespace(&self, object: &ObjectRef, namespace: &str) -> Option<String> {
+    fn check_hub_namespace(&self, object: &ObjectRef, namespace: &str) -> Result<(), Denied> {
         let is_hub_namespace = FIXED_HUB_NAMESPACES.contains(&namespace) || namespace == self.controller_namespace;
         // An in-cluster agent never shares a namespace with the controller. If the names match, this is not the hub.
         let is_agent_pod_namespace = self.chart == Chart::Member && namespace == self.agent_namespace;
-        (is_hub_namespace && !is_agent_pod_namespace && !namespace.is_empty()).then(|| {
-            format!("{object}: namespace '{namespace}' is reserved for the hub's components; use another namespace")
-        })
+        if is_hub_namespace && !is_agent_pod_namespace && !namespace.is_empty() {
+            return Err(Denied(format!(
+                "{object}: namespace '{namespace}' is reserved for the hub's components; use another namespace"
+            )));
+        }
+        Ok(())
     }
 
     fn escalation_value(&self, object: &ObjectRef) -> String {
@@ -281,8 +298,8 @@ fn pod_security_labels(object: &Value) -> impl Iterator<Item = &String> {
     labels.filter(|label| label.starts_with(POD_SECURITY_LABEL_PREFIX))
 }
 
-/// Validates the manifests and returns a message about the first problem.
-pub fn validate_manifests(desired: &DesiredObjects, rollout: &str) -> Option<String> {
+/// Validates the manifests. The error describes the first problem.
+pub fn validate_manifests(desired: &DesiredObjects, rollout: &str) -> Result<(), String> {
     let has_foreign_label = |manifest: &Value| {
         let label = manifest.pointer("/metadata/labels").and_then(|labels| labels.get(ROLLOUT_LABEL));
         label.is_some_and(|label| label.as_str() != Some(rollout))
@@ -290,30 +307,32 @@ pub fn validate_manifests(desired: &DesiredObjects, rollout: &str) -> Option<Str
     let objects = &desired.objects;
     let is_duplicate =
         |target: &DesiredObject| objects.iter().filter(|other| other.object.is_same(&target.object)).count() > 1;
-    objects.iter().find_map(|target| {
+    for target in objects {
         if is_duplicate(target) {
-            return Some(format!("{} is listed more than once", target.object));
+            return Err(format!("{} is listed more than once", target.object));
         }
         let manifest = target.manifest.unpack();
         if has_foreign_label(&manifest) {
-            return Some(format!(
+            return Err(format!(
                 "{}: the label {ROLLOUT_LABEL} is reserved for the agent; remove it from the manifest",
                 target.object
             ));
         }
         if target.object.is_secret() && target.fields.is_some() {
-            return Some(format!("{}: rollouts may not set the fields of a Secret", target.object));
+            return Err(format!("{}: rollouts may not set the fields of a Secret", target.object));
         }
         if target.object.is_secret() {
-            let error = crds::Manifest(manifest).check_secret().err()?;
-            return Some(format!("{}: {error}", target.object));
+            crds::Manifest(manifest).check_secret().map_err(|error| format!("{}: {error}", target.object))?;
+            continue;
         }
         // A rollback restores the previous fields unchecked.
-        if target.fields.is_some() {
-            return None;
+        if target.fields.is_none()
+            && let Some(message) = duplicate_keys::describe_duplicate(&manifest)
+        {
+            return Err(format!("{}: {message}", target.object));
         }
-        duplicate_keys::describe_duplicate(&manifest).map(|message| format!("{}: {message}", target.object))
-    })
+    }
+    Ok(())
 }
 
 #[cfg(test)]

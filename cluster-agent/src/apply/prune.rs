@@ -20,6 +20,7 @@ use crate::cluster::discovery::Kind;
 use crate::cluster::gitops::GitOpsOwner;
 use crate::cluster::objects::{self, is_terminating};
 use crate::cluster::{claims, limits};
+use crate::health::flux;
 use crate::health::live_objects::LiveObjects;
 
 /// The claims of a pruned `StatefulSet` that the status names. Each costs a request per reconcile.
@@ -52,7 +53,7 @@ impl Applier {
             ctx.desired.to_prune.iter().filter(|object| include(object)).cloned().collect();
         order::sort_for_deletion(&mut to_prune, Clone::clone);
         // A source stays if the object that reads it is retained.
-        to_prune.sort_by_key(|object| object.group() == in_use::FLUX_SOURCES);
+        to_prune.sort_by_key(|object| object.group() == flux::SOURCE_GROUP);
         for object in to_prune {
             let pruned = limits::hold_packed(self.prune_object(ctx, &object))
                 .await
@@ -78,7 +79,7 @@ impl Applier {
         let is_kept =
             is_dropped && (matches!(Retention::of(object, live), Some(Retention::Kept(_))) || is_synced(live));
         let is_shared = self.cache.is_referenced_except_by(&ctx.assignment.own_uids(), object);
-        let action = prune_action(object, live, (ctx.stored.state.entry(object), is_kept || is_shared), &ctx.manager);
+        let action = prune_action(object, live, ctx.stored.state.entry(object), is_kept || is_shared, &ctx.manager);
         match action {
             PruneAction::Wait => return Ok(Some(deletion_message(object))),
             PruneAction::Delete => return self.delete_object(ctx, object, &kind, live).await,
@@ -192,7 +193,8 @@ enum PruneAction {
 fn prune_action(
     object: &ObjectRef,
     live: &Value,
-    (entry, must_keep): (Option<&InventoryEntry>, bool),
+    entry: Option<&InventoryEntry>,
+    must_keep: bool,
     manager: &str,
 ) -> PruneAction {
     let is_created = entry.is_some_and(|entry| entry.created && entry.uid.as_deref() == Some(uid(live).as_str()));
@@ -217,10 +219,8 @@ mod tests {
     #[test]
     fn rule_20_protected_kinds_are_retained_regardless_of_creator() {
         let claim = ObjectRef { kind: "PersistentVolumeClaim".to_owned(), ..config_map_ref("a") };
-        let (fields, none) = (
-            owned_config_map("a", "u1", json!({"x": "1"})),
-            live("a", "u1", json!({}), vec![managed_entry("other", "Apply", 1, &["x"])]),
-        );
+        let fields = owned_config_map("a", "u1", json!({"x": "1"}));
+        let none = live("a", "u1", json!({}), vec![managed_entry("other", "Apply", 1, &["x"])]);
         let entry =
             |uid: &str, created| Some(InventoryEntry { uid: Some(uid.to_owned()), created, ..created_entry("a") });
         let rows = [
@@ -234,17 +234,17 @@ mod tests {
         ];
         for (entry, live, plain, protected) in rows {
             let actions = [config_map_ref("a"), claim.clone()]
-                .map(|object| prune_action(&object, live, (entry.as_ref(), false), OWN_MANAGER));
+                .map(|object| prune_action(&object, live, entry.as_ref(), false, OWN_MANAGER));
             assert_eq!(actions, [plain, protected], "{entry:?} {live}");
         }
     }
 
     #[test]
     fn rule_07_object_desired_by_another_rollout_is_not_deleted() {
-        let (object, live) = (config_map_ref("a"), owned_config_map("a", "u1", json!({"x": "1"})));
+        let object = config_map_ref("a");
+        let live = owned_config_map("a", "u1", json!({"x": "1"}));
         let entry = created_entry("a");
-        let actions =
-            [false, true].map(|must_keep| prune_action(&object, &live, (Some(&entry), must_keep), OWN_MANAGER));
+        let actions = [false, true].map(|must_keep| prune_action(&object, &live, Some(&entry), must_keep, OWN_MANAGER));
         assert_eq!(actions, [PruneAction::Delete, PruneAction::HandOver]);
     }
 
@@ -254,9 +254,9 @@ mod tests {
         live["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
         let object = config_map_ref("a");
         let mut entry = created_entry("a");
-        assert_eq!(prune_action(&object, &live, (Some(&entry), false), OWN_MANAGER), PruneAction::Wait);
+        assert_eq!(prune_action(&object, &live, Some(&entry), false, OWN_MANAGER), PruneAction::Wait);
         // An object that the rollout did not create is handed over instead.
         entry.created = false;
-        assert_eq!(prune_action(&object, &live, (Some(&entry), false), OWN_MANAGER), PruneAction::HandOver);
+        assert_eq!(prune_action(&object, &live, Some(&entry), false, OWN_MANAGER), PruneAction::HandOver);
     }
 }

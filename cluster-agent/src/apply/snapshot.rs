@@ -146,12 +146,18 @@ pub struct InventoryEntry {
 }
 
 impl SavedObject {
-    /// Captures the fields in `set` from a live object.
-    pub fn capture(object: &ObjectRef, live: Option<&Value>, set: FieldSet, ready: bool) -> Self {
+    /// Captures the fields in `set` from a live object, which counts as not ready.
+    pub fn capture(object: &ObjectRef, live: Option<&Value>, set: FieldSet) -> Self {
         // A Secret is saved as missing, so that a rollback does not restore it. Pruning never finds it either.
-        let fields = live.filter(|_| !object.is_secret()).map(|live| PackedJson::new(set.project(live)));
-        let (uid, ready) = (live.map(uid), ready && live.is_some());
-        Self { object: object.clone(), uid, set: PackedJson::new(set), fields, replicas: None, ready }
+        let fields = if object.is_secret() { None } else { live.map(|live| PackedJson::new(set.project(live))) };
+        let uid = live.map(uid);
+        Self { object: object.clone(), uid, set: PackedJson::new(set), fields, replicas: None, ready: false }
+    }
+
+    /// Records whether the object was ready. A missing object is never ready.
+    #[must_use]
+    pub fn with_ready(self, ready: bool) -> Self {
+        Self { ready: ready && self.uid.is_some(), ..self }
     }
 
     /// Captures the fields of all managers but `except`, for an object that is about to be deleted.
@@ -159,7 +165,7 @@ impl SavedObject {
         let mut set = FieldSet::managed_in(live);
         set.remove(except);
         set.remove(&["metadata", "annotations", "deployment.kubernetes.io/revision"]);
-        Self { replicas: live.pointer("/spec/replicas").cloned(), ..Self::capture(object, Some(live), set, false) }
+        Self { replicas: live.pointer("/spec/replicas").cloned(), ..Self::capture(object, Some(live), set) }
     }
 
     /// Adds fields that are captured for the first time. Previously captured fields keep their values.
@@ -167,9 +173,13 @@ impl SavedObject {
         // An object that was missing stays missing, even if it has been created since.
         let Some(fields) = &mut self.fields else { return };
         self.replicas = self.replicas.take().or_else(|| current.replicas.clone());
-        let (before, captured) = (self.set.unpack(), current.set.unpack());
-        let (added, set) = (captured.minus(&before), before.union(&captured));
-        if let Some(live) = current.fields.as_ref().filter(|_| !added.is_empty()) {
+        let before = self.set.unpack();
+        let captured = current.set.unpack();
+        let added = captured.minus(&before);
+        let set = before.union(&captured);
+        if !added.is_empty()
+            && let Some(live) = current.fields.as_ref()
+        {
             *fields = PackedJson::new(set.merge(&fields.unpack(), &added.project(&live.unpack())));
         }
         self.set = PackedJson::new(set);
@@ -309,7 +319,8 @@ impl ManifestState {
             let Some(live) = live(&entry.object).filter(|live| entry.uid.as_ref() != Some(&live.uid)) else { continue };
             let live = &live.value.unpack();
             if FieldSet::applied_by(manager, live).is_some() {
-                let (object, uid) = (entry.object.clone(), Some(uid(live)));
+                let object = entry.object.clone();
+                let uid = Some(uid(live));
                 *entry = InventoryEntry {
                     object,
                     uid,
@@ -326,7 +337,8 @@ impl ManifestState {
     pub fn start_change(&mut self, hash: &str, rollout: &AssignedRollout, current: &[SavedObject]) {
         for SavedObject { object, uid, .. } in current {
             if self.entry(object).is_none() {
-                let (object, uid) = (object.clone(), uid.clone());
+                let object = object.clone();
+                let uid = uid.clone();
                 self.inventory.push(InventoryEntry {
                     object,
                     uid,
@@ -358,7 +370,8 @@ impl ManifestState {
     pub fn save_snapshot(
         &mut self,
         previous: Option<&str>,
-        (current_id, current): (String, &[SavedObject]),
+        current_id: String,
+        current: &[SavedObject],
         has_applied: bool,
     ) {
         let snapshot_id = previous.unwrap_or(&current_id).to_owned();

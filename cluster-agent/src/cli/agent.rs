@@ -30,15 +30,17 @@ pub async fn run(settings: AgentSettings, stop: CancellationToken) -> Result<(),
     let hub = HubClient::new(mtls::client_with_proxy(&identity, settings.proxy.as_deref())?, settings.hub_urls.clone())
         .with_identity(Arc::clone(&identity));
     let kube_client = cluster::create_member_client(settings.kubeconfig.as_deref()).await?;
-    let listeners = (listen(settings.listen).await?, listen(settings.operations).await?);
+    let webhook = listen(settings.listen).await?;
+    let operations = listen(settings.operations).await?;
     let metrics = Arc::new(Metrics::default());
     metrics.watch_certificate(&identity);
-    let (prometheus, controller_metrics) = (settings.prometheus.clone(), Arc::clone(&metrics));
+    let prometheus = settings.prometheus.clone();
+    let controller_metrics = Arc::clone(&metrics);
     let context = MemberContext { client: kube_client.clone(), hub, prometheus, metrics: controller_metrics };
     let (controller, writer) = MemberController::new(&settings.member, &settings.common, context);
     tracing::info!(member = settings.member, identity = settings.common.process_name, "starting agent");
 
-    let mut servers = serve(&controller, metrics, listeners, &identity, &stop);
+    let mut servers = serve(&controller, metrics, webhook, operations, &identity, &stop);
     let certificate_settings = CertificateSettings {
         member: &settings.member,
         namespace: &settings.common.namespace,
@@ -76,21 +78,25 @@ pub async fn run(settings: AgentSettings, stop: CancellationToken) -> Result<(),
 fn serve(
     controller: &MemberController,
     metrics: Arc<Metrics>,
-    (webhook, operations): (TcpListener, TcpListener),
+    webhook: TcpListener,
+    operations: TcpListener,
     identity: &Arc<Identity>,
     stop: &CancellationToken,
 ) -> JoinSet<&'static str> {
     let mut servers = JoinSet::new();
-    let (acceptor, outbox) = (Arc::clone(&controller.acceptor), Arc::clone(&controller.outbox));
+    let acceptor = Arc::clone(&controller.acceptor);
+    let outbox = Arc::clone(&controller.outbox);
     let router = webhook::router(acceptor, outbox, controller.lease_watch.clone());
-    let (server_identity, stopping) = (Arc::clone(identity), stop.clone());
+    let server_identity = Arc::clone(identity);
+    let stopping = stop.clone();
     servers.spawn(async move {
         if let Err(error) = mtls::serve(webhook, &server_identity, router, stopping).await {
             tracing::error!(%error, "failed to serve the webhook");
         }
         "webhook server"
     });
-    let (health, cache) = (Arc::clone(&controller.health), Arc::clone(&controller.cache));
+    let health = Arc::clone(&controller.health);
+    let cache = Arc::clone(&controller.cache);
     let probes = AgentProbes { health, cache, identity: Arc::clone(identity) };
     servers.spawn(probes::serve(operations, Arc::new(probes), metrics, stop.clone()));
     servers

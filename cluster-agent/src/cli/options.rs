@@ -157,11 +157,13 @@ impl AgentOptions {
             prometheus_ca_file: ca_file,
             log_format: _,
         } = self;
-        let (member, listen) = (member.unwrap_or_default(), listen.unwrap_or_default());
+        let member = member.unwrap_or_default();
+        let listen = listen.unwrap_or_default();
         let operations = operations.unwrap_or_default();
-        problems.extend(check_dns_label("--member", &member));
+        problems.extend(check_dns_label("--member", &member).err());
         let common = common.validate(Chart::Member, &mut problems);
-        let (hub, proxy) = (parse_hub_urls(&hub, &mut problems), parse_proxy(proxy, &mut problems));
+        let hub = parse_hub_urls(&hub, &mut problems);
+        let proxy = parse_proxy(proxy, &mut problems);
         let prometheus = prometheus_url.map(|url| parse_prometheus(&url, &prometheus_header, token_file, ca_file));
         let prometheus = prometheus.and_then(|parsed| parsed.map_err(|problem| problems.push(problem)).ok());
         let listen = address("--listen", &listen, bind_ip, &mut problems);
@@ -224,12 +226,13 @@ impl CommonOptions {
     pub fn validate(self, chart: Chart, problems: &mut Vec<String>) -> CommonSettings {
         let Self { namespace, controller_namespace, workload_namespaces, .. } = self;
         let identity = self.identity.unwrap_or_default();
-        problems.extend(check_dns_label("--namespace", &namespace));
-        problems.extend(workload_namespaces.iter().filter_map(|name| check_dns_label("--workload-namespaces", name)));
+        problems.extend(check_dns_label("--namespace", &namespace).err());
+        problems
+            .extend(workload_namespaces.iter().filter_map(|name| check_dns_label("--workload-namespaces", name).err()));
         if identity.is_empty() || identity.len() > MAX_IDENTITY_BYTES {
             problems.push(format!("--identity must be 1 to {MAX_IDENTITY_BYTES} characters long"));
         }
-        problems.extend(check_dns_label("--controller-namespace", &controller_namespace));
+        problems.extend(check_dns_label("--controller-namespace", &controller_namespace).err());
         let manifests = crds::permissions::ManifestRules::parse(&self.manifests)
             .map_err(|problem| problems.push(format!("--manifests is invalid: {problem}")))
             .unwrap_or_default();
@@ -250,9 +253,11 @@ impl CommonOptions {
     }
 }
 
-fn check_dns_label(flag: &str, name: &str) -> Option<String> {
-    let invalid = || format!("{flag} '{name}' must be a DNS label of at most {MAX_NAME_BYTES} characters");
-    (!is_dns_label(name)).then(invalid)
+fn check_dns_label(flag: &str, name: &str) -> Result<(), String> {
+    if !is_dns_label(name) {
+        return Err(format!("{flag} '{name}' must be a DNS label of at most {MAX_NAME_BYTES} characters"));
+    }
+    Ok(())
 }
 
 /// Parses a listen address. If its IP is unspecified (0.0.0.0), `bind_ip` replaces it.
@@ -261,7 +266,9 @@ fn address(flag: &str, text: &str, bind_ip: Option<IpAddr>, problems: &mut Vec<S
         problems.push(format!("{flag} '{text}' must be an address such as 0.0.0.0:9443"));
         return None;
     };
-    if let Some(bind_ip) = bind_ip.filter(|_| parsed.ip().is_unspecified()) {
+    if parsed.ip().is_unspecified()
+        && let Some(bind_ip) = bind_ip
+    {
         parsed.set_ip(bind_ip);
     }
     Some(parsed)

@@ -138,7 +138,8 @@ impl AssignmentCache {
 
     /// Returns true if the assignment of a rollout that has none of these UIDs includes the object.
     pub fn is_referenced_except_by(&self, uids: &[&String], object: &crds::ObjectRef) -> bool {
-        let (id, assignments) = (object_id(object), self.all());
+        let id = object_id(object);
+        let assignments = self.all();
         let bundles = self.bundles.lock();
         let is_bundled = |spec: &RolloutAssignmentSpec| {
             let indexed = bundles.get(&spec.rollout.name).filter(|(_, ids)| ids.contains(&id));
@@ -216,7 +217,8 @@ mod tests {
     #[test]
     fn assignment_references_the_objects_of_its_current_bundle() {
         let (cache, mut writer) = AssignmentCache::new();
-        let (mut assignment, object) = (manifest_assignment(), config_map_ref("a"));
+        let mut assignment = manifest_assignment();
+        let object = config_map_ref("a");
         writer.apply_watcher_event(&Event::Apply(assignment.clone()));
         let request = cache.unindexed_bundles().remove(0);
         cache.index_bundle(&request, [object_id(&object)].into());

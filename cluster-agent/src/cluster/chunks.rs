@@ -97,7 +97,8 @@ impl ChunkStore {
     /// Returns a conflict if the chunks are gone because the head was replaced.
     pub async fn read_chunks(&self, head: &Head) -> Result<Option<Vec<u8>>, Error> {
         let Some(index) = head.index() else { return Ok(None) };
-        let (operation, mut bytes) = ("read a chunk ConfigMap", Vec::with_capacity(index.bytes));
+        let operation = "read a chunk ConfigMap";
+        let mut bytes = Vec::with_capacity(index.bytes);
         for name in index.names() {
             // A chunk can take longer than other reads on the link to an agentless member.
             let chunk = limits::hold_packed(call_mutation(operation, self.0.get_opt(&name))).await?;
@@ -118,7 +119,8 @@ impl ChunkStore {
     /// Replaces the `data` of the head and the `bytes` in its chunks, at most [`MAX_BYTES`], provided that the head is
     /// unchanged since it was read.
     pub async fn write(&self, head: &mut Head, mut data: BTreeMap<String, String>, bytes: &[u8]) -> Result<(), Error> {
-        let (sha256, mut stale) = (digest(bytes), Vec::new());
+        let sha256 = digest(bytes);
+        let mut stale = Vec::new();
         let mut index = head.index().filter(|index| index.sha256 == sha256);
         if index.is_none() && (head.has_chunks() || !bytes.is_empty()) {
             // Once this write has changed the head, no writer of a chunk that already exists can succeed.
@@ -136,7 +138,8 @@ impl ChunkStore {
         data.extend(index.map(|index| (INDEX_KEY.to_owned(), serde_json::to_string(&index).unwrap_or_default())));
         let mut object = ConfigMap { data: Some(data), ..head.object.clone().unwrap_or_default() };
         object.metadata.name = Some(head.name.clone());
-        let (operation, parameters) = ("write the rollout state ConfigMap", post_params());
+        let operation = "write the rollout state ConfigMap";
+        let parameters = post_params();
         head.object = Some(match head.object {
             None => call(operation, self.0.create(&parameters, &object)).await?,
             Some(_) => call(operation, self.0.replace(&head.name, &parameters, &object)).await?,
@@ -151,7 +154,8 @@ impl ChunkStore {
     pub async fn delete(&self, head: &Head) -> Result<(), Error> {
         let chunks = self.list_chunks(head).await?;
         if let Some(object) = &head.object {
-            let (uid, resource_version) = (object.uid(), object.resource_version());
+            let uid = object.uid();
+            let resource_version = object.resource_version();
             let parameters = DeleteParams::default().preconditions(Preconditions { uid, resource_version });
             match call("delete the rollout state ConfigMap", self.0.delete(&head.name, &parameters)).await {
                 Err(error) if error.is_conflict() => return Ok(()),

@@ -48,7 +48,7 @@ pub async fn list(client: &Client, set: &Value) -> Result<Vec<Claim>, Error> {
 
 /// Returns true if the object is a claim, and a list does not show it.
 pub async fn is_deleted(client: &Client, object: &ObjectRef) -> bool {
-    if object.kind != "PersistentVolumeClaim" || super::objects::validate_reference(object).is_some() {
+    if object.kind != "PersistentVolumeClaim" || super::objects::validate_reference(object).is_err() {
         return false;
     }
     let api: kube::Api<DynamicObject> = api(client, &claim_resource(), &object.namespace);

@@ -82,7 +82,8 @@ async fn apply_crd_if_outdated(
     if installed.is_some_and(|installed| !crds::should_replace_crd(desired, &installed)) {
         return Ok(());
     }
-    let (parameters, desired) = (PatchParams::apply(AGENT_MANAGER).force(), Patch::Apply(desired));
+    let parameters = PatchParams::apply(AGENT_MANAGER).force();
+    let desired = Patch::Apply(desired);
     call("apply the RolloutAssignment CRD", crd_api.patch_metadata(&name, &parameters, &desired)).await?;
     tracing::info!("applied the RolloutAssignment CRD of this release");
     Ok(())

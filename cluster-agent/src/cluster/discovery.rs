@@ -36,14 +36,14 @@ pub struct Kind {
 }
 
 impl Kind {
-    /// Returns an error message if the object's namespace does not match the kind's scope.
-    pub fn check_scope(&self, object: &ObjectRef) -> Option<String> {
+    /// Checks that the object's namespace matches the kind's scope.
+    pub fn check_scope(&self, object: &ObjectRef) -> Result<(), String> {
         match (self.is_namespaced, object.namespace.is_empty()) {
-            (true, true) => Some(format!("{object} requires metadata.namespace because its kind is namespaced")),
+            (true, true) => Err(format!("{object} requires metadata.namespace because its kind is namespaced")),
             (false, false) => {
-                Some(format!("{object} must not have metadata.namespace because its kind is cluster-scoped"))
+                Err(format!("{object} must not have metadata.namespace because its kind is cluster-scoped"))
             }
-            _ => None,
+            _ => Ok(()),
         }
     }
 }
@@ -139,11 +139,12 @@ mod tests {
             has_status: false,
             replicas: ReplicasPath::default(),
         };
-        let (with, without) = (config_map_ref("a"), ObjectRef { namespace: String::new(), ..config_map_ref("a") });
-        assert_eq!((kind(true).check_scope(&with), kind(false).check_scope(&without)), (None, None));
-        let message = kind(true).check_scope(&without).unwrap_or_default();
+        let with = config_map_ref("a");
+        let without = ObjectRef { namespace: String::new(), ..config_map_ref("a") };
+        assert_eq!((kind(true).check_scope(&with), kind(false).check_scope(&without)), (Ok(()), Ok(())));
+        let message = kind(true).check_scope(&without).unwrap_err();
         assert!(message.starts_with("ConfigMap a requires metadata.namespace"), "{message}");
-        let message = kind(false).check_scope(&with).unwrap_or_default();
+        let message = kind(false).check_scope(&with).unwrap_err();
         assert!(message.starts_with("ConfigMap shop/a must not have metadata.namespace"), "{message}");
     }
 }

@@ -102,8 +102,12 @@ impl GitOpsOwner {
             .and_then(|all| all.get(TRACKING_ANNOTATION))
             .and_then(|id| id.split(':').next());
         let managers = metadata.managed_fields.iter().flatten().filter_map(|entry| entry.manager.as_deref());
-        let is_argo_cd = || managers.into_iter().any(|manager| OwnerKind::Application.is_manager(manager));
-        let tracking_id = tracking_id.map(str::to_owned).or_else(|| label(INSTANCE_LABEL).filter(|_| is_argo_cd()))?;
+        let is_argo_cd = managers.into_iter().any(|manager| OwnerKind::Application.is_manager(manager));
+        let tracking_id = match tracking_id {
+            Some(id) => id.to_owned(),
+            None if is_argo_cd => label(INSTANCE_LABEL)?,
+            None => return None,
+        };
         // For an Application outside Argo CD's own namespace, the ID is `NAMESPACE_NAME`.
         let (namespace, name) = tracking_id.split_once('_').unwrap_or((ARGO_CD_NAMESPACE, &tracking_id));
         Some(Self { tool: OwnerKind::Application, namespace: namespace.to_owned(), name: name.to_owned() })
@@ -118,7 +122,7 @@ impl GitOpsOwner {
     ///
     /// If the owner cannot be read, the change is tried once and `was_reverted` gives the result. Only a new assignment
     /// tries again.
-    pub async fn check_conflict(
+    pub async fn find_conflict(
         &self,
         client: &Client,
         assignment: &Assignment,
@@ -312,7 +316,8 @@ mod tests {
     fn rule_22_rollback_and_withdrawal_skip_gitops_check() {
         let is_checked = |intent, on_drift| {
             let mut object = crate::cluster::assignment::fixtures::assignment(5);
-            (object.spec.intent, object.spec.on_drift) = (intent, on_drift);
+            object.spec.intent = intent;
+            object.spec.on_drift = on_drift;
             needs_gitops_check(&crate::cluster::assignment::fixtures::read_accepted(&object))
         };
         for (intent, expected) in
@@ -355,8 +360,8 @@ mod tests {
                 .unwrap()
                 .ignores_fields(&crds::yaml::from_str(&format!("{{spec: {spec}}}")).unwrap(), fields)
         };
-        let (flux, argo) =
-            (owner(FLUX).unwrap().conflict_message(fields), owner(ARGO).unwrap().conflict_message(fields));
+        let flux = owner(FLUX).unwrap().conflict_message(fields);
+        let argo = owner(ARGO).unwrap().conflict_message(fields);
         let extract = |conflict_message: &str, from: &str, to: &str| {
             let start = conflict_message.find(from).unwrap() + from.len();
             conflict_message[start..start + conflict_message[start..].find(to).unwrap()].to_owned()

@@ -127,7 +127,8 @@ mod tests {
             ((500, "{}"), None, false, false),
         ];
         for (later, reads_as, is_written, is_changed) in cases {
-            let (reads, writes) = (AtomicUsize::new(0), Arc::new(AtomicUsize::new(0)));
+            let reads = AtomicUsize::new(0);
+            let writes = Arc::new(AtomicUsize::new(0));
             let counted = Arc::clone(&writes);
             let id = ClusterId::new(fake_api_server(move |request| {
                 let (status, body) = if !request.uri().contains("kube-system") {

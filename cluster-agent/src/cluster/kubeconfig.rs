@@ -35,13 +35,14 @@ impl MemberAccess {
     pub fn from_secret(bytes: &[u8]) -> Result<Self, String> {
         let mut kubeconfig = kubeconfig::parse(bytes, MAX_BYTES).map_err(|error| error.to_string())?;
         drop_unused_fields(&mut kubeconfig);
-        let only = kubeconfig.contexts.first().filter(|_| kubeconfig.contexts.len() == 1).map(|only| &only.name);
+        let only = match kubeconfig.contexts.as_slice() {
+            [only] => Some(&only.name),
+            _ => None,
+        };
         let access = Self::from_context(&kubeconfig, kubeconfig.current_context.as_ref().or(only).map(String::as_str))?;
         let (cluster, user) = access.cluster_and_user();
-        match find_forbidden_field(cluster, user) {
-            Some(reason) => Err(reason),
-            None => Ok(access),
-        }
+        check_secret_fields(cluster, user)?;
+        Ok(access)
     }
 
     /// Extracts one context from a kubeconfig, by default the current one, with only its cluster and user.
@@ -113,17 +114,17 @@ fn drop_unused_fields(kubeconfig: &mut Kubeconfig) {
     }
 }
 
-/// Returns an error message for the first field that is not allowed in a kubeconfig from a Secret.
-fn find_forbidden_field(cluster: Cluster, user: AuthInfo) -> Option<String> {
+/// Rejects the first field that is not allowed in a kubeconfig from a Secret.
+fn check_secret_fields(cluster: Cluster, user: AuthInfo) -> Result<(), String> {
     let plugins = [
         ("user.exec is not allowed because it runs a command", user.exec.is_some()),
         ("user.auth-provider is not allowed because its token cannot be refreshed", user.auth_provider.is_some()),
     ];
     if let Some((problem, _)) = plugins.iter().find(|(_, is_set)| *is_set) {
-        return Some(format!("{problem}; use a token or a client certificate"));
+        return Err(format!("{problem}; use a token or a client certificate"));
     }
     if user.token_file.is_some() {
-        return Some("user.tokenFile is not allowed because it references a file; use user.token".to_owned());
+        return Err("user.tokenFile is not allowed because it references a file; use user.token".to_owned());
     }
     let files = [
         ("cluster.certificate-authority", cluster.certificate_authority),
@@ -131,15 +132,18 @@ fn find_forbidden_field(cluster: Cluster, user: AuthInfo) -> Option<String> {
         ("user.client-key", user.client_key),
     ];
     if let Some((field, _)) = files.iter().find(|(_, path)| path.is_some()) {
-        return Some(format!(
+        return Err(format!(
             "{field} is not allowed because it references a file; embed it with kubectl config view --flatten"
         ));
     }
     if cluster.proxy_url.is_some() {
-        return Some("cluster.proxy-url is not allowed; set HTTPS_PROXY on the remote agents instead".to_owned());
+        return Err("cluster.proxy-url is not allowed; set HTTPS_PROXY on the remote agents instead".to_owned());
     }
     let server = cluster.server.unwrap_or_default();
-    (!server.starts_with("https://")).then(|| format!("cluster.server '{server}' is not an https URL"))
+    if !server.starts_with("https://") {
+        return Err(format!("cluster.server '{server}' is not an https URL"));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -204,7 +204,8 @@ impl LeaderElector {
         let spec = lease.spec.get_or_insert_default();
         let decision = observer.decide(&to_lease_record(spec), &self.process_name, Instant::now());
         if decision == LeaseDecision::Wait {
-            let (holder, namespace) = (spec.holder_identity.clone(), self.api.namespace());
+            let holder = spec.holder_identity.clone();
+            let namespace = self.api.namespace();
             let message = format!(
                 "'{}' holds Lease {}/{LEASE_NAME} in the cluster. If it is the agent of an earlier installation, uninstall it",
                 holder.unwrap_or_default(),

@@ -168,7 +168,8 @@ impl Scope {
         if held > self.limit {
             return Err(LimitError::Scope);
         }
-        if let Some(budget) = self.budget.as_ref().filter(|_| bytes > 0)
+        if bytes > 0
+            && let Some(budget) = self.budget.as_ref()
             && budget.used.fetch_add(bytes, Ordering::Relaxed) + bytes > budget.scopes_limit
         {
             budget.used.fetch_sub(bytes, Ordering::Relaxed);

@@ -38,7 +38,8 @@ where
     K: Clone + DeserializeOwned + Debug,
     T: Serialize,
 {
-    let (mut found, mut page_size) = (Vec::new(), PAGE_SIZE);
+    let mut found = Vec::new();
+    let mut page_size = PAGE_SIZE;
     for _ in 0..MAX_PAGES {
         parameters.limit = Some(page_size);
         let next = match limits::hold_responses(call(operation, api.list(&parameters))).await {

@@ -15,13 +15,28 @@ use crate::cluster::{self, Error, call};
 /// The maximum length of an object reference. A group and a name have up to 253 bytes each, a version and a kind 63.
 const MAX_REFERENCE_BYTES: usize = 1_024;
 
+/// Whether the API server stores the result of a write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WriteMode {
+    /// The result is stored.
+    Persist,
+    /// The request passes through validation and admission, but nothing is stored.
+    DryRun,
+}
+
+impl WriteMode {
+    pub(super) fn is_dry_run(self) -> bool {
+        self == Self::DryRun
+    }
+}
+
 /// Options for a server-side apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ApplyOptions {
     /// True to force conflicts with other field managers.
     pub force: bool,
-    /// True for a dry run.
-    pub dry_run: bool,
+    /// Whether the result is stored.
+    pub mode: WriteMode,
 }
 
 /// Returns the API for this kind in the object's namespace.
@@ -51,17 +66,18 @@ pub async fn read(client: &Client, object: &ObjectRef, kind: &Kind) -> Result<Op
 /// absent, and the result has only its name.
 pub async fn apply(
     client: &Client,
-    (object, kind): (&ObjectRef, &Kind),
+    object: &ObjectRef,
+    kind: &Kind,
     body: &Value,
     manager: &str,
-    ApplyOptions { force, dry_run }: ApplyOptions,
+    ApplyOptions { force, mode }: ApplyOptions,
 ) -> Result<Value, Error> {
     if object.is_secret() {
-        return create(client, (object, kind), body, manager, dry_run).await;
+        return create(client, object, kind, body, manager, mode).await;
     }
     // Like kubectl, treat unknown fields as errors instead of dropping them.
     let field_validation = Some(ValidationDirective::Strict);
-    let parameters = PatchParams { force, dry_run, field_validation, ..PatchParams::apply(manager) };
+    let parameters = PatchParams { force, dry_run: mode.is_dry_run(), field_validation, ..PatchParams::apply(manager) };
     let api = api(client, object, kind);
     let applied =
         cluster::call_mutation("apply an object", api.patch(&object.name, &parameters, &Patch::Apply(body))).await?;
@@ -72,39 +88,36 @@ pub async fn apply(
 /// unless it is a Secret.
 pub async fn create(
     client: &Client,
-    (object, kind): (&ObjectRef, &Kind),
+    object: &ObjectRef,
+    kind: &Kind,
     body: &Value,
     manager: &str,
-    dry_run: bool,
+    mode: WriteMode,
 ) -> Result<Value, Error> {
     if object.is_secret() {
-        return super::secrets::create(client, body, manager, dry_run).await.map(|_| manifest(object, &json!({})));
+        return super::secrets::create(client, body, manager, mode).await.map(|_| manifest(object, &json!({})));
     }
-    post(
-        client,
-        (object, kind),
-        body,
-        &PostParams { dry_run, field_manager: Some(manager.to_owned()) },
-        ValidationDirective::Warn,
-    )
-    .await
+    let parameters = PostParams { dry_run: mode.is_dry_run(), field_manager: Some(manager.to_owned()) };
+    post(client, object, kind, body, &parameters, ValidationDirective::Warn).await
 }
 
 /// Like [`create`] for an object that is not a Secret, but unknown fields are errors.
 pub async fn create_strict(
     client: &Client,
-    target: (&ObjectRef, &Kind),
+    object: &ObjectRef,
+    kind: &Kind,
     body: &Value,
     manager: &str,
-    dry_run: bool,
+    mode: WriteMode,
 ) -> Result<Value, Error> {
-    let parameters = PostParams { dry_run, field_manager: Some(manager.to_owned()) };
-    post(client, target, body, &parameters, ValidationDirective::Strict).await
+    let parameters = PostParams { dry_run: mode.is_dry_run(), field_manager: Some(manager.to_owned()) };
+    post(client, object, kind, body, &parameters, ValidationDirective::Strict).await
 }
 
 async fn post(
     client: &Client,
-    (object, kind): (&ObjectRef, &Kind),
+    object: &ObjectRef,
+    kind: &Kind,
     body: &Value,
     parameters: &PostParams,
     validation: ValidationDirective,
@@ -128,10 +141,12 @@ async fn post(
 /// Uses a JSON patch because a list can have duplicate keys, which Kubernetes stores but server-side apply rejects.
 pub async fn patch_object(
     client: &Client,
-    (object, kind): (&ObjectRef, &Kind),
-    (live, next): (&Value, &Value),
+    object: &ObjectRef,
+    kind: &Kind,
+    live: &Value,
+    next: &Value,
     manager: &str,
-    dry_run: bool,
+    mode: WriteMode,
 ) -> Result<Option<Value>, Error> {
     let operations = patch_operations(live, next);
     if operations.is_empty() {
@@ -142,11 +157,12 @@ pub async fn patch_object(
         json!({"op": "test", "path": path, "value": live.pointer(&path)})
     };
     // A dry run only validates the change, so concurrent modifications are irrelevant.
-    let fields: &[&str] = if dry_run { &["uid"] } else { &["uid", "resourceVersion"] };
+    let fields: &[&str] = if mode.is_dry_run() { &["uid"] } else { &["uid", "resourceVersion"] };
     let patch: Vec<Value> = fields.iter().map(|field| test_operation(field)).chain(operations).collect();
     // Cannot fail: all operations were built here and are valid.
     let patch = Patch::<Value>::Json(serde_json::from_value(Value::Array(patch)).unwrap_or_default());
-    let parameters = PatchParams { dry_run, field_manager: Some(manager.to_owned()), ..PatchParams::default() };
+    let parameters =
+        PatchParams { dry_run: mode.is_dry_run(), field_manager: Some(manager.to_owned()), ..PatchParams::default() };
     let api = api(client, object, kind);
     let patched = api.patch(&object.name, &parameters, &patch);
     let changed = cluster::call_mutation("patch an object", patched).await.map_err(map_patch_conflict)?;
@@ -219,27 +235,31 @@ pub async fn delete_with(
     }
 }
 
-/// Validates the parts of an object reference that go into the request URL. Returns an error message, or `None` if all
-/// are valid.
-pub fn validate_reference(object: &ObjectRef) -> Option<String> {
+/// Validates the parts of an object reference that go into the request URL.
+pub fn validate_reference(object: &ObjectRef) -> Result<(), String> {
     let ObjectRef { api_version, kind, namespace, name } = object;
     let is_version = |part: &str| part.split('.').all(is_dns_part);
     let is_name = !name.is_empty() && name != "." && name != ".." && !name.contains(['/', '%', '?', '#']);
-    match () {
-        () if api_version.len() + kind.len() + name.len() > MAX_REFERENCE_BYTES => {
-            Some(format!("an object's apiVersion, kind and name are longer than {MAX_REFERENCE_BYTES} bytes"))
-        }
-        () if !api_version.split('/').all(is_version) || api_version.split('/').count() > 2 => {
-            Some(format!("{object}: invalid apiVersion '{api_version}'"))
-        }
-        () if kind.is_empty() => Some(format!("'{name}' ({api_version}) has no kind")),
-        () if !namespace.is_empty() && !is_dns_label(namespace) => {
-            Some(format!("{object}: invalid namespace '{namespace}'"))
-        }
-        () if name.is_empty() => Some(format!("{kind} ({api_version}) has no metadata.name")),
-        () if !is_name => Some(format!("{object}: invalid name '{name}'")),
-        () => None,
+
+    if api_version.len() + kind.len() + name.len() > MAX_REFERENCE_BYTES {
+        return Err(format!("an object's apiVersion, kind and name are longer than {MAX_REFERENCE_BYTES} bytes"));
     }
+    if !api_version.split('/').all(is_version) || api_version.split('/').count() > 2 {
+        return Err(format!("{object}: invalid apiVersion '{api_version}'"));
+    }
+    if kind.is_empty() {
+        return Err(format!("'{name}' ({api_version}) has no kind"));
+    }
+    if !namespace.is_empty() && !is_dns_label(namespace) {
+        return Err(format!("{object}: invalid namespace '{namespace}'"));
+    }
+    if name.is_empty() {
+        return Err(format!("{kind} ({api_version}) has no metadata.name"));
+    }
+    if !is_name {
+        return Err(format!("{object}: invalid name '{name}'"));
+    }
+    Ok(())
 }
 
 /// Builds a server-side apply body from the manifest, the rollout label and, if the object exists, `uid` and
@@ -331,7 +351,7 @@ mod tests {
             object_ref("v1", "ConfigMap", "shop", "kube-root-ca.crt"),
             object_ref("rbac.authorization.k8s.io/v1", "ClusterRole", "", "system:aggregate"),
         ] {
-            assert_eq!(validate_reference(&good), None);
+            assert_eq!(validate_reference(&good), Ok(()));
         }
         for bad in [
             object_ref("", "ConfigMap", "shop", "a"),
@@ -342,7 +362,7 @@ mod tests {
             object_ref("v1", "ConfigMap", "shop", "a/b"),
             object_ref("v1", "ConfigMap", "shop", ".."),
         ] {
-            assert!(validate_reference(&bad).is_some(), "{bad:?}");
+            assert!(validate_reference(&bad).is_err(), "{bad:?}");
         }
     }
 }

@@ -30,7 +30,8 @@ pub struct PermissionCache(Mutex<HashMap<(String, String, String), Instant>>);
 impl PermissionCache {
     /// Returns true if the agent may create objects of this resource in the object's namespace.
     pub async fn may_create(&self, client: &Client, object: &ObjectRef, resource: &str) -> Result<bool, Error> {
-        let (group, resource) = (object.group().to_owned(), resource.to_owned());
+        let group = object.group().to_owned();
+        let resource = resource.to_owned();
         let key = (group.clone(), resource.clone(), object.scope_namespace().to_owned());
         if self.0.lock().get(&key).is_some_and(|since| since.elapsed() < CACHE_TTL) {
             return Ok(true);

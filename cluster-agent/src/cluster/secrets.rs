@@ -8,6 +8,7 @@ use kube::api::{DynamicObject, PostParams};
 use kube::{Api, Client};
 use serde_json::{Value, json};
 
+use crate::cluster::objects::WriteMode;
 use crate::cluster::{self, Error};
 
 /// The result of a request to create a Secret.
@@ -20,7 +21,7 @@ pub enum Creation {
 }
 
 /// Creates the Secret unless it exists. Rejects a Secret that is not empty, without sending it.
-pub async fn create(client: &Client, body: &Value, manager: &str, dry_run: bool) -> Result<Creation, Error> {
+pub async fn create(client: &Client, body: &Value, manager: &str, mode: WriteMode) -> Result<Creation, Error> {
     let operation = "create a Secret";
     let invalid = |message: String| Error::Status { operation, code: 422, message, causes: Vec::new() };
     let manifest = Manifest(body.clone());
@@ -34,7 +35,7 @@ pub async fn create(client: &Client, body: &Value, manager: &str, dry_run: bool)
             secret.data["data"][key] = json!("");
         }
     }
-    let parameters = PostParams { dry_run, field_manager: Some(manager.to_owned()) };
+    let parameters = PostParams { dry_run: mode.is_dry_run(), field_manager: Some(manager.to_owned()) };
     let request = async {
         match api.create(&parameters, &secret).await {
             Err(kube::Error::Api(status)) if status.reason == "AlreadyExists" => Ok(Creation::AlreadyExists),

@@ -127,7 +127,8 @@ impl Workload {
     /// Records a requested image as rewritten if the live image equals the one in `admitted`, the API server's response
     /// to the request.
     pub fn record_rewritten(&mut self, requested: &BTreeMap<String, String>, admitted: &Self) {
-        let (live, admitted) = (self.images(), admitted.images());
+        let live = self.images();
+        let admitted = admitted.images();
         let is_rewritten = |(name, image): &(&String, &String)| {
             live.get(*name) != Some(*image) && live.get(*name) == admitted.get(*name)
         };
@@ -358,7 +359,8 @@ impl From<&DaemonSet> for Workload {
 
 /// Reads a workload with a quorum read. Returns `None` if it does not exist.
 pub async fn read(client: &Client, target: &AssignedWorkload) -> Result<Option<Workload>, Error> {
-    let (namespace, name) = (&target.namespace, &target.name);
+    let namespace = &target.namespace;
+    let name = &target.name;
     let operation = "read the workload";
     let client = client.clone();
     Ok(match target.kind {

@@ -84,10 +84,14 @@ impl Default for Metrics {
         let mut registry = Registry::with_prefix("clusterrollout_agent");
         let reconciles =
             Family::<ReconcileLabels, Histogram>::new_with_constructor(duration_histogram as fn() -> Histogram);
-        let (applies, reports, accepted) = (Family::default(), Family::default(), Family::default());
+        let applies = Family::default();
+        let reports = Family::default();
+        let accepted = Family::default();
         let member_queries = Family::default();
-        let (stream_connected, lease_held) = (Gauge::default(), Gauge::default());
-        let (fences_rejected, fences_dropped) = (Counter::default(), Counter::default());
+        let stream_connected = Gauge::default();
+        let lease_held = Gauge::default();
+        let fences_rejected = Counter::default();
+        let fences_dropped = Counter::default();
         let enqueues_dropped = Counter::default();
         let certificate = (OnceLock::new(), Gauge::<f64, AtomicU64>::default());
         let help =

@@ -37,7 +37,8 @@ impl Problems {
 
     /// Records a failed attempt.
     pub fn fail(&self, reason: ProblemReason, message: String) {
-        let (mut failures, last) = (self.0.lock(), Instant::now());
+        let mut failures = self.0.lock();
+        let last = Instant::now();
         let ongoing = failures.get(&reason).filter(|failure| failure.last.elapsed() < LIFETIME);
         let first = ongoing.map_or(last, |failure| failure.first);
         failures.insert(reason, Failure { first, last, message });

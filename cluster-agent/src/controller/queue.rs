@@ -227,7 +227,8 @@ mod tests {
 
     #[test]
     fn enqueue_during_reconcile_requeues_once() {
-        let (mut schedule, now) = (Schedule::default(), Instant::now());
+        let mut schedule = Schedule::default();
+        let now = Instant::now();
         schedule.enqueue("a", now);
         schedule.enqueue("a", now);
         assert_eq!(schedule.next(now, 2, priority), name("a"));
@@ -243,7 +244,8 @@ mod tests {
 
     #[test]
     fn frequent_enqueues_are_rate_limited() {
-        let (mut schedule, start) = (Schedule::default(), Instant::now());
+        let mut schedule = Schedule::default();
+        let start = Instant::now();
         let mut reconciles = 0;
         for milli in 0..1_000 {
             let now = start + Duration::from_millis(milli);
@@ -258,7 +260,8 @@ mod tests {
 
     #[test]
     fn errors_back_off_up_to_max_and_success_resets() {
-        let (mut schedule, now) = (Schedule::default(), Instant::now());
+        let mut schedule = Schedule::default();
+        let now = Instant::now();
         let mut waits = Vec::new();
         let mut now = now;
         for _ in 0..9 {
@@ -279,7 +282,8 @@ mod tests {
     #[test]
     fn requeue_at_is_clamped_to_interval_bounds() {
         for (seconds, wait) in [(0, MIN_INTERVAL), (3, Duration::from_secs(3)), (600, RESYNC_INTERVAL)] {
-            let (mut schedule, now) = (Schedule::default(), Instant::now());
+            let mut schedule = Schedule::default();
+            let now = Instant::now();
             schedule.enqueue("a", now);
             schedule.next(now, 2, priority);
             schedule.finish("a", Requeue::At(now + Duration::from_secs(seconds)), now, 1.0);
@@ -289,7 +293,8 @@ mod tests {
 
     #[test]
     fn debounced_enqueues_coalesce_without_starving() {
-        let (mut schedule, start) = (Schedule::default(), Instant::now());
+        let mut schedule = Schedule::default();
+        let start = Instant::now();
         let mut reconciles = 0;
         for milli in 0..1_000 {
             let now = start + Duration::from_millis(milli);
@@ -305,7 +310,8 @@ mod tests {
 
     #[test]
     fn earliest_due_comes_first() {
-        let (mut schedule, now) = (Schedule::default(), Instant::now());
+        let mut schedule = Schedule::default();
+        let now = Instant::now();
         schedule.enqueue("b", now);
         schedule.enqueue("a", now + RESYNC_INTERVAL);
         assert_eq!(schedule.next(now + RESYNC_INTERVAL, 2, priority), name("b"));
@@ -327,7 +333,8 @@ mod tests {
 
     #[test]
     fn enqueue_during_reconcile_overrides_forget() {
-        let (mut schedule, now) = (Schedule::default(), Instant::now());
+        let mut schedule = Schedule::default();
+        let now = Instant::now();
         schedule.enqueue("a", now);
         schedule.next(now, 2, priority);
         schedule.enqueue("a", now);
@@ -337,7 +344,8 @@ mod tests {
 
     #[test]
     fn forgotten_assignment_is_not_requeued() {
-        let (mut schedule, now) = (Schedule::default(), Instant::now());
+        let mut schedule = Schedule::default();
+        let now = Instant::now();
         schedule.enqueue("a", now);
         schedule.next(now, 2, priority);
         schedule.finish("a", Requeue::Forget, now, 1.0);
@@ -349,7 +357,8 @@ mod tests {
 
     #[test]
     fn rule_62_each_priority_has_workers_of_its_own() {
-        let (mut schedule, now) = (Schedule::default(), Instant::now());
+        let mut schedule = Schedule::default();
+        let now = Instant::now();
         let started = ["a", "b", "update-1", "update-2", "update-3", "update-4", "update-5", "urgent"].map(|next| {
             schedule.enqueue(next, now);
             schedule.next(now, 1, priority) == name(next)
@@ -359,7 +368,8 @@ mod tests {
 
     #[test]
     fn urgent_assignment_goes_first_once_it_is_due() {
-        let (mut schedule, now) = (Schedule::default(), Instant::now());
+        let mut schedule = Schedule::default();
+        let now = Instant::now();
         for (name, due) in [("a", now), ("b", now), ("urgent", now + DEBOUNCE)] {
             schedule.enqueue(name, due);
         }

@@ -236,7 +236,7 @@ impl Reconciler {
             }
             Some(_) if cached.spec.intent == Intent::Withdraw => {}
             // The agent may lack read permission for a workload that the policy does not let it change.
-            Some(target) if self.applier.policy.check_images(target).is_some() => {}
+            Some(target) if self.applier.policy.check_images(target).is_err() => {}
             Some(target) => {
                 live.workload = self.applier.read_workload(&Assignment::from_object(cached), target).await?;
             }
@@ -281,14 +281,13 @@ impl Reconciler {
     ) -> Result<Requeue, Error> {
         self.pod_tracker.sync(assignment);
         // An object on the hub deploys to another cluster.
-        let manifests = assignment.spec.manifests.iter().filter(|_| assignment.spec.on_behalf_of.is_none());
+        let manifests = if assignment.spec.on_behalf_of.is_none() { assignment.spec.manifests.as_ref() } else { None };
+        let listed = manifests.into_iter().flat_map(|manifests| &manifests.workloads);
         let mut footprint = match assignment.spec.workload.as_ref().zip(live.workload.as_ref()) {
             Some((target, workload)) => Footprint::of_workload(&target.namespace, &target.name, workload),
-            None => {
-                live.objects.footprint(assignment).with_listed(manifests.flat_map(|manifests| &manifests.workloads))
-            }
+            None => live.objects.footprint(assignment).with_listed(listed),
         };
-        footprint.retain_readable(|target| self.applier.policy.check_images(target).is_none());
+        footprint.retain_readable(|target| self.applier.policy.check_images(target).is_ok());
         // Boxed to keep this future small: both syncs contain many API calls.
         let result = match (&assignment.spec.workload, assignment.spec.intent) {
             (Some(_), Intent::Withdraw) => return self.withdraw(assignment, current, &live.objects).await,
@@ -401,7 +400,8 @@ impl Reconciler {
         )?;
         self.applier.changes.forget(&name);
         if assignment.reported_outcome() != Some(status.outcome) {
-            let (outcome, status_message) = (status.outcome.as_str(), &status.message);
+            let outcome = status.outcome.as_str();
+            let status_message = &status.message;
             tracing::info!(rollout = name, fence = %assignment.spec.fence, outcome, status_message, "reported new outcome");
         }
         let deadline_at = self.deadlines.expiry(assignment, &status);
@@ -420,7 +420,9 @@ impl Reconciler {
     /// the hub tracks the sequence number.
     fn resend_status(&self, assignment: &Assignment) -> Result<Requeue, Error> {
         let name = &assignment.spec.rollout.name;
-        if let Some(status) = assignment.status.clone().filter(|_| !self.reported_rollouts.contains(name)) {
+        if !self.reported_rollouts.contains(name)
+            && let Some(status) = assignment.status.clone()
+        {
             self.applier.check_lease()?;
             self.outbox.put(Report::new(&assignment.spec, status));
             self.reported_rollouts.insert(name);

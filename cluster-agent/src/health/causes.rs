@@ -248,7 +248,10 @@ impl CauseFinder {
     }
 
     async fn read_log_tail(&self, namespace: &str, pod: &str, log: Option<&LogSource>) -> String {
-        let Some(LogSource { container, previous }) = log.filter(|_| self.log_lines > 0) else {
+        if self.log_lines == 0 {
+            return String::new();
+        }
+        let Some(LogSource { container, previous }) = log else {
             return String::new();
         };
         let parameters = LogParams {
@@ -292,7 +295,8 @@ fn format_event(event: &Event) -> String {
 /// Pods of the latest template take precedence. A replaced pod is ignored if a newer pod exists.
 fn primary_problem(pods: Vec<PodSummary>) -> Option<PodProblem> {
     let latest = pods.iter().max_by_key(|pod| pod.created)?;
-    let (created, template) = (latest.created, latest.template.clone());
+    let created = latest.created;
+    let template = latest.template.clone();
     let relevant = pods.into_iter().filter(|pod| !pod.is_replaced || pod.created >= created);
     let problems = relevant.filter_map(|pod| Some((pod.template != template, pod.problem?)));
     problems.min().map(|(_, problem)| problem)
@@ -340,17 +344,21 @@ fn pod_problem(pod: &Pod) -> Option<PodProblem> {
 
 /// Returns the reason a pod is not ready, or `None` if it is ready, has succeeded, or is terminating.
 pub fn pod_fault(pod: &Pod) -> Option<PodFault> {
-    let (status, phase) = (pod.status.as_ref()?, phase(pod));
+    let status = pod.status.as_ref()?;
+    let phase = phase(pod);
     if pods::is_terminating(pod) || pods::ready_condition(pod).is_some() || phase == "Succeeded" {
         return None;
     }
     let fault_without_log = |certainty, text: String| Some(PodFault { certainty, text, log: None });
     // The kubelet's reason for terminating the pod is more informative than the container states.
-    if let Some(reason) = status.reason.as_deref().filter(|_| phase == "Failed") {
+    if phase == "Failed"
+        && let Some(reason) = status.reason.as_deref()
+    {
         let message = status.message.as_deref().map_or_else(String::new, |message| format!(": {message}"));
         return fault_without_log(Certainty::Container, format!("failed: {reason}{message}"));
     }
-    let (name, namespace) = (pod.name_any(), pod.namespace().unwrap_or_default());
+    let name = pod.name_any();
+    let namespace = pod.namespace().unwrap_or_default();
     let mut containers =
         status.init_container_statuses.iter().flatten().chain(status.container_statuses.iter().flatten());
     if let Some((text, log)) = containers.find_map(|item| container_fault(item, &namespace, &name)) {
@@ -391,11 +399,13 @@ fn container_fault(container: &ContainerStatus, namespace: &str, pod: &str) -> O
     let state = container.state.clone().unwrap_or_default();
     let last_termination = container.last_state.as_ref().and_then(|state| state.terminated.as_ref());
     let name = &container.name;
-    let describe_exit = |termination: &ContainerStateTerminated, prefix: &str, previous: bool| {
-        let flag = if previous { " --previous" } else { "" };
+    let current_log = LogSource { container: name.clone(), previous: false };
+    let previous_log = LogSource { container: name.clone(), previous: true };
+    let describe_exit = |termination: &ContainerStateTerminated, prefix: &str, log: LogSource| {
+        let flag = if log.previous { " --previous" } else { "" };
         let command = format!("kubectl logs -n {namespace} {pod} -c {name}{flag}");
         let text = format!("{prefix} with {}{LOG_HINT}{command}", format_exit(termination));
-        Some((text, Some(LogSource { container: name.clone(), previous })))
+        Some((text, Some(log)))
     };
     let crash_loop = format!("has container '{name}' in CrashLoopBackOff, last terminated");
     match state {
@@ -404,7 +414,7 @@ fn container_fault(container: &ContainerStatus, namespace: &str, pod: &str) -> O
             match (reason.as_str(), last_termination) {
                 ("" | "ContainerCreating" | "PodInitializing", None) => None,
                 ("" | "ContainerCreating" | "PodInitializing" | "CrashLoopBackOff", Some(last_termination)) => {
-                    describe_exit(last_termination, &crash_loop, true)
+                    describe_exit(last_termination, &crash_loop, previous_log)
                 }
                 _ => {
                     let message = waiting.message.map_or_else(String::new, |message| format!(": {message}"));
@@ -413,12 +423,12 @@ fn container_fault(container: &ContainerStatus, namespace: &str, pod: &str) -> O
             }
         }
         ContainerState { terminated: Some(terminated), .. } if terminated.exit_code != 0 => {
-            describe_exit(&terminated, &format!("has container '{name}' terminated"), false)
+            describe_exit(&terminated, &format!("has container '{name}' terminated"), current_log)
         }
         // A crash-looping container is reported as running between crashes.
         ContainerState { running: Some(_), .. } if !container.ready => last_termination
             .filter(|last_termination| last_termination.exit_code != 0)
-            .and_then(|last_termination| describe_exit(last_termination, &crash_loop, true)),
+            .and_then(|last_termination| describe_exit(last_termination, &crash_loop, previous_log)),
         _ => None,
     }
 }

@@ -18,7 +18,9 @@ impl<'a> CheckRunner<'a> {
 
     /// Evaluates a check. The object is moved to another thread and back, so it is null if the future is canceled.
     pub async fn evaluate(&mut self, check: &HealthCheckExpr, object: &mut Value) -> Result<Health, Error> {
-        let (check, value, mut budget) = (check.clone(), std::mem::take(object), self.budget);
+        let check = check.clone();
+        let value = std::mem::take(object);
+        let mut budget = self.budget;
         let evaluate = move || (cel_health::evaluate(&check, &value, &mut budget), value, budget);
         let result;
         (result, *object, self.budget) = run_in_turn(self.rollout, evaluate).await.ok_or(Error::Internal)?;

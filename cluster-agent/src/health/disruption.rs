@@ -19,6 +19,7 @@ use super::gitops::managed_workloads;
 use super::health;
 use super::live_objects::LiveObject;
 use super::readiness::{Readiness, condition, integer_at, is_status_stale, string_at};
+use crate::cluster::json_object::JsonObject as _;
 use crate::cluster::list::{OnOversized, list_mapped};
 use crate::cluster::pods::find_condition;
 use crate::cluster::workload::{self, Workload};
@@ -74,7 +75,7 @@ impl PodSummary {
             generate_name: pod.metadata.generate_name.clone().unwrap_or_default(),
             created_at: pod.creation_timestamp().map_or(0, |time| time.0.as_second()),
             changed_at,
-            evicted_at: written_at.chain(changed_at).max().filter(|_| is_evicted),
+            evicted_at: if is_evicted { written_at.chain(changed_at).max() } else { None },
         }
     }
 
@@ -130,7 +131,7 @@ impl PodClassifier<'_> {
         let mut managed = Vec::new();
         for live in &unready {
             let object = live.value.unpack();
-            if object["kind"] != "Application" || is_synced_application(&object) {
+            if object.kind() != "Application" || is_synced_application(&object) {
                 managed.extend(managed_workloads(&object));
             }
         }
@@ -161,7 +162,10 @@ impl PodClassifier<'_> {
         if group == "autoscaling" {
             return Some(PodState::Disrupted);
         }
-        let selector = find_selector(object).filter(|_| !namespace.is_empty() && group != "batch")?;
+        if namespace.is_empty() || group == "batch" {
+            return None;
+        }
+        let selector = find_selector(object)?;
         let pods = self.list_pods(namespace, &selector, restarts_always).await?;
         let ready = i64::try_from(pods.iter().filter(|pod| pod.is_ready).count()).ok()?;
         let is_about_pods = POD_COUNTING_GROUPS.contains(&group)
@@ -231,7 +235,7 @@ fn has_failed(live: &LiveObject) -> bool {
 }
 
 fn is_synced_application(object: &Value) -> bool {
-    string_at(object, "/kind") == "Application" && string_at(object, "/status/sync/status") == "Synced"
+    object.kind() == "Application" && string_at(object, "/status/sync/status") == "Synced"
 }
 
 #[cfg(test)]

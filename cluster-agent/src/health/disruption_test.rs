@@ -12,7 +12,7 @@ fn at(seconds: i64) -> Timestamp {
 }
 
 /// Returns a running pod whose container started at `started`, and whose `Ready` condition changed at `changed`.
-fn pod(node: &str, started: i64, (ready, changed): (&str, i64)) -> Value {
+fn pod(node: &str, started: i64, ready: &str, changed: i64) -> Value {
     let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "checkout-1a", "uid": "r1"});
     let state = json!({"running": {"startedAt": at(started)}});
     json!({
@@ -32,7 +32,7 @@ fn with(mut object: Value, pointer: &str, field: &str, value: Value) -> Value {
 }
 
 fn starting() -> Value {
-    pod("up", -20, ("False", -25))
+    pod("up", -20, "False", -25)
 }
 
 fn waiting(reason: &str) -> Value {
@@ -40,7 +40,7 @@ fn waiting(reason: &str) -> Value {
 }
 
 fn evicted(seconds: i64) -> Value {
-    let failed = with(pod("up", -2000, ("False", seconds)), "/status", "phase", json!("Failed"));
+    let failed = with(pod("up", -2000, "False", seconds), "/status", "phase", json!("Failed"));
     with(failed, "/status", "reason", json!("Evicted"))
 }
 
@@ -81,14 +81,14 @@ async fn rule_28_pods_distinguish_a_disruption_from_a_failure() {
         ("no pod can be created", vec![], Disrupted),
         ("waiting for a node", vec![pending.clone(), starting()], Disrupted),
         ("drained", vec![with(waiting("Error"), "/metadata", "deletionTimestamp", json!(at(9)))], Disrupted),
-        ("lost node", vec![pod("down", -2000, ("False", -30))], Disrupted),
-        ("rebooted node", vec![pod("rebooted", -2000, ("False", -30))], Disrupted),
+        ("lost node", vec![pod("down", -2000, "False", -30)], Disrupted),
+        ("rebooted node", vec![pod("rebooted", -2000, "False", -30)], Disrupted),
         ("another owner's pod", vec![with(waiting("Error"), "/metadata", "ownerReferences", json!([]))], Disrupted),
         ("old eviction", vec![evicted(-500), starting()], Disrupted),
-        ("replaced eviction", vec![evicted(-30), pod("up", -20, ("True", -10)), starting()], Disrupted),
+        ("replaced eviction", vec![evicted(-30), pod("up", -20, "True", -10), starting()], Disrupted),
         ("new eviction", vec![evicted(-30), starting()], Evicted),
-        ("probe of an old pod", vec![pod("up", -2000, ("False", -2000))], Unready),
-        ("probe of a new pod", vec![pod("down", -2000, ("False", -30)), pod("up", -50, ("False", -5))], Unready),
+        ("probe of an old pod", vec![pod("up", -2000, "False", -2000)], Unready),
+        ("probe of a new pod", vec![pod("down", -2000, "False", -30), pod("up", -50, "False", -5)], Unready),
         ("crash in a scale-up", vec![pending, waiting("CrashLoopBackOff")], Crashing),
         ("throttled pulls", vec![waiting("ErrImagePull"), waiting("ImagePullBackOff")], Disrupted),
         ("pull after a crash", vec![pull_after_crash], Crashing),
@@ -119,7 +119,7 @@ async fn rule_28_other_kinds_are_disrupted_only_if_pods_explain_their_status() {
     let rows = [
         (vec![database.clone()], starting(), Some(Disrupted)),
         (vec![database.clone()], waiting("CrashLoopBackOff"), Some(Crashing)),
-        (vec![database], pod("up", -2000, ("True", -2000)), None),
+        (vec![database], pod("up", -2000, "True", -2000), None),
         (vec![no_pods.clone()], starting(), None),
         (vec![no_pods, deployment()], starting(), Some(Disrupted)),
         (vec![degraded("ProgressDeadlineExceeded")], starting(), Some(Disrupted)),

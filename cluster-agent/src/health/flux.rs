@@ -11,10 +11,12 @@ use kube::{Api, Client};
 use serde_json::Value;
 
 use super::readiness::{Readiness, condition, is_status_stale, items_at, readiness_of, string_at};
+use crate::cluster::json_object::JsonObject as _;
 use crate::cluster::list::{OnOversized, list_mapped};
 use crate::cluster::{Error, resource};
 
-const SOURCE_GROUP: &str = "source.toolkit.fluxcd.io";
+/// The API group of the sources that Flux objects read.
+pub(crate) const SOURCE_GROUP: &str = "source.toolkit.fluxcd.io";
 /// Source kinds whose artifacts other objects apply.
 const SOURCE_KINDS: [&str; 3] = ["GitRepository", "OCIRepository", "Bucket"];
 /// Kinds that consume a source, as (group, version, kind, plural). Charts precede the releases that use them.
@@ -29,17 +31,20 @@ const POD_KINDS: [&str; 6] = ["Deployment", "StatefulSet", "DaemonSet", "Rollout
 /// Returns true if the object is a Flux source.
 pub(super) fn is_source(object: &Value) -> bool {
     let group = string_at(object, "/apiVersion").split('/').next();
-    group == Some(SOURCE_GROUP) && SOURCE_KINDS.contains(&string_at(object, "/kind"))
+    group == Some(SOURCE_GROUP) && SOURCE_KINDS.contains(&object.kind())
 }
 
 /// Ignores an outage of a chart repository once the current spec is released, because it says nothing about the revision.
 /// Otherwise adds Flux's error, which `Stalled` or an old `observedGeneration` would hide.
 pub(super) fn refine_readiness(object: &Value, readiness: Readiness) -> Readiness {
     let is_flux = string_at(object, "/apiVersion").contains(".toolkit.fluxcd.io/");
-    let Some(ready) = condition(object, "Ready").filter(|_| is_flux) else { return readiness };
+    if !is_flux {
+        return readiness;
+    }
+    let Some(ready) = condition(object, "Ready") else { return readiness };
     let generation = object["metadata"]["generation"].as_i64();
     let holds = |kind| condition(object, kind).is_some_and(|one| one.status == "True" && one.generation == generation);
-    let has_released = match string_at(object, "/kind") {
+    let has_released = match object.kind() {
         "HelmRepository" => holds("ArtifactInStorage"),
         "HelmRelease" => {
             let is_rechecking = ready.status == "True" || ["SourceNotReady", "ArtifactFailed"].contains(&ready.reason);
@@ -70,7 +75,7 @@ pub(super) async fn list_consumers(client: &Client, source: &Value) -> Result<Ve
         let resource = resource(group, version, kind, plural);
         let api: Api<DynamicObject> = Api::all_with(client.clone(), &resource);
         let charts: BTreeSet<String> =
-            consumers.iter().filter(|consumer| consumer["kind"] == "HelmChart").map(qualified_name).collect();
+            consumers.iter().filter(|consumer| consumer.kind() == "HelmChart").map(qualified_name).collect();
         let summarize = |mut item: DynamicObject| {
             item.metadata.managed_fields = None;
             // The inventory lists every object that a consumer has applied. Only its workloads and namespaces matter.
@@ -113,7 +118,7 @@ pub(super) fn assess_consumers(source: &Value, consumers: &[Value]) -> Readiness
 pub(super) fn find_lag(consumer: &Value, source: &Value, consumers: &[Value]) -> Option<Readiness> {
     let revision = string_at(source, "/status/artifact/revision");
     let has_attempted = has_attempted(consumer, source, consumers)?;
-    let has_applied = match string_at(consumer, "/kind") {
+    let has_applied = match consumer.kind() {
         "Kustomization" => string_at(consumer, "/status/lastAppliedRevision") == revision,
         _ => has_attempted,
     };
@@ -127,7 +132,7 @@ pub(super) fn find_lag(consumer: &Value, source: &Value, consumers: &[Value]) ->
     }
     let detail = readiness.message().map_or_else(String::new, |message| format!(": {message}"));
     let problem = if has_applied { "is not ready".to_owned() } else { format!("has not applied {revision} yet") };
-    let message = format!("consumer {} {} {problem}{detail}", string_at(consumer, "/kind"), qualified_name(consumer));
+    let message = format!("consumer {} {} {problem}{detail}", consumer.kind(), qualified_name(consumer));
     Some(match readiness {
         Readiness::Failed(_) if has_applied => Readiness::Failed(message),
         _ => Readiness::InProgress(message),
@@ -138,7 +143,7 @@ pub(super) fn find_lag(consumer: &Value, source: &Value, consumers: &[Value]) ->
 pub(super) fn has_attempted(consumer: &Value, source: &Value, consumers: &[Value]) -> Option<bool> {
     let revision = string_at(source, "/status/artifact/revision");
     let attempted = string_at(consumer, "/status/lastAttemptedRevision");
-    match string_at(consumer, "/kind") {
+    match consumer.kind() {
         "Kustomization" if references_source(consumer, "/spec/sourceRef", source) => Some(attempted == revision),
         "HelmRelease" if references_source(consumer, "/spec/chartRef", source) => {
             let digest = string_at(consumer, "/status/lastAttemptedRevisionDigest");
@@ -146,7 +151,7 @@ pub(super) fn has_attempted(consumer: &Value, source: &Value, consumers: &[Value
         }
         "HelmRelease" => {
             let chart = consumers.iter().find(|chart| {
-                chart["kind"] == "HelmChart"
+                chart.kind() == "HelmChart"
                     && references_source(chart, "/spec/sourceRef", source)
                     && string_at(consumer, "/status/helmChart") == qualified_name(chart)
             });
@@ -179,16 +184,24 @@ pub(super) fn is_unrelated_release(object: &Value, source: &Value, consumers: &[
 
 /// Returns true for a `HelmRelease` that one of the `consumers` applies to this cluster.
 fn is_nested_release(object: &Value, consumers: &[Value]) -> bool {
-    let id =
-        format!("{}_helm.toolkit.fluxcd.io_{}", qualified_name(object).replace('/', "_"), string_at(object, "/kind"));
+    let id = format!("{}_helm.toolkit.fluxcd.io_{}", qualified_name(object).replace('/', "_"), object.kind());
     let local = consumers.iter().filter(|consumer| consumer.pointer("/spec/kubeConfig").is_none());
     local.flat_map(|consumer| items_at(consumer, "/status/inventory/entries")).any(|entry| entry["id"] == id)
+}
+
+/// Whether Flux has begun to apply the current artifact of an object's source.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Artifact {
+    /// Flux has begun, or the object is assessed without its source.
+    Attempted,
+    /// Flux is not known to have begun.
+    Pending,
 }
 
 /// Returns true if an unready Kustomization or `HelmRelease` may have applied a revision other than its current one.
 ///
 /// `lastAppliedRevision` does not show this, because Flux sets it only after the health checks have passed.
-pub(super) fn is_behind(object: &Value, has_attempted: bool) -> bool {
+pub(super) fn is_behind(object: &Value, artifact: Artifact) -> bool {
     let attempted = string_at(object, "/status/lastAttemptedRevision");
     if attempted.is_empty() {
         return false;
@@ -204,7 +217,7 @@ pub(super) fn is_behind(object: &Value, has_attempted: bool) -> bool {
         }
         _ => current("Healthy").is_some_and(|check| check.status == "Unknown" && check.message.contains(attempted)),
     };
-    !(has_attempted && is_applied)
+    artifact == Artifact::Pending || !is_applied
 }
 
 /// Returns true if Flux has failed a release because of its workloads. A Kustomization retries after a mere timeout.
@@ -284,7 +297,7 @@ fn references_source(consumer: &Value, reference: &str, source: &Value) -> bool 
     } else {
         ref_field("namespace")
     };
-    ref_field("kind") == string_at(source, "/kind")
+    ref_field("kind") == source.kind()
         && ref_field("name") == string_at(source, "/metadata/name")
         && namespace == string_at(source, "/metadata/namespace")
 }

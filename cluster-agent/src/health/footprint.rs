@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use crds::{AssignedWorkload, MeasuredWorkload, WorkloadBaseline};
+use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::ResourceExt as _;
@@ -15,6 +16,7 @@ use super::gitops::{PendingSync, Visibility, is_for_other_cluster, managed_objec
 use super::progress::PodCounts;
 use super::readiness::{is_status_stale, items_at, string_at};
 use super::{has_outdated_pods, health};
+use crate::cluster::json_object::JsonObject as _;
 use crate::cluster::pods;
 use crate::cluster::workload::{Strategy, Workload};
 
@@ -116,9 +118,12 @@ impl PodSet {
         // A budget or a monitor has a selector, but no replicas. A Job has its own limit on failures.
         let owns_pods =
             ["/spec/template", "/spec/replicas", "/spec/workloadRef"].iter().any(|path| object.pointer(path).is_some());
+        if !owns_pods || object.has_kind::<Job>() {
+            return None;
+        }
         let [namespace, name, uid] =
             ["namespace", "name", "uid"].map(|field| object["metadata"][field].as_str().map(str::to_owned));
-        let selector = find_selector(object).filter(|_| owns_pods && object["kind"] != "Job")?;
+        let selector = find_selector(object)?;
         let is_status_stale = is_status_stale(object);
         let counts = if is_status_stale { None } else { PodCounts::of_custom_resource(object) };
         Some(Self {
@@ -152,7 +157,7 @@ impl Footprint {
         let containers = || items_at(object, "/spec/template/spec/containers");
         let has_probe = containers().any(|container| container.get("readinessProbe").is_some());
         let lacks_readiness_probe = pod_set.is_some() && containers().next().is_some() && !has_probe;
-        let declared = match string_at(object, "/kind") {
+        let declared = match object.kind() {
             "Application" => string_at(object, "/spec/destination/namespace"),
             "ApplicationSet" => string_at(object, "/spec/template/spec/destination/namespace"),
             "HelmRelease" if object.pointer("/spec/targetNamespace").is_none() => {

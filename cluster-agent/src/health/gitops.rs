@@ -10,6 +10,7 @@ use super::flux;
 use super::progress::PodCounts;
 use super::readiness::rules::argo;
 use super::readiness::{condition, items_at, string_at};
+use crate::cluster::json_object::JsonObject as _;
 use crate::common::clock::now;
 
 /// How long an Application must be unhealthy to have a fault, and not just a scale-up.
@@ -61,9 +62,9 @@ pub enum Visibility {
 }
 
 impl PendingSync {
-    /// Describes an unready object, or returns `None` for another kind. `has_attempted` is false if Flux has not begun with
-    /// the current artifact of the object's source. The agent also reads the `followed` objects, which this one may contain.
-    pub(super) fn of(object: &Value, has_attempted: bool, followed: &[Value]) -> Option<Self> {
+    /// Describes an unready object, or returns `None` for another kind. The agent also reads the `followed` objects,
+    /// which this one may contain.
+    pub(super) fn of(object: &Value, artifact: flux::Artifact, followed: &[Value]) -> Option<Self> {
         let [kind, namespace, name] =
             ["/kind", "/metadata/namespace", "/metadata/name"].map(|path| string_at(object, path));
         if !is_deployer(string_at(object, "/apiVersion").split('/').next()?, kind) {
@@ -71,7 +72,7 @@ impl PendingSync {
         }
         let (is_behind, state) = match kind {
             "Application" => (argo::is_behind(object), read_application_state(object)),
-            _ => (flux::is_behind(object, has_attempted), read_flux_state(object)),
+            _ => (flux::is_behind(object, artifact), read_flux_state(object)),
         };
         let name = format!("{kind} {namespace}/{name}");
         let status = &object["status"];
@@ -98,7 +99,7 @@ impl PendingSync {
 }
 
 fn has_waited_long(object: &Value) -> bool {
-    if object["kind"] == "Application" {
+    if object.kind() == "Application" {
         let since = string_at(object, "/status/health/lastTransitionTime").parse::<Timestamp>().ok();
         return since.is_none_or(|since| since.as_second() + LASTING_SECONDS <= now().0.as_second());
     }
@@ -130,7 +131,7 @@ fn read_flux_state(object: &Value) -> SyncState {
 }
 
 fn find_visibility(object: &Value, followed: &[Value]) -> Visibility {
-    if object["kind"] == "HelmRelease" && object.pointer("/status/inventory").is_none() {
+    if object.kind() == "HelmRelease" && object.pointer("/status/inventory").is_none() {
         return Visibility::Nothing;
     }
     let is_remote = is_for_other_cluster(object);
@@ -167,13 +168,15 @@ fn is_deployer(group: &str, kind: &str) -> bool {
 pub fn is_for_other_cluster(object: &Value) -> bool {
     let is_local = string_at(object, "/spec/destination/server").starts_with("https://kubernetes.default.svc")
         || string_at(object, "/spec/destination/name") == "in-cluster";
-    object.pointer("/spec/kubeConfig").is_some() || (object["kind"] == "Application" && !is_local)
+    object.pointer("/spec/kubeConfig").is_some() || (object.kind() == "Application" && !is_local)
 }
 
 /// Returns the namespace, name, group and kind of each object of an Argo CD `Application` or in a Flux inventory.
 pub fn managed_objects(object: &Value) -> impl Iterator<Item = [&str; 4]> {
-    let argo_cd = items_at(object, "/status/resources")
-        .filter(|_| object["kind"] == "Application")
+    let resources = if object.kind() == "Application" { object["status"]["resources"].as_array() } else { None };
+    let argo_cd = resources
+        .into_iter()
+        .flatten()
         .map(|item| ["/namespace", "/name", "/group", "/kind"].map(|path| string_at(item, path)));
     let flux = items_at(object, "/status/inventory/entries")
         .filter_map(|item| <[&str; 4]>::try_from(string_at(item, "/id").split('_').collect::<Vec<_>>()).ok());
@@ -186,7 +189,10 @@ pub fn managed_workloads(object: &Value) -> Vec<AssignedWorkload> {
 }
 
 pub(super) fn to_workload([namespace, name, group, kind]: [&str; 4]) -> Option<AssignedWorkload> {
-    let kind = serde_json::from_value::<WorkloadKind>(Value::from(kind)).ok().filter(|_| group == "apps")?;
+    if group != "apps" {
+        return None;
+    }
+    let kind = serde_json::from_value::<WorkloadKind>(Value::from(kind)).ok()?;
     Some(AssignedWorkload { kind, namespace: namespace.to_owned(), name: name.to_owned(), images: BTreeMap::new() })
 }
 

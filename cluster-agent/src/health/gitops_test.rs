@@ -47,7 +47,7 @@ fn rule_86_application_is_behind_until_it_has_synced_its_revision() {
         let mut app = application("east", "Deployment", &Value::Null);
         app["status"]["sync"] = json!({"status": status, "revision": "v1"});
         app["status"]["operationState"] = json!({"phase": phase, "syncResult": {"revision": synced}});
-        assert_eq!(PendingSync::of(&app, true, &[]).unwrap().is_behind, is_behind, "{app}");
+        assert_eq!(PendingSync::of(&app, flux::Artifact::Attempted, &[]).unwrap().is_behind, is_behind, "{app}");
     }
 }
 
@@ -64,8 +64,8 @@ fn rule_86_kustomization_is_behind_until_it_checks_the_health_of_its_revision() 
         let condition = json!({"type": kind, "status": status, "reason": reason, "message": message, "observedGeneration": generation});
         let object = json!({"metadata": {"generation": 2},
                             "status": {"lastAttemptedRevision": "v1@sha", "conditions": [condition]}});
-        assert_eq!(flux::is_behind(&object, true), is_behind, "{object}");
-        assert!(flux::is_behind(&object, false));
+        assert_eq!(flux::is_behind(&object, flux::Artifact::Attempted), is_behind, "{object}");
+        assert!(flux::is_behind(&object, flux::Artifact::Pending));
     }
 }
 
@@ -76,7 +76,11 @@ fn rule_86_application_that_has_just_scaled_has_no_fault() {
         let since = Timestamp::from_second(now().0.as_second() - age).unwrap();
         app["status"]["sync"] = json!({"status": "Synced"});
         app["status"]["health"] = json!({"status": health, "lastTransitionTime": since.to_string()});
-        assert_eq!(PendingSync::of(&app, true, &[]).unwrap().has_lasting_fault, has_fault, "{app}");
+        assert_eq!(
+            PendingSync::of(&app, flux::Artifact::Attempted, &[]).unwrap().has_lasting_fault,
+            has_fault,
+            "{app}"
+        );
     }
 }
 

@@ -3,6 +3,7 @@
 
 use cel_health::Health as CelHealth;
 use crds::{HealthCheckExpr, Intent, ObjectRef};
+use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::storage::v1::StorageClass;
 use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Client};
@@ -20,6 +21,7 @@ use super::suspension::is_suspended;
 use super::{baseline, flux, has_outdated_pods, health, nodes};
 use crate::cluster::assignment::Assignment;
 use crate::cluster::discovery::Kind;
+use crate::cluster::json_object::JsonObject as _;
 use crate::cluster::workload::Workload;
 use crate::cluster::{Error, call};
 use crate::common::clock::now;
@@ -108,15 +110,18 @@ impl Inspector {
             readiness = flux::assess_consumers(&value, &consumers);
             for consumer in &consumers {
                 if flux::find_lag(consumer, &value, &consumers).is_some() {
-                    let has_attempted = flux::has_attempted(consumer, &value, &consumers) == Some(true);
-                    footprint.pending_syncs.extend(PendingSync::of(consumer, has_attempted, &consumers));
+                    let artifact = match flux::has_attempted(consumer, &value, &consumers) {
+                        Some(true) => flux::Artifact::Attempted,
+                        Some(false) | None => flux::Artifact::Pending,
+                    };
+                    footprint.pending_syncs.extend(PendingSync::of(consumer, artifact, &consumers));
                 }
             }
             may_await_pods = flux::consumers_await_pods(&value, &consumers);
         }
         if !readiness.is_ready_or_unchecked() {
             readiness = self.diagnose_object(&value, readiness).await;
-            let sync = PendingSync::of(&value, true, &[]);
+            let sync = PendingSync::of(&value, flux::Artifact::Attempted, &[]);
             may_await_pods |= sync.as_ref().is_some_and(|sync| sync.state != SyncState::Other);
             footprint.pending_syncs.extend(sync);
             footprint.has_unready_object = !readiness.is_ready_or_unchecked() && !may_await_pods;
@@ -147,16 +152,15 @@ impl Inspector {
     async fn find_cause(&self, object: &Value) -> Option<String> {
         let [namespace, uid] = ["/metadata/namespace", "/metadata/uid"].map(|path| string_at(object, path));
         // The Events of a `HelmRelease` repeat its conditions, followed by Helm's debug log.
-        if Workload::from_json(object).is_some() || uid.is_empty() || object["kind"] == "HelmRelease" {
+        if Workload::from_json(object).is_some() || uid.is_empty() || object.kind() == "HelmRelease" {
             return None;
         }
         // Avoid listing pods and Events on every reconcile while the object is making progress.
         let now_millis = now().0.as_millisecond();
         let is_past_grace_period =
             |since: Option<Timestamp>| since.is_none_or(|time| time.as_millisecond() + GRACE_MILLIS <= now_millis);
-        let is_job = (string_at(object, "/apiVersion"), string_at(object, "/kind")) == ("batch/v1", "Job");
-        if let Some(selector) =
-            pod_selector(object).filter(|_| is_job || is_past_grace_period(last_write_time(object, true)))
+        if let Some(selector) = pod_selector(object)
+            && (object.is::<Job>() || is_past_grace_period(last_write_time(object)))
         {
             let owner = PodOwner { namespace: namespace.to_owned(), uid: uid.to_owned(), selector };
             if let Some(found) = self.cause_finder.diagnose_pods(&owner).await {
@@ -164,9 +168,9 @@ impl Inspector {
             }
         }
         // Warnings from before the last change are unrelated.
-        let last_change_time = last_write_time(object, false);
-        if is_past_grace_period(last_change_time) {
-            self.cause_finder.latest_warning(namespace, uid, last_change_time).await
+        let changed_at = last_change_time(object);
+        if is_past_grace_period(changed_at) {
+            self.cause_finder.latest_warning(namespace, uid, changed_at).await
         } else {
             None
         }
@@ -177,9 +181,7 @@ impl Inspector {
 /// to its creation or its last change.
 fn wait_for_controller(object: &Value, readiness: Readiness) -> Readiness {
     let (since, wait_millis) = match readiness {
-        Readiness::Ready if readiness::has_unversioned_conditions(object) => {
-            (last_write_time(object, false), GRACE_MILLIS)
-        }
+        Readiness::Ready if readiness::has_unversioned_conditions(object) => (last_change_time(object), GRACE_MILLIS),
         Readiness::Unchecked if readiness::is_custom_resource(object) => {
             (string_at(object, "/metadata/creationTimestamp").parse::<Timestamp>().ok(), FIRST_STATUS_MILLIS)
         }
@@ -200,11 +202,19 @@ fn readiness_from_storage_class(name: &str, class: Option<&StorageClass>) -> Opt
     }
 }
 
-/// Returns the time of the last write to an object. Status writes count only if `with_status` is set.
-fn last_write_time(object: &Value, with_status: bool) -> Option<Timestamp> {
+/// Returns the time of the last write to an object, including its status.
+fn last_write_time(object: &Value) -> Option<Timestamp> {
+    items_at(object, "/metadata/managedFields").filter_map(entry_time).max()
+}
+
+/// Returns the time of the last write to an object, except for writes to its status.
+fn last_change_time(object: &Value) -> Option<Timestamp> {
     let entries = items_at(object, "/metadata/managedFields");
-    let relevant = entries.filter(|entry| with_status || string_at(entry, "/subresource") != "status");
-    relevant.filter_map(|entry| string_at(entry, "/time").parse().ok()).max()
+    entries.filter(|entry| string_at(entry, "/subresource") != "status").filter_map(entry_time).max()
+}
+
+fn entry_time(entry: &Value) -> Option<Timestamp> {
+    string_at(entry, "/time").parse().ok()
 }
 
 /// Reassesses objects whose readiness the rollout defines, either with a custom health check or by suspending them in
@@ -240,7 +250,10 @@ pub async fn apply_readiness_overrides(
 /// Returns `InProgress` if the status of an Argo `Rollout` predates the pod template in its `workloadRef`. A new
 /// template does not change the generation of the `Rollout` itself.
 fn check_workload_ref(object: &ObjectRef, live_objects: &LiveObjects) -> Option<Readiness> {
-    let live = &live_objects.get(object).filter(|_| object.kind == "Rollout")?.value.unpack();
+    if object.kind != "Rollout" {
+        return None;
+    }
+    let live = &live_objects.get(object)?.value.unpack();
     let observed: i64 = string_at(live, "/status/workloadObservedGeneration").parse().ok()?;
     let [api_version, kind, name] =
         ["apiVersion", "kind", "name"].map(|field| string_at(live, &format!("/spec/workloadRef/{field}")).to_owned());

@@ -85,9 +85,9 @@ fn only_label_selectors_select_pods() {
 fn last_write_time_can_exclude_status() {
     let entry = |minute: u8, subresource: &str| json!({"time": format!("2026-01-01T00:{minute:02}:00Z"), "subresource": subresource});
     let object = json!({"metadata": {"managedFields": [entry(1, ""), entry(3, ""), entry(5, "status")]}});
-    assert_eq!(last_write_time(&object, false), "2026-01-01T00:03:00Z".parse().ok());
-    assert_eq!(last_write_time(&object, true), "2026-01-01T00:05:00Z".parse().ok());
-    assert_eq!(last_write_time(&json!({}), true), None);
+    assert_eq!(last_change_time(&object), "2026-01-01T00:03:00Z".parse().ok());
+    assert_eq!(last_write_time(&object), "2026-01-01T00:05:00Z".parse().ok());
+    assert_eq!(last_write_time(&json!({})), None);
 }
 
 #[test]
@@ -100,7 +100,8 @@ fn cause_is_not_repeated() {
 
 #[test]
 fn rule_19_new_custom_resource_waits_for_its_first_status() {
-    let (recent, old) = (now().0.to_string(), "2020-01-01T00:00:00Z");
+    let recent = now().0.to_string();
+    let old = "2020-01-01T00:00:00Z";
     for (api_version, created, passes) in
         [("example.com/v1", recent.as_str(), false), ("example.com/v1", old, true), ("batch/v1", recent.as_str(), true)]
     {

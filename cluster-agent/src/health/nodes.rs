@@ -432,7 +432,8 @@ mod tests {
         let pods = [many.as_slice(), &pods].concat();
         assert_eq!(find_lagging_nodes(&live, &pods, NOW), unusable);
         let mut large = live;
-        (large.desired, large.available) = (1_000, 999);
+        large.desired = 1_000;
+        large.available = 999;
         assert!(should_inspect_nodes(&large, NOW), "one pod is down");
         large.available = 1_000;
         assert!(!should_inspect_nodes(&large, NOW), "all pods await manual deletion");

@@ -146,7 +146,8 @@ impl Restarts {
         // A container that could not start has a start time of 1970.
         let started_at = to_seconds(exit.started_at.as_ref()).filter(|at| *at > 0);
         let reason = exit.reason.as_deref().unwrap_or("Error");
-        let (name, pod_name) = (&container.name, pod.name_any());
+        let name = &container.name;
+        let pod_name = pod.name_any();
         let lifetime = terminated_at - started_at.unwrap_or(terminated_at);
         let was_lost = matches!(reason, "Unknown" | "ContainerStatusUnknown");
         let running_since = state.running.as_ref().and_then(|running| to_seconds(running.started_at.as_ref()));

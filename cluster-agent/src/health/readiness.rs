@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::Health;
 use super::suspension::{SUSPENDED_EXTERNALLY, is_suspended};
+use crate::cluster::json_object::JsonObject as _;
 use crate::cluster::objects::is_terminating;
 
 /// Returns true if a custom resource was modified and its conditions have no `observedGeneration`, so they may be
@@ -128,7 +129,8 @@ fn check_observed_generation(object: &Value) -> Option<Readiness> {
         let value = object.pointer(pointer)?;
         value.as_i64().or_else(|| value.as_str()?.parse().ok())
     };
-    let (generation, observed) = (parse_integer("/metadata/generation")?, parse_integer("/status/observedGeneration")?);
+    let generation = parse_integer("/metadata/generation")?;
+    let observed = parse_integer("/status/observedGeneration")?;
     let message =
         if is_suspended(object) { SUSPENDED_EXTERNALLY } else { "the controller has not observed the change yet" };
     (observed != generation).then(|| Readiness::InProgress(message.to_owned()))
@@ -145,7 +147,7 @@ fn check_standard_conditions(object: &Value) -> Option<Readiness> {
 
 fn assess_by_kind(object: &Value) -> Readiness {
     let group = string_at(object, "/apiVersion").split_once('/').map_or("", |(group, _)| group);
-    match (group, string_at(object, "/kind")) {
+    match (group, object.kind()) {
         // A workload that could be parsed was already assessed by its health.
         ("apps", kind @ ("Deployment" | "StatefulSet" | "DaemonSet")) => {
             Readiness::InProgress(format!("cannot be parsed as an apps/v1 {kind}"))

@@ -40,8 +40,11 @@ pub struct StatefulSetPod {
 impl StatefulSetPod {
     /// Summarizes a pod if the workload with this UID owns it.
     fn from_pod(pod: &Pod, owner: &str) -> Option<Self> {
-        let (name, owned) = (pod.name_any(), pods::is_owned(pod, owner));
-        let ordinal = name.rsplit_once('-').and_then(|(_, number)| number.parse().ok()).filter(|_| owned)?;
+        if !pods::is_owned(pod, owner) {
+            return None;
+        }
+        let name = pod.name_any();
+        let ordinal = name.rsplit_once('-').and_then(|(_, number)| number.parse().ok())?;
         Some(Self {
             uid: pod.uid().unwrap_or_default(),
             ordinal,
@@ -161,7 +164,8 @@ mod tests {
 
     #[test]
     fn rule_18_stuck_pods_are_deleted_one_at_a_time() {
-        let (good, bad) = ("ledger:v1", "ledger:v2");
+        let good = "ledger:v1";
+        let bad = "ledger:v2";
         let stuck = |ordinal| pod(ordinal, BAD, bad, false);
         let healthy = |ordinal| pod(ordinal, OLD, good, true);
         assert_eq!(next_pod_to_delete(&[], &[healthy(0), stuck(1), stuck(2)]).as_deref(), Some("ledger-2"));
@@ -175,7 +179,8 @@ mod tests {
 
     #[test]
     fn rule_18_ready_or_unrelated_pod_is_never_deleted() {
-        let (good, bad) = ("ledger:v1", "ledger:v2");
+        let good = "ledger:v1";
+        let bad = "ledger:v2";
         assert_eq!(next_pod_to_delete(&[], &[pod(2, BAD, bad, true)]), None);
         assert_eq!(next_pod_to_delete(&[], &[pod(2, "ledger-other", good, false)]), None);
         // Pods below the partition are left alone.
@@ -208,7 +213,8 @@ mod tests {
     #[test]
     fn rule_18_on_delete_recreates_only_unready_pods() {
         let on_delete = [("type: RollingUpdate\n    rollingUpdate: {partition: 0}", "type: OnDelete")];
-        let (good, bad) = ("ledger:v1", "ledger:v2");
+        let good = "ledger:v1";
+        let bad = "ledger:v2";
         let left = [pod(0, OLD, good, true), pod(1, BAD, bad, false), pod(2, BAD, bad, true)];
         assert_eq!(next_pod_to_delete(&on_delete, &left).as_deref(), Some("ledger-1"));
         assert_eq!(next_pod_to_delete(&on_delete, &[pod(1, BAD, bad, true), pod(2, BAD, bad, true)]), None);
@@ -216,7 +222,8 @@ mod tests {
         assert_eq!(next_pod_to_delete(&on_delete, &[pod(1, "ledger-older", good, false)]), None);
         let mut rollback = assignment(6);
         rollback.spec.intent = Intent::Rollback;
-        let (rollback, apply) = (read_accepted(&rollback), read_accepted(&assignment(5)));
+        let rollback = read_accepted(&rollback);
+        let apply = read_accepted(&assignment(5));
         let live = workload(STATEFUL_SET, &on_delete);
         assert_eq!((may_have_stuck_pods(&rollback, &live), may_have_stuck_pods(&apply, &live)), (true, false));
         assert!(!may_have_stuck_pods(&rollback, &workload(DAEMON_SET, &[])));

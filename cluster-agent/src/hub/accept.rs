@@ -271,7 +271,8 @@ impl Acceptor {
             return Err(Error::Unsynced);
         }
         let reads = join_all(batch.iter().map(|assignment| self.read_assignment(&assignment.spec))).await;
-        let (mut writes, mut is_raised) = (Vec::new(), false);
+        let mut writes = Vec::new();
+        let mut is_raised = false;
         for (&assignment, read) in batch.iter().zip(reads) {
             let spec = &assignment.spec;
             let checked = read.and_then(|current| {
@@ -345,7 +346,8 @@ impl Acceptor {
         spec: &RolloutAssignmentSpec,
         current: Option<&RolloutAssignment>,
     ) -> Result<Acceptance, Error> {
-        let (name, fence) = (&spec.rollout.name, spec.fence);
+        let name = &spec.rollout.name;
+        let fence = spec.fence;
         let body = apply_body(spec, current);
         let parameters = PatchParams::apply(AGENT_MANAGER).force();
         let written = call("write the assignment", self.api.patch(name, &parameters, &Patch::Apply(body))).await;

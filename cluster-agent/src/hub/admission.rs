@@ -142,7 +142,8 @@ impl Admission {
     }
 
     async fn read_request(&self) -> Result<BindRequest, Error> {
-        let (mut cluster_id, mut owner) = (self.cluster_id.read().await?, None);
+        let mut cluster_id = self.cluster_id.read().await?;
+        let mut owner = None;
         if cluster_id.is_empty() {
             // An API server that is starting denies every request. A denial counts only after a permitted read.
             owner = self.fences.read().await?.marks.and_then(|marks| marks.owner);

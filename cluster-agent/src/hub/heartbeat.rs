@@ -54,7 +54,9 @@ pub async fn register(
     problems: Arc<Problems>,
 ) {
     let mut backoff = Backoff::hub();
-    let (mut registered_info, mut latest_info, mut next_refresh) = (None, None, Instant::now());
+    let mut registered_info = None;
+    let mut latest_info = None;
+    let mut next_refresh = Instant::now();
     loop {
         if Instant::now() >= next_refresh {
             let collected = limits::hold_responses(collect_agent_info(&kube_client, &rules)).await;
@@ -64,8 +66,8 @@ pub async fn register(
             match collected {
                 Ok(info) => {
                     let has_prometheus = Some(has_prometheus);
-                    (latest_info, next_refresh) =
-                        (Some(AgentInfo { has_prometheus, ..info }), Instant::now() + REFRESH_INTERVAL);
+                    latest_info = Some(AgentInfo { has_prometheus, ..info });
+                    next_refresh = Instant::now() + REFRESH_INTERVAL;
                 }
                 Err(error) => {
                     tracing::warn!(error = with_causes(&error), "failed to read the API server version and nodes");
@@ -109,7 +111,8 @@ async fn collect_agent_info(kube_client: &Client, rules: &ManifestRules) -> Resu
     let api: Api<Node> = Api::all(kube_client.clone());
     let list = list_mapped("list nodes", &api, ListParams::default(), OnOversized::Skip, |node| Some(is_ready(&node)));
     let readiness = list.await?;
-    let (nodes, ready) = (readiness.len(), readiness.iter().filter(|is_ready| **is_ready).count());
+    let nodes = readiness.len();
+    let ready = readiness.iter().filter(|is_ready| **is_ready).count();
     Ok(AgentInfo {
         agent_version: env!("CARGO_PKG_VERSION").to_owned(),
         kubernetes_version: version.git_version.chars().take(MAX_VERSION_CHARS).collect(),

@@ -126,7 +126,8 @@ impl CertificateManager {
                 lease_watch: lease_watch.clone(),
             })),
         };
-        let (member, proxy) = (settings.member.to_owned(), settings.proxy.map(str::to_owned));
+        let member = settings.member.to_owned();
+        let proxy = settings.proxy.map(str::to_owned);
         Self { identity: Arc::clone(identity), member, proxy, source }
     }
 
@@ -164,7 +165,9 @@ impl CertificateManager {
         let enrollment = call("read the enrollment Secret", issuer.secrets.get_opt(ENROLLMENT_SECRET)).await?;
         let Some(token) = enrollment.as_ref().and_then(EnrollmentToken::from_secret) else { return Ok(()) };
         let client = mtls::anonymous_client(&token.ca_bundle, self.proxy.as_deref())?;
-        let (member, problem, token) = (self.member.clone(), Some(problem), Some(token.text));
+        let member = self.member.clone();
+        let problem = Some(problem);
+        let token = Some(token.text);
         let report = ProblemReport { member, problem, standby: true, token };
         Ok(HubClient::new(client, issuer.hub.urls().to_vec()).post("/v1/enroll-problem", &report).await?)
     }

@@ -81,7 +81,8 @@ impl Inbox {
         let has_rollback = self.has_rollback();
         // The memory budget of an agentless member covers one response at a time for the stream.
         let max_batch = if is_agentless() { 1 } else { MAX_BATCH };
-        let (mut batch, bytes_before) = (Vec::new(), self.bytes);
+        let mut batch = Vec::new();
+        let bytes_before = self.bytes;
         while batch.len() < max_batch
             && bytes_before - self.bytes < BATCH_BYTES
             && (has_rollback || self.signals.front().is_none_or(|(preceding, _)| *preceding > 0))
@@ -117,7 +118,8 @@ mod tests {
 
     fn push(inbox: &mut Inbox, name: &str, generation: i64, intent: Intent) {
         let mut object = assignment(generation);
-        (object.spec.rollout.name, object.spec.intent) = (name.to_owned(), intent);
+        object.spec.rollout.name = name.to_owned();
+        object.spec.intent = intent;
         inbox.push_assignment(object, 1);
     }
 

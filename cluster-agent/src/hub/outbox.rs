@@ -40,7 +40,9 @@ impl PendingReports {
             return true;
         }
         // A report that is not stored as a status has no log, and may be the last one for its rollout.
-        if let Some(existing) = existing.filter(|_| report.status.change_log.is_unset()) {
+        if report.status.change_log.is_unset()
+            && let Some(existing) = existing
+        {
             report.status.change_log.clone_from(&existing.status.change_log);
         }
         let size = (self.size - existing.map_or(0, value_size)).saturating_add(value_size(&report));

@@ -40,7 +40,8 @@ pub struct ProblemReporter<'a> {
 impl ProblemReporter<'_> {
     /// Sends each change. A standby without a problem sends nothing. Never returns.
     pub async fn run<T>(self) -> T {
-        let (mut sent, mut repeat_at) = (ProblemReport::default(), Instant::now());
+        let mut sent = ProblemReport::default();
+        let mut repeat_at = Instant::now();
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             let has_certificate = self.identity.credentials().is_some_and(|own| !own.is_expired(SystemTime::now()));

@@ -76,7 +76,7 @@ impl StreamProgress {
 
     /// Returns the time at which to relist in order to retry assignments that were not accepted.
     pub(super) fn relist_at(&self) -> Option<Instant> {
-        self.relist_at.filter(|_| self.is_synced())
+        if self.is_synced() { self.relist_at } else { None }
     }
 }
 
@@ -90,7 +90,8 @@ mod tests {
 
     #[test]
     fn highest_fence_comes_from_the_list() {
-        let (mut progress, now) = (StreamProgress::new(), Instant::now());
+        let mut progress = StreamProgress::new();
+        let now = Instant::now();
         assert_eq!((progress.source(), progress.highest_fence()), (Source::List, Fence::default()));
         for generation in [3, 9, 5] {
             progress.record(fence(generation), IntakeResult::Done, now);
@@ -105,7 +106,8 @@ mod tests {
 
     #[test]
     fn assignment_without_mark_is_not_fenced_out_by_its_list() {
-        let (mut progress, now) = (StreamProgress::new(), Instant::now());
+        let mut progress = StreamProgress::new();
+        let now = Instant::now();
         progress.record(fence(3), IntakeResult::MarksFull, now);
         progress.record(fence(9), IntakeResult::Done, now);
         assert_eq!(progress.highest_fence(), Fence::default());
@@ -114,7 +116,8 @@ mod tests {
     #[test]
     fn relist_is_scheduled_from_first_rejection() {
         for result in [IntakeResult::Rejected, IntakeResult::MarksFull] {
-            let (mut progress, now) = (StreamProgress::new(), Instant::now());
+            let mut progress = StreamProgress::new();
+            let now = Instant::now();
             progress.mark_synced(now);
             progress.record(fence(3), result, now);
             progress.record(fence(4), result, now + RELIST_DELAY / 2);
@@ -124,7 +127,8 @@ mod tests {
 
     #[test]
     fn relist_waits_until_list_is_complete() {
-        let (mut progress, now) = (StreamProgress::new(), Instant::now());
+        let mut progress = StreamProgress::new();
+        let now = Instant::now();
         progress.record(fence(3), IntakeResult::Rejected, now);
         assert_eq!((progress.is_synced(), progress.relist_at()), (false, None));
         progress.mark_synced(now + RELIST_DELAY * 2);

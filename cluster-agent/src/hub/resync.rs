@@ -74,7 +74,8 @@ mod tests {
 
     #[test]
     fn resync_is_immediate_then_limited_to_once_a_minute() {
-        let (mut schedule, start) = (Schedule::default(), Instant::now());
+        let mut schedule = Schedule::default();
+        let start = Instant::now();
         assert_eq!(schedule.due(start), None);
         schedule.requested = true;
         assert_eq!(schedule.due(start), Some(start));
@@ -87,7 +88,8 @@ mod tests {
 
     #[test]
     fn unrequested_list_satisfies_pending_request() {
-        let (mut schedule, start) = (Schedule::default(), Instant::now());
+        let mut schedule = Schedule::default();
+        let start = Instant::now();
         schedule.requested = true;
         schedule.list_started();
         assert_eq!(schedule.due(start), None);

@@ -34,16 +34,16 @@ pub(super) async fn upload_assignments(member: &str, hub: &HubClient, acceptor: 
 /// Splits an upload into requests and marks the last one as complete. No I/O.
 fn split_into_parts(member: &str, highest_fence: Fence, assignments: Vec<RolloutAssignment>) -> Vec<Upload> {
     let assignments: Vec<RolloutAssignment> = assignments.into_iter().map(strip_for_upload).collect();
-    let part = |chunk: &[RolloutAssignment], complete| Upload {
+    let part = |chunk: &[RolloutAssignment]| Upload {
         member: member.to_owned(),
         highest_fence,
         assignments: chunk.to_vec(),
-        complete,
+        complete: false,
     };
     let mut chunks = assignments.chunks(MAX_ASSIGNMENTS);
     let last = chunks.next_back().unwrap_or_default();
-    let mut uploads: Vec<Upload> = chunks.map(|chunk| part(chunk, false)).collect();
-    uploads.push(part(last, true));
+    let mut uploads: Vec<Upload> = chunks.map(part).collect();
+    uploads.push(Upload { complete: true, ..part(last) });
     uploads
 }
 

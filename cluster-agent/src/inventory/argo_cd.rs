@@ -52,7 +52,8 @@ fn connection(server: &str, config: &Value) -> Result<ConnectionMethod, String> 
     if !config["execProviderConfig"].is_null() || !config["awsAuthConfig"].is_null() {
         return Ok(ConnectionMethod::NoCredentials);
     }
-    let (mut cluster, mut user) = (json!({"server": server}), json!({}));
+    let mut cluster = json!({"server": server});
+    let mut user = json!({});
     let tls = config.get("tlsClientConfig").cloned().unwrap_or_default();
     let cluster_fields = [
         ("caData", "certificate-authority-data"),

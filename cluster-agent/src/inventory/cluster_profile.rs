@@ -39,7 +39,7 @@ impl Inventory for ClusterProfiles {
         let properties = object.data.pointer("/status/properties").and_then(|list| list.as_array());
         let region = properties.into_iter().flatten().find_map(|property| {
             let is_region = property["name"].as_str().is_some_and(|name| REGION_PROPERTIES.contains(&name));
-            is_region.then(|| property["value"].as_str()).flatten()
+            if is_region { property["value"].as_str() } else { None }
         });
         let extra = [
             (REGION_LABEL, region),

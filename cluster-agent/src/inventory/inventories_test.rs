@@ -62,7 +62,8 @@ spec:
   secretRef: {namespace: karmada-cluster, name: member1}
 status: {kubernetesVersion: v1.34.0}
 ";
-    let (karmada, secret) = (inventory("karmada"), data(&[("token", "t"), ("caBundle", "CA")]));
+    let karmada = inventory("karmada");
+    let secret = data(&[("token", "t"), ("caBundle", "CA")]);
     let cluster = karmada.cluster(&object(text), Some(&secret)).unwrap();
     assert_eq!(kubeconfig_entries(&cluster).0["certificate-authority-data"], "Q0E=");
     assert_eq!((label(&cluster, PROVIDER_LABEL), label(&cluster, VERSION_LABEL)), ("kind", "v1.34.0"));
@@ -121,7 +122,8 @@ status:
   version: {kubernetes: v1.33.1}
   clusterClaims: [{name: platform.open-cluster-management.io, value: AWS}]
 ";
-    let (ocm, cluster1) = (inventory("open-cluster-management"), object(text));
+    let ocm = inventory("open-cluster-management");
+    let cluster1 = object(text);
     assert_eq!(ocm.credentials(&cluster1), CredentialsRef::Secret("cluster1".to_owned(), "cluster-agent".to_owned()));
     let cluster = ocm.cluster(&cluster1, Some(&data(&[("token", "t"), ("ca.crt", "other")]))).unwrap();
     assert_eq!(kubeconfig_entries(&cluster).0["certificate-authority-data"], "Q0E=");

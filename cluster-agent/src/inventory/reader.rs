@@ -57,7 +57,8 @@ impl InventoryReader {
     /// Returns the newest version of the kind that the hub serves and its objects, or `None` if the hub serves none.
     pub(super) async fn read(&self) -> Option<(ApiResource, Listing)> {
         for resource in self.inventory.resources() {
-            let (mut listing, mut is_not_found) = (Listing::default(), false);
+            let mut listing = Listing::default();
+            let mut is_not_found = false;
             for namespace in &self.namespaces {
                 if let Err(error) = self.read_namespace(&resource, namespace, &mut listing).await {
                     is_not_found |= error.is_not_found();
@@ -139,7 +140,8 @@ impl InventoryReader {
             && !self.inventory.owns_secret(&object, &secret.metadata)
             && secret.annotations().get(ORIGIN_ANNOTATION).is_none_or(|allowed| allowed != origin)
         {
-            let (namespace, name) = (secret.namespace().unwrap_or_default(), secret.name_any());
+            let namespace = secret.namespace().unwrap_or_default();
+            let name = secret.name_any();
             return Err(format!(
                 "Secret {namespace}/{name} was not created for this cluster. If its token belongs to the server in this object, annotate the Secret with {ORIGIN_ANNOTATION}='{origin}'"
             ));
@@ -234,7 +236,8 @@ mod tests {
             };
             format!(r#"{{"metadata": {{"name": "{name}", "namespace": "open"}}, "status": {status}}}"#)
         };
-        let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
+        let path = request.uri().path();
+        let query = request.uri().query().unwrap_or_default();
         let (code, body) = match path.rsplit('/').next().unwrap() {
             _ if path.contains("/closed/") => failure(403, "Forbidden"),
             _ if path.contains("/v1beta2/") => failure(404, "NotFound"),

@@ -38,7 +38,8 @@ const WATCH_TIMEOUT_SECONDS: u32 = 240;
 pub async fn run(settings: InventorySettings, stop: CancellationToken) -> Result<(), process::Error> {
     let hub_kube_client = cluster::create_client(settings.hub_kubeconfig.as_deref()).await?;
     let operations = listen(settings.operations).await?;
-    let (health, metrics) = (Arc::<HealthTracker>::default(), Arc::<Metrics>::default());
+    let health = Arc::<HealthTracker>::default();
+    let metrics = Arc::<Metrics>::default();
     let mut tasks: JoinSet<&'static str> = JoinSet::new();
     tasks.spawn(probes::serve(operations, Arc::new(InventoryProbes(Arc::clone(&health))), metrics, stop.clone()));
     for inventory in all_inventories()
@@ -78,7 +79,8 @@ impl Probes for InventoryProbes {
 async fn run_inventory(reader: InventoryReader, hub_member: String, health: Arc<HealthTracker>) -> &'static str {
     let name = reader.inventory.name();
     let mut syncer = InventorySyncer::new(&reader.hub_kube_client, name, Some(hub_member));
-    let (mut watched_resource, mut changes) = (None, futures::stream::pending().boxed());
+    let mut watched_resource = None;
+    let mut changes = futures::stream::pending().boxed();
     loop {
         let Some((resource, listing)) = with_heartbeat(&health, reader.read()).await else {
             health.record_response();

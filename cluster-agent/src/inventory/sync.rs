@@ -165,7 +165,8 @@ impl InventorySyncer {
     /// Writes the Secret and then the member, so that the member never refers to a Secret that is not its own.
     async fn import_member(&self, member: &ExistingMember, claim: Claim<'_>) -> Result<(), SyncError> {
         let Claim { origin, cluster, .. } = claim;
-        let (connection, message) = (member.desired_connection(&cluster.connection), format!("Imported from {origin}"));
+        let connection = member.desired_connection(&cluster.connection);
+        let message = format!("Imported from {origin}");
         // The message names the origin, so a handover always causes a write.
         let is_current = member.conditions.get(LISTED_CONDITION) == Some(&(true, bound_message(&message)))
             && member.connection == connection
@@ -203,7 +204,7 @@ impl InventorySyncer {
             // Release only this manager's cordon. A cordon by another field manager remains.
             self.apply(member, apply_body(member), CORDON_MANAGER).await?;
         }
-        Ok(self.apply_condition(member, Some(condition(LISTED_CONDITION, true, "Found", &message)), MANAGER).await?)
+        Ok(self.apply_condition(member, Some(condition(LISTED_CONDITION, "True", "Found", &message)), MANAGER).await?)
     }
 
     async fn cordon_member(&self, member: &ExistingMember, origin: &str) -> Result<(), SyncError> {
@@ -219,7 +220,9 @@ impl InventorySyncer {
             "{origin} no longer exists or has another name. The cluster is cordoned and its workloads are unchanged. To remove it, run: kubectl delete mc {}",
             member.name
         );
-        Ok(self.apply_condition(member, Some(condition(LISTED_CONDITION, false, "Removed", &message)), MANAGER).await?)
+        Ok(self
+            .apply_condition(member, Some(condition(LISTED_CONDITION, "False", "Removed", &message)), MANAGER)
+            .await?)
     }
 
     /// Checks that a member still has the owner that it had at the start of the sync, which can be many seconds ago.
@@ -238,12 +241,13 @@ impl InventorySyncer {
         if current == message || (current.is_some() && !member.managers.contains(&manager)) {
             return Ok(());
         }
-        let condition = message.map(|message| condition(CONFLICT_CONDITION, true, CONFLICT_CONDITION, message));
+        let condition = message.map(|message| condition(CONFLICT_CONDITION, "True", CONFLICT_CONDITION, message));
         self.apply_condition(member, condition, &manager).await
     }
 
     async fn apply(&self, member: &ExistingMember, body: Value, manager: &str) -> Result<(), Error> {
-        let (parameters, patch) = (PatchParams::apply(manager).force(), Patch::Apply(body));
+        let parameters = PatchParams::apply(manager).force();
+        let patch = Patch::Apply(body);
         call("apply a MemberCluster", self.members.patch(&member.name, &parameters, &patch)).await.map(drop)
     }
 
@@ -258,7 +262,8 @@ impl InventorySyncer {
         if let Some(condition) = condition {
             body["status"] = json!({"conditions": [condition]});
         }
-        let (parameters, patch) = (PatchParams::apply(manager).force(), Patch::Apply(body));
+        let parameters = PatchParams::apply(manager).force();
+        let patch = Patch::Apply(body);
         let request = self.members.patch_status(&member.name, &parameters, &patch);
         call("update a member's condition", request).await.map(drop)
     }
@@ -274,7 +279,8 @@ impl InventorySyncer {
     /// replacement of a Secret that lacks [`INVENTORY_LABEL`].
     async fn write_secret(&self, member: &ExistingMember, kubeconfig: &str) -> Result<(), SyncError> {
         self.written_kubeconfigs.lock().remove(&member.uid);
-        let (name, parameters) = (secret_name(&member.name), post_parameters());
+        let name = secret_name(&member.name);
+        let parameters = post_parameters();
         let secret = build_secret(&self.inventory, member, kubeconfig);
         match call("update a kubeconfig Secret", self.secrets.replace(&name, &parameters, &secret)).await {
             // The creation distinguishes a Secret that belongs to something else from a rejection of all writes.
@@ -342,9 +348,9 @@ fn post_parameters() -> PostParams {
     PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() }
 }
 
-fn condition(kind: &str, is_true: bool, reason: &str, message: &str) -> Value {
+fn condition(kind: &str, status: &str, reason: &str, message: &str) -> Value {
     json!({
-        "type": kind, "status": if is_true { "True" } else { "False" }, "reason": reason,
+        "type": kind, "status": status, "reason": reason,
         "message": bound_message(message), "lastTransitionTime": now(),
     })
 }

@@ -50,19 +50,27 @@ impl AssignedRun {
     }
 }
 
+/// Identifies the Jobs of one rollout in one namespace.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct JobScope {
+    rollout: String,
+    namespace: String,
+}
+
 /// Each rollout and namespace that may have Jobs, with the assignment that is known to need all of them.
 #[derive(Default)]
-pub(super) struct TrackedRollouts(Mutex<BTreeMap<(String, String), Option<AssignedRun>>>);
+pub(super) struct TrackedRollouts(Mutex<BTreeMap<JobScope, Option<AssignedRun>>>);
 
 impl TrackedRollouts {
     pub fn insert(&self, assignment: &RolloutAssignment, namespace: &str) {
-        self.merge((assignment.spec.rollout.name.clone(), namespace.to_owned()), Some(AssignedRun::of(assignment)));
+        let key = JobScope { rollout: assignment.spec.rollout.name.clone(), namespace: namespace.to_owned() };
+        self.merge(key, Some(AssignedRun::of(assignment)));
     }
 
-    fn merge(&self, key: (String, String), assigned: Option<AssignedRun>) {
+    fn merge(&self, key: JobScope, assigned: Option<AssignedRun>) {
         let mut tracked = self.0.lock();
         let agrees = tracked.get(&key).is_none_or(|known| *known == assigned);
-        tracked.insert(key, assigned.filter(|_| agrees));
+        tracked.insert(key, if agrees { assigned } else { None });
     }
 }
 
@@ -81,7 +89,8 @@ impl JobProvider {
             return std::future::pending().await;
         }
         self.cache.wait_for_sync().await;
-        let (mut changes, mut has_listed) = (self.cache.subscribe(), false);
+        let mut changes = self.cache.subscribe();
+        let mut has_listed = false;
         loop {
             if !has_listed {
                 match limits::hold_responses(self.track_existing_jobs()).await {
@@ -104,7 +113,7 @@ impl JobProvider {
             jobs => jobs?,
         };
         for job in jobs.into_iter().take(MAX_FOUND_JOBS) {
-            self.tracked.merge((job.owner.rollout, job.object.namespace), None);
+            self.tracked.merge(JobScope { rollout: job.owner.rollout, namespace: job.object.namespace }, None);
         }
         Ok(())
     }
@@ -124,17 +133,17 @@ impl JobProvider {
     }
 
     async fn clean_up_changed_rollouts(&self) {
-        let has_changed = |(rollout, _): &(String, String), known: &mut Option<AssignedRun>| {
-            known.is_none() || *known != self.assigned_run(rollout)
+        let has_changed = |key: &JobScope, known: &mut Option<AssignedRun>| {
+            known.is_none() || *known != self.assigned_run(&key.rollout)
         };
         let changed: Vec<_> = self.tracked.0.lock().extract_if(.., has_changed).collect();
         for (key, _) in changed {
-            match limits::hold_responses(self.delete_obsolete_jobs(&key.0, &key.1)).await {
+            match limits::hold_responses(self.delete_obsolete_jobs(&key.rollout, &key.namespace)).await {
                 Ok(None) => {}
                 Ok(assigned) => self.tracked.merge(key, assigned),
                 Err(error) => {
                     tracing::warn!(
-                        rollout = key.0,
+                        rollout = key.rollout,
                         error = with_causes(&error),
                         "failed to delete analysis Jobs; retrying"
                     );
@@ -148,7 +157,8 @@ impl JobProvider {
     async fn delete_obsolete_jobs(&self, rollout: &str, namespace: &str) -> Result<Option<AssignedRun>, Error> {
         let jobs = self.list_jobs(namespace, &format!("{ANALYSIS_LABEL}={rollout}")).await?;
         // Read after the list, so that the assignment is no older than any of the Jobs.
-        let (assigned, mut keeps_any) = (self.assigned_run(rollout), false);
+        let assigned = self.assigned_run(rollout);
+        let mut keeps_any = false;
         for JobSummary { object, uid, owner, has_failed } in jobs {
             if assigned.as_ref().is_some_and(|assigned| assigned.keeps(&owner, has_failed)) {
                 keeps_any = true;
@@ -158,7 +168,7 @@ impl JobProvider {
                 tracing::info!(rollout, %object, "deleted analysis Job");
             }
         }
-        Ok(assigned.filter(|_| keeps_any))
+        if keeps_any { Ok(assigned) } else { Ok(None) }
     }
 
     fn assigned_run(&self, rollout: &str) -> Option<AssignedRun> {
@@ -173,8 +183,9 @@ impl JobProvider {
             let owner = Owner::of(&live).filter(|owner| {
                 owner.rollout.len() <= MAX_NAME_BYTES && live["metadata"]["labels"][ANALYSIS_LABEL] == *owner.rollout
             })?;
-            let (uid, has_failed) = (string_at(&live, "/metadata/uid").to_owned(), verdict::has_failed(&live));
-            self.policy.check_job(&object).is_none().then_some(JobSummary { object, uid, owner, has_failed })
+            let uid = string_at(&live, "/metadata/uid").to_owned();
+            let has_failed = verdict::has_failed(&live);
+            self.policy.check_job(&object).is_ok().then_some(JobSummary { object, uid, owner, has_failed })
         };
         let api = cluster::api(&self.client, &self.kind.resource, namespace);
         list_mapped("list analysis Jobs", &api, ListParams::default().labels(selector), OnOversized::Skip, summarize)

@@ -28,7 +28,9 @@ fn policy() -> Policy {
 fn build(namespace: &str, spec: &str) -> Result<Value, String> {
     let metadata = JobMetadata { namespace: namespace.to_owned(), ..JobMetadata::default() };
     let job = JobCheck { metadata, spec: yaml(spec).to_string() };
-    let (rollout, metric, id) = ("checkout".to_owned(), format!("smoke.{}", "a".repeat(63)), "1".to_owned());
+    let rollout = "checkout".to_owned();
+    let metric = format!("smoke.{}", "a".repeat(63));
+    let id = "1".to_owned();
     let check =
         Check { operation: CheckOperation::Start, rollout, run: 1, metric, id, spec: CheckSpec::Job(job.clone()) };
     manifest::build(&check, &job, "uid", &policy())
@@ -37,9 +39,9 @@ fn build(namespace: &str, spec: &str) -> Result<Value, String> {
 #[test]
 fn rule_68_jobs_run_only_where_a_rollout_can_run_code() {
     let namespaces = ["shop", "pods", "config", "agent", "kube-system", "rollout-members", "", "shop/../x"];
-    let allowed = namespaces.into_iter().filter(|name| policy().check_job(&job_reference(name, "a")).is_none());
+    let allowed = namespaces.into_iter().filter(|name| policy().check_job(&job_reference(name, "a")).is_ok());
     assert_eq!(allowed.collect::<Vec<_>>(), ["shop", "pods"]);
-    assert!(policy().check_resource(&job_reference("shop", "a"), "jobs").is_some(), "manifests gain nothing");
+    assert!(policy().check_resource(&job_reference("shop", "a"), "jobs").is_err(), "manifests gain nothing");
 }
 
 #[test]
@@ -83,7 +85,7 @@ fn rule_68_spec_cannot_pass_without_running_or_lose_its_result() {
 fn rule_68_payload_cannot_plant_or_change_an_analysis_job() {
     let mut job = build("shop", "{}").unwrap();
     let name = string_at(&job, "/metadata/name");
-    assert!(crds::is_dns_label(name) && policy().check_object(&job_reference("shop", name)).is_some());
+    assert!(crds::is_dns_label(name) && policy().check_object(&job_reference("shop", name)).is_err());
     for (manager, is_own) in [("rollout.example.com:(hook)", false), (FIELD_MANAGER, true)] {
         job["metadata"]["managedFields"] = json!([{"manager": manager}]);
         assert_eq!(Owner::of(&job).is_some(), is_own);
@@ -100,13 +102,16 @@ fn failed_pod(container: &str, reason: &str, status: &str) -> Value {
 
 #[test]
 fn rule_68_only_the_exit_of_a_test_container_is_a_failure() {
-    let (exited, evicted) = (failed_pod("test", "Error", ""), failed_pod("test", "Error", "reason: Evicted"));
+    let exited = failed_pod("test", "Error", "");
+    let evicted = failed_pod("test", "Error", "reason: Evicted");
     let preempted = "conditions: [{type: DisruptionTarget, status: 'True', reason: PreemptionByScheduler}]";
     let mut retried = exited.clone();
     retried["metadata"]["name"] = json!("q");
     let mut deleted = exited.clone();
     deleted["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
-    let (backoff, deadline, failure) = ("BackoffLimitExceeded", "DeadlineExceeded", "exit_code: 137");
+    let backoff = "BackoffLimitExceeded";
+    let deadline = "DeadlineExceeded";
+    let failure = "exit_code: 137";
     for (reason, retries, pods, expected) in [
         (backoff, 0, vec![&exited], failure),
         (backoff, 1, vec![&exited, &retried], failure),

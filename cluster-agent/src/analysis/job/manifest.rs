@@ -49,7 +49,10 @@ impl Owner {
     pub fn of(live: &Value) -> Option<Self> {
         let is_own = string_at(live, "/metadata/name").starts_with(JOB_NAME_PREFIX)
             && items_at(live, "/metadata/managedFields").any(|entry| entry["manager"] == FIELD_MANAGER);
-        serde_json::from_str(live["metadata"]["annotations"][OWNER_ANNOTATION].as_str().filter(|_| is_own)?).ok()
+        if !is_own {
+            return None;
+        }
+        serde_json::from_str(live["metadata"]["annotations"][OWNER_ANNOTATION].as_str()?).ok()
     }
 }
 
@@ -63,7 +66,7 @@ pub(super) fn job_name(Check { rollout, metric, id, .. }: &Check) -> String {
 pub(super) fn build(check: &Check, job: &JobCheck, rollout_uid: &str, policy: &Policy) -> Result<Value, String> {
     let mut spec: Value = serde_json::from_str(&job.spec).map_err(|error| format!("job.spec is invalid: {error}"))?;
     check_spec(&spec)?;
-    policy.restrict_job_pod(&job.metadata.namespace, &mut spec["template"])?;
+    policy.restrict_job_pod(&job.metadata.namespace, &mut spec["template"]).map_err(|denied| denied.to_string())?;
     set_defaults(&mut spec);
     spec["template"]["metadata"]["labels"][ANALYSIS_LABEL] = json!(check.rollout);
 

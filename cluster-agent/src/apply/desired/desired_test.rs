@@ -21,8 +21,8 @@ fn state() -> ManifestState {
     let a = owned_config_map("a", "u1", json!({"x": "old"}));
     let set = FieldSet::applied_by(OWN_MANAGER, &a).unwrap();
     let objects = vec![
-        SavedObject::capture(&config_map_ref("a"), Some(&a), set.clone(), false),
-        SavedObject::capture(&config_map_ref("b"), None, FieldSet::default(), false),
+        SavedObject::capture(&config_map_ref("a"), Some(&a), set.clone()),
+        SavedObject::capture(&config_map_ref("b"), None, FieldSet::default()),
     ];
     let snapshot = Some(Snapshot { id: "before".to_owned(), objects });
     ManifestState { snapshot, inventory: ["a", "b", "c"].map(created_entry).into(), ..ManifestState::default() }
@@ -192,7 +192,7 @@ fn reserved_label_and_duplicates_are_rejected() {
             "",
         )
         .unwrap();
-        validate_manifests(&desired, "checkout").unwrap_or_default()
+        validate_manifests(&desired, "checkout").err().unwrap_or_default()
     };
     let labeled = |value: &str| {
         let mut object = config_map("a", json!({}));

@@ -15,7 +15,8 @@ use crate::health::readiness::{items_at, string_at};
 
 /// Builds the desired object for a field patch. The error is a message for the user.
 pub(super) fn desired_patch(fields: &AssignedFields) -> Result<DesiredObject, String> {
-    let (mut set, mut values) = (FieldSet::default(), json!({}));
+    let mut set = FieldSet::default();
+    let mut values = json!({});
     for field in &fields.set {
         let path = path(field).ok_or_else(|| format!("{}: invalid path '{}'", fields.object, field.path))?;
         set = set.union(&FieldSet::atomic(&path));
@@ -38,7 +39,10 @@ pub(crate) fn resolve_images(
     live_objects: &LiveObjects,
 ) -> Result<(), String> {
     // A rollback restores the paths in its snapshot, which are already resolved.
-    let Some(fields) = assignment.fields().filter(|_| !desired.is_rollback) else { return Ok(()) };
+    if desired.is_rollback {
+        return Ok(());
+    }
+    let Some(fields) = assignment.fields() else { return Ok(()) };
     let target = desired.objects.iter_mut().find(|target| target.is_field_patch);
     if let Some((target, live)) = target.zip(live_objects.value(&fields.object)) {
         *target = desired_patch(&with_resolved_images(fields, &live)?)?;
@@ -47,7 +51,8 @@ pub(crate) fn resolve_images(
 }
 
 fn with_resolved_images(fields: &AssignedFields, live: &Value) -> Result<AssignedFields, String> {
-    let (object, mut resolved) = (&fields.object, fields.clone());
+    let object = &fields.object;
+    let mut resolved = fields.clone();
     for field in &mut resolved.set {
         let Some(name) = field.container(object) else { continue };
         if container_names(object, live, "containers").is_empty() {

@@ -2,7 +2,11 @@
 
 pub(crate) mod duplicate_keys;
 
+use k8s_openapi::api::core::v1::{ConfigMap, ServiceAccount};
+use k8s_openapi::api::rbac::v1::ClusterRole;
 use serde_json::{Map, Value};
+
+use crate::cluster::json_object::JsonObject as _;
 
 /// API groups whose pod specs follow the built-in schema, including its aliases and list keys.
 const POD_GROUPS: [&str; 3] = ["", "apps", "batch"];
@@ -32,7 +36,7 @@ pub(crate) fn normalize_manifest(manifest: &Value) -> Value {
         duplicate_keys::merge_duplicates(metadata.get_mut("finalizers"), &[]);
     }
     // The control plane fills in the rules of an aggregated ClusterRole.
-    if manifest["kind"] == "ClusterRole"
+    if manifest.has_kind::<ClusterRole>()
         && manifest.get("aggregationRule").is_some_and(|rule| !rule.is_null())
         && let Some(role) = manifest.as_object_mut()
     {
@@ -40,10 +44,10 @@ pub(crate) fn normalize_manifest(manifest: &Value) -> Value {
         return manifest;
     }
     // `ConfigMap` data keys are arbitrary and must not be normalized.
-    if manifest["kind"] == "ConfigMap" {
+    if manifest.has_kind::<ConfigMap>() {
         return manifest;
     }
-    if manifest["kind"] == "ServiceAccount" {
+    if manifest.has_kind::<ServiceAccount>() {
         duplicate_keys::merge_duplicates(manifest.get_mut("secrets"), &["name"]);
     }
     normalize_value(&mut manifest, has_builtin_pods);

@@ -55,12 +55,11 @@ pub(super) fn failure<'a>(
     target: &DesiredObject,
     live: Option<&LiveObject>,
 ) -> Option<&'a str> {
+    if assignment.effective_intent() != Intent::Apply {
+        return None;
+    }
     let is_this_deleted_job = |job: &&FinishedJob| live.is_none() && job.object.is_same(&target.object);
-    let job = assignment
-        .finished_jobs
-        .iter()
-        .find(is_this_deleted_job)
-        .filter(|_| assignment.effective_intent() == Intent::Apply);
+    let job = assignment.finished_jobs.iter().find(is_this_deleted_job);
     job.and_then(|job| job.failure.as_deref())
 }
 

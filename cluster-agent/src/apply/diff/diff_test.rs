@@ -28,7 +28,8 @@ struct Case {
 impl Case {
     /// Creates a case in which these `ConfigMap`s are to be applied.
     fn new(objects: &[Value], live_values: &[(&str, Option<Value>)]) -> Self {
-        let (assignment, live_objects) = (manifest_assignment(), live_config_maps(live_values));
+        let assignment = manifest_assignment();
+        let live_objects = live_config_maps(live_values);
         Self {
             assignment,
             objects: objects.to_vec(),
@@ -66,7 +67,9 @@ impl Case {
     fn with_diff<T>(&self, inspect: impl FnOnce(&Assignment, &ManifestDiff<'_>) -> T) -> T {
         let assignment = self.parsed_assignment();
         let desired = desired_state(&assignment, &self.state, "").unwrap();
-        let (state, objects, predicted) = (&self.state, &self.live_objects, &self.predicted);
+        let state = &self.state;
+        let objects = &self.live_objects;
+        let predicted = &self.predicted;
         inspect(
             &assignment,
             &ManifestDiff {
@@ -157,7 +160,7 @@ fn rule_20_terminating_object_counts_as_missing() {
     // A terminating object is not rolled back either, even if it need not be ready.
     let mut case = Case::applied(Some(terminating));
     let set = FieldSet::applied_by(OWN_MANAGER, &existing).unwrap();
-    let objects = vec![SavedObject::capture(&config_map_ref("a"), Some(&existing), set, false)];
+    let objects = vec![SavedObject::capture(&config_map_ref("a"), Some(&existing), set)];
     case.state.snapshot = Some(crate::apply::snapshot::Snapshot { id: "before".to_owned(), objects });
     case.assignment.spec.intent = Intent::Rollback;
     assert_eq!(case.assessment().outcome, ReportOutcome::Progressing);
@@ -250,8 +253,8 @@ fn rule_13_rollback_completes_when_restored_and_pruned() {
     let mut case = Case::applied(Some(owned_config_map("a", "u1", json!({"x": "1"}))));
     let set = FieldSet::applied_by(OWN_MANAGER, &owned_config_map("a", "u1", json!({"x": "1"}))).unwrap();
     let before = live("a", "u1", json!({"x": "old"}), vec![managed_entry(OWN_MANAGER, "Apply", 1, &["x"])]);
-    let missing = SavedObject::capture(&config_map_ref("b"), None, FieldSet::default(), false);
-    let objects = vec![SavedObject::capture(&config_map_ref("a"), Some(&before), set, true), missing];
+    let missing = SavedObject::capture(&config_map_ref("b"), None, FieldSet::default());
+    let objects = vec![SavedObject::capture(&config_map_ref("a"), Some(&before), set).with_ready(true), missing];
     case.state.snapshot = Some(crate::apply::snapshot::Snapshot { id: "before".to_owned(), objects });
     case.assignment.spec.intent = Intent::Rollback;
     assert_eq!(case.next_step(), NextStep::Apply { drifted: false });
@@ -273,12 +276,10 @@ fn rule_22_drift_during_rollback_is_compared_with_snapshot() {
         vec![managed_entry(OWN_MANAGER, "Apply", 1, &[]), managed_entry("kubectl-edit", "Update", 2, &["x"])];
     let mut case = Case::applied(Some(live("a", "u1", json!({"x": "9"}), other_entries)));
     let before = owned_config_map("a", "u1", json!({"x": "old"}));
-    let objects = vec![SavedObject::capture(
-        &config_map_ref("a"),
-        Some(&before),
-        FieldSet::applied_by(OWN_MANAGER, &before).unwrap(),
-        true,
-    )];
+    let objects = vec![
+        SavedObject::capture(&config_map_ref("a"), Some(&before), FieldSet::applied_by(OWN_MANAGER, &before).unwrap())
+            .with_ready(true),
+    ];
     case.state.snapshot = Some(crate::apply::snapshot::Snapshot { id: "before".to_owned(), objects });
     case.assignment.spec.intent = Intent::Rollback;
     case.predicted.clear();
@@ -307,11 +308,11 @@ fn rule_19_objects_are_scaled_to_zero_if_no_workload_has_replicas() {
 /// Returns the health during a rollback of one object, which is retained if it did not exist before.
 fn rollback_health(before: Option<&Value>, current: Value) -> Health {
     let object = crds::Manifest(current.clone()).object();
-    let missing = SavedObject::capture(&object, None, FieldSet::default(), true);
+    let missing = SavedObject::capture(&object, None, FieldSet::default()).with_ready(true);
     let saved = SavedObject { fields: before.cloned().map(PackedJson::new), ..missing };
     let mut case = Case::new(&[], &[]);
     case.assignment.spec.intent = Intent::Rollback;
-    case.state.save_snapshot(None, ("before".to_owned(), &[saved]), false);
+    case.state.save_snapshot(None, "before".to_owned(), &[saved], false);
     if before.is_none() {
         case.state.mark_retained(&object);
     }

@@ -10,28 +10,31 @@ use crate::apply::ownership::takeover;
 use crate::apply::{Applier, SyncContext};
 use crate::cluster;
 use crate::cluster::discovery::Kind;
-use crate::cluster::objects::{self, ApplyOptions};
+use crate::cluster::objects::{self, ApplyOptions, WriteMode};
 
 impl Applier {
-    /// Dry-runs an apply over the live object.
+    /// Dry-runs an apply over the live object. Forces conflicts only if the real apply would.
     pub(in crate::apply) async fn dry_run_apply(
         &self,
         ctx: &SyncContext<'_>,
-        (target, kind): (&DesiredObject, &Kind),
-        force: bool,
+        target: &DesiredObject,
+        kind: &Kind,
     ) -> Result<Value, cluster::Error> {
-        let live = ctx.live_objects.value(&target.object);
-        let mut body = objects::body(target.manifest.unpack(), &ctx.assignment.spec.rollout.name, live.as_ref());
-        // Concurrent changes are irrelevant to a dry run.
-        if let Some(metadata) = body.get_mut("metadata").and_then(Value::as_object_mut) {
-            metadata.remove("resourceVersion");
-        }
-        // Until ownership is released, the rollout may own the replica count, and omitting it would remove it.
-        if let Some(replicas) = live.and_then(|live| target.preserved_replicas(&live, &ctx.manager).cloned()) {
-            target.replicas.set(&mut body, &replicas);
-        }
-        let options = ApplyOptions { force, dry_run: true };
-        objects::apply(&self.client, (&target.object, kind), &body, &ctx.manager, options).await
+        let body = dry_run_body(ctx, target);
+        let options = ApplyOptions { force: ctx.forces_conflicts(target), mode: WriteMode::DryRun };
+        objects::apply(&self.client, &target.object, kind, &body, &ctx.manager, options).await
+    }
+
+    /// Like [`Self::dry_run_apply`], but always forces conflicts.
+    pub(in crate::apply) async fn dry_run_forced_apply(
+        &self,
+        ctx: &SyncContext<'_>,
+        target: &DesiredObject,
+        kind: &Kind,
+    ) -> Result<Value, cluster::Error> {
+        let body = dry_run_body(ctx, target);
+        let options = ApplyOptions { force: true, mode: WriteMode::DryRun };
+        objects::apply(&self.client, &target.object, kind, &body, &ctx.manager, options).await
     }
 
     /// Returns the object that the manifest alone would create, including defaults, or `None` if the API server rejects
@@ -39,13 +42,14 @@ impl Applier {
     pub(in crate::apply) async fn dry_run_create(
         &self,
         ctx: &SyncContext<'_>,
-        (target, kind): (&DesiredObject, &Kind),
+        target: &DesiredObject,
+        kind: &Kind,
     ) -> Result<Option<Value>, Error> {
         // Each Pod gets a volume with a generated name, and no Pod field could be removed anyway.
         if target.object.kind == "Pod" {
             return Ok(ctx.live_objects.value(&target.object));
         }
-        self.dry_run_copy(ctx, (&target.object, kind), target.manifest.unpack()).await
+        self.dry_run_copy(ctx, &target.object, kind, target.manifest.unpack()).await
     }
 
     /// Returns the object that all of its managed fields would create from scratch.
@@ -55,8 +59,10 @@ impl Applier {
     pub(super) async fn dry_run_recreate(
         &self,
         ctx: &SyncContext<'_>,
-        (target, kind): (&DesiredObject, &Kind),
-        (live, predicted_new): (&Value, &Value),
+        target: &DesiredObject,
+        kind: &Kind,
+        live: &Value,
+        predicted_new: &Value,
     ) -> Result<Option<Value>, Error> {
         let managed_fields = FieldSet::managed_in(live);
         let mut unowned =
@@ -66,19 +72,20 @@ impl Applier {
             return Ok(None);
         }
         let manifest = normalize::normalize_manifest(&objects::manifest(&target.object, &managed_fields.project(live)));
-        self.dry_run_copy(ctx, (&target.object, kind), manifest).await
+        self.dry_run_copy(ctx, &target.object, kind, manifest).await
     }
 
     /// Reconstructs managed fields from the last-applied annotation, for an object whose managed fields were cleared.
     pub(super) async fn restore_managed_fields(
         &self,
         ctx: &SyncContext<'_>,
-        (target, kind): (&DesiredObject, &Kind),
+        target: &DesiredObject,
+        kind: &Kind,
         live: &Value,
     ) -> Result<Option<Value>, Error> {
         let Some(last_applied) = takeover::last_applied_if_unmanaged(live) else { return Ok(None) };
         let created =
-            self.dry_run_copy(ctx, (&target.object, kind), normalize::normalize_manifest(&last_applied)).await?;
+            self.dry_run_copy(ctx, &target.object, kind, normalize::normalize_manifest(&last_applied)).await?;
         Ok(created.map(|created| takeover::with_kubectl_owner(live, &created)))
     }
 
@@ -86,7 +93,8 @@ impl Applier {
     async fn dry_run_copy(
         &self,
         ctx: &SyncContext<'_>,
-        (object, kind): (&ObjectRef, &Kind),
+        object: &ObjectRef,
+        kind: &Kind,
         manifest: Value,
     ) -> Result<Option<Value>, Error> {
         let mut body = objects::body(manifest, &ctx.assignment.spec.rollout.name, None);
@@ -97,8 +105,8 @@ impl Applier {
         if object.kind == "Service" {
             clear_allocated_addresses(&mut body, &ctx.live_objects.value(object).unwrap_or_default()["spec"]);
         }
-        let options = ApplyOptions { force: true, dry_run: true };
-        match objects::apply(&self.client, (&copy, kind), &body, &ctx.manager, options).await {
+        let options = ApplyOptions { force: true, mode: WriteMode::DryRun };
+        match objects::apply(&self.client, &copy, kind, &body, &ctx.manager, options).await {
             Ok(mut predicted_new) => {
                 if let Some((field, original)) = changed_field
                     && let Some(value) = predicted_new.pointer_mut(field)
@@ -113,6 +121,21 @@ impl Applier {
             Err(source) => Err(Error::Object { object: object.to_string(), source }),
         }
     }
+}
+
+/// Builds the body for a dry-run apply over the live object.
+fn dry_run_body(ctx: &SyncContext<'_>, target: &DesiredObject) -> Value {
+    let live = ctx.live_objects.value(&target.object);
+    let mut body = objects::body(target.manifest.unpack(), &ctx.assignment.spec.rollout.name, live.as_ref());
+    // Concurrent changes are irrelevant to a dry run.
+    if let Some(metadata) = body.get_mut("metadata").and_then(Value::as_object_mut) {
+        metadata.remove("resourceVersion");
+    }
+    // Until ownership is released, the rollout may own the replica count, and omitting it would remove it.
+    if let Some(replicas) = live.and_then(|live| target.preserved_replicas(&live, &ctx.manager).cloned()) {
+        target.replicas.set(&mut body, &replicas);
+    }
+    body
 }
 
 /// Returns a valid name for a second object of this kind.

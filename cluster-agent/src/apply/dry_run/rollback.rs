@@ -8,6 +8,7 @@ use super::{MAX_CONCURRENT_BYTES, dry_run_bytes, staged};
 use crate::apply::desired::{DesiredObject, preserve, rollback_targets};
 use crate::apply::errors::{SyncError, rejections};
 use crate::apply::{Applier, MAX_CONCURRENCY, SyncContext};
+use crate::cluster::objects::WriteMode;
 use crate::cluster::{limits, objects};
 
 impl Applier {
@@ -53,7 +54,8 @@ impl Applier {
         }
         let also_rolls_back =
             |other: &DesiredObject| !other.is_in_sync(None, ctx.live_objects.get(&other.object), &ctx.manager);
-        match objects::patch_object(&self.client, (object, &kind), (live, &restored), &ctx.manager, true).await {
+        match objects::patch_object(&self.client, object, &kind, live, &restored, &ctx.manager, WriteMode::DryRun).await
+        {
             // The error comes from another object that would be rolled back too.
             Err(error)
                 if all_targets

@@ -105,8 +105,11 @@ fn without_value(message: &str) -> &str {
     let Some(rest) = message.strip_prefix("Invalid value: ") else { return message };
     let mut values = serde_json::Deserializer::from_str(rest).into_iter::<serde::de::IgnoredAny>();
     let end = if matches!(values.next(), Some(Ok(_))) { values.byte_offset() } else { rest.rfind(": ").unwrap_or(0) };
+    if end <= MAX_INVALID_VALUE_BYTES {
+        return message;
+    }
     let reason = rest.get(end..).and_then(|reason| reason.strip_prefix(": "));
-    reason.filter(|_| end > MAX_INVALID_VALUE_BYTES).unwrap_or(message)
+    reason.unwrap_or(message)
 }
 
 /// Summarizes the problems that were found before anything was applied.

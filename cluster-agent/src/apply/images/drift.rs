@@ -23,9 +23,11 @@ pub fn contention_message(assignment: &Assignment, live: &Workload, desired: &BT
 /// Returns the field manager that changed the images, and a description of each changed container. Changes by any other
 /// manager name that manager in parentheses.
 fn describe_changes(assignment: &Assignment, live: &Workload, desired: &BTreeMap<String, String>) -> (String, String) {
-    let (own_manager, live_images) = (patch::field_manager_name(&assignment.spec.rollout.name), live.images());
+    let own_manager = patch::field_manager_name(&assignment.spec.rollout.name);
+    let live_images = live.images();
     let changed = desired.iter().filter(|(name, image)| live_images.get(*name) != Some(*image));
-    let (mut first_manager, mut descriptions) = (None, Vec::new());
+    let mut first_manager = None;
+    let mut descriptions = Vec::new();
     for (name, image) in changed {
         let manager = live.last_image_manager(name, &own_manager).unwrap_or("unknown");
         let actual = live_images.get(name).map_or("", String::as_str);

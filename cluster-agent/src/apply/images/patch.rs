@@ -65,18 +65,17 @@ pub fn build_apply_body(
     })
 }
 
-/// Applies `body`, optionally as a dry run, and returns the resulting workload.
+/// Applies `body` and returns the resulting workload.
 pub async fn apply(
     client: &Client,
     target: &AssignedWorkload,
     body: &Value,
-    (manager, dry_run): (&str, bool),
+    params: &PatchParams,
 ) -> Result<Workload, Error> {
-    let params = PatchParams { dry_run, ..PatchParams::apply(manager).force() };
     Ok(match target.kind {
-        WorkloadKind::Deployment => Workload::from(&patch::<Deployment>(client, target, body, &params).await?),
-        WorkloadKind::StatefulSet => Workload::from(&patch::<StatefulSet>(client, target, body, &params).await?),
-        WorkloadKind::DaemonSet => Workload::from(&patch::<DaemonSet>(client, target, body, &params).await?),
+        WorkloadKind::Deployment => Workload::from(&patch::<Deployment>(client, target, body, params).await?),
+        WorkloadKind::StatefulSet => Workload::from(&patch::<StatefulSet>(client, target, body, params).await?),
+        WorkloadKind::DaemonSet => Workload::from(&patch::<DaemonSet>(client, target, body, params).await?),
     })
 }
 

@@ -114,7 +114,9 @@ pub fn plan_image_step(assignment: &Assignment, live: Option<&Workload>) -> Imag
     }
     match state_machine::next_step(assignment, &ImageDiff { workload, desired: &images, target: &target.to_string() }) {
         NextStep::Report(mut report) => {
-            if let Some(observed) = report.workload.as_mut().filter(|_| report.outcome == ReportOutcome::Observed) {
+            if report.outcome == ReportOutcome::Observed
+                && let Some(observed) = report.workload.as_mut()
+            {
                 observed.inherits_previous = inherits_previous == Some(true);
             }
             ImageStep::Report(Box::new(report))

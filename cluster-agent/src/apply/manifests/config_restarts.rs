@@ -30,7 +30,8 @@ impl SyncContext<'_> {
     /// Annotates the desired pod templates. A workload keeps its annotation through later revisions, because removing
     /// it would restart the pods too.
     pub(super) fn plan_config_restarts(&mut self) {
-        let (desired, state) = (&mut self.desired, &self.stored.state);
+        let desired = &mut self.desired;
+        let state = &self.stored.state;
         let change = state.applying.as_ref();
         let has_started = change.is_some_and(|change| change.hash == desired.hash);
         let snapshot = self.assignment.snapshot_id().unwrap_or_default();

@@ -96,9 +96,13 @@ impl Applier {
         objects: Assessment,
     ) -> Result<Assessment, SyncError> {
         let is_due = ctx.assignment.spec.intent == Intent::Apply && ctx.has_pending_hooks() && ctx.diff().is_in_sync();
-        let Some(mut progress) = ctx.hook_progress().filter(|_| is_due).cloned() else { return Ok(objects) };
+        if !is_due {
+            return Ok(objects);
+        }
+        let Some(mut progress) = ctx.hook_progress().cloned() else { return Ok(objects) };
         let hooks = plan::hooks_of(&ctx.desired, progress.event);
-        let (deadline_seconds, now) = (ctx.assignment.spec.deadline_seconds, now().0.as_millisecond());
+        let deadline_seconds = ctx.assignment.spec.deadline_seconds;
+        let now = now().0.as_millisecond();
         // The wait counts from the last progress, as the deadline does.
         if let Some(until) = ctx.assignment.deadline().and_then(|deadline| deadline.until.as_ref())
             && progress.started.is_empty()
@@ -122,7 +126,8 @@ impl Applier {
         if ctx.hook_progress().is_some_and(|progress| !progress.started.is_empty()) {
             return Ok(None);
         }
-        let (mut wait_reason, mut has_created) = (None, false);
+        let mut wait_reason = None;
+        let mut has_created = false;
         for index in 0..ctx.desired.objects.len() {
             let object = ctx.desired.objects[index].object.clone();
             if !order::is_applied_first(&object) {
@@ -174,8 +179,11 @@ impl Applier {
         hooks: &[DesiredHook],
         progress: &mut HookProgress,
     ) -> Result<Option<String>, SyncError> {
-        while let Some(hook) = hooks.get(progress.succeeded).filter(|_| progress.failure.is_none()) {
-            let (object, event) = (&hook.target.object, progress.event);
+        while progress.failure.is_none()
+            && let Some(hook) = hooks.get(progress.succeeded)
+        {
+            let object = &hook.target.object;
+            let event = progress.event;
             let state = match progress.started.get(progress.succeeded) {
                 Some(started) => self.check_hook(ctx, hook, started).await,
                 None => self.start_hook(ctx, hook, &progress.token).await,

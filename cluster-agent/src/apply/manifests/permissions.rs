@@ -25,19 +25,21 @@ impl Applier {
         let mut required = RequiredPermissions::default();
         for manifest in substituted_manifests(assignment).map_while(Result::ok) {
             // No value allows such an object, and its own rejection says so.
-            if self.policy.check_object(&manifest.object()).is_some() {
+            if self.policy.check_object(&manifest.object()).is_err() {
                 return Ok(None);
             }
             required.add(&manifest);
         }
         let granted = &self.policy.manifests;
-        let (mut missing, mut extended) = (ManifestRules::default(), granted.clone());
+        let mut missing = ManifestRules::default();
+        let mut extended = granted.clone();
         for (object, defined) in required.kinds() {
             // The read of the object reports a discovery error, an unknown kind and a wrong scope.
             let kind = self.kinds.find(&self.client, object).await.ok().flatten();
-            let served = kind.filter(|kind| kind.check_scope(object).is_none()).map(|kind| kind.resource.plural);
+            let served = kind.filter(|kind| kind.check_scope(object).is_ok()).map(|kind| kind.resource.plural);
             let Some(resource) = served.as_deref().or(defined) else { continue };
-            let (namespace, group) = (object.namespace.as_str(), object.group());
+            let namespace = object.namespace.as_str();
+            let group = object.group();
             if !granted.allows_object(object, resource)
                 || !self.permissions.may_create(&self.client, object, resource).await?
             {

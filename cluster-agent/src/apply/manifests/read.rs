@@ -76,7 +76,8 @@ impl Applier {
     /// Deletes the stored state of a rollout whose assignment was withdrawn and deleted. State that is retained, or that
     /// a newer assignment has written since, is kept.
     pub async fn delete_stored_state(&self, spec: &RolloutAssignmentSpec, rollout_objects: &RolloutObjects) {
-        let (rollout, stored) = (&spec.rollout.name, &rollout_objects.stored);
+        let rollout = &spec.rollout.name;
+        let stored = &rollout_objects.stored;
         if stored.is_retained() {
             return;
         }
@@ -180,7 +181,10 @@ impl Applier {
     ) -> Result<(Option<WatchScope>, Option<LiveObject>), SyncError> {
         let kind = self.find_target_kind(assignment, object).await?;
         // Secrets are not watched either.
-        let Some(kind) = kind.filter(|_| !object.is_secret()) else { return Ok((None, None)) };
+        if object.is_secret() {
+            return Ok((None, None));
+        }
+        let Some(kind) = kind else { return Ok((None, None)) };
         let scope = WatchScope::new(&kind.resource, &object.namespace);
         match objects::read(&self.client, object, &kind).await {
             Ok(None) => Ok((Some(scope), None)),
@@ -199,7 +203,10 @@ impl Applier {
         let mut finished = Vec::new();
         for entry in state.inventory.iter().filter(|entry| is_job(&entry.object)) {
             let is_deleted = live_objects.get(&entry.object).is_none();
-            let Some(uid) = entry.uid.as_deref().filter(|_| is_deleted && entry.manifest_hash.is_some()) else {
+            if !is_deleted || entry.manifest_hash.is_none() {
+                continue;
+            }
+            let Some(uid) = entry.uid.as_deref() else {
                 continue;
             };
             // Propagate errors: a failed lookup must not cause a Job to run twice.
@@ -220,8 +227,8 @@ fn is_assigned(assignment: &Assignment, object: &ObjectRef) -> bool {
 /// Returns every past, current and desired object of an assignment, without duplicates, or `None` if there are too
 /// many.
 fn objects_to_read(assignment: &Assignment, state: &ManifestState) -> Option<Vec<ObjectRef>> {
-    let saved = state.snapshot.iter().filter(|_| assignment.effective_intent() == Intent::Rollback);
-    let saved = saved.flat_map(|snapshot| &snapshot.objects).map(|saved| saved.object.clone());
+    let snapshot = if assignment.effective_intent() == Intent::Rollback { state.snapshot.as_ref() } else { None };
+    let saved = snapshot.into_iter().flat_map(|snapshot| &snapshot.objects).map(|saved| saved.object.clone());
     let manifests = assignment.references();
     let mut objects: Vec<ObjectRef> = Vec::new();
     let references: Vec<ObjectRef> = saved.chain(manifests).chain(state.objects()).collect();

@@ -42,7 +42,8 @@ impl Applier {
 
     async fn save_fields(&self, ctx: &mut SyncContext<'_>, target: &DesiredObject) -> Result<(), SyncError> {
         let Some((set, _)) = target.unpack_fields() else { return Ok(()) };
-        let applied = SavedObject::capture(&target.object, ctx.live_objects.value(&target.object).as_ref(), set, true);
+        let applied =
+            SavedObject::capture(&target.object, ctx.live_objects.value(&target.object).as_ref(), set).with_ready(true);
         if ctx.stored.state.last_applied.contains(&applied) {
             return Ok(());
         }

@@ -16,6 +16,7 @@ use crate::apply::errors::{Error, SyncError};
 use crate::apply::snapshot::{ManifestState, SavedObject, uid};
 use crate::apply::{Applier, SyncContext};
 use crate::cluster::discovery::Kind;
+use crate::cluster::objects::WriteMode;
 use crate::cluster::{limits, objects};
 use crate::health::live_objects::LiveObjects;
 
@@ -28,8 +29,10 @@ impl Applier {
     /// Checks that replacing an object loses no data.
     pub(in crate::apply) async fn check_replacement(&self, target: &DesiredObject, live: &Value) -> Result<(), Error> {
         let object = &target.object;
-        let dependents =
-            Retention::of_dependents(object, live).filter(|_| !allows_data_loss(&target.manifest.unpack()));
+        let dependents = match Retention::of_dependents(object, live) {
+            Some(_) if allows_data_loss(&target.manifest.unpack()) => None,
+            retention => retention,
+        };
         reject_if_retained(object, self.find_retention(object, live).await?.or(dependents))
     }
 
@@ -40,20 +43,28 @@ impl Applier {
         target: &DesiredObject,
         kind: &Kind,
     ) -> Result<bool, Error> {
-        let (object, state) = (&target.object, &ctx.stored.state);
-        let Some(live) = &ctx.live_objects.value(object).filter(|_| !target.is_field_patch) else { return Ok(false) };
+        let object = &target.object;
+        let state = &ctx.stored.state;
+        if target.is_field_patch {
+            return Ok(false);
+        }
+        let Some(live) = &ctx.live_objects.value(object) else { return Ok(false) };
         let is_created = state.entry(object).is_some_and(|entry| entry.created && entry.uid == Some(uid(live)));
         let is_recreated = state.saved(object).is_some_and(|saved| saved.uid != Some(uid(live)));
         let is_permitted = allows_replacement(live) || (is_recreated && (is_created || Hook::parse(live).is_some()));
-        let Some(restored) = target.patch(live).filter(|_| is_permitted) else { return Ok(false) };
-        match objects::patch_object(&self.client, (object, kind), (live, &restored), &ctx.manager, true).await {
-            Err(error) if error.fails_validation() => Ok(self.dry_run_create(ctx, (target, kind)).await?.is_some()),
+        if !is_permitted {
+            return Ok(false);
+        }
+        let Some(restored) = target.patch(live) else { return Ok(false) };
+        match objects::patch_object(&self.client, object, kind, live, &restored, &ctx.manager, WriteMode::DryRun).await
+        {
+            Err(error) if error.fails_validation() => Ok(self.dry_run_create(ctx, target, kind).await?.is_some()),
             Err(error) if error.is_overload() => Err(error.into()),
             // An update can keep a value that it omits, such as the `clusterIP` of a Service.
             Ok(Some(patched)) if is_recreated => {
                 let (set, values) = target.unpack_fields().unwrap_or_default();
                 let differs = |other: &Value| set.project(&patched)["spec"] != set.project(other)["spec"];
-                Ok(differs(&values) && self.dry_run_create(ctx, (target, kind)).await?.as_ref().is_some_and(differs))
+                Ok(differs(&values) && self.dry_run_create(ctx, target, kind).await?.as_ref().is_some_and(differs))
             }
             _ => Ok(false),
         }

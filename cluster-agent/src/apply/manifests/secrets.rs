@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::json;
 
 use crate::apply::{Applier, SyncContext};
-use crate::cluster::objects;
+use crate::cluster::objects::{self, WriteMode};
 use crate::cluster::secrets::{self, Creation};
 
 impl Applier {
@@ -24,7 +24,7 @@ impl Applier {
         }
         for (object, manifest) in manifests {
             let body = objects::body(manifest, &ctx.assignment.spec.rollout.name, None);
-            let exists = match secrets::create(&self.client, &body, &ctx.manager, true).await {
+            let exists = match secrets::create(&self.client, &body, &ctx.manager, WriteMode::DryRun).await {
                 Ok(creation) => creation == Creation::AlreadyExists,
                 Err(error) if error.is_not_found() => false,
                 // Admission runs first, so a full quota or a failing webhook hides an existing Secret. The last known

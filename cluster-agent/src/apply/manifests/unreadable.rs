@@ -125,10 +125,10 @@ mod tests {
 
     #[test]
     fn rule_17_unreadable_objects_do_not_block_rollback_of_others() {
-        let (old, new) =
-            (owned_config_map("a", "u1", json!({"x": "old"})), owned_config_map("a", "u1", json!({"x": "new"})));
+        let old = owned_config_map("a", "u1", json!({"x": "old"}));
+        let new = owned_config_map("a", "u1", json!({"x": "new"}));
         let set = FieldSet::applied_by(OWN_MANAGER, &old).unwrap();
-        let saved = SavedObject::capture(&config_map_ref("a"), Some(&old), set, true);
+        let saved = SavedObject::capture(&config_map_ref("a"), Some(&old), set).with_ready(true);
         let snapshot = Some(Snapshot { id: "before".to_owned(), objects: vec![saved] });
         let state = ManifestState { snapshot, ..ManifestState::default() };
         let mut spec = manifest_assignment().spec;

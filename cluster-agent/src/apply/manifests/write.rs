@@ -17,7 +17,7 @@ use crate::apply::snapshot::{InventoryEntry, SavedObject, is_creator, uid};
 use crate::apply::state_machine::{LiveState as _, apply_result_label, is_outcome_final};
 use crate::apply::{ATTEMPT_LIMIT, Applier, SyncContext};
 use crate::cluster::discovery::Kind;
-use crate::cluster::objects::{self, ApplyOptions, is_terminating};
+use crate::cluster::objects::{self, ApplyOptions, WriteMode, is_terminating};
 use crate::cluster::{self, limits};
 use crate::common::clock::now;
 use crate::common::packed::PackedJson;
@@ -67,7 +67,8 @@ impl Applier {
     fn record_success(&self, ctx: &SyncContext<'_>, drifted: bool) {
         let assignment = ctx.assignment;
         self.metrics.record_apply(apply_result_label(assignment, drifted));
-        let (rollout, intent) = (&assignment.spec.rollout.name, assignment.spec.intent.as_str());
+        let rollout = &assignment.spec.rollout.name;
+        let intent = assignment.spec.intent.as_str();
         let objects = ctx.desired.objects.len();
         tracing::info!(rollout, intent, fence = %assignment.spec.fence, drifted, objects, "applied manifests");
         if drifted {
@@ -88,14 +89,15 @@ impl Applier {
             self.check_fence(ctx.assignment).await?;
             let mut patched = live.clone();
             patched["metadata"]["managedFields"] = managed_fields.unpack();
-            let change = objects::patch_object(&self.client, (object, &kind), (&live, &patched), &ctx.manager, false);
+            let change =
+                objects::patch_object(&self.client, object, &kind, &live, &patched, &ctx.manager, WriteMode::Persist);
             let changed = limits::hold_packed(self.with_lease(change)).await;
             drop((live, patched));
             if let Some(changed) = changed.map_err(|error| SyncError::classify(object, error))? {
                 let live = self.assess_object(ctx.assignment, object, &kind, changed).await?;
                 ctx.live_objects.insert(object, Some(live));
             }
-            match limits::hold_packed(self.dry_run_apply(ctx, (&target, &kind), ctx.forces_conflicts(&target))).await {
+            match limits::hold_packed(self.dry_run_apply(ctx, &target, &kind)).await {
                 Ok(predicted) => drop(ctx.dry_runs.predicted.insert(object.clone(), PackedJson::new(predicted))),
                 Err(error) if !ctx.find_dependencies(object, &error).is_empty() => {}
                 Err(error) => match SyncError::classify(object, error.into()) {
@@ -132,14 +134,15 @@ impl Applier {
         if !ctx.diff().has_started_apply() {
             ctx.stored.state.kept_by_helm = ctx.list_kept_by_helm();
         }
-        let (state, live_objects) = (&mut ctx.stored.state, &ctx.live_objects);
+        let state = &mut ctx.stored.state;
+        let live_objects = &ctx.live_objects;
         state.retained.retain(|object| live_objects.get(object).is_some());
         if !ctx.desired.is_rollback {
             let is_owned = |(_, live): &(_, Option<LiveObject>)| {
                 live.as_ref().is_some_and(|live| FieldSet::applied_by(&ctx.manager, &live.value.unpack()).is_some())
             };
             let has_applied_before = !state.inventory.is_empty() || live_objects.0.iter().any(is_owned);
-            state.save_snapshot(ctx.assignment.snapshot_id(), (live_hash, &current), has_applied_before);
+            state.save_snapshot(ctx.assignment.snapshot_id(), live_hash, &current, has_applied_before);
         } else if !state.has_started(&ctx.desired.hash, &ctx.assignment.spec.rollout) {
             state.forget_rejected_config_maps();
         }
@@ -165,7 +168,8 @@ impl Applier {
 
     /// Applies all out-of-sync objects. During a rollback, continues after failures.
     async fn apply_all(&self, ctx: &mut SyncContext<'_>) -> Result<Option<String>, SyncError> {
-        let (mut errors, continue_on_error) = (ApplyErrors::default(), ctx.desired.is_rollback);
+        let mut errors = ApplyErrors::default();
+        let continue_on_error = ctx.desired.is_rollback;
         let mut targets = ctx.desired.objects.clone();
         // Apply only the dependencies of pending objects. The rest is retried once those have taken effect.
         let pending = if continue_on_error { Vec::new() } else { ctx.dry_runs.pending.clone() };
@@ -173,7 +177,8 @@ impl Applier {
             targets = staged::first_stage(&targets, &pending);
         }
         order::sort_for_apply(&mut targets, |target| target.object.clone());
-        let (mut written, mut fatal) = (Vec::new(), Ok(()));
+        let mut written = Vec::new();
+        let mut fatal = Ok(());
         let mut has_stale_config = false;
         for target in targets {
             // Pods that restart for a `ConfigMap` must not read its rejected content again.
@@ -214,7 +219,9 @@ impl Applier {
         let drifted = ctx.assignment.applied_hash() == Some(&ctx.desired.hash);
         let purpose = if drifted { WritePurpose::Repair } else { WritePurpose::Apply };
         let mut summary = written.join(", ");
-        if let Some(fields) = ctx.assignment.fields().filter(|_| !ctx.desired.is_rollback) {
+        if !ctx.desired.is_rollback
+            && let Some(fields) = ctx.assignment.fields()
+        {
             let values: Vec<String> = fields.set.iter().map(ToString::to_string).collect();
             summary = format!("{summary}: {}", values.join(", "));
         }
@@ -253,12 +260,12 @@ impl Applier {
                 altered.remove(&target.replicas.names());
             }
             let before = before.unwrap_or_else(|| json!({}));
-            ctx.stored.state.extend_snapshot(&SavedObject::capture(object, Some(&before), altered, false));
+            ctx.stored.state.extend_snapshot(&SavedObject::capture(object, Some(&before), altered));
         }
         // A Job that was deleted has finished.
         if !target.is_field_patch && !is_job(object) {
             let set = own_fields.union(&FieldSet::patched_by(&ctx.manager, &applied));
-            ctx.stored.state.record_applied(SavedObject::capture(object, Some(&applied), set, true));
+            ctx.stored.state.record_applied(SavedObject::capture(object, Some(&applied), set).with_ready(true));
         }
         let is_new = ctx.live_objects.get(object).is_none() && is_creator(&ctx.manager, &applied);
         // The entry is recorded even if the assessment fails.
@@ -287,9 +294,9 @@ impl Applier {
             return Err(Error::ObjectChanged(object.to_string()));
         }
         for _ in 1..ATTEMPT_LIMIT {
-            self.check_write(ctx, (target, kind), live.as_ref()).await?;
+            self.check_write(ctx, target, kind, live.as_ref()).await?;
             self.check_fence(ctx.assignment).await?;
-            match self.with_lease(self.write_object(ctx, (target, kind), live.as_ref())).await {
+            match self.with_lease(self.write_object(ctx, target, kind, live.as_ref())).await {
                 Err(error) if error.is_conflict() => {
                     let latest = objects::read(&self.client, object, kind).await?;
                     if !ctx.is_unchanged(target, live.as_ref(), latest.as_ref()) {
@@ -308,7 +315,8 @@ impl Applier {
     async fn write_object(
         &self,
         ctx: &SyncContext<'_>,
-        (target, kind): (&DesiredObject, &Kind),
+        target: &DesiredObject,
+        kind: &Kind,
         live: Option<&Value>,
     ) -> Result<Value, cluster::Error> {
         let object = &target.object;
@@ -316,17 +324,18 @@ impl Applier {
             && let Some(patched) = target.patch(live)
         {
             let changed =
-                objects::patch_object(&self.client, (object, kind), (live, &patched), &ctx.manager, false).await?;
+                objects::patch_object(&self.client, object, kind, live, &patched, &ctx.manager, WriteMode::Persist)
+                    .await?;
             return Ok(changed.unwrap_or_else(|| live.clone()));
         }
         let mut body = objects::body(target.manifest.unpack(), &ctx.assignment.spec.rollout.name, live);
         let kept = ctx.stored.state.replaced_replicas.get(&object.to_string());
-        let saved = target.recreate_replicas.as_ref().filter(|_| target.replicas.find(&body).is_none());
+        let saved = if target.replicas.find(&body).is_none() { target.recreate_replicas.as_ref() } else { None };
         if let (None, Some(replicas)) = (live, kept.or(saved)) {
             target.replicas.set(&mut body, replicas);
         }
-        let options = ApplyOptions { force: ctx.forces_conflicts(target), dry_run: false };
-        objects::apply(&self.client, (object, kind), &body, &ctx.manager, options).await
+        let options = ApplyOptions { force: ctx.forces_conflicts(target), mode: WriteMode::Persist };
+        objects::apply(&self.client, object, kind, &body, &ctx.manager, options).await
     }
 }
 
@@ -371,7 +380,10 @@ impl SyncContext<'_> {
 
     /// Returns true if a dependency was applied so recently that it may not have taken effect yet.
     fn is_propagating(&self) -> bool {
-        let since = self.stored.state.partially_applied_at.filter(|_| self.is_partially_applied());
+        if !self.is_partially_applied() {
+            return false;
+        }
+        let since = self.stored.state.partially_applied_at;
         since.is_some_and(|since| now().0.as_millisecond().saturating_sub(since) < PROPAGATION_MILLIS)
     }
 
@@ -395,7 +407,8 @@ fn inventory_entry(
     applied: &LiveObject,
     is_new: bool,
 ) -> InventoryEntry {
-    let (object, manager) = (&target.object, ctx.manager.as_str());
+    let object = &target.object;
+    let manager = ctx.manager.as_str();
     let previous =
         ctx.stored.state.entry(object).filter(|existing| existing.uid.as_deref() == Some(applied.uid.as_str()));
     InventoryEntry {

@@ -13,20 +13,21 @@ use crate::cluster::gitops::{FieldsToSet, GitOpsOwner, needs_gitops_check};
 
 impl Applier {
     /// Returns a message for the user if Argo CD or Flux would revert a patched field.
-    pub(in crate::apply) async fn check_objects_gitops(&self, ctx: &SyncContext<'_>) -> Option<String> {
+    pub(in crate::apply) async fn find_gitops_conflict(&self, ctx: &SyncContext<'_>) -> Option<String> {
         let needs_check = |target: &&DesiredObject| {
             target.is_field_patch && needs_gitops_check(ctx.assignment) && !ctx.diff().is_object_in_sync(target)
         };
         for target in ctx.desired.objects.iter().filter(needs_check) {
-            if let Some(message) = self.check_patch_gitops(ctx, target).await {
+            if let Some(message) = self.find_patch_gitops_conflict(ctx, target).await {
                 return Some(message);
             }
         }
         None
     }
 
-    async fn check_patch_gitops(&self, ctx: &SyncContext<'_>, target: &DesiredObject) -> Option<String> {
-        let (live, (set, _)) = (&ctx.live_objects.value(&target.object)?, target.unpack_fields()?);
+    async fn find_patch_gitops_conflict(&self, ctx: &SyncContext<'_>, target: &DesiredObject) -> Option<String> {
+        let live = &ctx.live_objects.value(&target.object)?;
+        let (set, _) = target.unpack_fields()?;
         let owner = GitOpsOwner::from_metadata(&ObjectMeta::deserialize(live.get("metadata")?).ok()?)?;
         let fields = set.paths();
         let paths: Vec<String> = fields.iter().filter_map(|path| json_pointer(path, live)).collect();
@@ -35,13 +36,14 @@ impl Applier {
         let is_reverted =
             |path: &FieldPath| owner_of(live, path, &ctx.manager).is_some_and(|manager| owner.is_manager(manager));
         let was_applied = ctx.assignment.applied_hash() == Some(&ctx.desired.hash);
-        owner.check_conflict(&self.client, ctx.assignment, to_set, was_applied && fields.iter().any(is_reverted)).await
+        owner.find_conflict(&self.client, ctx.assignment, to_set, was_applied && fields.iter().any(is_reverted)).await
     }
 }
 
 /// Converts a field path to a JSON pointer into `object`. Returns `None` if a list element on the path is missing.
 fn json_pointer(path: &FieldPath, object: &Value) -> Option<String> {
-    let (mut text, mut value) = (String::new(), Some(object));
+    let mut text = String::new();
+    let mut value = Some(object);
     for step in &path.0 {
         let part = match step {
             PathStep::Field(name) => {

@@ -11,6 +11,7 @@ use crate::apply::snapshot::ManifestState;
 use crate::apply::{ATTEMPT_LIMIT, Applier};
 use crate::cluster::assignment::Assignment;
 use crate::cluster::discovery::Kind;
+use crate::cluster::objects::WriteMode;
 use crate::cluster::{limits, objects};
 use crate::common::logging::with_causes;
 
@@ -46,7 +47,7 @@ impl Applier {
 
     async fn find_withdrawn_kind(&self, assignment: &Assignment, object: &ObjectRef) -> Result<Option<Kind>, Error> {
         match &assignment.spec.workload {
-            Some(workload) if self.policy.check_images(workload).is_some() => Ok(None),
+            Some(workload) if self.policy.check_images(workload).is_err() => Ok(None),
             Some(_) => Ok(self.kinds.find(&self.client, object).await?),
             None => self.find_target_kind(assignment, object).await,
         }
@@ -72,7 +73,7 @@ impl Applier {
     async fn try_hand_over(&self, object: &ObjectRef, kind: &Kind, manager: &str) -> Result<(), Error> {
         let Some(live) = objects::read(&self.client, object, kind).await? else { return Ok(()) };
         let next = hand_over(&live, manager);
-        let patch = objects::patch_object(&self.client, (object, kind), (&live, &next), KUBECTL_CLIENT, false);
+        let patch = objects::patch_object(&self.client, object, kind, &live, &next, KUBECTL_CLIENT, WriteMode::Persist);
         self.with_lease(patch).await.map(drop)
     }
 }

@@ -18,7 +18,8 @@ fn spec(object: &Value) -> &Value {
 #[test]
 fn rule_17_restore_undoes_change_including_defaults() {
     for (one, other) in [("rolling", "recreate"), ("kubectl", "without-shim"), ("rolling", "kubectl")] {
-        let (one, other) = (recorded_object(one), recorded_object(other));
+        let one = recorded_object(one);
+        let other = recorded_object(other);
         assert_eq!(spec(&roll_back(&one, &other)), spec(&one));
         assert_eq!(spec(&roll_back(&other, &one)), spec(&other));
     }
@@ -42,7 +43,8 @@ fn duplicate_list_keys_are_restored() {
 
 #[test]
 fn later_changes_by_others_are_preserved() {
-    let (before, mut after) = (recorded_object("rolling"), recorded_object("recreate"));
+    let before = recorded_object("rolling");
+    let mut after = recorded_object("recreate");
     let set = FieldSet::difference(&before, &after);
     let saved = set.project(&before);
     after["spec"]["replicas"] = 9.into();

@@ -9,10 +9,12 @@ use field_ownership::path::FieldPath;
 use field_ownership::{
     Baseline, FieldSet, created_list_elements, entry_fields, entry_string, is_same_version, managed_entries,
 };
+use k8s_openapi::api::core::v1::Namespace;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::cluster::FieldConflict;
+use crate::cluster::json_object::JsonObject as _;
 use crate::cluster::limits::parse_embedded;
 use crate::cluster::scale::ReplicasPath;
 
@@ -33,6 +35,7 @@ pub(crate) struct Adoption {
 }
 
 /// The rollout that adopts an object.
+#[derive(Clone)]
 pub(crate) struct Adopter<'a> {
     /// The rollout's field manager.
     pub manager: &'a str,
@@ -52,38 +55,9 @@ pub(crate) struct Adopter<'a> {
 impl Adopter<'_> {
     /// Plans the adoption of `live`. `baseline` is the object as it would be created now, if known.
     pub(crate) fn plan_adoption(&self, live: &Value, baseline: Option<Baseline<'_>>) -> Adoption {
-        let removable = |is_forced, clears_incompatible| {
-            let mut others = self.other_owner_fields(live, is_forced);
-            if let Some((others, baseline)) = others.as_mut().zip(baseline) {
-                for element in self.dropped_elements(live, is_forced, baseline.predicted_new) {
-                    others.remove_path(&element.0);
-                }
-                for location in self.incompatible_locations.iter().filter(|_| clears_incompatible) {
-                    others.remove_below(
-                        &location.iter().map(String::as_str).collect::<Vec<_>>(),
-                        Some(baseline.predicted_new),
-                    );
-                }
-            }
-            let mut removable =
-                baseline.zip(others).map(|(baseline, others)| FieldSet::stale_fields(live, baseline, &others));
-            if let Some(removable) = removable.as_mut() {
-                let mut metadata = removable.intersection(&self.former_owner_fields(live, is_forced));
-                // Finalizers and owner references serve purposes that the manifest does not describe.
-                for name in ["finalizers", "ownerReferences"] {
-                    metadata.remove(&["metadata", name]);
-                }
-                exclude_namespace_protection(&mut metadata, live);
-                removable.remove(&["metadata"]);
-                *removable = removable.union(&metadata);
-                if let Some(path) = self.preserved_replicas {
-                    removable.remove(&path.names());
-                }
-            }
-            removable.unwrap_or_default()
-        };
-        let stale = removable(self.is_forced, self.clears_incompatible);
-        let stale_if_forced = removable(true, true);
+        let stale = self.removable_fields(live, baseline);
+        let forced = Self { is_forced: true, clears_incompatible: true, ..self.clone() };
+        let stale_if_forced = forced.removable_fields(live, baseline);
         let mut conflicts = if self.is_forced {
             FieldSet::default()
         } else {
@@ -92,6 +66,40 @@ impl Adopter<'_> {
         conflicts.remove(&["metadata", "annotations", LAST_APPLIED]);
         let managed = self.next_managed_fields(live, &stale, baseline.is_some());
         Adoption { stale_fields: stale, stale_if_forced, conflicts: conflicts.paths(), managed_fields: managed }
+    }
+
+    /// Returns the stale fields that the adoption may remove.
+    fn removable_fields(&self, live: &Value, baseline: Option<Baseline<'_>>) -> FieldSet {
+        let mut others = self.other_owner_fields(live);
+        if let Some((others, baseline)) = others.as_mut().zip(baseline) {
+            for element in self.dropped_elements(live, baseline.predicted_new) {
+                others.remove_path(&element.0);
+            }
+            if self.clears_incompatible {
+                for location in &self.incompatible_locations {
+                    others.remove_below(
+                        &location.iter().map(String::as_str).collect::<Vec<_>>(),
+                        Some(baseline.predicted_new),
+                    );
+                }
+            }
+        }
+        let mut removable =
+            baseline.zip(others).map(|(baseline, others)| FieldSet::stale_fields(live, baseline, &others));
+        if let Some(removable) = removable.as_mut() {
+            let mut metadata = removable.intersection(&self.former_owner_fields(live));
+            // Finalizers and owner references serve purposes that the manifest does not describe.
+            for name in ["finalizers", "ownerReferences"] {
+                metadata.remove(&["metadata", name]);
+            }
+            exclude_namespace_protection(&mut metadata, live);
+            removable.remove(&["metadata"]);
+            *removable = removable.union(&metadata);
+            if let Some(path) = self.preserved_replicas {
+                removable.remove(&path.names());
+            }
+        }
+        removable.unwrap_or_default()
     }
 
     /// Returns true if the adoption resolves a conflict, because a rollout wrote the field and no other rollout needs it.
@@ -106,7 +114,7 @@ impl Adopter<'_> {
     /// Returns true if the entry has the fields of a rollout that no longer manages the object.
     fn is_from_deleted_rollout(&self, entry: &Value) -> bool {
         let manager = entry_string(entry, "manager");
-        let rollout = manager.strip_prefix(WORKLOAD_MANAGER_PREFIX).filter(|_| manager != self.manager);
+        let rollout = if manager == self.manager { None } else { manager.strip_prefix(WORKLOAD_MANAGER_PREFIX) };
         is_handed_over(entry) || rollout.is_some_and(|rollout| !(self.rollout_exists)(rollout))
     }
 
@@ -114,8 +122,8 @@ impl Adopter<'_> {
     ///
     /// They are removed entirely, even if another manager has since set one of their fields, because the remainder
     /// would be invalid.
-    fn dropped_elements(&self, live: &Value, is_forced: bool, predicted_new: &Value) -> Vec<FieldPath> {
-        let is_own = |entry: &&Value| self.is_own_entry(entry) || self.is_former_owner(entry, is_forced);
+    fn dropped_elements(&self, live: &Value, predicted_new: &Value) -> Vec<FieldPath> {
+        let is_own = |entry: &&Value| self.is_own_entry(entry) || self.is_former_owner(entry);
         let (own, others): (Vec<&Value>, Vec<&Value>) =
             managed_entries(live).filter(|entry| is_same_version(entry, live)).partition(is_own);
         let elements_of_others: Vec<FieldPath> = others.into_iter().flat_map(created_list_elements).collect();
@@ -129,25 +137,24 @@ impl Adopter<'_> {
 
     /// Returns true if the rollout inherits this entry's fields: those of a deleted rollout or, when forced, of
     /// `kubectl apply` or Helm.
-    fn is_former_owner(&self, entry: &Value, is_forced: bool) -> bool {
+    fn is_former_owner(&self, entry: &Value) -> bool {
         let is_applied = entry_string(entry, "manager") == KUBECTL && entry_string(entry, "operation") == "Apply";
         let is_client_side = owns_last_applied(entry) || entry_string(entry, "manager") == KUBECTL_CLIENT;
         let is_kubectl = entry_string(entry, "subresource").is_empty() && (is_applied || is_client_side);
-        self.is_from_deleted_rollout(entry) || (is_forced && (is_kubectl || is_helm(entry)))
+        self.is_from_deleted_rollout(entry) || (self.is_forced && (is_kubectl || is_helm(entry)))
     }
 
     /// Returns the former owners' fields that are recorded in the object's API version.
-    fn former_owner_fields(&self, live: &Value, is_forced: bool) -> FieldSet {
-        let former = managed_entries(live)
-            .filter(|entry| self.is_former_owner(entry, is_forced) && is_same_version(entry, live));
+    fn former_owner_fields(&self, live: &Value) -> FieldSet {
+        let former = managed_entries(live).filter(|entry| self.is_former_owner(entry) && is_same_version(entry, live));
         former.map(inheritable_fields).reduce(|all, set| all.union(&set)).unwrap_or_default()
     }
 
     /// Returns the fields that remain with other managers, or `None` if ownership is unknown. A field that `kubectl
     /// apply` set and a user later edited still counts as `kubectl apply`'s.
-    fn other_owner_fields(&self, live: &Value, is_forced: bool) -> Option<FieldSet> {
-        let applied = last_applied(live).filter(|_| is_forced);
-        let is_other = |entry: &&Value| !self.is_own_entry(entry) && !self.is_former_owner(entry, is_forced);
+    fn other_owner_fields(&self, live: &Value) -> Option<FieldSet> {
+        let applied = if self.is_forced { last_applied(live) } else { None };
+        let is_other = |entry: &&Value| !self.is_own_entry(entry) && !self.is_former_owner(entry);
         // Without managed fields, ownership is unknown.
         managed_entries(live).next()?;
         managed_entries(live).filter(is_other).try_fold(FieldSet::default(), |all, entry| {
@@ -172,8 +179,7 @@ impl Adopter<'_> {
         let is_current_version = own_apply_entry.is_none_or(|entry| is_same_version(entry, live));
         // An `Apply` entry lists exactly the applied fields. An `Update` entry also owns defaulted fields.
         let is_inherited = |entry: &Value| {
-            self.is_former_owner(entry, self.is_forced)
-                && (entry_string(entry, "operation") == "Apply" || !is_stale_known)
+            self.is_former_owner(entry) && (entry_string(entry, "operation") == "Apply" || !is_stale_known)
         };
         let is_taken =
             |entry: &&Value| (self.is_own_entry(entry) || is_inherited(entry)) && is_same_version(entry, live);
@@ -191,9 +197,9 @@ impl Adopter<'_> {
         let is_released = |entry: &Value| is_helm(entry) && (self.is_forced || is_stale_known);
         let released = managed_entries(live).filter(|entry| is_released(entry));
         let mut next_entries: Vec<Value> = released.filter_map(with_release_metadata_only).collect();
-        for entry in managed_entries(live).filter(|entry| {
-            !self.is_own_entry(entry) && !self.is_former_owner(entry, self.is_forced) && !is_released(entry)
-        }) {
+        for entry in managed_entries(live)
+            .filter(|entry| !self.is_own_entry(entry) && !self.is_former_owner(entry) && !is_released(entry))
+        {
             let mut entry = entry.clone();
             let remaining_fields = entry_fields(&entry);
             if !remaining_fields.intersection(stale).is_empty() && is_same_version(&entry, live) {
@@ -224,7 +230,7 @@ impl Adopter<'_> {
 /// Excludes the annotations that keep other tools from deleting a Namespace, so that a rollout never removes them. The
 /// member chart relies on them for the namespaces that it creates.
 fn exclude_namespace_protection(set: &mut FieldSet, live: &Value) {
-    if live["kind"] == "Namespace" {
+    if live.has_kind::<Namespace>() {
         for (key, _) in crds::deletion::KEEP_ANNOTATIONS {
             set.remove(&["metadata", "annotations", key]);
         }

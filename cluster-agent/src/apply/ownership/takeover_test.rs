@@ -32,7 +32,8 @@ fn owners(adoption: &Adoption) -> Vec<&str> {
 
 #[test]
 fn stale_mutually_exclusive_defaults_and_aliases_are_removed() {
-    let (live, predicted_new) = (recorded_object("rolling"), recorded_object("recreate"));
+    let live = recorded_object("rolling");
+    let predicted_new = recorded_object("recreate");
     let adoption = adopter(false, &|_| true).plan_adoption(&live, Some(baseline(&predicted_new, &live)));
     let expected = [
         ".spec.strategy.rollingUpdate.maxSurge",
@@ -52,7 +53,8 @@ fn stale_mutually_exclusive_defaults_and_aliases_are_removed() {
 
 #[test]
 fn kubectl_fields_are_removed_when_forced_and_conflict_otherwise() {
-    let (live, predicted_new) = (recorded_object("kubectl"), recorded_object("without-shim"));
+    let live = recorded_object("kubectl");
+    let predicted_new = recorded_object("without-shim");
     let forced = adopter(true, &|_| true).plan_adoption(&live, Some(baseline(&predicted_new, &live)));
     let paths = path_strings(&forced.stale_fields);
     assert!(
@@ -71,7 +73,8 @@ fn kubectl_fields_are_removed_when_forced_and_conflict_otherwise() {
 
 #[test]
 fn omitted_kubectl_field_resets_to_default() {
-    let (live, mut predicted_new) = (recorded_object("kubectl"), recorded_object("without-shim"));
+    let live = recorded_object("kubectl");
+    let mut predicted_new = recorded_object("without-shim");
     // The new manifest omits the field.
     predicted_new["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] = 30.into();
     let fields = predicted_new.pointer_mut("/metadata/managedFields/0/fieldsV1/f:spec/f:template/f:spec").unwrap();
@@ -93,7 +96,8 @@ fn omitted_kubectl_field_resets_to_default() {
 
 #[test]
 fn adopted_service_resets_defaults_and_keeps_addresses() {
-    let (live, predicted_new) = (recorded_object("service"), recorded_object("plain-service"));
+    let live = recorded_object("service");
+    let predicted_new = recorded_object("plain-service");
     let adoption = adopter(true, &|_| true).plan_adoption(&live, Some(baseline(&predicted_new, &live)));
     let expected = [
         ".metadata.annotations.kubectl.kubernetes.io/last-applied-configuration",
@@ -108,7 +112,8 @@ fn adopted_service_resets_defaults_and_keeps_addresses() {
 
 #[test]
 fn node_name_set_by_kubectl_is_removed() {
-    let (mut live, predicted_new) = (recorded_object("kubectl"), recorded_object("without-shim"));
+    let mut live = recorded_object("kubectl");
+    let predicted_new = recorded_object("without-shim");
     live["spec"]["template"]["spec"]["nodeName"] = "node-1".into();
     live["metadata"]["managedFields"][0]["fieldsV1"]["f:spec"]["f:template"]["f:spec"]["f:nodeName"] = json!({});
     let adoption = adopter(true, &|_| true).plan_adoption(&live, Some(baseline(&predicted_new, &live)));
@@ -117,7 +122,8 @@ fn node_name_set_by_kubectl_is_removed() {
 
 #[test]
 fn fields_added_by_admission_are_kept() {
-    let (mut live, predicted_new) = (recorded_object("rolling"), recorded_object("recreate"));
+    let mut live = recorded_object("rolling");
+    let predicted_new = recorded_object("recreate");
     let recreated = live.clone();
     let proxy = json!({"name": "proxy", "image": "registry.example.com/proxy:v1", "imagePullPolicy": "IfNotPresent"});
     live["spec"]["template"]["spec"]["containers"].as_array_mut().unwrap().insert(0, proxy);
@@ -136,7 +142,8 @@ fn fields_added_by_admission_are_kept() {
 
 #[test]
 fn last_applied_determines_ownership_without_managed_fields() {
-    let (mut live, predicted_new) = (recorded_object("kubectl"), recorded_object("without-shim"));
+    let mut live = recorded_object("kubectl");
+    let predicted_new = recorded_object("without-shim");
     assert_eq!(last_applied_if_unmanaged(&live), None);
     // The object that the last-applied manifest creates, with its managed fields.
     let mut created = live.clone();
@@ -174,7 +181,8 @@ fn all_kubectl_fields_are_inherited_without_baseline() {
 
 #[test]
 fn fields_of_other_managers_are_kept() {
-    let (mut live, predicted_new) = (recorded_object("kubectl"), recorded_object("without-shim"));
+    let mut live = recorded_object("kubectl");
+    let predicted_new = recorded_object("without-shim");
     let labels = json!({"f:metadata": {"f:labels": {"f:team": {}}}, "f:spec": {"f:minReadySeconds": {}}});
     let entry = json!({"manager": "operator", "operation": "Update", "apiVersion": "apps/v1", "fieldsV1": labels});
     live["metadata"]["managedFields"].as_array_mut().unwrap().push(entry);
@@ -294,7 +302,8 @@ fn env_value_is_removed_when_switching_to_value_from() {
 fn dropped_container_is_removed_with_fields_of_others() {
     let pods = |containers: Value| json!({"template": {"spec": {"containers": containers}}});
     let set = |containers: Value| json!({"f:template": {"f:spec": {"f:containers": containers}}});
-    let (app, shim) = (r#"k:{"name":"app"}"#, r#"k:{"name":"shim"}"#);
+    let app = r#"k:{"name":"app"}"#;
+    let shim = r#"k:{"name":"shim"}"#;
     let own = || json!({".": {}, "f:name": {}, "f:image": {}});
     let env = json!([{"name": "HAND", "value": "1"}]);
     let live = |manual_fields: Value| {

@@ -22,9 +22,6 @@ use crate::cluster::Error;
 use crate::cluster::list::{OnOversized, list_mapped};
 use crate::health::live_objects::LiveObjects;
 
-/// The API group of the sources that Flux objects read.
-pub(super) const FLUX_SOURCES: &str = "source.toolkit.fluxcd.io";
-
 impl Applier {
     /// Returns the objects that are in use, each with the display name of one referrer.
     pub(super) async fn find_in_use(
@@ -53,15 +50,15 @@ impl Applier {
     async fn list_referrers(&self, namespace: &str, objects: &[&ObjectRef]) -> Result<Vec<Referrer>, Error> {
         let running = |pod: Pod| {
             let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
-            referrer(&pod, &pod.spec, objects).filter(|_| !matches!(phase, Some("Succeeded" | "Failed")))
+            if matches!(phase, Some("Succeeded" | "Failed")) { None } else { referrer(&pod, &pod.spec, objects) }
         };
         let scaled_up = |set: ReplicaSet| {
-            referrer(&set, &set.spec.template, objects).filter(|_| set.spec.replicas.unwrap_or(1) > 0)
+            if set.spec.replicas.unwrap_or(1) > 0 { referrer(&set, &set.spec.template, objects) } else { None }
         };
         let unfinished = |job: Job| {
             let mut conditions = job.status.iter().flat_map(|status| status.conditions.iter().flatten());
             let is_finished = conditions.any(|item| JOB_FINISHED_CONDITIONS.contains(&item.type_.as_str()));
-            referrer(&job, &job.spec, objects).filter(|_| !is_finished)
+            if is_finished { None } else { referrer(&job, &job.spec, objects) }
         };
         let mut referrers = self.list_all(namespace, running).await?;
         referrers.extend(self.list_all(namespace, scaled_up).await?);
@@ -80,7 +77,7 @@ impl Applier {
         referrers.extend(sets.into_iter().flatten());
         let current = |revision: ControllerRevision| {
             let is_current = revisions.contains(&Some((revision.namespace(), revision.name_any())));
-            referrer(&revision, &revision.data, objects).filter(|_| is_current)
+            if is_current { referrer(&revision, &revision.data, objects) } else { None }
         };
         referrers.extend(self.list_all(namespace, current).await?);
         Ok(referrers)
@@ -191,7 +188,8 @@ fn add_rbac_in_use(in_use: &mut BTreeMap<ObjectRef, String>, objects: &[ObjectRe
         let is_subject = |account: &&ObjectRef| binds_account(&live, &account.namespace, &account.name);
         let Some(account) = accounts.iter().find(is_subject) else { continue };
         in_use.insert(binding.clone(), account.to_string());
-        let (kind, name) = (string_field(&live["roleRef"], "kind"), string_field(&live["roleRef"], "name"));
+        let kind = string_field(&live["roleRef"], "kind");
+        let name = string_field(&live["roleRef"], "name");
         let namespace = if kind == "Role" { binding.namespace.as_str() } else { "" };
         let is_role = |object: &&ObjectRef| {
             object.group() == RBAC_GROUP && object.kind == kind && object.name == name && object.namespace == namespace

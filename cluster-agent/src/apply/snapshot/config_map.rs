@@ -119,7 +119,10 @@ impl StateStore {
 
     /// Marks the state that was read as retained, and deletes the states that have expired.
     pub async fn retain(&self, rollout: &str, stored: &mut StoredState) -> Result<(), cluster::Error> {
-        let Some(mut object) = stored.head.object.clone().filter(|_| !stored.is_retained()) else { return Ok(()) };
+        if stored.is_retained() {
+            return Ok(());
+        }
+        let Some(mut object) = stored.head.object.clone() else { return Ok(()) };
         object.labels_mut().insert(RETAINED_LABEL.to_owned(), now().0.as_second().to_string());
         let parameters = PostParams { field_manager: Some(AGENT_MANAGER.to_owned()), ..PostParams::default() };
         let name = config_map_name(rollout);

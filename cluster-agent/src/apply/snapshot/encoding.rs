@@ -20,7 +20,8 @@ const MAX_JSON_BYTES: usize = 64 * MIB;
 pub(super) fn compress(state: &ManifestState) -> Option<Vec<u8>> {
     let mut state = state.clone();
     let objects = state.snapshot.as_mut().map(|snapshot| std::mem::take(&mut snapshot.objects)).unwrap_or_default();
-    let (mut encoder, mut remaining) = (GzEncoder::new(Vec::new(), Compression::fast()), MAX_JSON_BYTES);
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    let mut remaining = MAX_JSON_BYTES;
     let last_applied = std::mem::take(&mut state.last_applied);
     let lines = [serde_json::to_string(&state)].into_iter().chain(objects.iter().map(serde_json::to_string));
     for line in lines.chain([Ok(String::new())]).chain(last_applied.iter().map(serde_json::to_string)) {
@@ -58,7 +59,8 @@ fn read_objects(lines: impl Iterator<Item = io::Result<String>>) -> io::Result<V
 
 /// Returns the approximate length of a state as JSON, without unpacking its objects.
 pub(super) fn json_len(state: &ManifestState) -> usize {
-    let (mut state, mut packed) = (state.clone(), 0);
+    let mut state = state.clone();
+    let mut packed = 0;
     let empty = PackedJson::new(FieldSet::default());
     for saved in state.snapshot.iter_mut().flat_map(|snapshot| &mut snapshot.objects).chain(&mut state.last_applied) {
         packed += std::mem::replace(&mut saved.set, empty.clone()).json_len();

@@ -87,7 +87,7 @@ mod tests {
 
     fn state(before: Option<&Value>, entry: Option<InventoryEntry>, namespace: &str) -> ManifestState {
         let set = FieldSet::applied_by(OWN_MANAGER, &owned_config_map("a", "u1", json!({"x": ""}))).unwrap();
-        let objects = vec![SavedObject::capture(&config_map_ref("a"), before, set, true)];
+        let objects = vec![SavedObject::capture(&config_map_ref("a"), before, set).with_ready(true)];
         let snapshot = Some(Snapshot { id: "before".to_owned(), objects });
         let deleted = ManifestState { snapshot, inventory: entry.into_iter().collect(), ..ManifestState::default() };
         let scopes = Scopes { namespaces: [namespace.to_owned()].into(), ..Scopes::default() };
@@ -96,8 +96,8 @@ mod tests {
 
     #[test]
     fn rule_51_only_objects_that_no_one_else_changed_are_inherited() {
-        let (old, applied) =
-            (owned_config_map("a", "u1", json!({"x": "1"})), owned_config_map("a", "u1", json!({"x": "2"})));
+        let old = owned_config_map("a", "u1", json!({"x": "1"}));
+        let applied = owned_config_map("a", "u1", json!({"x": "2"}));
         let own = managed_entry(OWN_MANAGER, "Apply", 1, &["x"]);
         let edited = live("a", "u1", json!({"x": "3"}), vec![managed_entry("kubectl-edit", "Update", 2, &["x"])]);
         let extended =

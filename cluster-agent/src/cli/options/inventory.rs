@@ -41,15 +41,17 @@ impl InventoryOptions {
         let mut namespaces: Vec<String> = self.namespaces.into_iter().filter(|name| !name.is_empty()).collect();
         namespaces.sort();
         namespaces.dedup();
-        problems.extend(namespaces.iter().filter_map(|name| check_dns_label("--namespaces", name)));
-        problems.extend(check_dns_label("--hub-member", &self.hub_member));
+        problems.extend(namespaces.iter().filter_map(|name| check_dns_label("--namespaces", name).err()));
+        problems.extend(check_dns_label("--hub-member", &self.hub_member).err());
         let supported: Vec<&str> = all_inventories().iter().map(|inventory| inventory.name()).collect();
         for name in self.from.iter().filter(|name| !supported.contains(&name.as_str())) {
             problems.push(format!("--from '{name}' is not a known inventory; valid values: {}", supported.join(", ")));
         }
         match address("--operations", &self.operations, self.address, &mut problems) {
             Some(operations) if problems.is_empty() => {
-                let (from, hub_member, hub_kubeconfig) = (self.from, self.hub_member, self.hub_kubeconfig);
+                let from = self.from;
+                let hub_member = self.hub_member;
+                let hub_kubeconfig = self.hub_kubeconfig;
                 Ok(InventorySettings { inventories: from, namespaces, hub_member, hub_kubeconfig, operations })
             }
             _ => Err(ValidationErrors(problems)),

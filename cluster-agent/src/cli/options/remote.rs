@@ -57,7 +57,7 @@ impl RemoteAgentOptions {
     pub fn validate(self) -> Result<RemoteAgentSettings, ValidationErrors> {
         let mut problems = Vec::new();
         let Self { hub, hub_kubeconfig, kubeconfig_dir, dir_name, .. } = self;
-        problems.extend(check_dns_label("--dir-name", &dir_name));
+        problems.extend(check_dns_label("--dir-name", &dir_name).err());
         let hub = parse_hub_urls(&hub, &mut problems);
         let proxy = parse_proxy(self.proxy, &mut problems);
         let common = self.common.validate(Chart::Hub, &mut problems);

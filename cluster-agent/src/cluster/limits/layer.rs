@@ -160,7 +160,9 @@ fn check_parsed_size(uri: &Uri, json: &[u8]) -> Result<usize, LimitError> {
 
 /// Counts the objects that follow `[` or `,` outside strings.
 fn count_objects_in_arrays(json: &[u8]) -> usize {
-    let (mut count, mut previous, mut in_string) = (0, b' ', false);
+    let mut count = 0;
+    let mut previous = b' ';
+    let mut in_string = false;
     let mut bytes = json.iter().copied();
     while let Some(byte) = bytes.next() {
         match byte {

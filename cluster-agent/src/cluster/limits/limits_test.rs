@@ -36,8 +36,8 @@ async fn fake_api_server_cannot_send_a_long_or_expensive_response() {
     let long = fake_api_server(|_| (200, oversized_body()));
     assert_eq!(exceeded(&get(&long).await), Some(LimitError::Length));
     for field in [json_bomb(), empty_structs, raw_value] {
-        let (client, budget) =
-            (fake_api_server(move |_| (200, config_map("a", &field).into())), Budget::new(256 * MIB));
+        let client = fake_api_server(move |_| (200, config_map("a", &field).into()));
+        let budget = Budget::new(256 * MIB);
         assert_eq!(exceeded(&budget.enter(get(&client)).await), Some(LimitError::ParsedSize));
         assert!(budget.violation().unwrap().contains("/configmaps/a"));
     }
@@ -85,7 +85,8 @@ async fn watch_on_fake_api_server_drops_expensive_event_and_ends_at_long_line() 
 #[tokio::test]
 async fn concurrent_operations_on_one_fake_api_server_share_its_budget() {
     let client = fake_api_server(|_| (200, config_map("a", &format!("\"{}\"", "a".repeat(MIB))).into()));
-    let (budget, other_budget) = (Budget::new(8 * MIB), Budget::new(8 * MIB));
+    let budget = Budget::new(8 * MIB);
+    let other_budget = Budget::new(8 * MIB);
     let nested = hold_responses_in(&budget, async {
         get(&client).await.unwrap();
         let task_client = client.clone();
@@ -162,7 +163,8 @@ async fn large_cluster_on_fake_api_server_is_within_the_limits() {
 #[tokio::test]
 async fn packed_steps_count_as_text_until_the_operation_ends() {
     let response = config_map("a", &format!("[{}0]", "0,".repeat(4_000)));
-    let (length, budget) = (response.len(), Budget::new(MIB));
+    let length = response.len();
+    let budget = Budget::new(MIB);
     let client = fake_api_server(move |_| (200, response.clone().into()));
     let operation = async {
         let mut steps = 0;

@@ -64,7 +64,7 @@ struct RunningDeadline {
 impl RunningDeadline {
     /// Converts the remaining wall-clock time to a monotonic expiry. The result is capped at `timeout` in case the wall
     /// clock was adjusted.
-    fn new(fence: Fence, until: &Time, timeout: Duration, (wall, now): (Timestamp, Instant)) -> Self {
+    fn new(fence: Fence, until: &Time, timeout: Duration, wall: Timestamp, now: Instant) -> Self {
         let remaining = until.0.as_millisecond().saturating_sub(wall.as_millisecond());
         let remaining = Duration::from_millis(u64::try_from(remaining).unwrap_or(0)).min(timeout);
         Self { fence, until: until.clone(), expires_at: now + remaining }
@@ -79,7 +79,7 @@ impl Deadlines {
     /// Returns the expiry of the deadline in `status`, if it is running.
     pub fn expiry(&self, assignment: &Assignment, status: &RolloutAssignmentStatus) -> Option<Instant> {
         let name = &assignment.spec.rollout.name;
-        let running = status.deadline.as_ref().filter(|_| status.fence == assignment.spec.fence);
+        let running = if status.fence == assignment.spec.fence { status.deadline.as_ref() } else { None };
         let until =
             running.filter(|entry| entry.state == DeadlineState::Running).and_then(|entry| entry.until.as_ref());
         let mut deadlines = self.0.lock();
@@ -93,7 +93,7 @@ impl Deadlines {
             return Some(existing.expires_at);
         }
         let timeout = Duration::from_secs(u64::try_from(assignment.spec.deadline_seconds).unwrap_or(0));
-        let entry = RunningDeadline::new(status.fence, until, timeout, (Timestamp::now(), Instant::now()));
+        let entry = RunningDeadline::new(status.fence, until, timeout, Timestamp::now(), Instant::now());
         let expires_at = entry.expires_at;
         deadlines.insert(name.clone(), entry);
         Some(expires_at)
@@ -231,10 +231,12 @@ mod tests {
 
     #[test]
     fn rule_17_restart_keeps_remaining_time_capped_at_timeout() {
-        let (now, timeout, until) = (Instant::now(), Duration::from_mins(10), time_from_millis(START + 600_000));
+        let now = Instant::now();
+        let timeout = Duration::from_mins(10);
+        let until = time_from_millis(START + 600_000);
         let remaining = |wall: i64| {
             let wall = Timestamp::from_millisecond(wall).unwrap();
-            RunningDeadline::new(Fence::default(), &until, timeout, (wall, now)).expires_at - now
+            RunningDeadline::new(Fence::default(), &until, timeout, wall, now).expires_at - now
         };
         assert_eq!(remaining(START + 200_000), Duration::from_secs(400));
         assert_eq!(remaining(START - 86_400_000), timeout);

@@ -197,7 +197,8 @@ async fn add_progress(applier: &Applier, assignment: &Assignment, footprint: &Fo
     if assignment.spec.manifests.is_some()
         && let Some(objects) = assessment.workload.as_ref().filter(|objects| objects.updated > 0)
     {
-        let (desired, updated) = (objects.desired, objects.updated);
+        let desired = objects.desired;
+        let updated = objects.updated;
         // An object that is not applied yet may be ready in its previous state.
         let available = if updated == desired { objects.available } else { 0 };
         all.push(PodCounts { template: "objects".to_owned(), desired, total: desired, updated, available });
@@ -280,7 +281,9 @@ impl TrackedRun {
             let cause = assessment.cause.as_ref().unwrap_or(&assessment.message);
             assessment.cause = Some(format!("{cause}; deleted {deleted}"));
         }
-        if let Some(crash) = crash.filter(|_| observed.pod_state == Some(PodState::CrashLooping)) {
+        if observed.pod_state == Some(PodState::CrashLooping)
+            && let Some(crash) = crash
+        {
             observed.healthy = false;
             assessment.outcome = ReportOutcome::Progressing;
             // A diagnosis can include log lines.

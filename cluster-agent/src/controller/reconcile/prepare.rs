@@ -28,8 +28,10 @@ impl Reconciler {
         if cached.spec.manifests.is_none() {
             return Ok(Default::default());
         }
-        let (assignment, rollout) = (Assignment::from_object(cached), &cached.spec.rollout.name);
-        let (intent, outcome) = (assignment.effective_intent(), assignment.reported_outcome());
+        let assignment = Assignment::from_object(cached);
+        let rollout = &cached.spec.rollout.name;
+        let intent = assignment.effective_intent();
+        let outcome = assignment.reported_outcome();
         let mut bundle = None;
         if assignment.is_intact
             && intent != Intent::Rollback

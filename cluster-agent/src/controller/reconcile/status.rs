@@ -34,10 +34,10 @@ pub fn next_status(assignment: &Assignment, assessment: Assessment, now: Time) -
     // A persistent error or cause is reported with the time it started.
     let is_persistent =
         cause_message.is_some() && matches!(outcome, ReportOutcome::Progressing | ReportOutcome::Rejected);
-    let since_suffix = cause
-        .as_ref()
-        .filter(|_| is_persistent)
-        .map_or_else(String::new, |cause| format!(" (since {})", truncate_to_seconds(&cause.since)));
+    let since_suffix = match &cause {
+        Some(cause) if is_persistent => format!(" (since {})", truncate_to_seconds(&cause.since)),
+        _ => String::new(),
+    };
     let becomes_healthy = outcome == ReportOutcome::Healthy && assignment.reported_outcome() != Some(outcome);
     let mut deadline = deadline::next_deadline(assignment, outcome, starts_rollback, &now);
     if has_progressed && let Some(until) = deadline.as_mut().and_then(|deadline| deadline.until.as_mut()) {

@@ -47,11 +47,14 @@ pub struct Subscribers {
 /// Returns only if the assignments of an agentless member exceed its cache limit. An incomplete cache is unsafe, because
 /// pruning relies on it to find the objects of other rollouts.
 pub async fn run(client: Client, mut writer: Writer, subscribers: Subscribers) {
-    let (mut events, mut page_size) = (watch(&client, PAGE_SIZE, &[]), PAGE_SIZE);
-    let (mut versions, mut sizes) = (SpecVersions::default(), CacheSizes::default());
+    let mut events = watch(&client, PAGE_SIZE, &[]);
+    let mut page_size = PAGE_SIZE;
+    let mut versions = SpecVersions::default();
+    let mut sizes = CacheSizes::default();
     loop {
         let Some(event) = events.next().await else {
-            (events, page_size) = (watch(&client, PAGE_SIZE, &[]), PAGE_SIZE);
+            events = watch(&client, PAGE_SIZE, &[]);
+            page_size = PAGE_SIZE;
             continue;
         };
         subscribers.record_problem(&event);
@@ -68,7 +71,8 @@ pub async fn run(client: Client, mut writer: Writer, subscribers: Subscribers) {
                 if LimitError::from_client_error(&error).is_some_and(LimitError::is_per_response) =>
             {
                 if page_size > 1 {
-                    (events, page_size) = (watch(&client, 1, &[]), 1);
+                    events = watch(&client, 1, &[]);
+                    page_size = 1;
                 } else if let Ok(names) = limits::hold_responses(find_oversized(&client)).await
                     && (1..=MAX_EXCLUDED).contains(&names.len())
                 {
@@ -104,7 +108,8 @@ async fn find_oversized(client: &Client) -> Result<Vec<String>, Error> {
     let metadata: Api<PartialObjectMeta<RolloutAssignment>> = Api::all(client.clone());
     let names =
         list_mapped("list assignments", &metadata, ListParams::default(), OnOversized::Fail, |item| item.metadata.name);
-    let (api, mut oversized) = (Api::<RolloutAssignment>::all(client.clone()), Vec::new());
+    let api = Api::<RolloutAssignment>::all(client.clone());
+    let mut oversized = Vec::new();
     for name in names.await? {
         let read = limits::hold_responses(call("read an assignment", api.get_opt(&name))).await;
         if read.is_err_and(|error| error.is_oversized()) {
@@ -229,7 +234,8 @@ impl SpecVersions {
     fn observe(&mut self, event: &Event<RolloutAssignment>) -> CacheChanges {
         match event {
             Event::Apply(object) => {
-                let (name, version) = (object.name_any(), SpecVersion::from_object(object));
+                let name = object.name_any();
+                let version = SpecVersion::from_object(object);
                 let is_new = self.current.get(&name) != Some(&version);
                 self.current.insert(name.clone(), version);
                 CacheChanges { changed: is_new.then_some(name).into_iter().collect(), ..CacheChanges::default() }
@@ -370,7 +376,9 @@ mod tests {
 
     #[test]
     fn completed_list_enqueues_all_assignments() {
-        let (mut versions, a, b) = (SpecVersions::default(), named("a", Intent::Apply), named("b", Intent::Observe));
+        let mut versions = SpecVersions::default();
+        let a = named("a", Intent::Apply);
+        let b = named("b", Intent::Observe);
         assert_eq!(list(&mut versions, &[&a, &b]), changed(&["a", "b"]));
         assert_eq!(list(&mut versions, &[&b, &a]), changed(&["a", "b"]));
     }

@@ -30,7 +30,7 @@ pub async fn run(client: Client, policy: Policy, cache: Arc<AssignmentCache>, qu
     let mut running: BTreeMap<WorkloadTarget, AbortOnDropHandle<()>> = BTreeMap::new();
     loop {
         // Like the reconciler, never send a request for a workload that the policy does not allow.
-        let allowed = cache.workloads(|workload| policy.check_images(workload).is_none());
+        let allowed = cache.workloads(|workload| policy.check_images(workload).is_ok());
         let needed: BTreeSet<WorkloadTarget> = allowed.into_iter().take(limits::max_watches()).collect();
         // Restart any watch that has exited unexpectedly.
         running.retain(|target, watch| needed.contains(target) && !watch.is_finished());

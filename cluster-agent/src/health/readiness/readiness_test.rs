@@ -530,7 +530,9 @@ fn rule_18_workloads_use_image_rollout_health_rules() {
 fn rule_19_excluded_nodes_do_not_block_readiness() {
     let object = fixture(DAEMON_SET, &[("numberAvailable: 2", "numberAvailable: 1")]);
     let mut usable = Workload::from_json(&object).unwrap();
-    (usable.desired, usable.updated, usable.excluded_nodes) = (1, 1, ["n2".to_owned()].into());
+    usable.desired = 1;
+    usable.updated = 1;
+    usable.excluded_nodes = ["n2".to_owned()].into();
     assert_eq!(readiness_of(&object, Some(&health(&usable))), Ready);
     assert_eq!(readiness(&object).message(), Some("2 of 2 pods updated, 1 available"));
     assert_eq!(Ready.message(), None);

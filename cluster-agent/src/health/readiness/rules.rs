@@ -9,6 +9,7 @@ pub(crate) mod builtin;
 use serde_json::Value;
 
 use super::{Readiness, condition, conditions, integer_at, string_at};
+use crate::cluster::json_object::JsonObject as _;
 
 /// The status that an object must report to be ready.
 #[derive(Clone, Copy)]
@@ -142,7 +143,7 @@ const COMMON_CONDITIONS: [&str; 4] = ["Ready", "Available", "Healthy", "Synced"]
 /// Assesses an object by the rule for its kind, or else by the common conditions. An object with neither is
 /// `Unchecked`.
 pub(super) fn assess(group: &str, object: &Value) -> Readiness {
-    let kind = string_at(object, "/kind");
+    let kind = object.kind();
     match RULES.iter().find(|(rule_group, rule_kind, _)| *rule_group == group && *rule_kind == kind) {
         Some((_, _, rule)) => rule.assess(object),
         None => match COMMON_CONDITIONS.iter().find(|name| condition(object, name).is_some()) {
@@ -160,7 +161,7 @@ impl Rule {
     fn assess(self, object: &Value) -> Readiness {
         match self {
             Self::Conditions { ready, busy, failed } => check_conditions(object, ready, busy, failed),
-            Self::Phase { path, ready, failed } => check_phase(object, path, (ready, failed)),
+            Self::Phase { path, ready, failed } => check_phase(object, path, ready, failed),
             Self::Counts(counts) => check_counts(object, counts),
             Self::Custom(assess) => assess(object),
         }
@@ -193,7 +194,7 @@ fn check_conditions(object: &Value, ready: &[&str], busy: &[&str], failed: &[&st
     Readiness::Ready
 }
 
-fn check_phase(object: &Value, path: &str, (ready, failed): (&str, &str)) -> Readiness {
+fn check_phase(object: &Value, path: &str, ready: &str, failed: &str) -> Readiness {
     let phase = string_at(object, path);
     let message = match string_at(object, "/status/message") {
         _ if phase.is_empty() => "the controller has not reported a status yet".to_owned(),

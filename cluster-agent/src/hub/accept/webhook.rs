@@ -118,7 +118,8 @@ mod tests {
 
     #[test]
     fn stale_fence_returns_conflict_with_both_fences() {
-        let (low, high) = (Fence { epoch: 1, generation: 4 }, Fence { epoch: 2, generation: 3 });
+        let low = Fence { epoch: 1, generation: 4 };
+        let high = Fence { epoch: 2, generation: 3 };
         let error = Error::Stale { fence: low, seen: high };
         assert_eq!(status_code(&error), StatusCode::CONFLICT);
         assert_eq!(error.to_string(), "fence 1/4 is stale: already seen 2/3");

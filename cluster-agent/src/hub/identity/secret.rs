@@ -166,7 +166,8 @@ mod tests {
     #[test]
     fn certificate_is_kept_then_renewed_then_expired() {
         let now = SystemTime::now();
-        let (stored, used) = (enrolled(now), token("a"));
+        let stored = enrolled(now);
+        let used = token("a");
         let action_at = |minutes| stored.next_action(Some(&used), now + Duration::from_mins(minutes));
         assert_eq!(
             [39, 41, 61].map(action_at),
@@ -177,7 +178,8 @@ mod tests {
     #[test]
     fn unused_token_always_triggers_enrollment() {
         let now = SystemTime::now();
-        let (stored, new) = (enrolled(now), token("b"));
+        let stored = enrolled(now);
+        let new = token("b");
         assert_eq!(stored.next_action(Some(&new), now), CertificateAction::Enroll(&new));
         assert_eq!(CertificateSecret::default().next_action(Some(&new), now), CertificateAction::Enroll(&new));
         assert_eq!(CertificateSecret::default().next_action(None, now), CertificateAction::Expired);

@@ -124,7 +124,8 @@ fn find_in_value(value: &Value) -> Option<String> {
 fn find_in_container(container: &Value) -> Option<String> {
     let name = container["name"].as_str()?;
     let list = |field: &str| container[field].as_array().map_or(&[][..], Vec::as_slice);
-    let (ports, variables) = (list("ports"), list("env"));
+    let ports = list("ports");
+    let variables = list("env");
     for (index, port) in ports.iter().enumerate() {
         let Some(other) = ports[index + 1..].iter().find(|other| key_of(other, &PORT_KEY) == key_of(port, &PORT_KEY))
         else {
@@ -141,7 +142,8 @@ fn find_in_container(container: &Value) -> Option<String> {
     }
     (0..variables.len()).find_map(|index| {
         next_definition(variables, index)?;
-        let (duplicate, referrer) = (variables[index]["name"].as_str()?, find_referrer(variables, index)?["name"].as_str()?);
+        let duplicate = variables[index]["name"].as_str()?;
+        let referrer = find_referrer(variables, index)?["name"].as_str()?;
         Some(format!(
             "container '{name}' defines env var {duplicate} twice, and {referrer} references the first definition; rename the first definition"
         ))

@@ -76,7 +76,8 @@ pub(super) fn creation_body(hook: &DesiredHook, name: &str, rollout: &str, token
     let mut body = objects::body(hook.target.manifest.unpack(), rollout, None);
     body["metadata"]["name"] = name.into();
     body["metadata"]["annotations"][TOKEN_ANNOTATION] = token.into();
-    if let Some(ttl) = body.pointer_mut(TTL_POINTER).filter(|_| is_job(&hook.target.object))
+    if is_job(&hook.target.object)
+        && let Some(ttl) = body.pointer_mut(TTL_POINTER)
         && ttl.as_i64().is_some_and(|seconds| (0..MIN_TTL_SECONDS).contains(&seconds))
     {
         *ttl = MIN_TTL_SECONDS.into();

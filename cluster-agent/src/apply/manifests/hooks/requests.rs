@@ -14,7 +14,7 @@ use crate::apply::snapshot::uid;
 use crate::apply::{Applier, SyncContext};
 use crate::cluster;
 use crate::cluster::discovery::Kind;
-use crate::cluster::objects::{self, ApplyOptions};
+use crate::cluster::objects::{self, ApplyOptions, WriteMode};
 use crate::health::readiness::{Readiness, string_at};
 
 /// The result of starting or checking a hook.
@@ -81,7 +81,7 @@ impl Applier {
         }
         // The policy's dry run must not require the UID of an object that has been deleted since it was read.
         ctx.live_objects.insert(&hook.target.object, None);
-        self.check_write(ctx, (&hook.target, &slot.kind), slot.existing.as_ref().map(|(live, _)| live)).await?;
+        self.check_write(ctx, &hook.target, &slot.kind, slot.existing.as_ref().map(|(live, _)| live)).await?;
         self.check_fence(ctx.assignment).await?;
         let written = self.with_lease(self.write_hook(ctx, hook, &slot, Some(token))).await?;
         tracing::info!(rollout = ctx.assignment.spec.rollout.name, object = %slot.object, token, "started hook");
@@ -138,7 +138,8 @@ impl Applier {
         {
             ttl.clone_from(desired);
         }
-        let patch = objects::patch_object(&self.client, (&object, &kind), (&live, &next), UPDATE_MANAGER, false);
+        let patch =
+            objects::patch_object(&self.client, &object, &kind, &live, &next, UPDATE_MANAGER, WriteMode::Persist);
         self.with_lease(patch).await.map(drop)
     }
 
@@ -177,18 +178,19 @@ impl Applier {
         slot: &Slot,
         token: Option<&str>,
     ) -> Result<Value, cluster::Error> {
-        let (rollout, dry_run) = (&ctx.assignment.spec.rollout.name, token.is_none());
+        let rollout = &ctx.assignment.spec.rollout.name;
+        let mode = if token.is_some() { WriteMode::Persist } else { WriteMode::DryRun };
         match &slot.existing {
             Some((live, Existing::Keep)) => Ok(live.clone()),
             Some((live, Existing::Update)) => {
                 // Helm itself would replace what an earlier run of the hook left.
-                let options = ApplyOptions { force: ctx.is_forced() || Hook::parse(live).is_some(), dry_run };
+                let options = ApplyOptions { force: ctx.is_forced() || Hook::parse(live).is_some(), mode };
                 let body = objects::body(hook.target.manifest.unpack(), rollout, Some(live));
-                objects::apply(&self.client, (&slot.object, &slot.kind), &body, UPDATE_MANAGER, options).await
+                objects::apply(&self.client, &slot.object, &slot.kind, &body, UPDATE_MANAGER, options).await
             }
             _ => {
                 let body = plan::creation_body(hook, &slot.object.name, rollout, token.unwrap_or_default());
-                objects::create(&self.client, (&slot.object, &slot.kind), &body, CREATE_MANAGER, dry_run).await
+                objects::create(&self.client, &slot.object, &slot.kind, &body, CREATE_MANAGER, mode).await
             }
         }
     }

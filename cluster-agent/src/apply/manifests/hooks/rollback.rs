@@ -24,7 +24,7 @@ pub(super) fn save_hook(state: &mut ManifestState, hook: &DesiredHook, live_obje
         Some(live) => FieldSet::managed_in(live).union(&FieldSet::content_of(&hook.target.manifest.unpack())),
     };
     if let Some(snapshot) = &mut state.snapshot {
-        snapshot.objects.push(SavedObject::capture(object, live.as_ref(), set, false));
+        snapshot.objects.push(SavedObject::capture(object, live.as_ref(), set));
     }
 }
 
@@ -86,7 +86,7 @@ mod tests {
                 DesiredHook { target: DesiredObject::from_manifest(&manifest), settings: manifest.hook().unwrap() };
             let mut spec = manifest_assignment().spec;
             let mut state = ManifestState::default();
-            state.save_snapshot(None, ("before".to_owned(), &[]), false);
+            state.save_snapshot(None, "before".to_owned(), &[], false);
             state.start_change("desired", &spec.rollout, &[]);
             save_hook(&mut state, &hook, &LiveObjects::default());
 

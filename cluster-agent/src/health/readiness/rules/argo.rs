@@ -3,12 +3,13 @@
 use serde_json::Value;
 
 use super::check_phase;
+use crate::cluster::json_object::JsonObject as _;
 use crate::health::readiness::{Readiness, items_at, string_at};
 
 /// Assesses an Argo Rollout. A pause is intentional and lasts until a user promotes the update or the pause duration
 /// ends.
 pub(super) fn rollout_readiness(object: &Value) -> Readiness {
-    match check_phase(object, "/status/phase", ("Healthy", "Degraded")) {
+    match check_phase(object, "/status/phase", "Healthy", "Degraded") {
         Readiness::InProgress(message) if string_at(object, "/status/phase") == "Paused" => Readiness::Held(message),
         readiness => readiness,
     }
@@ -19,7 +20,8 @@ pub(super) fn application_readiness(object: &Value) -> Readiness {
     if is_comparison_stale(object) {
         return Readiness::InProgress("Argo CD has not compared the new source yet".to_owned());
     }
-    let (sync, health) = (string_at(object, "/status/sync/status"), string_at(object, "/status/health/status"));
+    let sync = string_at(object, "/status/sync/status");
+    let health = string_at(object, "/status/health/status");
     let operation = string_at(object, "/status/operationState/phase");
     // The message of a successful sync ("successfully synced") explains nothing.
     let sync_message = if operation == "Succeeded" { "" } else { string_at(object, "/status/operationState/message") };
@@ -46,7 +48,7 @@ pub(super) fn application_readiness(object: &Value) -> Readiness {
 
 /// Returns true for an Application that has been synced, and whose current source Argo CD has not resolved.
 pub(crate) fn keeps_last_sync(object: &Value) -> bool {
-    string_at(object, "/kind") == "Application"
+    object.kind() == "Application"
         && object.pointer("/status/operationState").is_some()
         && (is_comparison_stale(object) || string_at(object, "/status/sync/status") == "Unknown")
 }
@@ -73,7 +75,7 @@ fn format_detail(messages: [&str; 2]) -> String {
 fn has_pausable_resources(app: &Value) -> bool {
     let is_pausable = |object: &&Value| {
         string_at(object, "/group") == "argoproj.io"
-            && matches!(string_at(object, "/kind"), "Rollout" | "Workflow")
+            && matches!(object.kind(), "Rollout" | "Workflow")
             && matches!(string_at(object, "/health/status"), "" | "Suspended")
     };
     items_at(app, "/status/resources").any(|object| is_pausable(&object))

@@ -1,9 +1,11 @@
 //! Readiness rules for built-in kinds that need more than an entry in the rule table. No I/O.
 
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::api::core::v1::Pod;
 use serde::Deserialize as _;
 use serde_json::Value;
 
+use crate::cluster::json_object::JsonObject as _;
 use crate::health::causes;
 use crate::health::readiness::{Readiness, condition, integer_at, is_established, items_at, string_at};
 use crate::health::suspension::SUSPENDED_EXTERNALLY;
@@ -33,7 +35,7 @@ pub(super) fn pvc_readiness(object: &Value) -> Readiness {
 /// Returns the storage class of a pending PVC that may be waiting for its first consumer. Returns `None` if a pod
 /// already uses the PVC or it names a volume.
 pub(crate) fn class_if_awaiting_consumer(pvc: &Value) -> Option<&str> {
-    let is_claim = string_at(pvc, "/apiVersion") == "v1" && string_at(pvc, "/kind") == "PersistentVolumeClaim";
+    let is_claim = pvc.is::<PersistentVolumeClaim>();
     let is_used = pvc.pointer("/metadata/annotations/volume.kubernetes.io~1selected-node").is_some();
     let [volume, class] = ["/spec/volumeName", "/spec/storageClassName"].map(|path| string_at(pvc, path));
     (is_claim && !is_used && volume.is_empty() && string_at(pvc, "/status/phase") == "Pending" && !class.is_empty())

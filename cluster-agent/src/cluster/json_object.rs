@@ -1,0 +1,28 @@
+//! Identifies the type of a Kubernetes object that is held as JSON.
+
+use k8s_openapi::Resource;
+use serde_json::Value;
+
+/// The type information of an object in JSON form.
+pub(crate) trait JsonObject {
+    /// Returns the object's kind, or an empty string if it has none.
+    fn kind(&self) -> &str;
+
+    /// Returns true if the object has the API version and the kind of `K`.
+    fn is<K: Resource>(&self) -> bool;
+
+    /// Returns true if the object has the kind of `K` in any API group. For example, Volcano's `Job` also matches `Job`.
+    fn has_kind<K: Resource>(&self) -> bool {
+        self.kind() == K::KIND
+    }
+}
+
+impl JsonObject for Value {
+    fn kind(&self) -> &str {
+        self["kind"].as_str().unwrap_or_default()
+    }
+
+    fn is<K: Resource>(&self) -> bool {
+        self["apiVersion"] == K::API_VERSION && self.has_kind::<K>()
+    }
+}
