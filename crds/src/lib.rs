@@ -33,10 +33,7 @@ pub use api::runs::{
     CheckResult, DecisionRecord, EarlierRun, HistoryGaps, MeasurementRound, MetricRound, MetricUnit, RecordedEvent,
     RunDetails, RunList, RunRecord,
 };
-pub use common::api_level::{
-    AGENT_API_LEVEL, CHANGE_LOG_API_LEVEL, CHECKS_API_LEVEL, FIELDS_API_LEVEL, FIRST_API_LEVEL, HUB_API_LEVEL,
-    IMAGES_API_LEVEL, PACKAGES_API_LEVEL, VARIANTS_API_LEVEL,
-};
+pub use common::api_level::{AGENT_API_LEVEL, FIRST_API_LEVEL};
 pub use common::copy_on_write::CopyOnWrite;
 pub use common::hash::{short_sha256, trace_id};
 pub use common::names::*;
@@ -100,6 +97,7 @@ pub use v1alpha1::payload::version::{
 pub use v1alpha1::payload::workloads::WORKLOADS_ANNOTATION;
 pub use v1alpha1::payload::{Content, FullPayload, OnNewRevision, Payload, Revision};
 pub use v1alpha1::policy::*;
+pub use v1alpha1::reason::Reason;
 pub use v1alpha1::rollout::{
     ClusterScopeRollout, ClusterScopeRolloutSpec, Dependency, Rollback, RollbackMode, RolloutStrategy,
     RolloutStrategySpec, StrategyReference, WaveOrder, spec_hash,

@@ -12,6 +12,7 @@ pub(crate) mod metric;
 pub(crate) mod object_ref;
 pub(crate) mod payload;
 pub(crate) mod policy;
+pub(crate) mod reason;
 pub(crate) mod rollout;
 pub(crate) mod scopes;
 pub(crate) mod selector;

@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use crds::{
-    AgentInfo, AssignmentEvent, ClusterScopeRollout, Fence, IntOrPercent, MemberQueryResponse, OnDrift, Phase, Report,
-    ReportOutcome, Reports, RolloutAssignment, RolloutAssignmentStatus, Seconds, WorkloadKind, images_hash,
+    AgentInfo, AssignmentEvent, ClusterScopeRollout, Fence, IntOrPercent, MemberQueryResponse, OnDrift, Phase, Reason,
+    Report, ReportOutcome, Reports, RolloutAssignment, RolloutAssignmentStatus, Seconds, WorkloadKind, images_hash,
     millis_from_time, time_from_millis,
 };
 
@@ -192,4 +192,19 @@ fn assignment_round_trips_through_yaml() {
     };
     let text = crds::yaml::to_string(&assignment).unwrap();
     assert_eq!(crds::yaml::from_str::<RolloutAssignment>(&text).unwrap(), assignment);
+}
+
+#[test]
+fn rule_49_known_and_newer_reasons_survive_a_round_trip() {
+    for (json, reason) in [(r#""Soak""#, Reason::Soak), (r#""Newer""#, Reason::Other("Newer".to_owned()))] {
+        assert_eq!(serde_json::from_str::<Reason>(json).unwrap(), reason);
+        assert_eq!(serde_json::to_string(&reason).unwrap(), json);
+    }
+}
+
+#[test]
+fn rule_49_available_action_of_a_newer_release_is_skipped() {
+    let json = r#"{"availableActions": ["Newer", "Abort"]}"#;
+    let status: crds::ClusterScopeRolloutStatus = serde_json::from_str(json).unwrap();
+    assert_eq!(status.available_actions, [crds::ActionKind::Abort]);
 }

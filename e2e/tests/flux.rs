@@ -437,7 +437,8 @@ impl BlockedApp<'_> {
     async fn wait_for_hold(&self, text: &str) {
         let status = wait_for_status(self.playground, &self.name, &format!("to hold with '{text}'"), |status| {
             let waiting = status.waiting_on.as_ref();
-            waiting.is_some_and(|waiting| waiting.reason == "ManualPodDeletion" && waiting.message.contains(text))
+            waiting
+                .is_some_and(|waiting| waiting.reason.as_str() == "ManualPodDeletion" && waiting.message.contains(text))
         })
         .await;
         assert!(status.quarantined_revisions.is_empty(), "{status:#?}");

@@ -210,7 +210,10 @@ impl Policy {
             )));
         }
         let Err(escalation) = rbac::check_grant(object, next, role, &self.manifests) else { return Ok(()) };
-        Err(Denied(format!("{object}: {escalation}; enable {} to allow it; {COMMAND_HINT}", self.escalation_value(object))))
+        Err(Denied(format!(
+            "{object}: {escalation}; enable {} to allow it; {COMMAND_HINT}",
+            self.escalation_value(object)
+        )))
     }
 
     /// Checks that [`Self::check_change`] would let a rollback restore `live`, the current content of an object. `role`

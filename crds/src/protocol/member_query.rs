@@ -28,13 +28,12 @@ pub struct MemberQuery {
 pub enum ProviderQuery {
     /// A query for the member's Prometheus.
     Metric(String),
-    /// A check. Requires [`crate::CHECKS_API_LEVEL`].
+    /// A check.
     Check(Box<Check>),
     /// Reads a workload. The result is `Finished` with its images by container as JSON, which is `null` if it does not exist.
-    /// Requires [`crate::IMAGES_API_LEVEL`].
     Images(Box<crate::AssignedWorkload>),
     /// Reads a workload or `CronJob`. The result is `Finished` with `NAMESPACE/NAME` of the release if the Helm CLI manages
-    /// it, and with an empty text otherwise. Requires [`crate::IMAGES_API_LEVEL`].
+    /// it, and with an empty text otherwise.
     HelmRelease(Box<crate::ObjectRef>),
 }
 

@@ -83,7 +83,7 @@ pub struct AgentInfo {
     pub nodes: i32,
     /// The number of ready nodes.
     pub ready_nodes: i32,
-    /// The [`AGENT_API_LEVEL`] of the agent's release. Defaults to 1 for agents that predate this field.
+    /// The [`AGENT_API_LEVEL`] of the agent's release. Defaults to 1.
     #[serde(default = "default_api_level")]
     pub api_level: i32,
     /// Whether the agent has a local Prometheus to query (`--prometheus-url`). Unset for agents that predate this

@@ -236,13 +236,7 @@ impl RolloutAssignmentSpec {
 
     /// Returns the minimum [`crate::AGENT_API_LEVEL`] that an agent needs to read the assignment.
     pub fn api_level(&self) -> i32 {
-        match &self.manifests {
-            _ if self.on_behalf_of.is_some() => crate::HUB_API_LEVEL,
-            None => crate::FIRST_API_LEVEL,
-            Some(manifests) if !manifests.variant.is_empty() => crate::VARIANTS_API_LEVEL,
-            Some(manifests) if manifests.fields.is_none() => crate::PACKAGES_API_LEVEL,
-            Some(_) => crate::FIELDS_API_LEVEL,
-        }
+        crate::FIRST_API_LEVEL
     }
 
     /// Returns the assigned images by container. The map is empty for an assignment of manifests.

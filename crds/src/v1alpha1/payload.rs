@@ -161,13 +161,7 @@ impl Payload {
 
     /// Returns the minimum [`crate::AGENT_API_LEVEL`] that an agent needs to apply the payload.
     pub fn api_level(&self) -> i32 {
-        match &self.content {
-            Content::Images(_) => crate::FIRST_API_LEVEL,
-            Content::Manifests(_) if self.variants.is_empty() => crate::PACKAGES_API_LEVEL,
-            Content::Manifests(_) => crate::VARIANTS_API_LEVEL,
-            Content::Fields(fields) if fields.location.is_member() => crate::FIELDS_API_LEVEL,
-            Content::Fields(_) => crate::HUB_API_LEVEL,
-        }
+        crate::FIRST_API_LEVEL
     }
 }
 

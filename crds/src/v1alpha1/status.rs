@@ -2,9 +2,9 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, MicroTime, Time};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::{Approval, OnNewRevision, Revision, RevisionInfo};
+use crate::{ActionKind, Approval, OnNewRevision, Reason, Revision, RevisionInfo};
 
 /// The most recently observed state of the rollout. Its size is bounded; the controller serves the state of every
 /// cluster over HTTP.
@@ -122,6 +122,13 @@ pub struct ClusterScopeRolloutStatus {
     /// The reason that the rollout is waiting. Unset when the rollout has finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_on: Option<WaitingOn>,
+    /// The actions that a RolloutAction can apply to the latest run now, even if the run has ended: Approve, Abort,
+    /// Rollback, Expedite, Retry, Resume or AcceptHub. Retry refers to the revision of the spec, unless that revision is
+    /// queued. Approve and Resume are listed only while the rollout waits for them. RBAC is not considered.
+    #[serde(default, skip_serializing_if = "Vec::is_empty", deserialize_with = "deserialize_known_actions")]
+    #[schemars(with = "Vec<String>", length(max = 16), inner(length(max = 64)))]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub available_actions: Vec<ActionKind>,
     /// The state of the analysis gate, which shows whether metrics are checked before steps advance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gate: Option<GateStatus>,
@@ -135,6 +142,33 @@ pub struct ClusterScopeRolloutStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 50), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub clusters: Vec<ClusterStatus>,
+}
+
+impl ClusterScopeRolloutStatus {
+    /// Returns the available actions of a revision. Empty if the status does not list the revision.
+    pub fn actions_of(&self, revision: &Revision) -> &[ActionKind] {
+        match self.revisions.iter().find(|listed| listed.revision == *revision) {
+            Some(listed) => &listed.available_actions,
+            None => &[],
+        }
+    }
+
+    /// Removes all available actions, for a status that the controller cannot keep up to date.
+    pub fn clear_available_actions(&mut self) {
+        self.available_actions.clear();
+        for run in &mut self.runs {
+            run.available_actions.clear();
+        }
+        for revision in &mut self.revisions {
+            revision.available_actions.clear();
+        }
+    }
+}
+
+/// Reads a list of actions, and skips those that only a newer release knows.
+fn deserialize_known_actions<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<ActionKind>, D::Error> {
+    let names = Vec::<String>::deserialize(deserializer)?;
+    Ok(names.iter().filter_map(|name| ActionKind::ALL.into_iter().find(|kind| kind.as_str() == name)).collect())
 }
 
 /// A run in progress.
@@ -165,16 +199,29 @@ pub struct RunStatus {
     pub approval: Option<Approval>,
     /// What the run waits for.
     pub waiting_on: WaitingOn,
+    /// The actions that a RolloutAction can apply to the run now: Approve, Abort, Rollback, Expedite, Retry or Resume.
+    /// Approve and Resume are listed only while the rollout waits for them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty", deserialize_with = "deserialize_known_actions")]
+    #[schemars(with = "Vec<String>", length(max = 16), inner(length(max = 64)))]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub available_actions: Vec<ActionKind>,
 }
 
 /// A revision and its description.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
 pub struct RevisionStatus {
     /// The hash of the payload.
     pub revision: Revision,
     /// The version, commit and source.
     #[serde(flatten)]
     pub info: RevisionInfo,
+    /// The actions that a RolloutAction can apply to the revision now, with or without a run in progress: Rollback,
+    /// Expedite or Retry.
+    #[serde(default, skip_serializing_if = "Vec::is_empty", deserialize_with = "deserialize_known_actions")]
+    #[schemars(with = "Vec<String>", length(max = 16), inner(length(max = 64)))]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub available_actions: Vec<ActionKind>,
 }
 
 /// The newest revision that has entered a stage and was not rejected.
@@ -358,8 +405,8 @@ pub struct Counts {
 #[serde(rename_all = "camelCase")]
 pub struct WaitingOn {
     /// A machine-readable reason in CamelCase, for example Pause, MemberHealth, TargetMissing or NoPayload.
-    #[schemars(length(max = 64))]
-    pub reason: String,
+    #[schemars(with = "String", length(max = 64))]
+    pub reason: Reason,
     /// A human-readable message with details and the next step.
     #[schemars(length(max = 1024))]
     pub message: String,

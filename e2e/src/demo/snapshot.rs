@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use crds::{ClusterScopeRollout, GateStatus, Phase, WorkloadKind, millis_from_time};
+use crds::{ClusterScopeRollout, GateStatus, Phase, Reason, WorkloadKind, millis_from_time};
 use kube::{Api, Client};
 use tokio::time::timeout;
 
@@ -25,7 +25,7 @@ pub(super) struct Row {
 /// What the rollout is waiting on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct WaitStatus {
-    pub(super) reason: String,
+    pub(super) reason: Reason,
     pub(super) message: String,
     /// Seconds until the wait expires.
     pub(super) seconds_left: Option<i64>,
@@ -52,7 +52,7 @@ pub(super) struct Snapshot {
 impl Snapshot {
     /// Returns true if the rollout continues only after a user approves it.
     pub(super) fn awaits_approval(&self) -> bool {
-        self.waiting.as_ref().is_some_and(|waiting| waiting.reason == "Approval")
+        self.waiting.as_ref().is_some_and(|waiting| waiting.reason == Reason::Approval)
     }
 
     /// Returns true if the hub and every member report the scenario's expected result.
@@ -154,7 +154,7 @@ pub(super) fn example() -> Snapshot {
         healthy: 1,
         total: 2,
         waiting: Some(WaitStatus {
-            reason: "Pause".to_owned(),
+            reason: Reason::Pause,
             message: "step 1 is healthy".to_owned(),
             seconds_left: Some(12),
         }),

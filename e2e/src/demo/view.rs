@@ -62,7 +62,7 @@ pub(super) fn render_members(snapshot: &Snapshot, colors: ColorMode) -> Vec<Stri
 pub(super) fn render_changes(before: Option<&Snapshot>, now: &Snapshot) -> Vec<String> {
     let mut lines = Vec::new();
     let progress_key = |snapshot: &Snapshot| {
-        let reason = snapshot.waiting.as_ref().map(|waiting| waiting.reason.clone());
+        let reason = snapshot.waiting.as_ref().map(|waiting| waiting.reason.to_string());
         (snapshot.phase.clone(), snapshot.step.clone(), snapshot.healthy, reason)
     };
     if before.map(progress_key) != Some(progress_key(now)) {
@@ -219,7 +219,7 @@ mod tests {
         let is_red = |reason: &str| {
             let mut snapshot = example();
             snapshot.phase = "Holding".to_owned();
-            snapshot.waiting.as_mut().unwrap().reason = reason.to_owned();
+            snapshot.waiting.as_mut().unwrap().reason = reason.into();
             render_table(&snapshot, ColorMode::Ansi).concat().contains("31m")
         };
         assert_eq!(["Approval", "GateFailed"].map(is_red), [false, true]);

@@ -188,7 +188,7 @@ async fn approval_outlives_edits(playground: &Playground) {
         let output = ["-o", "jsonpath={.metadata.generation}"];
         let generation = kubectl.ok(&[&patch[..], &[change.as_str()], &output].concat()).await.unwrap();
         let status = crate::common::wait_for_status(playground, ROLLOUT, "to wait for the approval again", |status| {
-            let is_waiting = status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == "Approval");
+            let is_waiting = status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason.as_str() == "Approval");
             is_waiting && status.step == step && status.observed_generation.to_string() == generation.trim()
         })
         .await;

@@ -143,7 +143,7 @@ async fn dropped_traffic_holds_until_resumed(playground: &Playground) {
     // The drop must last two minutes.
     wait_for("the hold", Duration::from_mins(5), || async {
         let waiting = status(playground, "checkout").await?.waiting_on;
-        let is_held = waiting.as_ref().is_some_and(|waiting| waiting.reason == "TrafficDropped");
+        let is_held = waiting.as_ref().is_some_and(|waiting| waiting.reason.as_str() == "TrafficDropped");
         Ok(if is_held { Ok(()) } else { Err(format!("{waiting:?}")) })
     })
     .await

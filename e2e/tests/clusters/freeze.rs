@@ -47,7 +47,7 @@ fn rule_77_freeze_withholds_updates_while_a_failing_member_rolls_back() {
         assert_contains_all(&status.waiting_on.unwrap().message, &["ines", "INC-7", MARS]);
         wait_for_status(playground, "failing", "to roll back one member and wait", |status| {
             status.counts.rolled_back == 1
-                && status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == "Frozen")
+                && status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason.as_str() == "Frozen")
         })
         .await;
         assert_eq!(assignment(playground, MARS, "undelivered").await.unwrap().spec.intent, Intent::Observe);

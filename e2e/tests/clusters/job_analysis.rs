@@ -74,7 +74,7 @@ impl<'a> Scenario<'a> {
             status
                 .waiting_on
                 .as_ref()
-                .is_some_and(|waiting| waiting.reason == reason && waiting.message.contains(evidence))
+                .is_some_and(|waiting| waiting.reason.as_str() == reason && waiting.message.contains(evidence))
         })
         .await;
     }

@@ -60,7 +60,7 @@ async fn waits_past_deadline_for_manual_pod_deletion(playground: &Playground) {
     // Sleep past the deadline on purpose, to show that it is suspended.
     tokio::time::sleep(DEADLINE * 3 / 2).await;
     let still = status(playground, "ledger").await.unwrap();
-    assert_eq!(still.waiting_on.unwrap().reason, "ManualPodDeletion");
+    assert_eq!(still.waiting_on.unwrap().reason.as_str(), "ManualPodDeletion");
     assert_eq!((still.run, still.counts.failed, still.counts.updating), (1, 0, 1));
     assert_eq!(pods(playground).await, before, "the agent must not delete pods");
 

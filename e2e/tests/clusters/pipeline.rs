@@ -23,7 +23,8 @@ const NO_ERRORS: Rule = Rule { error_permille: Some(0.0), ..HIGH_TRAFFIC };
 /// Waits until the runs in progress have these versions, stages and waiting reasons, oldest first.
 async fn wait_for_runs(playground: &Playground, expected: &[[&str; 3]]) -> ClusterScopeRolloutStatus {
     wait_for_status(playground, NAME, &format!("to have the runs {expected:?}"), |status| {
-        let runs = status.runs.iter().map(|run| [&run.version, &run.stage, &run.waiting_on.reason].map(String::as_str));
+        let runs =
+            status.runs.iter().map(|run| [run.version.as_str(), run.stage.as_str(), run.waiting_on.reason.as_str()]);
         runs.eq(expected.iter().copied())
     })
     .await
@@ -275,7 +276,7 @@ fn rule_80_members_keep_their_variants_through_relabeling_an_upgrade_and_a_rollb
         label_member(playground, EAST, "size=small").await;
         apply(playground, &with_variants("1.0.0")).await;
         wait_for_status(playground, VARIANTS, "to name only the member without a variant", |status| {
-            let waiting = status.waiting_on.as_ref().filter(|waiting| waiting.reason == "VariantMissing");
+            let waiting = status.waiting_on.as_ref().filter(|waiting| waiting.reason.as_str() == "VariantMissing");
             waiting.is_some_and(|waiting| waiting.message.contains(WEST) && !waiting.message.contains(EAST))
         })
         .await;

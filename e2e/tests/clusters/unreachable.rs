@@ -65,7 +65,7 @@ async fn rolled_back_assignment_never_reaches_offline_member(playground: &Playgr
     wait_for_status(playground, ROLLOUT, "to roll back", failed).await;
     playground.start_part(&format!("{THIRD}/kwok")).await.unwrap();
     let status = wait_for_phase(playground, ROLLOUT, Phase::Failed).await;
-    assert_eq!(status.waiting_on.unwrap().reason, "RollbackIncomplete");
+    assert_eq!(status.waiting_on.unwrap().reason.as_str(), "RollbackIncomplete");
     let deferred = status.clusters.iter().find(|cluster| cluster.name == SECOND).unwrap();
     assert!(deferred.message.contains("rollback deferred"), "{deferred:?}");
 
@@ -96,7 +96,7 @@ async fn accepted_revision_is_deferred_for_offline_member(playground: &Playgroun
     assert_eq!((status.counts.healthy, status.counts.deferred, status.counts.failed), (2, 1, 0));
     assert_eq!(member_state(&status, THIRD), Some("Deferred"));
     let waiting = status.waiting_on.unwrap();
-    assert_eq!(waiting.reason, "Deferred");
+    assert_eq!(waiting.reason.as_str(), "Deferred");
     assert!(waiting.message.contains(THIRD), "{}", waiting.message);
     wait_for_describe(playground, ROLLOUT, &["1 deferred (unreachable): prod-mars"]).await;
 

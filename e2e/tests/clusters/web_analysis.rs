@@ -314,7 +314,7 @@ async fn wrong_ca_holds_before_any_change_and_self_signed_source_passes(playgrou
 async fn wait_for_hold(playground: &Playground, name: &str, reason: &str) -> crds::ClusterScopeRolloutStatus {
     wait_for_status(playground, name, &format!("to hold with {reason}"), |status| {
         assert!(!matches!(status.phase, Some(Phase::Succeeded | Phase::RolledBack)), "{status:#?}");
-        status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == reason)
+        status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason.as_str() == reason)
     })
     .await
 }

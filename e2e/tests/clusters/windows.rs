@@ -40,7 +40,7 @@ async fn wait_for_window(playground: &Playground, text: &str) {
         status
             .waiting_on
             .as_ref()
-            .is_some_and(|waiting| waiting.reason == "WindowClosed" && waiting.message.contains(text))
+            .is_some_and(|waiting| waiting.reason.as_str() == "WindowClosed" && waiting.message.contains(text))
     })
     .await;
 }

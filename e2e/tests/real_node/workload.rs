@@ -79,7 +79,9 @@ impl Workload {
     /// Waits until the run has a waiting reason, and returns its message.
     pub async fn wait_for_reason(&self, reason: &str) -> String {
         let status = self
-            .wait_for_status(|status| status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == reason))
+            .wait_for_status(|status| {
+                status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason.as_str() == reason)
+            })
             .await;
         status.waiting_on.unwrap().message
     }

@@ -17,7 +17,8 @@
 //! | `common`, `gate`, `model` | Helpers, gate definitions and statistics, and the spec, state and inputs |
 //! | `validate`, `planning` | Spec parsing, the next run, member order, admission by steps, and policies |
 //! | `target`, `progress`, `analysis` | What each member should run, how far it is from that, and verdicts |
-//! | `recovery`, `waiting`, `holds`, `status` | Adoption after a store loss, what keeps a run from acting, and the status |
+//! | `recovery`, `waiting`, `holds` | Adoption after a store loss, and what keeps a run from acting |
+//! | `action_checks`, `status` | Which user actions apply, and the status |
 //! | `decide` | The phases of a decision |
 //! | `lint`, `preview` | Invariant checks and dry runs |
 //!
@@ -33,6 +34,7 @@
 //!   describes.
 //! - To adopt a run is to rebuild its records after the store was lost or rewound (see [`Recovery`]).
 
+mod action_checks;
 mod analysis;
 mod common;
 mod decide;

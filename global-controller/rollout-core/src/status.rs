@@ -1,5 +1,6 @@
 //! Builds the rollout's status and conditions for the hub.
 
+mod actions;
 pub(crate) mod alerts;
 pub(crate) mod changes;
 mod clusters;
@@ -8,7 +9,7 @@ pub(crate) mod notifications;
 pub(crate) mod policies;
 pub(crate) mod reason;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{
     ClusterScopeRolloutStatus, Counts, GateMode, GateStatus, IMPLICIT_STAGE, Phase, PinnedStrategy, PinnedTemplate,
@@ -32,6 +33,7 @@ use crate::{
     Cause, Inputs, MemberPhase, MemberProblem, QueryEvidence, RolloutState, Run, RunPhase, StageProgress, WaitingOn,
     select_members, strategy_key,
 };
+use actions::AvailableActions;
 
 /// The longest version that fits in `healthySummary`.
 const MAX_SUMMARY_VERSION_CHARS: usize = 24;
@@ -66,7 +68,16 @@ pub fn summarize(state: &RolloutState, inputs: &Inputs) -> Summary {
     let waiting = reason::select_reason(rollout_view);
     let catch_up_hold =
         reason::catch_up_hold(rollout_view, waiting.as_ref()).or_else(|| Some(reason::earlier_hold(rollout_view)?.1));
-    let view = StatusView { drifted_members: drifted_members(state, &inputs), rollout_view, waiting, catch_up_hold };
+    let gates =
+        state.active_runs().filter_map(|run| Some((&run.revision, GateEvaluation::of(run, state, &inputs)?))).collect();
+    let view = StatusView {
+        drifted_members: drifted_members(state, &inputs),
+        actions: AvailableActions::new(rollout_view, waiting.as_ref(), &gates),
+        rollout_view,
+        waiting,
+        catch_up_hold,
+        gates,
+    };
     Summary { status: view.status(), conditions: conditions::build_conditions(&view) }
 }
 
@@ -77,6 +88,9 @@ struct StatusView<'a> {
     waiting: Option<WaitingOn>,
     /// The reason the catch-up or an earlier run is on hold, reported in addition to `waiting`.
     catch_up_hold: Option<WaitingOn>,
+    /// The evaluation of the gate of each run in progress.
+    gates: BTreeMap<&'a Revision, GateEvaluation>,
+    actions: AvailableActions<'a>,
 }
 
 /// Returns the reachable members that report drift, in any phase. Members that are rolling back are excluded because
@@ -126,6 +140,7 @@ impl StatusView<'_> {
         let counts = self.counts();
         let steps = run.map_or(0, |run| run.stage_spec().step_count());
         let step = run.map_or(0, Run::step_number);
+        let runs: Vec<RunStatus> = self.state().active_runs().map(|run| self.run_status(run)).collect();
         ClusterScopeRolloutStatus {
             observed_generation: self.inputs().desired.generation(),
             conditions: Vec::new(),
@@ -160,7 +175,8 @@ impl StatusView<'_> {
             healthy_summary: self.healthy_summary(counts),
             revision: run.map(|run| run.revision.clone()),
             version: run.map(|run| run.payload.info.version.clone()).unwrap_or_default(),
-            runs: self.state().active_runs().map(|run| self.run_status(run)).collect(),
+            available_actions: self.actions.of_rollout(&runs),
+            runs,
             revisions: self.revisions(),
             accepted_revision: self.state().accepted_revision().cloned(),
             quarantined_revisions: self.state().header.revisions.quarantined().cloned().collect(),
@@ -200,6 +216,7 @@ impl StatusView<'_> {
             step: format::status_count(run.step_number()),
             approval: run.current_step().and_then(|step| step.approval),
             waiting_on,
+            available_actions: self.actions.of_run(run, Some(&waiting)),
         }
     }
 
@@ -209,7 +226,11 @@ impl StatusView<'_> {
         let mut seen = BTreeSet::new();
         let all = of_runs.chain(desired.map(|payload| (&payload.revision, &payload.content)));
         all.filter(|(revision, _)| seen.insert(*revision))
-            .map(|(revision, payload)| RevisionStatus { revision: revision.clone(), info: payload.info.clone() })
+            .map(|(revision, payload)| RevisionStatus {
+                revision: revision.clone(),
+                info: payload.info.clone(),
+                available_actions: self.actions.of_revision(revision),
+            })
             .collect()
     }
 
@@ -446,7 +467,7 @@ impl StatusView<'_> {
         let evaluation = state
             .run()
             .filter(|run| run.is_progressing())
-            .and_then(|run| GateEvaluation::of(run, state, inputs))
+            .and_then(|run| self.gates.get(&run.revision).cloned())
             .into_iter()
             .chain(required)
             .max_by_key(|result| severity(result, inputs.now));

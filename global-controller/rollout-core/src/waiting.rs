@@ -9,7 +9,7 @@ mod problems;
 
 use std::collections::BTreeMap;
 
-use crds::{PlanResponse, Revision, Verdict, WaitingOnStatus, time_from_millis};
+use crds::{PlanResponse, Reason, Revision, Verdict, WaitingOnStatus, time_from_millis};
 
 use crate::analysis::GateEvaluation;
 use crate::{
@@ -413,91 +413,91 @@ impl WaitingOn {
     }
 
     /// Returns the machine-readable reason, as used in conditions and Events.
-    pub fn reason(&self) -> &'static str {
+    pub fn reason(&self) -> Reason {
         match self {
-            Self::Withdrawal { .. } => "Withdrawal",
-            Self::Invalid { problems } => problems.iter().find_map(|one| one.scope.reason()).unwrap_or("Invalid"),
-            Self::HubRestored { .. } => "HubRestored",
-            Self::RolloutMissing { .. } => "RolloutMissing",
-            Self::StoreRebuilt { .. } => "StoreRebuilt",
-            Self::NoPayload => "NoPayload",
-            Self::TargetMissing { .. } => "TargetMissing",
-            Self::VariantMissing { .. } => "VariantMissing",
-            Self::StageBusy { .. } => "StageBusy",
-            Self::NoMembersSelected => "NoMembersSelected",
-            Self::StageEmpty { .. } => "StageEmpty",
-            Self::Dependency(DependencyWait::Cycle(_)) => "DependencyCycle",
-            Self::Dependency(DependencyWait::Missing(_)) => "DependencyMissing",
-            Self::Dependency(DependencyWait::Failed(..)) => "DependencyFailed",
-            Self::Dependency(DependencyWait::NotReady(..) | DependencyWait::Settling) => "DependencyNotReady",
-            Self::DegradedAfterSuccess { .. } => "DegradedAfterSuccess",
-            Self::Conflicted { .. } => "Conflicted",
-            Self::Quarantined { .. } => "Quarantined",
-            Self::RollbackIncomplete { .. } => "RollbackIncomplete",
-            Self::EarlierRevisionRejected { .. } => "EarlierRevisionRejected",
-            Self::StageFailed { .. } => "StageFailed",
-            Self::Rollback { .. } => "Rollback",
-            Self::MemberRollback { .. } => "MemberRollback",
-            Self::MemberFailed { .. } => "MemberFailed",
-            Self::Paused { .. } => "Paused",
-            Self::HubUnreachable { .. } => "HubUnreachable",
-            Self::ProgressDeadlineExceeded { .. } => "ProgressDeadlineExceeded",
-            Self::WorkloadMissing { .. } | Self::WorkloadMissingEverywhere { .. } => "WorkloadMissing",
-            Self::Rejected { .. } => "Rejected",
-            Self::ManagedByGitOps { .. } => "ManagedByGitOps",
-            Self::RollbackBlocked { .. } => "RollbackBlocked",
-            Self::MemberUnhealthy { .. } => "MemberUnhealthy",
-            Self::MemberDisrupted { .. } => "MemberDisrupted",
-            Self::MemberUnreachable { .. } => "MemberUnreachable",
-            Self::CatchUpHeld { .. } => "CatchUpHeld",
-            Self::Cordoned { .. } => "Cordoned",
-            Self::ClusterMismatch { .. } => "ClusterMismatch",
+            Self::Withdrawal { .. } => Reason::Withdrawal,
+            Self::Invalid { problems } => problems.iter().find_map(|one| one.scope.reason()).unwrap_or(Reason::Invalid),
+            Self::HubRestored { .. } => Reason::HubRestored,
+            Self::RolloutMissing { .. } => Reason::RolloutMissing,
+            Self::StoreRebuilt { .. } => Reason::StoreRebuilt,
+            Self::NoPayload => Reason::NoPayload,
+            Self::TargetMissing { .. } => Reason::TargetMissing,
+            Self::VariantMissing { .. } => Reason::VariantMissing,
+            Self::StageBusy { .. } => Reason::StageBusy,
+            Self::NoMembersSelected => Reason::NoMembersSelected,
+            Self::StageEmpty { .. } => Reason::StageEmpty,
+            Self::Dependency(DependencyWait::Cycle(_)) => Reason::DependencyCycle,
+            Self::Dependency(DependencyWait::Missing(_)) => Reason::DependencyMissing,
+            Self::Dependency(DependencyWait::Failed(..)) => Reason::DependencyFailed,
+            Self::Dependency(DependencyWait::NotReady(..) | DependencyWait::Settling) => Reason::DependencyNotReady,
+            Self::DegradedAfterSuccess { .. } => Reason::DegradedAfterSuccess,
+            Self::Conflicted { .. } => Reason::Conflicted,
+            Self::Quarantined { .. } => Reason::Quarantined,
+            Self::RollbackIncomplete { .. } => Reason::RollbackIncomplete,
+            Self::EarlierRevisionRejected { .. } => Reason::EarlierRevisionRejected,
+            Self::StageFailed { .. } => Reason::StageFailed,
+            Self::Rollback { .. } => Reason::Rollback,
+            Self::MemberRollback { .. } => Reason::MemberRollback,
+            Self::MemberFailed { .. } => Reason::MemberFailed,
+            Self::Paused { .. } => Reason::Paused,
+            Self::HubUnreachable { .. } => Reason::HubUnreachable,
+            Self::ProgressDeadlineExceeded { .. } => Reason::ProgressDeadlineExceeded,
+            Self::WorkloadMissing { .. } | Self::WorkloadMissingEverywhere { .. } => Reason::WorkloadMissing,
+            Self::Rejected { .. } => Reason::Rejected,
+            Self::ManagedByGitOps { .. } => Reason::ManagedByGitOps,
+            Self::RollbackBlocked { .. } => Reason::RollbackBlocked,
+            Self::MemberUnhealthy { .. } => Reason::MemberUnhealthy,
+            Self::MemberDisrupted { .. } => Reason::MemberDisrupted,
+            Self::MemberUnreachable { .. } => Reason::MemberUnreachable,
+            Self::CatchUpHeld { .. } => Reason::CatchUpHeld,
+            Self::Cordoned { .. } => Reason::Cordoned,
+            Self::ClusterMismatch { .. } => Reason::ClusterMismatch,
             Self::Policy { block, .. } => block.reason(),
-            Self::AgentTooOld { .. } => "AgentTooOld",
-            Self::Deferred { .. } => "Deferred",
-            Self::Observation { .. } => "Observation",
-            Self::ManualPodDeletion { .. } => "ManualPodDeletion",
-            Self::MemberHealth { .. } => "MemberHealth",
-            Self::Pause { .. } => "Pause",
-            Self::Approval { .. } => "Approval",
-            Self::Soak { .. } => "Soak",
-            Self::SourceMissing { source: MissingSource::Unknown { .. } } => "SourceMissing",
+            Self::AgentTooOld { .. } => Reason::AgentTooOld,
+            Self::Deferred { .. } => Reason::Deferred,
+            Self::Observation { .. } => Reason::Observation,
+            Self::ManualPodDeletion { .. } => Reason::ManualPodDeletion,
+            Self::MemberHealth { .. } => Reason::MemberHealth,
+            Self::Pause { .. } => Reason::Pause,
+            Self::Approval { .. } => Reason::Approval,
+            Self::Soak { .. } => Reason::Soak,
+            Self::SourceMissing { source: MissingSource::Unknown { .. } } => Reason::SourceMissing,
             Self::SourceMissing {
                 source: MissingSource::NotForNamespace { .. } | MissingSource::NotAllowed { .. },
-            } => "SourceNotAllowed",
+            } => Reason::SourceNotAllowed,
             Self::SourceMissing { source: MissingSource::Template(problem) } => match problem {
-                TemplateProblem::Missing { .. } => "TemplateMissing",
-                TemplateProblem::ArgumentMissing { .. } => "ArgumentMissing",
-                TemplateProblem::Invalid(_) => "TemplateInvalid",
-                TemplateProblem::Strategy(problem) => problem.scope.reason().unwrap_or("Invalid"),
+                TemplateProblem::Missing { .. } => Reason::TemplateMissing,
+                TemplateProblem::ArgumentMissing { .. } => Reason::ArgumentMissing,
+                TemplateProblem::Invalid(_) => Reason::TemplateInvalid,
+                TemplateProblem::Strategy(problem) => problem.scope.reason().unwrap_or(Reason::Invalid),
             },
             Self::Preflight { finding: Finding::Pending, .. }
-            | Self::Gate { verdict: None | Some(Verdict::Pass), .. } => "Measurement",
-            Self::Gate { verdict: Some(Verdict::Fail), .. } => "GateFailed",
+            | Self::Gate { verdict: None | Some(Verdict::Pass), .. } => Reason::Measurement,
+            Self::Gate { verdict: Some(Verdict::Fail), .. } => Reason::GateFailed,
             Self::Gate { verdict: Some(Verdict::Inconclusive), .. } | Self::CheckInconclusive { .. } => {
-                "GateInconclusive"
+                Reason::GateInconclusive
             }
-            Self::Gate { verdict: Some(Verdict::NoData), .. } => "GateNoData",
-            Self::Preflight { finding: Finding::SourceUnreachable, .. } => "SourceUnreachable",
-            Self::Preflight { finding: Finding::QueryRejected, .. } => "QueryRejected",
-            Self::Preflight { finding: Finding::PlaceholderUnresolved, .. } => "PlaceholderUnresolved",
-            Self::Preflight { finding: Finding::NoRequestMetrics, .. } => "NoRequestMetrics",
-            Self::GateHold { hold: GateHold::TrafficDropped, .. } => "TrafficDropped",
-            Self::GateHold { hold: GateHold::SlowerThanBaseline, .. } => "SlowerThanBaseline",
-            Self::GateHold { hold: GateHold::EarlierStageFailing, .. } => "EarlierStageFailing",
-            Self::ControlGroupDegraded { .. } => "ControlGroupDegraded",
-            Self::GateUnconfigured => "GateUnconfigured",
-            Self::PolicyAnalysis { verdict: None, .. } => "PolicyAnalysis",
-            Self::PolicyAnalysis { verdict: Some(Verdict::Fail), .. } => "PolicyAnalysisFailed",
-            Self::PolicyAnalysis { .. } => "PolicyAnalysisInconclusive",
-            Self::Decision => "Decision",
+            Self::Gate { verdict: Some(Verdict::NoData), .. } => Reason::GateNoData,
+            Self::Preflight { finding: Finding::SourceUnreachable, .. } => Reason::SourceUnreachable,
+            Self::Preflight { finding: Finding::QueryRejected, .. } => Reason::QueryRejected,
+            Self::Preflight { finding: Finding::PlaceholderUnresolved, .. } => Reason::PlaceholderUnresolved,
+            Self::Preflight { finding: Finding::NoRequestMetrics, .. } => Reason::NoRequestMetrics,
+            Self::GateHold { hold: GateHold::TrafficDropped, .. } => Reason::TrafficDropped,
+            Self::GateHold { hold: GateHold::SlowerThanBaseline, .. } => Reason::SlowerThanBaseline,
+            Self::GateHold { hold: GateHold::EarlierStageFailing, .. } => Reason::EarlierStageFailing,
+            Self::ControlGroupDegraded { .. } => Reason::ControlGroupDegraded,
+            Self::GateUnconfigured => Reason::GateUnconfigured,
+            Self::PolicyAnalysis { verdict: None, .. } => Reason::PolicyAnalysis,
+            Self::PolicyAnalysis { verdict: Some(Verdict::Fail), .. } => Reason::PolicyAnalysisFailed,
+            Self::PolicyAnalysis { .. } => Reason::PolicyAnalysisInconclusive,
+            Self::Decision => Reason::Decision,
         }
     }
 
     /// Returns the waiting reason in the form used by the status and by plans.
     pub(crate) fn status(&self, rollout: &str, inputs: &Inputs) -> WaitingOnStatus {
         let until = self.until().map(time_from_millis);
-        WaitingOnStatus { reason: self.reason().to_owned(), message: self.message_with_problem(rollout, inputs), until }
+        WaitingOnStatus { reason: self.reason(), message: self.message_with_problem(rollout, inputs), until }
     }
 
     /// Adds a reason why a planned rollout would not start. Any but the first also becomes a warning.

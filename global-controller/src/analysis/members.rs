@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crds::{AgentInfo, CHECKS_API_LEVEL, ProviderQuery, QueryResult};
+use crds::{AgentInfo, ProviderQuery, QueryResult};
 use rollout_core::{Millis, Query};
 use tokio::time::Instant;
 
@@ -91,13 +91,11 @@ impl AgentQueries<'_> {
 
 /// Returns the query to send, or why the agent cannot run it. An agent that cannot parse a query drops its stream.
 fn to_agent_query(query: &Query, agent: Option<&AgentInfo>) -> Result<ProviderQuery, &'static str> {
-    let runs_checks = agent.is_some_and(|agent| agent.api_level >= CHECKS_API_LEVEL);
     match (&query.check, agent.and_then(|agent| agent.has_prometheus)) {
-        (Some(check), _) if runs_checks => Ok(ProviderQuery::Check(check.clone())),
-        (Some(_), _) => Err("the agent is too old for Jobs and web checks; upgrade the member chart"),
+        (Some(check), _) => Ok(ProviderQuery::Check(check.clone())),
         (None, Some(true)) => Ok(ProviderQuery::Metric(query.text.clone())),
         (None, Some(false)) => Err("the agent has no --prometheus-url"),
-        (None, None) => Err("the agent reports no Prometheus; it may be too old for analysis.from: Member"),
+        (None, None) => Err("the agent reports no Prometheus"),
     }
 }
 

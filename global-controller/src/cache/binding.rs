@@ -4,7 +4,7 @@
 //! first member to reach a cluster keeps it. The store and [`BINDING_ANNOTATION`] restore each other, and the higher
 //! serial wins. That is also how an operator rebinds a member, and why a value restored from Git cannot undo it.
 
-use crds::{BINDING_ANNOTATION, BOUND_CONDITION, BindRequest, Binding, BindingMode, MemberCluster};
+use crds::{BINDING_ANNOTATION, BOUND_CONDITION, BindRequest, Binding, BindingMode, MemberCluster, Reason};
 use kube::ResourceExt as _;
 use rollout_core::{ConditionSummary, Millis};
 
@@ -107,7 +107,7 @@ impl<'a> BindingState<'a> {
             ),
             Self::Ignored { original } => (
                 Some(false),
-                "DuplicateIgnored",
+                Reason::DuplicateIgnored.as_str(),
                 format!(
                     "Member {member} is the same cluster as member {original} and is left out of rollouts while that member exists. To undo that, run: {rebind}"
                 ),

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, RecordedEvent, WaitingOnStatus};
+use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Reason, RecordedEvent, WaitingOnStatus};
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::Resource;
 use parking_lot::{Mutex, MutexGuard};
@@ -27,8 +27,6 @@ const ALERT_NAME: &str = "RolloutObjectUnreadable";
 const EVENT_REASON: &str = "Unreadable";
 /// The message for a rollout that makes the controller panic.
 const PANIC_MESSAGE: &str = "The controller panicked on this rollout and cannot progress it. Please report this bug";
-/// The condition reason, the same as for any invalid spec.
-const INVALID_REASON: &str = "Invalid";
 /// Maximum number of tracked incidents. This many are enough to identify their source.
 const MAX_INCIDENTS: usize = 500;
 
@@ -196,7 +194,7 @@ impl Caches {
         let condition = |kind, status| ConditionSummary {
             kind,
             status: Some(status),
-            reason: INVALID_REASON.to_owned(),
+            reason: Reason::Invalid.to_string(),
             message: message.clone(),
         };
         let conditions = vec![
@@ -207,9 +205,10 @@ impl Caches {
             condition("Degraded", true),
             condition("Complete", false),
         ];
-        let waiting_on =
-            Some(WaitingOnStatus { reason: INVALID_REASON.to_owned(), message: message.clone(), until: None });
-        Summary { status: ClusterScopeRolloutStatus { waiting_on, ..previous_status }, conditions }
+        let waiting_on = Some(WaitingOnStatus { reason: Reason::Invalid, message: message.clone(), until: None });
+        let mut status = ClusterScopeRolloutStatus { waiting_on, ..previous_status };
+        status.clear_available_actions();
+        Summary { status, conditions }
     }
 }
 

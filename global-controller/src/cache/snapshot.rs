@@ -234,7 +234,7 @@ impl Caches {
                 reachable: Reachability::Unreachable,
                 cordoned: false,
                 uploaded: true,
-                api_level: crds::HUB_API_LEVEL,
+                api_level: crds::AGENT_API_LEVEL,
                 problem: None,
             };
             let member = (!desired.is_deleted()).then_some(HubMember { name, info: facts });

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use crds::{Content, DecisionRecord, EarlierRun, Fence, RecordedEvent, Revision, RevisionInfo};
+use crds::{Content, DecisionRecord, EarlierRun, Fence, Reason, RecordedEvent, Revision, RevisionInfo};
 use mtls::{Peer, Role};
 use rollout_core::{
     Claim, ClaimTable, Command, Decision, Event, Header, History, MemberClaims, Millis, RolloutNotification,
@@ -25,8 +25,6 @@ const COMPRESSED: u8 = 0;
 const DICTIONARY: &[u8] = include_bytes!("records.dictionary");
 /// The maximum number of members, and of objects, that a decision record names for a change to claims.
 const MAX_LISTED_NAMES: usize = 5;
-/// The hold reason of a run that a user has paused.
-const PAUSED: &str = "Paused";
 
 /// The header record, which every decision writes: the state that outlives runs, and the latest run without its
 /// members.
@@ -346,7 +344,11 @@ pub(crate) fn decision_record(
         stage,
         step,
         phase,
-        hold_reason: if header.paused { PAUSED.to_owned() } else { header.held_for.clone().unwrap_or_default() },
+        hold_reason: if header.paused {
+            Reason::Paused.to_string()
+        } else {
+            header.held_for.as_ref().map(Reason::to_string).unwrap_or_default()
+        },
         earlier_runs: earlier.into_iter().map(|run| position(state, run)).collect(),
         commands: format_commands(decision),
         events,
@@ -362,7 +364,11 @@ fn position(state: &RolloutState, number: i64) -> EarlierRun {
         stage: run.stage_name().to_owned(),
         step: i64::try_from(run.step_number()).unwrap_or_default(),
         phase: run.phase.as_str().to_owned(),
-        hold_reason: if state.header.paused && run.is_progressing() { PAUSED } else { "" }.to_owned(),
+        hold_reason: if state.header.paused && run.is_progressing() {
+            Reason::Paused.to_string()
+        } else {
+            String::new()
+        },
     }
 }
 
@@ -380,7 +386,7 @@ pub(crate) fn recorded_event(event: &Event) -> RecordedEvent {
     };
     RecordedEvent {
         kind: kind.to_owned(),
-        reason: event.reason.to_owned(),
+        reason: event.reason.to_string(),
         message: event.message.clone(),
         run: event.run,
     }

@@ -152,12 +152,11 @@ impl PayloadCache {
     }
 }
 
-/// Returns true if the member's agent supports the assignment. An agent that predates manifests would fail to parse it
+/// Returns true if the member's agent supports the assignment. An agent below its API level would fail to parse it
 /// and drop its stream, which also carries the assignments of all other rollouts (rule 49).
 pub(crate) fn is_supported_by_agent(mirror: &Mirror, member: &str, assignment: &RolloutAssignmentSpec) -> bool {
     let info = mirror.member(member).and_then(|member| member.info.as_ref());
-    // Manifests are only assigned after the agent has registered.
-    assignment.manifests.is_none() || info.is_none_or(|info| info.api_level >= assignment.api_level())
+    info.is_none_or(|info| info.api_level >= assignment.api_level())
 }
 
 #[cfg(test)]

@@ -87,21 +87,13 @@ async fn stream_waits_while_the_mirror_reloads() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_49_unsupported_assignments_are_not_sent() {
     let info = json!({"agentVersion": "0.1.0", "kubernetesVersion": "v1.30.0", "nodes": 1, "readyNodes": 1,
-                      "apiLevel": OLD_API_LEVEL});
-    let objects = json!({"manifests": {"hash": "7a", "objects": []}});
-    let records = vec![
-        put(keys::info("m1"), &info).unwrap(),
-        assignment("objects", EPOCH, &objects),
-        assignment("images", EPOCH, &json!({})),
-    ];
+                      "apiLevel": 0});
+    let records = vec![put(keys::info("m1"), &info).unwrap(), assignment("images", EPOCH, &json!({}))];
     let replica = replica_with(records).await;
     let mut lines = open(&replica, "m1").await;
-    assert_eq!(next_event(&mut lines).await.unwrap(), "images");
+    assert_eq!(next_event(&mut lines).await.unwrap(), "Synced");
     replica.close().await;
 }
-
-/// The API level of an agent that predates manifests.
-const OLD_API_LEVEL: i32 = crds::PACKAGES_API_LEVEL - 1;
 
 /// Reports on an assignment of `m1` as `member`. Returns the HTTP status and whether the report was stored.
 async fn report(replica: &TestReplica, member: &str, on_behalf_of: &Value) -> (u16, bool) {

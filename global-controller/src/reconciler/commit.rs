@@ -143,7 +143,7 @@ impl Commit<'_> {
             for event in &record.events {
                 tracing::info!(
                     rollout = record.rollout,
-                    reason = event.reason,
+                    reason = event.reason.as_str(),
                     detail = event.message,
                     "committed decision"
                 );

@@ -4,7 +4,7 @@
 use anyhow::Result;
 use crds::{
     AgentInfo, BLOCKED_CONDITION, CONNECTED_CONDITION, ConnectionType, MEMBER_LABEL, MemberCluster,
-    MemberClusterStatus, time_from_millis,
+    MemberClusterStatus, Reason, time_from_millis,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::{Client, ResourceExt as _};
@@ -207,7 +207,7 @@ fn reachable_condition(
         Some(_) if stored.info.is_none() => condition_summary(
             REACHABLE,
             Some(false),
-            "NeverConnected",
+            Reason::NeverConnected.as_str(),
             &format!("No {noun} has ever connected: {never_connected_hint}"),
         ),
         Some(record) => {
@@ -219,7 +219,9 @@ fn reachable_condition(
             };
             condition_summary(REACHABLE, Some(false), "HeartbeatTimeout", &text)
         }
-        None => condition_summary(REACHABLE, None, "Unknown", "Reachability has not been determined yet"),
+        None => {
+            condition_summary(REACHABLE, None, Reason::Unknown.as_str(), "Reachability has not been determined yet")
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Publishes a rollout's finalizer, status and conditions.
 
 use anyhow::Result;
-use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, FINALIZER, WaitingOnStatus, time_from_millis};
+use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, FINALIZER, Reason, WaitingOnStatus, time_from_millis};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::{Client, ResourceExt as _};
 use rollout_core::{ConditionSummary, Map, MemberInfo, is_recovering};
@@ -45,7 +45,8 @@ pub(super) async fn publish(
     let before = object.status.clone().unwrap_or_default();
     if is_ahead_of_store(caches, uid, &before, member_facts) {
         // Recovery adopts the run from this status, so do not overwrite it.
-        let after = ClusterScopeRolloutStatus { waiting_on: Some(waiting_for_recovery()), ..before.clone() };
+        let mut after = ClusterScopeRolloutStatus { waiting_on: Some(waiting_for_recovery()), ..before.clone() };
+        after.clear_available_actions();
         return if after == before { Ok(false) } else { write_status(client, &**object, &after).await };
     }
     let Some(summary) = caches.summary(uid, member_facts) else { return Ok(false) };
@@ -82,7 +83,7 @@ fn is_ahead_of_store(
 
 fn waiting_for_recovery() -> WaitingOnStatus {
     WaitingOnStatus {
-        reason: "StoreRebuilt".to_owned(),
+        reason: Reason::StoreRebuilt,
         message:
             "The controller's store was lost or rewound; rollout on hold until clusters have uploaded their assignments"
                 .to_owned(),

@@ -130,7 +130,7 @@ fn table_row(rollout: &ClusterScopeRollout, format: ListFormat, now: Timestamp) 
         status.step_summary.clone(),
         format!("{}%", status.weight),
         status.healthy_summary.clone(),
-        status.waiting_on.as_ref().map_or("-", |waiting| &waiting.reason).to_owned(),
+        status.waiting_on.as_ref().map_or("-", |waiting| waiting.reason.as_str()).to_owned(),
         status.queued_revision.as_ref().map(version_or_hash).unwrap_or_default(),
         rollback_window_end(status).map_or_else(String::new, |end| format_age(end.as_second() - now.as_second())),
         created.map_or_else(|| "-".to_owned(), |created| format_age(now.as_second() - created.as_second())),

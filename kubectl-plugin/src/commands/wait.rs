@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use crds::{
-    ClusterScopeRollout, ClusterScopeRolloutStatus, IMPLICIT_STAGE, OnNewRevision, Phase, Revision, RunStatus, Stage,
-    StagePhase,
+    ClusterScopeRollout, ClusterScopeRolloutStatus, IMPLICIT_STAGE, OnNewRevision, Phase, Reason, Revision, RunStatus,
+    Stage, StagePhase,
 };
 use futures::TryStreamExt as _;
 use futures::stream::FuturesUnordered;
@@ -178,7 +178,7 @@ impl<'a> Target<'a> {
         status: &ClusterScopeRolloutStatus,
     ) -> Option<WaitResult> {
         let phase = status.phase?;
-        let reason = status.waiting_on.as_ref().map(|waiting| waiting.reason.as_str());
+        let reason = status.waiting_on.as_ref().map(|waiting| &waiting.reason);
         let is_target = |revision: &Revision| self.revision.as_ref() == Some(revision);
         let is_desired = self.revision == spec_revision(rollout);
         let is_accepted = status.accepted_revision.as_ref().is_some_and(is_target);
@@ -192,19 +192,19 @@ impl<'a> Target<'a> {
         let was_accepted = !owns_run && previous.is_some_and(is_target) && status.accepted_revision != self.predecessor;
 
         let outcome = match (phase, reason) {
-            (_, Some("Invalid" | "PayloadTooLarge" | "StrategyInvalid")) if is_desired => {
+            (_, Some(Reason::Invalid | Reason::PayloadTooLarge | Reason::StrategyInvalid)) if is_desired => {
                 return Some(WaitResult::Failed);
             }
-            (_, Some("DegradedAfterSuccess")) if is_accepted => return Some(WaitResult::Failed),
+            (_, Some(Reason::DegradedAfterSuccess)) if is_accepted => return Some(WaitResult::Failed),
             (Phase::RollingBack, _) if owns_run => return None,
-            (Phase::RolledBack | Phase::Failed, _) | (_, Some("CatchUpHeld")) if owns_run => {
+            (Phase::RolledBack | Phase::Failed, _) | (_, Some(Reason::CatchUpHeld)) if owns_run => {
                 return Some(WaitResult::Failed);
             }
             _ if status.quarantined_revisions.iter().any(is_target) => {
                 return (!is_running).then_some(WaitResult::Quarantined);
             }
             // The phase stays `Succeeded` while newly selected members catch up. The spec tolerates deferred members.
-            (Phase::Succeeded, None | Some("Deferred")) if owns_run => Some(WaitResult::Succeeded),
+            (Phase::Succeeded, None | Some(Reason::Deferred)) if owns_run => Some(WaitResult::Succeeded),
             _ if is_desired || is_running => None,
             // The next run can start without the phase ever being `Succeeded`.
             _ if is_accepted || was_accepted => Some(WaitResult::Succeeded),

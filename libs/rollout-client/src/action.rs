@@ -124,11 +124,10 @@ impl ActionRequest<'_> {
                 "an earlier run is in progress, so nothing was aborted. {}",
                 run::format_choices(&name, ActionKind::Abort, status.runs.iter())
             ),
-            Self::Retry { catch_up: false, .. } if !is_quarantined() => {
-                run::runs_waiting_on(status, &run::RETRIABLE_REASONS)
+            Self::Retry { catch_up: false, .. } if !is_quarantined() => run::runs_to_retry(status),
+            Self::Resume { .. } if run::shared_hold(status).is_none() => {
+                run::runs_with_action(status, ActionKind::Resume)
             }
-            // The other holds are released for all runs at once.
-            Self::Resume { .. } => run::runs_waiting_on(status, &run::RESUMABLE_REASONS),
             _ => Vec::new(),
         };
         run::select_only(&name, self.kind(), &candidates)
@@ -195,7 +194,7 @@ impl ActionRequest<'_> {
         let Self::Approve { stage, step, .. } = self else { return Ok(()) };
         let names_step = step.is_some() || (stage.is_some() && run.step == 0);
         ensure!(
-            names_step || run.approval.is_none() || run.waiting_on.reason == "Approval",
+            names_step || run.approval.is_none() || run.available_actions.contains(&ActionKind::Approve),
             "{} is not waiting for approval, but on {}; nothing was approved. To approve this step in advance, run: {}",
             run::format_run(run),
             run.waiting_on.reason,
@@ -341,8 +340,16 @@ mod tests {
     /// Returns a rollout whose run N has version vN and the hash NNNNNNNN, with these stages and waiting reasons.
     fn pipeline(runs: &[(&str, &str)]) -> ClusterScopeRollout {
         let to_run = |(number, (stage, reason)): (i64, &(&str, &str))| {
+            let actions: &[&str] = match *reason {
+                "Approval" => &["Approve"],
+                "GateFailed" => &["Retry"],
+                "RollbackBlocked" => &["Resume"],
+                "StoreRebuilt" => &["Retry", "Resume"],
+                _ => &[],
+            };
             json!({"run": number, "revision": number.to_string().repeat(8), "version": format!("v{number}"),
-                   "stage": stage, "step": 0, "waitingOn": {"reason": reason, "message": ""}})
+                   "stage": stage, "step": 0, "waitingOn": {"reason": reason, "message": ""},
+                   "availableActions": actions})
         };
         let runs: Vec<_> = (1..).zip(runs).map(to_run).collect();
         let mut status = runs.last().unwrap().clone();
@@ -438,6 +445,14 @@ mod tests {
         }
         let rollout = pipeline(&[("prod", "Approval"), ("qa", "Approval")]);
         assert_eq!(target(approve(Some("prod"), None), &rollout, None), "1 prod 11111111");
+    }
+
+    #[test]
+    fn rule_79_hold_of_all_runs_needs_no_choice() {
+        let rollout = pipeline(&[("prod", "StoreRebuilt"), ("qa", "StoreRebuilt")]);
+        for request in [RETRY, ActionRequest::Resume { revision: None }] {
+            assert_eq!(request.to_spec(&rollout, None).unwrap().run, 2);
+        }
     }
 
     #[test]

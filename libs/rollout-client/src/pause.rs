@@ -1,24 +1,27 @@
 //! Pauses and resumes a rollout through `spec.paused`.
 
 use anyhow::{Result, bail};
+use crds::{ActionKind, Reason};
 use kube::ResourceExt as _;
 use serde_json::json;
 
-use crate::run::RESUMABLE_REASONS;
+use crate::run::runs_with_action;
 use crate::{HubClient, with_timeout};
 
 /// Resumes a paused rollout. Fails during a hold that only an action with a reason releases.
 pub async fn resume(hub: &HubClient, name: &str) -> Result<String> {
     let rollout = hub.rollout(name).await?;
     let waiting = rollout.status.as_ref().and_then(|status| status.waiting_on.as_ref());
-    if let Some(hold @ ("StoreRebuilt" | "EarlierRevisionRejected")) = waiting.map(|waiting| waiting.reason.as_str()) {
+    if let Some(hold @ (Reason::StoreRebuilt | Reason::EarlierRevisionRejected)) =
+        waiting.map(|waiting| &waiting.reason)
+    {
         bail!("rollout {name} is on hold ({hold}); resuming it requires --reason");
     }
-    let runs = rollout.status.iter().flat_map(|status| &status.runs);
-    let needs_reason = |reason: &&str| *reason == "EarlierRevisionRejected" || RESUMABLE_REASONS.contains(reason);
     if !rollout.spec.paused
-        && let Some(hold) = runs.map(|run| run.waiting_on.reason.as_str()).find(needs_reason)
+        && let Some(status) = &rollout.status
+        && let Some(run) = runs_with_action(status, ActionKind::Resume).pop()
     {
+        let hold = &run.waiting_on.reason;
         bail!("a run of rollout {name} is on hold ({hold}); resuming it requires --reason");
     }
     set_paused(hub, name, false).await

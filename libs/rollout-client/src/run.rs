@@ -3,36 +3,43 @@
 use std::fmt::Display;
 
 use anyhow::{Result, bail};
-use crds::{ActionKind, ClusterScopeRolloutStatus, RunStatus};
-
-/// Waiting reasons for which a retry helps.
-///
-/// `RollbackIncomplete` is excluded, because a retry would roll out a revision that some members could not be rolled
-/// back from.
-pub const RETRIABLE_REASONS: [&str; 9] = [
-    "Quarantined",
-    "StageFailed",
-    "CatchUpHeld",
-    "ProgressDeadlineExceeded",
-    "MemberFailed",
-    "GateFailed",
-    "PolicyAnalysisFailed",
-    "DegradedAfterSuccess",
-    "ManagedByGitOps",
-];
-
-/// The waiting reasons of a single run that a `Resume` action releases.
-pub const RESUMABLE_REASONS: [&str; 5] =
-    ["RollbackBlocked", "NoRequestMetrics", "TrafficDropped", "SlowerThanBaseline", "EarlierStageFailing"];
+use crds::{ActionKind, ClusterScopeRolloutStatus, Reason, RunStatus};
 
 /// Returns whether a run other than the latest is in progress.
 pub fn has_earlier_runs(status: &ClusterScopeRolloutStatus) -> bool {
     status.runs.iter().any(|run| run.run != status.run)
 }
 
-/// Returns the runs in progress that wait for one of these reasons.
-pub(crate) fn runs_waiting_on<'a>(status: &'a ClusterScopeRolloutStatus, reasons: &[&str]) -> Vec<&'a RunStatus> {
-    status.runs.iter().filter(|run| reasons.contains(&run.waiting_on.reason.as_str())).collect()
+/// Returns the runs in progress for which the controller lists an action.
+pub fn runs_with_action(status: &ClusterScopeRolloutStatus, action: ActionKind) -> Vec<&RunStatus> {
+    status.runs.iter().filter(|run| run.available_actions.contains(&action)).collect()
+}
+
+/// Returns the reason of a hold that one action releases for all runs, so that the user need not choose a run.
+pub fn shared_hold(status: &ClusterScopeRolloutStatus) -> Option<&Reason> {
+    let waits = status.waiting_on.iter().chain(status.runs.iter().map(|run| &run.waiting_on));
+    let mut reasons = waits.map(|waiting| &waiting.reason);
+    reasons.find(|reason| matches!(reason, Reason::StoreRebuilt | Reason::EarlierRevisionRejected))
+}
+
+/// Returns whether nothing has failed in the latest run, and a retry would only adopt an edited strategy or template.
+pub fn is_retry_optional(status: &ClusterScopeRolloutStatus) -> bool {
+    let is_outdated = status.strategy.as_ref().is_some_and(|strategy| strategy.outdated)
+        || status.analysis_templates.iter().any(|template| template.outdated);
+    let is_stalled = status.conditions.iter().any(|one| one.type_ == "Stalled" && one.status == "True");
+    is_outdated && !is_stalled && status.counts.failed == 0
+}
+
+/// Returns the runs in progress that have a failure of their own to retry.
+pub fn runs_to_retry(status: &ClusterScopeRolloutStatus) -> Vec<&RunStatus> {
+    if shared_hold(status) == Some(&Reason::StoreRebuilt) {
+        return Vec::new();
+    }
+    let mut runs = runs_with_action(status, ActionKind::Retry);
+    if is_retry_optional(status) {
+        runs.retain(|run| run.run != status.run);
+    }
+    runs
 }
 
 /// Returns the runs at this stage and step that await approval, or else those that can be approved in advance.
@@ -43,7 +50,7 @@ pub(crate) fn approvable_runs<'a>(
 ) -> Vec<&'a RunStatus> {
     let is_at_position =
         |run: &&RunStatus| stage.is_none_or(|stage| stage == run.stage) && step.is_none_or(|step| step == run.step);
-    let mut runs = runs_waiting_on(status, &["Approval"]);
+    let mut runs = runs_with_action(status, ActionKind::Approve);
     runs.retain(is_at_position);
     if runs.is_empty() {
         runs.extend(status.runs.iter().filter(is_at_position).filter(|run| run.approval.is_some()));

@@ -250,8 +250,9 @@ pub async fn wait_for_run(playground: &Playground, name: &str, run: i64, phase: 
 }
 
 pub async fn wait_for_reason(playground: &Playground, name: &str, reason: &str) -> ClusterScopeRolloutStatus {
-    let has_reason =
-        |status: &ClusterScopeRolloutStatus| status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == reason);
+    let has_reason = |status: &ClusterScopeRolloutStatus| {
+        status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason.as_str() == reason)
+    };
     wait_for_status(playground, name, &format!("to wait for {reason}"), has_reason).await
 }
 
@@ -263,7 +264,7 @@ pub async fn wait_for_approval(
     step: i32,
 ) -> ClusterScopeRolloutStatus {
     wait_for_status(playground, name, &format!("to wait for approval of step {step} in stage {stage:?}"), |status| {
-        let needs_approval = status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == "Approval");
+        let needs_approval = status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason.as_str() == "Approval");
         needs_approval && status.stage == stage && status.step == step
     })
     .await

@@ -40,7 +40,9 @@ pub(super) async fn incomplete_rollback_is_reported_until_it_completes(playgroun
     // On a busy machine, the rollback can exceed its deadline before the agent reports the cause.
     let status = wait_for_status(playground, "stuck", "to name the webhook that blocks the rollback", |status| {
         let waiting = status.waiting_on.as_ref();
-        waiting.is_some_and(|one| one.reason == "RollbackIncomplete" && one.message.contains("gate.stuck.example.com"))
+        waiting.is_some_and(|one| {
+            one.reason.as_str() == "RollbackIncomplete" && one.message.contains("gate.stuck.example.com")
+        })
     });
     let message = status.await.waiting_on.unwrap().message;
     let expected = "Rollback incomplete on cluster prod-us-east: ";

@@ -218,7 +218,10 @@ async fn send_slow_body_as_member(client: Client, url: String) {
 /// responses in `counts[0]`.
 async fn register_forever(client: Client, url: String, counts: RegistrationCounts) {
     for nodes in 0.. {
-        let body = RegisterRequest { member: NOISY.to_owned(), info: AgentInfo { nodes, ..AgentInfo::default() } };
+        let body = RegisterRequest {
+            member: NOISY.to_owned(),
+            info: AgentInfo { nodes, api_level: crds::AGENT_API_LEVEL, ..AgentInfo::default() },
+        };
         match client.post(&url).json(&body).send().await {
             Ok(response) => {
                 let rejected = usize::from(response.status() == StatusCode::TOO_MANY_REQUESTS);

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crds::{AssignedWorkload, IMAGES_API_LEVEL, Verdict, WorkloadKind};
+use crds::{AssignedWorkload, Verdict, WorkloadKind};
 
 use crate::model::placeholders::{has_namespace, list_workloads};
 use crate::{GateId, Inputs, Measurement, RolloutState, Run, RunPhase, Sample, SampleKey};
@@ -36,9 +36,7 @@ impl RolloutState {
 pub fn image_lookups(state: &RolloutState, inputs: &Inputs) -> Vec<ImageLookup> {
     let Some(run) = state.run() else { return Vec::new() };
     let unreached = state.plan.iter().filter(|name| {
-        !inputs.assignments.contains_key(*name)
-            && inputs.is_reachable(name)
-            && inputs.members.get(*name).is_some_and(|info| info.api_level >= IMAGES_API_LEVEL)
+        !inputs.assignments.contains_key(*name) && inputs.is_reachable(name) && inputs.members.contains_key(*name)
     });
     let lookups = unreached.filter_map(|name| {
         let workload = find_workload(run, inputs.variant_of(&run.payload, name)?)?;

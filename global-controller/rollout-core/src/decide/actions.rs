@@ -1,5 +1,8 @@
 //! Processes user actions. Each action is processed once, and is applied or rejected in the same decision that records
 //! its outcome.
+//!
+//! A handler checks that the action names the current state, asks [`crate::action_checks`] whether it applies, and
+//! carries it out.
 
 mod accept_hub;
 mod approve;
@@ -8,13 +11,13 @@ mod resume;
 mod retry;
 mod rollback;
 
-use crds::{ActionKind, ActionOutcome, Revision};
+use crds::{ActionKind, ActionOutcome};
 
 use super::authors::record_action;
 use super::draft::Draft;
+use crate::action_checks::{Rejection, RestoredHub};
 use crate::common::format::{MAX_MESSAGE_CHARS, truncate_middle};
-use crate::recovery::is_store_behind;
-use crate::{ActionInfo, DesiredState, HandledAction, Millis, Run, find_action_mismatch};
+use crate::{ActionInfo, HandledAction, Millis, Run, find_action_mismatch};
 
 pub(super) use approve::approve_step;
 pub(super) use retry::apply_retries;
@@ -34,9 +37,6 @@ enum ActionProgress {
     Repeated(String),
 }
 
-/// The message for a rejected action: the reason, and what to do instead.
-struct Rejection(String);
-
 type ActionResult = Result<ActionProgress, Rejection>;
 
 /// Processes all actions except approvals. Runs before the other phases.
@@ -44,40 +44,38 @@ pub(super) fn process_actions(draft: &mut Draft<'_>) {
     if draft.inputs.hub.restored.is_some() {
         return process_actions_on_restored_hub(draft);
     }
-    process_each(draft, |draft, action| match action.spec.action {
+    process_each(draft, handle_action);
+}
+
+fn handle_action(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
+    match action.spec.action {
         ActionKind::Approve => Ok(ActionProgress::Pending),
         ActionKind::Abort => rollback::handle_abort(draft, action),
         ActionKind::Rollback => rollback::handle_rollback(draft, action),
         ActionKind::Expedite => expedite::handle_expedite(draft, action),
         ActionKind::Retry => retry::handle_retry(draft, action),
         ActionKind::Resume => resume::handle_resume(draft, action),
+        ActionKind::AcceptHub if draft.inputs.hub.restored.is_some() => accept_hub::handle_accept_hub(draft, action),
         ActionKind::AcceptHub => {
             Err(Rejection("The hub was not restored from a backup, so there is nothing to accept".to_owned()))
         }
-    });
+    }
 }
 
 /// Processes actions while a hub restore has not been accepted. Only `AcceptHub` and, if the store is current, `Abort`
 /// and `Rollback` are applied. Actions from before the hold may be from the backup, and may already have been applied.
 fn process_actions_on_restored_hub(draft: &mut Draft<'_>) {
-    let can_roll_back = !is_store_behind(&draft.state, draft.inputs) && !draft.state.header.deleting;
+    let restored_hub = RestoredHub::of(&draft.state, draft.inputs);
     let since = draft.inputs.hub.restored.as_ref().map_or(Millis::MAX, |restore| restore.since);
     process_each(draft, |draft, action| {
-        let rejection = match action.spec.action {
-            _ if was_created_before(action, since) => {
+        if was_created_before(action, since) {
+            return Err(Rejection(
                 "The action was created before the hub restore was detected, so it may already have been applied. Check the hub and create a new action."
-            }
-            ActionKind::AcceptHub => return accept_hub::handle_accept_hub(draft, action),
-            ActionKind::Abort if can_roll_back => return rollback::handle_abort(draft, action),
-            ActionKind::Rollback if can_roll_back => return rollback::handle_rollback(draft, action),
-            ActionKind::Abort | ActionKind::Rollback => {
-                "The hub was restored from a backup, and the controller's store does not have the current state of this run. Accept the hub, check the run, and create a new action."
-            }
-            ActionKind::Approve | ActionKind::Expedite | ActionKind::Retry | ActionKind::Resume => {
-                "The hub was restored from a backup, so the spec may be outdated. Accept the hub, check the run, and create a new action."
-            }
-        };
-        Err(Rejection(rejection.to_owned()))
+                    .to_owned(),
+            ));
+        }
+        restored_hub.check(action.spec.action)?;
+        handle_action(draft, action)
     });
 }
 
@@ -165,43 +163,21 @@ fn target_run<'c>(draft: &'c Draft<'_>, action: &ActionInfo) -> Result<&'c Run, 
     }
 }
 
-fn check_revision(action: &ActionInfo, revision: &Revision, owner: &str) -> Result<(), Rejection> {
-    let requested = &action.spec.revision;
-    if requested == revision {
-        return Ok(());
-    }
-    // Print both revisions in full: they must match exactly, and an abbreviated revision is a likely mistake.
-    Err(Rejection(format!(
-        "The action is for revision {requested}, but {owner} has revision {revision}. Check that revision and create a new action for it."
-    )))
-}
-
-/// Returns whether the rollout is on hold after a store loss, so that the caller can release it.
-///
-/// An action created before the hold is rejected, because it may have been applied before the store was lost.
-fn hold_to_release(draft: &Draft<'_>, action: &ActionInfo) -> Result<bool, Rejection> {
-    let Some(since) = draft.state.header.rebuilt_at else { return Ok(false) };
+/// Rejects an action that was created before the hold after a store loss, because it may already have been applied.
+fn check_not_before_store_loss(draft: &Draft<'_>, action: &ActionInfo) -> Result<(), Rejection> {
+    let Some(since) = draft.state.header.rebuilt_at else { return Ok(()) };
     if was_created_before(action, since) {
         return Err(Rejection(
             "The action was created before the controller's store was lost, so it may already have been applied. Check the run and create a new action."
                 .to_owned(),
         ));
     }
-    Ok(true)
+    Ok(())
 }
 
 /// Returns whether the action was created before `since`, compared in whole seconds like hub timestamps.
 fn was_created_before(action: &ActionInfo, since: Millis) -> bool {
     action.created_at < since.div_euclid(1000) * 1000
-}
-
-fn check_not_deleted(draft: &Draft<'_>) -> Result<(), Rejection> {
-    match draft.inputs.desired {
-        DesiredState::Deleted { .. } => {
-            Err(Rejection("The rollout is being deleted, so the action has no effect".to_owned()))
-        }
-        DesiredState::Present { .. } | DesiredState::Invalid { .. } => Ok(()),
-    }
 }
 
 /// Formats the user and the optional reason: "by alice (the reason)".

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crds::{IMPLICIT_STAGE, StagePhase};
+use crds::{IMPLICIT_STAGE, Reason, StagePhase};
 
 use super::draft::Draft;
 use super::{actions, gate, window};
@@ -255,7 +255,7 @@ fn request_approval(draft: &mut Draft<'_>, id: RunId) {
     run.gating.ended_at = run.phase.ends_at().unwrap_or(run.gating.ended_at);
     run.phase = RunPhase::AwaitingApproval;
     let message = WaitingOn::approval(run, assigned).message(&name);
-    draft.emit_run_event(id, EventKind::Normal, "ApprovalRequired", &message);
+    draft.emit_run_event(id, EventKind::Normal, Reason::ApprovalRequired, &message);
 }
 
 fn finish_step(draft: &mut Draft<'_>, id: RunId) {
@@ -275,7 +275,7 @@ fn finish_step(draft: &mut Draft<'_>, id: RunId) {
     draft.discard_tally();
     if !name.is_empty() {
         let message = format!("Stage {name} succeeded: {} healthy", format::clusters(healthy));
-        draft.emit_run_event(id, EventKind::Normal, "StageSucceeded", &message);
+        draft.emit_run_event(id, EventKind::Normal, Reason::StageSucceeded, &message);
     }
     if !start_next_stage(draft, id) {
         mark_succeeded(draft, id);
@@ -310,13 +310,13 @@ pub(super) fn mark_succeeded(draft: &mut Draft<'_>, id: RunId) {
     window::sync_window(draft);
 }
 
-fn describe_success(view: RunView<'_>) -> (&'static str, String) {
+fn describe_success(view: RunView<'_>) -> (Reason, String) {
     let RunView { run, rollout } = view;
     let state = rollout.state;
     let number = run.number;
     let revision = run.revision.short();
     if run.is_accepted() && run.gating.gate.is_none() && run.admitted.is_empty() {
-        let reason = if run.effect == Effect::Changed { "Succeeded" } else { "NothingToDo" };
+        let reason = if run.effect == Effect::Changed { Reason::Succeeded } else { Reason::NothingToDo };
         return (reason, format!("Run {number} succeeded: accepted revision {revision} has no stage left to pass"));
     }
     let total = format::clusters(view.total().healthy);
@@ -333,9 +333,9 @@ fn describe_success(view: RunView<'_>) -> (&'static str, String) {
     ]
     .concat();
     if run.effect == Effect::Changed || run.failures() > 0 {
-        return ("Succeeded", format!("Run {number} succeeded: {total} healthy at revision {revision}{details}"));
+        return (Reason::Succeeded, format!("Run {number} succeeded: {total} healthy at revision {revision}{details}"));
     }
-    ("NothingToDo", format!("Run {number} changed nothing: {total} already ran revision {revision}{details}"))
+    (Reason::NothingToDo, format!("Run {number} changed nothing: {total} already ran revision {revision}{details}"))
 }
 
 /// Makes a run the accepted one. Only the one that was accepted before remains to fall back to.

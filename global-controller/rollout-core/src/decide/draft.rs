@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use crds::Reason;
+
 use crate::common::format::{MAX_MESSAGE_CHARS, truncate_middle};
 use crate::model::decision::{Command, Event, EventKind};
 use crate::progress::tally::{Group, Tally};
@@ -85,18 +87,19 @@ impl<'a> Draft<'a> {
         self.commands.push(command);
     }
 
-    pub fn emit_event(&mut self, kind: EventKind, reason: &'static str, message: &str) {
-        let event = Event { kind, reason, message: truncate_middle(message, MAX_MESSAGE_CHARS), run: None };
+    pub fn emit_event(&mut self, kind: EventKind, reason: impl Into<Reason>, message: &str) {
+        let event =
+            Event { kind, reason: reason.into(), message: truncate_middle(message, MAX_MESSAGE_CHARS), run: None };
         self.commands.push(Command::EmitEvent { event });
     }
 
     /// Emits an Event about a run. If other runs are in progress, the message starts with the run's revision.
-    pub fn emit_run_event(&mut self, id: RunId, kind: EventKind, reason: &'static str, message: &str) {
+    pub fn emit_run_event(&mut self, id: RunId, kind: EventKind, reason: impl Into<Reason>, message: &str) {
         let run = self.state.find_run(id);
         let has_others = self.state.active_runs().any(|other| other.id != id);
         let prefix = run.filter(|_| has_others).map(|run| format!("{}: ", run.revision_name())).unwrap_or_default();
         let message = truncate_middle(&(prefix + message), MAX_MESSAGE_CHARS);
-        let event = Event { kind, reason, message, run: run.map(|run| run.number) };
+        let event = Event { kind, reason: reason.into(), message, run: run.map(|run| run.number) };
         self.commands.push(Command::EmitEvent { event });
     }
 

@@ -1,6 +1,8 @@
 //! Turns the [`Draft`] into the [`Decision`]. It updates the history, reports new holds, raises and resolves alerts, and computes
 //! when to decide again.
 
+use crds::Reason;
+
 use super::draft::Draft;
 use super::{authors, history, rollback, start, verify};
 use crate::analysis::AnalysisRun;
@@ -59,9 +61,9 @@ fn update_holds_and_alerts(draft: &mut Draft<'_>) {
         None => earlier_hold(view).map(|(run, hold)| (run.id, hold)).unzip(),
     };
     let last_reason = draft.state.header.held_for.take();
-    draft.state.header.held_for = report_hold(draft, last_reason.as_deref(), waiting.filter(WaitingOn::is_hold), None);
+    draft.state.header.held_for = report_hold(draft, last_reason.as_ref(), waiting.filter(WaitingOn::is_hold), None);
     let last_reason = draft.state.header.catch_up_held_for.take();
-    draft.state.header.catch_up_held_for = report_hold(draft, last_reason.as_deref(), catch_up, earlier_run);
+    draft.state.header.catch_up_held_for = report_hold(draft, last_reason.as_ref(), catch_up, earlier_run);
     let header = &mut draft.state.header;
     header.alerts.raise(firing_alerts.keys(), draft.inputs.now);
     header.alerts.resolve_others(&firing_alerts, draft.inputs.now);
@@ -70,19 +72,19 @@ fn update_holds_and_alerts(draft: &mut Draft<'_>) {
 /// Emits a warning Event unless the hold has the same reason as in the last decision. Returns its reason.
 fn report_hold(
     draft: &mut Draft<'_>,
-    last_reason: Option<&str>,
+    last_reason: Option<&Reason>,
     hold: Option<WaitingOn>,
     run: Option<RunId>,
-) -> Option<String> {
+) -> Option<Reason> {
     let hold = hold?;
-    if last_reason != Some(hold.reason()) {
+    if last_reason != Some(&hold.reason()) {
         let message = hold.message_with_problem(&draft.state.header.name, draft.inputs);
         match run {
             Some(id) => draft.emit_run_event(id, EventKind::Warning, hold.reason(), &message),
             None => draft.emit_event(EventKind::Warning, hold.reason(), &message),
         }
     }
-    Some(hold.reason().to_owned())
+    Some(hold.reason())
 }
 
 /// Returns the time at which to decide again if no input changes before then.

@@ -1,5 +1,7 @@
 //! Restores the members whose target is their previous state, and ends the rollback of rejected runs (rule 30).
 
+use crds::Reason;
+
 use super::build_assignment;
 use super::draft::Draft;
 use crate::common::format;
@@ -111,15 +113,18 @@ fn end_rollback(draft: &mut Draft<'_>, id: RunId) {
     run.finished_at.get_or_insert(draft.inputs.now);
     let number = run.number;
     if remaining.is_empty() {
-        let (kind, reason) =
-            if run.is_reverted() { (EventKind::Normal, "RevertCompleted") } else { (EventKind::Warning, "RolledBack") };
+        let (kind, reason) = if run.is_reverted() {
+            (EventKind::Normal, Reason::RevertCompleted)
+        } else {
+            (EventKind::Warning, Reason::RolledBack)
+        };
         let extent = if rolled_back == 0 { String::new() } else { format!(" on {}", format::clusters(rolled_back)) };
         draft.emit_run_event(id, kind, reason, &format!("Run {number} rolled back{extent}"));
     } else {
         let names = format::named_clusters(&remaining);
         let message = format!("Rollback of run {number} incomplete on {names}; {rolled_back} rolled back");
-        draft.emit_run_event(id, EventKind::Warning, "RollbackIncomplete", &message);
-        draft.state.header.held_for = Some("RollbackIncomplete".to_owned());
+        draft.emit_run_event(id, EventKind::Warning, Reason::RollbackIncomplete, &message);
+        draft.state.header.held_for = Some(Reason::RollbackIncomplete);
     }
     draft.state.header.settled_run = draft.state.header.settled_run.max(number);
     draft.needs_replan = true;

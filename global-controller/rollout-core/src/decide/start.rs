@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use crds::Reason;
+
 use super::draft::Draft;
 use super::{advance, reject};
 use crate::common::format;
@@ -94,7 +96,7 @@ fn start_run(draft: &mut Draft<'_>, mut run: Run, rollout: &Rollout) {
     state.record_event(&revision, RevisionEvent::RunStarted);
     state.prune_runs();
     draft.discard_tally();
-    draft.emit_run_event(id, EventKind::Normal, "RunStarted", &message);
+    draft.emit_run_event(id, EventKind::Normal, Reason::RunStarted, &message);
     if !advance::start_next_stage(draft, id) && draft.state.accepted_run().is_some_and(|run| run.id == id) {
         advance::mark_succeeded(draft, id);
     }

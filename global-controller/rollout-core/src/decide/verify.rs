@@ -5,6 +5,7 @@ use crds::Verdict;
 
 use super::draft::Draft;
 use super::{build_assignment, judge, reject};
+use crate::action_checks::retry::inconclusive_members;
 use crate::analysis::GateEvaluation;
 use crate::analysis::required::{GRACE_MILLIS, Health, VerifiedMember, is_measured, verified_members, window_of};
 use crate::common::format;
@@ -181,11 +182,8 @@ fn roll_back(draft: &mut Draft<'_>, member: &VerifiedMember<'_>, result: GateEva
 /// Restarts the analysis of the members whose Job has ended without evidence, and returns their names.
 pub(super) fn restart_inconclusive(draft: &mut Draft<'_>) -> Vec<String> {
     let (state, inputs) = (draft.state.clone(), draft.inputs);
-    let restarted = verified_members(&state, inputs).into_iter().filter(|member| {
-        let result = member.evaluate(&state, inputs);
-        result.needs_retry
-            && result.failure().is_none()
-            && store(draft, member.name, Some(Verification { since: inputs.now, ..member.verification.clone() }))
+    let restarted = inconclusive_members(&state, inputs).into_iter().filter(|member| {
+        store(draft, member.name, Some(Verification { since: inputs.now, ..member.verification.clone() }))
     });
     restarted.map(|member| member.name.clone()).collect()
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crds::Revision;
+use crds::{Reason, Revision};
 use serde::{Deserialize, Serialize};
 
 use crate::Millis;
@@ -58,7 +58,7 @@ pub struct AlertKey {
     pub step: Option<usize>,
     /// The reason the run is on hold, as returned by [`crate::WaitingOn::reason`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub reason: Option<String>,
+    pub reason: Option<Reason>,
 }
 
 /// An alert with its start and end times.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crds::{Fence, RolloutAssignmentSpec};
+use crds::{Fence, Reason, RolloutAssignmentSpec};
 use serde::Serialize;
 
 use crate::{Claim, ClaimTable, Inputs, Millis, RetainedState, RolloutState, Target};
@@ -115,7 +115,7 @@ pub struct Event {
     /// The type of the Event.
     pub kind: EventKind,
     /// The machine-readable reason.
-    pub reason: &'static str,
+    pub reason: Reason,
     /// The human-readable message, at most 1024 characters.
     pub message: String,
     /// The number of the run that the Event is about. `None` stands for the latest run, or the rollout as a whole.

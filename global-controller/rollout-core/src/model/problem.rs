@@ -1,6 +1,6 @@
 //! The validation errors of a rollout spec.
 
-use crds::ClusterSelector;
+use crds::{ClusterSelector, Reason};
 use serde::{Deserialize, Serialize};
 
 use crate::common::format;
@@ -41,12 +41,12 @@ pub enum ProblemScope {
 
 impl ProblemScope {
     /// Returns the waiting reason for such a problem, if it has its own.
-    pub(crate) fn reason(&self) -> Option<&'static str> {
+    pub(crate) fn reason(&self) -> Option<Reason> {
         match self {
-            Self::Size => Some("PayloadTooLarge"),
-            Self::Registry => Some("ArtifactUnavailable"),
-            Self::StrategyMissing => Some("StrategyMissing"),
-            Self::StrategyInvalid => Some("StrategyInvalid"),
+            Self::Size => Some(Reason::PayloadTooLarge),
+            Self::Registry => Some(Reason::ArtifactUnavailable),
+            Self::StrategyMissing => Some(Reason::StrategyMissing),
+            Self::StrategyInvalid => Some(Reason::StrategyInvalid),
             Self::Field | Self::Members(_) => None,
         }
     }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crds::Revision;
+use crds::{Reason, Revision};
 use serde::{Deserialize, Serialize};
 
 use super::alerts::Alerts;
@@ -91,10 +91,10 @@ pub struct Header {
     pub finalizer_released: bool,
     /// The reason of the last hold Event for the run, so that each hold emits only one Event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub held_for: Option<String>,
+    pub held_for: Option<Reason>,
     /// The reason of the last hold Event for the catch-up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub catch_up_held_for: Option<String>,
+    pub catch_up_held_for: Option<Reason>,
     /// The outcomes of recent user actions, so that none is applied twice.
     #[serde(default, skip_serializing_if = "ActionLog::is_empty")]
     pub handled: ActionLog,

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crds::{Content, Payload};
+use crds::{Content, Payload, Reason};
 
 use crate::{DesiredState, Inputs, MemberRecord, Millis, Policies, Policy, RolloutState, Run, RunPhase};
 
@@ -43,12 +43,12 @@ impl PolicyBlock {
     }
 
     /// Returns the waiting reason.
-    pub fn reason(&self) -> &'static str {
+    pub fn reason(&self) -> Reason {
         match self {
-            Self::Unreadable(_) => "PolicyUnreadable",
-            Self::Strategy(_) => "StrategyNotAllowed",
-            Self::Closed(_) if self.is_freeze() => "Frozen",
-            Self::Closed(_) => "WindowClosed",
+            Self::Unreadable(_) => Reason::PolicyUnreadable,
+            Self::Strategy(_) => Reason::StrategyNotAllowed,
+            Self::Closed(_) if self.is_freeze() => Reason::Frozen,
+            Self::Closed(_) => Reason::WindowClosed,
         }
     }
 }

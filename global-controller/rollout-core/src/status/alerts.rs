@@ -76,7 +76,7 @@ impl AlertKey {
         }
         labels.extend(stage.clone().map(|stage| ("stage".to_owned(), stage)));
         labels.extend(step.map(|step| ("step".to_owned(), step.to_string())));
-        labels.extend(reason.clone().map(|reason| ("reason".to_owned(), reason)));
+        labels.extend(reason.as_ref().map(|reason| ("reason".to_owned(), reason.to_string())));
         labels
     }
 }
@@ -170,8 +170,7 @@ pub(crate) fn firing_alerts(
         }
     }
     if let Some(hold) = catch_up {
-        let key =
-            AlertKey { reason: Some(hold.reason().to_owned()), ..AlertKey::of(AlertKind::Held, state.accepted_run()) };
+        let key = AlertKey { reason: Some(hold.reason()), ..AlertKey::of(AlertKind::Held, state.accepted_run()) };
         add(key, hold.message(name));
     }
     if let Some(degraded) = degraded_after_success(state, inputs) {
@@ -202,9 +201,9 @@ fn hold_alert(run: Option<&Run>, waiting: &WaitingOn) -> Option<AlertKey> {
         | WaitingOn::DegradedAfterSuccess { .. } => None,
         // The `RolledBack` alert already covers the quarantine of the latest run.
         WaitingOn::Quarantined { .. } if run.is_some_and(Run::is_rolled_back) => None,
-        reason => reason
-            .is_hold()
-            .then(|| AlertKey { reason: Some(reason.reason().to_owned()), ..AlertKey::of(AlertKind::Held, run) }),
+        reason => {
+            reason.is_hold().then(|| AlertKey { reason: Some(reason.reason()), ..AlertKey::of(AlertKind::Held, run) })
+        }
     }
 }
 

@@ -238,7 +238,7 @@ fn add_blocked_by_policy(view: &StatusView<'_>, category: Category, list: &mut C
     for run in live_runs(view) {
         for name in &run.names(category).first {
             if let Some(waiting) = WaitingOn::for_policies(run.run, [name], &view.state().members, view.inputs()) {
-                list.add(name, waiting.reason(), &waiting.message(view.name()));
+                list.add(name, waiting.reason().as_str(), &waiting.message(view.name()));
             }
         }
     }

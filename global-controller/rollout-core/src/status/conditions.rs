@@ -1,6 +1,8 @@
 //! Builds the conditions, following kstatus conventions. `Reconciling`, `Stalled` and `Degraded` are true in abnormal
 //! states, and `Ready` is true when the rollout is done.
 
+use crds::Reason;
+
 use super::{ConditionSummary, StatusView};
 use crate::analysis::warnings::readiness_probe_warning;
 use crate::common::format;
@@ -69,7 +71,7 @@ fn ready_condition(view: &StatusView<'_>) -> ConditionSummary {
             "Revision {queued} is queued until run {} ends. To start it now, abort that run, or run: kubectl clusterrollout expedite {name} --revision {queued} --reason REASON",
             view.state().header.runs_started
         );
-        return condition("Ready", Some(false), "Queued", &text);
+        return condition("Ready", Some(false), Reason::Queued.as_str(), &text);
     }
     if let Some(waiting) = &view.waiting {
         return waiting_condition("Ready", false, waiting, view);
@@ -307,7 +309,7 @@ fn aborted_suffix(run: &Run) -> String {
 }
 
 fn waiting_condition(kind: &'static str, status: bool, waiting: &WaitingOn, view: &StatusView<'_>) -> ConditionSummary {
-    condition(kind, Some(status), waiting.reason(), &waiting.message_with_problem(view.name(), view.inputs()))
+    condition(kind, Some(status), waiting.reason().as_str(), &waiting.message_with_problem(view.name(), view.inputs()))
 }
 
 fn condition(kind: &'static str, status: Option<bool>, reason: &str, message: &str) -> ConditionSummary {

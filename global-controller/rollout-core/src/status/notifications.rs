@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use crds::Revision;
+use crds::{Reason, Revision};
 use serde::{Deserialize, Serialize};
 
 use crate::common::format;
@@ -16,7 +16,8 @@ use crate::{
 /// A hold that returns within this time after it ended is flapping, and is not reported again.
 const FLAPPING_MILLIS: Millis = 10 * 60 * 1000;
 /// The holds whose message can name the rollouts or namespaces of other teams.
-const CONFIDENTIAL_HOLDS: [&str; 4] = ["Conflicted", "DependencyCycle", "HubRestored", "SourceNotAllowed"];
+const CONFIDENTIAL_HOLDS: [Reason; 4] =
+    [Reason::Conflicted, Reason::DependencyCycle, Reason::HubRestored, Reason::SourceNotAllowed];
 /// Maximum length of a payload's description, which is one line in a chat.
 const MAX_PAYLOAD_CHARS: usize = 256;
 
@@ -124,21 +125,21 @@ fn report_progress(before: Option<&Run>, run: &Run, decision: &Decision) -> Vec<
     let report = |Event { reason, message, .. }: &Event| {
         let progressed = |event, stage: Option<&str>| RolloutNotification {
             stage: stage.filter(|name| !name.is_empty()).map(str::to_owned),
-            ..RolloutNotification::new(event, reason, message, Some(run))
+            ..RolloutNotification::new(event, reason.as_str(), message, Some(run))
         };
         let failed = |event, reason: &str| {
             let message = format!("{}. Cause: {}", message.trim_end_matches('.'), run.describe_failure());
             RolloutNotification::new(event, reason, &message, Some(run))
         };
-        Some(match *reason {
-            "RunStarted" => progressed(NotificationEvent::Started, None),
-            "ApprovalRequired" => progressed(NotificationEvent::ApprovalNeeded, Some(run.stage_name())),
-            "StageSucceeded" => {
+        Some(match reason {
+            Reason::RunStarted => progressed(NotificationEvent::Started, None),
+            Reason::ApprovalRequired => progressed(NotificationEvent::ApprovalNeeded, Some(run.stage_name())),
+            Reason::StageSucceeded => {
                 progressed(NotificationEvent::StageCompleted, completed.next().map(|stage| stage.name.as_str()))
             }
-            "Succeeded" | "NothingToDo" => progressed(NotificationEvent::Succeeded, None),
-            "RolledBack" | "RevertCompleted" => failed(NotificationEvent::RolledBack, rollback_reason(run)),
-            "RollbackIncomplete" => failed(NotificationEvent::Failed, reason),
+            Reason::Succeeded | Reason::NothingToDo => progressed(NotificationEvent::Succeeded, None),
+            Reason::RolledBack | Reason::RevertCompleted => failed(NotificationEvent::RolledBack, rollback_reason(run)),
+            Reason::RollbackIncomplete => failed(NotificationEvent::Failed, reason.as_str()),
             _ => return None,
         })
     };
@@ -176,14 +177,14 @@ fn report_hold(RaisedAlert { key, .. }: &RaisedAlert, decision: &Decision) -> Op
     let mut runs = state.runs.iter();
     let run = key.run.as_ref().and_then(|(number, _)| runs.find(|run| run.number == *number));
     let reason = match key.kind {
-        AlertKind::Held => key.reason.as_deref()?,
-        AlertKind::MembersUnreachable => "MemberUnreachable",
-        AlertKind::GateFailed if run?.is_accepted() && run?.is_finished() => "DegradedAfterSuccess",
-        AlertKind::GateFailed if run?.is_progressing() => "GateFailed",
+        AlertKind::Held => key.reason.clone()?,
+        AlertKind::MembersUnreachable => Reason::MemberUnreachable,
+        AlertKind::GateFailed if run?.is_accepted() && run?.is_finished() => Reason::DegradedAfterSuccess,
+        AlertKind::GateFailed if run?.is_progressing() => Reason::GateFailed,
         _ => return None,
     };
     let event = events(decision).rfind(|event| event.reason == reason && !CONFIDENTIAL_HOLDS.contains(&reason));
     let hint = format!("On hold: {reason}. For details, run: kubectl clusterrollout explain {}", state.header.name);
     let message = event.map_or(&hint, |event| &event.message);
-    Some(RolloutNotification::new(NotificationEvent::OnHold, reason, message, run))
+    Some(RolloutNotification::new(NotificationEvent::OnHold, reason.as_str(), message, run))
 }

@@ -365,3 +365,23 @@ fn rule_44_unpublished_outcomes_are_never_dropped() {
     assert!(uids[..36].iter().all(|uid| handled(uid).is_none()), "the oldest outcomes were evicted");
     assert!(uids[36..64].iter().all(|uid| sim.state.header.handled.get(uid).unwrap().message.is_empty()));
 }
+
+#[test]
+fn rule_44_status_lists_the_actions_of_a_run_in_progress() {
+    let status = one_updated(None).status;
+    assert_eq!(status.available_actions, [ActionKind::Abort, ActionKind::Rollback, ActionKind::Expedite]);
+    assert_eq!(status.runs[0].available_actions, status.available_actions);
+}
+
+#[test]
+fn rule_44_status_lists_the_actions_of_a_run_that_has_ended() {
+    assert_eq!(rolled_back().status.available_actions, [ActionKind::Retry]);
+    assert_eq!(succeeded_with_one_failure().status.available_actions, [ActionKind::Rollback, ActionKind::Retry]);
+}
+
+#[test]
+fn rule_44_deleted_rollout_has_no_available_actions() {
+    let mut sim = one_updated(None);
+    sim.deleted = true;
+    assert_eq!(sim.summary().status.available_actions, []);
+}

@@ -127,7 +127,7 @@ fn rule_35_catch_up_over_budget_reports_its_hold_and_keeps_the_phase_of_the_late
     assert_eq!(sim.state_of("m05"), "RolledBack: Rolled back to the previous state: app=shop:v1");
     assert_eq!(sim.state_of("m08"), "Deferred: Update to the accepted revision deferred: the catch-up is on hold");
     let raised: Vec<_> = sim.state.header.alerts.0.iter().filter(|raised| raised.until.is_none()).collect();
-    assert!(raised.iter().any(|raised| raised.key.reason.as_deref() == Some("CatchUpHeld")), "{raised:?}");
+    assert!(raised.iter().any(|raised| raised.key.reason == Some(crds::Reason::CatchUpHeld)), "{raised:?}");
     // The event is not repeated until the hold ends and recurs.
     sim.edit(|spec| spec.max_failures = Some("2".to_owned()));
     let lines = sim.run_to_completion();

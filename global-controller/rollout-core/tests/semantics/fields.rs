@@ -61,7 +61,7 @@ fn on_hub(members: usize) -> Simulation {
     sim.hub.member = Some(HubMember { name: "hub".to_owned(), info: facts });
     for name in sim.members.clone().keys() {
         let member = sim.members.get_mut(name).unwrap();
-        (member.reachable, member.uploaded, member.api_level) = (Reachability::Unreachable, false, 1);
+        (member.reachable, member.uploaded, member.api_level) = (Reachability::Unreachable, false, 0);
     }
     sim
 }

@@ -146,26 +146,18 @@ fn rule_07_every_object_is_claimed_before_any_assignment() {
 #[test]
 fn rule_49_run_waits_for_an_outdated_agent_without_assigning_it() {
     let mut sim = fleet(4, &[deployment("v2")]);
-    sim.members.get_mut("m02").unwrap().api_level = 1;
+    sim.members.get_mut("m02").unwrap().api_level = 0;
     sim.run_to_completion();
     assert_eq!(sim.reason(), "AgentTooOld");
     assert!(
         sim.message()
-            .ends_with("cluster m02: the revision requires API level 5. Upgrade the agent to continue the run."),
+            .ends_with("cluster m02: the revision requires API level 1. Upgrade the agent to continue the run."),
         "{}",
         sim.message()
     );
     assert!(sim.state_of("m02").starts_with("AgentTooOld"), "{}", sim.state_of("m02"));
     assert!(!sim.assignments.contains_key("m02") && sim.agents["m03"].objects.is_empty());
-    sim.members.get_mut("m02").unwrap().api_level = 5;
-    sim.run_to_completion();
-    assert_eq!(sim.phase(), Phase::Succeeded);
-}
-
-#[test]
-fn rule_49_image_payloads_work_with_older_agents() {
-    let mut sim = Simulation::with_fleet(1, Spec::selecting("[{setWeight: 100}]"));
-    sim.members.get_mut("m01").unwrap().api_level = 1;
+    sim.members.get_mut("m02").unwrap().api_level = 1;
     sim.run_to_completion();
     assert_eq!(sim.phase(), Phase::Succeeded);
 }
@@ -529,7 +521,7 @@ fn rule_35_outdated_agent_does_not_block_catch_up_of_others() {
     sim.edit(|spec| spec.max_concurrency = Some("1".to_owned()));
     sim.run_to_completion();
     sim.add_member("m03", "prod");
-    sim.members.get_mut("m03").unwrap().api_level = 1;
+    sim.members.get_mut("m03").unwrap().api_level = 0;
     sim.settle();
     sim.add_member("m04", "prod");
     sim.run_to_completion();

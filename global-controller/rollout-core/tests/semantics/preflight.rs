@@ -127,7 +127,7 @@ fn rule_26_failed_preflight_holds_the_first_step_until_the_source_answers() {
     for analysis in &analyses {
         for (result, reason) in [(rejected(), "QueryRejected"), (unreachable(), "SourceUnreachable")] {
             let mut sim = fleet(analysis, &ALL);
-            assert_eq!(plan(&sim, &result).waiting_on.unwrap().reason, reason);
+            assert_eq!(plan(&sim, &result).waiting_on.unwrap().reason.as_str(), reason);
             sim.edit(|spec| spec.max_concurrency = Some("1".to_owned()));
             sim.stub_preflight("m2", result);
             assert_state(&mut sim, 100, reason, 0);
@@ -144,7 +144,7 @@ fn rule_26_several_series_hold_unless_the_condition_aggregates_them() {
     let (per_pod, by_value) = (QueryResult::Values(vec![0.1, 0.2]), analysis("Hub", "errors"));
     for analysis in ["", by_value.as_str()] {
         let mut sim = fleet(analysis, &[]);
-        assert_eq!(plan(&sim, &per_pod).waiting_on.unwrap().reason, "QueryRejected");
+        assert_eq!(plan(&sim, &per_pod).waiting_on.unwrap().reason.as_str(), "QueryRejected");
         sim.stub_preflight("m2", per_pod.clone());
         assert_state(&mut sim, 10, "QueryRejected", 0);
         sim.edit(|spec| spec.analysis = Some(by_value.replace("value <", "max <")));

@@ -124,7 +124,7 @@ fn rule_75_widening_gets_no_catch_up_after_a_failure_or_a_late_rollback() {
         sim.submit_action(action);
         sim.select_only("dev1 prod1");
         sim.assert_ends("Quarantined", "v2 v1");
-        assert_eq!(sim.state.header.catch_up_held_for.as_deref(), Some(DENIED));
+        assert_eq!(sim.state.header.catch_up_held_for, Some(DENIED.into()));
     }
 }
 
@@ -150,7 +150,7 @@ fn rule_75_stage_cannot_be_left_out() {
                 sim.run_for(seconds);
             }
             sim.select_only("dev1 prod1");
-            assert_eq!(sim.resolved_plan().waiting_on.unwrap().reason, "StageEmpty");
+            assert_eq!(sim.resolved_plan().waiting_on.unwrap().reason.as_str(), "StageEmpty");
             sim.assert_ends("StageEmpty", tags);
             assert!(sim.message().contains("production"), "{}", sim.message());
             sim.select_only("dev1 pre1 prod1");

@@ -149,7 +149,10 @@ fn rule_54_control_group_comes_from_the_current_stage() {
 fn rule_54_empty_stage_holds_before_the_first_change() {
     let mut sim = settled("dev1", &[("dev", ""), ("eu", "")]);
     sim.assert_fleet("StageEmpty", "v1");
-    assert_eq!(preview(&sim.state, sim.rollout().unwrap(), &sim.inputs()).waiting_on.unwrap().reason, "StageEmpty");
+    assert_eq!(
+        preview(&sim.state, sim.rollout().unwrap(), &sim.inputs()).waiting_on.unwrap().reason.as_str(),
+        "StageEmpty"
+    );
     sim.join("eu1");
     sim.settle();
     sim.assert_fleet("done", "v2 v2");

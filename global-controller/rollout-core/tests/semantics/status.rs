@@ -175,7 +175,7 @@ fn status_has_run_step_weight_and_times() {
     assert_eq!((status.step_summary.as_str(), status.healthy_summary.as_str()), ("1/3", "1/4"));
     assert_eq!(status.started_at, Some(crds::time_from_millis(START)));
     let waiting = status.waiting_on.unwrap();
-    assert_eq!(waiting.reason, "Pause");
+    assert_eq!(waiting.reason.as_str(), "Pause");
     assert_eq!(waiting.message, "Step paused until 2026-01-01T00:01:00Z: 1 cluster healthy");
     assert_eq!(waiting.until, Some(crds::time_from_millis(START + 60_000)));
     sim.run_to_completion();

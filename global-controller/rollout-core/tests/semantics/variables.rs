@@ -77,7 +77,6 @@ fn rule_66_member_is_observed_again_if_its_value_changes_before_the_update() {
         let assigned = &sim.assignments["m01"].spec;
         assert_eq!((assigned.intent, &assigned.previous), (Intent::Observe, &None));
         assert_eq!(assigned.manifests.as_ref().unwrap().variables["SITE"], "east");
-        assert_eq!(assigned.api_level(), crds::PACKAGES_API_LEVEL);
         sim.run_to_completion();
         assert_eq!(sim.phase(), Phase::Succeeded);
     }

@@ -366,7 +366,7 @@ fn check_summary(state: &RolloutState, desired: &DesiredState, summary: &Summary
     assert!(usize::try_from(status.step).is_ok_and(|step| step <= step_limit), "step {} of {step_limit}", status.step);
     assert!(status.step_summary.len() <= 16 && status.healthy_summary.len() <= 40, "{status:?}");
     if let Some(waiting) = &status.waiting_on {
-        assert!((1..=64).contains(&waiting.reason.len()), "{waiting:?}");
+        assert!((1..=64).contains(&waiting.reason.as_str().len()), "{waiting:?}");
         assert!((1..=MAX_MESSAGE_CHARS).contains(&waiting.message.chars().count()), "{waiting:?}");
     }
     assert!(status.gate.as_ref().is_none_or(|gate| gate.message.chars().count() <= 512), "{status:?}");

@@ -25,7 +25,9 @@ pub mod strategies;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crds::{ClusterScopeRolloutStatus, Fence, GateMode, QueryResult, RolloutAssignment, RolloutAssignmentStatus};
+use crds::{
+    ClusterScopeRolloutStatus, Fence, GateMode, QueryResult, Reason, RolloutAssignment, RolloutAssignmentStatus,
+};
 use rollout_core::{
     ActionInfo, Alert, AlertKind, Claims, Command, ConditionSummary, Decision, DesiredState, GateSettings, Inputs, Map,
     MemberInfo, Millis, Problem, Reachability, ReceivedAlerts, Rollout, RolloutState, SampleKey, Samples, Summary,
@@ -391,6 +393,7 @@ impl Simulation {
         trace(|| {
             let mut status = summary.status.clone();
             status.checkpoint.clear();
+            status.clear_available_actions();
             let conditions: Vec<_> = summary
                 .conditions
                 .iter()
@@ -454,7 +457,9 @@ impl Simulation {
 
     /// Returns the waiting reason, or "done" if there is none.
     pub fn reason(&self) -> &'static str {
-        self.waiting_on().map_or("done", |waiting| waiting.reason())
+        let Some(waiting) = self.waiting_on() else { return "done" };
+        let reason = waiting.reason();
+        Reason::KNOWN.iter().find(|known| **known == reason).expect("every waiting reason has a variant").as_str()
     }
 
     pub fn message(&self) -> String {

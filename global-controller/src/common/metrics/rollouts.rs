@@ -7,7 +7,8 @@ use std::fmt::Error;
 use std::sync::Arc;
 
 use crds::{
-    ClusterScopeRolloutStatus, Counts, Phase, Revision, RunOutcome, StagePhase, StageStatus, Verdict, millis_from_time,
+    ClusterScopeRolloutStatus, Counts, Phase, Reason, Revision, RunOutcome, StagePhase, StageStatus, Verdict,
+    millis_from_time,
 };
 use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::collector::Collector;
@@ -217,7 +218,7 @@ impl RolloutMetrics {
         }
         let last_stage = status.stages.iter().rfind(|stage| stage.total > 0).map_or("", |stage| &stage.name);
         let is_updated =
-            current.is_none_or(|current| current.stage == last_stage && current.waiting_on.reason == "Soak");
+            current.is_none_or(|current| current.stage == last_stage && current.waiting_on.reason == Reason::Soak);
         if let Some(started) = run.started_at.take_if(|_| is_updated) {
             self.time_to_last_member.get_or_create(labels).observe(whole_seconds(now - started));
         }
@@ -280,7 +281,7 @@ impl StatusMetrics {
     fn from_status(status: &ClusterScopeRolloutStatus) -> Self {
         let steps = status.step_summary.split_once('/').and_then(|(_, steps)| steps.parse().ok());
         // Any other reason of an earlier run would be taken for the cause of the rollout's phase.
-        let approvals = status.runs.iter().map(|run| &run.waiting_on).filter(|on| on.reason == "Approval");
+        let approvals = status.runs.iter().map(|run| &run.waiting_on).filter(|on| on.reason == Reason::Approval);
         let waits = status.waiting_on.iter().chain(approvals);
         let metrics = Self {
             phase: status.phase,
@@ -291,7 +292,7 @@ impl StatusMetrics {
             stages: status.stages.clone(),
             step: status.step,
             step_count: steps.unwrap_or_default(),
-            waiting_reasons: waits.map(|on| on.reason.clone()).collect(),
+            waiting_reasons: waits.map(|on| on.reason.to_string()).collect(),
             revision: status.revision.clone(),
             earlier_runs: BTreeMap::new(),
             verdict: status.gate.as_ref().and_then(|gate| gate.verdict),

@@ -4,8 +4,8 @@ use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 use crds::{
-    CHANGE_LOG_API_LEVEL, ChangeGap, ClusterChanges, DeadlineState, Intent, PendingChange, ReportOutcome,
-    RolloutAssignmentSpec, time_from_millis,
+    ChangeGap, ClusterChanges, DeadlineState, Intent, PendingChange, ReportOutcome, RolloutAssignmentSpec,
+    time_from_millis,
 };
 use rollout_core::Millis;
 use serde::Deserialize;
@@ -109,8 +109,7 @@ fn agent_gap(mirror: &Mirror, cluster: &str, exists: bool) -> Option<ChangeGap> 
             "The cluster's agent is unreachable or blocked, and may have made changes that it has not reported";
         return Some(gap("Unreachable", message));
     }
-    let is_old = member.info.is_some_and(|info| info.api_level < CHANGE_LOG_API_LEVEL);
-    is_old.then(|| gap("AgentTooOld", "The cluster's agent is too old to report changes"))
+    None
 }
 
 fn store_gap(mirror: &Mirror, since: Millis) -> Option<ChangeGap> {

@@ -5,28 +5,25 @@ import { showReview } from "./review.js";
 
 const FINISHED = new Set(["Succeeded", "RolledBack", "Failed"]);
 
-// The holds that the Resume action releases, each with its description in the dialog.
+// The description of the Resume action in the dialog, by waiting reason.
 const RESUME_TEXTS = {
   StoreRebuilt: "Resumes the run that was recovered after the controller's store was lost.",
   EarlierRevisionRejected: "Resumes the revisions that were submitted before an earlier one was rejected. They may have the same defect.",
+  RollbackBlocked: "Continues the run. A rollback will leave behind any changes that cannot be reverted.",
   NoRequestMetrics: "Updates the first clusters although the workload has no request metrics. The gate passes only if this revision adds them.",
   TrafficDropped: "Accepts that the clusters that are updated so far have less traffic than before. Errors still fail the run.",
   SlowerThanBaseline: "Accepts that the clusters that are updated so far are slower than before. Errors still fail the run.",
   EarlierStageFailing: "Continues the run, and ignores failures that only earlier stages show.",
 };
-const resumeText = (data) => [data, ...data.runs].map(({ waitingOn }) => RESUME_TEXTS[waitingOn?.reason]).find(Boolean);
+const resumeText = (data) => [data, ...data.runs].map(({ waitingOn }) => RESUME_TEXTS[waitingOn?.reason]).find(Boolean) ?? "Releases the hold.";
 
-// The waiting reasons that mean that something has failed and can be tried again.
-const RETRY_REASONS = new Set([
-  "Quarantined", "StageFailed", "MemberFailed", "ProgressDeadlineExceeded", "Rejected", "WorkloadMissing", "ManagedByGitOps", "CatchUpHeld",
-  "GateFailed", "GateInconclusive", "PolicyAnalysisFailed", "PolicyAnalysisInconclusive", "DegradedAfterSuccess", "StoreRebuilt",
-]);
-
-// A retry also makes a run that is on hold continue with a corrected strategy or template.
-function canRetryRun({ waitingOn, state, strategy, analysisTemplates = [] }) {
-  const isCorrected = state === "attention" && [strategy, ...analysisTemplates].some((pinned) => pinned?.outdated);
-  return RETRY_REASONS.has(waitingOn?.reason) || isCorrected;
+function retryText({ strategy, analysisTemplates = [] }) {
+  const isOutdated = [strategy, ...analysisTemplates].some((pinned) => pinned?.outdated);
+  return isOutdated ? "Continues with the current strategy and analysis templates, and retries what has failed." : "Retries the failed update, even if the revision is quarantined.";
 }
+
+// Returns whether the controller lists an action for a rollout, a run or a revision.
+const offers = (subject, action) => subject?.availableActions?.includes(action) ?? false;
 
 // A pipeline shows each run in progress with its own buttons.
 export const hasPipeline = ({ stages, runs }) => stages.length > 0 || runs.length > 1;
@@ -38,29 +35,30 @@ const nameOf = (data, revision = data.revision) => revisionName(findRevision(dat
 // selects the runs in progress that offer the action.
 const ACTIONS = [
   { button: "Approve", verb: "approve", label: "Approve", text: approvalText,
-    whenInRun: ({ waitingOn }) => waitingOn.reason === "Approval" },
+    whenInRun: (run) => offers(run, "Approve") },
   { button: "Review", label: "Review", text: (data) => `Revision ${nameOf(data)} waits for an approval that you may not give.`,
-    whenInRun: ({ waitingOn }) => waitingOn.reason === "Approval" && !can("approve") },
+    whenInRun: (run) => offers(run, "Approve") && !can("approve") },
   { button: "Pause", verb: "deploy", label: "Pause", text: "Pauses the rollout. No more clusters are updated, and the step timer stops until the rollout is resumed.",
     when: ({ paused, phase, runs }) => !paused && (runs.length > 0 || !FINISHED.has(phase)) },
-  { button: "Continue", verb: "deploy", label: "Resume", text: "Resumes the paused rollout.", when: (data) => data.paused && !resumeText(data) },
+  { button: "Continue", verb: "deploy", label: "Resume", text: "Resumes the paused rollout.", when: (data) => data.paused && !offers(data, "Resume") },
   { button: "Abort", verb: "abort", label: "Abort", needsReason: true,
     text: (data) => `Aborts the run of revision ${nameOf(data)}. Every cluster that runs it is rolled back to its previous state.`,
-    whenInRun: () => true },
+    whenInRun: (run) => offers(run, "Abort") },
   { button: "Rollback", verb: "abort", label: (data) => `Roll back ${versionOf(findRevision(data, data.rollback.revision))}`, needsReason: true, text: rollbackText,
-    when: ({ rollback }) => Boolean(rollback) },
-  { button: "Retry", verb: "retry", label: "Retry", needsReason: true, text: "Retries the failed update, even if the revision is quarantined.",
-    whenInRun: (data) => RETRY_REASONS.has(data.waitingOn.reason),
-    when: (data) => data.waitingOn?.reason !== "EarlierRevisionRejected" && !(isInPipeline(data) && RETRY_REASONS.has(latestRun(data).waitingOn.reason))
-      && (["RolledBack", "Failed"].includes(data.phase) || (data.phase === "Succeeded" && data.counts.failed > 0) || canRetryRun(data)) },
-  { button: "Resume", verb: "resume", label: "Resume", needsReason: true, text: resumeText, when: resumeText },
+    when: (data) => Boolean(data.rollback) && offers(findRevision(data, data.rollback.revision), "Rollback") },
+  { button: "Retry", verb: "retry", label: "Retry", needsReason: true, text: retryText,
+    whenInRun: (run) => offers(run, "Retry"),
+    when: (data) => offers(data, "Retry") && !(isInPipeline(data) && offers(latestRun(data), "Retry")) },
+  { button: "Resume", verb: "resume", label: "Resume", needsReason: true, text: resumeText,
+    whenInRun: (run) => offers(run, "Resume") && !offers(run.rollout, "Resume"),
+    when: (data) => offers(data, "Resume") },
 ];
 export const UNDO = { button: "Undo", verb: "deploy", label: "Restore revision", text: "Restores this revision in the spec and starts a new run that rolls it out step by step:" };
 
 const latestRun = (data) => data.runs.find(({ run }) => run === data.run);
 
 // Returns the rollout with the fields of one of its runs in progress.
-const inRun = (data, run) => ({ ...data, stage: "", ...run });
+const inRun = (data, run) => ({ ...data, stage: "", availableActions: [], ...run, rollout: data });
 
 function approvalText(data) {
   const { stage, step, run, runs } = data;

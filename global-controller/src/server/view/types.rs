@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crds::{
-    ClusterScopeRolloutStatus, ClusterStatus, Counts, GateStatus, Payload, Phase, ReportOutcome, Revision,
-    RevisionStatus, RollbackStatus, RunStatus, StageStatus, WaitingOnStatus, WorkloadPayload, truncate_middle,
+    ActionKind, ClusterScopeRolloutStatus, ClusterStatus, Counts, GateStatus, Payload, Phase, Reason, ReportOutcome,
+    Revision, RevisionStatus, RollbackStatus, RunStatus, StageStatus, WaitingOnStatus, WorkloadPayload,
+    truncate_middle,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
@@ -70,6 +71,8 @@ pub(super) struct RolloutView {
     pub policies: Vec<crds::MatchedPolicy>,
     pub rollback: Option<RollbackStatus>,
     pub waiting_on: Option<WaitingOnStatus>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub available_actions: Vec<ActionKind>,
     pub gate: Option<GateStatus>,
     pub started_at: Option<Time>,
     pub finished_at: Option<Time>,
@@ -192,6 +195,7 @@ impl RolloutView {
             rollback: status.rollback,
             policies: status.policies,
             waiting_on: status.waiting_on,
+            available_actions: status.available_actions,
             gate: status.gate,
             started_at: status.started_at,
             finished_at: status.finished_at,
@@ -247,7 +251,7 @@ fn message_if_true<'a>(
 
 fn rollout_state(status: &ClusterScopeRolloutStatus, conditions: &[ConditionSummary]) -> DisplayState {
     let mut waits = status.waiting_on.iter().chain(status.runs.iter().map(|run| &run.waiting_on));
-    let needs_approval = waits.any(|waiting| waiting.reason == "Approval");
+    let needs_approval = waits.any(|waiting| waiting.reason == Reason::Approval);
     match status.phase {
         _ if ["Stalled", "Degraded"].iter().any(|kind| message_if_true(status, conditions, kind).is_some()) => {
             DisplayState::Attention
@@ -278,7 +282,7 @@ impl Row for Arc<RolloutView> {
         words.extend(
             self.version.iter().chain(self.runs.iter().map(|run| &run.status.version)).map(|one| version_text(one)),
         );
-        words.extend(self.waiting_on.as_ref().map(|waiting| waiting.reason.clone()));
+        words.extend(self.waiting_on.as_ref().map(|waiting| waiting.reason.to_string()));
         words.join(" ")
     }
 

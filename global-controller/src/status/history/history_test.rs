@@ -234,7 +234,7 @@ async fn rule_79_decision_is_listed_under_each_run_that_it_concerns() {
     let mut state = before.clone();
     state.runs[0].phase = RunPhase::AwaitingApproval;
     let commands = [("ApprovalRequired", Some(1)), ("Paused", None)].map(|(reason, run)| Command::EmitEvent {
-        event: Event { kind: EventKind::Normal, reason, message: String::new(), run },
+        event: Event { kind: EventKind::Normal, reason: reason.into(), message: String::new(), run },
     });
     let decision =
         Decision { state, commands: commands.into(), changed_members: [].into(), has_more: false, wake_at: None };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use crds::permissions::POD_SECURITY_ENFORCE_LABEL;
-use crds::{BLOCKED_CONDITION, CertificateValidity, ControllerHealth, MemberCluster, SourceData, SourceHealth};
+use crds::{BLOCKED_CONDITION, CertificateValidity, ControllerHealth, MemberCluster, Reason, SourceData, SourceHealth};
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 use serde::Serialize;
@@ -203,14 +203,14 @@ fn judge_connection(member: &MemberCluster) -> MemberFinding {
     };
     let is_registered = member.status.as_ref().is_some_and(|status| status.agent_version.is_some());
     let mut fix = format!("For details, read the agent's log, and run: kubectl describe membercluster {name}");
-    let verdict = match (condition.status.as_str(), condition.reason.as_str()) {
+    let verdict = match (condition.status.as_str(), Reason::from(condition.reason.as_str())) {
         ("True", _) if blocked.is_none() => return ("reachable".to_owned(), Verdict::Passed.of("members", "")),
         // A cluster that rollouts reach only through `location: Hub` never has an agent.
-        (_, "NeverConnected" | "Unknown") if !is_registered => {
+        (_, Reason::NeverConnected | Reason::Unknown) if !is_registered => {
             fix = format!("Unless it is only used with location: Hub, run: kubectl clusterrollout enroll {name}");
             Verdict::Warning
         }
-        (_, "DuplicateIgnored") => Verdict::Warning,
+        (_, Reason::DuplicateIgnored) => Verdict::Warning,
         _ if member.spec.cordoned => Verdict::Warning,
         _ => Verdict::Failed,
     };

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Revision, RunStatus, StageStatus, WaitingOnStatus};
+use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Reason, Revision, RunStatus, StageStatus, WaitingOnStatus};
 use jiff::Timestamp;
 use rollout_client::revision::{find_info, format_revision};
 
@@ -29,7 +29,7 @@ pub(super) fn format_pipeline(rollout: &ClusterScopeRollout, now: Timestamp) -> 
     if stages.is_empty() && revisions.is_empty() && status.revision.is_some() {
         revisions.push(Row { revision: status.revision.as_ref(), ..Row::default() });
     }
-    let queued = WaitingOnStatus { reason: "Queued".to_owned(), message: String::new(), until: None };
+    let queued = WaitingOnStatus { reason: Reason::Queued, message: String::new(), until: None };
     if let Some(revision) = &status.queued_revision {
         revisions.push(Row { revision: Some(revision), waiting: Some(&queued), ..Row::default() });
     }
@@ -91,7 +91,7 @@ fn format_rows(status: &ClusterScopeRolloutStatus, rows: Vec<Row<'_>>, now: Time
             stage.to_owned(),
             revision.map(|revision| format_revision(status, revision)).unwrap_or_default(),
             healthy,
-            waiting.map(|waiting| waiting.reason.clone()).unwrap_or_default(),
+            waiting.map(|waiting| waiting.reason.to_string()).unwrap_or_default(),
             seconds_left.map(format_duration).unwrap_or_default(),
             info.commit,
             info.source,
@@ -118,7 +118,8 @@ mod tests {
             "run": 3, "revision": "c", "waitingOn": soak,
             "revisions": [{"revision": "a", "version": "v1"}, {"revision": "b", "version": "v2", "commit": "0a1b"},
                           {"revision": "c", "version": "v3"}],
-            "runs": [{"run": 2, "revision": "b", "version": "v2", "stage": "prod", "waitingOn": {"reason": "Approval", "message": ""}},
+            "runs": [{"run": 2, "revision": "b", "version": "v2", "stage": "prod", "waitingOn": {"reason": "Approval", "message": ""},
+                      "availableActions": ["Approve"]},
                      {"run": 3, "revision": "c", "stage": "qa", "step": 1, "waitingOn": soak}],
             "stages": [{"name": "qa", "phase": "Progressing", "total": 1, "running": {"revision": "c", "healthy": 1}},
                        {"name": "prod", "phase": "Pending", "total": 4, "running": {"revision": "a", "healthy": 3}},
@@ -143,7 +144,7 @@ Next: Approve v2 (b): kubectl clusterrollout approve shop --stage prod --step 0 
     fn rule_81_rollout_without_stages_shows_its_source_and_hold() {
         let status = json!({
             "run": 1, "revision": "a", "revisions": [{"revision": "a", "version": "v1", "source": "https://example.com"}],
-            "waitingOn": {"reason": "Quarantined", "message": "m"},
+            "waitingOn": {"reason": "Quarantined", "message": "m"}, "availableActions": ["Retry"],
         });
         let expected = "
 VERSION   SOURCE

@@ -3,9 +3,10 @@
 use crds::{ActionKind, ActionOutcome};
 
 use super::{
-    ActionProgress, ActionResult, MAX_ACTIONS_PER_DECISION, Rejection, check_not_deleted, check_revision,
-    format_author, is_handled, record_outcome, remaining_capacity, target_run,
+    ActionProgress, ActionResult, MAX_ACTIONS_PER_DECISION, format_author, is_handled, record_outcome,
+    remaining_capacity, target_run,
 };
+use crate::action_checks::{Rejection, check_approve, check_not_deleted, check_revision};
 use crate::common::format;
 use crate::decide::authors::record_action;
 use crate::decide::draft::Draft;
@@ -15,7 +16,7 @@ use crate::{ActionInfo, RunId};
 /// Checks that an approval can still apply. A valid approval stays pending while the step waits for anything else, so
 /// it is neither lost nor applied early.
 pub(super) fn check_approval(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
-    check_not_deleted(draft)?;
+    check_not_deleted(draft.inputs)?;
     check_applicable(draft, action)?;
     Ok(ActionProgress::Pending)
 }
@@ -48,30 +49,6 @@ pub(in crate::decide) fn approve_step(draft: &mut Draft<'_>, id: RunId) -> bool 
 
 fn check_applicable(draft: &Draft<'_>, action: &ActionInfo) -> Result<(), Rejection> {
     let run = target_run(draft, action)?;
-    check_revision(action, &run.revision, "the run")?;
-    let number = run.number;
-    if !run.is_progressing() {
-        return Err(Rejection(format!("Run {number} is no longer progressing, so there is nothing to approve")));
-    }
-    let step_number = format::status_count(run.step_number());
-    let step = format::step(run.stage_name(), step_number);
-    if (action.spec.stage.as_str(), action.spec.step) != (run.stage_name(), step_number) {
-        let requested = format::step(&action.spec.stage, action.spec.step);
-        return Err(Rejection(format!(
-            "The approval is for {requested}, but run {number} is at {step}. Check that step and approve it if required."
-        )));
-    }
-    if run.needs_approval() {
-        return Ok(());
-    }
-    if run.is_past_steps() && !run.stage_spec().has_implicit_step() {
-        return Err(Rejection(format!(
-            "Only the soak of run {number} remains{}, so there is nothing to approve",
-            format::in_stage(run.stage_name())
-        )));
-    }
-    Err(Rejection(format!(
-        "{} of run {number} does not set approval: Required, so it continues automatically",
-        format::capitalize(&step)
-    )))
+    check_revision(&action.spec.revision, &run.revision, "the run")?;
+    check_approve(run, &action.spec.stage, action.spec.step)
 }

@@ -2,17 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use super::{ActionProgress, ActionResult, Rejection, check_not_deleted, check_revision, check_rollout, format_reason};
-use crate::analysis::GateEvaluation;
+use super::{ActionProgress, ActionResult, check_rollout, format_reason};
+use crate::action_checks::{check_expedite, check_not_deleted, evaluate_gate};
 use crate::common::format;
 use crate::decide::draft::Draft;
 use crate::model::decision::EventKind;
-use crate::{ActionInfo, RunPhase, select_members};
+use crate::{ActionInfo, select_members};
 
 pub(super) fn handle_expedite(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
-    check_not_deleted(draft)?;
+    check_not_deleted(draft.inputs)?;
     check_rollout(draft, action)?;
-    check_can_expedite(draft, action)?;
+    let gate = evaluate_gate(&action.spec.revision, &draft.state, draft.inputs);
+    check_expedite(&action.spec.revision, gate.as_ref(), &draft.state, draft.inputs)?;
     let (revision, user) = (&action.spec.revision, format!("{}{}", action.spec.user, format_reason(action)));
     let effect = describe_effect(draft);
     draft.emit_event(
@@ -53,32 +54,4 @@ fn describe_effect(draft: &Draft<'_>) -> String {
         format::named_clusters(&members),
         format::list(&Vec::from_iter(policies))
     )
-}
-
-fn check_can_expedite(draft: &Draft<'_>, action: &ActionInfo) -> Result<(), Rejection> {
-    let (state, revision) = (&draft.state, &action.spec.revision);
-    let Some(desired) = draft.inputs.desired.rollout().and_then(|rollout| rollout.revision()) else {
-        return Err(Rejection("The spec is invalid or has no payload. Fix it before expediting.".to_owned()));
-    };
-    let mut pipelined =
-        state.active_runs().filter(|run| draft.inputs.desired.rollout().is_some_and(|one| one.is_pipelined(run)));
-    let earlier = pipelined.find(|run| run.revision == *revision);
-    if earlier.or(state.run_ahead_of_queue(draft.inputs)).is_none_or(|run| run.revision != *revision) {
-        check_revision(action, desired, "the spec")?;
-    }
-    let run = earlier.or(state.run()).filter(|run| run.revision == *revision);
-    let problem = if state.header.rebuilt_at.is_some() {
-        "the rollout is on hold after a store loss. Resume it first."
-    } else if state.header.revisions.is_quarantined(revision) {
-        "it is quarantined. Retry it first."
-    } else if run.is_some_and(|run| run.phase == RunPhase::Succeeded) {
-        "it has already succeeded."
-    } else if run
-        .is_some_and(|run| run.is_progressing() && GateEvaluation::find_failure(run, state, draft.inputs).is_some())
-    {
-        "its gate has failed. Abort or retry the run."
-    } else {
-        return Ok(());
-    };
-    Err(Rejection(format!("Revision {} cannot be expedited: {problem}", revision.short())))
 }

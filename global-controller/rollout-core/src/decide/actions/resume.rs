@@ -1,92 +1,75 @@
 //! The `Resume` action continues a run that is on hold, after a store loss, after an earlier revision was rejected,
 //! because a member reported that it would be unable to roll back, or because the gate leaves the decision to a user.
 
-use super::{
-    ActionProgress, ActionResult, Rejection, check_not_deleted, check_revision, check_rollout, format_author,
-    hold_to_release, target_run,
-};
+use super::{ActionProgress, ActionResult, check_not_before_store_loss, check_rollout, format_author, target_run};
+use crate::action_checks::{ResumeEffect, Waiver, check_not_deleted, check_resume, check_revision};
 use crate::decide::draft::Draft;
 use crate::holds::may_end_phase;
 use crate::model::decision::EventKind;
 use crate::model::run::UpdatedBefore;
-use crate::{ActionInfo, Finding, GateHold, RollbackCheck, WaitingOn};
+use crate::{ActionInfo, GateHold, Millis, RollbackCheck, Run, RunId, WaitingOn};
 
 pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
-    check_not_deleted(draft)?;
+    check_not_deleted(draft.inputs)?;
     check_rollout(draft, action)?;
     let number = draft.state.header.runs_started;
     // After a store loss, recovery may have found only the run's number. There is then no revision to check, and an
     // action that names this number is accepted.
     if draft.state.run().is_some() || number != action.spec.run {
         let run = target_run(draft, action)?;
-        check_revision(action, &run.revision, "the run")?;
+        check_revision(&action.spec.revision, &run.revision, "the run")?;
     }
-    if !hold_to_release(draft, action)? {
-        let hold = draft.state.header.revisions.holds().next();
-        if let Some((_, rejected)) = hold {
-            let effect = format!("The revisions that were submitted after {} continue.", rejected.short());
+    check_not_before_store_loss(draft, action)?;
+    let run = draft.state.runs.iter().find(|run| run.number == action.spec.run).map(|run| run.id);
+    let waiting = run.and_then(|id| find_hold(draft, id));
+    let (subject, effect) = match check_resume(action.spec.run, waiting.as_ref(), &draft.state)? {
+        ResumeEffect::ReleaseStoreHold => {
+            draft.state.header.rebuilt_at = None;
+            let effect = "The run continues by restarting its current step or finishing its rollback.";
+            (format!("Run {number}"), effect.to_owned())
+        }
+        ResumeEffect::ReleaseRevisions { rejected } => {
             draft.state.header.revisions.release_holds(|_| true);
-            draft.emit_event(
-                EventKind::Normal,
-                "Resumed",
-                &format!("Rollout resumed {}. {effect}", format_author(action)),
-            );
-            return Ok(ActionProgress::Applied(effect));
+            ("Rollout".to_owned(), format!("The revisions that were submitted after {} continue.", rejected.short()))
         }
-        let number = action.spec.run;
-        if let Some(effect) = waive_rollback_check(draft, number).or_else(|| waive_gate_hold(draft, number)) {
-            draft.emit_event(
-                EventKind::Normal,
-                "Resumed",
-                &format!("Run {number} resumed {}. {effect}", format_author(action)),
-            );
-            return Ok(ActionProgress::Applied(effect.to_owned()));
+        ResumeEffect::Waive(id, waiver) => {
+            let now = draft.inputs.now;
+            let effect = draft.update_run(id, |run, _| apply_waiver(run, waiver, now)).unwrap_or_default();
+            (format!("Run {}", action.spec.run), effect.to_owned())
         }
-        return Err(Rejection(format!(
-            "Run {number} is not waiting for an operator's decision, so there is nothing to resume. To end a manual pause, set spec.paused to false."
-        )));
-    }
-    draft.state.header.rebuilt_at = None;
-    let effect = "The run continues by restarting its current step or finishing its rollback.";
-    draft.emit_event(
-        EventKind::Normal,
-        "Resumed",
-        &format!("Run {number} resumed {}. {effect}", format_author(action)),
-    );
-    Ok(ActionProgress::Applied(effect.to_owned()))
+    };
+    draft.emit_event(EventKind::Normal, "Resumed", &format!("{subject} resumed {}. {effect}", format_author(action)));
+    Ok(ActionProgress::Applied(effect))
 }
 
-/// Accepts that a member of the run with this number could not roll back. Returns the effect, if that held the run.
-fn waive_rollback_check(draft: &mut Draft<'_>, number: i64) -> Option<&'static str> {
-    let mut runs = draft.state.runs.iter_mut();
-    let run = runs.find(|run| run.number == number && matches!(run.rollback_check, RollbackCheck::Rejected { .. }))?;
-    run.rollback_check = RollbackCheck::Waived;
-    Some("The run continues. A rollback will leave behind any changes that cannot be reverted.")
+/// Returns what a run waits for, if it is in progress.
+fn find_hold(draft: &mut Draft<'_>, id: RunId) -> Option<WaitingOn> {
+    let view = draft.run_view(id).filter(|view| view.run.is_progressing())?;
+    may_end_phase(view).err()
 }
 
-/// Accepts the evidence on which the gate holds the run with this number. Returns the effect, if there is such a hold.
-fn waive_gate_hold(draft: &mut Draft<'_>, number: i64) -> Option<&'static str> {
-    let id = draft.state.active_runs().find(|run| run.number == number && run.is_progressing())?.id;
-    let reason = may_end_phase(draft.run_view(id)?).err()?;
-    let now = draft.inputs.now;
-    let waivers = &mut draft.state.find_run_mut(id)?.gating.waivers;
-    match reason {
-        WaitingOn::Preflight { finding: Finding::NoRequestMetrics, .. } => {
-            waivers.missing_metrics = true;
-            Some("The run continues. Its gate passes only if the revision adds request metrics.")
+/// Records what the user has accepted, and describes the effect.
+fn apply_waiver(run: &mut Run, waiver: Waiver, now: Millis) -> &'static str {
+    match waiver {
+        Waiver::RollbackCheck => {
+            run.rollback_check = RollbackCheck::Waived;
+            "The run continues. A rollback will leave behind any changes that cannot be reverted."
         }
-        WaitingOn::GateHold { hold: GateHold::TrafficDropped, .. } => {
-            waivers.traffic = UpdatedBefore(now);
-            Some("The clusters that are updated so far may have less traffic. Errors still fail the run.")
+        Waiver::MissingMetrics => {
+            run.gating.waivers.missing_metrics = true;
+            "The run continues. Its gate passes only if the revision adds request metrics."
         }
-        WaitingOn::GateHold { hold: GateHold::SlowerThanBaseline, .. } => {
-            waivers.duration = UpdatedBefore(now);
-            Some("The clusters that are updated so far may be slower. Errors still fail the run.")
+        Waiver::Gate(GateHold::TrafficDropped) => {
+            run.gating.waivers.traffic = UpdatedBefore(now);
+            "The clusters that are updated so far may have less traffic. Errors still fail the run."
         }
-        WaitingOn::GateHold { hold: GateHold::EarlierStageFailing, .. } => {
-            waivers.earlier_stages = true;
-            Some("The run continues, and ignores failures that only earlier stages show.")
+        Waiver::Gate(GateHold::SlowerThanBaseline) => {
+            run.gating.waivers.duration = UpdatedBefore(now);
+            "The clusters that are updated so far may be slower. Errors still fail the run."
         }
-        _ => None,
+        Waiver::Gate(GateHold::EarlierStageFailing) => {
+            run.gating.waivers.earlier_stages = true;
+            "The run continues, and ignores failures that only earlier stages show."
+        }
     }
 }

@@ -1,185 +1,79 @@
 //! The `Retry` action lifts a quarantine, or retries what has failed in a live run: its gate, its members or a stage.
 
-use crds::{Revision, RollbackMode};
+use crds::Revision;
 
-use super::{
-    ActionProgress, ActionResult, Rejection, check_not_deleted, check_revision, format_author, hold_to_release,
-    target_run,
+use super::{ActionProgress, ActionResult, check_not_before_store_loss, format_author, target_run};
+use crate::action_checks::retry::{
+    RetryEffect, RetryEvidence, RetrySpec, blocked_members, can_restart_gate, check_retry, inconclusive_members,
+    is_blocked_by_policy,
 };
+use crate::action_checks::{check_not_deleted, evaluate_gate};
 use crate::analysis::GateEvaluation;
-use crate::analysis::window::window_failure;
 use crate::common::format;
 use crate::decide::draft::Draft;
 use crate::decide::{build_assignment, gate, verify};
 use crate::holds::may_follow_spec;
 use crate::planning::next_run::{NextRun, next_run};
-use crate::progress::category::Category;
-use crate::progress::view::RunView;
-use crate::{ActionInfo, EventKind, MemberPhase, Outage, RevisionEvent, Rollout, RunId, RunPhase};
+use crate::{ActionInfo, EventKind, Outage, RevisionEvent, RunId, RunPhase};
 
 pub(super) fn handle_retry(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
-    check_not_deleted(draft)?;
-    let Some(rollout) = draft.inputs.desired.rollout() else {
-        return Err(Rejection("The spec is invalid. Fix it before retrying.".to_owned()));
-    };
-    let Some(desired) = rollout.revision() else {
-        return Err(Rejection("Nothing to roll out. Set spec.workload, spec.manifests or spec.artifact.".to_owned()));
-    };
-    let mut number = target_run(draft, action)?.number;
+    let inputs = draft.inputs;
     let revision = &action.spec.revision;
-    match draft.state.run_ahead_of_queue(draft.inputs) {
-        _ if draft
-            .state
-            .live_runs()
-            .any(|run| run.revision == *revision && (run.is_accepted() || rollout.is_pipelined(run))) => {}
-        Some(run) => check_revision(action, &run.revision, "the run")?,
-        None => check_revision(action, desired, "spec.workload")?,
-    }
-    let is_rebuilt = hold_to_release(draft, action)?;
-    let live = draft.state.live_runs().find(|run| run.revision == *revision).map(|run| (run.id, run.number));
-    let effect = match live {
-        Some((id, live_number)) => {
-            number = live_number;
-            retry_run(draft, id, rollout, is_rebuilt)?
-        }
-        None => lift_quarantine(draft, revision)?,
-    };
+    check_not_deleted(inputs)?;
+    let spec = RetrySpec::of(inputs)?;
+    let named_number = target_run(draft, action)?.number;
+    spec.check_wanted(revision, &draft.state, inputs)?;
+    check_not_before_store_loss(draft, action)?;
+    let gate = evaluate_gate(revision, &draft.state, inputs);
+    let has_inconclusive_members = !inconclusive_members(&draft.state, inputs).is_empty();
+    let evidence = RetryEvidence { gate: gate.as_ref(), has_inconclusive_members };
+    let effect = check_retry(revision, spec, evidence, draft.view())?;
+    let Some(description) = apply_effect(draft, revision, effect) else { return Ok(ActionProgress::Pending) };
     draft.state.header.rebuilt_at = None;
-    draft.emit_run_event(
-        live.map_or(number, |(id, _)| id),
-        EventKind::Normal,
-        "Retried",
-        &format!("Run {number} retried {}. {effect}", format_author(action)),
-    );
-    Ok(ActionProgress::Applied(effect))
+    let live = draft.state.live_runs().find(|run| run.revision == *revision);
+    let id = live.map_or(named_number, |run| run.id);
+    let number = live.map_or(named_number, |run| run.number);
+    let message = format!("Run {number} retried {}. {description}", format_author(action));
+    draft.emit_run_event(id, EventKind::Normal, "Retried", &message);
+    Ok(ActionProgress::Applied(description))
 }
 
-fn lift_quarantine(draft: &mut Draft<'_>, revision: &Revision) -> Result<String, Rejection> {
+/// Applies the effect of a retry and describes it. Returns `None` if the transaction has no room for it.
+fn apply_effect(draft: &mut Draft<'_>, revision: &Revision, effect: RetryEffect) -> Option<String> {
+    let now = draft.inputs.now;
+    match effect {
+        RetryEffect::LiftQuarantine => Some(lift_quarantine(draft, revision)),
+        RetryEffect::RestartRequiredAnalysis => {
+            let restarted = verify::restart_inconclusive(draft);
+            if restarted.is_empty() {
+                return None;
+            }
+            Some(format!("The required analysis restarts on {}.", format::named_clusters(&restarted)))
+        }
+        RetryEffect::RestartStage(id) => draft.update_run(id, |run, _| {
+            run.enter_stage(run.stage_index);
+            format!("The run restarts from its first step{}.", format::in_stage(run.stage_name()))
+        }),
+        RetryEffect::RestartWindow(id) => {
+            draft.update_run(id, |run, _| run.gating.measured_since = now);
+            Some("The measurements of the rollback window restart.".to_owned())
+        }
+        RetryEffect::RetryRun { id, description } => {
+            draft.update_run(id, |run, _| run.retry_requested_at = Some(now));
+            Some(description)
+        }
+    }
+}
+
+fn lift_quarantine(draft: &mut Draft<'_>, revision: &Revision) -> String {
     let state = &mut draft.state;
-    if !state.header.revisions.is_quarantined(revision) {
-        let revision = revision.short();
-        return Err(Rejection(format!(
-            "Revision {revision} is not quarantined. Its run starts automatically once nothing blocks it."
-        )));
-    }
-    if let Some(run) = state.runs.iter().rfind(|run| run.revision == *revision && !run.is_finished()) {
-        return Err(Rejection(format!("Run {} is rolling back. Retry after it ends.", run.number)));
-    }
     // Members that have not rolled back must still do so if no run follows.
     if state.runs.iter().any(|run| run.revision == *revision && run.phase == RunPhase::Failed) {
         state.record_event(revision, RevisionEvent::Assigned);
     }
     state.record_event(revision, RevisionEvent::Retried);
     let number = state.header.runs_started + 1;
-    Ok(format!(
-        "Revision {} is released from quarantine. Run {number} starts once nothing blocks it.",
-        revision.short()
-    ))
-}
-
-/// Requests the retry of a live run, and returns its effect.
-fn retry_run(draft: &mut Draft<'_>, id: RunId, rollout: &Rollout, is_rebuilt: bool) -> Result<String, Rejection> {
-    let now = draft.inputs.now;
-    let restarted = if is_rebuilt { Vec::new() } else { verify::restart_inconclusive(draft) };
-    if !restarted.is_empty() {
-        return Ok(format!("The required analysis restarts on {}.", format::named_clusters(&restarted)));
-    }
-    let Some(view) = draft.run_view(id) else { return Ok(String::new()) };
-    let run = view.run;
-    let is_desired = rollout.revision() == Some(&run.revision);
-    // The results of the steps were lost with the store.
-    if is_rebuilt && run.is_progressing() {
-        let effect = format!("The run restarts from its first step{}.", format::in_stage(run.stage_name()));
-        draft.update_run(id, |run, _| run.enter_stage(run.stage_index));
-        return Ok(effect);
-    }
-    let result = match run.phase {
-        RunPhase::RollingBack => Err(Rejection(format!("Run {} is rolling back. Retry after it ends.", run.number))),
-        RunPhase::RolledBack | RunPhase::Failed if is_desired => {
-            Ok(format!("Run {} starts once nothing blocks it.", run.number + 1))
-        }
-        _ if run.is_progressing() => describe_retry_in_run(view),
-        _ if window_failure(view.rollout.state, view.rollout.inputs).is_some() => {
-            draft.update_run(id, |run, _| run.gating.measured_since = now);
-            return Ok("The measurements of the rollback window restart.".to_owned());
-        }
-        _ => describe_retry_after_success(view),
-    };
-    let effect = if is_desired && rollout.has_newer_templates(&run.pipeline) {
-        let strategy = if run.pipeline.strategy_name().is_some() { "strategy and " } else { "" };
-        format!("Run {} continues the revision with the current {strategy}analysis templates.", run.number + 1)
-    } else {
-        result?
-    };
-    draft.update_run(id, |run, _| run.retry_requested_at = Some(now));
-    Ok(effect)
-}
-
-fn describe_retry_in_run(view: RunView<'_>) -> Result<String, Rejection> {
-    let blocked = blocked_members(view);
-    if blocked.is_empty() && can_restart_gate(view) {
-        return Ok("The pause and its measurements restart.".to_owned());
-    }
-    if blocked.is_empty() {
-        let number = view.run.number;
-        return Err(Rejection(format!("No cluster or gate has failed in run {number}, so there is nothing to retry")));
-    }
-    let allowed: Vec<&String> = blocked.iter().filter(|name| !is_blocked_by_policy(view, name)).collect();
-    if allowed.is_empty() {
-        let names = format::named_clusters(&blocked);
-        return Err(Rejection(format!(
-            "A retry applies the revision again, and a RolloutPolicy blocks updates of {names}. Retry when the policy allows updates, or abort the run."
-        )));
-    }
-    Ok(format!("The progress deadline restarts on {}.", format::named_clusters(&allowed)))
-}
-
-fn describe_retry_after_success(view: RunView<'_>) -> Result<String, Rejection> {
-    let RunView { run, rollout } = view;
-    let failed = rollout.state.members_in(run, MemberPhase::is_rollback_assigned);
-    let rolled_back = rollout.state.members_in(run, |phase| matches!(phase, MemberPhase::RolledBack { .. }));
-    if !rolled_back.is_empty() {
-        return Ok(format!(
-            "Revision {} is applied again to {}.",
-            run.revision.short(),
-            format::named_clusters(&rolled_back)
-        ));
-    }
-    if !failed.is_empty() {
-        let names = format::named_clusters(&failed);
-        return Err(Rejection(format!("Rollback still in progress on {names}. Retry after it finishes.")));
-    }
-    if !blocked_members(view).is_empty() {
-        return describe_retry_in_run(view);
-    }
-    if !run.is_catch_up_held() {
-        let number = run.number;
-        return Err(Rejection(format!(
-            "Run {number} succeeded and no failed cluster remains, so there is nothing to retry"
-        )));
-    }
-    Ok("Failures of removed clusters no longer count.".to_owned())
-}
-
-/// Returns whether the gate has failed, or one of its checks has ended without evidence.
-fn can_restart_gate(RunView { run, rollout }: RunView<'_>) -> bool {
-    run.is_progressing()
-        && GateEvaluation::of(run, rollout.state, rollout.inputs)
-            .is_some_and(|gate| gate.needs_retry || gate.failure().is_some())
-}
-
-/// Returns the members that stay blocked until a user retries: those reverted by `GitOps` and, with manual rollback,
-/// those that failed.
-fn blocked_members(view: RunView<'_>) -> Vec<String> {
-    let categories = match view.run.rules.mode {
-        RollbackMode::Manual => &[Category::ManagedByGitOps, Category::Overdue, Category::UnhealthyTooLong][..],
-        RollbackMode::Automatic => &[Category::ManagedByGitOps],
-    };
-    categories.iter().flat_map(|category| view.members(*category)).cloned().collect()
-}
-
-fn is_blocked_by_policy(RunView { run, rollout }: RunView<'_>, name: &str) -> bool {
-    rollout.inputs.policy_block(run, name, rollout.state.members.get(name)).is_some()
+    format!("Revision {} is released from quarantine. Run {number} starts once nothing blocks it.", revision.short())
 }
 
 /// Carries out the requested retries. One that needs a successor is carried out in that run.
@@ -215,7 +109,10 @@ fn restart_blocked_members(draft: &mut Draft<'_>, id: RunId, requested_at: crate
         !is_blocked_by_policy(view, name)
             && view.rollout.state.members.get(name).is_some_and(|one| one.retried_at < requested_at)
     });
-    if can_restart_gate(view) {
+    if view.run.is_progressing()
+        && let Some(evaluation) = GateEvaluation::of(view.run, view.rollout.state, view.rollout.inputs)
+        && can_restart_gate(&evaluation)
+    {
         gate::restart_gate(draft, id, "GateRestarted", "Pause and measurements restarted after a retry");
     }
     for name in members {

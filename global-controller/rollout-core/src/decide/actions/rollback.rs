@@ -2,72 +2,49 @@
 //! progress (rule 57). Both apply regardless of `rollback.mode`.
 
 use super::{
-    ActionProgress, ActionResult, Rejection, check_not_deleted, check_revision, check_rollout, format_author,
-    format_reason, hold_to_release, target_run,
+    ActionProgress, ActionResult, check_not_before_store_loss, check_rollout, format_author, format_reason, target_run,
+};
+use crate::action_checks::{
+    AbortEffect, Rejection, RollbackEffect, check_abort, check_not_deleted, check_revision, check_rollback,
 };
 use crate::decide::draft::Draft;
 use crate::decide::reject::{quarantine, reject, reject_accepted};
 use crate::holds::may_end_phase;
 use crate::progress::view::RolloutView;
-use crate::{ActionInfo, Cause, EventKind, RunId, RunPhase, WaitingOn, waiting_on};
+use crate::{ActionInfo, Cause, EventKind, RunId, WaitingOn, waiting_on};
 
 /// The maximum length of the stored description of the run's problem.
 const MAX_PROBLEM_CHARS: usize = 360;
 
 pub(super) fn handle_abort(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
-    check_not_deleted(draft)?;
+    check_not_deleted(draft.inputs)?;
     let run = target_run(draft, action)?;
-    check_revision(action, &run.revision, "the run")?;
+    check_revision(&action.spec.revision, &run.revision, "the run")?;
     // An abort names its run, so repeating it is safe. It may have been created while the store was being rebuilt.
-    let is_rebuilt = draft.state.header.rebuilt_at.is_some();
-    let number = run.number;
-    let rejection = match run.phase {
-        _ if run.is_progressing() => return Ok(abort(draft, run.id, action)),
-        // A store loss has interrupted the rollback, so the abort only has to let it continue.
-        RunPhase::RollingBack if is_rebuilt => {
-            draft.state.header.rebuilt_at = None;
+    match check_abort(run, &draft.state)? {
+        AbortEffect::RejectRun => Ok(abort(draft, run.id, action)),
+        AbortEffect::ContinueRollback => {
             let effect = "The rollback continues.";
-            draft.emit_event(
-                EventKind::Warning,
-                "Aborted",
-                &format!("Run {number} aborted {}. {effect}", format_author(action)),
-            );
-            return Ok(ActionProgress::Applied(effect.to_owned()));
+            let message = format!("Run {} aborted {}. {effect}", run.number, format_author(action));
+            draft.state.header.rebuilt_at = None;
+            draft.emit_event(EventKind::Warning, "Aborted", &message);
+            Ok(ActionProgress::Applied(effect.to_owned()))
         }
-        RunPhase::RollingBack => "is already rolling back. Wait for the rollback to finish.",
-        RunPhase::Succeeded => "has already succeeded. To roll it back, use the rollback command.",
-        _ => "was already rolled back, so there is nothing to abort",
-    };
-    Err(Rejection(format!("Run {number} {rejection}")))
+    }
 }
 
 pub(super) fn handle_rollback(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
-    check_not_deleted(draft)?;
+    check_not_deleted(draft.inputs)?;
     check_rollout(draft, action)?;
-    hold_to_release(draft, action)?;
-    let state = &draft.state;
+    check_not_before_store_loss(draft, action)?;
     let revision = &action.spec.revision;
-    if state.header.revisions.is_quarantined(revision) {
-        return Ok(ActionProgress::Repeated(format!("Revision {} is already rejected.", revision.short())));
-    }
-    let mut runs =
-        state.runs.iter().filter(|run| run.revision == *revision && (run.is_accepted() || !run.is_rolled_back()));
-    let Some(run) = runs.next_back() else { return reject_without_run(draft, action) };
-    if run.acceptance.is_some_and(|acceptance| acceptance.is_reinstated) && state.accepted_revision() == Some(revision)
-    {
-        return Err(Rejection(format!(
-            "Revision {revision} is the result of a rollback, and no earlier state is kept. To roll out an earlier revision, use undo."
-        )));
-    }
-    // Users of `kubectl rollout undo --to-revision` may name the revision that they want back.
-    if run.is_accepted()
-        && state.accepted_revision() != Some(revision)
-        && !state.members.values().any(|record| record.content.revisions().any(|one| one == revision))
-    {
-        return Err(Rejection(format!(
-            "No cluster runs revision {revision}. Name the revision to reject, not the one to return to. To roll out an earlier revision, use undo."
-        )));
-    }
+    let run = match check_rollback(revision, &draft.state)? {
+        RollbackEffect::AlreadyRejected => {
+            return Ok(ActionProgress::Repeated(format!("Revision {} is already rejected.", revision.short())));
+        }
+        RollbackEffect::RejectRevision => return Ok(reject_without_run(draft, action)),
+        RollbackEffect::RejectRun(run) => run,
+    };
     if action.spec.run < run.id {
         return Err(Rejection(format!(
             "The action is for run {}, but the revision has run again as run {}. Check that run and create a new action for it.",
@@ -84,13 +61,8 @@ pub(super) fn handle_rollback(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
 }
 
 /// Rejects a revision whose run is no longer kept, although members may still have it.
-fn reject_without_run(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
+fn reject_without_run(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionProgress {
     let revision = &action.spec.revision;
-    if !draft.state.standing(revision).is_unaccepted() {
-        return Err(Rejection(format!(
-            "Revision {revision} is neither in progress nor the accepted revision. To roll out an earlier revision, use undo."
-        )));
-    }
     quarantine(draft, revision);
     draft.state.header.rebuilt_at = None;
     let effect = format!("Revision {} is quarantined, and its clusters are being rolled back.", revision.short());
@@ -99,7 +71,7 @@ fn reject_without_run(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResul
         "RollbackStarted",
         &format!("Rollback requested {}. {effect}", format_author(action)),
     );
-    Ok(ActionProgress::Applied(effect))
+    ActionProgress::Applied(effect)
 }
 
 /// Rejects a run that has not succeeded. Its problem at the time is stored, so that the status and the history can explain why.

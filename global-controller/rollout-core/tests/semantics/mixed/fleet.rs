@@ -226,7 +226,12 @@ impl Fleet {
     }
 
     fn awaiting_approval(&self) -> Option<Revision> {
-        self.sim.status.runs.iter().find(|run| run.waiting_on.reason == "Approval").map(|run| run.revision.clone())
+        self.sim
+            .status
+            .runs
+            .iter()
+            .find(|run| run.waiting_on.reason.as_str() == "Approval")
+            .map(|run| run.revision.clone())
     }
 
     fn join(&mut self, cluster: &str) {

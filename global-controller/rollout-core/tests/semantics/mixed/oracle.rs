@@ -221,7 +221,7 @@ impl Oracle {
 
     /// Checks that, without faults, each member runs the accepted revision or the status asks for a person.
     pub fn check_convergence(&self, status: &ClusterScopeRolloutStatus, members: &[Member]) {
-        let is_behind_a_run = status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == "StageBusy");
+        let is_behind_a_run = status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason.as_str() == "StageBusy");
         let is_stable = is_behind_a_run
             || !matches!(status.phase, Some(Phase::Progressing | Phase::Verifying | Phase::RollingBack));
         let mut waits = status.waiting_on.iter().chain(status.runs.iter().map(|run| &run.waiting_on));

@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use crds::{
-    AssignedWorkload, Content, IMAGES_API_LEVEL, ObjectRef, PlanResponse, ProviderQuery, QueryResult, Verdict,
-    WorkloadPayload,
-};
+use crds::{AssignedWorkload, Content, ObjectRef, PlanResponse, ProviderQuery, QueryResult, Verdict, WorkloadPayload};
 use futures::future::join_all;
 use rollout_core::Reachability;
 
@@ -40,11 +37,7 @@ pub(super) async fn add_warning(planner: &Planner, workload: &ObjectRef, is_loca
         return;
     }
     let facts = planner.measurer.caches.member_facts();
-    let can_answer = |name: &&String| {
-        facts
-            .get(*name)
-            .is_some_and(|info| info.reachable == Reachability::Reachable && info.api_level >= IMAGES_API_LEVEL)
-    };
+    let can_answer = |name: &&String| facts.get(*name).is_some_and(|info| info.reachable == Reachability::Reachable);
     let share = (MAX_MEMBERS / plan.steps.len().max(1)).max(1);
     let members = plan.steps.iter().flat_map(|step| step.adds.iter().filter(can_answer).take(share));
     let answers = join_all(members.take(MAX_MEMBERS).map(|member| find_release(planner, member, workload))).await;

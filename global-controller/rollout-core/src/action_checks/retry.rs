@@ -1,0 +1,196 @@
+//! Decides what a `Retry` action would retry.
+
+use crds::{Revision, RollbackMode};
+
+use super::{Rejection, check_revision};
+use crate::analysis::GateEvaluation;
+use crate::analysis::required::{VerifiedMember, verified_members};
+use crate::analysis::window::window_failure;
+use crate::common::format;
+use crate::progress::category::Category;
+use crate::progress::view::{RolloutView, RunView};
+use crate::{Inputs, MemberPhase, Rollout, RolloutState, RunId, RunPhase};
+
+/// What a `Retry` action does.
+pub(crate) enum RetryEffect {
+    /// Lets a rejected revision run again.
+    LiftQuarantine,
+    /// Restarts the required analysis of the [`inconclusive_members`].
+    RestartRequiredAnalysis,
+    /// Restarts the current stage of a run, because the results of its steps were lost with the store.
+    RestartStage(RunId),
+    /// Restarts the measurements of a run's rollback window.
+    RestartWindow(RunId),
+    /// Retries the failed members or the gate of a run, or starts its successor, as the description says.
+    RetryRun { id: RunId, description: String },
+}
+
+/// The results of the analysis that a retry depends on.
+#[derive(Clone, Copy)]
+pub(crate) struct RetryEvidence<'a> {
+    /// The result of [`super::evaluate_gate`] for the revision.
+    pub gate: Option<&'a GateEvaluation>,
+    /// Whether there are any [`inconclusive_members`].
+    pub has_inconclusive_members: bool,
+}
+
+/// A spec that allows retries: it is valid and has a payload.
+#[derive(Clone, Copy)]
+pub(crate) struct RetrySpec<'a> {
+    rollout: &'a Rollout,
+    desired: &'a Revision,
+}
+
+impl<'a> RetrySpec<'a> {
+    pub fn of(inputs: &'a Inputs) -> Result<Self, Rejection> {
+        let Some(rollout) = inputs.desired.rollout() else {
+            return Err(Rejection("The spec is invalid. Fix it before retrying.".to_owned()));
+        };
+        let Some(desired) = rollout.revision() else {
+            return Err(Rejection(
+                "Nothing to roll out. Set spec.workload, spec.manifests or spec.artifact.".to_owned(),
+            ));
+        };
+        Ok(Self { rollout, desired })
+    }
+
+    /// Checks that the spec still calls for a revision.
+    pub fn check_wanted(self, revision: &Revision, state: &RolloutState, inputs: &Inputs) -> Result<(), Rejection> {
+        let mut runs = state.live_runs().filter(|run| run.revision == *revision);
+        if runs.any(|run| run.is_accepted() || self.rollout.is_pipelined(run)) {
+            return Ok(());
+        }
+        match state.run_ahead_of_queue(inputs) {
+            Some(run) => check_revision(revision, &run.revision, "the run"),
+            None => check_revision(revision, self.desired, "spec.workload"),
+        }
+    }
+}
+
+/// Returns the members on which a Job of a required analysis has ended without evidence.
+pub(crate) fn inconclusive_members<'a>(state: &'a RolloutState, inputs: &'a Inputs) -> Vec<VerifiedMember<'a>> {
+    let mut members = verified_members(state, inputs);
+    members.retain(|member| {
+        let result = member.evaluate(state, inputs);
+        result.needs_retry && result.failure().is_none()
+    });
+    members
+}
+
+/// Returns the effect of retrying a revision that has passed [`RetrySpec::check_wanted`].
+pub(crate) fn check_retry(
+    revision: &Revision,
+    spec: RetrySpec<'_>,
+    evidence: RetryEvidence<'_>,
+    view: RolloutView<'_>,
+) -> Result<RetryEffect, Rejection> {
+    let Some(run) = view.state.live_runs().find(|run| run.revision == *revision) else {
+        check_quarantined(revision, view.state)?;
+        return Ok(RetryEffect::LiftQuarantine);
+    };
+    let is_rebuilt = view.state.header.rebuilt_at.is_some();
+    if !is_rebuilt && evidence.has_inconclusive_members {
+        return Ok(RetryEffect::RestartRequiredAnalysis);
+    }
+    if is_rebuilt && run.is_progressing() {
+        return Ok(RetryEffect::RestartStage(run.id));
+    }
+    let is_desired = spec.desired == revision;
+    let result = match run.phase {
+        RunPhase::RollingBack => Err(Rejection(format!("Run {} is rolling back. Retry after it ends.", run.number))),
+        RunPhase::RolledBack | RunPhase::Failed if is_desired => {
+            Ok(format!("Run {} starts once nothing blocks it.", run.number + 1))
+        }
+        _ if run.is_progressing() => describe_retry_in_run(view.of(run), evidence.gate),
+        _ if window_failure(view.state, view.inputs).is_some() => return Ok(RetryEffect::RestartWindow(run.id)),
+        _ => describe_retry_after_success(view.of(run)),
+    };
+    let description = if is_desired && spec.rollout.has_newer_templates(&run.pipeline) {
+        let strategy = if run.pipeline.strategy_name().is_some() { "strategy and " } else { "" };
+        format!("Run {} continues the revision with the current {strategy}analysis templates.", run.number + 1)
+    } else {
+        result?
+    };
+    Ok(RetryEffect::RetryRun { id: run.id, description })
+}
+
+/// Checks that a revision is quarantined, and that its rollback has ended.
+fn check_quarantined(revision: &Revision, state: &RolloutState) -> Result<(), Rejection> {
+    if !state.header.revisions.is_quarantined(revision) {
+        let revision = revision.short();
+        return Err(Rejection(format!(
+            "Revision {revision} is not quarantined. Its run starts automatically once nothing blocks it."
+        )));
+    }
+    if let Some(run) = state.runs.iter().rfind(|run| run.revision == *revision && !run.is_finished()) {
+        return Err(Rejection(format!("Run {} is rolling back. Retry after it ends.", run.number)));
+    }
+    Ok(())
+}
+
+fn describe_retry_in_run(view: RunView<'_>, gate: Option<&GateEvaluation>) -> Result<String, Rejection> {
+    let blocked = blocked_members(view);
+    if blocked.is_empty() && gate.is_some_and(can_restart_gate) {
+        return Ok("The pause and its measurements restart.".to_owned());
+    }
+    if blocked.is_empty() {
+        let number = view.run.number;
+        return Err(Rejection(format!("No cluster or gate has failed in run {number}, so there is nothing to retry")));
+    }
+    let allowed: Vec<&String> = blocked.iter().filter(|name| !is_blocked_by_policy(view, name)).collect();
+    if allowed.is_empty() {
+        let names = format::named_clusters(&blocked);
+        return Err(Rejection(format!(
+            "A retry applies the revision again, and a RolloutPolicy blocks updates of {names}. Retry when the policy allows updates, or abort the run."
+        )));
+    }
+    Ok(format!("The progress deadline restarts on {}.", format::named_clusters(&allowed)))
+}
+
+fn describe_retry_after_success(view: RunView<'_>) -> Result<String, Rejection> {
+    let RunView { run, rollout } = view;
+    let failed = rollout.state.members_in(run, MemberPhase::is_rollback_assigned);
+    let mut rolled_back = failed.clone();
+    rolled_back.retain(|name| matches!(rollout.state.phase_in(run, name), MemberPhase::RolledBack { .. }));
+    if !rolled_back.is_empty() {
+        return Ok(format!(
+            "Revision {} is applied again to {}.",
+            run.revision.short(),
+            format::named_clusters(&rolled_back)
+        ));
+    }
+    if !failed.is_empty() {
+        let names = format::named_clusters(&failed);
+        return Err(Rejection(format!("Rollback still in progress on {names}. Retry after it finishes.")));
+    }
+    if !blocked_members(view).is_empty() {
+        return describe_retry_in_run(view, None);
+    }
+    if !run.is_catch_up_held() {
+        let number = run.number;
+        return Err(Rejection(format!(
+            "Run {number} succeeded and no failed cluster remains, so there is nothing to retry"
+        )));
+    }
+    Ok("Failures of removed clusters no longer count.".to_owned())
+}
+
+/// Returns whether the gate has failed, or one of its checks has ended without evidence.
+pub(crate) fn can_restart_gate(gate: &GateEvaluation) -> bool {
+    gate.needs_retry || gate.failure().is_some()
+}
+
+/// Returns the members that stay blocked until a user retries: those reverted by `GitOps` and, with manual rollback,
+/// those that failed.
+pub(crate) fn blocked_members(view: RunView<'_>) -> Vec<String> {
+    let categories = match view.run.rules.mode {
+        RollbackMode::Manual => &[Category::ManagedByGitOps, Category::Overdue, Category::UnhealthyTooLong][..],
+        RollbackMode::Automatic => &[Category::ManagedByGitOps],
+    };
+    categories.iter().flat_map(|category| view.members(*category)).cloned().collect()
+}
+
+/// Returns whether a policy keeps a retry from applying the revision to a member again.
+pub(crate) fn is_blocked_by_policy(RunView { run, rollout }: RunView<'_>, name: &str) -> bool {
+    rollout.inputs.policy_block(run, name, rollout.state.members.get(name)).is_some()
+}
