@@ -39,7 +39,7 @@ pub use common::hash::{short_sha256, trace_id};
 pub use common::names::*;
 pub use common::parsed_size::parsed_size;
 pub use common::text::{LOG_HINT, one_line, shorten_message, strip_log_hints, truncate_middle};
-pub use common::time::{micro_time_from_millis, millis_from_time, time_from_millis};
+pub use common::time::{Time, micro_time_from_millis, millis_from_time, time_from_millis};
 pub use crd::{all as custom_resource_definitions, for_hub as hub_crds, for_member as member_crd, should_replace_crd};
 pub use protocol::binding::*;
 pub use protocol::bundle_request::BundleRequest;

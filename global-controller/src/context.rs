@@ -67,7 +67,7 @@ impl Context {
             artifacts: Arc::new(ArtifactPuller::new(Arc::clone(&caches.settings), secrets)),
             caches,
             sources: Arc::new(sources),
-            member_queries: Arc::new(MemberQueries::new(format!("{id}-{}", clock::now_millis()))),
+            member_queries: Arc::new(MemberQueries::new(format!("{id}-{}", clock::now().as_millis()))),
             payloads: Arc::new(PayloadCache::new(store.clone())),
             id,
             store,

@@ -71,7 +71,7 @@ fn is_blocked_by_policy(hub: &HubCache, mirror: &Mirror, assignment: &RolloutAss
         api_level: crds::AGENT_API_LEVEL,
         problem: None,
     };
-    !policies.is_empty() && delivery.is_blocked(policies, member(), clock::now_millis())
+    !policies.is_empty() && delivery.is_blocked(policies, member(), clock::now())
 }
 
 /// Encodes a message as JSON, which cannot fail for plain data.

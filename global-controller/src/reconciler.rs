@@ -26,7 +26,7 @@ use crds::Revision;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use rollout_core::{Command, Decider, Decision, Inputs, MIN_BATCH_SIZE, Map, MemberInfo, Millis};
+use rollout_core::{Command, Decider, Decision, Inputs, MIN_BATCH_SIZE, Map, MemberInfo, Timestamp};
 use store::{Store, TermFence};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -221,7 +221,7 @@ impl<'a> Driver<'a> {
     }
 
     async fn run(&mut self, changes: &mut Subscription) -> StopReason {
-        self.caches.deciding_since.store(clock::now_millis(), Ordering::Relaxed);
+        self.caches.deciding_since.store(clock::now().as_millis(), Ordering::Relaxed);
         let mut commits = FuturesUnordered::new();
         // The names of the rollouts in `commits`, by UID.
         let mut committing: BTreeMap<String, String> = BTreeMap::new();
@@ -324,7 +324,7 @@ impl<'a> Driver<'a> {
         if remaining.is_empty() {
             *remaining = self.caches.rollout_uids();
             remaining.extend(self.rollouts.keys().cloned());
-            commit::delete_expired_states(self.store, &self.caches.mirror, self.term_fence, clock::now_millis()).await;
+            commit::delete_expired_states(self.store, &self.caches.mirror, self.term_fence, clock::now()).await;
         }
         let to_u32 = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         *next_at = now + RESYNC_INTERVAL / to_u32(self.rollouts.len().max(1));
@@ -417,7 +417,7 @@ impl<'a> Driver<'a> {
             Ok(CommitOutcome::Unchanged) => ReconcileOutcome::Done,
             Ok(CommitOutcome::Fenced) => ReconcileOutcome::Fenced,
             Err(error) => {
-                let span = telemetry::log_span(&uid, decision.state.header.runs_started);
+                let span = telemetry::log_span(&uid, decision.state.header.runs_started.get());
                 span.in_scope(|| tracing::warn!(uid, error = with_causes(&error), "failed to commit decision"));
                 self.queue.wake_at(&uid, Instant::now() + RETRY_DELAY);
                 // The commit may have succeeded despite the error.
@@ -520,9 +520,9 @@ fn desired_revision(inputs: &Inputs) -> Option<Revision> {
 }
 
 /// Converts a wall-clock time to an `Instant`, rounding late rather than early.
-fn to_instant(at: Millis, now: Millis) -> Instant {
-    let remaining = u64::try_from(at.saturating_sub(now)).unwrap_or(0);
-    Instant::now() + Duration::from_millis(remaining.saturating_add(1))
+fn to_instant(at: Timestamp, now: Timestamp) -> Instant {
+    let remaining = at.saturating_since(now).to_duration().unwrap_or_default();
+    Instant::now() + remaining + Duration::from_millis(1)
 }
 
 #[cfg(test)]

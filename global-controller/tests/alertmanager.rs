@@ -13,7 +13,7 @@ use e2e::progress::Progress;
 use global_controller::config::remote::Secrets;
 use global_controller::status::alerts::{AlertBatch, AlertMetrics, Receiver};
 use global_controller::{Credentials, Headers, ReceiverConfig, Server, ServerTls};
-use rollout_core::{Alert, AlertKind};
+use rollout_core::{Alert, AlertKind, TimeDelta, Timestamp};
 use tokio::sync::watch;
 
 const TIMEOUT: Duration = Duration::from_mins(1);
@@ -39,11 +39,11 @@ fn receiver(alertmanager: &Alertmanager) -> Receiver {
     Receiver::new(&config, Secrets::none(), AlertMetrics::default())
 }
 
-fn now() -> i64 {
-    jiff::Timestamp::now().as_millisecond()
+fn now() -> Timestamp {
+    Timestamp::from_millis(jiff::Timestamp::now().as_millisecond())
 }
 
-fn alert(rollout: &str, since: i64, until: Option<i64>) -> Alert {
+fn alert(rollout: &str, since: Timestamp, until: Option<Timestamp>) -> Alert {
     let labels = [("alertname", "RolloutHeld"), ("rollout", rollout), ("severity", "warning")];
     Alert {
         kind: AlertKind::Held,
@@ -78,7 +78,7 @@ async fn wait_for_rollouts(alertmanager: &Alertmanager, expected: &[&str]) -> Ve
 async fn alerts_are_repeated_resolved_and_resent_after_an_outage() {
     let dir = TestDir::new("notify").unwrap();
     let alertmanager = start_alertmanager(dir.path()).await;
-    let started = now() - 60_000;
+    let started = now() - TimeDelta::from_secs(60);
     let (sender, batches) = watch::channel(batch(vec![alert("a", started, None)]));
     let notifier = tokio::spawn(receiver(&alertmanager).run(batches));
     let first = wait_for_rollouts(&alertmanager, &["a"]).await.remove(0);
@@ -112,7 +112,7 @@ async fn alerts_are_repeated_resolved_and_resent_after_an_outage() {
 async fn large_alert_set_is_sent_in_several_requests() {
     let dir = TestDir::new("many").unwrap();
     let alertmanager = start_alertmanager(dir.path()).await;
-    let started = now() - 1_000;
+    let started = now() - TimeDelta::from_secs(1);
     let names: Vec<String> = (0..700).map(|number| format!("rollout-{number:03}")).collect();
     let (_sender, batches) = watch::channel(batch(names.iter().map(|name| alert(name, started, None)).collect()));
     let notifier = tokio::spawn(receiver(&alertmanager).run(batches));

@@ -1,6 +1,7 @@
 //! Conversions between the timestamps used in decisions (milliseconds since the Unix epoch) and Kubernetes API times.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, Time};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
+pub use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
 /// Converts milliseconds since the Unix epoch to a `Time`, truncated to whole seconds as the API server does.

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use crds::{ClusterScopeRollout, Fence, GateMode, Intent, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation};
 use rollout_core::{
     Claims, Command, Decider, DesiredState, GateSettings, HubInfo, Inputs, Map, MemberInfo, Reachability,
-    ReceivedAlerts, Recovery, RolloutState, RunPhase, Samples, lint, validate,
+    ReceivedAlerts, Recovery, RolloutState, RunPhase, Samples, TimeDelta, Timestamp, lint, validate,
 };
 
 const SPEC: &str = r#"{
@@ -56,7 +56,7 @@ impl Fleet {
         };
         let inputs = Inputs {
             batch_size: rollout_core::MIN_BATCH_SIZE,
-            now: 1_767_225_600_000,
+            now: Timestamp::from_secs(1_767_225_600),
             desired: DesiredState::Present { rollout: Arc::new(validate(&object).expect("the rollout is valid")) },
             members: (0..members).map(|number| (format!("m{number:05}"), facts.clone())).collect(),
             assignments: Map::new(),
@@ -67,7 +67,7 @@ impl Fleet {
             alerts: ReceivedAlerts::new(),
             gates: Arc::new(GateSettings { when_unconfigured: GateMode::TimerOnly, ..GateSettings::default() }),
             hub_fresh: true,
-            leading_since: 0,
+            leading_since: Timestamp::EPOCH,
             hub: HubInfo::default(),
             recovery: Some(Arc::new(Recovery { epoch: 1, ..Recovery::default() })),
         };
@@ -85,7 +85,7 @@ impl Fleet {
 
     /// Makes and commits one decision. Returns true if more work remains.
     fn decide(&mut self) -> bool {
-        self.inputs.now += 1;
+        self.inputs.now += TimeDelta::from_millis(1);
         let phase = match self.state.run().map(|run| &run.phase) {
             None => 0,
             Some(RunPhase::Updating) => 1,

@@ -9,7 +9,7 @@ use crds::{ActionKind, Revision};
 use crate::analysis::GateEvaluation;
 use crate::common::format;
 use crate::recovery::is_store_behind;
-use crate::{DesiredState, Finding, GateHold, Inputs, RollbackCheck, RolloutState, Run, RunId, RunPhase, WaitingOn};
+use crate::{RunNumber, DesiredState, Finding, GateHold, Inputs, RollbackCheck, RolloutState, Run, RunId, RunPhase, WaitingOn};
 
 /// The message for a rejected action: the reason, and what to do instead.
 pub(crate) struct Rejection(pub String);
@@ -217,7 +217,7 @@ pub(crate) enum Waiver {
 
 /// Returns the effect of resuming the run with this number. `waiting` is what it waits for, if it is in progress.
 pub(crate) fn check_resume(
-    number: i64,
+    number: RunNumber,
     waiting: Option<&WaitingOn>,
     state: &RolloutState,
 ) -> Result<ResumeEffect, Rejection> {

@@ -30,7 +30,7 @@ use crds::{GateMode, Payload};
 
 use crate::model::claims::targets_of;
 use crate::{
-    Address, Analysis, GateSettings, MemberPhase, Millis, Pipeline, Rollout, RolloutState, Run, TemplateProblem,
+    Address, Analysis, GateSettings, MemberPhase, Pipeline, Rollout, RolloutState, Run, TemplateProblem, TimeDelta,
 };
 
 pub(crate) use control_group::MAX_COMPARED;
@@ -41,7 +41,7 @@ pub(crate) use verdict::{GateEvaluation, find_step_delay};
 
 /// How long after a pause a metric with data may stay undecided before the run is on hold. At one request per second, an
 /// unlucky cluster of a good release needs several minutes.
-const UNDECIDED_GRACE_MILLIS: Millis = 900_000;
+const UNDECIDED_GRACE: TimeDelta = TimeDelta::from_mins(15);
 
 /// Ends the description of a failure that holds an earlier run of a pipeline instead of rejecting it.
 const AMBIGUOUS_SUFFIX: &str =

@@ -1,4 +1,6 @@
-//! Collections and message formatting.
+//! Collections, times, run IDs and message formatting.
 
 pub(crate) mod format;
+pub(crate) mod run_id;
 pub(crate) mod short_list;
+pub(crate) mod time;

@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 
 use baseline::Discovery;
 
-use crate::{Address, AlertRule, CheckTemplate, Condition, Instrumentation, Origin, QueryTarget, Template};
+use crate::{Address, AlertRule, CheckTemplate, Condition, Instrumentation, Origin, QueryTarget, Template, TimeDelta};
 
 /// The name of the metric defined by `analysis.successRate` or by the controller configuration.
 pub const SUCCESS_RATE: &str = "success-rate";
@@ -358,8 +358,8 @@ impl Default for AnalysisSchedule {
 }
 
 impl AnalysisSchedule {
-    pub(crate) fn interval_millis(self) -> i64 {
-        i64::from(self.interval_seconds.max(1)) * 1000
+    pub(crate) fn interval(self) -> TimeDelta {
+        TimeDelta::from_secs(self.interval_seconds.max(1).into())
     }
 
     /// Returns the full `{{window}}` of a success rate. `increase` needs two samples, and the default scrape interval of
@@ -373,8 +373,12 @@ impl AnalysisSchedule {
         self.interval_seconds.saturating_mul(10).clamp(120, 300)
     }
 
-    pub(crate) fn initial_delay_millis(self) -> i64 {
-        i64::from(self.initial_delay_seconds) * 1000
+    pub(crate) fn rate_window(self) -> TimeDelta {
+        TimeDelta::from_secs(self.rate_window_seconds())
+    }
+
+    pub(crate) fn initial_delay(self) -> TimeDelta {
+        TimeDelta::from_secs(self.initial_delay_seconds.into())
     }
 
     /// Returns the longest range that a query can read by the end of a pause without holding the run, in seconds.

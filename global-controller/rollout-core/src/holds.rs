@@ -23,12 +23,12 @@ use crate::progress::view::{RolloutView, RunView};
 use crate::recovery::hub::missing_hold_end;
 use crate::recovery::is_store_behind;
 use crate::{
-    DesiredState, Inputs, MemberPhase, Millis, PayloadDescription, RollbackCheck, Rollout, RolloutState, Run, RunId,
-    RunPhase, ShortList, WaitingOn, detect_hub_restore, is_missing, select_members,
+    DesiredState, Inputs, MemberPhase, PayloadDescription, RollbackCheck, Rollout, RolloutState, Run, RunId, RunNumber,
+    RunPhase, ShortList, TimeDelta, Timestamp, WaitingOn, detect_hub_restore, is_missing, select_members,
 };
 
 /// The time without a response after which a watch is stale.
-const STALE_MILLIS: Millis = 30_000;
+const STALE_AFTER: TimeDelta = TimeDelta::from_secs(30);
 
 /// Returns whether the stored records can be trusted to judge members and to roll them back (rules 42 and 43).
 pub(crate) fn may_roll_back(state: &RolloutState, inputs: &Inputs) -> bool {
@@ -98,7 +98,7 @@ pub(crate) fn may_start(
     // Only the first run waits for all claims. A later one continues as long as no approval depends on a contested member.
     let availability = ClaimAvailability::of(rollout, &selection.members, &inputs.claims);
     let contested = availability.contested_members();
-    let needs_all = state.header.runs_started == 0 || contested.len() == selection.members.len();
+    let needs_all = state.header.runs_started == RunNumber::NONE || contested.len() == selection.members.len();
     let is_accepted = state.accepted_revision() == Some(next.revision());
     let is_irreplaceable = !is_accepted
         && has_irreplaceable_member(state, rollout, &selection.members, inputs, |name| {
@@ -160,8 +160,8 @@ pub(crate) fn may_advance(view: RunView<'_>) -> Result<&Rollout, WaitingOn> {
     let RunView { run, rollout: RolloutView { inputs, .. } } = view;
     let rollout = may_observe(view)?;
     if rollout.paused {
-        let remaining_millis = run.phase.clock().map(|clock| clock.remaining_millis(inputs.now));
-        return Err(WaitingOn::Paused { remaining_millis });
+        let remaining = run.phase.clock().map(|clock| clock.remaining(inputs.now));
+        return Err(WaitingOn::Paused { remaining });
     }
     if view.rollout.state.plan.is_empty() {
         return Err(members::no_members(view, rollout));
@@ -275,14 +275,14 @@ fn check_hub(inputs: &Inputs) -> Result<(), WaitingOn> {
     if inputs.hub_fresh {
         return Ok(());
     }
-    Err(WaitingOn::HubUnreachable { is_new_leader: inputs.now < inputs.leading_since + STALE_MILLIS })
+    Err(WaitingOn::HubUnreachable { is_new_leader: inputs.now < inputs.leading_since + STALE_AFTER })
 }
 
 fn check_timer(view: RunView<'_>) -> Result<(), WaitingOn> {
     let run = view.run;
     let Some(clock) = run.phase.clock() else { return Ok(()) };
     let Some(until) = run.phase.ends_at() else { return Err(WaitingOn::Decision) };
-    if clock.remaining_millis(view.rollout.inputs.now) == 0 {
+    if clock.remaining(view.rollout.inputs.now) == TimeDelta::ZERO {
         return Ok(());
     }
     // A user who must delete pods should learn that now, and not at the end of the pause.
@@ -294,7 +294,7 @@ fn check_timer(view: RunView<'_>) -> Result<(), WaitingOn> {
 }
 
 /// Returns the waiting reason for a gate that has failed or whose timer has expired.
-fn gate_reason(gate: &GateEvaluation, now: Millis) -> WaitingOn {
+fn gate_reason(gate: &GateEvaluation, now: Timestamp) -> WaitingOn {
     let is_hold = gate.failure().is_some() || gate.is_hold(now);
     WaitingOn::Gate { verdict: gate.verdict, text: gate.text.clone(), is_hold }
 }

@@ -58,7 +58,9 @@ pub use analysis::preflight::Finding;
 pub use analysis::request::{DueMeasurements, MeasurementRequest};
 pub use analysis::schedule::measurements_due;
 pub use analysis::{MissingSource, SourceKind};
+pub use common::run_id::{RunId, RunNumber};
 pub use common::short_list::{MAX_CLUSTERS_IN_STATUS, ShortList};
+pub use common::time::{TimeDelta, Timestamp};
 pub use decide::{Decider, decide};
 pub use gate::address::{Address, AddressError, Origin};
 pub use gate::alerts::{AlertRule, LOST_ALERTS_PREFIX, ReceivedAlert, ReceivedAlerts, WatchdogRule};
@@ -132,9 +134,3 @@ pub use validate::strategy::resolve_references;
 pub use validate::templates::resolve_policy_analysis;
 pub use validate::{validate, validate_with_artifact};
 pub use waiting::{PayloadDescription, WaitingOn};
-
-/// Milliseconds since the Unix epoch.
-pub type Millis = i64;
-
-/// Identifies a run together with its successors. It is the number of the first of them.
-pub type RunId = i64;

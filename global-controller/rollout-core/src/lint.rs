@@ -237,8 +237,8 @@ fn lint_limits(view: RunView<'_>, index: usize, violations: &mut Violations) {
 
 fn lint_member(name: &str, record: &MemberRecord, state: &RolloutState, violations: &mut Violations) {
     let latest = state.header.runs_started;
-    violations.require(record.run <= latest, || {
-        format!("{name} refers to run {}, but the latest run is {latest}", record.run)
+    violations.require(!record.run.started_after(latest), || {
+        format!("{name} refers to run {}, but the latest run is {latest}", record.run.first_number())
     });
     if !record.phase.is_unassigned() {
         violations.require(record.restore_point.is_some(), || {

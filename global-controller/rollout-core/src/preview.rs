@@ -26,7 +26,8 @@ use crate::planning::approvals::order_canaries_first;
 use crate::planning::dependencies::prerequisites;
 use crate::planning::next_run::{NextRun, build_run, next_run};
 use crate::{
-    DesiredState, Inputs, Metric, Payload, Prerequisites, Rollout, RolloutState, Rule, Run, WaitingOn, select_members,
+    DesiredState, Inputs, Metric, Payload, Prerequisites, Rollout, RolloutState, Rule, Run, Timestamp, WaitingOn,
+    select_members,
 };
 
 pub use backtest::{BacktestOutcome, GateBacktest};
@@ -312,7 +313,7 @@ fn reason_blocking_start(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &
     let mut settled = state.clone();
     settled.runs.retain(|run| run.phase != crate::RunPhase::RollingBack);
     settled.header.prerequisites =
-        prerequisites(state, rollout, inputs).map(|one| Prerequisites { not_before: 0, ..one });
+        prerequisites(state, rollout, inputs).map(|one| Prerequisites { not_before: Timestamp::EPOCH, ..one });
     may_start(NextRun::New(payload), rollout, &settled, inputs).err()
 }
 
@@ -363,7 +364,7 @@ impl Wave {
             let (seconds, member) = (analysis.min_duration_seconds, members.first().copied());
             let period = format!("for at least {}, required by policy {policy}", format::duration(seconds.into()));
             let metrics = analysis.gate.metrics.iter().map(|metric| {
-                let gate = Some(crate::GateId { run: self.run.number, step: 0, started_at: 0 });
+                let gate = Some(crate::GateId { run: self.run.number, step: 0, started_at: Timestamp::EPOCH });
                 let scope = QueryScope { rollout: "", member, window_seconds: seconds.into(), gate };
                 let queries = self.run.render_metric(metric, scope, inputs).unwrap_or_default();
                 PlannedMetric {

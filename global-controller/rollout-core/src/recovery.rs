@@ -16,8 +16,7 @@ use crds::{
 
 use crate::planning::promotion::MAX_ACTIVE_RUNS;
 use crate::{
-    Cause, Failure, Inputs, Payload, Pipeline, Recovery, RevisionEvent, RolloutState, Run, RunId, RunPhase, Stage,
-    select_members,
+    Cause, Failure, Inputs, Payload, Pipeline, Recovery, RevisionEvent, RolloutState, Run, RunId, RunNumber, RunPhase, Stage, select_members,
 };
 
 use checkpoint::{Checkpoint, SavedRun};
@@ -27,9 +26,11 @@ pub(crate) use member::{AdoptedMember, adopt_member};
 /// later run.
 pub(crate) fn needs_adoption(state: &RolloutState, recovery: &Recovery) -> bool {
     let header = &state.header;
-    let has_runs = header.runs_started > 0 || recovery.status.run > 0;
-    let has_later_run =
-        recovery.assignments.values().any(|assignment| assignment.spec.rollout.run > header.runs_started);
+    let has_runs = header.runs_started > RunNumber::NONE || recovery.status.run > 0;
+    let has_later_run = recovery
+        .assignments
+        .values()
+        .any(|assignment| RunNumber::new(assignment.spec.rollout.run) > header.runs_started);
     (has_runs && header.epoch != recovery.epoch) || has_later_run
 }
 
@@ -41,7 +42,7 @@ pub fn is_recovering(state: &RolloutState, inputs: &Inputs) -> bool {
 /// Returns whether the stored records may be behind the members or the hub. Nothing is adopted while the hub is on
 /// hold, so the records then stay behind.
 pub(crate) fn is_store_behind(state: &RolloutState, inputs: &Inputs) -> bool {
-    let is_status_ahead = |recovery: &Recovery| recovery.status.run > state.header.runs_started;
+    let is_status_ahead = |recovery: &Recovery| RunNumber::new(recovery.status.run) > state.header.runs_started;
     has_adoption_work(state, inputs) || inputs.recovery.as_deref().is_some_and(is_status_ahead)
 }
 
@@ -66,11 +67,12 @@ pub(crate) fn adopt_state(stored: &RolloutState, recovery: &Recovery, inputs: &I
     let status = &recovery.status;
     let mut state = stored.clone();
     state.header.epoch = recovery.epoch;
-    state.header.settled_run = state.header.settled_run.max(status.settled_run.min(status.run));
+    state.header.settled_run = state.header.settled_run.max(RunNumber::new(status.settled_run.min(status.run)));
     state.header.strategy_has_approvals |= status.strategy_has_approvals;
     if is_status_newer(stored, status) {
-        let Checkpoint { runs, revisions, unlocated_members, .. } = Checkpoint::decode(status);
-        state.header.runs_started = status.run;
+        let Checkpoint { runs, revisions, unlocated_members, .. } =
+            Checkpoint::decode(status);
+        state.header.runs_started = RunNumber::new( status.run);
         state.header.revisions = revisions;
         state.header.unlocated.add_deselected(&unlocated_members);
         state.runs = runs.iter().filter_map(|saved| restore_run(saved, stored, recovery, inputs)).collect();
@@ -93,7 +95,7 @@ pub(crate) fn adopt_state(stored: &RolloutState, recovery: &Recovery, inputs: &I
     state.header.unlocated.revisions = state.header.revisions.unaccepted().cloned().chain(unfinished).collect();
     let is_finished = state.run().is_some_and(Run::is_finished)
         && matches!(status.phase, Some(Phase::Succeeded | Phase::RolledBack | Phase::Failed));
-    if !(is_finished && recovery.is_current && status.run == state.header.runs_started) {
+    if !(is_finished && recovery.is_current && RunNumber::new(status.run) == state.header.runs_started) {
         state.header.rebuilt_at = Some(inputs.now);
     }
     state
@@ -131,7 +133,8 @@ pub(crate) fn is_status_newer(stored: &RolloutState, status: &ClusterScopeRollou
     let header = &stored.header;
     let lacks_rollback = status.accepted_revision.as_ref().is_some_and(|one| header.revisions.is_quarantined(one));
     let is_adopted = header.rebuilt_at.is_some() && status.checkpoint.is_empty();
-    status.run > header.runs_started || (status.run == header.runs_started && !lacks_rollback && !is_adopted)
+    RunNumber::new(status.run) > header.runs_started
+        || (RunNumber::new(status.run) == header.runs_started && !lacks_rollback && !is_adopted)
 }
 
 /// Adds the run that a member shows and the status did not know yet. It is at its beginning, and keeps the pending approvals if it
@@ -139,7 +142,7 @@ pub(crate) fn is_status_newer(stored: &RolloutState, status: &ClusterScopeRollou
 fn adopt_later_run(state: &mut RolloutState, recovery: &Recovery, inputs: &Inputs) {
     let specs = recovery.assignments.values().map(|assignment| &assignment.spec);
     let Some(spec) = specs.max_by_key(|spec| (spec.rollout.run, spec.fence)) else { return };
-    let number = spec.rollout.run;
+    let number = RunNumber::new(spec.rollout.run);
     if state.run().is_some() && number <= state.header.runs_started {
         return;
     }
@@ -163,7 +166,7 @@ fn adopt_later_run(state: &mut RolloutState, recovery: &Recovery, inputs: &Input
     run.rules = inputs.desired.rollout().map_or(run.rules, |rollout| rollout.failures);
     run.gating.defaults = Some(inputs.gates.defaults(None, run.pipeline.needs_source()));
     run.enter_stage(0);
-    supersede_runs(state, number, inputs);
+    supersede_runs(state, run.id, inputs);
     state.runs.retain(|run| run.is_accepted() || !run.is_rolled_back());
     state.runs.push(run);
 }

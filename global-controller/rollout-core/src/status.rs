@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crds::{
     ClusterScopeRolloutStatus, Counts, GateMode, GateStatus, IMPLICIT_STAGE, Phase, PinnedStrategy, PinnedTemplate,
     Revision, RevisionStatus, RollbackStatus, RunStatus, RunningRevision, StagePhase, StageStatus, Verdict,
-    micro_time_from_millis, time_from_millis,
+    micro_time_from_millis,
 };
 
 use crate::analysis::GateEvaluation;
@@ -30,8 +30,8 @@ use crate::progress::tally::Tally;
 use crate::progress::view::{RolloutView, RunView};
 use crate::recovery::checkpoint::Checkpoint;
 use crate::{
-    Cause, Inputs, MemberPhase, MemberProblem, QueryEvidence, RolloutState, Run, RunPhase, StageProgress, WaitingOn,
-    select_members, strategy_key,
+    Cause, Inputs, MemberPhase, MemberProblem, QueryEvidence, RolloutState, Run, RunPhase, StageProgress, Timestamp,
+    WaitingOn, select_members, strategy_key,
 };
 use actions::AvailableActions;
 
@@ -145,7 +145,7 @@ impl StatusView<'_> {
             observed_generation: self.inputs().desired.generation(),
             conditions: Vec::new(),
             phase: Some(self.phase()),
-            run: run.map_or(0, |run| run.number),
+            run: run.map_or(0, |run| run.number.get()),
             stage: run
                 .filter(|run| run.stage().members > 0 || !run.is_finished())
                 .map_or("", Run::stage_name)
@@ -180,12 +180,12 @@ impl StatusView<'_> {
             revisions: self.revisions(),
             accepted_revision: self.state().accepted_revision().cloned(),
             quarantined_revisions: self.state().header.revisions.quarantined().cloned().collect(),
-            settled_run: self.state().header.settled_run,
+            settled_run: self.state().header.settled_run.get(),
             checkpoint: Checkpoint::encode(self.state(), self.inputs()),
             waiting_on: self.waiting.as_ref().map(|waiting| waiting.status(self.name(), self.inputs())),
             gate: self.gate_status(),
-            started_at: run.map(|run| time_from_millis(run.started_at)),
-            finished_at: run.and_then(|run| run.finished_at).map(time_from_millis),
+            started_at: run.map(|run| run.started_at.to_time()),
+            finished_at: run.and_then(|run| run.finished_at).map(Timestamp::to_time),
             clusters: clusters::clusters_needing_attention(self),
         }
     }
@@ -209,7 +209,7 @@ impl StatusView<'_> {
         let passed = run.stages.iter().filter(|stage| stage.has_succeeded());
         RunStatus {
             passed_stages: passed.map(|stage| stage.name.clone()).collect(),
-            run: run.number,
+            run: run.number.get(),
             revision: run.revision.clone(),
             version: run.payload.info.version.clone(),
             stage: run.stage_name().to_owned(),
@@ -282,7 +282,7 @@ impl StatusView<'_> {
         Some(RollbackStatus {
             revision: run.revision.clone(),
             previous_revision: self.state().previous_revision().cloned(),
-            window_ends_at: run.window_ends_at().map(time_from_millis),
+            window_ends_at: run.window_ends_at().map(Timestamp::to_time),
         })
     }
 
@@ -486,7 +486,7 @@ impl StatusView<'_> {
             verdict,
             message: format::truncate_middle(&format::capitalize(&message), 512),
             queries: evidence.queries,
-            measured_at: (evidence.at > 0).then(|| micro_time_from_millis(evidence.at)),
+            measured_at: (evidence.at > Timestamp::EPOCH).then(|| micro_time_from_millis(evidence.at.as_millis())),
             warnings: state.run().map(|run| gate_warnings(run, &inputs.samples, inputs)).unwrap_or_default(),
         })
     }

@@ -5,11 +5,8 @@
 
 use crds::Revision;
 
-use crate::model::presence::Presence;
-use crate::{
-    ClusterContent, FormerMember, Inputs, MemberPhase, MemberRecord, Millis, Quarantine, RolloutState, Run, RunPhase,
-    Standing, targets_of,
-};
+use crate::{ClusterContent, FormerMember, Inputs, MemberPhase, MemberRecord, Quarantine, RolloutState, Run, RunPhase, Standing, Timestamp, targets_of};
+use crate::model::presence::{Presence};
 
 /// What a member should run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,7 +111,7 @@ impl<'a> Member<'a> {
         let is_overdue = self.rollback_deadline().is_some_and(|deadline| deadline <= self.inputs.now);
         match (record.phase, update) {
             (MemberPhase::RollingBack { .. }, Some(run))
-                if is_overdue && run.number > record.run && run.id != record.run =>
+                if is_overdue && run.started_after(record.run) && run.id != record.run =>
             {
                 None
             }
@@ -179,7 +176,7 @@ impl<'a> Member<'a> {
         }
         // If v4 has superseded v3, a member at v3 waits for v4. The accepted v2 does not take it back.
         if run.is_accepted()
-            && record.run > run.number
+            && record.run.started_after(run.number)
             && record.content.revisions().any(|revision| state.standing(revision).is_untrusted())
         {
             return Keep;
@@ -285,7 +282,7 @@ impl<'a> Member<'a> {
     }
 
     pub fn has_failed_in(&self, run: &Run) -> bool {
-        self.record.is_some_and(|record| record.failed_in == run.id)
+        self.record.is_some_and(|record| record.failed_in == Some(run.id))
     }
 
     /// Returns whether `run` has begun to replace what the member runs.
@@ -300,9 +297,9 @@ impl<'a> Member<'a> {
     }
 
     /// Returns the time at which the rollback of a reachable member is overdue. It could not report while there was no leader.
-    pub fn rollback_deadline(&self) -> Option<Millis> {
+    pub fn rollback_deadline(&self) -> Option<Timestamp> {
         let MemberPhase::RollingBack { since } = self.record?.phase else { return None };
-        let deadline = since.max(self.inputs.leading_since) + self.state.run()?.rules.deadline_millis();
+        let deadline = since.max(self.inputs.leading_since) + self.state.run()?.rules.progress_deadline();
         self.inputs.is_reachable(self.name).then_some(deadline)
     }
 }

@@ -21,12 +21,13 @@ use std::ops::RangeInclusive;
 
 use crds::{
     ClusterScopeRollout, ClusterScopeRolloutSpec, ClusterSelector, Content, IntOrPercent, ManifestBundle, OnDrift,
-    RevisionInfo, SelectorOperator, SelectorRequirement, is_dns_label, millis_from_time, truncate_middle,
-    version_of_images,
+    RevisionInfo, SelectorOperator, SelectorRequirement, is_dns_label, truncate_middle, version_of_images,
 };
 
 use crate::model::content::is_valid_image;
-use crate::{FailureRules, FieldLimit, JsonSize, MAX_PAST_RUNS, OnConflict, Payload, Problem, ProblemScope, Rollout};
+use crate::{
+    FailureRules, FieldLimit, JsonSize, MAX_PAST_RUNS, OnConflict, Payload, Problem, ProblemScope, Rollout, Timestamp,
+};
 
 /// The maximum number of named targets. Larger fleets select by label.
 const MAX_TARGETS: usize = 512;
@@ -101,7 +102,7 @@ pub fn validate_with_artifact(
         name,
         uid,
         generation: object.metadata.generation.unwrap_or_default(),
-        created_at: object.metadata.creation_timestamp.as_ref().map_or(0, millis_from_time),
+        created_at: object.metadata.creation_timestamp.as_ref().map_or(Timestamp::EPOCH, Timestamp::from_time),
         payload: payload.map(Payload::new),
         hooks: summary.hooks,
         targets,

@@ -9,12 +9,12 @@ mod problems;
 
 use std::collections::BTreeMap;
 
-use crds::{PlanResponse, Reason, Revision, Verdict, WaitingOnStatus, time_from_millis};
+use crds::{PlanResponse, Reason, Revision, Verdict, WaitingOnStatus};
 
 use crate::analysis::GateEvaluation;
 use crate::{
-    DependencyWait, Finding, GateHold, Inputs, MemberProblem, Millis, MissingSource, Opening, PolicyBlock, Problem,
-    Run, ShortList, TemplateProblem,
+    DependencyWait, Finding, GateHold, Inputs, MemberProblem, MissingSource, Opening, PolicyBlock, Problem, Run,
+    RunNumber, ShortList, TemplateProblem, TimeDelta, Timestamp,
 };
 
 /// The text shown for a member whose agent has not reported on its assignment.
@@ -41,12 +41,12 @@ pub enum WaitingOn {
     /// The rollout disappeared from the hub, and the controller did not observe its deletion.
     RolloutMissing {
         /// The time from which the rollout counts as deleted.
-        until: Millis,
+        until: Timestamp,
     },
     /// The store was lost or rewound during a run, and an operator must decide how to continue.
     StoreRebuilt {
         /// The number and revision of the run, if known.
-        run: Option<(i64, Revision)>,
+        run: Option<(RunNumber, Revision)>,
         /// Members that have not uploaded their assignments yet.
         unknown: ShortList<String>,
     },
@@ -144,8 +144,8 @@ pub enum WaitingOn {
     },
     /// A user paused the rollout.
     Paused {
-        /// The time remaining in the interrupted pause or soak, in milliseconds.
-        remaining_millis: Option<i64>,
+        /// The time remaining in the interrupted pause or soak.
+        remaining: Option<TimeDelta>,
     },
     /// The watch on the hub API server is stale.
     HubUnreachable {
@@ -210,7 +210,7 @@ pub enum WaitingOn {
         /// The members and their latest reports.
         members: ShortList<MemberProblem>,
         /// The earliest time at which one of the members fails.
-        until: Option<Millis>,
+        until: Option<Timestamp>,
         /// Whether a member that fails is rolled back.
         auto_rollback: bool,
     },
@@ -289,14 +289,14 @@ pub enum WaitingOn {
         /// The members and their latest reports.
         members: ShortList<MemberProblem>,
         /// The earliest progress deadline among the members, or `None` if no deadline is running.
-        until: Option<Millis>,
+        until: Option<Timestamp>,
         /// Whether a failed member is rolled back automatically.
         auto_rollback: bool,
     },
     /// A step is in its pause.
     Pause {
         /// The time at which the pause ends.
-        until: Millis,
+        until: Timestamp,
         /// The number of members updated so far.
         members: usize,
     },
@@ -318,7 +318,7 @@ pub enum WaitingOn {
     /// The run is in the soak of a stage.
     Soak {
         /// The time at which the soak ends.
-        until: Millis,
+        until: Timestamp,
         /// The number of members, all of which are updated.
         members: usize,
     },
@@ -357,7 +357,7 @@ pub enum WaitingOn {
         /// The evidence, which names the policy.
         text: String,
         /// The time at which `minDuration` ends on all members that are being measured.
-        until: Option<Millis>,
+        until: Option<Timestamp>,
     },
     /// A Job has ended without evidence, and does not run again until a user retries.
     CheckInconclusive {
@@ -405,7 +405,7 @@ impl WaitingOn {
     }
 
     /// Returns the waiting reason for the worst `result` of the members that have yet to pass the analysis of a policy.
-    pub(crate) fn of_policy(result: GateEvaluation, until: Option<Millis>, now: Millis) -> Self {
+    pub(crate) fn of_policy(result: GateEvaluation, until: Option<Timestamp>, now: Timestamp) -> Self {
         if result.failure().is_none() && (result.needs_retry || result.is_hold(now)) {
             return Self::PolicyAnalysis { verdict: result.verdict, text: result.text, until: None };
         }
@@ -496,7 +496,7 @@ impl WaitingOn {
 
     /// Returns the waiting reason in the form used by the status and by plans.
     pub(crate) fn status(&self, rollout: &str, inputs: &Inputs) -> WaitingOnStatus {
-        let until = self.until().map(time_from_millis);
+        let until = self.until().map(Timestamp::to_time);
         WaitingOnStatus { reason: self.reason(), message: self.message_with_problem(rollout, inputs), until }
     }
 
@@ -538,7 +538,7 @@ impl WaitingOn {
     }
 
     /// Returns the time at which the wait ends without intervention, if any.
-    pub fn until(&self) -> Option<Millis> {
+    pub fn until(&self) -> Option<Timestamp> {
         match self {
             Self::Pause { until, .. } | Self::Soak { until, .. } => Some(*until),
             Self::PolicyAnalysis { until, .. }

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use crds::{BackTest, BackTestExample, BackTestedGate, QueryResult, Verdict, time_from_millis};
-use rollout_core::{GateBacktest, Measurement, MeasurementRequest, Millis, Sample, SampleKey, Samples};
+use crds::{BackTest, BackTestExample, BackTestedGate, QueryResult, Verdict};
+use rollout_core::{GateBacktest, Measurement, MeasurementRequest, Sample, SampleKey, Samples, TimeDelta, Timestamp};
 
 use super::prometheus::{source_query, to_query_result};
 use crate::analysis::{EvalTimes, SourceQuery, Sources, run_queries};
@@ -21,30 +21,30 @@ const MAX_PAUSES: i64 = 100;
 /// Number of example pauses reported for each verdict other than `Pass`.
 const MAX_EXAMPLES: usize = 3;
 
-/// The evenly spaced start times of a gate's simulated pauses: `count` of them, `step` milliseconds apart.
+/// The evenly spaced start times of a gate's simulated pauses: `count` of them, `step` apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct PauseStarts {
-    first: Millis,
-    step: Millis,
+    first: Timestamp,
+    step: TimeDelta,
     count: i64,
 }
 
-/// Query results of one gate, keyed by (offset into the pause in milliseconds, series).
+/// Query results of one gate, keyed by (offset into the pause, series).
 ///
 /// Each value is indexed by query and then by pause, or holds the reason why the series was not queried.
-type GateResults = BTreeMap<(Millis, SampleKey), Result<Vec<Vec<QueryResult>>, String>>;
+type GateResults = BTreeMap<(TimeDelta, SampleKey), Result<Vec<Vec<QueryResult>>, String>>;
 
 /// Back-tests `gates`, given as (step number, gate), over the `window_seconds` before `now`.
 pub(crate) async fn run(
     sources: &Sources,
     gates: Vec<(usize, GateBacktest)>,
     window_seconds: i64,
-    now: Millis,
+    now: Timestamp,
 ) -> BackTest {
-    let from = now - window_seconds * 1000;
+    let from = now - TimeDelta::from_secs(window_seconds);
     let mut backtest = BackTest {
-        from: time_from_millis(from),
-        to: time_from_millis(now),
+        from: from.to_time(),
+        to: now.to_time(),
         gates: Vec::new(),
         notes: gates.iter().flat_map(|(step, gate)| gate_notes(*step, gate, window_seconds)).collect(),
     };
@@ -66,28 +66,28 @@ pub(crate) async fn run(
 
 impl PauseStarts {
     /// Spreads non-overlapping pauses evenly over the window. Returns `None` if not even one pause fits.
-    fn spread(pause_seconds: i64, window_seconds: i64, now: Millis) -> Option<Self> {
+    fn spread(pause_seconds: i64, window_seconds: i64, now: Timestamp) -> Option<Self> {
         let count = (window_seconds / pause_seconds.max(1)).min(MAX_PAUSES);
         let step = if count > 1 { (window_seconds - pause_seconds) / (count - 1) } else { 1 };
         // Prometheus is queried at whole seconds.
-        let first = now.div_euclid(1000) - window_seconds;
-        (count > 0).then_some(Self { first: first * 1000, step: step * 1000, count })
+        let first = now.as_secs() - window_seconds;
+        (count > 0).then_some(Self { first: Timestamp::from_secs(first), step: TimeDelta::from_secs(step), count })
     }
 
-    fn times(self) -> impl Iterator<Item = Millis> {
-        (0..self.count).map(move |index| self.first + index * self.step)
+    fn times(self) -> impl Iterator<Item = Timestamp> {
+        (0..self.count).map(move |index| self.first + self.step * index)
     }
 }
 
 /// Runs the queries for all pauses, one offset at a time.
 async fn query_history(sources: &Sources, gate: &GateBacktest, starts: PauseStarts) -> GateResults {
-    let mut by_time: BTreeMap<Millis, Vec<MeasurementRequest>> = BTreeMap::new();
+    let mut by_time: BTreeMap<Timestamp, Vec<MeasurementRequest>> = BTreeMap::new();
     for request in gate.requests(starts.first) {
         by_time.entry(request.at).or_default().push(request);
     }
     let mut results = GateResults::new();
     for (at, requests) in by_time {
-        let times = EvalTimes::Range { first: at, step: starts.step, count: starts.count };
+        let times = EvalTimes::Range { first: at.as_millis(), step: starts.step.as_millis(), count: starts.count };
         let valid = requests.iter().filter(|request| request.range_violation.is_none());
         let queries: Vec<SourceQuery<'_>> =
             valid.flat_map(|request| &request.queries).filter_map(|query| source_query(query, times)).collect();
@@ -133,7 +133,7 @@ fn evaluate_pauses(step: usize, gate: &GateBacktest, starts: PauseStarts, result
         };
         *count += 1;
         if *count <= MAX_EXAMPLES {
-            let (started_at, verdict, message) = (time_from_millis(started_at), evaluated.verdict, evaluated.detail);
+            let (started_at, verdict, message) = (started_at.to_time(), evaluated.verdict, evaluated.detail);
             gate_result.examples.push(BackTestExample { started_at, verdict, message });
         }
     }
@@ -143,7 +143,7 @@ fn evaluate_pauses(step: usize, gate: &GateBacktest, starts: PauseStarts, result
 fn lookup_samples(
     request: &MeasurementRequest,
     previous: &Samples,
-    (offset, pause): (Millis, usize),
+    (offset, pause): (TimeDelta, usize),
     results: &GateResults,
 ) -> Option<(SampleKey, Sample)> {
     match results.get(&(offset, request.key.clone())) {
@@ -206,15 +206,17 @@ fn gate_notes(step: usize, gate: &GateBacktest, window_seconds: i64) -> Vec<Stri
 mod tests {
     use super::*;
 
-    const NOW: Millis = 1_767_225_600_500;
+    const NOW: Timestamp = Timestamp::from_millis(1_767_225_600_500);
 
     #[test]
     fn pauses_are_spread_over_the_window_without_overlap() {
         let starts = PauseStarts::spread(300, 86_400, NOW);
         let Some(starts @ PauseStarts { step, count: 100, .. }) = starts else { panic!("{starts:?}") };
-        assert!(step >= 300_000);
-        let all: Vec<Millis> = starts.times().collect();
-        assert!(all.iter().all(|at| at % 1000 == 0 && *at >= NOW - 86_401_000 && at + 300_000 <= NOW));
+        assert!(step >= TimeDelta::from_secs(300));
+        let all: Vec<Timestamp> = starts.times().collect();
+        assert!(all.iter().all(|at| at.as_millis() % 1000 == 0
+            && *at >= NOW - TimeDelta::from_secs(86_401)
+            && *at + TimeDelta::from_secs(300) <= NOW));
         assert_eq!(PauseStarts::spread(300, 900, NOW).map(|starts| starts.count), Some(3));
         assert_eq!(PauseStarts::spread(300, 300, NOW).map(|starts| starts.count), Some(1));
         assert_eq!(PauseStarts::spread(300, 299, NOW), None);

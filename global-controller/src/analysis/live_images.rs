@@ -92,7 +92,7 @@ async fn ask_members(
 
 async fn ask_member(measurer: &Measurer, tenant: &str, lookup: &ImageLookup) -> Option<String> {
     let queries = vec![ProviderQuery::Images(Box::new(lookup.workload.clone()))];
-    let results = measurer.agent_queries(tenant).send(&lookup.member, queries, clock::now_millis()).await;
+    let results = measurer.agent_queries(tenant).send(&lookup.member, queries, clock::now()).await;
     match results.ok()?.pop()? {
         QueryResult::Finished(Verdict::Pass, images) if images.len() <= MAX_ANSWER_BYTES => Some(images),
         _ => None,

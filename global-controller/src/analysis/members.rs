@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crds::{AgentInfo, ProviderQuery, QueryResult};
-use rollout_core::{Millis, Query};
+use rollout_core::{Query, Timestamp};
 use tokio::time::Instant;
 
 use super::QueryMetrics;
@@ -25,7 +25,7 @@ pub(crate) struct AgentQueries<'a> {
 
 impl AgentQueries<'_> {
     /// Runs the queries, given as (member, query), and returns their results in order. Each member gets one message.
-    pub async fn run(&self, queries: &[(&str, &Query)], at: Millis) -> Vec<QueryResult> {
+    pub async fn run(&self, queries: &[(&str, &Query)], at: Timestamp) -> Vec<QueryResult> {
         let mut results = BTreeMap::new();
         let mut by_member: BTreeMap<&str, Vec<(usize, ProviderQuery)>> = BTreeMap::new();
         // Many series can ask the same of one control member. Each query gets the result of its first copy.
@@ -62,14 +62,14 @@ impl AgentQueries<'_> {
         &self,
         member: &str,
         queries: Vec<ProviderQuery>,
-        at: Millis,
+        at: Timestamp,
     ) -> Result<Vec<QueryResult>, MemberQueryError> {
-        let handle = self.pending.start_query(member, self.tenant, queries, at, Instant::now())?;
+        let handle = self.pending.start_query(member, self.tenant, queries, at.as_millis(), Instant::now())?;
         self.caches.streams.wake(member);
         handle.results(QUERY_TIMEOUT).await
     }
 
-    async fn run_batch(&self, member: &str, queries: Vec<ProviderQuery>, at: Millis) -> Vec<QueryResult> {
+    async fn run_batch(&self, member: &str, queries: Vec<ProviderQuery>, at: Timestamp) -> Vec<QueryResult> {
         let (started, count) = (Instant::now(), queries.len());
         let results = match self.send(member, queries, at).await {
             Ok(results) if results.len() == count => results,

@@ -30,7 +30,7 @@ async fn collect_results(replica: &TestReplica, agents: &[(&str, &[f64])]) -> Ve
         for ((member, values), stream) in agents.iter().zip(&streams) {
             assert!(stream.has_changed().unwrap(), "the stream of {member} was not woken");
             let [member_query]: [_; 1] = replica.member_queries.take_unsent(member, Instant::now()).try_into().unwrap();
-            assert_eq!((member_query.queries.len(), member_query.at_millis), (2, due[0].at));
+            assert_eq!((member_query.queries.len(), member_query.at_millis), (2, due[0].at.as_millis()));
             assert!(member_query.queries.iter().all(|query| format!("{query:?}").contains(member)), "{member_query:?}");
             let results = values.iter().map(|value| QueryResult::Values(vec![*value])).collect();
             assert!(replica.member_queries.complete(MemberQueryResponse {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use analysis_provider::Provider as _;
 use crds::{Check, CheckSpec, QueryResult};
 use futures::future::join_all;
-use rollout_core::{MeasurementRequest, Query, QueryTarget};
+use rollout_core::{MeasurementRequest, Query, QueryTarget, Timestamp};
 use store::Store;
 
 use super::members::AgentQueries;
@@ -37,13 +37,13 @@ pub(crate) async fn run_requests(
     tenant: &str,
     requests: &[MeasurementRequest],
 ) -> Vec<Vec<QueryResult>> {
-    let at = requests.first().map_or(0, |request| request.at);
+    let at = requests.first().map_or(Timestamp::EPOCH, |request| request.at);
     let (mut for_agents, mut for_sources, mut checks) = (Vec::new(), Vec::new(), Vec::new());
     for query in requests.iter().flat_map(|request| &request.queries) {
         match (&query.target, &query.check) {
             (QueryTarget::Member(member), _) => for_agents.push((member.as_str(), query)),
             (QueryTarget::Source(source), None) => {
-                for_sources.push(SourceQuery { source, tenant, query, times: EvalTimes::At(at) });
+                for_sources.push(SourceQuery { source, tenant, query, times: EvalTimes::At(at.as_millis()) });
             }
             (QueryTarget::Source(_), Some(check)) => checks.push(check),
         }

@@ -10,8 +10,8 @@ use std::time::Duration;
 use crds::QueryResult;
 
 use rollout_core::{
-    CompletedMeasurement, DueMeasurements, Measurement, MeasurementRequest, Millis, Sample, SampleKey, Samples,
-    build_round, measurements_due,
+    CompletedMeasurement, DueMeasurements, Measurement, MeasurementRequest, RunNumber, Sample, SampleKey, Samples,
+    TimeDelta, Timestamp, build_round, measurements_due,
 };
 use store::{Op, TermFence};
 use tokio::task::{Id, JoinError, JoinSet};
@@ -34,7 +34,7 @@ const DEBOUNCE_FACTOR: u32 = 10;
 /// The limit of that delay, a sixth of the default interval.
 const MAX_DEBOUNCE: Duration = Duration::from_secs(5);
 /// Delay before retrying a round whose samples could not be written.
-const RETRY_DELAY_MILLIS: Millis = 1000;
+const RETRY_DELAY: TimeDelta = TimeDelta::from_secs(1);
 
 /// Takes measurements while this replica is the leader.
 pub(crate) async fn run(measurer: Arc<Measurer>, term_fence: TermFence, stop: CancellationToken) {
@@ -57,7 +57,7 @@ struct RoundScheduler {
     measurer: Arc<Measurer>,
     term_fence: TermFence,
     /// The time of the next measurement, by rollout UID. Only rollouts with an open gate have an entry.
-    next_due_at: BTreeMap<String, Millis>,
+    next_due_at: BTreeMap<String, Timestamp>,
     /// The rollouts being measured, by task. A series must not be measured concurrently, or one measurement would be
     /// lost.
     in_flight: HashMap<Id, String>,
@@ -70,7 +70,7 @@ impl RoundScheduler {
         let mut resume_at = Instant::now();
         loop {
             let next = self.next_due_at.iter().filter(|(uid, _)| !self.is_in_flight(uid)).map(|(_, at)| *at).min();
-            let until = next.map(|at| Instant::now() + duration_from_millis(at - clock::now_millis()));
+            let until = next.map(|at| Instant::now() + (at - clock::now()).to_duration().unwrap_or_default());
             let debounce = resume_at.saturating_duration_since(Instant::now());
             let uids = tokio::select! {
                 dirty = changes.next(debounce, until) => self.affected_rollouts(dirty),
@@ -103,7 +103,7 @@ impl RoundScheduler {
             WriteOutcome::Fenced => None,
             WriteOutcome::Written => Some(uid.into_iter().collect()),
             WriteOutcome::Failed => {
-                let at = clock::now_millis() + RETRY_DELAY_MILLIS;
+                let at = clock::now() + RETRY_DELAY;
                 self.next_due_at.extend(uid.map(|uid| (uid, at)));
                 Some(BTreeSet::new())
             }
@@ -117,7 +117,7 @@ impl RoundScheduler {
         if dirty.everything || dirty.policies {
             uids.extend(self.measurer.caches.mirror.read().rollout_uids().cloned());
         }
-        let now = clock::now_millis();
+        let now = clock::now();
         uids.extend(self.next_due_at.iter().filter(|(_, at)| **at <= now).map(|(uid, _)| uid.clone()));
         uids
     }
@@ -152,7 +152,7 @@ impl RoundScheduler {
             });
             let Some(due) = due.flatten() else {
                 // A due time in the past would cause a busy loop.
-                self.next_due_at.insert(uid, clock::now_millis() + RETRY_DELAY_MILLIS);
+                self.next_due_at.insert(uid, clock::now() + RETRY_DELAY);
                 continue;
             };
             match due.next_at {
@@ -160,9 +160,9 @@ impl RoundScheduler {
                 None => drop(self.next_due_at.remove(&uid)),
             }
             if !(due.requests.is_empty() && due.obsolete.is_empty()) {
-                let run = self.measurer.caches.mirror.read().runs_started(&uid).unwrap_or(0);
+                let run = self.measurer.caches.mirror.read().runs_started(&uid).unwrap_or(RunNumber::NONE);
                 let round = run_round(Arc::clone(&self.measurer), self.term_fence, uid.clone(), due);
-                let task = self.tasks.spawn(round.instrument(telemetry::log_span(&uid, run)));
+                let task = self.tasks.spawn(round.instrument(telemetry::log_span(&uid, run.get())));
                 self.in_flight.insert(task.id(), uid);
             }
         }
@@ -203,7 +203,7 @@ async fn measure(
     confirm_failed_rates(measurer, tenant, &requests, &mut results).await;
     // A preflight expires, so a slow round must not use up its lifetime.
     for request in requests.iter_mut().filter(|request| request.is_preflight()) {
-        request.at = clock::now_millis();
+        request.at = clock::now();
     }
     let samples: Vec<_> = requests
         .iter()
@@ -262,10 +262,6 @@ async fn confirm_failed_rates(
             new.map(|new| **results = new).is_some()
         });
     }
-}
-
-fn duration_from_millis(millis: Millis) -> Duration {
-    Duration::from_millis(u64::try_from(millis).unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use crds::Verdict;
-use rollout_core::QueryTarget;
+use rollout_core::{QueryTarget, TimeDelta, Timestamp};
 
 use super::*;
 use crate::common::keys;
@@ -78,7 +78,7 @@ async fn rule_23_series_is_measured_once_per_interval() {
     );
     scheduler.start_rounds(uids());
     assert!(scheduler.tasks.is_empty() && scheduler.affected_rollouts(DirtySet::default()).is_empty());
-    *scheduler.next_due_at.get_mut("u").unwrap() -= 3_600_000;
+    *scheduler.next_due_at.get_mut("u").unwrap() -= TimeDelta::from_secs(3_600);
     assert_eq!(scheduler.affected_rollouts(DirtySet::default()), uids(), "the next interval needs no notification");
     replica.close().await;
 }
@@ -148,7 +148,7 @@ async fn rollout_deleted_during_round_leaves_no_sample_or_timer() {
     replica.write([keys::plan("u"), keys::header("u")].map(|key| Op::Delete { key }).into()).await;
     assert_eq!(run_one_round(&replica, measurements.clone()).await, WriteOutcome::Written, "there is nothing to retry");
     let mut scheduler = scheduler(&replica);
-    scheduler.next_due_at.insert("u".to_owned(), 0);
+    scheduler.next_due_at.insert("u".to_owned(), Timestamp::EPOCH);
     scheduler.start_rounds(uids());
     assert!(scheduler.next_due_at.is_empty());
     // The mirror may not show the deletion yet.
@@ -183,12 +183,12 @@ async fn obsolete_sample_is_deleted_when_nothing_is_due() {
 #[tokio::test(flavor = "multi_thread")]
 async fn panicked_round_is_counted_and_retried_after_delay() {
     let replica = TestReplica::unsynced().await;
-    let (mut scheduler, started_at) = (scheduler(&replica), clock::now_millis());
+    let (mut scheduler, started_at) = (scheduler(&replica), clock::now());
     let task = scheduler.tasks.spawn(async { std::panic::resume_unwind(Box::new("simulated parser panic")) });
     scheduler.in_flight.insert(task.id(), "u".to_owned());
     let finished = scheduler.tasks.join_next_with_id().await.unwrap();
     assert_eq!(scheduler.handle_finished(finished), Some(BTreeSet::new()));
-    assert!(scheduler.in_flight.is_empty() && scheduler.next_due_at["u"] >= started_at + RETRY_DELAY_MILLIS);
+    assert!(scheduler.in_flight.is_empty() && scheduler.next_due_at["u"] >= started_at + RETRY_DELAY);
     assert_eq!(replica.metrics.invariant_violations.get(), 1);
     replica.close().await;
 }
@@ -198,12 +198,12 @@ async fn panicking_gate_is_retried_after_delay() {
     let replica = replica_with_two_members().await;
     let (key, sample) = sample(&replica);
     // The time of the next measurement overflows.
-    replica.write(sample_ops("u", &[(key, Sample { at: Millis::MAX, ..sample })], &[])).await;
-    let (mut scheduler, started_at) = (scheduler(&replica), clock::now_millis());
+    replica.write(sample_ops("u", &[(key, Sample { at: Timestamp::MAX, ..sample })], &[])).await;
+    let (mut scheduler, started_at) = (scheduler(&replica), clock::now());
     scheduler.next_due_at.insert("u".to_owned(), started_at);
     scheduler.start_rounds(uids());
     assert_eq!(replica.metrics.invariant_violations.get(), 1);
-    assert!(scheduler.next_due_at["u"] >= started_at + RETRY_DELAY_MILLIS, "the loop would spin");
+    assert!(scheduler.next_due_at["u"] >= started_at + RETRY_DELAY, "the loop would spin");
     replica.close().await;
 }
 

@@ -6,14 +6,14 @@
 
 use crds::{BINDING_ANNOTATION, BOUND_CONDITION, BindRequest, Binding, BindingMode, MemberCluster, Reason};
 use kube::ResourceExt as _;
-use rollout_core::{ConditionSummary, Millis};
+use rollout_core::{ConditionSummary, TimeDelta, Timestamp};
 
 use super::mirror::Bindings;
 use crate::common::records::{BindingRecord, Sighting};
 
 /// How far an annotation's serial may be ahead of the clock. Later values are ignored, because every rebinding must
 /// exceed the serial.
-const MAX_AHEAD_MILLIS: Millis = 86_400_000;
+const MAX_AHEAD: TimeDelta = TimeDelta::from_days(1);
 
 /// Why a member is or is not bound to the cluster that its agent reaches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -118,14 +118,14 @@ impl<'a> BindingState<'a> {
 }
 
 /// Returns the binding in the member's annotation.
-pub(crate) fn annotated(object: &MemberCluster, now: Millis) -> Option<(Binding, BindingMode)> {
+pub(crate) fn annotated(object: &MemberCluster, now: Timestamp) -> Option<(Binding, BindingMode)> {
     let parsed = Binding::from_annotation(&object.name_any(), object.annotations().get(BINDING_ANNOTATION)?);
-    parsed.filter(|(binding, _)| binding.serial < now + MAX_AHEAD_MILLIS)
+    parsed.filter(|(binding, _)| Timestamp::from_millis(binding.serial) < now + MAX_AHEAD)
 }
 
 /// Returns whether the hub shows nothing newer than the stored record, so that the leader has no rebinding, recreation
 /// or store loss left to process.
-pub(crate) fn is_current(stored: Option<&BindingRecord>, object: &MemberCluster, now: Millis) -> bool {
+pub(crate) fn is_current(stored: Option<&BindingRecord>, object: &MemberCluster, now: Timestamp) -> bool {
     stored.is_none_or(|stored| Some(stored.member_uid.as_str()) == object.metadata.uid.as_deref().or(Some("")))
         && newer_annotation(stored, object, now).is_none()
 }
@@ -133,7 +133,7 @@ pub(crate) fn is_current(stored: Option<&BindingRecord>, object: &MemberCluster,
 fn newer_annotation(
     stored: Option<&BindingRecord>,
     object: &MemberCluster,
-    now: Millis,
+    now: Timestamp,
 ) -> Option<(Binding, BindingMode)> {
     annotated(object, now).filter(|(binding, _)| stored.is_none_or(|stored| stored.binding.serial < binding.serial))
 }
@@ -144,7 +144,7 @@ pub(crate) fn record_from_hub(
     bindings: &Bindings,
     object: &MemberCluster,
     is_hub_restored: bool,
-    now: Millis,
+    now: Timestamp,
 ) -> Option<BindingRecord> {
     let (name, member_uid) = (object.name_any(), object.uid().unwrap_or_default());
     let stored = bindings.record(&name);
@@ -194,7 +194,7 @@ fn find_original(bindings: &Bindings, BindRequest { member, cluster_id, owner }:
 }
 
 /// Returns the value to write to [`BINDING_ANNOTATION`], if the annotation is missing or outdated.
-pub(crate) fn pending_annotation(stored: &BindingRecord, object: &MemberCluster, now: Millis) -> Option<String> {
+pub(crate) fn pending_annotation(stored: &BindingRecord, object: &MemberCluster, now: Timestamp) -> Option<String> {
     let value = stored.binding.to_annotation(&object.name_any(), stored.mode);
     let is_written = object.annotations().get(BINDING_ANNOTATION) == Some(&value);
     (is_current(Some(stored), object, now) && !is_written).then_some(value)

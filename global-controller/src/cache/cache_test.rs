@@ -2,7 +2,7 @@
 
 use crds::{AgentInfo, ClusterScopeRollout, MemberCluster, MemberClusterSpec};
 use mtls::{Peer, Role};
-use rollout_core::{DesiredState, Map, MemberInfo, Reachability};
+use rollout_core::{DesiredState, Map, MemberInfo, Reachability, Timestamp};
 use serde_json::{Value, json};
 
 use super::*;
@@ -41,7 +41,11 @@ fn cached_facts_follow_hub() {
 #[test]
 fn cached_facts_follow_store_and_heartbeats() {
     let caches = caches(&member_names(3));
-    let record = ReachabilityRecord { reachable: true, since: 1, last_seen: 1 };
+    let record = ReachabilityRecord {
+        reachable: true,
+        since: Timestamp::from_millis(1),
+        last_seen: Some(Timestamp::from_millis(1)),
+    };
     let info = AgentInfo { api_level: 99, ..AgentInfo::default() };
     assert_facts_change(&caches, || commit(&caches, vec![put(keys::reachability("m000"), &record).unwrap()]));
     assert_facts_change(&caches, || commit(&caches, vec![put(keys::info("m001"), &info).unwrap()]));

@@ -4,10 +4,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crds::millis_from_time;
 use rollout_core::{
-    ClaimTable, Claims, Contender, Inputs, RetainedStates, Rollout, RolloutState, live_targets, reserved_by_older,
-    targets,
+    ClaimTable, Claims, Contender, Inputs, RetainedStates, Rollout, RolloutState, RunNumber, Timestamp, live_targets,
+    reserved_by_older, targets,
 };
 use tokio::time::Instant;
 
@@ -19,7 +18,7 @@ impl Caches {
     /// For a rollout that has not started, adds the claims that are reserved for older unstarted rollouts, which are
     /// about to acquire them. If such a rollout is waiting for validation, also returns since when.
     pub fn add_reserved_claims(&self, inputs: Inputs, state: &RolloutState) -> (Inputs, Option<Instant>) {
-        let Some(rollout) = inputs.desired.rollout().filter(|_| state.header.runs_started == 0) else {
+        let Some(rollout) = inputs.desired.rollout().filter(|_| state.header.runs_started == RunNumber::NONE) else {
             return (inputs, None);
         };
         let others = self.competing_rollouts(rollout);
@@ -28,12 +27,19 @@ impl Caches {
             others
                 .iter()
                 .map(|other| {
-                    other.metadata.uid.as_ref().and_then(|uid| mirror.runs_started(uid)).is_some_and(|runs| runs > 0)
+                    other
+                        .metadata
+                        .uid
+                        .as_ref()
+                        .and_then(|uid| mirror.runs_started(uid))
+                        .is_some_and(|runs| runs > RunNumber::NONE)
                 })
                 .collect()
         };
         let older_unstarted = others.iter().zip(&started).filter(|(other, started)| {
-            !**started && other.metadata.creation_timestamp.as_ref().map_or(0, millis_from_time) <= rollout.created_at
+            !**started
+                && other.metadata.creation_timestamp.as_ref().map_or(Timestamp::EPOCH, Timestamp::from_time)
+                    <= rollout.created_at
         });
         let unvalidated_since = older_unstarted.filter_map(|(other, _)| other.unvalidated_since()).max();
         let valid_rollouts = others.iter().map(|other| other.desired_with(&inputs.gates).rollout().map(AsRef::as_ref));

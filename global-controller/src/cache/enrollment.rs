@@ -9,7 +9,7 @@
 
 use crds::{ConnectionType, MemberCluster};
 use kube::ResourceExt as _;
-use rollout_core::Millis;
+use rollout_core::Timestamp;
 
 use super::hub::HubCache;
 use super::mirror::Mirror;
@@ -50,7 +50,7 @@ pub(crate) fn certificates_valid_from(current: Option<&EnrollmentRecord>, object
 pub(crate) fn current_record(
     stored: Option<&EnrollmentRecord>,
     member: MemberOnHub<'_>,
-    now: Millis,
+    now: Timestamp,
 ) -> Option<EnrollmentRecord> {
     let annotated = member.object.and_then(|object| Some((object, annotated_time(object, now)?)));
     let mut record = match annotated {
@@ -64,7 +64,7 @@ pub(crate) fn current_record(
         && let Some(cause) = revocation_cause(&record, member, annotated.is_some())
     {
         // The clock also covers certificates that are newer than a restored record.
-        record.enrolled_at = record.enrolled_at.max(now / 1_000) + 1;
+        record.enrolled_at = record.enrolled_at.max(now.as_secs()) + 1;
         record.key.clear();
         record.revoked = Some(cause);
     }
@@ -111,7 +111,7 @@ fn is_bound(record: &EnrollmentRecord, object: &MemberCluster) -> bool {
 ///
 /// Only the object that the stored record belongs to is annotated. An annotation on a recreated object would make that
 /// object look restored before its revocation is stored.
-pub(crate) fn pending_annotation(stored: &EnrollmentRecord, object: &MemberCluster, now: Millis) -> Option<String> {
+pub(crate) fn pending_annotation(stored: &EnrollmentRecord, object: &MemberCluster, now: Timestamp) -> Option<String> {
     let is_outdated = annotated_time(object, now).is_none_or(|enrolled_at| enrolled_at < stored.enrolled_at);
     let value = format!("{}/{}", object.name_any(), stored.enrolled_at);
     let is_written = object.annotations().get(ENROLLMENT_ANNOTATION) == Some(&value);
@@ -119,8 +119,8 @@ pub(crate) fn pending_annotation(stored: &EnrollmentRecord, object: &MemberClust
 }
 
 /// Returns the enrollment time in the member's annotation, in Unix seconds.
-fn annotated_time(object: &MemberCluster, now: Millis) -> Option<i64> {
+fn annotated_time(object: &MemberCluster, now: Timestamp) -> Option<i64> {
     let (name, seconds) = object.annotations().get(ENROLLMENT_ANNOTATION)?.split_once('/')?;
-    let seconds = seconds.parse().ok().filter(|seconds| (1..now / 1_000 + MAX_AHEAD_SECONDS).contains(seconds))?;
+    let seconds = seconds.parse().ok().filter(|seconds| (1..now.as_secs() + MAX_AHEAD_SECONDS).contains(seconds))?;
     (object.metadata.name.as_deref() == Some(name)).then_some(seconds)
 }

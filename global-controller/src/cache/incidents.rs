@@ -13,7 +13,7 @@ use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
-use rollout_core::{Alert, AlertKind, ConditionSummary, Millis, Severity, Summary};
+use rollout_core::{Alert, AlertKind, ConditionSummary, Severity, Summary, Timestamp};
 use store::Leadership;
 use tokio::sync::watch;
 
@@ -43,7 +43,7 @@ pub(crate) struct Incidents {
 struct Incident {
     uid: String,
     message: String,
-    since: Millis,
+    since: Timestamp,
     /// True if an Event was emitted.
     event_emitted: bool,
     /// True if the object is readable but makes the controller panic.
@@ -84,7 +84,7 @@ impl Incidents {
         }
         let existing =
             incidents.get(&object).filter(|existing| existing.uid == uid && existing.message == message).cloned();
-        let since = existing.as_ref().map_or_else(clock::now_millis, |existing| existing.since);
+        let since = existing.as_ref().map_or_else(clock::now, |existing| existing.since);
         let was_reported = existing.as_ref().is_some_and(|existing| existing.event_emitted);
         let incident = Incident {
             uid: uid.to_owned(),

@@ -13,7 +13,9 @@ mod table;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{AgentInfo, Report, Revision, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus};
-use rollout_core::{Map, ReceivedAlerts, RetainedStates, RolloutState, RunHistoryEntry, Sample, SampleKey, Samples};
+use rollout_core::{
+    Map, ReceivedAlerts, RetainedStates, RolloutState, RunHistoryEntry, RunNumber, Sample, SampleKey, Samples,
+};
 use serde::de::DeserializeOwned;
 use store::KeyChange;
 
@@ -147,7 +149,7 @@ impl Mirror {
     }
 
     /// Returns the number of a rollout's latest run, or `None` if it has no records.
-    pub fn runs_started(&self, uid: &str) -> Option<i64> {
+    pub fn runs_started(&self, uid: &str) -> Option<RunNumber> {
         self.rollout(uid).map(|stored| stored.state.header.runs_started)
     }
 

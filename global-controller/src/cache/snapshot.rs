@@ -11,8 +11,8 @@ use std::time::Duration;
 use crds::{ActionKind, ClusterScopeRolloutStatus};
 use rollout_core::{
     ActionInfo, Claims, Dependencies, DependencyInfo, DesiredState, GateSettings, HubInfo, HubMember, HubRestore,
-    Inputs, Map, MemberInfo, Problem, ProblemScope, Reachability, ReceivedAlerts, Recovery, RolloutState, Summary,
-    find_action_mismatch, is_recovering, select_members, summarize, targets_of,
+    Inputs, Map, MemberInfo, Problem, ProblemScope, Reachability, ReceivedAlerts, Recovery, RolloutState, RunNumber,
+    Summary, Timestamp, find_action_mismatch, is_recovering, select_members, summarize, targets_of,
 };
 use tokio::time::Instant;
 
@@ -91,7 +91,7 @@ impl Caches {
         });
         let restored = mirror.hub_record.restored.as_ref();
         let inputs = Inputs {
-            now: clock::now_millis(),
+            now: clock::now(),
             members: members.clone(),
             assignments: mirror.assignments_by_rollout(uid),
             reports: mirror.reports_by_rollout(uid),
@@ -106,7 +106,7 @@ impl Caches {
             gates,
             batch_size: rollout_core::MIN_BATCH_SIZE,
             hub_fresh,
-            leading_since: self.deciding_since.load(Ordering::Relaxed),
+            leading_since: Timestamp::from_millis(self.deciding_since.load(Ordering::Relaxed)),
             hub: HubInfo {
                 spec: object.map(|object| object.hash().clone()),
                 provenance: object.map(|object| object.provenance.clone()),
@@ -118,7 +118,7 @@ impl Caches {
                 scopes,
                 member: hub_member,
                 dependencies,
-                policies: policies.relevant_to(&state, &desired).effective_at(clock::now_millis()),
+                policies: policies.relevant_to(&state, &desired).effective_at(clock::now()),
             },
             recovery: mirror.recovery.map(|recovery| {
                 let (status, is_current) = hub_status(object);
@@ -266,7 +266,7 @@ impl Caches {
             )));
         }
         let mirror = self.mirror.read();
-        if mirror.runs_started(&rollout.uid).unwrap_or(0) > 0 {
+        if mirror.runs_started(&rollout.uid).is_some_and(|runs| runs > RunNumber::NONE) {
             return None;
         }
         // The new assignments would overwrite withdrawals that another agent has not received yet.

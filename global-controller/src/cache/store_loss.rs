@@ -22,10 +22,10 @@ impl StoreLoss {
     pub fn detect(status: &ClusterScopeRolloutStatus, header: Option<&Header>) -> Option<Self> {
         match header {
             None => (status.run > 0).then_some(Self::Everything),
-            Some(header) if status.run > header.runs_started => Some(Self::LatestRuns),
+            Some(header) if status.run > header.runs_started.get() => Some(Self::LatestRuns),
             // `settled_run` is the last run that ended without being superseded. Cap it at the status's own run, because
             // recovery only adopts that run and a higher value would report the same loss forever.
-            Some(header) => (status.settled_run.min(status.run) > header.settled_run).then_some(Self::LatestEnd),
+            Some(header) => (status.settled_run.min(status.run) > header.settled_run.get()).then_some(Self::LatestEnd),
         }
     }
 
@@ -41,7 +41,7 @@ impl StoreLoss {
 
 #[cfg(test)]
 mod tests {
-    use rollout_core::RolloutState;
+    use rollout_core::{RolloutState, RunNumber};
 
     use super::*;
 
@@ -50,7 +50,11 @@ mod tests {
     }
 
     fn header(runs_started: i64, settled_run: i64) -> Header {
-        Header { runs_started, settled_run, ..RolloutState::new("r", "u").header }
+        Header {
+            runs_started: RunNumber::new(runs_started),
+            settled_run: RunNumber::new(settled_run),
+            ..RolloutState::new("r", "u").header
+        }
     }
 
     #[test]

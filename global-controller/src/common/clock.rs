@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rollout_core::Millis;
+use rollout_core::{TimeDelta, Timestamp};
 
 /// Clock skew injected by tests, in milliseconds.
 static SKEW_MILLIS: AtomicI64 = AtomicI64::new(0);
@@ -13,11 +13,11 @@ pub(crate) fn set_skew(millis: i64) {
     SKEW_MILLIS.store(millis, Ordering::Relaxed);
 }
 
-/// Returns the milliseconds since the Unix epoch on this machine. Decision times stay monotonic even if this clock
+/// Returns the time on this machine. Decision times stay monotonic even if this clock
 /// steps back; see `Header::decided_at`.
-pub(crate) fn now_millis() -> Millis {
+pub(crate) fn now() -> Timestamp {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX).saturating_add(SKEW_MILLIS.load(Ordering::Relaxed))
+    Timestamp::EPOCH + TimeDelta::from_duration(since) + TimeDelta::from_millis(SKEW_MILLIS.load(Ordering::Relaxed))
 }
 
 /// Returns a duration in whole milliseconds, saturating at `u64::MAX`.

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use crds::{Content, DecisionRecord, EarlierRun, Fence, Reason, RecordedEvent, Revision, RevisionInfo};
 use mtls::{Peer, Role};
 use rollout_core::{
-    Claim, ClaimTable, Command, Decision, Event, Header, History, MemberClaims, Millis, RolloutNotification,
-    RolloutState, Run, RunId, Target,
+    Claim, ClaimTable, Command, Decision, Event, Header, History, MemberClaims, RolloutNotification, RolloutState, Run,
+    RunId, RunNumber, Target, Timestamp,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use store::{Op, Precondition};
@@ -145,10 +145,10 @@ pub(crate) struct ReachabilityRecord {
     /// True if the agent is reachable.
     pub reachable: bool,
     /// The time of the last change.
-    pub since: Millis,
-    /// The time of the last heartbeat before this record was written, or 0 if there was none.
+    pub since: Timestamp,
+    /// The time of the last heartbeat before this record was written, if there was one.
     #[serde(default)]
-    pub last_seen: Millis,
+    pub last_seen: Option<Timestamp>,
 }
 
 /// The cluster that a member is bound to (rule 53). Only the leader writes it.
@@ -174,7 +174,7 @@ pub(crate) struct Sighting {
     #[serde(flatten)]
     pub request: crds::BindRequest,
     /// The time at which the record was written.
-    pub at: Millis,
+    pub at: Timestamp,
 }
 
 /// A member's latest enrollment. It outlives the member, so that a used token stays used and a revoked certificate stays
@@ -190,7 +190,7 @@ pub(crate) struct EnrollmentRecord {
     /// The hash of the certified public key.
     pub key: String,
     /// The time of the enrollment.
-    pub at: Millis,
+    pub at: Timestamp,
     /// `metadata.uid` of the `MemberCluster` that the enrollment belongs to.
     #[serde(default)]
     pub member_uid: String,
@@ -244,7 +244,7 @@ pub(crate) struct RecoveryRecord {
     /// The cause of the recovery.
     pub cause: RecoveryCause,
     /// The time at which the recovery started.
-    pub at: Millis,
+    pub at: Timestamp,
     /// True while the leader waits for members and adopts runs. No other decisions are made meanwhile.
     pub open: bool,
 }
@@ -290,7 +290,7 @@ pub(crate) struct HubMarker {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct HubRestore {
     /// The time at which the restore was detected.
-    pub since: Millis,
+    pub since: Timestamp,
     /// A description of the evidence, for users.
     pub evidence: String,
 }
@@ -304,7 +304,7 @@ pub(crate) struct AheadRecord {
     /// The assignment's fence, which exceeds every assignment fence that the store had issued.
     pub fence: Fence,
     /// The time of the report.
-    pub at: Millis,
+    pub at: Timestamp,
 }
 
 /// Evidence that the store is behind the hub.
@@ -316,7 +316,7 @@ pub(crate) struct RewindEvidence {
     /// A description of the evidence, for users.
     pub message: String,
     /// The time of detection.
-    pub at: Millis,
+    pub at: Timestamp,
 }
 
 /// Builds the record of a decision that started from `before`. The tuple holds the ID of the deciding replica and its
@@ -324,23 +324,24 @@ pub(crate) struct RewindEvidence {
 pub(crate) fn decision_record(
     before: &RolloutState,
     decision: &Decision,
-    at: Millis,
+    at: Timestamp,
     (replica_id, term): (&str, u64),
 ) -> DecisionRecord {
     let state = &decision.state;
     let header = &state.header;
     let events = recorded_events(decision);
     let moved = state.runs.iter().map(|run| run.number).filter(|run| position(state, *run) != position(before, *run));
-    let mut earlier: BTreeSet<i64> = moved.chain(events.iter().filter_map(|event| event.run)).collect();
+    let mut earlier: BTreeSet<RunNumber> =
+        moved.chain(events.iter().filter_map(|event| event.run.map(RunNumber::new))).collect();
     earlier.remove(&header.runs_started);
-    let EarlierRun { stage, step, phase, .. } = position(state, state.run().map_or(0, |run| run.number));
+    let EarlierRun { stage, step, phase, .. } = position(state, state.run().map_or(RunNumber::NONE, |run| run.number));
     DecisionRecord {
         number: header.decisions,
-        at,
+        at: at.as_millis(),
         by: replica_id.to_owned(),
         term,
         rollout: header.name.clone(),
-        run: header.runs_started,
+        run: header.runs_started.get(),
         stage,
         step,
         phase,
@@ -355,12 +356,12 @@ pub(crate) fn decision_record(
     }
 }
 
-fn position(state: &RolloutState, number: i64) -> EarlierRun {
+fn position(state: &RolloutState, number: RunNumber) -> EarlierRun {
     let Some(run) = state.runs.iter().find(|run| run.number == number) else {
-        return EarlierRun { run: number, ..EarlierRun::default() };
+        return EarlierRun { run: number.get(), ..EarlierRun::default() };
     };
     EarlierRun {
-        run: number,
+        run: number.get(),
         stage: run.stage_name().to_owned(),
         step: i64::try_from(run.step_number()).unwrap_or_default(),
         phase: run.phase.as_str().to_owned(),
@@ -388,7 +389,7 @@ pub(crate) fn recorded_event(event: &Event) -> RecordedEvent {
         kind: kind.to_owned(),
         reason: event.reason.to_string(),
         message: event.message.clone(),
-        run: event.run,
+        run: event.run.map(RunNumber::get),
     }
 }
 
@@ -484,7 +485,7 @@ pub(crate) struct OutboxRecord {
     /// The name under which the rollout shares rate limits and the capacity of the outbox.
     pub tenant: String,
     /// The time of the decision.
-    pub at: Millis,
+    pub at: Timestamp,
     /// Delivered entries stay, because an entry's position is part of its ID.
     pub entries: Vec<OutboxEntry>,
 }

@@ -16,7 +16,7 @@ use crate::cache::bus::{DirtySet, Subscription};
 use crate::cache::enrollment::{MemberOnHub, certificates_valid_from, current_record};
 use crate::cache::mirror::build_assignment;
 use crate::common::backoff::Backoff;
-use crate::common::clock::now_millis;
+use crate::common::clock;
 use crate::common::fault;
 use crate::common::metrics::Metrics;
 
@@ -168,7 +168,7 @@ impl Pusher {
         // The webhook's server would present a revoked certificate.
         let enrollment = mirror.enrollment(recipient);
         let member_on_hub = MemberOnHub::cached(&hub, &mirror, recipient);
-        let record = current_record(enrollment, member_on_hub, now_millis());
+        let record = current_record(enrollment, member_on_hub, clock::now());
         if record.as_ref().is_some_and(|record| record.revoked.is_some()) {
             return None;
         }

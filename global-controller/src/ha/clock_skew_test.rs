@@ -3,6 +3,7 @@
 use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Json, Router};
+use rollout_core::Timestamp;
 
 use super::*;
 use crate::testing::environment::serve;
@@ -12,7 +13,8 @@ use crate::testing::replica::TestReplica;
 async fn rule_39_hung_failing_or_malformed_response_gives_no_offset() {
     let _ = rustls::crypto::ring::default_provider().install_default();
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
-    let unavailable = || async { (StatusCode::SERVICE_UNAVAILABLE, Json(TimeResponse { unix_millis: 0 })) };
+    let unavailable =
+        || async { (StatusCode::SERVICE_UNAVAILABLE, Json(TimeResponse { unix_millis: Timestamp::EPOCH })) };
     for handler in [get(std::future::pending::<()>), get(unavailable), get(|| async { "{}" })] {
         let url = serve(Router::new().route("/v1/time", handler)).await;
         assert_eq!(measure_offset(&client, &url).await, None);

@@ -110,7 +110,7 @@ fn take_batch(caches: &Caches, remaining: &mut BTreeSet<String>, pass: Pass) -> 
 
 /// Returns the operations that update one member, and the cluster ID that they write, which may be empty.
 fn member_ops(caches: &Caches, name: &str, pass: Pass) -> Result<(Vec<Op>, String)> {
-    let (hub, mirror, now) = (caches.hub.read(), caches.mirror.read(), clock::now_millis());
+    let (hub, mirror, now) = (caches.hub.read(), caches.mirror.read(), clock::now());
     let (bindings, is_hub_restored) = (&mirror.bindings, mirror.hub_record.restored.is_some());
     let (stored, sighting, object) = (bindings.record(name), bindings.sighting(name), hub.member(name));
     let record = object.and_then(|object| record_from_hub(bindings, object, is_hub_restored, now));
@@ -122,7 +122,7 @@ fn member_ops(caches: &Caches, name: &str, pass: Pass) -> Result<(Vec<Op>, Strin
     let record = match object.zip(sighting).filter(|_| pass == Pass::Sightings) {
         Some((object, sighting)) => {
             let first = || BindingRecord {
-                binding: Binding { serial: now, cluster_id: String::new() },
+                binding: Binding { serial: now.as_millis(), cluster_id: String::new() },
                 member_uid: object.uid().unwrap_or_default(),
                 ..BindingRecord::default()
             };

@@ -1,6 +1,7 @@
 //! Tests of bindings, from sightings and `MemberCluster` objects to the `Bound` condition.
 
 use crds::{BINDING_ANNOTATION, BindRequest, ClusterOwner, MemberCluster, MemberClusterSpec};
+use rollout_core::Timestamp;
 
 use super::*;
 use crate::cache::binding::{BindingState, pending_annotation};
@@ -27,7 +28,7 @@ impl Fleet {
     fn step(&self, step: &str) {
         let see = |name: &str, id: &str, owner| {
             let request = BindRequest { member: name.to_owned(), cluster_id: id.to_owned(), owner };
-            commit(&self.0, vec![put(keys::sighting(name), &Sighting { request, at: 0 }).unwrap()]);
+            commit(&self.0, vec![put(keys::sighting(name), &Sighting { request, at: Timestamp::EPOCH }).unwrap()]);
         };
         match step.split(' ').collect::<Vec<_>>()[..] {
             [name, "sees", id] => see(name, id, None),
@@ -67,8 +68,7 @@ impl Fleet {
             for name in names {
                 let Some(object) = self.0.hub.read().member(&name).cloned() else { continue };
                 let record = self.0.mirror.read().bindings.record(&name).cloned();
-                if let Some(value) = record.and_then(|record| pending_annotation(&record, &object, clock::now_millis()))
-                {
+                if let Some(value) = record.and_then(|record| pending_annotation(&record, &object, clock::now())) {
                     self.put_member(&name, &object.uid().unwrap_or_default(), Some(value));
                 }
             }

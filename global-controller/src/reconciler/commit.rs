@@ -2,7 +2,7 @@
 //! transaction carries the leader-term fence ([`TermFence`]), so the store rejects it once another replica leads.
 
 use crds::{DecisionRecord, Fence, Payload, Revision, RolloutAssignmentSpec};
-use rollout_core::{Command, Decision, History, Millis, RolloutState};
+use rollout_core::{Command, Decision, History, RolloutState, Timestamp};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use store::{KeyValue, MAX_TXN_BYTES, Op, Precondition, Store, TermFence, TxnOutcome, WriteError};
@@ -67,7 +67,7 @@ pub(super) struct DecisionBasis {
     /// The notifications to commit with the decision.
     pub(super) outbox: Option<OutboxRecord>,
     /// The time of the decision.
-    pub(super) now: Millis,
+    pub(super) now: Timestamp,
 }
 
 /// The outcome of an attempt to commit a decision.
@@ -105,7 +105,7 @@ impl Commit<'_> {
         if decision.state.header.decisions == basis.state.header.decisions {
             return self.clean_up(&decision.state).await;
         }
-        let span = telemetry::span("decide", &self.uid, decision.state.header.runs_started);
+        let span = telemetry::span("decide", &self.uid, decision.state.header.runs_started.get());
         self.commit(basis, decision).instrument(span).await
     }
 
@@ -408,7 +408,7 @@ impl Commit<'_> {
 }
 
 /// Deletes the previous states that no rollout has inherited in time (rule 51). The next call retries after a failure.
-pub(super) async fn delete_expired_states(store: &Store, mirror: &SharedMirror, term_fence: TermFence, now: Millis) {
+pub(super) async fn delete_expired_states(store: &Store, mirror: &SharedMirror, term_fence: TermFence, now: Timestamp) {
     let retained = mirror.read().retained.clone();
     let expired: Vec<Op> =
         retained.expired(now).map(|(uid, member)| Op::Delete { key: keys::retained(uid, member) }).collect();

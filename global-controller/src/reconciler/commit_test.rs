@@ -1,6 +1,6 @@
 //! Tests for committing decisions to a real store: conditions, size limits and cleanup.
 
-use rollout_core::Claim;
+use rollout_core::{Claim, Timestamp};
 use serde_json::json;
 
 use super::*;
@@ -40,7 +40,7 @@ async fn run(replica: &TestReplica, (mut before, decision): (DecisionBasis, Deci
 }
 
 fn record(number: u64) -> DecisionRecord {
-    DecisionRecord { number, run: 1, at: crate::common::clock::now_millis(), ..DecisionRecord::default() }
+    DecisionRecord { number, run: 1, at: crate::common::clock::now().as_millis(), ..DecisionRecord::default() }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,7 +69,7 @@ async fn claim_conflict_aborts_whole_decision() {
     let replica = leader_replica(&json!({})).await;
     let decision = next_decision(&replica);
     let target = replica.caches.hub.read().rollout("checkout").unwrap().targets().remove(0);
-    let other = Claim { uid: "r".to_owned(), rollout: "rival".to_owned(), created_at: 0 };
+    let other = Claim { uid: "r".to_owned(), rollout: "rival".to_owned(), created_at: Timestamp::EPOCH };
     let claims = ClaimsRecord { holder: other, groups: vec![([target].into(), vec!["m2".to_owned()])] };
     replica
         .write(vec![put(keys::claims("r"), &claims).unwrap(), put(keys::CLAIMS_VERSION.to_owned(), &()).unwrap()])

@@ -14,7 +14,7 @@ use anyhow::{Context as _, Result, bail};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client};
-use rollout_core::Millis;
+use rollout_core::Timestamp;
 use serde_json::json;
 use store::{Op, Store, TermFence, TxnOutcome};
 use tokio::time::timeout;
@@ -100,7 +100,7 @@ async fn establish_epoch(
         min_epoch,
     )
     .await?;
-    let at = clock::now_millis();
+    let at = clock::now();
     let recovery = RecoveryRecord { epoch, cause, at, open: true };
     let mut operations = vec![put(keys::EPOCH.to_owned(), &epoch)?, put(keys::RECOVERY.to_owned(), &recovery)?];
     operations.extend(rewind_marker.map(|_| Op::Delete { key: keys::REWIND.to_owned() }));
@@ -134,7 +134,7 @@ pub(super) fn config_maps(hub: &HubEpochStore) -> Api<ConfigMap> {
 /// Reserves an epoch above all known ones. It is written to the hub before use: a crash in between only wastes a
 /// number, whereas the reverse order could reuse one.
 async fn reserve_epoch(epoch_store: &HubEpochStore, known_epochs: [Option<i64>; 4], min_epoch: i64) -> Result<i64> {
-    let epoch = next_epoch(clock::now_millis(), known_epochs.into_iter().flatten()).max(min_epoch);
+    let epoch = next_epoch(clock::now(), known_epochs.into_iter().flatten()).max(min_epoch);
     let data = json!({EPOCH_KEY: epoch.to_string()});
     let patch = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": CONFIG_MAP}, "data": data});
     let parameters = PatchParams::apply(crds::CONTROLLER_MANAGER).force();
@@ -149,14 +149,14 @@ async fn reserve_epoch(epoch_store: &HubEpochStore, known_epochs: [Option<i64>; 
 }
 
 /// Returns true if the epoch is not implausibly far in the future.
-pub(crate) fn is_plausible_epoch(epoch: i64, now: Millis) -> bool {
-    epoch < now.div_euclid(1000) + MAX_AHEAD_SECONDS
+pub(crate) fn is_plausible_epoch(epoch: i64, now: Timestamp) -> bool {
+    epoch < now.as_secs() + MAX_AHEAD_SECONDS
 }
 
 /// Returns the next epoch, which is at least the current time and above all known epochs. Implausible epochs are
 /// ignored, because there may be no value above them.
-fn next_epoch(now: Millis, known_epochs: impl Iterator<Item = i64>) -> i64 {
-    let mut next = now.div_euclid(1000);
+fn next_epoch(now: Timestamp, known_epochs: impl Iterator<Item = i64>) -> i64 {
+    let mut next = now.as_secs();
     for epoch in known_epochs {
         if is_plausible_epoch(epoch, now) {
             next = next.max(epoch + 1);
@@ -173,17 +173,17 @@ mod tests {
 
     #[test]
     fn rule_41_epoch_exceeds_known_epochs_when_clock_steps_back() {
-        assert_eq!(next_epoch(1_000_000, [].into_iter()), 1_000);
-        assert_eq!(next_epoch(1_000_999, [10].into_iter()), 1_000);
-        assert_eq!(next_epoch(1_000_000, [5_000, 10].into_iter()), 5_001);
+        assert_eq!(next_epoch(Timestamp::from_secs(1_000), [].into_iter()), 1_000);
+        assert_eq!(next_epoch(Timestamp::from_millis(1_000_999), [10].into_iter()), 1_000);
+        assert_eq!(next_epoch(Timestamp::from_secs(1_000), [5_000, 10].into_iter()), 5_001);
     }
 
     #[test]
     fn rule_41_epoch_is_at_most_one_day_ahead() {
         let latest = 1_000 + MAX_AHEAD_SECONDS;
-        assert_eq!(next_epoch(1_000_000, [latest - 1].into_iter()), latest);
-        assert_eq!(next_epoch(1_000_000, [latest, i64::MAX].into_iter()), 1_000);
-        assert_eq!(next_epoch(1_000_000, [i64::MAX, 5_000].into_iter()), 5_001);
+        assert_eq!(next_epoch(Timestamp::from_secs(1_000), [latest - 1].into_iter()), latest);
+        assert_eq!(next_epoch(Timestamp::from_secs(1_000), [latest, i64::MAX].into_iter()), 1_000);
+        assert_eq!(next_epoch(Timestamp::from_secs(1_000), [i64::MAX, 5_000].into_iter()), 5_001);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests for raising the epoch, with a real store and a scripted hub.
 
 use axum::http::StatusCode;
+use rollout_core::Timestamp;
 
 use super::*;
 use crate::common::records::AheadRecord;
@@ -9,7 +10,7 @@ use crate::testing::replica::{DEPOSED_FENCE, TestReplica};
 
 /// Returns a plausible epoch that stays ahead of the clock for the duration of a test.
 fn in_an_hour() -> i64 {
-    clock::now_millis() / 1000 + 3_600
+    clock::now().as_secs() + 3_600
 }
 
 fn hub_with(epoch: i64) -> FakeHub {
@@ -69,7 +70,7 @@ async fn rule_41_rewind_evidence_raises_epoch_once() {
     let (replica, epoch) = (TestReplica::open().await, in_an_hour());
     replica.put(keys::EPOCH, &epoch).await;
     let fence = crds::Fence { epoch, generation: 1 };
-    replica.put(keys::REWIND, &RewindEvidence { fence, message: String::new(), at: 1 }).await;
+    replica.put(keys::REWIND, &RewindEvidence { fence, message: String::new(), at: Timestamp::from_millis(1) }).await;
     for _ in 0..2 {
         assert_eq!(establish_with(&replica, &hub_with(1), replica.fence).await.unwrap(), epoch + 1);
     }
@@ -80,7 +81,11 @@ async fn rule_41_rewind_evidence_raises_epoch_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_41_raising_epoch_requires_two_members() {
     let (replica, reported, hub) = (TestReplica::open().await, in_an_hour(), hub_with(1));
-    let ahead = |epoch| AheadRecord { store_epoch: 7, fence: crds::Fence { epoch, generation: 1 }, at: 1 };
+    let ahead = |epoch| AheadRecord {
+        store_epoch: 7,
+        fence: crds::Fence { epoch, generation: 1 },
+        at: Timestamp::from_millis(1),
+    };
     replica.put(keys::EPOCH, &7).await;
     replica.put(keys::ahead("m1"), &ahead(reported + 100)).await;
     assert_eq!(establish_with(&replica, &hub, replica.fence).await.unwrap(), 7);

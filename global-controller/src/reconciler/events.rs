@@ -10,7 +10,7 @@ use crds::{ClusterScopeRollout, DecisionRecord};
 use kube::Resource as _;
 use kube::core::{ObjectMeta, PartialObjectMetaExt as _};
 use prometheus_client::metrics::counter::Counter;
-use rollout_core::Millis;
+use rollout_core::TimeDelta;
 use store::Store;
 
 use crate::cache::SharedMirror;
@@ -22,7 +22,7 @@ use crate::common::{clock, keys};
 /// missing.
 const LOOK_BACK_DECISIONS: usize = 50;
 /// Maximum age of a decision whose Events are re-emitted. Long enough to reschedule a single replica on another node.
-const LOOK_BACK_MILLIS: Millis = 10 * 60 * 1000;
+const LOOK_BACK: TimeDelta = TimeDelta::from_mins(10);
 
 /// Queues the Events of decisions for the hub, in order and without gaps.
 pub(super) struct EventEmitter<'a> {
@@ -56,7 +56,7 @@ impl<'a> EventEmitter<'a> {
         });
         let Some((newest, decided_at)) = header else { return };
         let queued = self.last_queued.get(uid).copied().unwrap_or(0);
-        let oldest_at = clock::now_millis() - LOOK_BACK_MILLIS;
+        let oldest_at = clock::now() - LOOK_BACK;
         if queued < newest && decided_at >= oldest_at {
             if !self.queue.is_half_empty() {
                 return;
@@ -73,7 +73,7 @@ impl<'a> EventEmitter<'a> {
                     return;
                 }
                 self.last_queued.insert(uid.to_owned(), record.number);
-                if record.at >= oldest_at {
+                if record.at >= oldest_at.as_millis() {
                     self.queue_events(uid, record);
                 }
             }

@@ -202,7 +202,7 @@ impl Driver<'_> {
             evidence,
             "the hub was restored from an older backup; all rollouts are on hold until a user accepts it"
         );
-        let restore = HubRestore { since: clock::now_millis(), evidence };
+        let restore = HubRestore { since: clock::now(), evidence };
         self.update_hub_record(|record| record.restored = Some(restore)).await
     }
 

@@ -4,6 +4,7 @@
 use axum::http::StatusCode;
 use crds::{Intent, RecordedEvent};
 use k8s_openapi::api::core::v1::ObjectReference;
+use rollout_core::{RunNumber, Timestamp};
 use serde_json::json;
 
 use super::*;
@@ -21,7 +22,16 @@ use crate::testing::replica::{DEPOSED_FENCE, TestReplica};
 pub(super) async fn leader_replica(patch: &serde_json::Value) -> TestReplica {
     let replica = TestReplica::with_records(Vec::new()).await;
     for member in MEMBERS {
-        replica.put(keys::reachability(member), &ReachabilityRecord { reachable: true, since: 1, last_seen: 1 }).await;
+        replica
+            .put(
+                keys::reachability(member),
+                &ReachabilityRecord {
+                    reachable: true,
+                    since: Timestamp::from_millis(1),
+                    last_seen: Some(Timestamp::from_millis(1)),
+                },
+            )
+            .await;
     }
     replica.set_rollouts(vec![checkout(patch)]);
     replica
@@ -90,7 +100,11 @@ async fn no_decision_before_finalizer_is_added() {
 async fn oversized_decision_is_retried_with_a_small_batch() {
     let members = member_names(MAX_BATCH_SIZE);
     let info = crds::AgentInfo { api_level: crds::AGENT_API_LEVEL, ..crds::AgentInfo::default() };
-    let reachable = ReachabilityRecord { reachable: true, since: 1, last_seen: 1 };
+    let reachable = ReachabilityRecord {
+        reachable: true,
+        since: Timestamp::from_millis(1),
+        last_seen: Some(Timestamp::from_millis(1)),
+    };
     let records =
         members.iter().flat_map(|name| [put(keys::info(name), &info), put(keys::reachability(name), &reachable)]);
     let replica = TestReplica::with_records(records.map(Result::unwrap).collect()).await;
@@ -219,16 +233,24 @@ async fn deposed_leader_cannot_record_store_rewind() {
 async fn store_loss_waits_for_hub_acceptance_without_new_epochs() {
     let replica = leader_replica(&json!({"status": {"run": 5, "revision": "7a"}})).await;
     replica
-        .put(keys::RECOVERY, &RecoveryRecord { epoch: EPOCH, cause: RecoveryCause::Restored, at: 1, open: false })
+        .put(
+            keys::RECOVERY,
+            &RecoveryRecord {
+                epoch: EPOCH,
+                cause: RecoveryCause::Restored,
+                at: Timestamp::from_millis(1),
+                open: false,
+            },
+        )
         .await;
-    let restored = Some(HubRestore { since: 1, evidence: "basket is gone".to_owned() });
+    let restored = Some(HubRestore { since: Timestamp::from_millis(1), evidence: "basket is gone".to_owned() });
     replica.put(keys::HUB, &HubRecord { restored, ..HubRecord::default() }).await;
     reconcile_until_idle(&replica).await;
     assert_eq!(replica.keys(keys::REWIND).await, [""; 0]);
     assert_eq!(replica.keys(keys::ASSIGNMENTS).await, [""; 0]);
     replica.put(keys::HUB, &HubRecord { accepted: 1, ..HubRecord::default() }).await;
     reconcile_until_idle(&replica).await;
-    assert_eq!(replica.caches.mirror.read().runs_started("u"), Some(5));
+    assert_eq!(replica.caches.mirror.read().runs_started("u"), Some(RunNumber::new(5)));
     replica.close().await;
 }
 
@@ -297,7 +319,10 @@ async fn rule_43_deposed_leader_or_stale_list_does_not_record_hub_restore() {
 async fn decider_keeps_incremental_state_in_rebuilt_store() {
     let replica = leader_replica(&json!({})).await;
     replica
-        .put(keys::RECOVERY, &RecoveryRecord { epoch: EPOCH, cause: RecoveryCause::Rebuilt, at: 1, open: false })
+        .put(
+            keys::RECOVERY,
+            &RecoveryRecord { epoch: EPOCH, cause: RecoveryCause::Rebuilt, at: Timestamp::from_millis(1), open: false },
+        )
         .await;
     reconcile_until_idle(&replica).await;
     let mut driver = driver(&replica);
@@ -311,10 +336,13 @@ async fn decider_keeps_incremental_state_in_rebuilt_store() {
 async fn rule_42_status_without_revision_is_adopted_without_further_rewind() {
     let replica = leader_replica(&json!({"status": {"run": 5}})).await;
     replica
-        .put(keys::RECOVERY, &RecoveryRecord { epoch: EPOCH, cause: RecoveryCause::Rewound, at: 1, open: false })
+        .put(
+            keys::RECOVERY,
+            &RecoveryRecord { epoch: EPOCH, cause: RecoveryCause::Rewound, at: Timestamp::from_millis(1), open: false },
+        )
         .await;
     reconcile_until_idle(&replica).await;
-    assert_eq!(replica.caches.mirror.read().runs_started("u"), Some(5));
+    assert_eq!(replica.caches.mirror.read().runs_started("u"), Some(RunNumber::new(5)));
     assert!(replica.caches.mirror.read().rewind_evidence.is_none());
     replica.close().await;
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollout_core::Reachability;
+use rollout_core::{Reachability, TimeDelta};
 use store::{MAX_OPERATIONS, Op, Store, TermFence};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -136,9 +136,9 @@ impl ReachabilityMonitor {
         if stored_reachable == Some(reachable) {
             return Vec::new();
         }
-        let now = clock::now_millis();
+        let now = clock::now();
         let age = self.liveness.lock().heartbeat_age(name, Instant::now());
-        let last_seen = age.map_or(0, |age| now.saturating_sub_unsigned(clock::millis(age)));
+        let last_seen = age.map(|age| now - TimeDelta::from_duration(age));
         put(keys::reachability(name), &ReachabilityRecord { reachable, since: now, last_seen }).into_iter().collect()
     }
 }

@@ -1,6 +1,7 @@
 //! Tests for reachability records across a leader change and before the hub is listed.
 
 use futures::FutureExt as _;
+use rollout_core::{TimeDelta, Timestamp};
 
 use super::*;
 use crate::cache::liveness::GRACE_PERIOD;
@@ -9,7 +10,15 @@ use crate::testing::environment::{caches, commit, member_names, wait_until};
 use crate::testing::replica::TestReplica;
 
 fn put_reachable(member: &str) -> Op {
-    put(keys::reachability(member), &ReachabilityRecord { reachable: true, since: 1, last_seen: 1 }).unwrap()
+    put(
+        keys::reachability(member),
+        &ReachabilityRecord {
+            reachable: true,
+            since: Timestamp::from_millis(1),
+            last_seen: Some(Timestamp::from_millis(1)),
+        },
+    )
+    .unwrap()
 }
 
 fn stored_reachability(caches: &Caches, member: &str) -> Option<ReachabilityRecord> {
@@ -26,7 +35,12 @@ fn rule_38_new_leader_keeps_record_during_grace_period() {
     caches.liveness.lock().begin_term(Instant::now() - GRACE_PERIOD);
     commit(&caches, ReachabilityMonitor::new(&caches).member_ops("m000"));
     let written = stored_reachability(&caches, "m000").unwrap();
-    assert!(!written.reachable && (1..=written.since - 20_000).contains(&written.last_seen), "{written:?}");
+    assert!(
+        !written.reachable
+            && (Timestamp::from_millis(1)..=written.since - TimeDelta::from_secs(20))
+                .contains(&written.last_seen.unwrap()),
+        "{written:?}"
+    );
     assert!(
         ReachabilityMonitor::new(&caches).member_ops("m000").is_empty(),
         "continued unreachability causes no write"
@@ -50,7 +64,8 @@ async fn rule_38_timeouts_and_grace_expiry_send_notifications() {
 #[test]
 fn deleting_member_clears_ahead_record_while_agent_is_connected() {
     let caches = caches(&member_names(1));
-    let ahead = AheadRecord { store_epoch: 5, fence: crds::Fence { epoch: 6, generation: 1 }, at: 1 };
+    let ahead =
+        AheadRecord { store_epoch: 5, fence: crds::Fence { epoch: 6, generation: 1 }, at: Timestamp::from_millis(1) };
     let epoch = put(keys::EPOCH.to_owned(), &5).unwrap();
     commit(&caches, vec![epoch, put(keys::ahead("m000"), &ahead).unwrap(), put_reachable("m000")]);
     caches.liveness.record_local_heartbeat("m000");

@@ -1,7 +1,7 @@
 //! Tests for the driver with a single-replica store, an in-memory hub and simulated agents.
 
 use crds::{ClusterScopeRollout, Intent, Report, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation};
-use rollout_core::{Run, RunPhase};
+use rollout_core::{Run, RunNumber, RunPhase};
 use serde_json::json;
 
 use super::*;
@@ -55,7 +55,7 @@ async fn simulate_agents_until(replica: &TestReplica, run: i64, phase: &RunPhase
             let latest = mirror.rollout("u").and_then(|stored| stored.state.run().cloned());
             (mirror.assignments_by_rollout("u"), mirror.reports_by_rollout("u"), latest)
         };
-        let is_expected = |latest: &Run| latest.number == run && latest.phase == *phase;
+        let is_expected = |latest: &Run| latest.number == RunNumber::new(run) && latest.phase == *phase;
         if latest.as_ref().is_some_and(is_expected) {
             return;
         }

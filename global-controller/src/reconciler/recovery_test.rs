@@ -1,6 +1,7 @@
 //! Tests for store recovery: which members it waits for and which runs it adopts.
 
 use futures::FutureExt as _;
+use rollout_core::Timestamp;
 use serde_json::json;
 
 use super::*;
@@ -11,7 +12,8 @@ use crate::testing::environment::{caches, commit, with_timeout};
 use crate::testing::objects::{EPOCH, MEMBERS, checkout};
 use crate::testing::replica::{DEPOSED_FENCE, TestReplica};
 
-const OPEN: RecoveryRecord = RecoveryRecord { epoch: EPOCH, cause: RecoveryCause::Rebuilt, at: 1, open: true };
+const OPEN: RecoveryRecord =
+    RecoveryRecord { epoch: EPOCH, cause: RecoveryCause::Rebuilt, at: Timestamp::from_millis(1), open: true };
 
 /// Returns a rebuilt store to which all members have uploaded their assignments.
 async fn rebuilt_replica() -> TestReplica {
@@ -25,7 +27,16 @@ async fn rebuilt_replica() -> TestReplica {
 
 #[tokio::test]
 async fn rule_42_recovery_waits_for_upload_in_this_epoch_unless_unreachable() {
-    let reach = |reachable| put(keys::reachability("m1"), &ReachabilityRecord { reachable, since: 1, last_seen: 1 });
+    let reach = |reachable| {
+        put(
+            keys::reachability("m1"),
+            &ReachabilityRecord {
+                reachable,
+                since: Timestamp::from_millis(1),
+                last_seen: Some(Timestamp::from_millis(1)),
+            },
+        )
+    };
     for (record, waits) in [
         (put(keys::upload_complete("m1"), &EPOCH), false),
         (put(keys::upload_complete("m1"), &(EPOCH - 1)), true),

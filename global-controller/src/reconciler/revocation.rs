@@ -70,9 +70,7 @@ impl Revoker {
         {
             let (hub, mirror) = (self.caches.hub.read(), self.caches.mirror.read());
             let (stored, member) = (mirror.enrollment(name), MemberOnHub::cached(&hub, &mirror, name));
-            if current_record(stored, member, clock::now_millis()).as_ref() == stored
-                && !stored.is_some_and(needs_marker)
-            {
+            if current_record(stored, member, clock::now()).as_ref() == stored && !stored.is_some_and(needs_marker) {
                 return Ok(true);
             }
         }
@@ -100,7 +98,7 @@ impl Revoker {
             if member.object.map(|cached| version(&cached.metadata)) != live.map(|live| version(&live.metadata)) {
                 return Ok(false);
             }
-            current_record(stored.as_ref(), member, clock::now_millis())
+            current_record(stored.as_ref(), member, clock::now())
         };
         let Some(mut record) = record else { return Ok(true) };
         if stored.as_ref().is_none_or(|stored| stored.member_uid != record.member_uid) {

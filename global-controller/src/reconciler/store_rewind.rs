@@ -30,7 +30,7 @@ impl Driver<'_> {
         let revision = i64::try_from(self.caches.mirror.read().revision).unwrap_or(i64::MAX);
         let fence = Fence { epoch: self.epoch, generation: revision };
         let message = format!("status of rollout {}: {}", object.name_any(), loss.message());
-        Some(RewindEvidence { fence, message, at: clock::now_millis() })
+        Some(RewindEvidence { fence, message, at: clock::now() })
     }
 }
 

@@ -249,7 +249,7 @@ async fn post_samples(
 
 /// Returns this replica's time, which peers use to detect clock skew.
 async fn get_time() -> Json<TimeResponse> {
-    Json(TimeResponse { unix_millis: clock::now_millis() })
+    Json(TimeResponse { unix_millis: clock::now() })
 }
 
 /// Query parameters of the assignment stream. `member` defaults to the name in the client certificate.

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use axum::Router;
+use rollout_core::Timestamp;
 use serde_json::{Value, json};
 
 use super::auth::metrics::MetricsAuth;
@@ -125,7 +126,9 @@ async fn large_alert_group_is_batched_and_store_errors_return_503() {
     for (status, ended_at) in [("firing", None), ("resolved", Some(2_000))] {
         assert_eq!(webhook_request(status, &group).bearer("secret").send(&routes).await.status, 204);
         replica.catch_up().await;
-        let is_stored = |alert: &rollout_core::ReceivedAlert| !alert.labels.is_empty() && alert.ended_at == ended_at;
+        let is_stored = |alert: &rollout_core::ReceivedAlert| {
+            !alert.labels.is_empty() && alert.ended_at.map(Timestamp::as_millis) == ended_at
+        };
         let stored_count = replica.caches.mirror.read().alerts().values().filter(|alert| is_stored(alert)).count();
         assert_eq!(stored_count, 250, "{status}");
     }

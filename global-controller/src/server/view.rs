@@ -197,8 +197,8 @@ impl DashboardView {
     fn time_event(&self, frame: Option<&Frame>) -> Update {
         let policies = self.caches.hub.read().policies.current().clone();
         let data = json!({
-            "freezes": freezes::active_freezes(&policies, clock::now_millis()),
-            "now": clock::now_millis(),
+            "freezes": freezes::active_freezes(&policies, clock::now()),
+            "now": clock::now(),
             "fleet": self.fleet,
             "leader": self.leader(),
             "pageAgeMillis": frame.map(|frame| clock::millis(frame.checked_at.elapsed())),

@@ -1,13 +1,10 @@
 //! Publishes the outcomes of user actions and deletes old actions.
 
 use anyhow::Result;
-use crds::{
-    ActionKind, ActionOutcome, ClusterScopeRollout, RolloutAction, RolloutActionStatus, Scopes, millis_from_time,
-    time_from_millis,
-};
+use crds::{ActionKind, ActionOutcome, ClusterScopeRollout, RolloutAction, RolloutActionStatus, Scopes};
 use kube::api::{DeleteParams, GetParams, Preconditions, Request};
 use kube::{Client, Resource as _, ResourceExt as _};
-use rollout_core::{Millis, find_action_mismatch};
+use rollout_core::{TimeDelta, Timestamp, find_action_mismatch};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
@@ -21,7 +18,7 @@ use crate::common::clock;
 /// Number of completed actions retained per rollout, newest first. Actions that belong to no rollout share one such limit.
 const MAX_RETAINED: usize = 200;
 /// Retention time of a completed action.
-const RETENTION_MILLIS: Millis = 30 * 86_400_000;
+const RETENTION: TimeDelta = TimeDelta::from_days(30);
 /// Maximum number of actions deleted per pass. Passes run once a minute.
 const DELETE_BATCH_SIZE: usize = 50;
 
@@ -56,7 +53,7 @@ fn committed_status(mirror: &SharedMirror, action: &RolloutAction) -> Option<Rol
     Some(RolloutActionStatus {
         outcome: handled.outcome,
         message: handled.message.clone(),
-        at: Some(time_from_millis(handled.at)),
+        at: Some(handled.at.to_time()),
     })
 }
 
@@ -74,7 +71,7 @@ fn name_and_scopes_on_hub(hub: &HubCache, uid: &str) -> Option<(String, Scopes)>
 }
 
 fn rejected_status(message: String) -> RolloutActionStatus {
-    RolloutActionStatus { outcome: ActionOutcome::Rejected, message, at: Some(time_from_millis(clock::now_millis())) }
+    RolloutActionStatus { outcome: ActionOutcome::Rejected, message, at: Some(clock::now().to_time()) }
 }
 
 /// Returns the pending status of an approval, which may wait a long time. Other actions are handled immediately and get
@@ -131,7 +128,7 @@ async fn fetch_rollout_uid(client: &Client, name: &str) -> Result<Option<String>
 
 /// Deletes completed actions that exceed the retention limits.
 pub(super) async fn delete_expired(hub: &SharedHub, client: &Client) {
-    let mut expired = all_expired_actions(&hub.read(), clock::now_millis());
+    let mut expired = all_expired_actions(&hub.read(), clock::now());
     expired.truncate(DELETE_BATCH_SIZE);
     let slots = &WriteSlots::default();
     let deletions = expired.into_iter().map(|(name, uid)| async move {
@@ -153,7 +150,7 @@ pub(super) async fn delete_expired(hub: &SharedHub, client: &Client) {
 ///
 /// An action counts toward a rollout's limit only if it was applied or matches the rollout. Any tenant can create the
 /// other actions, with any UID, so those must not displace a rollout's records.
-fn all_expired_actions(hub: &HubCache, now: Millis) -> Vec<(String, Option<String>)> {
+fn all_expired_actions(hub: &HubCache, now: Timestamp) -> Vec<(String, Option<String>)> {
     let (mut expired, mut unmatched) = (Vec::new(), Vec::new());
     for uid in hub.actions().rollout_uids() {
         let rollout = name_and_scopes_on_hub(hub, uid);
@@ -172,18 +169,20 @@ fn all_expired_actions(hub: &HubCache, now: Millis) -> Vec<(String, Option<Strin
 
 /// Returns the name and UID of the completed `actions` that exceed the age or count limit, oldest first. Pending
 /// actions never expire.
-fn expired_actions<'a>(actions: impl Iterator<Item = &'a RolloutAction>, now: Millis) -> Vec<(String, Option<String>)> {
+fn expired_actions<'a>(
+    actions: impl Iterator<Item = &'a RolloutAction>,
+    now: Timestamp,
+) -> Vec<(String, Option<String>)> {
     let mut completed: Vec<&RolloutAction> =
         actions.filter(|action| has_outcome(action) && action.metadata.deletion_timestamp.is_none()).collect();
     completed.sort_by_key(|action| (created_at(action), action.uid()));
     let surplus = completed.len().saturating_sub(MAX_RETAINED);
     let completed_at = |action: &RolloutAction| {
         let at = action.status.as_ref().and_then(|status| status.at.as_ref());
-        at.map_or_else(|| created_at(action), millis_from_time)
+        at.map_or_else(|| created_at(action), Timestamp::from_time)
     };
     let numbered = completed.into_iter().enumerate();
-    let expired =
-        numbered.filter(|(number, action)| *number < surplus || completed_at(action) + RETENTION_MILLIS < now);
+    let expired = numbered.filter(|(number, action)| *number < surplus || completed_at(action) + RETENTION < now);
     expired.map(|(_, action)| (action.name_any(), action.uid())).collect()
 }
 
@@ -193,10 +192,10 @@ mod tests {
 
     use super::*;
 
-    const DAY: Millis = 86_400_000;
+    const DAY: TimeDelta = TimeDelta::from_days(1);
 
-    fn action(number: usize, day: Millis, outcome: &str) -> RolloutAction {
-        let at = time_from_millis(day * DAY);
+    fn action(number: usize, day: i64, outcome: &str) -> RolloutAction {
+        let at = (Timestamp::EPOCH + DAY * day).to_time();
         let object = json!({
             "apiVersion": "rollout.example.com/v1alpha1",
             "kind": "RolloutAction",
@@ -208,8 +207,8 @@ mod tests {
         serde_json::from_value(object).unwrap()
     }
 
-    fn names(actions: &[RolloutAction], day: Millis) -> Vec<String> {
-        expired_actions(actions.iter(), day * DAY).into_iter().map(|(name, _)| name).collect()
+    fn names(actions: &[RolloutAction], day: i64) -> Vec<String> {
+        expired_actions(actions.iter(), Timestamp::EPOCH + DAY * day).into_iter().map(|(name, _)| name).collect()
     }
 
     #[test]

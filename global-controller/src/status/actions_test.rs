@@ -1,6 +1,7 @@
 //! Tests for publishing action outcomes and deleting old actions.
 
 use axum::http::StatusCode;
+use rollout_core::Timestamp;
 use serde_json::{Value, json};
 
 use super::*;
@@ -110,7 +111,7 @@ fn rule_44_actions_of_other_tenants_share_one_limit_and_displace_no_record() {
         add(&format!("forged-scopes-{number}"), "Rejected", json!({"scopes": {"namespaces": ["pay"]}}));
         add(&format!("forged-uid-{number}"), "Rejected", json!({"rollout": {"uid": number.to_string()}}));
     }
-    let expired = all_expired_actions(&caches.hub.read(), 0);
+    let expired = all_expired_actions(&caches.hub.read(), Timestamp::EPOCH);
     assert_eq!(expired.len(), MAX_RETAINED);
     assert!(expired.iter().all(|(name, _)| name.starts_with("forged")), "{expired:?}");
 }

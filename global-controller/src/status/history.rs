@@ -16,7 +16,7 @@ pub(crate) mod changes;
 pub(crate) mod read;
 
 use crds::{DecisionRecord, MeasurementRound, Payload, RunOutcome, RunRecord};
-use rollout_core::{Millis, RolloutState, RunHistoryEntry, Sample, SampleKey, Samples};
+use rollout_core::{RolloutState, RunHistoryEntry, RunNumber, Sample, SampleKey, Samples, TimeDelta, Timestamp};
 use store::{JournalPartition, Op, Retention};
 
 pub(crate) use read::{is_incomplete, list_runs, older_decisions, recent_decisions, run_details, to_api_run};
@@ -26,7 +26,7 @@ use crate::common::records;
 /// Maximum number of payload lines stored per run. A run may deliver a thousand objects.
 const MAX_PAYLOAD_LINES: usize = 20;
 /// Interval at which rounds are downsampled for long-term retention.
-const MINUTE: Millis = 60_000;
+const MINUTE: TimeDelta = TimeDelta::from_mins(1);
 
 /// The journal partition that holds all runs.
 pub(crate) const RUNS_PARTITION: JournalPartition<'static> =
@@ -45,8 +45,8 @@ fn rounds_partition(uid: &str, run: i64) -> String {
 }
 
 /// Converts a timestamp to the journal's unsigned form.
-fn journal_time(at: Millis) -> u64 {
-    u64::try_from(at).unwrap_or_default()
+fn journal_time(at: Timestamp) -> u64 {
+    u64::try_from(at.as_millis()).unwrap_or_default()
 }
 
 /// Returns the operation that records the runs that a decision finished or reopened, or `None` if there are none.
@@ -65,7 +65,7 @@ pub(crate) fn record_finished_runs(
     record_runs(after, &runs)
 }
 
-fn outcome_in(state: &RolloutState, number: i64) -> Option<RunOutcome> {
+fn outcome_in(state: &RolloutState, number: RunNumber) -> Option<RunOutcome> {
     state.history.runs.iter().find(|run| run.number == number)?.outcome
 }
 
@@ -81,10 +81,10 @@ fn end_trace(state: &RolloutState, run: &RunHistoryEntry) {
     let header = &state.header;
     telemetry::export_root_span(&telemetry::FinishedRun {
         uid: &header.uid,
-        run: run.number,
+        run: run.number.get(),
         rollout: &header.name,
         outcome: run.outcome.map_or("unfinished", RunOutcome::as_str),
-        interval_millis: (run.started_at, run.finished_at.unwrap_or(header.decided_at)),
+        interval_millis: (run.started_at.as_millis(), run.finished_at.unwrap_or(header.decided_at).as_millis()),
     });
 }
 
@@ -118,7 +118,10 @@ fn record_runs(state: &RolloutState, runs: &[RunRecord]) -> Result<Option<Op>, s
 pub(crate) fn record_decision(uid: &str, record: &DecisionRecord) -> Result<Vec<Op>, serde_json::Error> {
     let put = |name: String, record: &DecisionRecord| {
         let partition = JournalPartition { retention: Retention::Long, name: &name };
-        records::put(partition.key(journal_time(record.at), &format!("{:012}", record.number)), record)
+        records::put(
+            partition.key(journal_time(Timestamp::from_millis(record.at)), &format!("{:012}", record.number)),
+            record,
+        )
     };
     let mut operations = vec![put(decisions_partition(uid, record.run), record)?];
     for part in record.earlier_runs.iter().filter_map(|earlier| record.for_run(earlier.run)) {
@@ -138,13 +141,16 @@ pub(crate) fn record_round(
     samples: &[(SampleKey, Sample)],
 ) -> Result<Vec<Op>, serde_json::Error> {
     let Some((key, sample)) = samples.first() else { return Ok(Vec::new()) };
-    let minute = |at: Millis| at.div_euclid(MINUTE);
+    let minute = |at: Timestamp| at.as_secs().div_euclid(MINUTE.as_secs());
     let previous_sample = previous_samples.get(key).filter(|previous_sample| previous_sample.gate == sample.gate);
     let is_first_of_minute =
         previous_sample.is_none_or(|previous_sample| minute(previous_sample.at) != minute(sample.at));
-    let name = rounds_partition(uid, sample.gate.run);
+    let name = rounds_partition(uid, sample.gate.run.get());
     let put = |retention| {
-        records::put(JournalPartition { retention, name: &name }.key(journal_time(round.at), "round"), round)
+        records::put(
+            JournalPartition { retention, name: &name }.key(journal_time(Timestamp::from_millis(round.at)), "round"),
+            round,
+        )
     };
     let mut operations = vec![put(Retention::Short)?];
     if is_first_of_minute || round.has_failure() || sample.check.is_some() {

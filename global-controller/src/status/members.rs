@@ -4,11 +4,11 @@
 use anyhow::Result;
 use crds::{
     AgentInfo, BLOCKED_CONDITION, CONNECTED_CONDITION, ConnectionType, MEMBER_LABEL, MemberCluster,
-    MemberClusterStatus, Reason, time_from_millis,
+    MemberClusterStatus, Reason,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::{Client, ResourceExt as _};
-use rollout_core::ConditionSummary;
+use rollout_core::{ConditionSummary, Timestamp};
 use serde_json::json;
 
 use super::rollouts;
@@ -36,13 +36,12 @@ pub(super) async fn publish(hub: &SharedHub, mirror: &SharedMirror, client: &Cli
         return patch_metadata::<MemberCluster>(client, name, metadata).await;
     }
     let enrollment = mirror.read().enrollment(name).cloned();
-    if let Some(value) = enrollment.as_ref().and_then(|record| pending_annotation(record, &object, clock::now_millis()))
-    {
+    if let Some(value) = enrollment.as_ref().and_then(|record| pending_annotation(record, &object, clock::now())) {
         let metadata = json!({"uid": object.uid(), "annotations": {ENROLLMENT_ANNOTATION: value}});
         return patch_metadata::<MemberCluster>(client, name, metadata).await;
     }
     let record = mirror.read().bindings.record(name).cloned();
-    if let Some(value) = record.and_then(|record| binding::pending_annotation(&record, &object, clock::now_millis())) {
+    if let Some(value) = record.and_then(|record| binding::pending_annotation(&record, &object, clock::now())) {
         // The precondition protects a rebinding that this cache does not show yet.
         let annotations = json!({crds::BINDING_ANNOTATION: value});
         let metadata = json!({"resourceVersion": object.resource_version(), "annotations": annotations});
@@ -155,14 +154,14 @@ fn build_status(
     let StoredMember { info, reachability: record, uploaded_epoch: _, problem: _ } = stored;
     let reachable_condition = if is_ahead { ahead_of_store_condition() } else { reachable_condition(stored, hints) };
     let summaries = [registered_condition(info.as_ref(), hints), reachable_condition];
-    let last_seen = record.as_ref().map(|record| record.last_seen).filter(|last_seen| *last_seen > 0);
+    let last_seen = record.as_ref().and_then(|record| record.last_seen);
     MemberClusterStatus {
         conditions: rollouts::build_conditions(&before.conditions, &summaries, generation.unwrap_or_default()),
         agent_version: info.as_ref().map(|info| info.agent_version.clone()),
         kubernetes_version: info.as_ref().map(|info| info.kubernetes_version.clone()),
         nodes: info.as_ref().map(|info| info.nodes),
         ready_nodes: info.as_ref().map(|info| info.ready_nodes),
-        last_heartbeat: last_seen.map(time_from_millis).or_else(|| before.last_heartbeat.clone()),
+        last_heartbeat: last_seen.map(Timestamp::to_time).or_else(|| before.last_heartbeat.clone()),
         ..MemberClusterStatus::default()
     }
 }
@@ -211,8 +210,7 @@ fn reachable_condition(
             &format!("No {noun} has ever connected: {never_connected_hint}"),
         ),
         Some(record) => {
-            let last = time_from_millis(record.last_seen);
-            let text = if record.last_seen > 0 {
+            let text = if let Some(last) = record.last_seen.map(Timestamp::to_time) {
                 format!("No heartbeat from the {noun} since {}: {unreachable_hint}", last.0)
             } else {
                 format!("No heartbeat from the {noun}: {unreachable_hint}")

@@ -1,6 +1,7 @@
 //! Tests for the member status that users read to diagnose an unreachable member.
 
 use axum::http::StatusCode;
+use rollout_core::Timestamp;
 use serde_json::Value;
 use store::Op;
 
@@ -22,7 +23,15 @@ fn info() -> Op {
 }
 
 fn put_reachability(reachable: bool, last_seen: i64) -> Op {
-    put(keys::reachability("m1"), &ReachabilityRecord { reachable, since: 1, last_seen }).unwrap()
+    put(
+        keys::reachability("m1"),
+        &ReachabilityRecord {
+            reachable,
+            since: Timestamp::from_millis(1),
+            last_seen: (last_seen > 0).then_some(Timestamp::from_millis(last_seen)),
+        },
+    )
+    .unwrap()
 }
 
 /// Returns the patch written for a member when the store has these records, or null if there is none.

@@ -85,7 +85,7 @@ impl Dispatcher {
                     .get(delivery.receiver)
                     .is_some_and(|receiver| receiver.sender.config.accepts(delivery.notification))
             };
-            for (id, reason) in outbox::prune(&mut pending, is_wanted, clock::now_millis()) {
+            for (id, reason) in outbox::prune(&mut pending, is_wanted, clock::now()) {
                 if let Some(reason) = reason {
                     self.record_drop(&id, reason);
                 }

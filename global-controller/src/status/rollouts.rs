@@ -1,7 +1,7 @@
 //! Publishes a rollout's finalizer, status and conditions.
 
 use anyhow::Result;
-use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, FINALIZER, Reason, WaitingOnStatus, time_from_millis};
+use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, FINALIZER, Reason, WaitingOnStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::{Client, ResourceExt as _};
 use rollout_core::{ConditionSummary, Map, MemberInfo, is_recovering};
@@ -53,7 +53,7 @@ pub(super) async fn publish(
     let mut after = summary.status;
     after.conditions = build_conditions(&before.conditions, &summary.conditions, after.observed_generation);
     let record_metrics = || {
-        metrics.record_status(&object.name_any(), &before, &after, clock::now_millis());
+        metrics.record_status(&object.name_any(), &before, &after, clock::now());
     };
     if after == before {
         record_metrics();
@@ -111,7 +111,7 @@ pub(super) fn build_conditions(
     summaries: &[ConditionSummary],
     generation: i64,
 ) -> Vec<Condition> {
-    let now = time_from_millis(clock::now_millis());
+    let now = clock::now().to_time();
     let built = summaries.iter().map(|ConditionSummary { kind, status, reason, message }| {
         let status = match status {
             Some(true) => "True",
@@ -133,6 +133,8 @@ pub(super) fn build_conditions(
 
 #[cfg(test)]
 mod tests {
+    use crds::time_from_millis;
+
     use super::*;
 
     fn ready_summary(status: Option<bool>, message: &str) -> ConditionSummary {

@@ -9,7 +9,9 @@ use crds::{
     FINALIZER, Fence, Intent, Report, ReportOutcome, RolloutAssignmentSpec, RolloutAssignmentStatus,
     WorkloadObservation,
 };
-use rollout_core::{DueMeasurements, GateSettings, Inputs, Millis, RolloutState, decide, measurements_due};
+use rollout_core::{
+    DueMeasurements, GateSettings, Inputs, RolloutState, TimeDelta, Timestamp, decide, measurements_due,
+};
 use serde_json::{Value, json};
 
 use crate::cache::{Caches, Snapshot};
@@ -20,7 +22,7 @@ use crate::testing::environment::{member_names, serve};
 use crate::testing::replica::TestReplica;
 
 /// How long the gate has been open. Its interval is one hour, so exactly one measurement is due.
-const OPEN_FOR: Millis = 90 * 60 * 1000;
+const OPEN_FOR: TimeDelta = TimeDelta::from_mins(90);
 
 /// A fake Prometheus that records its queries.
 pub(crate) struct FakePrometheus {
@@ -95,7 +97,11 @@ pub(crate) async fn replica_with_analysis(
     let gates =
         GateSettings { sources: sources.iter().map(|item| item.name.clone()).collect(), ..GateSettings::default() };
     replica.set_settings(Settings { gates: Arc::new(gates), sources, ..Settings::default() });
-    let reachable = ReachabilityRecord { reachable: true, since: 1, last_seen: 1 };
+    let reachable = ReachabilityRecord {
+        reachable: true,
+        since: Timestamp::from_millis(1),
+        last_seen: Some(Timestamp::from_millis(1)),
+    };
     replica.write(members.iter().map(|name| put(keys::reachability(name), &reachable).unwrap()).collect()).await;
     let rollout = json!({
         "metadata": {"name": "checkout", "uid": "u", "generation": 1, "finalizers": [FINALIZER]},

@@ -1,6 +1,7 @@
 //! Test fixtures and helpers to modify them.
 
 use crds::{ClusterScopeRollout, FINALIZER, RolloutAction};
+use rollout_core::{RunNumber, Timestamp};
 use serde_json::{Value, json};
 
 use crate::cache::hub::policies::HubPolicy;
@@ -46,9 +47,14 @@ pub(crate) fn pipeline_state(patches: &[Value]) -> rollout_core::RolloutState {
     let mut state = rollout_core::RolloutState::new("checkout", "u");
     for (number, patch) in (1..).zip(patches) {
         let rollout = rollout_core::validate(&checkout(patch)).unwrap();
-        let run = rollout_core::Run::new(number, rollout.payload.unwrap(), rollout.pipeline, 1);
+        let run = rollout_core::Run::new(
+            RunNumber::new(number),
+            rollout.payload.unwrap(),
+            rollout.pipeline,
+            Timestamp::from_millis(1),
+        );
         state.history.payloads.insert(run.revision.clone(), run.payload.clone());
-        state.header.runs_started = number;
+        state.header.runs_started = RunNumber::new(number);
         state.runs.push(run);
     }
     state

@@ -99,7 +99,7 @@ pub(crate) fn check_retry(
     let result = match run.phase {
         RunPhase::RollingBack => Err(Rejection(format!("Run {} is rolling back. Retry after it ends.", run.number))),
         RunPhase::RolledBack | RunPhase::Failed if is_desired => {
-            Ok(format!("Run {} starts once nothing blocks it.", run.number + 1))
+            Ok(format!("Run {} starts once nothing blocks it.", run.number.next()))
         }
         _ if run.is_progressing() => describe_retry_in_run(view.of(run), evidence.gate),
         _ if window_failure(view.state, view.inputs).is_some() => return Ok(RetryEffect::RestartWindow(run.id)),
@@ -107,7 +107,7 @@ pub(crate) fn check_retry(
     };
     let description = if is_desired && spec.rollout.has_newer_templates(&run.pipeline) {
         let strategy = if run.pipeline.strategy_name().is_some() { "strategy and " } else { "" };
-        format!("Run {} continues the revision with the current {strategy}analysis templates.", run.number + 1)
+        format!("Run {} continues the revision with the current {strategy}analysis templates.", run.number.next())
     } else {
         result?
     };

@@ -4,13 +4,9 @@ use std::ops::Range;
 
 use crds::{MetricConvention, QueryResult, Revision};
 
-use crate::gate::baseline::{BASELINE_SECONDS, BaselinePeriod, COMPARABLE_MILLIS, Discovery};
-use crate::gate::comparison::millis_to_f64;
+use crate::gate::baseline::{BASELINE_SECONDS, BaselinePeriod, COMPARABLE_FOR, Discovery};
 use crate::gate::measure::parse_request_counts;
-use crate::{
-    Baseline, ClusterContent, Condition, Inputs, Instrumentation, Millis, RolloutState, Run, Sample, SampleKey,
-    UpdateStatus,
-};
+use crate::{Baseline, ClusterContent, Condition, Inputs, Instrumentation, RolloutState, Run, Sample, SampleKey, TimeDelta, Timestamp, UpdateStatus};
 
 /// The metric name in the keys of preflight samples. It is not a DNS label, so no metric has it.
 pub(crate) const PREFLIGHT_SERIES: &str = "_preflight";
@@ -19,7 +15,7 @@ const PERIODS: [i64; 6] = [BASELINE_SECONDS, 480, 240, 120, 60, 30];
 /// The end of the period whose traffic counts if it is above the average, as that of a workload that is only minutes old.
 pub(super) const RECENT_SECONDS: i64 = 60;
 /// The age at which a baseline no longer says anything about a workload.
-const MAX_AGE_MILLIS: Millis = 86_400_000;
+const MAX_AGE: TimeDelta = TimeDelta::from_days(1);
 /// The fewest requests that make a baseline.
 const MIN_REQUESTS: f64 = 10.0;
 /// The share of the timed requests that must have succeeded. Errors are often fast, so their fix would look slow.
@@ -33,7 +29,7 @@ pub(crate) fn preflight_key(member: &str) -> SampleKey {
 
 /// Returns the preflight that has the baselines for a member's update by `run`.
 pub(crate) fn find_preflight<'a>(run: &Run, member: &str, inputs: &'a Inputs) -> Option<&'a Sample> {
-    inputs.samples.get(&preflight_key(member)).filter(|sample| sample.gate.run >= run.id)
+    inputs.samples.get(&preflight_key(member)).filter(|sample| sample.gate.run.is_at_or_after(run.id))
 }
 
 /// Returns the baseline of a series on an updated member. `series` is the `metric` of its key.
@@ -46,7 +42,8 @@ pub(crate) fn find_baseline<'a>(
 ) -> Option<&'a Baseline> {
     let baseline = find_preflight(run, member, inputs)?.baselines.get(series)?;
     // The preflight of a later run measures this run's revision.
-    let assigned_at = state.members.get(member).map_or(Millis::MAX, |record| record.assigned_at);
+    let assigned_at =
+        state.members.get(member).map_or(Timestamp::MAX, |record| record.assigned_at.unwrap_or(Timestamp::EPOCH));
     baseline.period.is_none_or(|period| period.at <= assigned_at).then_some(baseline)
 }
 
@@ -61,7 +58,7 @@ pub(super) struct TrustedState {
 
 impl TrustedState {
     /// Returns the state that a rollback of the member's next update would restore.
-    pub fn of(member: &str, state: &RolloutState, now: Millis) -> Self {
+    pub fn of(member: &str, state: &RolloutState, now: Timestamp) -> Self {
         let Some(record) = state.members.get(member) else {
             return Self { revision: None, seconds: Some(BASELINE_SECONDS) };
         };
@@ -71,7 +68,7 @@ impl TrustedState {
             return Self { revision, seconds: None };
         }
         let settled_seconds = match record.content {
-            ClusterContent::At { since, .. } | ClusterContent::Restored { since } => (now - since) / 1000,
+            ClusterContent::At { since,.. } | ClusterContent::Restored { since } => (now - since).as_secs(),
             ClusterContent::Changing { .. } => 0,
             ClusterContent::Untouched => BASELINE_SECONDS,
         };
@@ -114,8 +111,8 @@ pub(crate) enum ProbeKind {
 
 impl Baseline {
     /// Returns what remains valid for a member whose update is compared with `trusted`.
-    pub(super) fn carry_over(&self, trusted: &TrustedState, now: Millis) -> Self {
-        let is_valid = |period: &BaselinePeriod| self.revision == trusted.revision && now < period.at + MAX_AGE_MILLIS;
+    pub(super) fn carry_over(&self, trusted: &TrustedState, now: Timestamp) -> Self {
+        let is_valid = |period: &BaselinePeriod| self.revision == trusted.revision && now < period.at + MAX_AGE;
         Self { discovery: self.discovery, period: self.period.filter(is_valid), revision: trusted.revision.clone() }
     }
 
@@ -132,7 +129,7 @@ impl BaselineProbe {
     }
 
     /// Returns the baseline, and whether the preflight must be repeated with other queries.
-    pub fn read(&self, results: &[QueryResult], at: Millis) -> (Baseline, bool) {
+    pub fn read(&self, results: &[QueryResult], at: Timestamp) -> (Baseline, bool) {
         let mut baseline = self.stored.clone();
         let own = results.get(self.queries.clone()).unwrap_or_default();
         if own.iter().take(2).any(|result| result.values().is_err()) {
@@ -158,7 +155,7 @@ impl BaselineProbe {
         }
         // Shortly after a rollback, the baseline from before the rejected revision covers more time.
         let is_better = |seconds: &i64| {
-            baseline.period.is_none_or(|stored| stored.seconds <= *seconds || at > stored.at + COMPARABLE_MILLIS)
+            baseline.period.is_none_or(|stored| stored.seconds <= *seconds || at > stored.at + COMPARABLE_FOR)
         };
         if let Some(seconds) = self.seconds.filter(is_better) {
             let period = BaselinePeriod { at, seconds, ..BaselinePeriod::default() };
@@ -184,10 +181,10 @@ pub(super) fn read_value(condition: &Condition, results: &[QueryResult]) -> Opti
 /// Adds what only the built-in queries measure.
 fn read_traffic(period: BaselinePeriod, results: &[QueryResult], min_requests: u32) -> BaselinePeriod {
     let [_, _, successful, current_rate, timed, duration, recent] = results else { return period };
-    let seconds = millis_to_f64(period.seconds * 1000) / 1000.0;
+    let seconds = TimeDelta::from_secs(period.seconds).as_secs_f64();
     let successful = successful.first_number().unwrap_or(0.0);
     let timed = timed.first_number().unwrap_or(0.0);
-    let recent_seconds = millis_to_f64(RECENT_SECONDS.min(period.seconds) * 1000) / 1000.0;
+    let recent_seconds = TimeDelta::from_secs(RECENT_SECONDS.min(period.seconds)).as_secs_f64();
     let seconds = match recent.first_number() {
         // The time in which the requests of the period would have arrived at the recent rate.
         Some(recent) if recent >= f64::from(min_requests).max(MIN_REQUESTS) => {

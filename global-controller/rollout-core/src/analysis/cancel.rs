@@ -8,10 +8,10 @@ use crds::{Check, CheckOperation};
 
 use super::AnalysisRun;
 use super::request::{DueMeasurements, MeasurementRequest, RequestPurpose};
-use crate::{GateId, Inputs, Millis, Query, QueryTarget, RolloutState, SampleKey};
+use crate::{GateId, Inputs, Query, QueryTarget, RolloutState, SampleKey, TimeDelta};
 
 /// The delay before a cancellation is repeated, or an unreachable member is considered again.
-const RETRY_MILLIS: Millis = 10_000;
+const RETRY_DELAY: TimeDelta = TimeDelta::from_secs(10);
 
 /// Adds the cancellations that are due. Until a check is canceled, its sample is neither replaced nor deleted.
 /// `measured` has the gate of each series that is being measured.
@@ -29,8 +29,8 @@ pub(super) fn add_cancellations(
         let Some(progress) = &sample.check else { continue };
         let (handle, member) = (&progress.handle, key.member.as_deref().unwrap_or_default());
         let source = handle.spec.source().map(str::to_owned);
-        let is_recent = handle.operation == CheckOperation::Cancel && inputs.now < sample.at + RETRY_MILLIS;
-        due.wake_at(if is_recent { sample.at } else { inputs.now } + RETRY_MILLIS);
+        let is_recent = handle.operation == CheckOperation::Cancel && inputs.now < sample.at + RETRY_DELAY;
+        due.wake_at(if is_recent { sample.at } else { inputs.now } + RETRY_DELAY);
         if !is_recent && (source.is_some() || inputs.is_reachable(member)) {
             let target = source.map_or_else(|| QueryTarget::Member(member.to_owned()), QueryTarget::Source);
             let query = Query::of_check(target, Check { operation: CheckOperation::Cancel, ..handle.clone() });

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::gate::comparison::{Group, GroupMember};
-use crate::{Inputs, Millis, RolloutState, Run};
+use crate::{Inputs, RolloutState, Run, Timestamp};
 
 /// The maximum number of members per group, taken from either side of the wave boundary in plan order. More members
 /// would make each measurement more expensive but barely speed up the test.
@@ -36,18 +36,21 @@ pub(crate) fn has_control_group(run: &Run, state: &RolloutState, inputs: &Inputs
 /// became healthy, and `started_at` is the start of the gate.
 pub(crate) fn compared_members(
     run: &Run,
-    started_at: Millis,
-    updated: &BTreeMap<&str, Millis>,
+    started_at: Timestamp,
+    updated: &BTreeMap<&str, Timestamp>,
     state: &RolloutState,
     inputs: &Inputs,
 ) -> Vec<GroupMember> {
     let is_reachable = |name: &&String| inputs.is_reachable(name);
-    let group_member =
-        |name: &str, group, since: Millis| GroupMember { name: name.to_owned(), group, since: since.max(started_at) };
+    let group_member = |name: &str, group, since: Timestamp| GroupMember {
+        name: name.to_owned(),
+        group,
+        since: since.max(started_at),
+    };
     let control = control_group_candidates(run, state, inputs)
         .filter(is_reachable)
         .take(MAX_COMPARED)
-        .map(|name| group_member(name, Group::Control, 0));
+        .map(|name| group_member(name, Group::Control, Timestamp::EPOCH));
     let last_updated = state.plan.iter().rev().filter_map(|name| Some((name, updated.get(name.as_str())?)));
     let updated = last_updated.take(MAX_COMPARED).map(|(name, since)| group_member(name, Group::Updated, *since));
     control.chain(updated).collect()
@@ -57,14 +60,15 @@ pub(crate) fn compared_members(
 /// next steps come first.
 pub(super) fn unchanged_members<'a>(
     run: &Run,
-    since: Millis,
+    since: Timestamp,
     state: &'a RolloutState,
     inputs: &Inputs,
 ) -> Vec<&'a str> {
     /// The median of five ignores two clusters that have problems of their own.
     const COUNT: usize = 5;
     let is_unchanged =
-        |record: &crate::MemberRecord| record.assigned_at < since && record.content.revision() != Some(&run.revision);
+        |record: &crate::MemberRecord| { record.assigned_at.is_none_or(|at| at < since) && record.content.revision() != Some(&run.revision)
+    };
     let unchanged = state.plan.iter().filter(|name| state.members.get(*name).is_none_or(is_unchanged));
     unchanged.filter(|name| inputs.is_reachable(name)).take(COUNT).map(String::as_str).collect()
 }

@@ -42,8 +42,12 @@ pub fn build_round(completed: &[CompletedMeasurement<'_>]) -> Option<Measurement
     let step = i64::try_from(first.request.step_number).unwrap_or(i64::MAX);
     let mut values: BTreeMap<&str, Vec<(String, f64, Verdict)>> = BTreeMap::new();
     let mut baselines: BTreeMap<&str, Vec<f64>> = BTreeMap::new();
-    let mut round =
-        MeasurementRound { at: first.request.at, stage: first.request.stage.clone(), step, metrics: BTreeMap::new() };
+    let mut round = MeasurementRound {
+        at: first.request.at.as_millis(),
+        stage: first.request.stage.clone(),
+        step,
+        metrics: BTreeMap::new(),
+    };
     for item in completed {
         let Some(((key, sample), metric)) = item.recorded_sample().zip(item.request.metric()) else { continue };
         let metric_round = round.metrics.entry(metric.name.clone()).or_insert_with(|| empty_round(&metric.rule));
@@ -142,7 +146,7 @@ mod tests {
     use crds::Revision;
 
     use super::*;
-    use crate::{GateId, Measurement, Metric, Template};
+    use crate::{GateId, Measurement, Metric, RunNumber, Template, Timestamp};
 
     fn request(member: Option<&str>, rule: Rule) -> MeasurementRequest {
         let metric = Metric {
@@ -157,7 +161,7 @@ mod tests {
         MeasurementRequest {
             stage: String::new(),
             key,
-            gate: GateId { run: 1, step: 1, started_at: 0 },
+            gate: GateId { run: RunNumber::new(1), step: 1, started_at: Timestamp::EPOCH },
             step_number: 2,
             analysis: GateId::default(),
             rate_count: 1,
@@ -167,7 +171,7 @@ mod tests {
             queries: Vec::new(),
             extra_roles: Vec::new(),
             context: crate::analysis::request::SeriesContext::default(),
-            at: 9000,
+            at: Timestamp::from_secs(9),
             window_seconds: 9,
             range_violation: None,
             purpose: crate::analysis::request::RequestPurpose::Measure(Box::new(metric)),

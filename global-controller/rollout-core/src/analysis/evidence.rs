@@ -5,10 +5,11 @@ use crds::{QueryResult, Verdict};
 use super::request::{MeasurementRequest, QueryRole};
 use crate::common::format;
 use crate::gate::baseline::{BaselinePeriod, DurationMeasurement, Responses, Slowness, TrafficFinding, median};
-use crate::gate::comparison::millis_to_f64;
 use crate::gate::measure::{format_number, format_rate, parse_request_counts};
-use crate::gate::success_rate::BURST_MILLIS;
-use crate::{Instrumentation, Measurement, Metric, Millis, RateLimits, RateTest, Requests, SeriesHistory, Template};
+use crate::gate::success_rate::BURST_DURATION;
+use crate::{
+    Instrumentation, Measurement, Metric, RateLimits, RateTest, Requests, SeriesHistory, Template, TimeDelta, Timestamp,
+};
 
 /// The share of the members that may be slow for a while, some time after their update. In a large fleet, one always does.
 const ROUTINE_SLOW_SHARE: f64 = 0.05;
@@ -17,7 +18,7 @@ const WIDESPREAD_SLOW_SHARE: f64 = 0.5;
 /// The time after an update at which a window no longer has the requests that the old pods served while they drained.
 const SERVED_SECONDS: i64 = 180;
 /// How long after a request Prometheus may first see it.
-const SCRAPE_MILLIS: Millis = 60_000;
+const SCRAPE_INTERVAL: TimeDelta = TimeDelta::from_mins(1);
 /// Ends the evidence of a success rate that only the minimum applies to.
 pub(crate) const NO_BASELINE: &str = "; no baseline";
 
@@ -37,7 +38,7 @@ impl MeasurementRequest {
         let found = Instrumentation::discover(self.results_of(QueryRole::Discovery, results));
         if let Some(found) = found.filter(|found| Some(*found) != metric.instrumentation(history.discovery)) {
             history.discovery.found = Some(found);
-            history.counted_at = self.at;
+            history.counted_at = Some(self.at);
             return (Measurement::inconclusive(&format!("found {found}, which is measured from now on")), false);
         }
         let window = parse_request_counts(results);
@@ -84,22 +85,22 @@ impl MeasurementRequest {
         window: Requests,
         results: &[QueryResult],
     ) -> (Measurement, bool) {
-        let full_millis = metric.schedule.rate_window_seconds() * 1000;
-        let mut new_millis = (self.at - history.counted_at).min(self.window_millis(metric));
+        let full_window = metric.schedule.rate_window();
+        let mut new_time = (self.at - history.counted_at.unwrap_or(Timestamp::EPOCH)).min(self.measured_window(metric));
         if !metric.rule.any_template(Template::has_window) {
             // The overlap of the measurements is unknown, so their requests cannot be added up.
             history.rate = RateTest::default();
-            new_millis = full_millis;
+            new_time = full_window;
         }
-        if self.context.has_passed && history.bursts.end_if_over(self.at - full_millis - SCRAPE_MILLIS, self.at) {
+        if self.context.has_passed && history.bursts.end_if_over(self.at - full_window - SCRAPE_INTERVAL, self.at) {
             history.rate = RateTest::default();
         }
         if !window.exceeds(1.0 - limits.minimum.ratio()) {
             history.bursts.record_recovery();
         }
-        let weight = millis_to_f64(new_millis.max(0)) / millis_to_f64(full_millis);
+        let weight = new_time.max(TimeDelta::ZERO).fraction_of(full_window);
         let mut measured = history.rate.measure(window, weight, limits);
-        history.counted_at = self.at;
+        history.counted_at = Some(self.at);
         if measured.verdict != Verdict::NoData {
             history.is_serving = Some(true);
         }
@@ -134,7 +135,7 @@ impl MeasurementRequest {
             return Some(Measurement::inconclusive(reason));
         }
         let successful = successful.first_number().unwrap_or(0.0);
-        let seconds = millis_to_f64(self.window_millis(metric).max(1000)) / 1000.0;
+        let seconds = self.measured_window(metric).max(TimeDelta::from_secs(1)).as_secs_f64();
         let client_errors = (window.total - window.failed - successful).max(0.0);
         let responses = Responses { seconds, total: window.total, successful, client_errors };
         history.traffic.has_served |= self.context.is_baseline_stale;
@@ -161,9 +162,9 @@ impl MeasurementRequest {
     }
 
     /// Returns the length of a success rate's window.
-    fn window_millis(&self, metric: &Metric) -> Millis {
-        let measurable_millis = self.window_seconds * 1000 - metric.schedule.initial_delay_millis();
-        measurable_millis.clamp(0, metric.schedule.rate_window_seconds() * 1000)
+    fn measured_window(&self, metric: &Metric) -> TimeDelta {
+        let measurable = TimeDelta::from_secs(self.window_seconds) - metric.schedule.initial_delay();
+        measurable.clamp(TimeDelta::ZERO, metric.schedule.rate_window())
     }
 
     /// Compares the mean request duration with its baseline.
@@ -178,7 +179,7 @@ impl MeasurementRequest {
         if let Some(Err(reason)) = results.first().map(QueryResult::values) {
             return Measurement::inconclusive(reason);
         }
-        history.counted_at = self.at;
+        history.counted_at = Some(self.at);
         let baseline = self.context.baseline.and_then(|baseline| baseline.duration);
         let Some((duration, baseline)) = results.first().and_then(QueryResult::first_number).zip(baseline) else {
             if baseline.is_some() && history.slowness.is_some() && !self.context.has_passed {
@@ -193,12 +194,12 @@ impl MeasurementRequest {
         let has_passed = self.context.has_passed;
         let measured =
             DurationMeasurement { at: self.at, duration, baseline, max_slowdown, control_slowdown, has_passed };
-        let patience_millis = if has_passed {
-            BURST_MILLIS + metric.schedule.rate_window_seconds() * 1000 + SCRAPE_MILLIS
+        let patience = if has_passed {
+            BURST_DURATION + metric.schedule.rate_window() + SCRAPE_INTERVAL
         } else {
-            i64::from(metric.schedule.slow_start_seconds()) * 1000
+            TimeDelta::from_secs(metric.schedule.slow_start_seconds().into())
         };
-        history.slowness = Slowness::after(history.slowness, &measured, patience_millis);
+        history.slowness = Slowness::after(history.slowness, &measured, patience);
         let summary = format!("mean {}, baseline {}", format_seconds(duration), format_seconds(baseline));
         let Some(slowness) = history.slowness else {
             history.has_met_baseline = true;
@@ -211,7 +212,7 @@ impl MeasurementRequest {
             );
         }
         let summary = format!("{summary}, analysis.successRate.maxSlowdown is {max_slowdown}x");
-        let remaining_millis = slowness.tolerated_until(patience_millis) - self.at;
+        let remaining = slowness.tolerated_until(patience) - self.at;
         let doubt = if !measured.is_slow() {
             "it was above that a moment ago"
         } else if measured.is_shared() {
@@ -220,12 +221,9 @@ impl MeasurementRequest {
             "this began after the cluster had passed, and there is no control group"
         } else if self.context.is_baseline_stale && control_slowdown.is_none() {
             "the baseline is from another time of day"
-        } else if remaining_millis > 0 {
+        } else if remaining > TimeDelta::ZERO {
             let cause = if slowness.is_late { "temporary" } else { "a warm-up" };
-            &format!(
-                "this may be {cause}, and is tolerated for another {}",
-                format::duration((remaining_millis + 999) / 1000)
-            )
+            &format!("this may be {cause}, and is tolerated for another {}", format::duration(remaining.as_secs_ceil()))
         } else if self.context.slow_share < WIDESPREAD_SLOW_SHARE {
             "most updated clusters are not slower"
         } else {

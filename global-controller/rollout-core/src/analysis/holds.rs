@@ -79,7 +79,8 @@ pub(crate) fn find_stopped_member(run: &Run, state: &RolloutState, inputs: &Inpu
         let has_served = |series: &String| {
             let sample = inputs.samples.get(&SampleKey::new(series, Some(name)));
             sample.is_some_and(|sample| {
-                sample.gate.run >= run.id && (sample.history.passed_at > 0 || sample.history.traffic.has_served)
+                sample.gate.run.is_at_or_after(run.id)
+                    && (sample.history.passed_at.is_some() || sample.history.traffic.has_served)
             })
         };
         let mut rates = baselines.iter().filter(|(_, one)| one.period.is_some_and(|one| one.value.is_none()));

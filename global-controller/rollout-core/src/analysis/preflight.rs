@@ -19,8 +19,8 @@ use crate::progress::reports::current_report;
 use crate::progress::tally::Tally;
 use crate::progress::view::{RolloutView, RunView};
 use crate::{
-    Baseline, Condition, Gate, GateId, Inputs, MemberPhase, Metric, Millis, Query, RolloutState, Rule, Run, Sample,
-    Template,
+    Baseline, Condition, Gate, GateId, Inputs, MemberPhase, Metric, Query, RolloutState, Rule, Run, Sample, Template,
+    TimeDelta, Timestamp,
 };
 
 pub(crate) const SERIES: &str = PREFLIGHT_SERIES;
@@ -30,13 +30,13 @@ const MAX_SEARCHED: usize = 100;
 const MAX_CONSULTED: usize = 10;
 /// The value of `{{window}}`, in seconds. It covers several scrapes of a slow Prometheus.
 pub(crate) const WINDOW_SECONDS: i64 = 300;
-/// The first delay before a failed preflight is repeated. It grows with each attempt, up to [`REFRESH_MILLIS`].
-const RETRY_MILLIS: Millis = 5_000;
+/// The first delay before a failed preflight is repeated. It grows with each attempt, up to [`REFRESH_INTERVAL`].
+const RETRY_DELAY: TimeDelta = TimeDelta::from_secs(5);
 /// The age at which the preflight of a waiting member is repeated. It equals the default interval of a gate.
-const REFRESH_MILLIS: Millis = 30_000;
+const REFRESH_INTERVAL: TimeDelta = TimeDelta::from_secs(30);
 /// How long a passed preflight counts. It outlasts a refresh by one query timeout, so that it does not expire while
 /// the run waits for another member.
-const VALID_MILLIS: Millis = 2 * REFRESH_MILLIS;
+const VALID_FOR: TimeDelta = TimeDelta::from_secs(2 * REFRESH_INTERVAL.as_secs());
 
 /// Why the preflight does not admit a member, in ascending order of precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -165,7 +165,7 @@ impl<'a> Preflight<'a> {
             }
             let sample = self.sample(name);
             let finding = match sample.map(|sample| (Finding::of(sample.verdict), sample.at)) {
-                Some((None, at)) if self.inputs.now < at + VALID_MILLIS => return None,
+                Some((None, at)) if self.inputs.now < at + VALID_FOR => return None,
                 Some((Some(Finding::SourceUnreachable), _)) if self.is_down(name) => return None,
                 // The member's health is not known yet.
                 Some((Some(Finding::SourceUnreachable), _)) if self.is_serving(name).is_none() => Finding::Pending,
@@ -198,7 +198,7 @@ impl<'a> Preflight<'a> {
             let has_series = sample.baselines.values().any(|baseline| baseline.discovery.is_confirmed);
             // A workload that is listed in `successRate.workloads` needs series of its own.
             let has_all_series = is_complete_preflight && has_series && !sample.total_is_empty;
-            sample.gate.run >= self.run.id && (has_all_series || sample.history.discovery.is_confirmed)
+            sample.gate.run.is_at_or_after(self.run.id) && (has_all_series || sample.history.discovery.is_confirmed)
         };
         if self.inputs.samples.iter().any(has_metrics) { None } else { self.next_members(view, 1).next() }
     }
@@ -255,7 +255,7 @@ impl<'a> Preflight<'a> {
             due.requests.extend(members.take(limit).filter_map(|name| self.request(name)));
             due.obsolete.retain(|key| key.metric != SERIES);
         }
-        let next_at = if at <= now { now + RETRY_MILLIS } else { at };
+        let next_at = if at <= now { now + RETRY_DELAY } else { at };
         due.wake_at(next_at);
     }
 
@@ -287,7 +287,7 @@ impl<'a> Preflight<'a> {
     }
 
     fn gate_id(&self) -> GateId {
-        GateId { run: self.run.number, step: 0, started_at: 0 }
+        GateId { run: self.run.number, step: 0, started_at: Timestamp::EPOCH }
     }
 
     /// Returns the metrics in the preflight of a member.
@@ -543,8 +543,8 @@ impl RequestBuilder<'_> {
 }
 
 /// Returns the time at which the preflight that produced `sample` is repeated.
-fn repeat_at(sample: &Sample) -> Millis {
+fn repeat_at(sample: &Sample) -> Timestamp {
     let attempts = i64::from(sample.failed) + i64::from(sample.unknown);
-    let retry = Finding::of(sample.verdict).map(|_| (attempts * RETRY_MILLIS).min(REFRESH_MILLIS));
-    sample.at + retry.unwrap_or(REFRESH_MILLIS)
+    let retry = Finding::of(sample.verdict).map(|_| (RETRY_DELAY * attempts).min(REFRESH_INTERVAL));
+    sample.at + retry.unwrap_or(REFRESH_INTERVAL)
 }

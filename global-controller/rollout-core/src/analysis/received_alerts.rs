@@ -11,7 +11,10 @@ use crds::{ObjectRef, Verdict};
 use super::run::Subject;
 use super::{AMBIGUOUS_SUFFIX, AnalysisRun};
 use crate::common::format;
-use crate::{AlertKind, AlertRule, Inputs, LOST_ALERTS_PREFIX, Millis, ReceivedAlert, RolloutState, Run, WatchdogRule};
+use crate::{
+    AlertKind, AlertRule, Inputs, LOST_ALERTS_PREFIX, ReceivedAlert, RolloutState, Run, TimeDelta, Timestamp,
+    WatchdogRule,
+};
 
 /// The label that contains the alert name.
 const ALERTNAME: &str = "alertname";
@@ -151,16 +154,17 @@ fn stage_alert_failure(
     state: &RolloutState,
     inputs: &Inputs,
 ) -> Option<String> {
-    let assignment_times: BTreeMap<&str, Millis> = state
+    let assignment_times: BTreeMap<&str, Timestamp> = state
         .records_in(run)
         .filter(|(name, record)| {
             inputs.stage_of(run, name, Some(record)) == stage && run.counts_for(subject, stage, record)
         })
         .filter(|(name, record)| record.outage != crate::Outage::Withheld && !inputs.is_withheld(run, name, record))
-        .map(|(name, record)| (name.as_str(), record.assigned_at))
+        .map(|(name, record)| (name.as_str(), record.assigned_at.unwrap_or(Timestamp::EPOCH)))
         .collect();
     // An edit in the rollback window starts a successor, which must not hide an alert.
-    let first = state.history.runs.iter().find(|entry| entry.number == run.id && subject == Subject::Window);
+    let first =
+        state.history.runs.iter().find(|entry| entry.number == run.id.first_number() && subject == Subject::Window);
     let since = first.map_or(run.started_at, |entry| entry.started_at);
     find_firing_alerts(rule, subject, &assignment_times, since, run, state, inputs)
 }
@@ -169,8 +173,8 @@ fn stage_alert_failure(
 pub(super) fn find_firing_alerts(
     rule: &AlertRule,
     subject: Subject,
-    assignment_times: &BTreeMap<&str, Millis>,
-    since: Millis,
+    assignment_times: &BTreeMap<&str, Timestamp>,
+    since: Timestamp,
     run: &Run,
     state: &RolloutState,
     inputs: &Inputs,
@@ -244,15 +248,16 @@ impl AnalysisRun<'_> {
             if let Some(alert) = self.find_ambiguous_alert(rule, state, inputs) {
                 return Some((Verdict::Inconclusive, format!("alert {} is firing{AMBIGUOUS_SUFFIX}", alert.name())));
             }
-            let from_any_time = members.into_keys().map(|name| (name, Millis::MIN)).collect();
-            let alerts = find_firing_alerts(rule, self.subject, &from_any_time, Millis::MIN, self.run, state, inputs)?;
+            let from_any_time = members.into_keys().map(|name| (name, Timestamp::MIN)).collect();
+            let alerts =
+                find_firing_alerts(rule, self.subject, &from_any_time, Timestamp::MIN, self.run, state, inputs)?;
             let text = format!("{alerts} before the update and did not resolve, which could hide a failure. Resolve the cause, or expedite the rollout");
             Some((Verdict::Inconclusive, text))
         })
     }
 
     /// Returns the earliest time at which a watchdog becomes overdue unless it is received again.
-    pub(crate) fn next_watchdog_expiry(&self, inputs: &Inputs) -> Option<Millis> {
+    pub(crate) fn next_watchdog_expiry(&self, inputs: &Inputs) -> Option<Timestamp> {
         let expiries = self.gate.alerts.iter().flat_map(|rule| &rule.watchdog).flat_map(|watchdog| {
             let watchdogs =
                 inputs.alerts.values().filter(|alert| alert.name() == watchdog.alertname && alert.is_firing());
@@ -263,7 +268,7 @@ impl AnalysisRun<'_> {
 }
 
 impl WatchdogRule {
-    fn expires_at(&self, alert: &ReceivedAlert) -> Millis {
-        alert.received_at + i64::from(self.timeout_seconds) * 1000
+    fn expires_at(&self, alert: &ReceivedAlert) -> Timestamp {
+        alert.received_at + TimeDelta::from_secs(self.timeout_seconds.into())
     }
 }

@@ -8,8 +8,8 @@ use crate::gate::comparison::{COMPARISON_REQUIREMENT, ComparisonLimits, GroupMem
 use crate::gate::measure::{format_number, parse_request_counts};
 use crate::gate::sample::{CheckPhase, RECOVERY_PASSES};
 use crate::{
-    CheckProgress, GateId, Measurement, Metric, Millis, Query, RateLimits, Rule, Run, RunId, Sample, SampleKey,
-    Samples, SeriesHistory, Template,
+    CheckProgress, GateId, Measurement, Metric, Query, RateLimits, Rule, Run, RunId, Sample, SampleKey, Samples,
+    SeriesHistory, Template, TimeDelta, Timestamp,
 };
 
 /// Ends the evidence of a ratio that is empty although its denominator is not.
@@ -24,12 +24,12 @@ pub struct DueMeasurements {
     /// The series of earlier gates that are no longer measured. Their samples may be deleted.
     pub obsolete: Vec<SampleKey>,
     /// The time at which the next measurement after `requests` is due, or `None` if no gate is active.
-    pub next_at: Option<Millis>,
+    pub next_at: Option<Timestamp>,
 }
 
 impl DueMeasurements {
     /// Ensures that the measurements are computed again no later than `at`.
-    pub(super) fn wake_at(&mut self, at: Millis) {
+    pub(super) fn wake_at(&mut self, at: Timestamp) {
         self.next_at = self.next_at.into_iter().chain([at]).min();
     }
 }
@@ -62,7 +62,7 @@ pub struct MeasurementRequest {
     pub(crate) extra_roles: Vec<QueryRole>,
     pub(crate) context: SeriesContext,
     /// The evaluation time of the queries.
-    pub at: Millis,
+    pub at: Timestamp,
     /// The seconds for which the revision has been measurable. A longer query range would include earlier data.
     pub window_seconds: i64,
     /// The reason why the queries must not be sent, if their ranges would not measure the new revision (rule 25).
@@ -221,7 +221,7 @@ impl PreflightCheck {
 
 impl MeasurementRequest {
     /// Returns a request for the current step of a run, without queries.
-    pub(crate) fn new(run: &Run, key: SampleKey, gate: GateId, purpose: RequestPurpose, at: Millis) -> Self {
+    pub(crate) fn new(run: &Run, key: SampleKey, gate: GateId, purpose: RequestPurpose, at: Timestamp) -> Self {
         Self {
             key,
             gate,
@@ -308,8 +308,7 @@ impl MeasurementRequest {
         }
         let previous_sample = Sample::if_in_gate(before.get(&self.key), self.gate, &self.revision);
         let mut comparison = previous_sample.and_then(|sample| sample.comparison.clone()).unwrap_or_default();
-        let measured =
-            comparison.add_results((&self.compared, results), limits, (self.at, metric.schedule.interval_millis()));
+        let measured = comparison.add_results((&self.compared, results), limits, (self.at, metric.schedule.interval()));
         Sample { comparison: Some(comparison), ..self.next_sample(before, history, measured) }
     }
 
@@ -332,14 +331,15 @@ impl MeasurementRequest {
             return latest.history;
         }
         // If the analysis restarts at night, the traffic of the day is no longer the usual one.
-        let same_update =
-            stored.filter(|sample| sample.revision == self.revision && sample.gate.run >= self.context.run);
+        let same_update = stored
+            .filter(|sample| sample.revision == self.revision && sample.gate.run.is_at_or_after(self.context.run));
         let traffic = same_update.map(|sample| sample.history.traffic).unwrap_or_default();
         SeriesHistory { analysis: self.analysis, traffic, ..SeriesHistory::default() }
     }
 
     fn next_sample(&self, before: &Samples, mut history: SeriesHistory, measured: Measurement) -> Sample {
-        let is_blip = self.at < history.passed_at + self.blip_seconds * 1000;
+        let is_blip =
+            history.passed_at.is_some_and(|passed_at| self.at < passed_at + TimeDelta::from_secs(self.blip_seconds));
         let mut is_burst = false;
         if self.context.has_passed && self.metric().is_some_and(Metric::tolerates_blips) {
             if measured.verdict == Verdict::Pass {
@@ -365,7 +365,7 @@ impl MeasurementRequest {
         if measured.verdict != Verdict::Fail || !(is_excused || self.is_ambiguous) {
             history.count(measured.verdict, self.at, self.metric().map_or(0, Metric::failure_limit));
         }
-        if measured.verdict == Verdict::Inconclusive && history.counted_at != self.at {
+        if measured.verdict == Verdict::Inconclusive && history.counted_at != Some(self.at) {
             history.errored_at = self.at;
         }
         let gate = (self.gate, &self.revision);

@@ -12,13 +12,13 @@ use super::run::Subject;
 use super::{AnalysisRun, GateEvaluation, PolicyScope};
 use crate::progress::reports::proves_health;
 use crate::{
-    GateId, Inputs, MemberRecord, Millis, Outage, Policy, QueryEvidence, RolloutState, Run, RunPhase, Verification,
-    VerificationPhase,
+    GateId, Inputs, MemberRecord, Outage, Policy, QueryEvidence, RolloutState, Run, RunPhase, TimeDelta, Timestamp,
+    Verification, VerificationPhase,
 };
 
 /// How long a member may take to become healthy before it is measured anyway, and how much longer than expected a deleted
 /// rollout waits for a verdict. It equals the default progress deadline, which a tenant can raise.
-pub(crate) const GRACE_MILLIS: Millis = 600_000;
+pub(crate) const GRACE_PERIOD: TimeDelta = TimeDelta::from_mins(10);
 
 /// A member that the analysis of policies applies to.
 pub(crate) struct VerifiedMember<'a> {
@@ -85,7 +85,9 @@ pub(crate) fn is_measured(state: &RolloutState, record: &MemberRecord) -> bool {
 /// Returns the run in its rollback window, if it updated the member before it succeeded.
 pub(crate) fn window_of<'a>(state: &'a RolloutState, record: &MemberRecord) -> Option<&'a Run> {
     let id = record.verification.as_ref()?.run;
-    state.run_in_window().filter(|run| run.id == id && run.acceptance.is_some_and(|one| record.assigned_at <= one.at))
+    state
+        .run_in_window()
+        .filter(|run| run.id == id && run.acceptance.is_some_and(|one| record.assigned_at <= Some(one.at)))
 }
 
 /// Returns whether the current step of a run waits for the analysis of a reachable member.
@@ -107,13 +109,13 @@ impl VerifiedMember<'_> {
         let is_due = !matches!(phase, VerificationPhase::Assigned | VerificationPhase::Started);
         self.policies.iter().filter(move |_| is_due).filter_map(move |policy| {
             let analysis = policy.analysis.as_deref()?;
-            let ends_at = since + i64::from(analysis.min_duration_seconds) * 1000;
+            let ends_at = since + TimeDelta::from_secs(analysis.min_duration_seconds.into());
             let active = AnalysisRun {
                 subject: Subject::Run,
                 run: self.run?,
                 gate: Cow::Borrowed(&analysis.gate),
                 stage: 0,
-                id: GateId { run, step: analysis.version as usize, started_at: since },
+                id: GateId { run: run.first_number(), step: analysis.version as usize, started_at: since },
                 ends_at: (phase == VerificationPhase::Measuring).then_some(ends_at),
                 is_outside_pause: false,
                 policy: Some(PolicyScope {
@@ -129,9 +131,11 @@ impl VerifiedMember<'_> {
 
     /// Returns the time from which alerts count. The time of the assignment is unknown after a store loss, and says
     /// nothing about an update that was withheld.
-    fn assigned_at(&self) -> Millis {
-        let is_known = self.record.assigned_at != 0 && self.record.outage != Outage::Withheld;
-        if is_known { self.record.assigned_at } else { self.verification.since }
+    fn assigned_at(&self) -> Timestamp {
+        match self.record.assigned_at {
+            Some(at) if self.record.outage != Outage::Withheld => at,
+            _ => self.verification.since,
+        }
     }
 
     pub fn health(&self, inputs: &Inputs) -> Health {
@@ -148,9 +152,9 @@ impl VerifiedMember<'_> {
     }
 
     /// Returns the time at which a deleted rollout stops waiting for a verdict.
-    pub fn deletion_deadline(&self) -> Millis {
+    pub fn deletion_deadline(&self) -> Timestamp {
         let expected = self.policies.iter().filter_map(|policy| Some(policy.analysis.as_ref()?.expected_seconds()));
-        self.verification.since + i64::from(expected.max().unwrap_or(0)) * 1000 + GRACE_MILLIS
+        self.verification.since + TimeDelta::from_secs(expected.max().unwrap_or(0).into()) + GRACE_PERIOD
     }
 
     /// Returns an evaluation that no measurement has produced. `text` follows the name of the member.
@@ -194,7 +198,7 @@ impl VerifiedMember<'_> {
 }
 
 /// Ranks a result: a pass, one in progress, a hold, a hold that needs a retry, and a failure.
-pub(crate) fn severity(result: &GateEvaluation, now: Millis) -> (bool, bool, bool, bool) {
+pub(crate) fn severity(result: &GateEvaluation, now: Timestamp) -> (bool, bool, bool, bool) {
     (result.failure().is_some(), result.needs_retry, result.is_hold(now), !result.passes())
 }
 
@@ -203,7 +207,7 @@ pub(crate) fn pending_result(
     state: &RolloutState,
     inputs: &Inputs,
     is_wanted: impl Fn(&Verification) -> bool,
-) -> Option<(GateEvaluation, Option<Millis>)> {
+) -> Option<(GateEvaluation, Option<Timestamp>)> {
     let mut members = verified_members(state, inputs);
     members.retain(|member| {
         let is_awaited = state.header.deleting || inputs.is_reachable(member.name);

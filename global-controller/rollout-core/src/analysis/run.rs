@@ -6,12 +6,12 @@
 
 use std::borrow::Cow;
 
-use crate::{Gate, GateId, MemberRecord, Metric, Millis, RequiredAnalysis, Run, RunPhase};
+use crate::{Gate, GateId, MemberRecord, Metric, RequiredAnalysis, Run, RunPhase, TimeDelta, Timestamp};
 
 /// The time after which a pause, or its hold, is likely to contain a blip that the revision did not cause.
-const LONG_PAUSE_MILLIS: Millis = 3_600_000;
+const LONG_PAUSE: TimeDelta = TimeDelta::from_hours(1);
 /// The time after which a member that no pause has judged counts as having passed.
-const SETTLED_MILLIS: Millis = 900_000;
+const SETTLED_AFTER: TimeDelta = TimeDelta::from_mins(15);
 
 /// A gate that is being measured.
 #[derive(Clone, Debug)]
@@ -23,7 +23,7 @@ pub(crate) struct AnalysisRun<'a> {
     pub subject: Subject,
     pub id: GateId,
     /// The time from which the gate can pass. `None` while the rollout is paused, and outside of pauses.
-    pub ends_at: Option<Millis>,
+    pub ends_at: Option<Timestamp>,
     /// Whether the stage is in no pause or soak. The gate can then fail the run, but never advances it.
     pub is_outside_pause: bool,
     /// Set for the gate of a policy, which measures one member instead of a stage.
@@ -34,7 +34,7 @@ pub(crate) struct AnalysisRun<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PolicyScope<'a> {
     pub member: &'a str,
-    pub assigned_at: Millis,
+    pub assigned_at: Timestamp,
     /// Whether the member has passed the analysis.
     pub has_passed: bool,
     pub analysis: &'a RequiredAnalysis,
@@ -158,31 +158,31 @@ impl<'a> AnalysisRun<'a> {
     }
 
     /// Returns whether the run is in a wait that can take days: for something other than this gate, or in a long pause.
-    pub fn is_waiting(&self, now: Millis) -> bool {
-        let is_long = now > self.id.started_at + LONG_PAUSE_MILLIS;
+    pub fn is_waiting(&self, now: Timestamp) -> bool {
+        let is_long = now > self.id.started_at + LONG_PAUSE;
         is_long || self.ends_at.is_none() || (self.policy.is_none() && self.run.phase == RunPhase::AwaitingApproval)
     }
 
     /// Returns whether a member that has been measurable `since` then has passed, and its stage is neither being updated nor
     /// in a pause or soak (rule 83).
-    pub(super) fn has_passed(&self, since: Millis, now: Millis) -> bool {
+    pub(super) fn has_passed(&self, since: Timestamp, now: Timestamp) -> bool {
         if let Some(policy) = self.policy {
             return policy.has_passed && self.run.is_finished();
         }
         let is_resting = self.subject == Subject::Window
             || self.run.stage_at(self.stage).has_succeeded()
             || self.run.phase == RunPhase::AwaitingApproval;
-        is_resting && (since < self.run.gating.passed_at || now > since + SETTLED_MILLIS)
+        is_resting && (since < self.run.gating.passed_at || now > since + SETTLED_AFTER)
     }
 
     /// Returns whether the gate's timer has expired.
-    pub fn is_expired(&self, now: Millis) -> bool {
+    pub fn is_expired(&self, now: Timestamp) -> bool {
         self.ends_at.is_some_and(|ends_at| ends_at <= now)
     }
 
     /// Returns the end of the gate's grace period (`maxPause`). Until then, insufficient evidence is not reported as a
     /// hold.
-    pub fn grace_ends_at(&self) -> Millis {
-        self.id.started_at + i64::from(self.gate.max_pause_seconds) * 1000
+    pub fn grace_ends_at(&self) -> Timestamp {
+        self.id.started_at + TimeDelta::from_secs(self.gate.max_pause_seconds.into())
     }
 }

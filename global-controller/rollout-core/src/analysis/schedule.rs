@@ -17,7 +17,10 @@ use crate::gate::baseline::{BASELINE_SECONDS, Discovery};
 use crate::gate::comparison::GroupMember;
 use crate::gate::ranges::Timing;
 use crate::model::placeholders::QueryScope;
-use crate::{GateId, Inputs, Metric, Millis, Query, QueryRanges, RolloutState, Rule, Run, Sample, SampleKey, Template};
+use crate::{
+    GateId, Inputs, Metric, Query, QueryRanges, RolloutState, Rule, Run, Sample, SampleKey, Template, TimeDelta,
+    Timestamp,
+};
 
 /// The lowest limit of `{{window}}`. It covers two scrapes at the default interval of Prometheus.
 const MIN_WINDOW_SECONDS: u32 = 120;
@@ -26,7 +29,7 @@ const MAX_WAITING_WINDOW_SECONDS: u32 = 600;
 /// How far back requests show that a silent workload used to serve. It outlasts a held run and the attempts to fix it.
 const SERVING_LOOKBACK_SECONDS: i64 = 86_400;
 /// The shortest and the longest time between polls of a check. Each poll writes a sample, so the time grows.
-const POLL_MILLIS: [Millis; 2] = [2_000, 30_000];
+const POLL_INTERVALS: [TimeDelta; 2] = [TimeDelta::from_secs(2), TimeDelta::from_secs(30)];
 
 /// Returns the measurements that are due now, and when the next one is due.
 ///
@@ -158,18 +161,19 @@ impl<'a> Slowdown<'a> {
             slowdown.timed += u32::from(series.metric.rule.is_success_rate());
             if series.latest.is_some_and(|latest| latest.history.slowness.is_some()) {
                 slowdown.slow += 1;
-                slowdown.seconds = slowdown.seconds.max((inputs.now - baseline.at) / 1000).max(1);
+                slowdown.seconds = slowdown.seconds.max((inputs.now - baseline.at).as_secs()).max(1);
             }
         }
         for slowdown in slowdowns.values_mut().filter(|slowdown| slowdown.slow > 0) {
-            slowdown.controls = unchanged_members(run, inputs.now - slowdown.seconds * 1000, state, inputs);
+            slowdown.controls =
+                unchanged_members(run, inputs.now - TimeDelta::from_secs(slowdown.seconds), state, inputs);
         }
         slowdowns
     }
 }
 
 /// Returns for how long one blip stays in the range of a query, if the default `failureLimit` excuses that (rule 23).
-fn blip_seconds(ranges: &[QueryRanges], active: &AnalysisRun<'_>, metric: &Metric, now: Millis) -> i64 {
+fn blip_seconds(ranges: &[QueryRanges], active: &AnalysisRun<'_>, metric: &Metric, now: Timestamp) -> i64 {
     if !active.is_waiting(now) || !metric.tolerates_blips() {
         return 0;
     }
@@ -193,13 +197,13 @@ fn check_ranges(
             state.records_in(run).filter(|(name, record)| inputs.stage_of(run, name, Some(record)) == active.stage);
         records.map(|(_, record)| record.assigned_at).min()
     };
-    let changed = (request.at - changed_at.filter(|at| *at > 0).unwrap_or(run.started_at)) / 1000;
-    let timing = Timing { now: request.at / 1000, window: request.window_seconds, changed };
+    let changed = (request.at - changed_at.flatten().unwrap_or(run.started_at)).as_secs();
+    let timing = Timing { now: request.at.as_secs(), window: request.window_seconds, changed };
     ranges.iter().find_map(|ranges| ranges.violation(timing)).map(|violation| format!("the query {violation}"))
 }
 
 /// Returns the time at which a series is next measured, or `None` if its check has finished.
-fn due_at(active: &AnalysisRun<'_>, series: &Series<'_>) -> Option<Millis> {
+fn due_at(active: &AnalysisRun<'_>, series: &Series<'_>) -> Option<Timestamp> {
     let Series { metric, sample, since, first_at, .. } = *series;
     let next = match sample {
         Some(sample) if sample.check_phase() == Some(CheckPhase::Finished) => return None,
@@ -212,22 +216,24 @@ fn due_at(active: &AnalysisRun<'_>, series: &Series<'_>) -> Option<Millis> {
         None => next_measurement_at(active, series, first_at),
     };
     // The end of the pause does not shorten the warm-up time.
-    Some(next.max(since + i64::from(metric.first_measurement_seconds(0)) * 1000))
+    Some(next.max(since + TimeDelta::from_secs(metric.first_measurement_seconds(0).into())))
 }
 
 /// Returns the time of the next measurement or poll. `previous_at` is the time of the previous one, or the start of the
 /// schedule. There is always one at the end of the pause.
-fn next_measurement_at(active: &AnalysisRun<'_>, series: &Series<'_>, previous_at: Millis) -> Millis {
+fn next_measurement_at(active: &AnalysisRun<'_>, series: &Series<'_>, previous_at: Timestamp) -> Timestamp {
     if active.is_outside_pause {
         // Members become healthy at different times. A common schedule lets them share rounds and batched queries.
-        let interval = series.metric.schedule.interval_millis();
+        let interval = series.metric.schedule.interval();
         let latest = previous_at + interval + interval / 2;
         return latest - (latest - active.id.started_at).rem_euclid(interval);
     }
-    let [min_poll, max_poll] = POLL_MILLIS;
-    let poll = series.sample.map_or(0, |sample| i64::from(sample.unknown) * 1000).clamp(min_poll, max_poll);
-    let next =
-        previous_at + if series.metric.rule.runs_once() { poll } else { series.metric.schedule.interval_millis() };
+    let [min_poll, max_poll] = POLL_INTERVALS;
+    let poll = series
+        .sample
+        .map_or(TimeDelta::ZERO, |sample| TimeDelta::from_secs(sample.unknown.into()))
+        .clamp(min_poll, max_poll);
+    let next = previous_at + if series.metric.rule.runs_once() { poll } else { series.metric.schedule.interval() };
     active.ends_at.filter(|ends_at| previous_at < *ends_at).map_or(next, |ends_at| ends_at.min(next))
 }
 
@@ -240,8 +246,8 @@ fn build_request(
 ) -> MeasurementRequest {
     let Series { metric, since, sample, run, .. } = *series;
     let now = inputs.now;
-    let seconds_since = |since: Millis| now.saturating_sub(since).max(0) / 1000;
-    let window_since = |since: Millis| seconds_since(since + metric.schedule.initial_delay_millis());
+    let seconds_since = |since: Timestamp| now.saturating_since(since).as_secs();
+    let window_since = |since: Timestamp| seconds_since(since + metric.schedule.initial_delay());
     let render = |templates: &[&Template], member: Option<&str>, window_seconds: i64| {
         let scope = QueryScope { rollout: &state.header.name, member, window_seconds, gate: Some(active.id) };
         let queries = run.render_series(metric, series.workload.as_ref(), templates, scope, inputs);
@@ -387,7 +393,7 @@ fn list_extra_queries<'a>(
 
 /// Returns the limit of `{{window}}`. Hours of good data would hide a new failure, so a query reads no more than the
 /// stage's longest pause (rule 25).
-fn max_window_seconds(active: &AnalysisRun<'_>, metric: &Metric, now: Millis) -> i64 {
+fn max_window_seconds(active: &AnalysisRun<'_>, metric: &Metric, now: Timestamp) -> i64 {
     let run = active.run;
     if metric.rule.counts_requests() {
         return metric.schedule.rate_window_seconds();

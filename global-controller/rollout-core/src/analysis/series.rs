@@ -7,9 +7,9 @@ use crds::MeasuredWorkload;
 use super::baselines::{find_baseline, find_preflight};
 use super::{AnalysisRun, control_group};
 use crate::common::format;
-use crate::gate::baseline::{BaselinePeriod, COMPARABLE_MILLIS, Discovery};
+use crate::gate::baseline::{BaselinePeriod, COMPARABLE_FOR, Discovery};
 use crate::gate::conventions::shorten_query;
-use crate::{Inputs, MemberPhase, MemberRecord, Metric, Millis, RolloutState, Run, Sample, SampleKey, Template};
+use crate::{Inputs, MemberPhase, MemberRecord, Metric, RolloutState, Run, Sample, SampleKey, Template, Timestamp};
 
 /// The maximum length of a query quoted in a message. `status.gate` has the full query.
 const MAX_QUERY_CHARS: usize = 400;
@@ -29,9 +29,9 @@ pub(crate) struct Series<'a> {
     pub is_ambiguous: bool,
     /// The time since which the series has been measurable: when its member, or the last of its members, became
     /// healthy.
-    pub since: Millis,
+    pub since: Timestamp,
     /// The start of the measurement schedule. The first measurement is one interval later.
-    pub first_at: Millis,
+    pub first_at: Timestamp,
     /// The sample of the series in this gate.
     pub sample: Option<&'a Sample>,
     /// The latest sample of the series in any gate of this analysis.
@@ -69,7 +69,9 @@ impl Series<'_> {
         }
         let name = self.rate_series();
         let measured = inputs.samples.get(&SampleKey::new(&name, Some(member)));
-        let measured = measured.filter(|sample| sample.gate.run >= self.run.id).map(|sample| sample.history.discovery);
+        let measured = measured
+            .filter(|sample| sample.gate.run.is_at_or_after(self.run.id))
+            .map(|sample| sample.history.discovery);
         let before = find_baseline(self.run, member, &name, state, inputs).map(|baseline| baseline.discovery);
         let is_usable = |found: &Discovery| *found != Discovery::default() && self.metric.accepts(*found);
         measured.into_iter().chain(before).find(is_usable).unwrap_or_default()
@@ -96,17 +98,19 @@ impl Series<'_> {
     /// Returns whether the baseline was already old at the member's update, as when that replaced a revision on hold.
     pub(super) fn is_baseline_stale(&self, state: &RolloutState) -> bool {
         let record = self.key.member.as_ref().and_then(|member| state.members.get(member));
-        record.zip(self.baseline).is_some_and(|(record, baseline)| record.assigned_at > baseline.at + COMPARABLE_MILLIS)
+        record
+            .zip(self.baseline)
+            .is_some_and(|(record, baseline)| record.assigned_at > Some(baseline.at + COMPARABLE_FOR))
     }
 
     /// Returns whether the series has something to measure. A duration needs a baseline that still applies.
-    fn is_measurable(&self, record: Option<&MemberRecord>, now: Millis) -> bool {
+    fn is_measurable(&self, record: Option<&MemberRecord>, now: Timestamp) -> bool {
         if self.metric.rule.max_slowdown().is_none() {
             return true;
         }
         // `since` moves whenever a pod is briefly unready, but the baseline gets no younger.
         let converged_at = record.and_then(|record| record.content.converged_at()).unwrap_or(self.since);
-        let is_settled = now > converged_at + self.metric.schedule.initial_delay_millis() + COMPARABLE_MILLIS
+        let is_settled = now > converged_at + self.metric.schedule.initial_delay() + COMPARABLE_FOR
             && self.latest.is_none_or(|latest| latest.history.slowness.is_none());
         self.baseline.is_some_and(|baseline| baseline.duration.is_some()) && !self.is_waived && !is_settled
     }
@@ -134,7 +138,7 @@ impl<'a> AnalysisRun<'a> {
         };
         let mut all_series = Vec::new();
         for metric in self.gate.metrics.iter().filter(|metric| self.measures(metric)) {
-            let members: Vec<(Option<&str>, Millis)> = if metric.rule.is_comparison() {
+            let members: Vec<(Option<&str>, Timestamp)> = if metric.rule.is_comparison() {
                 control_group::has_control_group(self.run, state, inputs)
                     .then_some((None, self.id.started_at))
                     .into_iter()
@@ -210,7 +214,7 @@ impl<'a> AnalysisRun<'a> {
         }
         let member = series.key.member.as_ref()?;
         let block = inputs.policy_block(self.run, member, None)?;
-        (block.is_freeze() || self.run.number != self.run.id).then_some(member)
+        (block.is_freeze() || self.run.is_successor()).then_some(member)
     }
 
     /// Returns the key of a series. Stages are measured concurrently, so a series without a member names its stage.
@@ -226,7 +230,7 @@ impl<'a> AnalysisRun<'a> {
     ///
     /// Each is paired with the start of its measurement window: when it became healthy or when the last fleet-wide
     /// degradation ended, whichever is later.
-    pub fn measurable_members<'s>(&self, state: &'s RolloutState, inputs: &Inputs) -> BTreeMap<&'s str, Millis> {
+    pub fn measurable_members<'s>(&self, state: &'s RolloutState, inputs: &Inputs) -> BTreeMap<&'s str, Timestamp> {
         if let Some(policy) = self.policy {
             let member = state.members.get_key_value(policy.member);
             return member.map(|(name, _)| (name.as_str(), self.id.started_at)).into_iter().collect();
@@ -237,7 +241,7 @@ impl<'a> AnalysisRun<'a> {
                 _ if record.run != self.run.id => record.content.converged_at()?,
                 // Otherwise the window of a member that keeps crashing would restart before it has enough data.
                 (MemberPhase::Healthy { since } | MemberPhase::Unhealthy { since }, Some(end))
-                    if record.assigned_at <= end =>
+                    if record.assigned_at <= Some(end) =>
                 {
                     since.min(end)
                 }

@@ -7,12 +7,12 @@ use crds::{OnNoData, Verdict};
 use super::received_alerts::alert_failure;
 use super::run::Subject;
 use super::series::{Series, format_workload};
-use super::{AMBIGUOUS_SUFFIX, AnalysisRun, UNDECIDED_GRACE_MILLIS};
+use super::{AMBIGUOUS_SUFFIX, AnalysisRun, UNDECIDED_GRACE};
 use crate::gate::baseline::TrafficFinding;
 use crate::gate::comparison::{ComparisonLimits, ControlHealth};
 use crate::gate::sample::CheckPhase;
 use crate::progress::crashes::find_recent_crash;
-use crate::{Clock, Comparison, Inputs, Millis, QueryEvidence, RolloutState, Run, RunPhase, Sample};
+use crate::{Clock, Comparison, Inputs, QueryEvidence, RolloutState, Run, RunPhase, Sample, Timestamp};
 
 /// The number of intervals after which a sample is too old to pass a gate.
 const STALE_INTERVALS: i64 = 3;
@@ -36,7 +36,7 @@ pub(crate) struct GateEvaluation {
     /// Whether the gate cannot pass until a user retries, because a check has ended without evidence.
     pub needs_retry: bool,
     /// The time until which insufficient evidence is not reported as a hold.
-    pub grace_ends_at: Millis,
+    pub grace_ends_at: Timestamp,
     /// The queries and evaluation time of the deciding series, if that series did not pass.
     pub evidence: QueryEvidence,
 }
@@ -152,7 +152,15 @@ impl GateEvaluation {
     /// Creates a failed evaluation, which does not depend on the timer.
     pub(crate) fn failed(text: String, evidence: QueryEvidence) -> Self {
         let verdict = Some(Verdict::Fail);
-        Self { verdict, text, is_fleet_wide: false, is_expired: false, needs_retry: false, grace_ends_at: 0, evidence }
+        Self {
+            verdict,
+            text,
+            is_fleet_wide: false,
+            is_expired: false,
+            needs_retry: false,
+            grace_ends_at: Timestamp::EPOCH,
+            evidence,
+        }
     }
 
     /// Returns whether a fleet-wide degradation has ended, so that the pause can produce evidence again.
@@ -177,7 +185,7 @@ impl GateEvaluation {
     }
 
     /// Returns whether the gate has lacked evidence for longer than its grace period.
-    pub fn is_hold(&self, now: Millis) -> bool {
+    pub fn is_hold(&self, now: Timestamp) -> bool {
         matches!(self.verdict, Some(Verdict::Inconclusive | Verdict::NoData)) && now >= self.grace_ends_at
     }
 
@@ -241,7 +249,7 @@ impl SeriesVerdict {
 fn evaluate_series(
     active: &AnalysisRun<'_>,
     all_series: &[Series<'_>],
-    (is_expired, now): (bool, Millis),
+    (is_expired, now): (bool, Timestamp),
 ) -> SeriesVerdict {
     let controls = ControlGroup::list(all_series);
     if let Some(series) = controls.iter().find(|control| control.is_degraded()).map(|control| control.series) {
@@ -271,7 +279,7 @@ fn evaluate_series(
 fn evaluate_without_failures(
     active: &AnalysisRun<'_>,
     all_series: &[Series<'_>],
-    (is_expired, now): (bool, Millis),
+    (is_expired, now): (bool, Timestamp),
 ) -> SeriesVerdict {
     if all_series.is_empty() {
         return SeriesVerdict::without_series(is_expired.then_some(Verdict::NoData), NO_MEMBERS_MESSAGE.to_owned());
@@ -461,8 +469,8 @@ impl Series<'_> {
         let fails_on_no_data =
             self.metric.schedule.on_no_data == OnNoData::Rollback && !has_comparison && !self.is_ambiguous;
         // A source that was down has a gap in its data, which says nothing about the revision.
-        let gap_millis = self.metric.schedule.rate_window_seconds() * 1000;
-        if self.sample.is_some_and(|sample| sample.at < sample.history.errored_at + gap_millis) {
+        let gap = self.metric.schedule.rate_window();
+        if self.sample.is_some_and(|sample| sample.at < sample.history.errored_at + gap) {
             return false;
         }
         fails_on_no_data && is_expired && self.is_final(active) && self.verdict() == Some(Verdict::NoData)
@@ -479,7 +487,7 @@ impl Series<'_> {
     /// Returns whether the workload has too few requests to wait for, and neither fails them nor has fallen silent.
     fn is_idle(&self) -> bool {
         let Some(Sample { verdict: Verdict::NoData, history, at, .. }) = self.sample else { return false };
-        let has_some_requests = history.counted_at == *at && history.rate.has_traffic();
+        let has_some_requests = history.counted_at == Some(*at) && history.rate.has_traffic();
         self.is_optional() && !history.rate.is_over_budget() && (has_some_requests || history.is_serving == Some(false))
     }
 
@@ -495,7 +503,7 @@ impl Series<'_> {
     fn is_undecided(&self) -> bool {
         self.sample.is_some_and(|sample| match sample.verdict {
             Verdict::Fail => true,
-            Verdict::Inconclusive => sample.history.counted_at == sample.at,
+            Verdict::Inconclusive => sample.history.counted_at == Some(sample.at),
             Verdict::Pass | Verdict::NoData => false,
         })
     }
@@ -503,8 +511,8 @@ impl Series<'_> {
     /// Returns whether the series is undecided, but not for long enough to need attention.
     fn is_within_grace(&self, active: &AnalysisRun<'_>) -> bool {
         let Some(sample) = self.sample.filter(|_| self.is_undecided()) else { return false };
-        let since = sample.history.passed_at.max(active.ends_at.unwrap_or_default());
-        sample.at < since + UNDECIDED_GRACE_MILLIS
+        let since = sample.history.passed_at.max(active.ends_at).unwrap_or(Timestamp::EPOCH);
+        sample.at < since + UNDECIDED_GRACE
     }
 
     fn is_running(&self) -> bool {
@@ -533,8 +541,8 @@ impl Series<'_> {
     }
 
     /// Returns whether the latest measurement is too old to reflect the current state.
-    fn is_stale(&self, now: Millis) -> bool {
-        let max_age = STALE_INTERVALS * self.metric.schedule.interval_millis();
+    fn is_stale(&self, now: Timestamp) -> bool {
+        let max_age = self.metric.schedule.interval() * STALE_INTERVALS;
         !self.metric.rule.runs_once() && self.sample.is_none_or(|sample| sample.at + max_age < now)
     }
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 pub(crate) use crds::truncate_middle;
-use crds::{Content, Counts, FieldsPayload, Payload, time_from_millis};
+use crds::{Content, Counts, FieldsPayload, Payload};
 
-use crate::Millis;
+use crate::Timestamp;
 
 /// The maximum number of names in a message. Ten names of 63 characters fit within the limit of 1024 characters.
 const MAX_NAMES: usize = 10;
@@ -140,8 +140,8 @@ pub(crate) fn capitalize(fragment: &str) -> String {
 }
 
 /// Formats a time as in Kubernetes objects: "2026-01-02T03:04:05Z".
-pub(crate) fn time(millis: Millis) -> String {
-    time_from_millis(millis).0.to_string()
+pub(crate) fn time(at: Timestamp) -> String {
+    at.to_time().0.to_string()
 }
 
 /// Converts a count to the type of a status field, saturating on overflow.
@@ -180,6 +180,6 @@ mod tests {
         assert_eq!(duration(90), "90s");
         assert_eq!(duration(598), "9m58s");
         assert_eq!(duration(5400), "1h30m");
-        assert_eq!(time(1_767_323_045_678), "2026-01-02T03:04:05Z");
+        assert_eq!(time(Timestamp::from_millis(1_767_323_045_678)), "2026-01-02T03:04:05Z");
     }
 }

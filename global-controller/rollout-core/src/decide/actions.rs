@@ -17,7 +17,7 @@ use super::authors::record_action;
 use super::draft::Draft;
 use crate::action_checks::{Rejection, RestoredHub};
 use crate::common::format::{MAX_MESSAGE_CHARS, truncate_middle};
-use crate::{ActionInfo, HandledAction, Millis, Run, find_action_mismatch};
+use crate::{ActionInfo, HandledAction, Run, RunNumber, Timestamp, find_action_mismatch};
 
 pub(super) use approve::approve_step;
 pub(super) use retry::apply_retries;
@@ -66,7 +66,7 @@ fn handle_action(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
 /// and `Rollback` are applied. Actions from before the hold may be from the backup, and may already have been applied.
 fn process_actions_on_restored_hub(draft: &mut Draft<'_>) {
     let restored_hub = RestoredHub::of(&draft.state, draft.inputs);
-    let since = draft.inputs.hub.restored.as_ref().map_or(Millis::MAX, |restore| restore.since);
+    let since = draft.inputs.hub.restored.as_ref().map_or(Timestamp::MAX, |restore| restore.since);
     process_each(draft, |draft, action| {
         if was_created_before(action, since) {
             return Err(Rejection(
@@ -144,9 +144,10 @@ fn check_rollout(draft: &Draft<'_>, action: &ActionInfo) -> Result<(), Rejection
 fn target_run<'c>(draft: &'c Draft<'_>, action: &ActionInfo) -> Result<&'c Run, Rejection> {
     check_rollout(draft, action)?;
     let spec = &action.spec;
+    let number = RunNumber::new(spec.run);
     let is_target = |run: &&Run| {
-        let is_succeeded = (run.id..run.number).contains(&spec.run) && spec.revision == run.revision;
-        run.number == spec.run || (spec.action == ActionKind::Abort && is_succeeded)
+        let is_succeeded = run.spans(number) && spec.revision == run.revision;
+        run.number == number || (spec.action == ActionKind::Abort && is_succeeded)
     };
     if let Some(run) = draft.state.active_runs().chain(draft.state.run()).find(is_target) {
         return Ok(run);
@@ -176,8 +177,8 @@ fn check_not_before_store_loss(draft: &Draft<'_>, action: &ActionInfo) -> Result
 }
 
 /// Returns whether the action was created before `since`, compared in whole seconds like hub timestamps.
-fn was_created_before(action: &ActionInfo, since: Millis) -> bool {
-    action.created_at < since.div_euclid(1000) * 1000
+fn was_created_before(action: &ActionInfo, since: Timestamp) -> bool {
+    action.created_at < Timestamp::from_secs(since.as_secs())
 }
 
 /// Formats the user and the optional reason: "by alice (the reason)".

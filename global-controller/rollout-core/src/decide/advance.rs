@@ -11,7 +11,7 @@ use crate::common::format;
 use crate::holds::{may_advance, may_end_phase, may_enter_stage, may_follow_spec};
 use crate::progress::category::Category;
 use crate::progress::view::RunView;
-use crate::{Acceptance, Effect, EventKind, MemberPhase, RevisionEvent, Rollout, Run, RunId, RunPhase, WaitingOn};
+use crate::{Acceptance, Effect, EventKind, MemberPhase, RevisionEvent, Rollout, Run, RunId, RunNumber, RunPhase, WaitingOn};
 
 /// Each iteration ends a phase or a run, so the number of steps bounds the loops.
 pub(super) fn advance_runs(draft: &mut Draft<'_>) {
@@ -301,7 +301,7 @@ pub(super) fn mark_succeeded(draft: &mut Draft<'_>, id: RunId) {
         run.phase = RunPhase::Succeeded;
         run.finished_at = Some(now);
     });
-    let number = draft.state.find_run(id).map_or(0, |run| run.number);
+    let number = draft.state.find_run(id).map_or(RunNumber::NONE, |run| run.number);
     let header = &mut draft.state.header;
     header.settled_run = header.settled_run.max(number);
     header.superseded_runs = 0;

@@ -74,7 +74,7 @@ fn assign_observe(draft: &mut Draft<'_>, id: RunId) {
     let members = view.rollout.tally.members(Group::Unobserved(id)).filter(|name| {
         !is_paused
             || state.members.get(*name).is_none_or(|record| {
-                record.updated() == UpdateStatus::No || (record.inherited().is_some() && record.assigned_at == 0)
+                record.updated() == UpdateStatus::No || (record.inherited().is_some() && record.assigned_at.is_none())
             })
     });
     let members: Vec<String> = members.take(view.rollout.inputs.batch_size + 1).cloned().collect();

@@ -3,10 +3,12 @@
 use crds::{ActionKind, Author, RolloutActionSpec, RunOutcome, truncate_middle};
 
 use crate::model::authors::MAX_RUN_ACTIONS;
-use crate::{Inputs, MAX_AUTHOR_CHARS, Millis, Provenance, RevisionOrigin, RolloutState, RunAction, RunHistoryEntry};
+use crate::{
+    Inputs, MAX_AUTHOR_CHARS, Provenance, RevisionOrigin, RolloutState, RunAction, RunHistoryEntry, Timestamp,
+};
 
 /// Records an applied action with the run that it names.
-pub(super) fn record_action(state: &mut RolloutState, action: &RolloutActionSpec, at: Millis) {
+pub(super) fn record_action(state: &mut RolloutState, action: &RolloutActionSpec, at: Timestamp) {
     // After a store loss, an abort may only resume a rollback that had another cause.
     let is_aborter =
         state.runs.iter().any(|run| run.revision == action.revision && run.aborted_by() == Some(&action.user));

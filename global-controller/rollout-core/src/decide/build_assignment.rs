@@ -156,7 +156,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &str, observed: &Wor
         if verification.is_some() || !record.is_unverified() {
             record.verification = verification;
         }
-        record.assigned_at = since;
+        record.assigned_at = Some( since);
         record.untested_content = if is_fallback { None } else { content };
         record.stage = stage.map(|stage| stage.name.clone());
         record.policy = run.apply_policy(record);
@@ -195,7 +195,7 @@ pub(super) fn roll_back(draft: &mut Draft<'_>, id: RunId, name: &str) {
     let mut spec = build_spec(draft, run, name, Intent::Rollback, Some(point.state.clone()));
     // Of a run that is no longer kept, only the number and the revision are known.
     if run.id != id {
-        spec.rollout.run = id;
+        spec.rollout.run = id.first_number().get();
         spec.revision = record.content.revision().cloned().unwrap_or(spec.revision);
     }
     convert_to_rollback(&mut spec, point);
@@ -258,8 +258,8 @@ pub(super) fn reissue(draft: &mut Draft<'_>, name: &str, policy: AssignmentPolic
         record.phase = record.phase.restarted_at(now);
     }
     let mut spec = RolloutAssignmentSpec { fence: Fence::default(), ..current.clone() };
-    if let Some(manifests) = spec.manifests.as_mut().filter(|_| record.retried_at == now) {
-        manifests.retried_at = Some(now);
+    if let Some(manifests) = spec.manifests.as_mut().filter(|_| record.retried_at == Some(now)) {
+        manifests.retried_at = Some(now.as_millis());
     }
     policy.write_to(&mut spec);
     push_assignment(draft, spec);
@@ -329,7 +329,7 @@ fn build_spec(
     RolloutAssignmentSpec {
         member: member.to_owned(),
         binding: draft.inputs.binding(member).cloned().unwrap_or_default().into(),
-        rollout: AssignedRollout { name: header.name.clone(), uid: header.uid.clone(), run: run.number }.into(),
+        rollout: AssignedRollout { name: header.name.clone(), uid: header.uid.clone(), run: run.number.get() }.into(),
         revision: run.revision.clone(),
         intent,
         fence: Fence::default(),

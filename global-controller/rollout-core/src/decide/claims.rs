@@ -12,7 +12,7 @@ use super::draft::Draft;
 use crate::model::claims::{claim_of, targets, targets_of};
 use crate::model::decision::{Command, EventKind};
 use crate::planning::claims::ClaimAvailability;
-use crate::{Claims, MemberPhase, Rollout, RolloutState, RunPhase, Target, WaitingOn};
+use crate::{Claims, MemberPhase, Rollout, RolloutState, RunNumber, RunPhase, Target, WaitingOn};
 
 /// The maximum number of conflicting rollouts that get an Event and are recorded. Others appear only in the status.
 const MAX_REPORTED_CONFLICTS: usize = 16;
@@ -71,7 +71,7 @@ pub(super) fn release_unneeded_claims(draft: &mut Draft<'_>) {
     if (draft.is_incremental && !has_forgotten) || draft.needs_replan || inputs.hub.restored.is_some() {
         return;
     }
-    if draft.state.header.runs_started == 0 && inputs.hub_fresh {
+    if draft.state.header.runs_started == RunNumber::NONE && inputs.hub_fresh {
         return release_claims(draft, |_, _| true, |_| true);
     }
     let Some(rollout) = inputs.desired.rollout() else { return };

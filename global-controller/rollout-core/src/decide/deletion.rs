@@ -80,7 +80,7 @@ fn must_roll_back_first(draft: &Draft<'_>, name: &str) -> bool {
     };
     let is_rollback = |assignment: &RolloutAssignmentSpec| assignment.intent == Intent::Rollback;
     let is_assigned = inputs.has_agent(name) && inputs.assignments.get(name).is_some_and(is_rollback);
-    is_assigned && since + run.rules.deadline_millis() > now
+    is_assigned && since + run.rules.progress_deadline() > now
 }
 
 fn deletion_message(draft: &Draft<'_>) -> String {

@@ -10,7 +10,7 @@ use crate::model::decision::{Decision, EventKind};
 use crate::recovery::hub::missing_hold_end;
 use crate::status::alerts;
 use crate::status::reason::{catch_up_hold, earlier_hold, select_reason};
-use crate::{Millis, RolloutState, RunId, WaitingOn};
+use crate::{RolloutState, RunId, Timestamp, WaitingOn};
 
 /// Completes the draft, and returns the decision. `before` is the state that it started from.
 pub(super) fn finish_decision(draft: &mut Draft<'_>, before: &RolloutState) -> Decision {
@@ -88,7 +88,7 @@ fn report_hold(
 }
 
 /// Returns the time at which to decide again if no input changes before then.
-fn next_decision_time(draft: &mut Draft<'_>) -> Option<Millis> {
+fn next_decision_time(draft: &mut Draft<'_>) -> Option<Timestamp> {
     let view = draft.view();
     let state = view.state;
     let inputs = view.inputs;

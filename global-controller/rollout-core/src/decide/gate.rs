@@ -3,7 +3,7 @@
 use super::draft::Draft;
 use crate::analysis::GateEvaluation;
 use crate::common::format;
-use crate::{Clock, EventKind, RunId, RunPhase};
+use crate::{Clock, EventKind, RunId, RunPhase, TimeDelta};
 
 /// Stops the timer while the rollout is paused or its spec is unusable, and restarts the pause if its evidence no longer counts.
 pub(super) fn sync_gate(draft: &mut Draft<'_>) {
@@ -31,10 +31,10 @@ fn sync_timer(draft: &mut Draft<'_>, id: RunId, is_stopped: bool) {
     if let Some(run) = draft.state.find_run_mut(id)
         && let RunPhase::Pausing(clock) | RunPhase::Soaking(clock) = &mut run.phase
     {
-        let remaining_millis = clock.remaining_millis(inputs.now);
+        let remaining = clock.remaining(inputs.now);
         *clock = match *clock {
-            _ if is_stopped => Clock::Stopped { remaining_millis },
-            Clock::Stopped { .. } => Clock::Running { ends_at: inputs.now + remaining_millis },
+            _ if is_stopped => Clock::Stopped { remaining },
+            Clock::Stopped { .. } => Clock::Running { ends_at: inputs.now + remaining },
             running @ Clock::Running { .. } => running,
         };
     }
@@ -91,7 +91,7 @@ pub(super) fn start_timer(draft: &mut Draft<'_>, id: RunId) {
     let healthy = draft.run_view(id).map_or(0, |view| view.evidence());
     let Some(run) = draft.state.find_run_mut(id) else { return };
     let seconds = i64::from(run.pause_seconds());
-    let ends_at = now + seconds * 1000;
+    let ends_at = now + TimeDelta::from_secs(seconds);
     let clock = Clock::Running { ends_at };
     run.gating.started_at = now;
     run.phase = if run.is_past_steps() { RunPhase::Soaking(clock) } else { RunPhase::Pausing(clock) };

@@ -6,7 +6,7 @@ use crds::{Revision, RunOutcome};
 
 use crate::common::format;
 use crate::model::history::MAX_PAYLOADS_PER_DECISION;
-use crate::{Effect, History, MAX_PAST_RUNS, MemberPhase, RolloutState, Run, RunPhase};
+use crate::{Effect, History, MAX_PAST_RUNS, MemberPhase, RolloutState, Run, RunNumber, RunPhase};
 
 /// The maximum length of a run's end reason. A hundred of them stay far below the transaction size limit.
 const MAX_REASON_CHARS: usize = 256;
@@ -19,7 +19,7 @@ pub(super) fn update_history(
     state: &mut RolloutState,
     before: &RolloutState,
     history_limit: Option<usize>,
-    now: crate::Millis,
+    now: crate::Timestamp,
 ) -> bool {
     let RolloutState { header, runs, history, .. } = state;
     for run in runs.iter().filter(|run| run.number == header.runs_started || run.is_progressing()) {
@@ -52,7 +52,7 @@ pub(super) fn update_history(
 }
 
 /// Closes earlier runs that have no recorded outcome.
-fn close_superseded_runs(history: &mut History, before: Option<&Run>, runs: &[Run], now: crate::Millis) {
+fn close_superseded_runs(history: &mut History, before: Option<&Run>, runs: &[Run], now: crate::Timestamp) {
     for entry in history.runs.iter_mut().filter(|entry| entry.outcome.is_none()) {
         let mut later = runs.iter().filter(|run| run.number > entry.number);
         let Some(run) = later.clone().find(|run| run.evaluates_members()).or(later.next_back()) else { continue };
@@ -90,7 +90,7 @@ fn end_reason(state: &RolloutState, run: &Run) -> String {
     match run.phase {
         // The members confirm the revision after such a run has ended.
         RunPhase::Succeeded
-            if run.number != run.id && run.admitted.is_empty() && run.finished_at == Some(run.started_at) =>
+            if run.is_successor() && run.admitted.is_empty() && run.finished_at == Some(run.started_at) =>
         {
             "the revision had already passed every stage".to_owned()
         }
@@ -126,12 +126,12 @@ fn prune_old_runs(state: &mut RolloutState, before: &RolloutState, history_limit
     let added_payloads = history.payloads.keys().filter(|revision| !stored_payloads.contains_key(*revision)).count();
     let capacity = MAX_PAYLOADS_PER_DECISION.saturating_sub(added_payloads);
     let surplus = history.runs.len().saturating_sub(history_limit.min(MAX_PAST_RUNS) + 1);
-    let live_runs: Vec<i64> =
+    let live_runs: Vec<RunNumber> =
         runs.iter().filter(|run| run.is_accepted() || !run.is_finished()).map(|run| run.number).collect();
     let old_runs =
         history.runs.iter().take(surplus).map(|entry| entry.number).filter(|number| !live_runs.contains(number));
-    let old_runs: BTreeSet<i64> = old_runs.collect();
-    let pruned_runs: BTreeSet<i64> = old_runs.iter().copied().take(capacity).collect();
+    let old_runs: BTreeSet<RunNumber> = old_runs.collect();
+    let pruned_runs: BTreeSet<RunNumber> = old_runs.iter().copied().take(capacity).collect();
     history.runs.retain(|entry| !pruned_runs.contains(&entry.number));
     let mut referenced_revisions: BTreeSet<Revision> =
         history.runs.iter().map(|entry| entry.revision.clone()).collect();

@@ -58,7 +58,7 @@ fn state_to_retain(draft: &Draft<'_>, name: &str) -> Option<RetainedState> {
     let mut origin = record.inherited().cloned().unwrap_or(
         PreviousStateOrigin { applied: record.updated() == UpdateStatus::Yes, ..PreviousStateOrigin::default() }.into(),
     );
-    if record.inherited().is_none() || record.assigned_at != 0 || record.phase.is_rollback_assigned() {
+    if record.inherited().is_none() || record.assigned_at.is_some() || record.phase.is_rollback_assigned() {
         let name = if run.payload.is_on_hub() { format!("{}.{name}", header.name) } else { header.name.clone() };
         origin.rollouts.insert(0, DeletedRollout { name, uid: header.uid.clone() });
         origin.rollouts.truncate(MAX_ORIGINS);

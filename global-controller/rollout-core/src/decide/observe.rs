@@ -9,8 +9,8 @@ use crate::model::decision::EventKind;
 use crate::progress::reports::{current_report, proves_health, rollback_report};
 use crate::progress::rollback::proves_rollback;
 use crate::{
-    Inputs, MemberPhase, MemberRecord, Millis, Outage, Reachability, RollbackCheck, RolloutState, Run, RunPhase,
-    Stability, UpdateStatus,
+    Inputs, MemberPhase, MemberRecord, Outage, Reachability, RollbackCheck, RolloutState, Run, RunPhase, Stability,
+    TimeDelta, Timestamp, UpdateStatus,
 };
 
 /// Records what the unobserved members have reported, as far as that fits in the transaction.
@@ -70,9 +70,9 @@ fn observe_member(name: &str, record: &MemberRecord, state: &RolloutState, input
         && let Some(reported) = current_report(run, name, record.phase, inputs)
     {
         // Time toward `minReadySeconds` counts only while the member is reachable and can still fail in the run.
-        let millis = run.rules.min_ready_millis();
-        let tracks_readiness = (inputs.is_reachable(name) && run.evaluates_members()) || millis == 0;
-        next = record_after_report(record, reported, tracks_readiness.then_some(millis), inputs.now);
+        let min_ready = run.rules.min_ready();
+        let tracks_readiness = (inputs.is_reachable(name) && run.evaluates_members()) || min_ready == TimeDelta::ZERO;
+        next = record_after_report(record, reported, tracks_readiness.then_some(min_ready), inputs.now);
     }
     // `Accepted` only means that the agent has started.
     if let Some((_, report)) = inputs.report(name).filter(|(_, report)| report.outcome != ReportOutcome::Accepted) {
@@ -111,13 +111,13 @@ fn update_rollback_check(draft: &mut Draft<'_>, name: &str) {
 
 /// Returns a member's record after its agent's report.
 ///
-/// `ready_millis` is how long the member must stay healthy to count as healthy. It is `None` if the member cannot
+/// `min_ready` is how long the member must stay healthy to count as healthy. It is `None` if the member cannot
 /// qualify: it is not reachable, so the duration is unknown, or the run is rolling back.
 fn record_after_report(
     record: &MemberRecord,
     (assignment, report): (&RolloutAssignmentSpec, &RolloutAssignmentStatus),
-    ready_millis: Option<Millis>,
-    now: Millis,
+    min_ready: Option<TimeDelta>,
+    now: Timestamp,
 ) -> MemberRecord {
     let mut next = record.clone();
     let is_healthy = proves_health(assignment, report);
@@ -150,8 +150,8 @@ fn record_after_report(
             }
         }
         (MemberPhase::Applying { .. } | MemberPhase::Unhealthy { .. }, _) if is_healthy => {
-            next.set_updated(UpdateStatus::Yes);
-            mark_healthy_when_ready(&mut next, ready_millis, now);
+            next.set_updated( UpdateStatus::Yes);
+            mark_healthy_when_ready(&mut next, min_ready, now);
         }
         (
             MemberPhase::Applying { .. },
@@ -177,7 +177,7 @@ fn update_stability(
     before: MemberPhase,
     next: &mut MemberRecord,
     (report, is_healthy): (&RolloutAssignmentStatus, bool),
-    now: Millis,
+    now: Timestamp,
 ) {
     match (before, next.phase) {
         (MemberPhase::Applying { .. }, _) => next.stability = Stability::default(),
@@ -220,10 +220,10 @@ fn update_inherited(next: &mut MemberRecord, report: &RolloutAssignmentStatus) {
 }
 
 /// Marks a member as healthy once it has been healthy for long enough.
-fn mark_healthy_when_ready(next: &mut MemberRecord, ready_millis: Option<Millis>, now: Millis) {
-    let Some(ready_millis) = ready_millis else { return };
+fn mark_healthy_when_ready(next: &mut MemberRecord, min_ready: Option<TimeDelta>, now: Timestamp) {
+    let Some(min_ready) = min_ready else { return };
     let since = *next.ready_since.get_or_insert(now);
-    if since + ready_millis <= now {
+    if since + min_ready <= now {
         next.ready_since = None;
         next.phase = MemberPhase::Healthy { since: now };
         next.converge(now);
@@ -319,7 +319,7 @@ fn record_reachability(next: &mut MemberRecord, name: &str, run: Option<&Run>, i
         // Another replica may have delivered the assignment already, so a report does not mean that the deadline ran.
         (MemberPhase::Applying { .. }, _) if is_updating && next.outage == Outage::Withheld => {
             next.phase = MemberPhase::Applying { since: now };
-            next.assigned_at = now;
+            next.assigned_at = Some(now);
             next.outage = if reachability == Reachability::Reachable { Outage::None } else { Outage::Ongoing };
         }
         // The member may never have received its assignment, so its deadline starts now.

@@ -177,7 +177,8 @@ fn replace_lost_evidence(draft: &mut Draft<'_>, id: crate::RunId) {
     let inputs = draft.inputs;
     let state = &draft.state;
     let Some(run) = state.find_run(id) else { return };
-    let has_failed = run.admitted.iter().all(|name| state.members.get(name).is_some_and(|one| one.failed_in == id));
+    let has_failed =
+        run.admitted.iter().all(|name| state.members.get(name).is_some_and(|one| one.failed_in == Some(id)));
     // The failures of a recovered run are judged once its hold ends.
     let is_unjudged = state.header.rebuilt_at.is_some() && !run.admitted.is_empty();
     if !has_failed || is_unjudged || run.retry_requested_at.is_some() || draft.has_more {

@@ -16,7 +16,7 @@ use crate::recovery::hub::missing_hold_end;
 use crate::recovery::{
     AdoptedMember, adopt_member, adopt_state, is_outdated, is_status_newer, needs_adoption, recover_payloads,
 };
-use crate::{Claim, Recovery, RevisionEvent, RolloutState, RunPhase, SeenSpec, Target, detect_hub_restore, is_missing};
+use crate::{RunNumber, Timestamp, Claim, Recovery, RevisionEvent, RolloutState, RunPhase, SeenSpec, Target, detect_hub_restore, is_missing};
 
 /// Returns `Break` if the decision must do nothing else.
 pub(super) fn recover_records(draft: &mut Draft<'_>) -> ControlFlow<()> {
@@ -196,7 +196,7 @@ fn adopt_upload(draft: &mut Draft<'_>, name: &str, assignment: &RolloutAssignmen
     };
     let spec = &assignment.spec;
     let is_unaccepted = draft.state.accepted_revision() != Some(&spec.revision);
-    if spec.intent == crds::Intent::Apply && spec.rollout.run > draft.state.header.settled_run && is_unaccepted {
+    if spec.intent == crds::Intent::Apply && RunNumber::new( spec.rollout.run) > draft.state.header.settled_run && is_unaccepted {
         draft.state.record_event(&spec.revision, RevisionEvent::Assigned);
     }
     // An assignment names only one of the revisions that a cluster has returned with.
@@ -226,7 +226,7 @@ fn claim_target(draft: &mut Draft<'_>, name: &str, target: &Target) {
     if draft.inputs.claims.holder(name, target).is_some() {
         return;
     }
-    let created_at = draft.inputs.desired.rollout().map_or(0, |rollout| rollout.created_at);
+    let created_at = draft.inputs.desired.rollout().map_or(Timestamp::EPOCH, |rollout| rollout.created_at);
     let header = &draft.state.header;
     let claim = Claim { uid: header.uid.clone(), rollout: header.name.clone(), created_at };
     draft.push_command(Command::Claim { members: vec![name.to_owned()], targets: vec![target.clone()], claim });

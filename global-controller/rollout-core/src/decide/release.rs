@@ -7,7 +7,7 @@ use crds::{Intent, ReportOutcome};
 use super::build_assignment;
 use super::draft::Draft;
 use crate::model::decision::{Command, EventKind};
-use crate::{ClusterContent, FormerMember, MemberPhase, RunPhase};
+ use crate::{ClusterContent, FormerMember, MemberPhase, RunId, RunPhase};
 
 /// The maximum number of former members of a rollout whose clusters are no longer registered. Each takes about 300 bytes. The
 /// others are bounded by the size of the fleet.
@@ -65,7 +65,7 @@ pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &str, retain_snapshot
             let is_withdrawing =
                 draft.state.members.get(name).is_some_and(|record| record.phase == MemberPhase::Withdrawing);
             if !is_withdrawing && draft.reserve_member(name) {
-                let id = draft.state.run().map_or(0, |run| run.id);
+                let id = draft.state.run().map_or(RunId::NONE, |run| run.id);
                 draft.update_record(id, name, |record| {
                     record.phase = MemberPhase::Withdrawing;
                     // The agent deletes its snapshot.

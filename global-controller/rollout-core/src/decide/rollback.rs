@@ -11,7 +11,7 @@ use crate::progress::rollback::RollbackCategory;
 use crate::progress::tally::Group;
 use crate::progress::view::RolloutView;
 use crate::target::rejected_revision;
-use crate::{EventKind, Millis, RevisionEvent, RolloutState, Run, RunId, RunPhase};
+use crate::{EventKind, RevisionEvent, RolloutState, Run, RunId, RunPhase, Timestamp};
 
 /// Assigns the rollbacks that are due, within `rollback.maxConcurrency`. Unreachable members take no slot.
 pub(super) fn assign_rollbacks(draft: &mut Draft<'_>) {
@@ -39,14 +39,14 @@ fn find_rejected_run(draft: &Draft<'_>, name: &str) -> RunId {
     let superseded = state.runs.iter().rfind(|run| Some(&run.revision) == revision);
     match run.or(superseded) {
         Some(run) if revision.is_some() => run.id,
-        _ => record.map_or(0, |record| record.run),
+        _ => record.map_or(RunId::NONE, |record| record.run),
     }
 }
 
 /// Returns the time after which a run that is rolling back stops waiting for members to begin their fallback.
-pub(super) fn fallback_deadline(run: &Run) -> Option<Millis> {
+pub(super) fn fallback_deadline(run: &Run) -> Option<Timestamp> {
     let failure = run.failure.as_ref().filter(|_| run.phase == RunPhase::RollingBack)?;
-    Some(failure.at + run.rules.deadline_millis())
+    Some(failure.at + run.rules.progress_deadline())
 }
 
 /// Ends the rollback of a rejected run once no member makes progress, and completes it once no member is left.

@@ -83,7 +83,7 @@ fn start_run(draft: &mut Draft<'_>, mut run: Run, rollout: &Rollout) {
         run.effect = Effect::Changed;
     }
     let message = describe_start(&run, &draft.state, draft.inputs);
-    if run.number == id {
+    if !run.is_successor() {
         supersede_active_runs(draft, &run, rollout);
     }
     let state = &mut draft.state;

@@ -7,12 +7,12 @@ use super::draft::Draft;
 use super::{build_assignment, judge, reject};
 use crate::action_checks::retry::inconclusive_members;
 use crate::analysis::GateEvaluation;
-use crate::analysis::required::{GRACE_MILLIS, Health, VerifiedMember, is_measured, verified_members, window_of};
+use crate::analysis::required::{GRACE_PERIOD, Health, VerifiedMember, is_measured, verified_members, window_of};
 use crate::common::format;
 use crate::model::decision::EventKind;
 use crate::progress::category::progress_deadline;
 use crate::progress::reports::member_problem;
-use crate::{Cause, Inputs, MemberPhase, Millis, RolloutState, Verification, VerificationPhase};
+use crate::{Cause, Inputs, MemberPhase, RolloutState, Timestamp, Verification, VerificationPhase};
 
 /// Starts, passes and fails the analysis of each member.
 pub(super) fn check_members(draft: &mut Draft<'_>) {
@@ -81,7 +81,7 @@ fn next_phase(member: &VerifiedMember<'_>, inputs: &Inputs) -> Option<Verificati
         (Assigned | Started, Health::Idle) => Some(Unready),
         _ if !inputs.has_received_update(member.name, member.record) => None,
         (Assigned, Health::Unhealthy) => Some(Started),
-        (Assigned | Started, _) if member.verification.since + GRACE_MILLIS <= inputs.now => Some(Unready),
+        (Assigned | Started, _) if member.verification.since + GRACE_PERIOD <= inputs.now => Some(Unready),
         _ => None,
     }
 }
@@ -122,17 +122,17 @@ fn is_covered_by_others(member: &VerifiedMember<'_>, inputs: &Inputs) -> bool {
 }
 
 /// Returns when and why a member that has not passed rolls back without a failed measurement.
-fn deadline(member: &VerifiedMember<'_>, state: &RolloutState, inputs: &Inputs) -> Option<(Millis, &'static str)> {
+fn deadline(member: &VerifiedMember<'_>, state: &RolloutState, inputs: &Inputs) -> Option<(Timestamp, &'static str)> {
     let VerifiedMember { name, record, .. } = member;
     if !record.is_unverified() {
         return None;
     }
     let Some(run) = member.run else {
-        return Some((0, "runs a revision that too many later ones displaced before it passed"));
+        return Some((Timestamp::EPOCH, "runs a revision that too many later ones displaced before it passed"));
     };
     if state.header.deleting {
         // Without the object, another rollout can take the name, and with it the member's assignment and reports.
-        let at = if inputs.hub.spec.is_some() { member.deletion_deadline() } else { 0 };
+        let at = if inputs.hub.spec.is_some() { member.deletion_deadline() } else { Timestamp::EPOCH };
         return Some((at, "has not passed, and the rollout is deleted"));
     }
     // In automatic mode, a member of a live run fails as usual (rule 28).
@@ -146,7 +146,7 @@ fn deadline(member: &VerifiedMember<'_>, state: &RolloutState, inputs: &Inputs) 
             if !record.awaits_pod_deletion
                 && matches!(member.verification.phase, VerificationPhase::Started | VerificationPhase::Unready) =>
         {
-            member.verification.since.max(since) + run.rules.deadline_millis()
+            member.verification.since.max(since) + run.rules.progress_deadline()
         }
         _ => return None,
     };
@@ -189,14 +189,14 @@ pub(super) fn restart_inconclusive(draft: &mut Draft<'_>) -> Vec<String> {
 }
 
 /// Returns the next time at which a result can change without new input.
-pub(super) fn next_timer(state: &RolloutState, inputs: &Inputs) -> Option<Millis> {
+pub(super) fn next_timer(state: &RolloutState, inputs: &Inputs) -> Option<Timestamp> {
     let members = verified_members(state, inputs);
     let timers = members.iter().filter(|member| member.record.is_unverified()).flat_map(|member| {
         let of_gates = member
             .gates()
             .flat_map(|(_, gate)| [gate.ends_at, Some(gate.grace_ends_at()), gate.next_watchdog_expiry(inputs)]);
         of_gates
-            .chain([Some(member.verification.since + GRACE_MILLIS), deadline(member, state, inputs).map(|(at, _)| at)])
+            .chain([Some(member.verification.since + GRACE_PERIOD), deadline(member, state, inputs).map(|(at, _)| at)])
     });
     timers.flatten().filter(|at| *at > inputs.now).min()
 }

@@ -4,7 +4,7 @@ use super::draft::Draft;
 use super::reject;
 use crate::analysis::window::{WindowFailure, window_failure, window_result};
 use crate::common::format;
-use crate::{Cause, EventKind, Inputs, Metric, Run};
+use crate::{Cause, EventKind, Inputs, Metric, Run, TimeDelta};
 
 /// The time for the last measurement of a policy's analysis to arrive. It covers two query timeouts.
 const VERDICT_SECONDS: u32 = 60;
@@ -35,7 +35,8 @@ pub(super) fn sync_window(draft: &mut Draft<'_>) {
     }
     let Some(run) = draft.state.find_run_mut(run.id) else { return };
     let Some(acceptance) = &mut run.acceptance else { return };
-    let ends_at = acceptance.at + i64::from(rollout.window_seconds.max(acceptance.min_window_seconds)) * 1000;
+    let ends_at =
+        acceptance.at + TimeDelta::from_secs(rollout.window_seconds.max(acceptance.min_window_seconds).into());
     if let Some(open) = &mut acceptance.window_ends_at {
         *open = ends_at;
     } else if ends_at > now {

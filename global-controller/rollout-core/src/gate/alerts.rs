@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Map, Millis};
+use crate::{Map, Timestamp};
 
 /// Received alerts by fingerprint.
 pub type ReceivedAlerts = Map<ReceivedAlert>;
@@ -21,12 +21,12 @@ pub struct ReceivedAlert {
     /// The identifying labels.
     pub labels: BTreeMap<String, String>,
     /// The time at which the alert started firing.
-    pub starts_at: Millis,
+    pub starts_at: Timestamp,
     /// The time at which the alert was resolved, or `None` while it fires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ended_at: Option<Millis>,
+    pub ended_at: Option<Timestamp>,
     /// The time at which the alert was last received.
-    pub received_at: Millis,
+    pub received_at: Timestamp,
 }
 
 impl ReceivedAlert {

@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 
 use super::conventions::Instrumentation;
 use super::sequential::Requests;
-use crate::Millis;
+use crate::{TimeDelta, Timestamp};
 
 /// The longest period that a baseline covers. On the recorded traffic, longer ones were no better.
 pub(crate) const BASELINE_SECONDS: i64 = 600;
 /// The time after which a daily cycle can explain a difference from the baseline.
-pub(crate) const COMPARABLE_MILLIS: Millis = 3_600_000;
+pub(crate) const COMPARABLE_FOR: TimeDelta = TimeDelta::from_hours(1);
 
 /// The share of the usual successful requests below which traffic has collapsed.
 const COLLAPSED_SHARE: f64 = 0.2;
@@ -28,7 +28,7 @@ const MIN_SLOWDOWN_SECONDS: f64 = 0.005;
 /// A slow workload is still warming up if its duration falls below this share of the earlier one.
 const WARM_UP_SHARE: f64 = 0.8;
 /// How long a slow workload must stay just within its limit to have recovered. Otherwise one lucky window would pass it.
-const RECOVERY_MILLIS: Millis = 90_000;
+const RECOVERY_PERIOD: TimeDelta = TimeDelta::from_secs(90);
 
 /// What the preflight found out about one metric and workload in one cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -55,7 +55,7 @@ pub(crate) struct Discovery {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct BaselinePeriod {
     /// The end of the period.
-    pub at: Millis,
+    pub at: Timestamp,
     /// The length of the period.
     pub seconds: i64,
     /// All requests, and the server errors among them.
@@ -150,13 +150,13 @@ impl TrafficTest {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Slowness {
     /// The time of the first slow measurement, or of the last one that was clearly faster than those before.
-    since: Millis,
+    since: Timestamp,
     /// The mean duration at that time, in seconds.
     duration: f64,
     /// The time of the last slow measurement.
-    slow_at: Millis,
-    /// The last time at which the clusters without the revision were slower too, or 0.
-    shared_at: Millis,
+    slow_at: Timestamp,
+    /// The last time at which the clusters without the revision were slower too, or the epoch.
+    shared_at: Timestamp,
     /// Whether the slowdown has outlasted any warm-up.
     pub is_persistent: bool,
     /// Whether the slowdown began after the member had passed, and therefore did not come with the update.
@@ -166,7 +166,7 @@ pub(crate) struct Slowness {
 /// One measurement of the mean request duration.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DurationMeasurement {
-    pub at: Millis,
+    pub at: Timestamp,
     /// The mean duration in seconds.
     pub duration: f64,
     /// The mean duration before the update, in seconds.
@@ -200,11 +200,11 @@ impl DurationMeasurement {
 
 impl Slowness {
     /// Returns the state after a measurement, or `None` if the workload is not slow or has recovered.
-    pub fn after(before: Option<Self>, measured: &DurationMeasurement, patience_millis: Millis) -> Option<Self> {
+    pub fn after(before: Option<Self>, measured: &DurationMeasurement, patience: TimeDelta) -> Option<Self> {
         let DurationMeasurement { at, duration, baseline, max_slowdown, .. } = *measured;
         if !measured.is_slow() {
             let is_near_limit = duration > DurationMeasurement::limit(baseline, max_slowdown.sqrt());
-            return before.filter(|before| is_near_limit && at < before.slow_at + RECOVERY_MILLIS);
+            return before.filter(|before| is_near_limit && at < before.slow_at + RECOVERY_PERIOD);
         }
         let mut next = match before {
             Some(before) if duration >= WARM_UP_SHARE * before.duration => before,
@@ -215,13 +215,13 @@ impl Slowness {
             next.shared_at = at;
         }
         next.slow_at = at;
-        next.is_persistent = at >= next.since + patience_millis;
+        next.is_persistent = at >= next.since + patience;
         Some(next)
     }
 
     /// Returns the time at which the slowdown is persistent, and the control group has not shared it for as long.
-    pub fn tolerated_until(&self, patience_millis: Millis) -> Millis {
-        self.since.max(self.shared_at) + patience_millis
+    pub fn tolerated_until(&self, patience: TimeDelta) -> Timestamp {
+        self.since.max(self.shared_at) + patience
     }
 }
 

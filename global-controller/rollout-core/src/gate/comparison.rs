@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::measure::{Measurement, format_rate, parse_request_counts};
 use super::sequential::{DropTest, Requests};
 use super::{Rule, wilson};
-use crate::Millis;
+use crate::{TimeDelta, Timestamp};
 
 /// The requirement for a query that is used in a comparison, as stated in messages.
 pub(crate) const COMPARISON_REQUIREMENT: &str = "must use {{window}} and either {{cluster}} or {{labels.KEY}}, and must not use {{revision}}, when analysis.compare is set";
@@ -31,7 +31,7 @@ pub(crate) enum Group {
 pub(crate) struct GroupMember {
     pub name: String,
     pub group: Group,
-    pub since: Millis,
+    pub since: Timestamp,
 }
 
 /// The request counts of both groups.
@@ -47,7 +47,7 @@ struct GroupRequests {
 #[serde(rename_all = "camelCase")]
 struct RequestCounts {
     group: Group,
-    since: Millis,
+    since: Timestamp,
     /// The counts as returned by Prometheus.
     seen: Requests,
     /// The part of `seen` that remains after discounting for Prometheus's extrapolation. Only this part is added to the
@@ -118,7 +118,7 @@ impl Comparison {
         &mut self,
         (compared, results): (&[GroupMember], &[QueryResult]),
         limits: ComparisonLimits,
-        (at, interval): (Millis, Millis),
+        (at, interval): (Timestamp, TimeDelta),
     ) -> Measurement {
         let is_first = self.members.is_empty();
         let (mut failed, mut groups_with_results) = (None, BTreeSet::new());
@@ -269,10 +269,10 @@ impl GroupMember {
         &self,
         before: Option<&RequestCounts>,
         seen: Requests,
-        (at, interval): (Millis, Millis),
+        (at, interval): (Timestamp, TimeDelta),
     ) -> RequestCounts {
-        let (window, interval) = (millis_to_f64(at - self.since), millis_to_f64(interval));
-        let counted_fraction = if window > interval { (window - interval) / window } else { 0.0 };
+        let window = at - self.since;
+        let counted_fraction = if window > interval { (window - interval).fraction_of(window) } else { 0.0 };
         let certain = Requests { total: seen.total * counted_fraction, failed: seen.failed * counted_fraction };
         // Extrapolation can make a count decrease slightly between measurements.
         let at_least = |now: Requests, before: Requests| Requests {
@@ -318,9 +318,4 @@ impl Requests {
     fn is_confidently_at_least(self, minimum: Percentage) -> bool {
         self.confidence_interval().0 >= minimum.ratio()
     }
-}
-
-#[allow(clippy::cast_precision_loss)] // A month in milliseconds is far below the precision limit of `f64`.
-pub(crate) fn millis_to_f64(millis: Millis) -> f64 {
-    millis as f64
 }

@@ -11,7 +11,7 @@ use super::measure::Measurement;
 use super::success_rate::{Bursts, RateTest};
 use super::template::Query;
 use crate::common::format;
-use crate::{Map, Millis};
+use crate::{Map, RunNumber, Timestamp};
 
 /// The maximum number of queries stored for display: both queries of a success rate, or the first two of a comparison.
 const MAX_STORED_QUERIES: usize = 2;
@@ -73,11 +73,11 @@ impl std::fmt::Display for SampleKey {
 #[serde(rename_all = "camelCase")]
 pub struct GateId {
     /// The run number.
-    pub run: i64,
+    pub run: RunNumber,
     /// The 0-based step index. Always 0 for a whole analysis. For the analysis of a policy, its version.
     pub step: usize,
     /// The time at which the gate started or last restarted.
-    pub started_at: Millis,
+    pub started_at: Timestamp,
 }
 
 /// The samples of a rollout.
@@ -92,7 +92,7 @@ pub struct Sample {
     /// The revision that was measured.
     pub revision: Revision,
     /// The time of the latest measurement.
-    pub at: Millis,
+    pub at: Timestamp,
     /// The verdict of the latest measurement.
     pub verdict: Verdict,
     /// The human-readable evidence from the latest measurement.
@@ -142,13 +142,13 @@ pub struct SeriesHistory {
     pub(crate) has_failed: bool,
     /// The passes since the last failure.
     pub(crate) passes: u32,
-    /// The time of the last pass, or 0.
-    pub(crate) passed_at: Millis,
-    /// The time of the last measurement that got no usable result from its source, or 0.
-    pub(crate) errored_at: Millis,
+    /// The time of the last pass.
+    pub(crate) passed_at: Option<Timestamp>,
+    /// The time of the last measurement that got no usable result from its source, or the epoch.
+    pub(crate) errored_at: Timestamp,
     pub(crate) rate: RateTest,
-    /// The time of the last measurement that `rate` has observed, or 0.
-    pub(crate) counted_at: Millis,
+    /// The time of the last measurement that `rate` has observed.
+    pub(crate) counted_at: Option<Timestamp>,
     /// Whether the workload serves requests or did so recently, if that is known.
     pub(crate) is_serving: Option<bool>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -171,7 +171,7 @@ pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 
 impl SeriesHistory {
     /// Counts a verdict. A series that has exceeded its limit stays failed.
-    pub(crate) fn count(&mut self, verdict: Verdict, at: Millis, failure_limit: u32) {
+    pub(crate) fn count(&mut self, verdict: Verdict, at: Timestamp, failure_limit: u32) {
         match verdict {
             Verdict::Fail => {
                 self.failures = self.failures.saturating_add(1);
@@ -179,7 +179,7 @@ impl SeriesHistory {
             }
             Verdict::Pass => {
                 self.passes = self.passes.saturating_add(1);
-                self.passed_at = at;
+                self.passed_at = Some(at);
             }
             Verdict::Inconclusive | Verdict::NoData => {}
         }
@@ -227,8 +227,8 @@ impl CheckPhase {
 pub struct QueryEvidence {
     /// At most two queries, truncated.
     pub queries: Vec<String>,
-    /// The evaluation time, or 0 if no query was sent.
-    pub at: Millis,
+    /// The evaluation time, or the epoch if no query was sent.
+    pub at: Timestamp,
 }
 
 impl Sample {
@@ -237,7 +237,7 @@ impl Sample {
         before: Option<&Self>,
         (gate, revision): (GateId, &Revision),
         measured: Measurement,
-        (queries, at): (&[Query], Millis),
+        (queries, at): (&[Query], Timestamp),
     ) -> Self {
         let before = Self::if_in_gate(before, gate, revision);
         let counted = |field: fn(&Self) -> u32, counts: bool| before.map_or(0, field).saturating_add(u32::from(counts));
@@ -270,7 +270,7 @@ impl Sample {
 
     /// Counts the latest measurement as one with data, if it read requests but neither passed nor failed.
     pub(crate) fn with_undecided(mut self) -> Self {
-        if self.history.counted_at == self.at && matches!(self.verdict, Verdict::Inconclusive | Verdict::NoData) {
+        if self.history.counted_at == Some(self.at) && matches!(self.verdict, Verdict::Inconclusive | Verdict::NoData) {
             self.undecided = self.undecided.saturating_add(1);
         }
         self
@@ -287,7 +287,7 @@ impl Sample {
 
     /// Returns the queries behind the sample's verdict.
     pub(crate) fn query_evidence(&self) -> QueryEvidence {
-        let at = if self.queries.is_empty() { 0 } else { self.at };
+        let at = if self.queries.is_empty() { Timestamp::EPOCH } else { self.at };
         QueryEvidence { queries: self.queries.clone(), at }
     }
 

@@ -10,7 +10,7 @@ use crds::{Percentage, Verdict};
 use serde::{Deserialize, Serialize};
 
 use super::sequential::Requests;
-use crate::Millis;
+use crate::{TimeDelta, Timestamp};
 
 /// The intended chance that any series fails although its true rate meets the minimum.
 const FALSE_FAILURE_RATE: f64 = 0.01;
@@ -31,16 +31,16 @@ const FALLING_SHARE: f64 = 0.85;
 const EPSILON: f64 = 1e-4;
 
 /// How long a member that has passed may fail, unless that is an outage (rule 83).
-pub(crate) const BURST_MILLIS: Millis = 600_000;
+pub(crate) const BURST_DURATION: TimeDelta = TimeDelta::from_mins(10);
 /// The failure rate above which no burst is tolerated.
 const OUTAGE_FAILURE_RATE: f64 = 0.05;
 /// The number of times that one burst is tested for being an outage: three periods, at 20 measurements.
 const OUTAGE_LOOKS: f64 = 60.0;
 /// A failure this soon after the end of a burst shows that the burst has not ended.
-const RELAPSE_MILLIS: Millis = 300_000;
+const RELAPSE_PERIOD: TimeDelta = TimeDelta::from_mins(5);
 /// The number of bursts that are tolerated, and the time without one after which they are forgotten.
 const MAX_BURSTS: u32 = 2;
-const BURST_MEMORY_MILLIS: Millis = 3_600_000;
+const BURST_MEMORY: TimeDelta = TimeDelta::from_hours(1);
 
 /// The recent failures of a series whose member has passed (rule 83).
 ///
@@ -49,10 +49,10 @@ const BURST_MEMORY_MILLIS: Millis = 3_600_000;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Bursts {
-    /// The time at which the latest burst failed the test, or 0.
-    failed_at: Millis,
-    /// The time at which the test last started again, or 0.
-    restarted_at: Millis,
+    /// The time at which the latest burst failed the test.
+    failed_at: Option<Timestamp>,
+    /// The time at which the test last started again.
+    restarted_at: Option<Timestamp>,
     count: u32,
     /// Whether a window has met the minimum since `failed_at`, so that the next failure is another burst.
     has_recovered: bool,
@@ -64,28 +64,28 @@ impl Bursts {
     }
 
     /// Ends a burst whose tolerated time was over before `window_start`. Returns whether the test must start again now.
-    pub fn end_if_over(&mut self, window_start: Millis, now: Millis) -> bool {
-        let has_ended = self.is_open() && window_start >= self.failed_at + BURST_MILLIS;
+    pub fn end_if_over(&mut self, window_start: Timestamp, now: Timestamp) -> bool {
+        let has_ended = self.is_open() && self.failed_at.is_some_and(|at| window_start >= at + BURST_DURATION);
         if has_ended {
-            self.restarted_at = now - 1;
+            self.restarted_at = Some(now - TimeDelta::from_millis(1));
         }
         has_ended
     }
 
     /// Records that the latest window had no failure beyond the error budget.
     pub fn record_recovery(&mut self) {
-        self.has_recovered = self.failed_at > 0;
+        self.has_recovered = self.failed_at.is_some();
     }
 
     /// Records a failed measurement, and returns whether a burst explains it.
-    pub fn excuses(&mut self, now: Millis) -> bool {
+    pub fn excuses(&mut self, now: Timestamp) -> bool {
         if !self.is_open() {
-            self.count = match now {
-                _ if now <= self.restarted_at + RELAPSE_MILLIS && !self.has_recovered => MAX_BURSTS + 1,
-                _ if now <= self.failed_at + BURST_MEMORY_MILLIS => self.count.saturating_add(1),
+            self.count = match (self.restarted_at, self.failed_at) {
+                (Some(at), _) if now <= at + RELAPSE_PERIOD && !self.has_recovered => MAX_BURSTS + 1,
+                (_, Some(at)) if now <= at + BURST_MEMORY => self.count.saturating_add(1),
                 _ => 1,
             };
-            self.failed_at = now;
+            self.failed_at = Some(now);
             self.has_recovered = false;
         }
         self.count <= MAX_BURSTS

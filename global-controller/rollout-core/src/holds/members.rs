@@ -11,7 +11,7 @@ use crate::planning::claims::ClaimAvailability;
 use crate::progress::category::{Category, describe_unhealthy, progress_deadline};
 use crate::progress::reports::member_problem;
 use crate::progress::view::{RolloutView, RunView};
-use crate::{GateHold, Inputs, MemberPhase, MemberProblem, Millis, Rollout, ShortList, WaitingOn, select_members};
+use crate::{GateHold, Inputs, MemberPhase, MemberProblem, Rollout, ShortList, Timestamp, WaitingOn, select_members};
 
 /// Fails with `reason` if the list has any member.
 fn require_none<T>(members: ShortList<T>, reason: impl FnOnce(ShortList<T>) -> WaitingOn) -> Result<(), WaitingOn> {
@@ -214,7 +214,7 @@ fn no_longer_healthy(view: RunView<'_>, members: ShortList<MemberProblem>) -> Wa
     WaitingOn::MemberUnhealthy { members, grace_period_seconds: rules.unhealthy_grace_period_seconds }
 }
 
-fn earliest_deadline(view: RunView<'_>, members: &ShortList<MemberProblem>) -> Option<Millis> {
+fn earliest_deadline(view: RunView<'_>, members: &ShortList<MemberProblem>) -> Option<Timestamp> {
     let RolloutView { state, inputs, .. } = view.rollout;
     let records = members.first.iter().filter_map(|member| state.members.get_key_value(&member.name));
     let deadlines = records.filter_map(|(name, record)| progress_deadline(view.run, name, record, inputs));

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crds::{ActionKind, ActionOutcome, RolloutActionSpec, Scopes};
 use serde::{Deserialize, Serialize};
 
-use crate::Millis;
+use crate::Timestamp;
 use crate::common::format::{MAX_MESSAGE_CHARS, truncate_middle};
 
 /// The maximum number of action outcomes that a rollout stores. Every decision writes the log, and this covers a day of
@@ -17,8 +17,8 @@ const MAX_HANDLED: usize = 64;
 pub struct ActionInfo {
     /// The action's `metadata.uid`.
     pub uid: String,
-    /// The action's `metadata.creationTimestamp`, or 0 if it has none.
-    pub created_at: Millis,
+    /// The action's `metadata.creationTimestamp`, or the epoch if it has none.
+    pub created_at: Timestamp,
     /// The action's spec, which says what to do to which run.
     pub spec: RolloutActionSpec,
 }
@@ -57,7 +57,7 @@ pub struct HandledAction {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
     /// The time at which the action was processed.
-    pub at: Millis,
+    pub at: Timestamp,
 }
 
 /// The outcomes of the last 64 actions, oldest first. An action in the log is never processed again.

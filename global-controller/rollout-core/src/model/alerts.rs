@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crds::{Reason, Revision};
 use serde::{Deserialize, Serialize};
 
-use crate::Millis;
+use crate::{RunNumber, Timestamp};
 
 /// The maximum number of resolved alerts that are stored, so that the next leader can still send them. A run resolves
 /// only a few.
@@ -49,7 +49,7 @@ pub struct AlertKey {
     pub kind: AlertKind,
     /// The run number and revision, or `None` if no run has started for the desired revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub run: Option<(i64, Revision)>,
+    pub run: Option<(RunNumber, Revision)>,
     /// The name of the stage that `step` belongs to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stage: Option<String>,
@@ -68,10 +68,10 @@ pub struct RaisedAlert {
     /// The identity of the alert.
     pub key: AlertKey,
     /// The time at which the alert started firing.
-    pub since: Millis,
+    pub since: Timestamp,
     /// The time at which the alert was resolved, or `None` while it fires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub until: Option<Millis>,
+    pub until: Option<Timestamp>,
 }
 
 /// The firing and recently resolved alerts of a rollout, each listed once.
@@ -138,7 +138,7 @@ impl Alerts {
     }
 
     /// Raises the alerts that are not already firing. A resolved alert that recurs gets a new start time.
-    pub(crate) fn raise<'a>(&mut self, keys: impl Iterator<Item = &'a AlertKey>, now: Millis) {
+    pub(crate) fn raise<'a>(&mut self, keys: impl Iterator<Item = &'a AlertKey>, now: Timestamp) {
         for key in keys {
             if self.0.iter().any(|raised| raised.key == *key && raised.until.is_none()) {
                 continue;
@@ -149,7 +149,7 @@ impl Alerts {
     }
 
     /// Resolves the alerts that are not in `firing`, and evicts the oldest resolved alerts.
-    pub(crate) fn resolve_others(&mut self, firing: &BTreeMap<AlertKey, String>, now: Millis) {
+    pub(crate) fn resolve_others(&mut self, firing: &BTreeMap<AlertKey, String>, now: Timestamp) {
         for raised in self.0.iter_mut().filter(|raised| raised.until.is_none()) {
             raised.until = (!firing.contains_key(&raised.key)).then_some(now);
         }

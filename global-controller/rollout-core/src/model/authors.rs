@@ -3,7 +3,7 @@
 use crds::{ActionKind, Author, Revision};
 use serde::{Deserialize, Serialize};
 
-use crate::Millis;
+use crate::Timestamp;
 
 /// The maximum length of a stored name or change cause. The history has a few for each of a hundred runs.
 pub const MAX_AUTHOR_CHARS: usize = 160;
@@ -70,5 +70,5 @@ pub struct RunAction {
     /// The revision that the action names. For a retry, it can differ from that of the run.
     pub revision: Revision,
     /// The time at which the action was applied.
-    pub at: Millis,
+    pub at: Timestamp,
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Map, Millis, Target};
+use crate::{Map, Target, Timestamp};
 
 /// A claim on one object in one member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -22,7 +22,7 @@ pub struct Claim {
     pub rollout: String,
     /// The holder's `metadata.creationTimestamp`. Among rollouts that have not started, the oldest has priority.
     #[serde(default)]
-    pub created_at: Millis,
+    pub created_at: Timestamp,
 }
 
 /// The claims in one member. Cloning and comparing take constant time. The order is arbitrary but deterministic.

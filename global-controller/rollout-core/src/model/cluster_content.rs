@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crds::{CopyOnWrite, PreviousState, PreviousStateOrigin, Revision};
 use serde::{Deserialize, Serialize};
 
-use crate::Millis;
+use crate::Timestamp;
 
 /// What a cluster runs, as far as one rollout knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,18 +27,18 @@ pub enum ClusterContent {
         /// The revision.
         revision: Revision,
         /// The time at which that was first reported.
-        since: Millis,
+        since: Timestamp,
     },
     /// The cluster has rolled back to what it ran before the rollout.
     Restored {
         /// The time at which that was reported.
-        since: Millis,
+        since: Timestamp,
     },
 }
 
 impl ClusterContent {
     /// Returns the content of a cluster that has just arrived at a revision, or at what it ran before the rollout.
-    pub(crate) fn converged(revision: Option<Revision>, since: Millis) -> Self {
+    pub(crate) fn converged(revision: Option<Revision>, since: Timestamp) -> Self {
         match revision {
             Some(revision) => Self::At { revision, since },
             None => Self::Restored { since },
@@ -85,7 +85,7 @@ impl ClusterContent {
     }
 
     /// Returns the time at which the last update or rollback finished, unless another update has begun.
-    pub(crate) fn converged_at(&self) -> Option<Millis> {
+    pub(crate) fn converged_at(&self) -> Option<Timestamp> {
         match self {
             Self::At { since, .. } | Self::Restored { since } => Some(*since),
             Self::Untouched | Self::Changing { .. } => None,

@@ -120,7 +120,7 @@ impl Inputs {
     pub(crate) fn has_outdated_observation(&self, run: &Run, member: &str) -> bool {
         !run.payload.is_uniform()
             && self.assignments.get(member).is_some_and(|spec| {
-                (spec.intent, spec.rollout.run) == (Intent::Observe, run.number)
+                (spec.intent, spec.rollout.run) == (Intent::Observe, run.number.get())
                     && spec.content_hash() != Some(self.content_for(&run.payload, member).hash())
             })
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crds::{Fence, Reason, RolloutAssignmentSpec};
 use serde::Serialize;
 
-use crate::{Claim, ClaimTable, Inputs, Millis, RetainedState, RolloutState, Target};
+use crate::{Claim, ClaimTable, Inputs, RetainedState, RolloutState, RunNumber, Target, Timestamp};
 
 /// An [`Inputs::batch_size`] whose decisions fit in one transaction of any store backend.
 pub const MIN_BATCH_SIZE: usize = 30;
@@ -24,7 +24,7 @@ pub struct Decision {
     /// as soon as this decision is committed.
     pub has_more: bool,
     /// The time at which to decide again if no input changes before then.
-    pub wake_at: Option<Millis>,
+    pub wake_at: Option<Timestamp>,
 }
 
 /// A side effect of a decision. All commands are idempotent.
@@ -120,7 +120,7 @@ pub struct Event {
     pub message: String,
     /// The number of the run that the Event is about. `None` stands for the latest run, or the rollout as a whole.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub run: Option<i64>,
+    pub run: Option<RunNumber>,
 }
 
 /// The type of an Event, which indicates whether it needs attention.

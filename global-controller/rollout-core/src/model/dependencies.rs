@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crds::Revision;
 use serde::{Deserialize, Serialize};
 
-use crate::Millis;
+use crate::Timestamp;
 
 /// The state of the rollouts in `dependsOn`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub struct Prerequisites {
     /// The revision of the payload.
     pub revision: Revision,
     /// The time before which the run does not start, because a dependency may be changed by the same `kubectl apply`.
-    pub not_before: Millis,
+    pub not_before: Timestamp,
     /// The dependencies by name. Each has a revision.
     pub rollouts: BTreeMap<String, DependencyInfo>,
 }

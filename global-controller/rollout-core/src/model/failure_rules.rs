@@ -3,6 +3,8 @@
 use crds::{IntOrPercent, RollbackMode};
 use serde::{Deserialize, Serialize};
 
+use crate::TimeDelta;
+
 /// What counts as a failure, how many failures are tolerated, and how they are handled.
 ///
 /// A run stores the last seen rules, so that a rollback can continue while the object is invalid or being deleted.
@@ -55,13 +57,13 @@ impl FailureRules {
         Self { mode: other.mode, rollback_concurrency: other.rollback_concurrency, ..self }
     }
 
-    /// Returns the progress deadline in milliseconds.
-    pub(crate) fn deadline_millis(&self) -> i64 {
-        self.progress_deadline_seconds * 1000
+    /// Returns the progress deadline.
+    pub(crate) fn progress_deadline(&self) -> TimeDelta {
+        TimeDelta::from_secs(self.progress_deadline_seconds)
     }
 
-    /// Returns how long a member must be healthy to count as healthy, in milliseconds.
-    pub(crate) fn min_ready_millis(&self) -> i64 {
-        self.min_ready_seconds * 1000
+    /// Returns how long a member must be healthy to count as healthy.
+    pub(crate) fn min_ready(&self) -> TimeDelta {
+        TimeDelta::from_secs(self.min_ready_seconds)
     }
 }

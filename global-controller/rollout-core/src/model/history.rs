@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use crds::{IfMissing, Payload, Revision, RunOutcome};
 use serde::{Deserialize, Serialize};
 
-use crate::{Millis, Run, RunAuthors};
+use crate::{Run, RunAuthors, RunNumber, Timestamp};
 
 /// The upper bound of `revisionHistoryLimit`: the number of runs retained in addition to the latest.
 pub const MAX_PAST_RUNS: usize = 100;
@@ -35,17 +35,17 @@ pub struct History {
 #[serde(rename_all = "camelCase")]
 pub struct RunHistoryEntry {
     /// The run number.
-    pub number: i64,
+    pub number: RunNumber,
     /// The hash of the run's payload.
     pub revision: Revision,
     /// The `metadata.generation` at which the run started. 0 if unknown, because the run was adopted or predates the
     /// history.
     pub generation: i64,
     /// The time at which the run started.
-    pub started_at: Millis,
+    pub started_at: Timestamp,
     /// The time at which the run ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub finished_at: Option<Millis>,
+    pub finished_at: Option<Timestamp>,
     /// The outcome of the run, or `None` while it is in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outcome: Option<RunOutcome>,

@@ -6,7 +6,7 @@ use crds::Scopes;
 use serde::{Deserialize, Serialize};
 
 use crate::common::format;
-use crate::{Dependencies, Map, Millis, Policies, Problem, ProblemScope};
+use crate::{Dependencies, Map, Policies, Problem, ProblemScope, Timestamp};
 
 /// The state of the hub, other than the rollout object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,7 +47,7 @@ pub struct HubMember {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HubRestore {
     /// The time at which the restore was detected.
-    pub since: Millis,
+    pub since: Timestamp,
     /// A description of the evidence.
     pub evidence: String,
 }

@@ -7,8 +7,8 @@ use crds::{ClusterScopeRolloutStatus, RolloutAssignment, RolloutAssignmentSpec, 
 
 use super::hub::{MemberInfo, Reachability};
 use crate::{
-    ActionInfo, Claims, GateSettings, HubInfo, Map, MemberPhase, MemberRecord, Millis, Problem, ReceivedAlerts,
-    Rollout, Run, Samples,
+    ActionInfo, Claims, GateSettings, HubInfo, Map, MemberPhase, MemberRecord, Problem, ReceivedAlerts, Rollout, Run,
+    Samples, Timestamp,
 };
 
 /// The inputs of a decision about one rollout, other than its state.
@@ -19,7 +19,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq)]
 pub struct Inputs {
     /// The time of the decision.
-    pub now: Millis,
+    pub now: Timestamp,
     /// The rollout object on the hub.
     pub desired: DesiredState,
     /// Every `MemberCluster` on the hub.
@@ -44,11 +44,11 @@ pub struct Inputs {
     pub batch_size: usize,
     /// Whether the hub watch is up to date. No run progresses while it is stale.
     pub hub_fresh: bool,
-    /// The time at which this leader started deciding, or 0 for a read-only caller.
+    /// The time at which this leader started deciding, or the epoch for a read-only caller.
     ///
     /// Members may have been unable to report before then, so an earlier deadline does not count against a member until
     /// its report has had time to arrive.
-    pub leading_since: Millis,
+    pub leading_since: Timestamp,
     /// The state of the hub, other than the rollout object.
     pub hub: HubInfo,
     /// The data from which runs are rebuilt if the store was lost or rewound. Always set for a store that started
@@ -119,7 +119,7 @@ impl DesiredState {
 
 impl Inputs {
     /// Returns a copy whose time is at least `time`, so that time never goes backward between decisions.
-    pub(crate) fn not_before(&self, time: Millis) -> Self {
+    pub(crate) fn not_before(&self, time: Timestamp) -> Self {
         Self { now: self.now.max(time), ..self.clone() }
     }
 

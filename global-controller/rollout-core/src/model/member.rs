@@ -6,10 +6,7 @@
 use crds::{CopyOnWrite, OnDeadline, OnDrift, PreviousState, PreviousStateOrigin, RolloutAssignmentSpec};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    ClusterContent, ContentId, Millis, OnConflict, RestorePoint, RunId, Stability, UpdateStatus, Verification,
-    VerificationPhase,
-};
+use crate::{ClusterContent, ContentId, OnConflict, RestorePoint, RunId, Stability, Timestamp, UpdateStatus, Verification, VerificationPhase};
 
 /// The persisted state of one member in a rollout.
 // The flags are independent observations.
@@ -37,27 +34,27 @@ pub struct MemberRecord {
     pub outage: Outage,
     /// The time at which the member became healthy, while `minReadySeconds` has not elapsed yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ready_since: Option<Millis>,
+    pub ready_since: Option<Timestamp>,
     /// The agent's progress counter when it last restarted the deadline (rule 85).
     #[serde(default, skip_serializing_if = "is_zero")]
     pub progress: i64,
     /// The member's disruptions and pod failures since it first became healthy in the run.
     #[serde(default, skip_serializing_if = "Stability::is_empty")]
     pub stability: Stability,
-    /// The run in which the member last failed, or 0. The member does not receive that run's revision
+    /// The run in which the member last failed. The member does not receive that run's revision
     /// again, even if it leaves and rejoins.
-    #[serde(default)]
-    pub failed_in: RunId,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_in: Option<RunId>,
     /// The policy of the member's assignment.
     #[serde(default)]
     pub policy: AssignmentPolicy,
-    /// The time at which the member was first assigned `Apply` in its most recent run, or 0 if never. Earlier problems
+    /// The time at which the member was first assigned `Apply` in its most recent run. Earlier problems
     /// are not attributed to the revision.
-    #[serde(default)]
-    pub assigned_at: Millis,
-    /// The time at which a user last retried the member, or 0 if never.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub retried_at: Millis,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub assigned_at: Option<Timestamp>,
+    /// The time at which a user last retried the member.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retried_at: Option<Timestamp>,
     /// Whether the workload was last seen healthy with zero desired pods. Such a member is healthy but provides no
     /// evidence (rule 19).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -109,7 +106,7 @@ pub enum Outage {
     /// The member has reconnected.
     Ended {
         /// The time at which the member reconnected.
-        at: Millis,
+        at: Timestamp,
     },
 }
 
@@ -125,29 +122,29 @@ pub enum MemberPhase {
     /// The member was assigned the revision and is not healthy yet.
     Applying {
         /// The time of the assignment, or of the last progress.
-        since: Millis,
+        since: Timestamp,
     },
     /// The member is healthy at the revision.
     Healthy {
         /// The time at which the report was processed.
-        since: Millis,
+        since: Timestamp,
     },
     /// The member was healthy at the revision and no longer is.
     Unhealthy {
         /// The time at which the report was processed.
-        since: Millis,
+        since: Timestamp,
     },
     /// The member was assigned a rollback to its previous state.
     RollingBack {
         /// The time of the assignment, of the last progress, or at which the member reconnected.
-        since: Millis,
+        since: Timestamp,
     },
     /// The member was assigned a rollback but is unreachable. It receives the stored assignment when it reconnects.
     Deferred,
     /// The member is in its previous state again and is at least as healthy as before.
     RolledBack {
         /// The time at which the report was processed.
-        since: Millis,
+        since: Timestamp,
     },
     /// The member was assigned `Withdraw`.
     Withdrawing,
@@ -156,8 +153,8 @@ pub enum MemberPhase {
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref)] // Serde passes the value by reference.
-fn is_zero(time: &Millis) -> bool {
-    *time == 0
+fn is_zero(count: &i64) -> bool {
+    *count == 0
 }
 
 impl MemberRecord {
@@ -208,7 +205,7 @@ impl MemberRecord {
     }
 
     /// Records that the member is healthy with the revision that it was assigned.
-    pub(crate) fn converge(&mut self, now: Millis) {
+    pub(crate) fn converge(&mut self, now: Timestamp) {
         if let ClusterContent::Changing { to, .. } = &self.content {
             self.content = ClusterContent::At { revision: to.clone(), since: now };
         }
@@ -218,9 +215,9 @@ impl MemberRecord {
     }
 
     /// Records that the member runs its previous state.
-    pub(crate) fn return_to_previous(&mut self, now: Millis) {
-        let Some(point) = &mut self.restore_point else { return };
-        self.content = ClusterContent::converged(point.state.revision.clone(), now);
+    pub(crate) fn return_to_previous(&mut self, now: Timestamp) {
+        let Some(point) = &mut
+        self.restore_point else { return }; self.content = ClusterContent::converged(point.state.revision.clone(),now);
         point.is_replaced = false;
         point.inherited = None;
     }
@@ -266,7 +263,7 @@ impl MemberPhase {
     }
 
     /// Returns the phase with an updating member's timer restarted at `since`.
-    pub(crate) fn restarted_at(self, since: Millis) -> Self {
+    pub(crate) fn restarted_at(self, since: Timestamp) -> Self {
         match self {
             Self::Applying { .. } => Self::Applying { since },
             Self::Unhealthy { .. } => Self::Unhealthy { since },

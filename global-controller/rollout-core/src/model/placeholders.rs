@@ -89,7 +89,7 @@ impl Run {
         let values = PlaceholderValues { cluster, namespace, workload, pods, revision, labels, window_seconds };
         if let Rule::Check { check } = &metric.rule {
             // The result of a preflight counts only while its queries stay the same, so it does not use the current time.
-            let spec = check.render(values, gate.map_or(window_seconds, |_| inputs.now / 1000))?;
+            let spec = check.render(values, gate.map_or(window_seconds, |_| inputs.now.as_secs()))?;
             if let Some(source) = spec.source()
                 && !self.all_payloads(inputs, |payload| inputs.gates.find_denied_namespace(source, payload).is_none())
             {
@@ -101,10 +101,10 @@ impl Run {
                 return Err(UnresolvedPlaceholder::ForeignNamespace(namespace.to_owned()));
             }
             let (operation, started_at) =
-                gate.map_or((CheckOperation::DryRun, 0), |gate| (CheckOperation::Start, gate.started_at));
-            let run = self.number;
+                gate.map_or((CheckOperation::DryRun, 0), |gate| (CheckOperation::Start, gate.started_at.as_millis()));
+            let run = self.number.get();
             let step = gate.map_or(0, |gate| gate.step);
-            let id = short_sha256(&format!("{rollout}/{}/{step}/{started_at}/{}", self.id, metric.name));
+            let id = short_sha256(&format!("{rollout}/{}/{step}/{started_at}/{}", self.id.first_number(), metric.name));
             let check = Check { operation, rollout: rollout.to_owned(), run, metric: metric.name.clone(), id, spec };
             return Ok(vec![Query::of_check(metric.target(cluster), check)]);
         }

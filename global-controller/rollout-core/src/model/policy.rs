@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crds::ClusterSelector;
 
-use crate::{Millis, Problem};
+use crate::{Problem, Timestamp};
 
 /// A parsed `RolloutPolicy`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub struct Policy {
     pub closed: Vec<ClosedPeriod>,
     /// The time up to which `closed` is complete, if the policy has recurring windows. No update starts from then on, so
     /// the driver extends the periods long before.
-    pub horizon: Option<Millis>,
+    pub horizon: Option<Timestamp>,
     /// The user who created the policy, if it is a freeze. Empty if the user is unknown.
     pub frozen_by: Option<String>,
     /// Why the policy cannot be read. It then blocks the updates of every member that it selects.
@@ -40,9 +40,9 @@ pub struct Policy {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClosedPeriod {
     /// The first instant of the period.
-    pub start: Millis,
-    /// The first instant after the period, or `Millis::MAX` if it never ends.
-    pub end: Millis,
+    pub start: Timestamp,
+    /// The first instant after the period, or `Timestamp::MAX` if it never ends.
+    pub end: Timestamp,
     /// The description of the Deny window, if any.
     pub description: String,
 }
@@ -68,24 +68,24 @@ impl Policy {
     }
 
     /// Returns the closed period that contains `time`, or else the next one.
-    fn period_from(&self, time: Millis) -> Option<&ClosedPeriod> {
+    fn period_from(&self, time: Timestamp) -> Option<&ClosedPeriod> {
         self.closed.get(self.closed.partition_point(|period| period.end <= time))
     }
 
     /// Returns the closed period that contains `time`.
-    pub fn period_at(&self, time: Millis) -> Option<&ClosedPeriod> {
+    pub fn period_at(&self, time: Timestamp) -> Option<&ClosedPeriod> {
         self.period_from(time).filter(|period| period.start <= time)
     }
 
     /// Returns whether the windows let no update start at `time`, or are not known that far ahead.
-    pub fn is_closed_at(&self, time: Millis) -> bool {
+    pub fn is_closed_at(&self, time: Timestamp) -> bool {
         self.period_at(time).is_some() || self.horizon.is_some_and(|horizon| horizon <= time)
     }
 
     /// Returns the first time after `time` at which a closed period starts or ends.
-    pub(crate) fn next_edge(&self, time: Millis) -> Option<Millis> {
+    pub(crate) fn next_edge(&self, time: Timestamp) -> Option<Timestamp> {
         let edges = self.period_from(time).into_iter().flat_map(|period| [period.start, period.end]);
-        edges.chain(self.horizon).filter(|edge| *edge > time && *edge < Millis::MAX).min()
+        edges.chain(self.horizon).filter(|edge| *edge > time && *edge < Timestamp::MAX).min()
     }
 }
 
@@ -104,7 +104,7 @@ impl Policies {
     /// Returns the policies that have an effect from `now` on. A freeze that has ended is omitted, and one that has not
     /// started allows expedited runs.
     #[must_use]
-    pub fn effective_at(&self, now: Millis) -> Self {
+    pub fn effective_at(&self, now: Timestamp) -> Self {
         let is_inactive = |policy: &Arc<Policy>| policy.frozen_by.is_some() && !policy.is_closed_at(now);
         if !self.0.iter().any(is_inactive) {
             return self.clone();

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crds::Revision;
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterContent, Inputs, MemberRecord, Millis, RolloutState, Standing};
+use crate::{ClusterContent, Inputs, MemberRecord, Timestamp, RolloutState, Standing};
 
 /// The record that a rollout has of a cluster.
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +29,7 @@ pub struct FormerMember {
     /// What it was left with.
     pub content: ClusterContent,
     /// The time of its last update.
-    pub assigned_at: Millis,
+    pub assigned_at: Timestamp,
 }
 
 impl FormerMember {
@@ -49,7 +49,7 @@ impl FormerMember {
             return None;
         }
         let cluster_id = binding.cluster_id.clone();
-        Some(Self { name: name.to_owned(), cluster_id, content, assigned_at: record.assigned_at })
+        Some(Self { name: name.to_owned(), cluster_id, content, assigned_at: record.assigned_at.unwrap_or(Timestamp::EPOCH) })
     }
 
     /// Returns the key of the record. A name alone is not enough, because another cluster can take it.
@@ -61,7 +61,7 @@ impl FormerMember {
     pub(crate) fn is_member(&self, name: &str, inputs: &Inputs) -> bool {
         let Some(binding) = inputs.binding(name) else { return false };
         let is_renamed =
-            !self.cluster_id.is_empty() && inputs.hub.member.is_none() && binding.serial > self.assigned_at;
+            !self.cluster_id.is_empty() && inputs.hub.member.is_none() && binding.serial > self.assigned_at.as_millis();
         binding.cluster_id == self.cluster_id && (*name == self.name || is_renamed)
     }
 

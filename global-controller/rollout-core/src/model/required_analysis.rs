@@ -3,7 +3,7 @@
 use crds::Revision;
 use serde::{Deserialize, Serialize};
 
-use crate::{Gate, Metric, Millis};
+use crate::{Gate, Metric, Timestamp};
 
 /// The `spec.analysis` of a policy, with its templates resolved. Created by [`crate::resolve_policy_analysis`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub struct Verification {
     /// The progress of the analysis.
     pub phase: VerificationPhase,
     /// The time at which the phase began. `Passed` keeps that of `Measuring`.
-    pub since: Millis,
+    pub since: Timestamp,
 }
 
 /// The progress of a [`Verification`].

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use crds::{Content, PreviousState, PreviousStateOrigin};
 use serde::{Deserialize, Serialize};
 
-use crate::{Map, Millis, Target};
+use crate::{Map, Target, TimeDelta, Timestamp};
 
 /// How long a previous state is retained. A week covers a weekend between an uninstall and the next install, and a
 /// revision that has run for longer is unlikely to be the one that a user wants to leave.
-const RETENTION_MILLIS: Millis = 7 * 86_400_000;
+const RETENTION: TimeDelta = TimeDelta::from_days(7);
 /// The maximum number of deleted rollouts whose previous states are retained. Every decision scans this many entries.
 const MAX_RETAINED_ROLLOUTS: usize = 256;
 
@@ -18,7 +18,7 @@ const MAX_RETAINED_ROLLOUTS: usize = 256;
 #[serde(rename_all = "camelCase")]
 pub struct RetainedState {
     /// The time of the deletion.
-    pub since: Millis,
+    pub since: Timestamp,
     /// Up to 100 objects of the deleted rollout. The next rollout that claims one of them inherits the state.
     pub targets: crds::CopyOnWrite<BTreeSet<Target>>,
     /// The serial number of the member's binding. The state is void once the member is bound to another cluster.
@@ -86,10 +86,10 @@ impl RetainedStates {
     }
 
     /// Returns the UID and member of each state that is too old, or beyond the limit on rollouts.
-    pub fn expired(&self, now: Millis) -> impl Iterator<Item = (&String, &String)> {
+    pub fn expired(&self, now: Timestamp) -> impl Iterator<Item = (&String, &String)> {
         let rollouts = self.newest_first().into_iter().enumerate();
         rollouts.flat_map(move |(rank, (uid, members))| {
-            let is_expired = rank >= MAX_RETAINED_ROLLOUTS || deleted_at(members) + RETENTION_MILLIS <= now;
+            let is_expired = rank >= MAX_RETAINED_ROLLOUTS || deleted_at(members) + RETENTION <= now;
             members.keys().take(if is_expired { usize::MAX } else { 0 }).map(move |member| (uid, member))
         })
     }
@@ -102,6 +102,6 @@ impl RetainedStates {
     }
 }
 
-fn deleted_at(members: &Map<RetainedState>) -> Millis {
-    members.values().next().map_or(0, |state| state.since)
+fn deleted_at(members: &Map<RetainedState>) -> Timestamp {
+    members.values().next().map_or(Timestamp::EPOCH, |state| state.since)
 }

@@ -7,7 +7,7 @@ use crds::{ClusterSelector, OnDrift, OnNewRevision, Revision};
 use serde::{Deserialize, Serialize};
 
 use crate::model::hooks::HookSummary;
-use crate::{FailureRules, Millis, Pipeline, TemplateProblem, TemplateReferences};
+use crate::{FailureRules, Pipeline, TemplateProblem, TemplateReferences, Timestamp};
 
 /// A validated rollout spec. Created only by [`crate::validate`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,8 +18,8 @@ pub struct Rollout {
     pub uid: String,
     /// The rollout's `metadata.generation`.
     pub generation: i64,
-    /// The rollout's `metadata.creationTimestamp`, or 0 if it has none.
-    pub created_at: Millis,
+    /// The rollout's `metadata.creationTimestamp`, or the epoch if it has none.
+    pub created_at: Timestamp,
     /// The payload to deliver. Without one, the rollout waits with reason `NoPayload`.
     pub payload: Option<Payload>,
     /// The hooks among the manifests.

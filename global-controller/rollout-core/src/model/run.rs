@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use crate::common::format;
 use crate::{
     Analysis, AssignmentPolicy, ContentId, ContentProgress, Coverage, FailureRules, Gate, GateDefaults, MemberPhase,
-    MemberRecord, Millis, OnConflict, Payload, Pipeline, Prerequisites, QueryEvidence, RunId, Stage, StageProgress,
-    Step, Weight,
+    MemberRecord, OnConflict, Payload, Pipeline, Prerequisites, QueryEvidence, RunId, RunNumber, Stage, StageProgress,
+    Step, TimeDelta, Timestamp, Weight,
 };
 
 /// One attempt to bring the fleet to a revision.
@@ -22,7 +22,7 @@ use crate::{
 #[serde(rename_all = "camelCase")]
 pub struct Run {
     /// The number that users see, starting at 1.
-    pub number: i64,
+    pub number: RunNumber,
     /// The ID that member records refer to.
     pub id: RunId,
     /// The hash of the payload.
@@ -32,10 +32,10 @@ pub struct Run {
     /// The stages, steps and analysis.
     pub pipeline: Arc<Pipeline>,
     /// The time at which the run started. A successor of a run in progress keeps that run's time.
-    pub started_at: Millis,
+    pub started_at: Timestamp,
     /// The time at which the run ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub finished_at: Option<Millis>,
+    pub finished_at: Option<Timestamp>,
     /// The phase of the run within its step.
     pub phase: RunPhase,
     /// The progress in each stage of `pipeline`.
@@ -87,7 +87,7 @@ pub struct Run {
     pub acceptance: Option<Acceptance>,
     /// The time of a retry that has not been carried out yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub retry_requested_at: Option<Millis>,
+    pub retry_requested_at: Option<Timestamp>,
     /// The gate and its timestamps.
     pub gating: GateProgress,
 }
@@ -109,12 +109,12 @@ pub enum Effect {
 #[serde(rename_all = "camelCase", default)]
 pub struct Acceptance {
     /// The time at which the revision was accepted, from which its rollback window counts.
-    pub at: Millis,
+    pub at: Timestamp,
     /// The shortest rollback window in seconds. It is positive if the run was expedited (rule 59).
     pub min_window_seconds: u32,
     /// The time at which the rollback window ends, while it is open (rule 58).
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub window_ends_at: Option<Millis>,
+    pub window_ends_at: Option<Timestamp>,
     /// Whether the revision is accepted again because a later one was rejected. Nothing older is kept to return to.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_reinstated: bool,
@@ -134,16 +134,16 @@ pub struct GateProgress {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub pass_evidence: String,
     /// The time at which the current pause or soak started or restarted.
-    pub started_at: Millis,
+    pub started_at: Timestamp,
     /// The time at which the pause timer expired, in a step that is waiting for approval.
-    pub ended_at: Millis,
+    pub ended_at: Timestamp,
     /// The time at which the last degradation of both the updated members and the control group ended. Earlier data is
     /// not measured.
-    pub degraded_until: Millis,
+    pub degraded_until: Timestamp,
     /// The time at which the analysis of the run started or last restarted.
-    pub measured_since: Millis,
-    /// The time at which a pause or soak last passed, or 0.
-    pub passed_at: Millis,
+    pub measured_since: Timestamp,
+    /// The time at which a pause or soak last passed, or the epoch.
+    pub passed_at: Timestamp,
     /// The name of the last stage in which a pause or soak has passed. A successor keeps it.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub passed_in_stage: String,
@@ -172,15 +172,15 @@ pub struct Waivers {
     pub earlier_stages: bool,
 }
 
-/// The members that were updated before a time. None if that is 0.
+/// The members that were updated before a time. Without a time, there are none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UpdatedBefore(pub Millis);
+pub struct UpdatedBefore(pub Option<Timestamp>);
 
 impl UpdatedBefore {
     /// Returns whether an updated member is one of them.
     pub(crate) fn covers(self, record: &MemberRecord) -> bool {
         // The decision that resumes may also start the next wave, whose evidence the user has not seen.
-        self.0 > 0 && record.assigned_at < self.0
+        self.0.is_some_and(|end| record.assigned_at.is_none_or(|at| at < end))
     }
 }
 
@@ -193,7 +193,7 @@ pub struct Failure {
     /// The cause as a lowercase fragment.
     pub message: String,
     /// The time of the rejection.
-    pub at: Millis,
+    pub at: Timestamp,
     /// Whether the rejection ended the acceptance of the revision (rule 57).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub after_success: bool,
@@ -288,7 +288,7 @@ impl RunPhase {
     }
 
     /// Returns the time at which the timer of a pause or soak expires, while it is running.
-    pub(crate) fn ends_at(self) -> Option<Millis> {
+    pub(crate) fn ends_at(self) -> Option<Timestamp> {
         match self.clock()? {
             Clock::Running { ends_at } => Some(ends_at),
             Clock::Stopped { .. } => None,
@@ -303,31 +303,32 @@ pub enum Clock {
     /// The timer is running.
     Running {
         /// The time at which the timer expires.
-        ends_at: Millis,
+        ends_at: Timestamp,
     },
     /// The timer is stopped because the rollout is paused.
     Stopped {
-        /// The remaining time in milliseconds, at least 0.
-        remaining_millis: i64,
+        /// The remaining time, which is never negative.
+        #[serde(rename = "remainingMillis")]
+        remaining: TimeDelta,
     },
 }
 
 impl Clock {
-    /// Returns the remaining time in milliseconds, at least 0.
-    pub(crate) fn remaining_millis(self, now: Millis) -> i64 {
+    /// Returns the remaining time, which is never negative.
+    pub(crate) fn remaining(self, now: Timestamp) -> TimeDelta {
         match self {
-            Self::Running { ends_at } => (ends_at - now).max(0),
-            Self::Stopped { remaining_millis } => remaining_millis,
+            Self::Running { ends_at } => (ends_at - now).max(TimeDelta::ZERO),
+            Self::Stopped { remaining } => remaining,
         }
     }
 }
 
 impl Run {
     /// Creates a run that has not entered a stage, with the default settings.
-    pub fn new(number: i64, payload: Payload, pipeline: Arc<Pipeline>, started_at: Millis) -> Self {
+    pub fn new(number: RunNumber, payload: Payload, pipeline: Arc<Pipeline>, started_at: Timestamp) -> Self {
         Self {
             number,
-            id: number,
+            id: RunId::starting_with(number),
             revision: payload.revision,
             payload: payload.content,
             stages: pipeline.stages.iter().map(StageProgress::of).collect(),
@@ -394,9 +395,24 @@ impl Run {
         self.effect > Effect::None
     }
 
+    /// Returns whether the run has replaced an earlier one with the same ID.
+    pub(crate) fn is_successor(&self) -> bool {
+        self.number != self.id.first_number()
+    }
+
+    /// Returns whether the run started after the first run with the ID `id`. For a successor, that includes its own ID.
+    pub(crate) fn started_after(&self, id: RunId) -> bool {
+        self.number > id.first_number()
+    }
+
+    /// Returns whether `number` lies between the first run with this ID and this run, inclusive.
+    pub(crate) fn spans(&self, number: RunNumber) -> bool {
+        (self.id.first_number()..=self.number).contains(&number)
+    }
+
     /// Returns whether an assignment belongs to this run or to one that it succeeds.
     pub(crate) fn has_issued(&self, assignment: &crds::RolloutAssignmentSpec) -> bool {
-        (self.id..=self.number).contains(&assignment.rollout.run) && assignment.revision == self.revision
+        self.spans(RunNumber::new(assignment.rollout.run)) && assignment.revision == self.revision
     }
 
     /// Returns the phase in this run of the member with this record.
@@ -425,7 +441,7 @@ impl Run {
             return false;
         }
         let has_passed = record.stage.as_ref().is_some_and(|name| self.has_passed(name));
-        !self.is_accepted() || (is_further_stage && !has_passed && record.assigned_at >= self.started_at)
+        !self.is_accepted() || (is_further_stage && !has_passed && record.assigned_at >= Some(self.started_at))
     }
 
     /// Returns the untested content that a member has from this run, even if it has been relabeled since.
@@ -571,7 +587,7 @@ impl Run {
     }
 
     /// Returns the time at which the rollback window ends, while it is open.
-    pub fn window_ends_at(&self) -> Option<Millis> {
+    pub fn window_ends_at(&self) -> Option<Timestamp> {
         self.acceptance?.window_ends_at
     }
 

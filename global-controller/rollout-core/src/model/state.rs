@@ -12,10 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::alerts::Alerts;
 use super::presence::Presence;
 use crate::model::actions::ActionLog;
-use crate::{
-    FormerMember, History, Inputs, Map, MemberPhase, MemberRecord, Millis, Prerequisites, RevisionEvent, Revisions,
-    Run, RunId, RunPhase, SeenSpec, Standing, Unlocated,
-};
+use crate::{FormerMember, History, Inputs, Map, MemberPhase, MemberRecord, Prerequisites, RevisionEvent, Revisions, Run, RunId, RunNumber, RunPhase, SeenSpec, Standing, Timestamp, Unlocated};
 
 /// The maximum number of superseded runs that are kept. Each has a copy of its payload and its pipeline.
 const MAX_SUPERSEDED_RUNS: usize = 4;
@@ -47,10 +44,10 @@ pub struct Header {
     pub name: String,
     /// The rollout's `metadata.uid`.
     pub uid: String,
-    /// The number of the latest run, or 0 before the first.
-    pub runs_started: i64,
-    /// The number of the last run that has ended other than by being superseded, or 0. It never decreases.
-    pub settled_run: i64,
+    /// The number of the latest run, or `NONE` before the first.
+    pub runs_started: RunNumber,
+    /// The number of the last run that has ended other than by being superseded, or `NONE`. It never decreases.
+    pub settled_run: RunNumber,
     /// The last seen `spec.paused`, so that a change emits only one Event.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub paused: bool,
@@ -80,7 +77,7 @@ pub struct Header {
     /// The number of decisions that changed something.
     pub decisions: u64,
     /// The time of the latest decision. Later decisions never use an earlier time.
-    pub decided_at: Millis,
+    pub decided_at: Timestamp,
     /// Whether the analysis of a policy applies to any member now (rule 76).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub verifying: bool,
@@ -107,13 +104,13 @@ pub struct Header {
     pub epoch: i64,
     /// The time at which unfinished runs were recovered after a store loss, until an operator releases the hold (rule 42).
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub rebuilt_at: Option<Millis>,
+    pub rebuilt_at: Option<Timestamp>,
     /// The spec that the last decision was based on. An older spec on the hub means that the hub was restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seen: Option<SeenSpec>,
     /// The time at which the rollout was found missing from the hub, while it is on hold for that reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub missing_since: Option<Millis>,
+    pub missing_since: Option<Timestamp>,
     /// The firing and recently resolved alerts.
     #[serde(default, skip_serializing_if = "Alerts::is_empty")]
     pub alerts: Alerts,
@@ -176,7 +173,7 @@ impl RolloutState {
             return false;
         }
         let revision = match self.presence_of(name, inputs) {
-            Presence::Managed(record) if record.run > run.number => record.content.revision(),
+            Presence::Managed(record) if record.run.started_after(run.number) => record.content.revision(),
             Presence::Left(former) => former.content.revision(),
             Presence::Managed(_) | Presence::Unknown => None,
         };
@@ -342,9 +339,7 @@ impl RolloutState {
     pub(crate) fn is_overtaken(&self, run: &Run) -> bool {
         let Some(latest) = self.run().filter(|latest| latest.id != run.id) else { return false };
         // If v3 ran and was rolled back after v2, its errors may still be measured. They must not reject v2.
-        latest.has_assigned()
-            || latest.id > run.number + 1
-            || (run.is_finished() && self.header.revisions.unaccepted().next().is_some())
+        latest.has_assigned() || latest.id.started_after( run.number.next()) || (run.is_finished() &&self.header.revisions.unaccepted().next().is_some())
     }
 
     /// Returns whether such measurements of a stage say nothing about a run, because it has left the stage to later runs.

@@ -15,8 +15,8 @@ use crate::{Inputs, Pipeline, Rollout, RolloutState, Run, UpdateStatus, Weight};
 pub(crate) fn is_canary(state: &RolloutState, pipeline: &Pipeline, member: &str) -> bool {
     pipeline.has_approvals()
         && state.members.get(member).is_some_and(|record| {
-            let is_recent = record.run > state.header.settled_run && record.updated() != UpdateStatus::No;
-            is_recent || record.failed_in > state.header.settled_run
+            let is_recent = record.run.started_after( state.header.settled_run) && record.updated() != UpdateStatus::No;
+            is_recent || record.failed_in.is_some_and(|id| id.started_after( state.header.settled_run))
         })
 }
 

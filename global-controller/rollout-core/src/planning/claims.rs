@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::selection::select_members;
 use crate::model::claims::targets_of;
-use crate::{Claim, ClaimTable, Claims, Map, MemberInfo, Millis, Rollout, RolloutState, Target, claim_of, targets};
+use crate::{Claim, ClaimTable, Claims, Map, MemberInfo, Rollout, RolloutState, Target, Timestamp, claim_of, targets};
 
 /// A rollout that could start if it acquired its claims.
 #[derive(Clone, Copy, Debug)]
@@ -118,6 +118,6 @@ pub fn reserved_by_older(
     reserved
 }
 
-fn priority_key(rollout: &Rollout) -> (Millis, &str) {
+fn priority_key(rollout: &Rollout) -> (Timestamp, &str) {
     (rollout.created_at, &rollout.uid)
 }

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use crds::Revision;
 
-use crate::{DependencyInfo, Inputs, Millis, Prerequisites, Rollout, RolloutState, Run};
+use crate::{DependencyInfo, Inputs, Prerequisites, Rollout, RolloutState, Run, TimeDelta, Timestamp};
 
 /// How long after a payload a change to a dependency counts as part of the same release. `kubectl apply`, Helm and
 /// `GitOps` tools write the objects of one commit within seconds, in an order that users rarely control.
-const SETTLE_MILLIS: Millis = 5_000;
+const SETTLE_DELAY: TimeDelta = TimeDelta::from_secs(5);
 
 /// The reason that dependencies keep a run from starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub enum DependencyWait {
 pub(crate) fn prerequisites(state: &RolloutState, rollout: &Rollout, inputs: &Inputs) -> Option<Prerequisites> {
     let revision = rollout.revision().filter(|_| !rollout.depends_on.is_empty())?;
     let recorded = state.header.prerequisites.as_ref().filter(|recorded| recorded.revision == *revision);
-    Some(update_prerequisites(revision, recorded, inputs.now + SETTLE_MILLIS, inputs))
+    Some(update_prerequisites(revision, recorded, inputs.now + SETTLE_DELAY, inputs))
 }
 
 /// Returns what a run in a pipeline requires of the dependencies. If that was lost with the store, it requires their current revisions.
@@ -43,13 +43,13 @@ pub(crate) fn run_prerequisites(
         return None;
     }
     let recorded = run.prerequisites.iter().chain(&state.header.prerequisites).find(|one| one.revision == run.revision);
-    Some(update_prerequisites(&run.revision, recorded, 0, inputs))
+    Some(update_prerequisites(&run.revision, recorded, Timestamp::EPOCH, inputs))
 }
 
 fn update_prerequisites(
     revision: &Revision,
     recorded: Option<&Prerequisites>,
-    not_before: Millis,
+    not_before: Timestamp,
     inputs: &Inputs,
 ) -> Prerequisites {
     let not_before = recorded.map_or(not_before, |recorded| recorded.not_before);
@@ -83,7 +83,8 @@ pub(crate) fn dependency_wait(state: &RolloutState, rollout: &Rollout, inputs: &
 /// Returns why the dependencies keep a run in a pipeline from entering its stage, if they do.
 pub(crate) fn stage_dependency_wait(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<DependencyWait> {
     let rollout = inputs.desired.rollout()?;
-    let prerequisites = Prerequisites { not_before: 0, ..run_prerequisites(run, state, rollout, inputs)? };
+    let prerequisites =
+        Prerequisites { not_before: Timestamp::EPOCH, ..run_prerequisites(run, state, rollout, inputs)? };
     find_wait(&prerequisites, Some(run.stage_name()), rollout, inputs)
 }
 

@@ -126,7 +126,7 @@ pub(crate) fn build_run(
         NextRun::New(payload) => payload.clone(),
         NextRun::Successor(base) => Payload { revision: base.revision.clone(), content: base.payload.clone() },
     };
-    let mut run = Run::new(state.header.runs_started + 1, payload, Arc::clone(&rollout.pipeline), inputs.now);
+    let mut run = Run::new(state.header.runs_started.next(), payload, Arc::clone(&rollout.pipeline), inputs.now);
     // The annotation was left behind by whoever changed the version.
     let info = &mut run.payload.info;
     if state

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crds::{Content, Payload, Reason};
 
-use crate::{DesiredState, Inputs, MemberRecord, Millis, Policies, Policy, RolloutState, Run, RunPhase};
+use crate::{DesiredState, Inputs, MemberRecord, Policies, Policy, RolloutState, Run, RunPhase, Timestamp};
 
 /// Why a policy keeps a run from updating a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,9 +24,9 @@ pub enum PolicyBlock {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Opening {
     /// At this time.
-    At(Millis),
+    At(Timestamp),
     /// Not before this time, after which the windows are not known.
-    NotBefore(Millis),
+    NotBefore(Timestamp),
     /// Only after a policy is changed.
     Never,
 }
@@ -55,20 +55,20 @@ impl PolicyBlock {
 
 impl Opening {
     /// Returns the first opening at or after `from`. Each iteration passes a closed period, which bounds the loop.
-    pub(crate) fn of(policies: &[&Arc<Policy>], from: Millis) -> Self {
+    pub(crate) fn of(policies: &[&Arc<Policy>], from: Timestamp) -> Self {
         let mut time = from;
         while let Some(end) = policies.iter().filter_map(|policy| Some(policy.period_at(time)?.end)).max() {
             time = end;
         }
         match time {
-            Millis::MAX => Self::Never,
+            Timestamp::MAX => Self::Never,
             _ if policies.iter().any(|policy| policy.is_closed_at(time)) => Self::NotBefore(time),
             _ => Self::At(time),
         }
     }
 
     /// Returns the time of the opening, if it is known.
-    pub(crate) fn time(self) -> Option<Millis> {
+    pub(crate) fn time(self) -> Option<Timestamp> {
         if let Self::At(time) = self { Some(time) } else { None }
     }
 }
@@ -112,7 +112,7 @@ impl Inputs {
     }
 
     /// Returns the next time at which [`Self::policy_block`] can change without new input.
-    pub(crate) fn next_policy_edge(&self, run: &Run, member: &str) -> Option<Millis> {
+    pub(crate) fn next_policy_edge(&self, run: &Run, member: &str) -> Option<Timestamp> {
         self.policies_for(run, member).filter_map(|policy| policy.next_edge(self.now)).min()
     }
 

@@ -31,7 +31,7 @@ impl Run {
     }
 
     /// Ends the run without a verdict.
-    pub(crate) fn supersede(&mut self, now: crate::Millis) {
+    pub(crate) fn supersede(&mut self, now: crate::Timestamp) {
         self.leave_stage();
         self.phase = RunPhase::Superseded;
         self.finished_at = Some(now);
@@ -39,7 +39,7 @@ impl Run {
 
     /// Raises the failures of each stage to the number of its members whose records show a failure in the run.
     pub(crate) fn count_failures(&mut self, state: &RolloutState, inputs: &Inputs) {
-        let failed = state.members.iter().filter(|(_, record)| record.failed_in == self.id);
+        let failed = state.members.iter().filter(|(_, record)| record.failed_in == Some(self.id));
         let stages: Vec<usize> = failed.map(|(name, record)| inputs.stage_of(self, name, Some(record))).collect();
         for (index, stage) in self.stages.iter_mut().enumerate() {
             stage.failures = stage.failures.max(stages.iter().filter(|other| **other == index).count());
@@ -92,7 +92,8 @@ impl Run {
             let is_admitted =
                 index == self.stage_index && self.admitted.contains(name) && (needs_steps || !self.stage().is_repeated);
             let is_reached = is_admitted
-                || record.is_some_and(|record| self.phase_of(record).is_assigned() || record.failed_in == self.id);
+                || record
+                    .is_some_and(|record| self.phase_of(record).is_assigned() || record.failed_in == Some(self.id));
             admitted.extend(is_admitted.then_some(name));
             if let Some((members, reached)) = members.get_mut(index).zip(reached.get_mut(index)) {
                 *members += 1;

@@ -40,7 +40,7 @@ impl Run {
             return false;
         }
         let is_retried = self.is_accepted() && self.retry_requested_at.is_some();
-        if !is_retried && state.members.get(name).is_some_and(|record| record.failed_in == self.id) {
+        if !is_retried && state.members.get(name).is_some_and(|record| record.failed_in == Some(self.id)) {
             // `maxFailures` covers such a member, but a repeat of the accepted revision fails with its canaries.
             return self.admitted.contains(name) && self.is_accepted() && self.stage_at(index).is_repeated;
         }
@@ -79,8 +79,10 @@ impl Run {
         if !self.is_retesting() {
             return Vec::new();
         }
-        let admitted =
-            self.admitted.iter().filter(|name| state.members.get(*name).is_none_or(|one| one.failed_in != self.id));
+        let admitted = self
+            .admitted
+            .iter()
+            .filter(|name| state.members.get(*name).is_none_or(|one| one.failed_in != Some(self.id)));
         let mut covered: BTreeSet<_> = admitted.filter_map(|name| self.retested_content(name, state, inputs)).collect();
         // Otherwise an override per cluster would bypass the approval of a required strategy (rule 75).
         let is_approved = self.pending_approvals(self.stage_index).is_empty();

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use crds::{Intent, ReportOutcome, RolloutAssignmentSpec, RolloutAssignmentStatus};
 
 use crate::{
-    Claims, DesiredState, HubInfo, Inputs, Map, MemberInfo, MemberPhase, MemberRecord, Millis, Outage, Policies,
-    ReceivedAlerts, RolloutState, Run, Samples, UpdateStatus, VerificationPhase,
+    Claims, DesiredState, HubInfo, Inputs, Map, MemberInfo, MemberPhase, MemberRecord, Outage, Policies,
+    ReceivedAlerts, RolloutState, Run, Samples, Timestamp, UpdateStatus, VerificationPhase,
 };
 
 /// An assignment that a replica is about to send.
@@ -39,7 +39,7 @@ impl Delivery<'_> {
     }
 
     /// Returns whether a policy blocks the update at `now`. Only the labels and annotations of `member` are read.
-    pub fn is_blocked(&self, policies: &Policies, member: MemberInfo, now: Millis) -> bool {
+    pub fn is_blocked(&self, policies: &Policies, member: MemberInfo, now: Timestamp) -> bool {
         let name = &self.assignment.member;
         let Some(run) = self.state.live_runs().rfind(|run| run.has_issued(self.assignment)) else {
             // Nothing waits for the assignments of a superseded run, and its selection is no longer checked.
@@ -62,7 +62,7 @@ impl Delivery<'_> {
             gates: Arc::default(),
             batch_size: 1,
             hub_fresh: true,
-            leading_since: 0,
+            leading_since: Timestamp::EPOCH,
             recovery: None,
         };
         inputs.policy_block(run, name, self.record()).is_some()

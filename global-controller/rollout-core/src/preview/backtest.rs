@@ -11,8 +11,9 @@ use crate::analysis::{GateEvaluation, MAX_COMPARED};
 use crate::gate::baseline::Discovery;
 use crate::{
     Baseline, Claims, Clock, DesiredState, DueMeasurements, Gate, GateId, HubInfo, Inputs, Map, Measurement,
-    MeasurementRequest, MemberInfo, MemberPhase, MemberRecord, Metric, Millis, Pipeline, Reachability, ReceivedAlerts,
-    RolloutState, Run, RunPhase, Sample, SampleKey, Samples, StageProgress, Template, measurements_due,
+    MeasurementRequest, MemberInfo, MemberPhase, MemberRecord, Metric, Pipeline, Reachability, ReceivedAlerts,
+    RolloutState, Run, RunPhase, Sample, SampleKey, Samples, StageProgress, Template, TimeDelta, Timestamp,
+    measurements_due,
 };
 
 /// The maximum number of members retained beyond the step's wave, which is the maximum size of a control group.
@@ -98,7 +99,8 @@ impl GateBacktest {
         for member in self.plan.iter() {
             let gate = GateId { run: self.run.number, ..GateId::default() };
             let measured = Measurement::new(Verdict::Pass, "");
-            let mut sample = Sample::with_measurement(None, (gate, &self.run.revision), measured, (&[], 0));
+            let mut sample =
+                Sample::with_measurement(None, (gate, &self.run.revision), measured, (&[], Timestamp::EPOCH));
             for metric in self.metrics().filter(|metric| metric.built_in.is_some() && metric.rule.is_success_rate()) {
                 let workloads = self.run.workloads_of(metric, self.run.measured_variant(Some(member), &self.inputs));
                 for workload in &workloads {
@@ -189,14 +191,14 @@ impl GateBacktest {
     }
 
     /// Returns the first measurement requests of the pause.
-    pub(crate) fn first_requests(&self, now: Millis) -> Vec<MeasurementRequest> {
+    pub(crate) fn first_requests(&self, now: Timestamp) -> Vec<MeasurementRequest> {
         let first_measurements = self.metrics().map(|metric| metric.first_measurement_seconds(self.pause_seconds()));
-        let started_at = now - i64::from(first_measurements.max().unwrap_or(0)) * 1000;
+        let started_at = now - TimeDelta::from_secs(first_measurements.max().unwrap_or(0).into());
         self.due(&self.simulated_state(started_at), &self.inputs.samples, now).requests
     }
 
     /// Returns all measurement requests of a pause that starts at `started_at`.
-    pub fn requests(&self, started_at: Millis) -> Vec<MeasurementRequest> {
+    pub fn requests(&self, started_at: Timestamp) -> Vec<MeasurementRequest> {
         let mut requests = Vec::new();
         self.simulate(started_at, |request, before| {
             requests.push(request.clone());
@@ -209,11 +211,11 @@ impl GateBacktest {
     /// Simulates a pause that starts at `started_at`.
     pub fn simulate(
         &self,
-        started_at: Millis,
+        started_at: Timestamp,
         mut measure: impl FnMut(&MeasurementRequest, &Samples) -> Option<(SampleKey, Sample)>,
     ) -> BacktestOutcome {
         let state = self.simulated_state(started_at);
-        let ends_at = started_at + i64::from(self.pause_seconds()) * 1000;
+        let ends_at = started_at + TimeDelta::from_secs(self.pause_seconds().into());
         let (mut samples, mut now) = (self.inputs.samples.clone(), started_at);
         loop {
             let due = self.due(&state, &samples, now);
@@ -237,25 +239,24 @@ impl GateBacktest {
         }
     }
 
-    fn simulated_state(&self, started_at: Millis) -> RolloutState {
+    fn simulated_state(&self, started_at: Timestamp) -> RolloutState {
         let mut state = RolloutState::new("", "");
         let mut run = self.run.clone();
-        let clock = Clock::Running { ends_at: started_at + i64::from(run.pause_seconds()) * 1000 };
+        let clock = Clock::Running { ends_at: started_at + TimeDelta::from_secs(run.pause_seconds().into()) };
         run.phase = if run.is_past_steps() { RunPhase::Soaking(clock) } else { RunPhase::Pausing(clock) };
         (run.started_at, run.gating.started_at) = (started_at, started_at);
-        let healthy =
-            MemberRecord { phase: MemberPhase::Healthy { since: started_at }, ..MemberRecord::new(run.number) };
+        let healthy = MemberRecord { phase: MemberPhase::Healthy { since: started_at }, ..MemberRecord::new(run.id) };
         state.members = run.admitted.iter().map(|name| (name.clone(), healthy.clone())).collect();
         state.plan = Arc::clone(&self.plan);
         state.runs.push(run);
         state
     }
 
-    fn due(&self, state: &RolloutState, samples: &Samples, now: Millis) -> DueMeasurements {
+    fn due(&self, state: &RolloutState, samples: &Samples, now: Timestamp) -> DueMeasurements {
         measurements_due(state, &self.inputs_at(samples, now))
     }
 
-    fn inputs_at(&self, samples: &Samples, now: Millis) -> Inputs {
+    fn inputs_at(&self, samples: &Samples, now: Timestamp) -> Inputs {
         Inputs { now, samples: samples.clone(), ..self.inputs.clone() }
     }
 }
@@ -264,7 +265,7 @@ impl GateBacktest {
 fn minimal_inputs(members: Map<MemberInfo>, inputs: &Inputs) -> Inputs {
     Inputs {
         batch_size: crate::MIN_BATCH_SIZE,
-        now: 0,
+        now: Timestamp::EPOCH,
         desired: DesiredState::Deleted { generation: 0 },
         members,
         assignments: Map::new(),
@@ -275,7 +276,7 @@ fn minimal_inputs(members: Map<MemberInfo>, inputs: &Inputs) -> Inputs {
         alerts: ReceivedAlerts::new(),
         gates: Arc::clone(&inputs.gates),
         hub_fresh: true,
-        leading_since: 0,
+        leading_since: Timestamp::EPOCH,
         hub: HubInfo::default(),
         recovery: None,
     }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use crds::{PlanResponse, time_from_millis};
+use crds::PlanResponse;
 
 use crate::common::format;
 use crate::status::policies::matched_policies;
-use crate::{Inputs, Map, Opening, Run, WaitingOn};
+use crate::{Inputs, Map, Opening, Run, TimeDelta, Timestamp, WaitingOn};
 
 /// Lists the matching policies, and reports the members that they block now.
 pub(super) fn add_policies(run: &Run, members: &[String], inputs: &Inputs, plan: &mut PlanResponse) {
@@ -30,9 +30,9 @@ pub(super) fn estimate_starts(run: &Run, offsets: &[i64], inputs: &Inputs, plan:
     if !plan.steps.iter().flat_map(|step| &step.adds).any(has_windows) {
         return;
     }
-    let mut delay = 0;
+    let mut delay = TimeDelta::ZERO;
     for (step, offset) in plan.steps.iter_mut().zip(offsets) {
-        let reached_at = inputs.now + offset * 1000 + delay;
+        let reached_at = inputs.now + TimeDelta::from_secs(*offset) + delay;
         // Most members have the same policies.
         let mut openings = BTreeMap::new();
         for name in step.adds.iter().filter(|name| !inputs.is_cordoned(name)) {
@@ -41,11 +41,11 @@ pub(super) fn estimate_starts(run: &Run, offsets: &[i64], inputs: &Inputs, plan:
             openings.entry(key).or_insert_with(|| (Opening::of(&policies, reached_at), name));
         }
         let first = openings.values().min().map_or(Some(reached_at), |(opening, _)| opening.time());
-        step.earliest_start = first.map(time_from_millis);
+        step.earliest_start = first.map(Timestamp::to_time);
         let Some((policies, (last, name))) = openings.iter().max_by_key(|(_, (opening, _))| *opening) else { continue };
         let limit = match last {
             Opening::At(time) => {
-                delay += time - reached_at;
+                delay += *time - reached_at;
                 continue;
             }
             Opening::NotBefore(time) => format!("before {}", format::time(*time)),

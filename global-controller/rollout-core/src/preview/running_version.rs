@@ -34,7 +34,7 @@ impl RunningVersion<'_> {
         self.members.iter().flat_map(|member| self.requests_on(member, metric)).find_map(|request| {
             let sample = samples.get(&request.key)?;
             // One look rarely proves that a rate is below the minimum, but a whole run would.
-            let is_below_minimum = sample.verdict == Verdict::Inconclusive && sample.history.counted_at > 0;
+            let is_below_minimum = sample.verdict == Verdict::Inconclusive && sample.history.counted_at.is_some();
             (is_below_minimum || sample.verdict == Verdict::Fail).then(|| {
                 format!(
                     "The running version would fail metric {} ({}). Unless the revision fixes that, it will not pass.",

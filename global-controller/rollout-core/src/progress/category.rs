@@ -6,10 +6,10 @@ use super::reports::current_report;
 use crate::common::format;
 use crate::model::stability::{Instability, MAX_POD_FAILURES};
 use crate::target::{Member, MemberTarget};
-use crate::{FailureRules, Inputs, MemberPhase, MemberRecord, Millis, Outage, Reachability, Run, RunId};
+use crate::{FailureRules, Inputs, MemberPhase, MemberRecord, Outage, Reachability, Run, RunId, TimeDelta, Timestamp};
 
 /// How long a member's report may take to arrive after its first heartbeat. Equal to the unreachable timeout.
-const REPORT_GRACE_MILLIS: Millis = 15_000;
+const REPORT_GRACE: TimeDelta = TimeDelta::from_secs(15);
 
 /// The progress of a member that a run has admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -85,7 +85,7 @@ pub(crate) struct Progress {
 }
 
 /// Returns a member's progress, and the time at which it changes without new input. Returns `None` if no run is responsible.
-pub(super) fn assess_progress(member: &Member<'_>, target: MemberTarget<'_>) -> Option<(Progress, Option<Millis>)> {
+pub(super) fn assess_progress(member: &Member<'_>, target: MemberTarget<'_>) -> Option<(Progress, Option<Timestamp>)> {
     let Member { name, record, state, inputs, .. } = *member;
     let run = member.run?;
     let is_rolling_back = member.rollback_deadline().is_some_and(|deadline| deadline > inputs.now);
@@ -138,7 +138,7 @@ fn needs_observe(member: &Member<'_>, run: &Run, phase: MemberPhase) -> bool {
 }
 
 /// Returns the category of a member whose target is the revision of `run`, and the time at which it changes.
-fn categorize(member: &Member<'_>, run: &Run) -> (Category, Option<Millis>) {
+fn categorize(member: &Member<'_>, run: &Run) -> (Category, Option<Timestamp>) {
     let Member { name, record, state, inputs, .. } = *member;
     let phase = state.phase_in(run, name);
     let assigned = record.filter(|record| run.phase_of(record).is_assigned());
@@ -195,7 +195,7 @@ fn categorize_unassigned(member: &Member<'_>, run: &Run, phase: MemberPhase) -> 
     }
 }
 
-fn categorize_assigned(name: &str, record: &MemberRecord, run: &Run, inputs: &Inputs) -> (Category, Option<Millis>) {
+fn categorize_assigned(name: &str, record: &MemberRecord, run: &Run, inputs: &Inputs) -> (Category, Option<Timestamp>) {
     if matches!(record.phase, MemberPhase::Healthy { .. }) {
         return (Category::Healthy, None);
     }
@@ -219,10 +219,10 @@ fn categorize_assigned(name: &str, record: &MemberRecord, run: &Run, inputs: &In
 
 /// Returns the time at which the record of an updating member changes without a new report: when `minReadySeconds` ends, or when
 /// a window opens or closes.
-pub(super) fn next_observation(member: &Member<'_>) -> Option<Millis> {
+pub(super) fn next_observation(member: &Member<'_>) -> Option<Timestamp> {
     let record = member.record.filter(|record| record.phase.is_updating())?;
     let run = member.state.find_run(record.run).filter(|run| run.evaluates_members())?;
-    let ready_at = record.ready_since.map(|since| since + run.rules.min_ready_millis());
+    let ready_at = record.ready_since.map(|since| since + run.rules.min_ready());
     let is_applying = matches!(record.phase, MemberPhase::Applying { .. });
     let edge = if is_applying { member.inputs.next_policy_edge(run, member.name) } else { None };
     ready_at.filter(|at| *at > member.inputs.now).into_iter().chain(edge).min()
@@ -234,7 +234,12 @@ pub(super) fn next_observation(member: &Member<'_>) -> Option<Millis> {
 /// arrive. A member that has never reported gets its full deadline. A member fails immediately if its agent rolled back
 /// on its own or another field manager keeps changing its workload. A member that needs manual pod deletion never times
 /// out.
-fn fails_at(run: &Run, record: &MemberRecord, outcome: Option<ReportOutcome>, leading_since: Millis) -> Option<Millis> {
+fn fails_at(
+    run: &Run,
+    record: &MemberRecord,
+    outcome: Option<ReportOutcome>,
+    leading_since: Timestamp,
+) -> Option<Timestamp> {
     let at = match run.phase_of(record) {
         // After the run ends, only members that were never healthy in it can fail.
         MemberPhase::Unhealthy { .. } if !run.judges_health(record) || record.ready_since.is_some() => return None,
@@ -248,21 +253,22 @@ fn fails_at(run: &Run, record: &MemberRecord, outcome: Option<ReportOutcome>, le
         _ if record.awaits_pod_deletion && outcome.is_some() => return None,
         MemberPhase::Applying { since } => {
             let started_at = if outcome.is_some() { since } else { since.max(leading_since) };
-            started_at + run.rules.deadline_millis()
+            started_at + run.rules.progress_deadline()
         }
         MemberPhase::Unhealthy { since } => unhealthy_until(since, record, &run.rules),
         _ => return None,
     };
     match record.outage {
-        Outage::None => Some(at.max(leading_since + REPORT_GRACE_MILLIS)),
+        Outage::None => Some(at.max(leading_since + REPORT_GRACE)),
         Outage::Ongoing | Outage::Withheld => None,
-        Outage::Ended { at: reconnected_at } => Some(at.max(reconnected_at.max(leading_since) + REPORT_GRACE_MILLIS)),
+        Outage::Ended { at: reconnected_at } => Some(at.max(reconnected_at.max(leading_since) + REPORT_GRACE)),
     }
 }
 
 /// Returns the time at which a member that has been unhealthy since `since` fails (rule 28).
-fn unhealthy_until(since: Millis, record: &MemberRecord, rules: &FailureRules) -> Millis {
-    let (deadline, grace_period) = (rules.deadline_millis(), rules.unhealthy_grace_period_seconds * 1000);
+fn unhealthy_until(since: Timestamp, record: &MemberRecord, rules: &FailureRules) -> Timestamp {
+    let (deadline, grace_period) =
+        (rules.progress_deadline(), TimeDelta::from_secs(rules.unhealthy_grace_period_seconds));
     match record.stability.instability() {
         Instability::Flapping => since,
         Instability::Disrupted => since + deadline,
@@ -284,7 +290,7 @@ pub(crate) fn describe_unhealthy(record: Option<&MemberRecord>, rules: &FailureR
 }
 
 /// Returns the time at which a member fails unless it becomes healthy first, based on its current report.
-pub(crate) fn progress_deadline(run: &Run, name: &str, record: &MemberRecord, inputs: &Inputs) -> Option<Millis> {
+pub(crate) fn progress_deadline(run: &Run, name: &str, record: &MemberRecord, inputs: &Inputs) -> Option<Timestamp> {
     let phase = run.phase_of(record);
     let outcome = current_report(run, name, phase, inputs).map(|(_, report)| report.outcome);
     fails_at(run, record, outcome, inputs.leading_since)

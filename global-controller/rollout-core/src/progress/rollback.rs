@@ -57,8 +57,10 @@ pub(super) fn assess_rollback(member: &Member<'_>, target: MemberTarget<'_>) -> 
         (_, Reachability::Unreachable) if target == MemberTarget::Restore => RollbackCategory::UnassignedUnreachable,
         _ if target == MemberTarget::Restore => RollbackCategory::Unassigned,
         _ if member.rejected.is_none() => {
-            let first_counted = state.rolling_back_run()?.id.min(state.header.settled_run + 1);
-            return (record?.run >= first_counted).then_some(RollbackCategory::RolledBack);
+            let rejected = state.rolling_back_run()?.id;
+            let id = record?.run;
+            let is_counted = id >= rejected || id.started_after(state.header.settled_run);
+            return is_counted.then_some(RollbackCategory::RolledBack);
         }
         _ if !inputs.has_uploaded(name) => RollbackCategory::Deferred,
         _ if matches!(target, MemberTarget::Advance(_)) => RollbackCategory::Fallback,

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use super::category::{Category, Progress, assess_progress, next_observation};
 use super::rollback::{RollbackCategory, assess_rollback};
 use super::upkeep::{Upkeep, assess_upkeep};
+use crate::{Inputs, RolloutState, RunId, Timestamp};
 use crate::target::{Member, Selection};
-use crate::{Inputs, Millis, RolloutState, RunId};
 
 /// A set of members. A member is in at most one group of each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +35,7 @@ pub(crate) struct Tally {
     by_name: Vec<usize>,
     entries: Vec<Entry>,
     groups: BTreeMap<Group, BTreeSet<usize>>,
-    due_times: BTreeSet<(Millis, usize)>,
+    due_times: BTreeSet<(Timestamp, usize)>,
     stages: BTreeMap<(RunId, usize), StageCounts>,
 }
 
@@ -45,7 +45,7 @@ struct Entry {
     rollback: Option<RollbackCategory>,
     upkeep: Option<Upkeep>,
     /// The time at which the member must be examined again without new input.
-    due: Option<Millis>,
+    due: Option<Timestamp>,
 }
 
 /// The numbers of members that a run has admitted in one stage, or in all of them.
@@ -221,12 +221,12 @@ impl Tally {
     }
 
     /// Returns the earliest time at which a member must be examined again without new input.
-    pub fn next_due(&self) -> Option<Millis> {
+    pub fn next_due(&self) -> Option<Timestamp> {
         self.due_times.first().map(|(due, _)| *due)
     }
 
     /// Returns the members that must be examined again by `now`.
-    pub fn due_until(&self, now: Millis) -> impl Iterator<Item = &String> {
+    pub fn due_until(&self, now: Timestamp) -> impl Iterator<Item = &String> {
         let due = self.due_times.iter().take_while(move |(due, _)| *due <= now);
         due.filter_map(|(_, position)| self.name(*position))
     }

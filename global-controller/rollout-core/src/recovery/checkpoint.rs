@@ -10,8 +10,7 @@ use crds::{ClusterScopeRolloutStatus, Revision, StagePhase};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Acceptance, Cause, ClusterContent, ContentId, ContentProgress, Coverage, Effect, Failure, FormerMember, Inputs,
-    MemberPhase, Millis, Payload, Pipeline, QueryEvidence, Revisions, RolloutState, Run, RunId, RunPhase, Stage,
+    Acceptance, Cause, ClusterContent, ContentId, ContentProgress, Coverage, Effect, Failure, FormerMember, Inputs, MemberPhase, Payload, Pipeline, QueryEvidence, Revisions, RolloutState, Run, RunId, RunNumber, RunPhase, Stage, Timestamp,
 };
 
 /// The limit of `status.checkpoint` in the schema.
@@ -49,7 +48,7 @@ pub(crate) struct Checkpoint {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct SavedRun {
-    pub number: i64,
+    pub number: RunNumber,
     pub id: RunId,
     pub revision: Revision,
     /// See [`pipeline_version`].
@@ -64,9 +63,9 @@ pub(crate) struct SavedRun {
     #[serde(default, skip_serializing_if = "crate::gate::sample::is_default")]
     contents: ContentProgress,
     effect: Effect,
-    started_at: Millis,
+    started_at: Timestamp,
     #[serde(skip_serializing_if = "Option::is_none")]
-    finished_at: Option<Millis>,
+    finished_at: Option<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none")]
     coverage: Option<Coverage>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -94,7 +93,7 @@ impl Checkpoint {
     /// Returns the value of `status.checkpoint`. It is empty before the first run.
     pub fn encode(state: &RolloutState, inputs: &Inputs) -> String {
         let header = &state.header;
-        if header.runs_started == 0 {
+        if header.runs_started == RunNumber::NONE {
             return String::new();
         }
         let (former_members, omitted_members) = summarize_former_members(state, inputs);

@@ -1,10 +1,10 @@
 //! Detects a hub that was restored from an older backup, and a rollout that is missing from the hub (rule 43).
 
-use crate::{DesiredState, Header, HubInfo, Millis, SpecHash};
+use crate::{DesiredState, Header, HubInfo, SpecHash, TimeDelta, Timestamp};
 
-/// How long a missing rollout stays on hold, in milliseconds. An hour lets an operator react to the alert. Without a
+/// How long a missing rollout stays on hold. An hour lets an operator react to the alert. Without a
 /// limit, the agents would keep correcting drift for a rollout that no user can edit or delete.
-const MISSING_HOLD_MILLIS: Millis = 60 * 60 * 1000;
+const MISSING_HOLD: TimeDelta = TimeDelta::from_hours(1);
 
 impl SpecHash {
     fn contradicts(&self, other: &Self) -> bool {
@@ -48,6 +48,6 @@ pub fn is_missing(header: &Header, hub: &HubInfo) -> bool {
 }
 
 /// Returns the time from which a missing rollout counts as deleted, or `None` if it is not on hold as missing.
-pub(crate) fn missing_hold_end(header: &Header) -> Option<Millis> {
-    header.missing_since.map(|since| since + MISSING_HOLD_MILLIS)
+pub(crate) fn missing_hold_end(header: &Header) -> Option<Timestamp> {
+    header.missing_since.map(|since| since + MISSING_HOLD)
 }

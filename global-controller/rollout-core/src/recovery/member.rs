@@ -8,10 +8,7 @@ use crds::{
 use super::checkpoint::Checkpoint;
 use crate::progress::reports::proves_health;
 use crate::progress::rollback::convert_to_rollback;
-use crate::{
-    AssignmentPolicy, ClusterContent, ContentId, Inputs, MemberPhase, MemberRecord, Millis, RestorePoint, RolloutState,
-    Run, UpdateStatus,
-};
+use crate::{AssignmentPolicy, ClusterContent, ContentId, Inputs, MemberPhase, MemberRecord, RestorePoint, RolloutState, Run, RunId, RunNumber, Timestamp, UpdateStatus};
 
 /// A member as reconstructed from its uploaded assignment.
 #[derive(Clone, Debug, PartialEq)]
@@ -51,11 +48,11 @@ pub(crate) fn adopt_member(
     if record.phase.is_rollback_assigned() {
         // Only a failed member rolls back from a revision that is not rejected.
         if !run.is_rolled_back() {
-            record.failed_in = run.id;
+            record.failed_in = Some(run.id);
         }
         return Some(adopted);
     }
-    let is_from_successor = spec.rollout.run == run.number && run.number != run.id;
+    let is_from_successor = spec.rollout.run == run.number.get() && run.is_successor();
     // The labels may have changed since the assignment.
     if spec.content_hash() == Some(inputs.content_for(&run.payload, name).hash()) {
         let content = ContentId::of(&run.payload, name, inputs.labels_of(name));
@@ -63,12 +60,12 @@ pub(crate) fn adopt_member(
             content.filter(|one| !run.is_accepted() || is_from_successor || run.contents.planned.contains(one));
     }
     if is_from_successor && run.phase != crate::RunPhase::Succeeded {
-        record.assigned_at = run.started_at;
+        record.assigned_at = Some(run.started_at);
     }
     // The results of the analysis were lost with the store.
     if run.is_accepted() && (record.content.converged_at().is_none() || checkpoint.is_unverified(name)) {
         record.verification = inputs.new_verification(run, name, None);
-        record.assigned_at = inputs.now;
+        record.assigned_at = Some(inputs.now);
     } else if !run.is_accepted() && !run.is_rolled_back() {
         record.verification = inputs.new_verification(run, name, None);
     }
@@ -79,12 +76,13 @@ fn recover_record(
     assignment: &RolloutAssignment,
     run: Option<&Run>,
     state: &RolloutState,
-    now: Millis,
+    now: Timestamp,
 ) -> MemberRecord {
     let spec = &assignment.spec;
-    let mut record = MemberRecord::new(run.map_or(spec.rollout.run, |run| run.id));
+    let mut record = MemberRecord::new(run.map_or(RunId::starting_with(RunNumber::new(spec.rollout.run)), |run| run.id));
     record.restore_point = recover_restore_point(assignment);
-    if spec.intent == Intent::Apply && spec.on_deadline == OnDeadline::Rollback {
+    if spec.intent = =
+        Intent::Apply &&spec.on_deadline == OnDeadline::Rollback {
         record.policy.rollback_after = Some(spec.deadline_seconds);
     }
     if matches!(spec.intent, Intent::Apply | Intent::Rollback) {
@@ -94,14 +92,14 @@ fn recover_record(
     recover_content(&mut record, spec, now);
     if spec.intent != Intent::Withdraw && run.is_none() && is_from_unknown_run(assignment, state) {
         // The member gets a new assignment and keeps its previous state in case it must roll back.
-        record.run = state.run().map_or(0, |run| run.id);
+        record.run = state.run().map_or(RunId::NONE, |run| run.id);
         record.phase = MemberPhase::Planned;
         record.set_updated(UpdateStatus::Yes);
     }
     record
 }
 
-fn recover_restore_point(assignment: &RolloutAssignment) -> Option<RestorePoint> {
+ fn recover_restore_point(assignment: &RolloutAssignment) -> Option<RestorePoint> {
     let spec = &assignment.spec;
     let previous = spec.previous.as_ref()?;
     let mut point = RestorePoint::new(previous.clone(), UpdateStatus::Yes);
@@ -120,9 +118,7 @@ fn recover_restore_point(assignment: &RolloutAssignment) -> Option<RestorePoint>
         point.containers.extend(changed.map(|(name, _)| name.clone()));
     }
     Some(point)
-}
-
-fn recover_phase(assignment: &RolloutAssignment, now: Millis) -> MemberPhase {
+}fn recover_phase(assignment: &RolloutAssignment, now: Timestamp) -> MemberPhase {
     match assignment.spec.intent {
         Intent::Observe => MemberPhase::Observing,
         Intent::Apply if content_report(assignment).is_some_and(|report| proves_health(&assignment.spec, report)) => {
@@ -157,8 +153,8 @@ fn content_report(assignment: &RolloutAssignment) -> Option<&RolloutAssignmentSt
 /// Returns whether the assignment belongs to a run that this store does not know: the run was lost with the store, and
 /// its number may have been reused.
 fn is_from_unknown_run(assignment: &RolloutAssignment, state: &RolloutState) -> bool {
-    let number = assignment.spec.rollout.run;
-    state.find_run(number).is_some() || number >= state.header.runs_started
+    let number = RunNumber::new(assignment.spec.rollout.run);
+    state.find_run(RunId::starting_with(number)).is_some() || number >= state.header.runs_started
 }
 
 /// Returns whether the agent has rolled back on its own, or has started to.
@@ -170,11 +166,12 @@ fn has_reverted(assignment: &RolloutAssignment) -> bool {
 }
 
 /// Restores what the member runs.
-fn recover_content(record: &mut MemberRecord, spec: &RolloutAssignmentSpec, now: Millis) {
-    let running = spec.running_revision.clone();
+ fn recover_content(record: &mut MemberRecord, spec: &RolloutAssignmentSpec, now: Timestamp) {
+    let running =spec.running_revision.clone();
     record.content = match spec.intent {
-        Intent::Apply => ClusterContent::Changing { from: running.clone(), to: spec.revision.clone() },
-        Intent::Observe | Intent::Rollback | Intent::Withdraw => ClusterContent::unconfirmed(&running),
+        Intent::Apply=> ClusterContent::Changing { from: running.clone(), to: spec.revision.clone() },
+        Intent::Observe | Intent::Rollback | Intent::Withdraw => ClusterContent::unconfirmed(
+        &running),
     };
     match record.phase {
         MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. } => record.converge(now),
@@ -185,7 +182,7 @@ fn recover_content(record: &mut MemberRecord, spec: &RolloutAssignmentSpec, now:
     }
 }
 
-fn adopt_as_rollback(AdoptedMember { record, assignment }: &mut AdoptedMember, state: &RolloutState, now: Millis) {
+fn adopt_as_rollback(AdoptedMember { record, assignment }: &mut AdoptedMember, state: &RolloutState, now: Timestamp) {
     record.phase = MemberPhase::RollingBack { since: now };
     record.set_updated(UpdateStatus::Yes);
     record.policy = AssignmentPolicy::default();

@@ -19,12 +19,13 @@ use crate::progress::tally::Tally;
 use crate::progress::view::RolloutView;
 use crate::status::reason::{catch_up_hold, degraded_after_success, earlier_reasons, select_reason};
 use crate::{
-    AlertKey, AlertKind, Cause, Inputs, Millis, PayloadDescription, RaisedAlert, RolloutState, Run, RunPhase, WaitingOn,
+    AlertKey, AlertKind, Cause, Inputs, PayloadDescription, RaisedAlert, RolloutState, Run, RunPhase, TimeDelta,
+    Timestamp, WaitingOn,
 };
 
-/// How long a resolved alert continues to be sent, in milliseconds. Alertmanager expires its notification log after
+/// How long a resolved alert continues to be sent. Alertmanager expires its notification log after
 /// five days.
-const RESOLVED_RETENTION_MILLIS: Millis = 24 * 60 * 60 * 1000;
+const RESOLVED_RETENTION: TimeDelta = TimeDelta::from_days(1);
 
 /// An alert in the form in which it is sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,9 +39,9 @@ pub struct Alert {
     /// A description with counts and names, at most 1024 characters.
     pub description: String,
     /// The time at which the alert started firing.
-    pub since: Millis,
+    pub since: Timestamp,
     /// The time at which the alert was resolved, or `None` while it fires.
-    pub until: Option<Millis>,
+    pub until: Option<Timestamp>,
 }
 
 impl AlertKind {
@@ -132,8 +133,8 @@ fn describe_payload(key: &AlertKey, state: &RolloutState, inputs: &Inputs) -> Op
     run.map(|run| PayloadDescription::of(&run.revision, &run.payload)).or_else(desired)
 }
 
-fn is_expired(raised: &RaisedAlert, now: Millis) -> bool {
-    raised.until.is_some_and(|until| until + RESOLVED_RETENTION_MILLIS < now)
+fn is_expired(raised: &RaisedAlert, now: Timestamp) -> bool {
+    raised.until.is_some_and(|until| until + RESOLVED_RETENTION < now)
 }
 
 /// Returns all alerts that should fire now, each with its text. `catch_up` is the reason the catch-up is on hold, if it

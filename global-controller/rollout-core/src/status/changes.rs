@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use crds::{
-    ActionKind, AppliedChange, Author, ChangeKind, ClusterChange, RunOutcome, time_from_millis, truncate_middle,
-};
+use crds::{ActionKind, AppliedChange, Author, ChangeKind, ClusterChange, RunOutcome, truncate_middle};
 
-use crate::{Cause, RolloutState, Run, RunHistoryEntry};
+use crate::{Cause, RolloutState, Run, RunHistoryEntry, RunNumber, Timestamp};
 
 /// Adds the author and the context to a change on `member`. `state` is that of the rollout with the change's UID. The
 /// author is unknown if its history no longer has the run.
 pub fn attribute_change(state: &RolloutState, member: &str, applied: AppliedChange) -> ClusterChange {
     let AppliedChange { started_at, updated_at: _, mut kind, uid, run, revision, summary, outcome, message } = applied;
-    let entry = state.history.runs.iter().find(|entry| entry.number == run && entry.revision == revision);
+    let started_at = Timestamp::from_millis(started_at);
+    let entry =
+        state.history.runs.iter().find(|entry| entry.number == RunNumber::new(run) && entry.revision == revision);
     let (author, notes) = match (kind, entry) {
         (ChangeKind::AgentRollback | ChangeKind::DriftRepair, _) => (Author::Agent, Vec::new()),
         (_, None) => (Author::Unknown, Vec::new()),
@@ -24,7 +24,7 @@ pub fn attribute_change(state: &RolloutState, member: &str, applied: AppliedChan
             attribute_update(state, member, entry)
         }
     };
-    let (time, rollout) = (time_from_millis(started_at), state.header.name.clone());
+    let (time, rollout) = (started_at.to_time(), state.header.name.clone());
     ClusterChange { time, rollout, uid, run, revision, kind, summary, outcome, message, author, notes }
 }
 
@@ -49,11 +49,13 @@ fn attribute_rollback(state: &RolloutState, member: &str, entry: &RunHistoryEntr
 
 fn attribute_update(state: &RolloutState, member: &str, entry: &RunHistoryEntry) -> (Author, Vec<String>) {
     let authors = &entry.authors;
-    let retried_at = state.members.get(member).map_or(0, |record| record.retried_at);
+    let retried_at = state.members.get(member).and_then(|record| record.retried_at);
     // The retry of a catch-up is recorded with a later run.
     let runs = state.history.runs.iter().filter(|run| run.number >= entry.number);
     let member_retry = runs.flat_map(|run| &run.authors.actions).rfind(|action| {
-        action.kind == ActionKind::Retry && action.revision == entry.revision && action.at <= retried_at
+        action.kind == ActionKind::Retry
+            && action.revision == entry.revision
+            && retried_at.is_some_and(|at| action.at <= at)
     });
     let retried_by = member_retry.map(|action| &action.user).or(authors.started_by.as_ref());
     let approvals = authors.actions.iter().filter(|action| action.kind == ActionKind::Approve);

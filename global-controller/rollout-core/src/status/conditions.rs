@@ -239,7 +239,7 @@ fn describe_failing_members(view: &StatusView<'_>, run: &Run) -> Vec<String> {
     let descriptions = reachable.filter_map(|(name, record)| {
         let (_, report) = inputs.report(name)?;
         let MemberPhase::Unhealthy { since } = record.phase else { return None };
-        let is_overdue = since + run.rules.deadline_millis() <= inputs.now;
+        let is_overdue = since + run.rules.progress_deadline() <= inputs.now;
         let is_failing = is_overdue || record.stability.instability() != Instability::Disrupted;
         (is_failing && record.ready_since.is_none()).then(|| member_problem(name, Some(report)).format_with_report())
     });

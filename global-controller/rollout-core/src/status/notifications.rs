@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::common::format;
 use crate::{
-    AlertKind, Cause, Command, Decision, Event, Failure, Millis, PayloadDescription, RaisedAlert, RolloutState, Run,
-    targets_of,
+    AlertKind, Cause, Command, Decision, Event, Failure, PayloadDescription, RaisedAlert, RolloutState, Run, RunNumber,
+    TimeDelta, Timestamp, targets_of,
 };
 
 /// A hold that returns within this time after it ended is flapping, and is not reported again.
-const FLAPPING_MILLIS: Millis = 10 * 60 * 1000;
+const FLAPPING_PERIOD: TimeDelta = TimeDelta::from_mins(10);
 /// The holds whose message can name the rollouts or namespaces of other teams.
 const CONFIDENTIAL_HOLDS: [Reason; 4] =
     [Reason::Conflicted, Reason::DependencyCycle, Reason::HubRestored, Reason::SourceNotAllowed];
@@ -64,7 +64,7 @@ pub struct RolloutNotification {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotifiedRun {
     /// The run number, starting at 1.
-    pub number: i64,
+    pub number: RunNumber,
     /// The hash of the payload.
     pub revision: Revision,
     /// The display name of the revision. Empty if it has none.
@@ -163,10 +163,14 @@ fn rollback_reason(run: &Run) -> &'static str {
 fn is_new(alert: &RaisedAlert, before: &RolloutState) -> bool {
     let retries = before.history.runs.last().into_iter().flat_map(|entry| &entry.authors.actions);
     let retried_at = retries.filter(|action| action.kind == crds::ActionKind::Retry).map(|action| action.at).max();
-    let attempt_started_at =
-        before.history.runs.last().map_or(0, |entry| entry.started_at).max(retried_at.unwrap_or(0));
+    let attempt_started_at = before
+        .history
+        .runs
+        .last()
+        .map_or(Timestamp::EPOCH, |entry| entry.started_at)
+        .max(retried_at.unwrap_or(Timestamp::EPOCH));
     let is_recent = |old: &RaisedAlert| {
-        old.until.is_none_or(|until| alert.since - until < FLAPPING_MILLIS && old.since >= attempt_started_at)
+        old.until.is_none_or(|until| alert.since - until < FLAPPING_PERIOD && old.since >= attempt_started_at)
     };
     alert.until.is_none() && !before.header.alerts.0.iter().any(|old| old.key == alert.key && is_recent(old))
 }

@@ -86,7 +86,7 @@ fn check_caught_up(view: RunView<'_>, rollout: &Rollout) -> Result<(), WaitingOn
         });
     }
     if may_observe(view)?.paused {
-        return Err(WaitingOn::Paused { remaining_millis: None });
+        return Err(WaitingOn::Paused { remaining: None });
     }
     check_catch_up(view)?;
     Err(WaitingOn::Decision)

@@ -11,7 +11,8 @@ use super::policy::format_block;
 use super::{NO_REPORT_YET, PayloadDescription, WaitingOn};
 use crate::common::format;
 use crate::{
-    Address, DependencyWait, Finding, MemberProblem, Millis, MissingSource, ShortList, SourceKind, TemplateProblem,
+    Address, DependencyWait, Finding, MemberProblem, MissingSource, RunNumber, ShortList, SourceKind, TemplateProblem,
+    Timestamp,
 };
 
 /// The next step for a run that is on hold because members failed. The abort command follows it.
@@ -161,10 +162,10 @@ impl WaitingOn {
             }
             Self::NoMembersSelected => "No clusters are selected. Check spec.clusterSelector and the labels of the MemberClusters.".to_owned(),
             Self::Conflicted { holders } => format_conflict(holders),
-            Self::Paused { remaining_millis: None } => "Paused. To resume, set spec.paused to false.".to_owned(),
-            Self::Paused { remaining_millis: Some(remaining) } => format!(
+            Self::Paused { remaining: None } => "Paused. To resume, set spec.paused to false.".to_owned(),
+            Self::Paused { remaining: Some(remaining) } => format!(
                 "Paused with {} of the step's pause remaining. To resume, set spec.paused to false.",
-                format::duration(remaining.div_euclid(1000))
+                format::duration(remaining.as_secs())
             ),
             Self::Quarantined { payload, cause } => format_quarantined(payload, cause, rollout),
             Self::RollbackBlocked { member, reason } => format_rollback_blocked(member, reason, rollout),
@@ -311,7 +312,7 @@ fn format_rejected(members: &ShortList<MemberProblem>) -> String {
 }
 
 /// Returns the suffix that states the progress deadline of members that are not healthy yet, and its consequence.
-fn format_deadline(count: usize, failure: &str, until: Option<Millis>, auto_rollback: bool) -> String {
+fn format_deadline(count: usize, failure: &str, until: Option<Timestamp>, auto_rollback: bool) -> String {
     let Some(until) = until.map(format::time) else { return String::new() };
     let subject = if count == 1 { "The cluster" } else { "The first cluster" };
     let consequence = if auto_rollback { "rolled back" } else { "marked as failed" };
@@ -515,7 +516,7 @@ fn format_hub_restored(evidence: &str, rollout: &str) -> String {
 }
 
 /// Returns the message for a rollout that disappeared from the hub.
-fn format_rollout_missing(until: Millis, rollout: &str) -> String {
+fn format_rollout_missing(until: Timestamp, rollout: &str) -> String {
     format!(
         "Rollout {rollout} disappeared from the hub while the controller was not watching. Its clusters keep their assignments until {}, and the rollout then counts as deleted. To end the hold earlier, create the rollout again.",
         format::time(until)
@@ -523,7 +524,7 @@ fn format_rollout_missing(until: Millis, rollout: &str) -> String {
 }
 
 /// Returns the message for a run that was recovered after the store was lost or rewound.
-fn format_store_rebuilt(run: Option<&(i64, Revision)>, unknown: &ShortList<String>, rollout: &str) -> String {
+fn format_store_rebuilt(run: Option<&(RunNumber, Revision)>, unknown: &ShortList<String>, rollout: &str) -> String {
     let recovered = run.map_or_else(
         || "the run".to_owned(),
         |(number, revision)| format!("run {number} (revision {})", revision.short()),

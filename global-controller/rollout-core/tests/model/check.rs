@@ -244,7 +244,7 @@ fn find_step_violation(
     for name in old.admitted.iter() {
         let member = fleet.names.iter().position(|candidate| candidate == name)?;
         let facts = proposal.facts[member];
-        let has_failed = after.members.get(name).is_some_and(|record| record.failed_in == new.id);
+        let has_failed = after.members.get(name).is_some_and(|record| record.failed_in == Some(new.id));
         match (has_failed, facts.unreachable, facts.was_healthy) {
             (true, ..) => failed += 1,
             (false, true, _) => unreachable += 1,

@@ -7,8 +7,8 @@ use std::sync::{Arc, PoisonError};
 
 use crds::{Fence, GateMode, Intent, RolloutAssignment, RolloutAssignmentSpec};
 use rollout_core::{
-    Command, Decision, DesiredState, GateSettings, HubInfo, Inputs, MemberInfo, Millis, Reachability, ReceivedAlerts,
-    RolloutState, Samples, decide, lint_decision,
+    Command, Decision, DesiredState, GateSettings, HubInfo, Inputs, MemberInfo, Reachability, ReceivedAlerts,
+    RolloutState, RunNumber, Samples, TimeDelta, Timestamp, decide, lint_decision,
 };
 
 use super::check::{Guarantee, find_violation, is_stage_open};
@@ -18,10 +18,10 @@ use super::user::{action_info, is_in_prod};
 
 const EPOCH: i64 = 1;
 /// The offset of a skewed clock, in milliseconds.
-const HOUR: Millis = 3_600_000;
+const HOUR: TimeDelta = TimeDelta::from_hours(1);
 
 /// Returns the leader's inputs at the time `now`.
-pub fn inputs(fleet: &Fleet, state: &State, now: Millis) -> Inputs {
+pub fn inputs(fleet: &Fleet, state: &State, now: Timestamp) -> Inputs {
     let named = || fleet.names.iter().cloned().zip(&state.members);
     let relabeled = state.user.relabeled.filter(|_| !fleet.has_bug(Bug::RelabelMissed));
     let reachability = state.leader.reachability.iter().enumerate();
@@ -95,7 +95,7 @@ pub fn evaluate(fleet: &Fleet, state: &State) -> Arc<Evaluation> {
 }
 
 /// Returns the time on the leader's clock.
-fn now(fleet: &Fleet, state: &State) -> Millis {
+fn now(fleet: &Fleet, state: &State) -> Timestamp {
     let failed_over = state.remaining_faults.crashes < fleet.setup.faults.crashes;
     if fleet.has_bug(Bug::ClockRunsAhead) && failed_over { NOW + HOUR } else { NOW }
 }
@@ -261,7 +261,9 @@ fn store_after(fleet: &Fleet, before: &StoreContents, decision: &Decision) -> Sh
 }
 
 /// Returns the position of the run. A pause starts or ends when it changes.
-fn run_position(state: &RolloutState) -> Option<(i64, usize, usize, std::mem::Discriminant<rollout_core::RunPhase>)> {
+fn run_position(
+    state: &RolloutState,
+) -> Option<(RunNumber, usize, usize, std::mem::Discriminant<rollout_core::RunPhase>)> {
     state.run().map(|run| (run.number, run.stage_index, run.step, std::mem::discriminant(&run.phase)))
 }
 

@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Mutex};
 
 use crds::{ClusterScopeRollout, OnNewRevision, RolloutAssignmentSpec, images_hash};
-use rollout_core::{Millis, Rollout, RolloutState, validate};
+use rollout_core::{Rollout, RolloutState, TimeDelta, Timestamp, validate};
 
 use super::leader::Evaluation;
 use super::spec::Spec;
 use super::state::{Shared, StoreContents, Tag};
 
 /// The current time in every state. Advancing time shifts all timestamps instead.
-pub const NOW: Millis = 1_767_225_600_000;
+pub const NOW: Timestamp = Timestamp::from_secs(1_767_225_600);
 /// One unit of time: the maximum delay of a report after the first heartbeat.
-pub const UNIT: Millis = 15_000;
+pub const UNIT: TimeDelta = TimeDelta::from_secs(15);
 /// `progressDeadlineSeconds` in time units, for both the leader and the agents. The longest duration in the model.
 pub const DEADLINE_UNITS: u8 = 2;
 /// The pause of the explicit step, in time units.
@@ -184,14 +184,14 @@ pub fn tag_of_assignment(spec: &RolloutAssignmentSpec) -> Tag {
 
 fn rollout(setup: &Setup, bug: Option<Bug>, names: &[String], index: usize) -> Rollout {
     let targets: Vec<&str> = names.iter().map(String::as_str).collect();
-    let pause = i64::from(PAUSE_UNITS) * UNIT / 1000;
+    let pause = UNIT.as_secs() * i64::from(PAUSE_UNITS);
     let mut spec = Spec::new(&targets, &format!("[{{setWeight: {}, pause: {pause}}}]", setup.weight));
     spec.image = Some(setup.images[index].to_string());
     spec.soak_seconds = Some(0);
     spec.max_concurrency = Some(setup.max_concurrency.to_string());
     spec.max_failures = Some(setup.max_failures.to_string());
     spec.max_unreachable = Some(setup.max_unreachable.to_string());
-    spec.deadline_seconds = Some(i64::from(DEADLINE_UNITS) * UNIT / 1000);
+    spec.deadline_seconds = Some(UNIT.as_secs() * i64::from(DEADLINE_UNITS));
     spec.generation = i64::try_from(index).unwrap() + 1;
     spec.recreations = u32::from(setup.recreates && index > 0);
     let mut object: ClusterScopeRollout = crds::yaml::from_str(&spec.yaml()).unwrap();

@@ -14,8 +14,8 @@ use std::sync::Arc;
 
 use crds::{Intent, ReportOutcome, Revision, RolloutAssignment, RunOutcome};
 use rollout_core::{
-    Claims, Clock, Decision, Map, MemberPhase, MemberRecord, Millis, Outage, Reachability, RolloutState,
-    RunHistoryEntry, RunPhase,
+    Claims, Clock, Decision, Map, MemberPhase, MemberRecord, Outage, Reachability, RolloutState, RunHistoryEntry,
+    RunPhase, Timestamp,
 };
 use serde::Serialize;
 
@@ -113,7 +113,7 @@ pub struct StoreContents {
 /// The current leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Leader {
-    pub judging_since: Millis,
+    pub judging_since: Timestamp,
     /// The leader's view of each member's reachability.
     pub reachability: Vec<Reachability>,
     pub proposal: Option<Shared<Proposal>>,
@@ -277,7 +277,7 @@ fn normalize(state: &mut RolloutState) {
     state.header.superseded_runs = 0;
     for run in &mut state.runs {
         if run.is_finished() {
-            (run.gating.started_at, run.gating.ended_at) = (0, 0);
+            (run.gating.started_at, run.gating.ended_at) = (Timestamp::EPOCH, Timestamp::EPOCH);
         }
         run.started_at = NOW;
         run.failure.iter_mut().for_each(|failure| failure.at = NOW);
@@ -285,7 +285,7 @@ fn normalize(state: &mut RolloutState) {
         run.finished_at = run.finished_at.map(|_| NOW);
     }
     update_members(&mut state.members, |record| {
-        record.assigned_at = 0;
+        record.assigned_at = None;
     });
     let RolloutState { history, runs, .. } = state;
     let latest = history.runs.last().map(|run_record| run_record.number);
@@ -374,9 +374,9 @@ fn rank(numbers: Vec<&mut u8>) {
     }
 }
 
-/// Shifts a timestamp back by one time unit. Zero means unset and is not shifted.
-fn shift_back(at: Millis) -> Millis {
-    if at == 0 { 0 } else { (at - UNIT).max(NOW - i64::from(LONG_AGO_UNITS) * UNIT) }
+/// Shifts a timestamp back by one time unit. The epoch means unset and is not shifted.
+fn shift_back(at: Timestamp) -> Timestamp {
+    if at == Timestamp::EPOCH { at } else { (at - UNIT).max(NOW - UNIT * i64::from(LONG_AGO_UNITS)) }
 }
 
 fn shift_state(state: &mut RolloutState, shift_timers: bool) {
@@ -396,7 +396,7 @@ fn shift_state(state: &mut RolloutState, shift_timers: bool) {
     update_members(&mut state.members, |record| update_timestamps(record, shift_back));
 }
 
-fn update_timestamps(record: &mut MemberRecord, change: fn(Millis) -> Millis) {
+fn update_timestamps(record: &mut MemberRecord, change: fn(Timestamp) -> Timestamp) {
     match &mut record.phase {
         MemberPhase::Applying { since }
         | MemberPhase::Healthy { since }

@@ -65,7 +65,7 @@ impl Model for Fleet {
             claims: Claims::default(),
         };
         let count = self.setup.members;
-        let long_ago = NOW - i64::from(LONG_AGO_UNITS) * super::setup::UNIT;
+        let long_ago = NOW - super::setup::UNIT * i64::from(LONG_AGO_UNITS);
         vec![State {
             committed: Shared::<StoreContents>::from_value(committed),
             leader: Leader {

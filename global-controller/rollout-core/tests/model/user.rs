@@ -1,7 +1,7 @@
 //! A model of the users, who request images, relabel a member and create a `RolloutAction`.
 
 use crds::{ActionKind, ActionOutcome, ActionTarget, Revision, RolloutActionSpec, Scopes};
-use rollout_core::ActionInfo;
+use rollout_core::{ActionInfo, RunNumber};
 
 use super::setup::{Fleet, NOW, Scenario};
 use super::state::State;
@@ -15,7 +15,7 @@ pub struct UserChanges {
     /// The member that was moved to the other stage.
     pub relabeled: Option<usize>,
     /// The run and the revision that the action names. The [`Scenario`] determines its kind.
-    pub action: Option<(i64, Revision)>,
+    pub action: Option<(RunNumber, Revision)>,
 }
 
 /// Returns true if a member is labeled for the stage `prod`. Initially, all members but the first are.
@@ -33,7 +33,7 @@ pub fn may_request_next_image(fleet: &Fleet, state: &State) -> bool {
 }
 
 /// Returns the run and the revision of the action that a user may create now, if any.
-pub fn possible_action(fleet: &Fleet, state: &State) -> Option<(i64, Revision)> {
+pub fn possible_action(fleet: &Fleet, state: &State) -> Option<(RunNumber, Revision)> {
     let rollout = &state.committed.state;
     let run = rollout.run().filter(|_| state.user.action.is_none())?;
     let revision = match fleet.setup.scenario {
@@ -57,7 +57,7 @@ pub fn action_info(fleet: &Fleet, state: &State) -> Option<ActionInfo> {
     };
     let spec = RolloutActionSpec {
         rollout: ActionTarget { name: header.name.clone(), uid: header.uid.clone() },
-        run,
+        run: run.get(),
         stage: stage.to_owned(),
         step: 0,
         revision,

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crds::{ActionKind, GateMode, Intent, QueryResult, ReportOutcome};
 use proptest::prelude::*;
 use proptest::sample::select;
-use rollout_core::{MemberPhase, Reachability, RunPhase, UpdateStatus, WaitingOn};
+use rollout_core::{MemberPhase, Reachability, RunNumber, RunPhase, Timestamp, UpdateStatus, WaitingOn};
 
 use crate::simulation::metrics::{configured, no_series, of_thousand, single_value};
 use crate::simulation::policies::{closed, freeze, on_label};
@@ -295,7 +295,7 @@ struct Scenario {
     /// The report before the latest, by member.
     previous_reports: BTreeMap<String, crds::RolloutAssignmentStatus>,
     /// The time at which each action was processed.
-    processed_at: BTreeMap<String, i64>,
+    processed_at: BTreeMap<String, Timestamp>,
 }
 
 impl Scenario {
@@ -339,7 +339,7 @@ impl Scenario {
             }
             Event::AgentDeadline(member) => sim.expire_agent_deadline(&name(member)),
             Event::Drift(member) => {
-                let tag = format!("manual-{}", sim.now);
+                let tag = format!("manual-{}", sim.now.as_millis());
                 self.set_image(&name(member), &tag);
             }
             Event::ApplyByHand(member) => {
@@ -391,7 +391,7 @@ impl Scenario {
             }
             Event::Measure => drop(sim.measure()),
             Event::Claimed(member) => sim.claim_for("other", &name(member)),
-            Event::PendingClaim(member) if sim.state.header.runs_started == 0 => {
+            Event::PendingClaim(member) if sim.state.header.runs_started == RunNumber::NONE => {
                 sim.add_pending_claim("other", &name(member));
             }
             Event::Released => sim.release_claims("other"),
@@ -476,7 +476,8 @@ impl Scenario {
         let sim = &self.sim;
         self.original.retain(|member, original| {
             let is_settled = before.members.get(member).is_some_and(|record| {
-                record.run <= before.header.settled_run && !matches!(record.phase, MemberPhase::Applying { .. })
+                record.run.first_number() <= before.header.settled_run
+                    && !matches!(record.phase, MemberPhase::Applying { .. })
             });
             let agent = &sim.agents[member];
             let is_left = !agent.is_changed_by_hand() && agent.live_images.as_ref() != Some(original);
@@ -565,8 +566,8 @@ impl Scenario {
         let records = &self.sim.state.members;
         self.original.retain(|member, _| {
             let caught_up = records.get(member).is_some_and(|record| {
-                let is_settled =
-                    record.run <= header.settled_run && record.content.revision() == self.sim.state.accepted_revision();
+                let is_settled = record.run.first_number() <= header.settled_run
+                    && record.content.revision() == self.sim.state.accepted_revision();
                 (is_settled && matches!(record.phase, MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. }))
                     || matches!(record.phase, MemberPhase::RolledBack { .. })
             });
@@ -637,7 +638,7 @@ impl Scenario {
         for (member, original) in &self.original {
             let Some(record) = self.sim.state.members.get(member) else { continue };
             let in_current_run =
-                record.run > self.sim.state.header.settled_run && record.updated() == UpdateStatus::Yes;
+                record.run.first_number() > self.sim.state.header.settled_run && record.updated() == UpdateStatus::Yes;
             if in_current_run && !self.exempt.contains(member) {
                 let previous = record.previous().map(|previous| &*previous.images);
                 assert_eq!(previous, Some(original), "{member} lost its previous state");
@@ -898,7 +899,7 @@ proptest! {
     ) {
         let mut scenario = Scenario::new(Simulation::new(spec, &["m00", "m01", "m02", "m03", "m04"]));
         for (event, change) in script {
-            let now = (scenario.sim.now - crate::simulation::START) / 1000;
+            let now = (scenario.sim.now - crate::simulation::START).as_secs();
             match change {
                 0 => scenario.sim.set_policies([freeze()]),
                 1 => scenario.sim.set_policies([on_label("ring", "b", rollout_core::Policy { allow_expedite: true, ..freeze() })]),

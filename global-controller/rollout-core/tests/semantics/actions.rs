@@ -3,7 +3,7 @@
 use crds::{ActionKind, ActionOutcome, Phase};
 use rollout_core::RunPhase;
 
-use crate::simulation::{Simulation, Spec, images};
+use crate::simulation::{Simulation, Spec, images, secs};
 
 /// Returns three members with distinct images. m01 is updated and the pause is running.
 fn one_updated(rollback: Option<&str>) -> Simulation {
@@ -169,7 +169,7 @@ fn rule_29_failed_retry_is_quarantined_again() {
     sim.submit_action(ActionKind::Retry);
     sim.run_to_completion();
     assert_eq!((sim.phase(), sim.reason()), (Phase::RolledBack, "Quarantined"));
-    assert_eq!(sim.state.header.runs_started, 2);
+    assert_eq!(sim.runs_started(), 2);
     assert_eq!(sim.agents["m01"].live_images, Some(images("v1")));
 }
 
@@ -179,14 +179,14 @@ fn rule_29_retry_waits_for_run_preconditions() {
     sim.edit(|spec| spec.targets = vec!["m09".to_owned()]);
     sim.submit_action(ActionKind::Retry);
     sim.decide();
-    assert_eq!((sim.reason(), sim.phase(), sim.state.header.runs_started), ("TargetMissing", Phase::Pending, 1));
+    assert_eq!((sim.reason(), sim.phase(), sim.runs_started()), ("TargetMissing", Phase::Pending, 1));
     let second_retry = sim.submit_action(ActionKind::Retry);
     sim.decide();
     assert!(sim.outcome_of(&second_retry).contains("Its run starts automatically once nothing blocks it"));
     sim.add_member("m09", "prod");
     sim.agents.get_mut("m01").unwrap().never_healthy = false;
     sim.run_to_completion();
-    assert_eq!((sim.phase(), sim.state.header.runs_started), (Phase::Succeeded, 2));
+    assert_eq!((sim.phase(), sim.runs_started()), (Phase::Succeeded, 2));
 }
 
 #[test]
@@ -200,7 +200,7 @@ fn rule_29_retry_of_revision_quarantined_before_a_later_run() {
     assert_eq!(sim.reason(), "Quarantined");
     sim.submit_action(ActionKind::Retry);
     sim.run_to_completion();
-    assert_eq!((sim.phase(), sim.state.header.runs_started), (Phase::Succeeded, 3));
+    assert_eq!((sim.phase(), sim.runs_started()), (Phase::Succeeded, 3));
     assert!(sim.agents.values().all(|agent| agent.live_images == Some(images("v2"))));
 }
 
@@ -245,7 +245,7 @@ fn rule_32_retry_of_held_run_restarts_deadlines_of_failed_members() {
         ]
     );
     assert!(sim.outcome_of(&retry).starts_with("Applied"));
-    assert_eq!((sim.reason(), sim.wake_at), ("MemberHealth", Some(sim.now + 30_000)));
+    assert_eq!((sim.reason(), sim.wake_at), ("MemberHealth", Some(sim.now + secs(30))));
     sim.agents.get_mut("m01").unwrap().never_healthy = false;
     sim.run_to_completion();
     assert_eq!(sim.phase(), Phase::Succeeded);
@@ -343,7 +343,7 @@ fn rule_44_action_is_applied_once_while_still_listed_on_the_hub() {
     // A new leader knows only the committed state.
     sim.start_term();
     sim.settle();
-    assert_eq!((sim.outcome_of(&retry), sim.state.header.runs_started), (outcome, 2));
+    assert_eq!((sim.outcome_of(&retry), sim.runs_started()), (outcome, 2));
     sim.publish_outcomes();
     assert!(sim.actions.is_empty());
     assert_eq!(sim.settle(), [""; 0]);

@@ -50,7 +50,7 @@ fn rule_42_member_with_unreported_reassignment_rolls_back_to_its_healthy_state()
     sim.status.observed_generation = sim.spec.generation;
     sim.upload_all();
     sim.run_to_completion();
-    assert_eq!((sim.phase(), sim.state.header.runs_started), (Phase::RolledBack, 2));
+    assert_eq!((sim.phase(), sim.runs_started()), (Phase::RolledBack, 2));
     assert_eq!(sim.running_images(), ["shop:v2", "shop:v2"]);
 }
 
@@ -64,7 +64,7 @@ fn rule_42_rolled_back_rollout_stays_rolled_back_and_quarantined() {
     assert_eq!(sim.running_images(), ["shop:v1", "shop:v1"]);
     sim.edit(|spec| spec.image = Some("v3".to_owned()));
     sim.run_to_completion();
-    assert_eq!((sim.phase(), sim.state.header.runs_started), (Phase::Succeeded, 2));
+    assert_eq!((sim.phase(), sim.runs_started()), (Phase::Succeeded, 2));
 }
 
 #[test]
@@ -238,7 +238,7 @@ fn rule_42_stale_status_is_not_trusted() {
     assert_eq!(sim.running_images(), ["shop:v3", "shop:v2"]);
     sim.status = crds::ClusterScopeRolloutStatus { observed_generation: sim.spec.generation, ..old };
     sim.lose_and_adopt();
-    assert_eq!((sim.reason(), sim.state.header.runs_started), ("StoreRebuilt", 2));
+    assert_eq!((sim.reason(), sim.runs_started()), ("StoreRebuilt", 2));
     sim.resolve_hold(ActionKind::Abort);
     sim.run_to_completion();
     assert_eq!(sim.running_images(), ["shop:v2", "shop:v2"], "the abort rolls back to the accepted revision");
@@ -281,7 +281,7 @@ fn rule_41_older_backup_adopts_member_state_without_reverting() {
     let lines = sim.settle();
     assert!(!lines.iter().any(|line| line.to_lowercase().contains(": run 1 ")), "{lines:?}");
     assert_eq!((sim.phase(), sim.reason()), (Phase::Succeeded, "done"), "{lines:?}");
-    assert_eq!((sim.state.header.runs_started, sim.running_images()), (2, vec!["shop:v3".to_owned(); 2]));
+    assert_eq!((sim.runs_started(), sim.running_images()), (2, vec!["shop:v3".to_owned(); 2]));
 }
 
 #[test]

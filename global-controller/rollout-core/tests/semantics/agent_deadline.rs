@@ -3,7 +3,7 @@
 use crds::{OnDeadline, Phase, ReportOutcome};
 use rollout_core::Reachability;
 
-use crate::simulation::{Simulation, Spec, images};
+use crate::simulation::{Simulation, Spec, images, secs};
 
 /// Returns `m1` and `m2`, updated concurrently with a 30s deadline. `m1` never becomes healthy.
 fn fixture(max_failures: &str, rollback: Option<&str>) -> Simulation {
@@ -126,7 +126,7 @@ fn report_progress(sim: &mut Simulation, counters: impl IntoIterator<Item = i32>
         let report = crds::RolloutAssignmentStatus { progress: counter, ..sim.reports["m1"].clone() };
         sim.reports.insert("m1".to_owned(), report);
         sim.decide();
-        sim.now += 20_000;
+        sim.now += secs(20);
         sim.decide();
     }
 }

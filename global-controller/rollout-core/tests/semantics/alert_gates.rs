@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use crds::{ActionKind, GateMode, Phase, Verdict};
 use rollout_core::{LOST_ALERTS_PREFIX, MemberPhase, ReceivedAlert};
 
-use crate::simulation::Simulation;
 use crate::simulation::metrics::{canaries, configured, unconfigured};
+use crate::simulation::{Simulation, secs};
 
 impl Simulation {
     /// Receives an alert that started firing `seconds_ago`.
     pub fn fire_alert(&mut self, fingerprint: &str, labels: &[(&str, &str)], seconds_ago: i64) {
         let labels: BTreeMap<_, _> = labels.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
-        let starts_at = self.now - seconds_ago * 1000;
+        let starts_at = self.now - secs(seconds_ago);
         let alert = ReceivedAlert { labels, starts_at, ended_at: None, received_at: self.now };
         self.received_alerts.insert(fingerprint.to_owned(), alert);
     }

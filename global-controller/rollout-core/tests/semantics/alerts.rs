@@ -1,7 +1,7 @@
 //! Outgoing alerts: their conditions, labels, start times and end times.
 
 use crds::{ActionKind, Phase};
-use rollout_core::{Alert, AlertKind, Reachability};
+use rollout_core::{Alert, AlertKind, Reachability, Timestamp};
 
 use crate::simulation::metrics::{canaries, configured, of_thousand};
 use crate::simulation::{Simulation, Spec};
@@ -215,7 +215,7 @@ fn recurring_alert_restarts_and_resolved_alerts_are_bounded() {
     for number in 3..12 {
         sim.run_for(30);
         let since = sim.alert(AlertKind::RolledBack).since;
-        assert!(since > 0);
+        assert!(since > Timestamp::EPOCH);
         sim.edit(|spec| spec.image = Some(format!("v{number}")));
         sim.settle();
         assert!(sim.alerts().len() <= 20, "{:?}", sim.alerts().len());

@@ -279,7 +279,7 @@ fn rule_09_superseding_run_waits_for_the_claim_on_an_updated_member() {
     sim.claim_for("other", "m01");
     sim.edit(|spec| spec.image = Some("v3".to_owned()));
     sim.run_to_completion();
-    assert_eq!((sim.reason(), sim.state.header.runs_started), ("Conflicted", 1));
+    assert_eq!((sim.reason(), sim.runs_started()), ("Conflicted", 1));
     sim.release_claims("other");
     assert_waits_at_half(&mut sim);
 }

@@ -66,7 +66,7 @@ fn rule_53_cluster_that_is_renamed_after_its_update_is_not_reported_as_rolled_ba
         sim.delete_member("m1");
         sim.add_member("m3", "prod");
         // Otherwise, the member is a clone that was bound before the update.
-        let serial = if is_renamed { sim.now + 1 } else { 1 };
+        let serial = if is_renamed { sim.now.as_millis() + 1 } else { 1 };
         sim.members.get_mut("m3").unwrap().binding = Binding { serial, cluster_id: "old".to_owned() };
         sim.edit(|spec| spec.targets = vec!["m2".to_owned(), "m3".to_owned()]);
         sim.settle();
@@ -90,7 +90,8 @@ fn rule_53_renamed_cluster_that_a_superseded_run_updated_is_not_reported_as_roll
         sim.delete_member("m1");
         sim.add_member("m3", "prod");
         sim.agents.get_mut("m3").unwrap().live_images = sim.agents["m1"].live_images.clone();
-        sim.members.get_mut("m3").unwrap().binding = Binding { serial: sim.now + 1, cluster_id: "old".to_owned() };
+        sim.members.get_mut("m3").unwrap().binding =
+            Binding { serial: sim.now.as_millis() + 1, cluster_id: "old".to_owned() };
         sim.edit(|spec| spec.targets = targets.map(str::to_owned).into());
         sim.settle();
         sim.edit(|spec| spec.image = Some("v3".to_owned()));

@@ -3,7 +3,7 @@
 use crds::{Phase, ReportOutcome};
 use rollout_core::Reachability;
 
-use crate::simulation::{Simulation, Spec};
+use crate::simulation::{Simulation, Spec, secs};
 
 /// Returns `count` members with a `maxConcurrency` of 4 and a 30s progress deadline.
 fn fleet(count: usize, edit: impl FnOnce(&mut Spec)) -> Simulation {
@@ -104,7 +104,7 @@ fn member_is_healthy_after_uninterrupted_min_ready_seconds() {
     let mut sim = fleet(1, |spec| spec.min_ready_seconds = Some(10));
     sim.send_report("m01", ReportOutcome::Healthy);
     sim.decide();
-    assert_eq!((sim.reason(), sim.wake_at), ("MemberHealth", Some(sim.now + 10_000)));
+    assert_eq!((sim.reason(), sim.wake_at), ("MemberHealth", Some(sim.now + secs(10))));
     sim.advance(9);
     sim.send_report("m01", ReportOutcome::Progressing);
     sim.decide();

@@ -93,7 +93,7 @@ fn rule_35_catch_up_continues_while_a_retry_cannot_start() {
     assert_eq!((images_of(&sim, "m05"), images_of(&sim, "m06")), (Some(images("v1")), Some(images("v2"))));
     sim.edit(|spec| spec.targets.clear());
     sim.settle();
-    assert_eq!(sim.state.header.runs_started, 3);
+    assert_eq!(sim.runs_started(), 3);
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn rule_35_catch_up_works_after_any_number_of_failed_runs() {
         sim.edit(|spec| spec.image = Some(tag.to_owned()));
         sim.run_to_completion();
     }
-    let numbers: Vec<i64> = sim.state.history.runs.iter().map(|past| past.number).collect();
+    let numbers: Vec<i64> = sim.state.history.runs.iter().map(|past| past.number.get()).collect();
     assert_eq!(numbers, [1, 4, 5], "the accepted run is retained in addition to the limit");
     sim.add_member("m05", "prod");
     sim.run_to_completion();
@@ -177,7 +177,7 @@ fn rule_33_and_35_retry_of_the_accepted_revision_lifts_the_hold() {
     let lines = sim.run_to_completion();
     assert_eq!(sim.outcome_of(&retry), "Applied: Revision v2 is applied again to cluster m05.", "{lines:#?}");
     assert_eq!((images_of(&sim, "m05"), images_of(&sim, "m06")), (Some(images("v2")), Some(images("v2"))));
-    assert_eq!((catch_up_failures(&sim), sim.state.header.runs_started), (0, 2));
+    assert_eq!((catch_up_failures(&sim), sim.runs_started()), (0, 2));
     assert_eq!(
         (sim.phase(), sim.state.header.revisions.quarantined().count()),
         (Phase::RolledBack, 1),

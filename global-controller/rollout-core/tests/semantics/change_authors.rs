@@ -29,7 +29,7 @@ fn change_on(sim: &Simulation, member: &str) -> ClusterChange {
     let (inputs, mut log) = (sim.inputs(), ChangeLog::default());
     let spec = &inputs.assignments[member];
     let kind = if spec.intent == Intent::Rollback { ChangeKind::Rollback } else { ChangeKind::Update };
-    log.push(spec, kind, "", inputs.now);
+    log.push(spec, kind, "", inputs.now.as_millis());
     attribute_change(&sim.state, member, log.entries.remove(0))
 }
 

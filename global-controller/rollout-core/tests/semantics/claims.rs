@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{Phase, ReportOutcome};
 use rollout_core::{
-    Claim, ClaimTable, Contender, DesiredState, Inputs, Map, MemberInfo, Payload, Reachability, Rollout, claim_of,
-    decide, reserved_by_older, targets,
+    Claim, ClaimTable, Contender, DesiredState, Inputs, Map, MemberInfo, Payload, Reachability, Rollout, Timestamp,
+    claim_of, decide, reserved_by_older, targets,
 };
 use serde_json::json;
 
@@ -21,7 +21,7 @@ fn claims(verb: &str, members: &[&str]) -> Vec<String> {
 fn rule_07_first_run_starts_in_the_decision_that_acquires_its_claims() {
     let mut sim = Simulation::with_targets(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
     assert_eq!(sim.decide_claims(), claims("Claim", &["m1", "m2"]));
-    assert_eq!(sim.state.header.runs_started, 1);
+    assert_eq!(sim.runs_started(), 1);
     assert_eq!(sim.decide_claims(), [""; 0], "claims are acquired once");
     sim.edit(|spec| spec.image = Some("v3".to_owned()));
     assert_eq!(sim.decide_claims(), [""; 0], "claims are kept for the next run");
@@ -73,7 +73,7 @@ fn rule_07_younger_unstarted_rollout_yields_claims_to_the_older() {
     assert_eq!((sim.claimed_members().len(), sim.reason()), (0, "Conflicted"));
     sim.release_claims("older");
     sim.decide();
-    assert_eq!((sim.claimed_members().len(), sim.state.header.runs_started), (60, 1));
+    assert_eq!((sim.claimed_members().len(), sim.runs_started()), (60, 1));
 }
 
 #[test]
@@ -239,7 +239,12 @@ fn fleet(names: &[&str]) -> Map<MemberInfo> {
 
 fn rollout(name: &str, created_at: i64, targets: &[&str]) -> Rollout {
     let valid = Spec::new(targets, "[{setWeight: 100}]").validate().unwrap();
-    Rollout { name: name.to_owned(), uid: format!("uid-{name}"), created_at, ..valid }
+    Rollout {
+        name: name.to_owned(),
+        uid: format!("uid-{name}"),
+        created_at: Timestamp::from_millis(created_at),
+        ..valid
+    }
 }
 
 fn held_by(claim: &Claim, member: &str) -> ClaimTable {
@@ -274,7 +279,7 @@ fn rule_07_older_rollout_that_cannot_get_all_claims_blocks_no_other() {
     let older = rollout("older", 1, &["m1", "m2"]);
     let started = rollout("started", 50, &["m2"]);
     assert_eq!(pending_claims(&[(&older, false), (&started, true)], &held_by(&claim_of(&started), "m2")), [""; 0]);
-    let deleted = Claim { uid: "gone".to_owned(), rollout: "gone".to_owned(), created_at: 60 };
+    let deleted = Claim { uid: "gone".to_owned(), rollout: "gone".to_owned(), created_at: Timestamp::from_millis(60) };
     assert_eq!(
         pending_claims(&[(&older, false)], &held_by(&deleted, "m2")),
         [""; 0],

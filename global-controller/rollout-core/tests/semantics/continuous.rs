@@ -3,9 +3,9 @@
 use crds::{ActionKind, Phase, ReportOutcome};
 use rollout_core::MemberPhase;
 
-use crate::simulation::Simulation;
 use crate::simulation::metrics::{canaries, configured, key, no_series, of_thousand, single_value};
 use crate::simulation::stages::staged;
+use crate::simulation::{Simulation, secs};
 
 /// Returns four members that are updated one at a time in one wave without a pause.
 fn fixture(analysis: &str) -> Simulation {
@@ -61,7 +61,7 @@ fn analysis_starts_one_interval_after_the_first_healthy_member() {
     sim.send_report("m1", ReportOutcome::Healthy);
     sim.decide();
     sim.run_preflights();
-    assert_eq!(sim.due_measurements().next_at, Some(sim.now + 10_000));
+    assert_eq!(sim.due_measurements().next_at, Some(sim.now + secs(10)));
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn samples_from_another_run_or_analysis_are_discarded() {
     sim.edit(|spec| spec.image = Some("v3".to_owned()));
     sim.run_for(10);
     let sample = &sim.samples[&rate_key("m1")];
-    assert_eq!((sample.gate.run, sample.failed), (3, 1));
+    assert_eq!((sample.gate.run.get(), sample.failed), (3, 1));
 }
 
 #[test]

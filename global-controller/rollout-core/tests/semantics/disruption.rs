@@ -4,7 +4,7 @@ use crds::PodState::{self, Crashing, Disrupted, Evicted, Unready};
 use crds::{Phase, ReportOutcome};
 
 use crate::simulation::metrics::canaries;
-use crate::simulation::{Simulation, events};
+use crate::simulation::{Simulation, events, secs};
 
 /// What m1 reports: its pods' state, or that it is unhealthy without one, or that it is healthy.
 type Report = Result<(), Option<PodState>>;
@@ -78,7 +78,7 @@ fn rule_28_grace_period_is_a_field() {
 fn rule_28_disruption_keeps_its_deadline_under_a_new_leader() {
     let mut sim = in_long_pause();
     assert_eq!(events(&report(&mut sim, pods(Disrupted)), "MemberDisrupted").len(), 1);
-    assert_eq!((sim.reason(), sim.wake_at), ("MemberDisrupted", Some(sim.now + 600_000)));
+    assert_eq!((sim.reason(), sim.wake_at), ("MemberDisrupted", Some(sim.now + secs(600))));
     sim.advance(400);
     sim.start_term();
     assert_fails_at_end(&mut sim, &[(pods(Disrupted), 200)], "was disrupted for 10m");

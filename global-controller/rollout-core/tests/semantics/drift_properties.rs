@@ -100,12 +100,12 @@ fn check_drift_policy(sim: &Simulation) {
         };
         let expected = match run.phase {
             RunPhase::RolledBack | RunPhase::Failed => OnDrift::Report,
-            _ if record.run != run.number => continue,
+            _ if record.run.first_number() != run.number => continue,
             RunPhase::Succeeded if !sim.spec.enforce => OnDrift::Report,
             _ => OnDrift::Repair,
         };
         let expected = if completed { expected } else { OnDrift::Repair };
-        if completed || record.run == run.number {
+        if completed || record.run.first_number() == run.number {
             assert_eq!(
                 assignment.spec.on_drift, expected,
                 "{member} is {:?} in a run that is {:?}",

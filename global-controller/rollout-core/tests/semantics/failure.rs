@@ -2,7 +2,7 @@
 
 use crds::{Phase, ReportOutcome};
 
-use crate::simulation::{Simulation, Spec};
+use crate::simulation::{Simulation, Spec, millis};
 
 /// Returns `count` members with a 30s deadline and the given `maxFailures`. Two of them are assigned Apply.
 fn fleet(count: usize, max_failures: &str) -> Simulation {
@@ -66,9 +66,9 @@ fn rule_28_member_past_its_deadline_fails_and_rolls_back_immediately() {
     sim.advance(20);
     sim.send_report("m02", ReportOutcome::Healthy);
     sim.decide();
-    sim.now += 9_999;
+    sim.now += millis(9_999);
     assert_eq!(sim.decide(), [""; 0]);
-    sim.now += 1;
+    sim.now += millis(1);
     assert_eq!(
         sim.decide(),
         [

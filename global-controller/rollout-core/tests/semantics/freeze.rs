@@ -5,7 +5,7 @@ use rollout_core::{Policy, Problem, ProblemScope, Reachability};
 
 use crate::simulation::metrics::canaries;
 use crate::simulation::policies::{closed, freeze, on_label, policy};
-use crate::simulation::{Simulation, Spec, images};
+use crate::simulation::{Simulation, Spec, images, secs};
 
 const DAY: i64 = 86_400;
 
@@ -83,7 +83,7 @@ fn rule_77_undelivered_update_is_withheld_and_gets_its_full_deadline_afterward()
         sim.set_policies([]);
         sim.send_report("m01", ReportOutcome::Progressing);
         sim.decide();
-        assert_eq!(sim.wake_at, Some(sim.now + 600_000));
+        assert_eq!(sim.wake_at, Some(sim.now + secs(600)));
         assert_succeeds_after_unfreeze(sim);
     }
 }

@@ -3,7 +3,7 @@
 use crds::{ActionKind, Revision, RunOutcome};
 use rollout_core::MAX_PAST_RUNS;
 
-use crate::simulation::{Simulation, Spec};
+use crate::simulation::{Simulation, Spec, secs};
 
 /// Returns two members that are updated one after the other.
 fn fixture() -> Simulation {
@@ -64,7 +64,7 @@ fn rule_48_every_run_is_recorded_with_outcome_and_reason() {
         ]
     );
     let run = &sim.state.history.runs[1];
-    assert_eq!((run.generation, run.finished_at.map(|at| at - run.started_at)), (2, Some(30_000)));
+    assert_eq!((run.generation, run.finished_at.map(|at| at - run.started_at)), (2, Some(secs(30))));
     assert_eq!(payloads(&sim), ["bad1", "v2", "v3", "v4", "v5"]);
 }
 
@@ -89,7 +89,7 @@ fn rule_06_oldest_runs_and_unreferenced_payloads_are_pruned_first() {
         set_image(&mut sim, tag);
         sim.run_to_completion();
     }
-    let numbers: Vec<i64> = sim.state.history.runs.iter().map(|run| run.number).collect();
+    let numbers: Vec<i64> = sim.state.history.runs.iter().map(|run| run.number.get()).collect();
     assert_eq!(numbers, [1, 3, 4, 5], "two runs plus the latest, and the last accepted run");
     assert_eq!(payloads(&sim), ["bad2", "bad3", "bad4", "v2"]);
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crds::ReportOutcome;
-use rollout_core::MIN_BATCH_SIZE;
+use rollout_core::{MIN_BATCH_SIZE, RunNumber};
 
 use crate::simulation::{Simulation, Spec};
 
@@ -55,7 +55,7 @@ fn nothing_is_concluded_while_work_remains() {
     sim.settle();
     sim.edit(|spec| spec.image = Some("v3".to_owned()));
     sim.settle();
-    assert_eq!(sim.state.header.settled_run, 2);
+    assert_eq!(sim.state.header.settled_run, RunNumber::new(2));
     sim.send_reports(&sim.member_names(), ReportOutcome::Progressing);
     let first = sim.propose();
     assert!(first.has_more && first.changed_members.len() == MIN_BATCH_SIZE);

@@ -1,9 +1,12 @@
 //! Tests the linter: each finding is triggered by a state that violates its rule.
 
 use crds::ReportOutcome;
-use rollout_core::{Clock, Decision, DesiredState, Inputs, RolloutState, RunPhase, UpdateStatus, lint, lint_decision};
+use rollout_core::{
+    Clock, Decision, DesiredState, Inputs, RolloutState, RunId, RunNumber, RunPhase, Timestamp, UpdateStatus, lint,
+    lint_decision,
+};
 
-use crate::simulation::{Simulation, Spec};
+use crate::simulation::{Simulation, Spec, millis};
 
 /// Returns the linter's findings for a valid state after `corrupt` is applied.
 fn findings(corrupt: impl FnOnce(&mut RolloutState)) -> Vec<String> {
@@ -28,17 +31,22 @@ fn corrupt_run_is_detected() {
     let run = |corrupt: fn(&mut rollout_core::Run)| findings(|state| corrupt(&mut state.runs[0]));
     assert_eq!(
         run(|run| run.step = 1),
-        ["phase Pausing(Running { ends_at: 1767225660000 }) is invalid in step 1 of 1"]
+        ["phase Pausing(Running { ends_at: Timestamp(1767225660000) }) is invalid in step 1 of 1"]
+    );
+    assert!(run(|run| run.step = 2).contains(
+        &"phase Pausing(Running { ends_at: Timestamp(1767225660000) }) is invalid in step 2 of 1".to_owned()
+    ));
+    assert_eq!(
+        run(|run| run.finished_at = Some(Timestamp::from_millis(5))),
+        ["run 1 must have a finish time if and only if it is finished"]
     );
     assert!(
-        run(|run| run.step = 2)
-            .contains(&"phase Pausing(Running { ends_at: 1767225660000 }) is invalid in step 2 of 1".to_owned())
+        run(|run| run.number = RunNumber::new(2))
+            .contains(&"the latest run is not the most recently started run".to_owned())
     );
-    assert_eq!(run(|run| run.finished_at = Some(5)), ["run 1 must have a finish time if and only if it is finished"]);
-    assert!(run(|run| run.number = 2).contains(&"the latest run is not the most recently started run".to_owned()));
     assert_eq!(
-        run(|run| run.phase = RunPhase::Soaking(Clock::Stopped { remaining_millis: 1 })),
-        ["phase Soaking(Stopped { remaining_millis: 1 }) is invalid in step 0 of 1"]
+        run(|run| run.phase = RunPhase::Soaking(Clock::Stopped { remaining: millis(1) })),
+        ["phase Soaking(Stopped { remaining: TimeDelta(1) }) is invalid in step 0 of 1"]
     );
 }
 
@@ -46,7 +54,10 @@ fn corrupt_run_is_detected() {
 fn corrupt_member_record_is_detected() {
     let member =
         |corrupt: fn(&mut rollout_core::MemberRecord)| findings(|state| corrupt(state.members.get_mut("m1").unwrap()));
-    assert!(member(|record| record.run = 9).contains(&"m1 refers to run 9, but the latest run is 1".to_owned()));
+    assert!(
+        member(|record| record.run = RunId::starting_with(RunNumber::new(9)))
+            .contains(&"m1 refers to run 9, but the latest run is 1".to_owned())
+    );
     assert!(
         member(|record| record.restore_point = None)
             .contains(&"m1 was updated without a recorded previous state".to_owned())
@@ -73,7 +84,7 @@ fn corrupt_rollback_is_detected() {
     let found = findings(|state| {
         let run = &mut state.runs[0];
         run.phase = RunPhase::RolledBack;
-        run.finished_at = Some(5);
+        run.finished_at = Some(Timestamp::from_millis(5));
     });
     assert!(found.contains(&"run 1 must have a cause if and only if it is rejected".to_owned()));
 }
@@ -84,7 +95,7 @@ fn premature_finalizer_release_is_detected() {
         findings(|state| state.header.finalizer_released = true),
         ["finalizer released for a rollout that still exists", "finalizer released before all members were withdrawn"]
     );
-    assert_eq!(findings(|state| state.header.settled_run = 9), ["the settled run never started"]);
+    assert_eq!(findings(|state| state.header.settled_run = RunNumber::new(9)), ["the settled run never started"]);
 }
 
 #[test]

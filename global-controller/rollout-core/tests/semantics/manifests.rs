@@ -130,7 +130,7 @@ fn rule_01_force_conflicts_reaches_updating_members_without_a_new_run() {
     sim.decide();
     assert!(forced(&sim));
     sim.run_to_completion();
-    assert_eq!((sim.phase(), sim.state.header.runs_started), (Phase::Succeeded, 1));
+    assert_eq!((sim.phase(), sim.runs_started()), (Phase::Succeeded, 1));
 }
 
 #[test]
@@ -406,7 +406,7 @@ fn rule_07_members_keep_their_objects_while_a_new_object_is_claimed_elsewhere() 
     assert_eq!(intents, [Intent::Apply, Intent::Apply], "no member is withdrawn");
     sim.release_claims("other");
     sim.run_to_completion();
-    assert_eq!((sim.phase(), sim.state.header.runs_started), (Phase::Succeeded, 2));
+    assert_eq!((sim.phase(), sim.runs_started()), (Phase::Succeeded, 2));
 }
 
 #[test]
@@ -443,7 +443,7 @@ fn rule_09_conflict_does_not_choose_the_members_before_an_approval() {
         add_decoy(&mut sim, contested);
         sim.run_to_completion();
         let expected = if must_wait { ("Conflicted", 1) } else { ("Approval", 2) };
-        assert_eq!((sim.reason(), sim.state.header.runs_started), expected, "{contested:?}");
+        assert_eq!((sim.reason(), sim.runs_started()), expected, "{contested:?}");
         sim.release_claims("decoy");
         sim.run_to_completion();
         assert_eq!((sim.reason(), sim.state.plan[0].as_str()), ("Approval", "m01"));
@@ -473,7 +473,7 @@ fn rule_07_removed_object_is_released_after_the_run_succeeds() {
     sim.run_to_completion();
     sim.edit(|spec| spec.manifests = Some(list(&[config("a"), config("c")])));
     sim.settle();
-    assert_eq!(sim.state.header.runs_started, 2);
+    assert_eq!(sim.runs_started(), 2);
     assert_eq!(claimed(&sim, "m01"), ["a", "b", "c"], "the member may still need to roll back");
     sim.run_to_completion();
     assert_eq!(sim.phase(), Phase::Succeeded);

@@ -4,7 +4,7 @@ use crds::Phase;
 use rollout_core::{Clock, Reachability, RunPhase};
 
 use crate::rollback::two_of_three_failed;
-use crate::simulation::{Simulation, Spec, images};
+use crate::simulation::{Simulation, Spec, images, secs};
 
 #[test]
 fn rule_30_pending_rollback_precedes_the_observation_of_the_next_run() {
@@ -92,8 +92,8 @@ fn rule_11_pause_clock_stops_while_the_spec_is_invalid() {
     sim.advance(86_400);
     sim.decide();
     let phase = sim.state.run().map(|run| run.phase);
-    assert_eq!(phase, Some(RunPhase::Pausing(Clock::Stopped { remaining_millis: 200_000 })));
+    assert_eq!(phase, Some(RunPhase::Pausing(Clock::Stopped { remaining: secs(200) })));
     sim.edit(|spec| spec.steps = "[{setWeight: 50, pause: 300}]".to_owned());
     assert_eq!(sim.decide_commands(), [""; 0]);
-    assert_eq!(sim.wake_at, Some(sim.now + 200_000));
+    assert_eq!(sim.wake_at, Some(sim.now + secs(200)));
 }

@@ -217,7 +217,7 @@ fn rule_01_changed_selection_is_a_membership_event() {
     sim.add_member("m4", "prod");
     assert_eq!(sim.decide_commands(), ["Withdraw m1: run 1 v2 over v1, previous v1"]);
     assert_eq!((sim.state.plan.len(), sim.started_members().len()), (3, 1));
-    assert_eq!(sim.state.header.runs_started, 1);
+    assert_eq!(sim.runs_started(), 1);
 }
 
 #[test]

@@ -5,7 +5,7 @@
 use crds::{ActionKind, ReportOutcome};
 use rollout_core::AlertKind;
 
-use crate::simulation::Simulation;
+use crate::simulation::{Simulation, secs};
 
 const QUOTA: &str = "0 of 2 pods updated, 2 available; pod creation rejected: exceeded quota: team-quota, requested: \
                      pods=1, used: pods=2, limited: pods=2";
@@ -27,7 +27,7 @@ fn reporting(outcome: ReportOutcome, message: &str) -> Simulation {
 fn waiting_message_has_the_cause_and_the_deadline() {
     let sim = reporting(ReportOutcome::Progressing, QUOTA);
     let until = sim.waiting_on().unwrap().until().unwrap();
-    assert_eq!(until, sim.now + 45_000);
+    assert_eq!(until, sim.now + secs(45));
     let at = sim.summary().status.waiting_on.unwrap().until.unwrap().0;
     assert_eq!(
         sim.message(),

@@ -47,7 +47,7 @@ fn failed_gate_stays_in_the_status_with_its_queries_and_time() {
     assert_eq!(sim.phase(), Phase::RolledBack);
     let gate = sim.summary().status.gate.unwrap();
     assert_eq!((gate.verdict, gate.queries), (Some(Verdict::Fail), queries.map(str::to_owned).to_vec()));
-    assert_eq!(gate.measured_at, Some(crds::micro_time_from_millis(queried_at)));
+    assert_eq!(gate.measured_at, Some(crds::micro_time_from_millis(queried_at.as_millis())));
     assert!(
         gate.message.starts_with("Metric success-rate failed on cluster m2 (94%, minimum 99.5%, 1000 requests)"),
         "{}",
@@ -399,7 +399,7 @@ fn samples_from_an_earlier_gate_are_ignored() {
     sim.run_for(59);
     assert_eq!(sim.reason(), "Pause");
     let sample = &sim.samples[&key("success-rate", Some("m1"))];
-    assert_eq!((sample.gate.run, sample.passed), (2, 5));
+    assert_eq!((sample.gate.run.get(), sample.passed), (2, 5));
 }
 
 #[test]

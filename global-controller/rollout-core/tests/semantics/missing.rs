@@ -139,7 +139,7 @@ fn rule_21_switching_to_hold_waits_for_skipped_members() {
     sim.settle();
     sim.edit(|spec| spec.if_missing = None);
     sim.run_to_completion();
-    assert_eq!((sim.reason(), sim.state.header.runs_started), ("WorkloadMissing", 1));
+    assert_eq!((sim.reason(), sim.runs_started()), ("WorkloadMissing", 1));
     sim.edit(|spec| spec.if_missing = Some("Skip".to_owned()));
     sim.run_to_completion();
     assert_eq!(sim.reason(), "done");

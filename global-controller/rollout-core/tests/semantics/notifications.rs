@@ -2,6 +2,7 @@
 
 use crds::ActionKind::{Abort, Rollback};
 use crds::Phase;
+use rollout_core::Timestamp;
 
 use crate::simulation::Simulation;
 use crate::simulation::stages::{APPROVAL, staged};
@@ -9,7 +10,12 @@ use crate::simulation::stages::{APPROVAL, staged};
 /// Takes the notifications since the last call, each as its event, its stage or reason, and its run or 0.
 fn take(sim: &mut Simulation) -> Vec<String> {
     let lines = sim.notifications.drain(..).map(|found| {
-        format!("{:?} {} {}", found.event, found.stage.unwrap_or(found.reason), found.run.map_or(0, |run| run.number))
+        format!(
+            "{:?} {} {}",
+            found.event,
+            found.stage.unwrap_or(found.reason),
+            found.run.map_or(0, |run| run.number.get())
+        )
     });
     lines.collect()
 }
@@ -99,7 +105,11 @@ fn rule_71_flapping_hold_is_reported_once() {
 #[test]
 fn rule_71_conflict_does_not_name_the_other_rollout() {
     let mut sim = Simulation::with_targets(&["m1"], "[{setWeight: 50}]");
-    let claim = rollout_core::Claim { uid: "other".to_owned(), rollout: "acquisition".to_owned(), created_at: 0 };
+    let claim = rollout_core::Claim {
+        uid: "other".to_owned(),
+        rollout: "acquisition".to_owned(),
+        created_at: Timestamp::EPOCH,
+    };
     let targets = rollout_core::targets(sim.rollout().unwrap());
     sim.claims.held.claim(&["m1".to_owned()], &targets, &claim);
     sim.settle();

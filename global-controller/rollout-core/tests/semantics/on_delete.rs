@@ -3,7 +3,7 @@
 use crds::{Phase, ReportOutcome};
 use rollout_core::{ConditionSummary, Reachability};
 
-use crate::simulation::{Simulation, Spec};
+use crate::simulation::{Simulation, Spec, millis, secs};
 
 const AWAITS_DELETION: ReportOutcome = ReportOutcome::ManualPodDeletion;
 const OLD_PODS: &str = "0 of 3 pods updated, 3 available; OnDelete: the remaining pods must be deleted manually";
@@ -69,7 +69,7 @@ fn rule_18_deleting_a_pod_restarts_the_deadline() {
     sim.advance(3_600);
     sim.send_report_with_message("m1", ReportOutcome::Progressing, POD_STARTING);
     assert_eq!(sim.decide_commands(), [""; 0]);
-    assert_eq!(sim.wake_at, Some(sim.now + 30_000));
+    assert_eq!(sim.wake_at, Some(sim.now + secs(30)));
     sim.advance(20);
     // The new pod is ready, and more old pods remain.
     sim.send_report_with_message("m1", AWAITS_DELETION, OLD_PODS);
@@ -77,9 +77,9 @@ fn rule_18_deleting_a_pod_restarts_the_deadline() {
     sim.advance(20);
     sim.send_report_with_message("m1", ReportOutcome::Progressing, POD_STARTING);
     sim.decide();
-    sim.now += 29_999;
+    sim.now += millis(29_999);
     assert_eq!(sim.decide(), [""; 0]);
-    sim.now += 1;
+    sim.now += millis(1);
     let failed = sim.decide();
     assert!(
         failed[0].starts_with(&format!(
@@ -236,7 +236,7 @@ fn rule_30_rollback_awaiting_pod_deletion_has_a_deadline_and_reports_the_remedy(
     sim.decide();
     assert_eq!(sim.phase(), Phase::RollingBack);
     assert_eq!(sim.state_of("m1"), format!("RollingBack: ManualPodDeletion: {OLD_PODS}"));
-    assert_eq!(sim.wake_at, Some(sim.now + 30_000));
+    assert_eq!(sim.wake_at, Some(sim.now + secs(30)));
     sim.advance(30);
     let lines = sim.decide();
     assert!(

@@ -45,7 +45,7 @@ fn rule_01_changed_override_is_a_new_payload_and_rolls_back_per_member() {
     sim.run_to_completion();
     sim.edit(|spec| spec.overrides = Some(format!("[{}]", region_override("east", "bad"))));
     sim.run_to_completion();
-    assert_eq!((sim.phase(), sim.state.header.runs_started), (Phase::RolledBack, 2));
+    assert_eq!((sim.phase(), sim.runs_started()), (Phase::RolledBack, 2));
     assert_eq!(running_tags(&sim), ["v2-east", "v2-east", "v2", "v2"]);
     sim.edit(|spec| spec.overrides = None);
     sim.run_to_completion();

@@ -3,7 +3,7 @@
 use crds::ReportOutcome;
 use rollout_core::{Clock, RunPhase};
 
-use crate::simulation::{Simulation, Spec};
+use crate::simulation::{Simulation, Spec, secs};
 
 #[test]
 fn rule_11_pausing_preserves_the_remaining_time() {
@@ -18,7 +18,7 @@ fn rule_11_pausing_preserves_the_remaining_time() {
     assert_eq!(sim.decide(), [""; 0]);
     sim.edit(|spec| spec.paused = false);
     assert_eq!(sim.decide(), ["Normal Resumed: Rollout resumed"]);
-    assert_eq!(sim.wake_at, Some(sim.now + 200_000));
+    assert_eq!(sim.wake_at, Some(sim.now + secs(200)));
     sim.advance(200);
     assert_eq!(sim.decide_commands(), ["Observe m2: run 1 v2"]);
 }
@@ -30,7 +30,7 @@ fn rule_11_step_pause_that_had_elapsed_has_no_remaining_time() {
     sim.edit(|spec| spec.paused = true);
     sim.decide();
     let phase = sim.state.run().map(|run| run.phase);
-    assert_eq!(phase, Some(RunPhase::Pausing(Clock::Stopped { remaining_millis: 0 })));
+    assert_eq!(phase, Some(RunPhase::Pausing(Clock::Stopped { remaining: secs(0) })));
     sim.edit(|spec| spec.paused = false);
     assert_eq!(sim.decide_commands(), ["Observe m2: run 1 v2"]);
 }
@@ -45,7 +45,7 @@ fn rule_11_edit_of_a_paused_rollout_repeats_the_pause_after_it_is_resumed() {
     sim.advance(100);
     sim.edit(|spec| spec.paused = false);
     assert_eq!(sim.decide_commands(), [""; 0]);
-    assert_eq!(sim.state.run().unwrap().phase, RunPhase::Pausing(Clock::Running { ends_at: sim.now + 50_000 }));
+    assert_eq!(sim.state.run().unwrap().phase, RunPhase::Pausing(Clock::Running { ends_at: sim.now + secs(50) }));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use crds::{ReportOutcome, Revision};
 
-use crate::simulation::{Simulation, Spec, images};
+use crate::simulation::{Simulation, Spec, images, secs};
 
 #[test]
 fn rule_01_first_payload_starts_the_first_run() {
@@ -41,7 +41,7 @@ fn rule_01_reverting_to_an_earlier_payload_starts_a_new_run() {
         sim.decide();
     }
     let run = sim.state.run().unwrap();
-    assert_eq!((run.number, run.step), (3, 0));
+    assert_eq!((run.number.get(), run.step), (3, 0));
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn rule_01_changes_to_other_fields_start_no_run() {
     assert_eq!(sim.decide(), [""; 0]);
     sim.edit(|spec| spec.paused = true);
     assert_eq!(sim.decide(), ["Normal Paused: Rollout paused. No more clusters are updated until it is resumed."]);
-    assert_eq!(sim.state.header.runs_started, 1);
+    assert_eq!(sim.runs_started(), 1);
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn rule_01_edit_of_the_pipeline_starts_a_successor_that_touches_no_updated_membe
         sim.edit(edit);
         assert_eq!(sim.decide_commands(), [""; 0]);
         assert_eq!((sim.status.run, sim.running_tags().as_str()), (2, "v2 v2 v1 v1"));
-        assert_eq!(sim.waiting_on().and_then(|waiting| waiting.until()), Some(sim.now + pause * 1000));
+        assert_eq!(sim.waiting_on().and_then(|waiting| waiting.until()), Some(sim.now + secs(pause)));
         sim.run_to_completion();
         sim.assert_fleet("done", "v2 v2 v2 v2");
     }
@@ -148,7 +148,7 @@ fn rule_04_accepted_revision_is_from_the_last_successful_run() {
     assert_eq!(sim.summary().status.accepted_revision, accepted);
     sim.edit(|spec| spec.image = Some("v3".to_owned()));
     sim.decide();
-    assert_eq!(sim.state.header.runs_started, 2);
+    assert_eq!(sim.runs_started(), 2);
     assert_eq!(
         sim.summary().status.accepted_revision,
         accepted,

@@ -3,7 +3,7 @@
 use crds::ActionKind::{Approve, Expedite, Resume, Rollback};
 use crds::RunOutcome::{Succeeded, Superseded};
 use crds::{Phase, Revision};
-use rollout_core::DependencyInfo;
+use rollout_core::{DependencyInfo, RunId, RunNumber};
 
 use crate::simulation::Simulation;
 use crate::simulation::metrics::single_value;
@@ -183,7 +183,7 @@ fn rule_57_abort_of_an_earlier_run_names_its_unhealthy_member() {
     sim.run_for(35);
     sim.release_image("v3");
     let lines = sim.apply_action(Rollback, "v2").join("\n");
-    let cause = sim.state.find_run(1).unwrap().failure.as_ref().unwrap();
+    let cause = sim.state.find_run(RunId::starting_with(RunNumber::new(1))).unwrap().failure.as_ref().unwrap();
     assert!(cause.message.contains("cluster eu1 had not become healthy"), "{cause:?}\n{lines}");
 }
 

@@ -62,7 +62,7 @@ fn rule_08_missing_target_blocks_a_new_payload_from_superseding_the_run() {
         spec.targets.push("m9".to_owned());
     });
     sim.settle();
-    assert_eq!((sim.reason(), sim.state.header.runs_started), ("TargetMissing", 1));
+    assert_eq!((sim.reason(), sim.runs_started()), ("TargetMissing", 1));
     sim.advance(3600);
     assert_eq!(sim.decide_commands(), [""; 0], "the outdated payload reaches no further member");
 }

@@ -1,13 +1,13 @@
 //! Rules 73 and 74: which policies match, what they never block, and deployment windows.
 
 use crds::ActionKind::{Abort, Expedite, Retry, Rollback};
-use crds::{Intent, Phase, ReportOutcome, millis_from_time};
-use rollout_core::{Policy, Problem, ProblemScope, Reachability, preview};
+use crds::{Intent, Phase, ReportOutcome};
+use rollout_core::{Policy, Problem, ProblemScope, Reachability, Timestamp, preview};
 
 use crate::simulation::metrics::canaries;
 use crate::simulation::policies::{closed, freeze, on_label, policy};
 use crate::simulation::stages::{APPROVAL, staged};
-use crate::simulation::{START, Simulation};
+use crate::simulation::{START, Simulation, millis, secs};
 
 const DAY: i64 = 86_400;
 
@@ -43,7 +43,7 @@ fn pay_freeze() -> Policy {
 }
 
 fn seconds_until(sim: &Simulation) -> Option<i64> {
-    sim.waiting_on()?.until().map(|time| (time - START) / 1000)
+    sim.waiting_on()?.until().map(|time| (time - START).as_secs())
 }
 
 #[test]
@@ -211,11 +211,11 @@ fn rule_74_waiting_member_keeps_drift_repair_uses_no_deadline_and_blocks_no_othe
     let before = sim.assignments["eu1"].spec.clone();
     sim.set_policies([closed_for_a_day("eu")]);
     sim.release_image("v3");
-    sim.now = START + DAY * 1000 - 1;
+    sim.now = START + secs(DAY) - millis(1);
     sim.settle();
     sim.assert_fleet("WindowClosed", "v2 v3 v3");
     assert_eq!(sim.assignments["eu1"].spec, before);
-    assert_eq!((sim.phase(), sim.alerts().len(), sim.wake_at), (Phase::Progressing, 0, Some(sim.now + 1)));
+    assert_eq!((sim.phase(), sim.alerts().len(), sim.wake_at), (Phase::Progressing, 0, Some(sim.now + millis(1))));
     assert!(sim.state_of("eu1").ends_with("The next window opens at 2026-01-02T00:00:00Z."));
     sim.run_to_completion();
     sim.assert_fleet("done", "v3 v3 v3");
@@ -255,7 +255,7 @@ fn rule_74_observed_member_gets_a_new_preflight_and_previous_state() {
     sim.advance(1);
     sim.settle();
     sim.assert_fleet("WindowClosed", "v1 v1 v1 v1");
-    assert_eq!(sim.due_measurements().next_at, Some(START + DAY * 1000));
+    assert_eq!(sim.due_measurements().next_at, Some(START + secs(DAY)));
     sim.agents.get_mut("m1").unwrap().live_images = Some(crate::simulation::images("hotfix"));
     sim.advance(DAY);
     sim.decide();
@@ -268,24 +268,24 @@ fn rule_74_observed_member_gets_a_new_preflight_and_previous_state() {
 
 #[test]
 fn rule_74_new_leader_at_an_edge_follows_the_window() {
-    for (millis, assigned) in [(9_999, 1), (10_000, 0), (19_999, 0), (20_000, 1)] {
+    for (offset, assigned) in [(9_999, 1), (10_000, 0), (19_999, 0), (20_000, 1)] {
         let mut sim = one_wave("eu1");
         sim.set_policies([closed("night", &[(10, 20)])]);
         sim.decide();
         sim.reconcile_agents();
-        sim.now = START + millis;
+        sim.now = START + millis(offset);
         // Only a decision that changes something records its time.
         sim.edit(|_| ());
         sim.start_term();
         sim.set_reachability("eu1", Reachability::Unknown);
         sim.settle();
         // The next leader's clock is behind, so the time of the last decision counts.
-        sim.now -= 500;
+        sim.now -= millis(500);
         sim.start_term();
         sim.set_reachability("eu1", Reachability::Reachable);
         sim.settle();
-        assert_eq!(sim.applied_members().len(), assigned, "{millis}");
-        sim.now += 500;
+        assert_eq!(sim.applied_members().len(), assigned, "{offset}");
+        sim.now += millis(500);
         sim.run_to_completion();
         sim.assert_fleet("done", "v2");
     }
@@ -298,7 +298,7 @@ fn rule_74_next_opening_is_common_to_all_policies_and_within_the_horizon() {
     sim.set_policies([first.clone(), second.clone()]);
     sim.settle();
     assert_eq!(seconds_until(&sim), Some(30));
-    sim.set_policies([Policy { horizon: Some(START + 30_000), ..first }, second]);
+    sim.set_policies([Policy { horizon: Some(START + secs(30)), ..first }, second]);
     assert_eq!(seconds_until(&sim), None);
     assert!(sim.message().ends_with("No window opens before 2026-01-01T00:00:30Z."), "{}", sim.message());
     sim.run_to_completion();
@@ -326,10 +326,10 @@ fn rule_74_plan_predicts_the_start_of_each_stage() {
     sim.set_policies([closed("night", &[(0, 10), (100, 500)]), on_label("env", "asia", policy("other"))]);
     let plan = preview(&sim.state, sim.rollout().unwrap(), &sim.inputs());
     let starts: Vec<_> =
-        plan.steps.iter().map(|step| millis_from_time(step.earliest_start.as_ref().unwrap())).collect();
-    assert_eq!(starts, [10_000, 500_000, 550_000].map(|millis| START + millis));
+        plan.steps.iter().map(|step| Timestamp::from_time(step.earliest_start.as_ref().unwrap())).collect();
+    assert_eq!(starts, [10_000, 500_000, 550_000].map(|offset| START + millis(offset)));
     sim.run_to_completion();
-    assert_eq!(starts, ["dev1", "eu1", "us1"].map(|name| sim.state.members[name].assigned_at));
+    assert_eq!(starts, ["dev1", "eu1", "us1"].map(|name| sim.state.members[name].assigned_at.unwrap()));
     assert_eq!((plan.policies.len(), &plan.policies), (1, &sim.status.policies));
     sim.set_policies([on_label("env", "eu", freeze())]);
     let plan = preview(&sim.state, sim.rollout().unwrap(), &sim.inputs());

@@ -1,10 +1,10 @@
 //! The preview of a rollout must match what the run then does.
 
 use crds::{PlanResponse, PlannedStep, QueryResult, Verdict};
-use rollout_core::{BacktestOutcome, GateBacktest, Reachability, gate_backtests, preview};
+use rollout_core::{BacktestOutcome, GateBacktest, Reachability, TimeDelta, Timestamp, gate_backtests, preview};
 
 use crate::simulation::metrics::{canaries, configured, no_series, of_thousand, single_value};
-use crate::simulation::{Simulation, Spec};
+use crate::simulation::{Simulation, Spec, millis, secs};
 
 fn plan_of(sim: &Simulation) -> PlanResponse {
     preview(&sim.state, sim.rollout().unwrap(), &sim.inputs())
@@ -129,7 +129,7 @@ fn plan_shows_the_first_queries_of_each_gate() {
 
 /// Back-tests the pause with these Prometheus results for m2, and passing results for the other members.
 fn back_test(sim: &Simulation, results: &[QueryResult]) -> BacktestOutcome {
-    only_gate(sim).simulate(sim.now - 1_000_000, |measurement, before| {
+    only_gate(sim).simulate(sim.now - secs(1_000), |measurement, before| {
         let is_target = measurement.key.member.as_deref() == Some("m2");
         let passing = if measurement.queries.len() == 2 { of_thousand(1000.0) } else { single_value(0.1) };
         measurement.record_results(before, if is_target { results } else { &passing })
@@ -184,7 +184,7 @@ fn rule_23_back_test_tolerates_failures_within_the_limit() {
 fn back_test_queries_are_independent_of_the_start_time() {
     let sim = canaries(60, "{interval: 10, compare: {with: NotYetUpdated, maxDrop: \"0.3%\"}}");
     let gate = only_gate(&sim);
-    let queried = |started_at: i64| -> Vec<(i64, String)> {
+    let queried = |started_at: Timestamp| -> Vec<(TimeDelta, String)> {
         let measurements = gate.requests(started_at);
         measurements
             .iter()
@@ -193,9 +193,9 @@ fn back_test_queries_are_independent_of_the_start_time() {
             })
             .collect()
     };
-    let (first, second) = (queried(sim.now), queried(sim.now - 86_400_123));
+    let (first, second) = (queried(sim.now), queried(sim.now - millis(86_400_123)));
     assert_eq!(first, second);
-    assert_eq!(first.last().map(|(after, _)| *after), Some(60_000), "the last query is at the end of the pause");
+    assert_eq!(first.last().map(|(after, _)| *after), Some(secs(60)), "the last query is at the end of the pause");
     assert!(first.iter().any(|(_, query)| query.contains("m4")), "the control group is also queried");
 }
 

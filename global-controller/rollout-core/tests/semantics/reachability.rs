@@ -4,7 +4,7 @@
 use crds::{Phase, ReportOutcome};
 use rollout_core::Reachability;
 
-use crate::simulation::{Simulation, Spec};
+use crate::simulation::{Simulation, Spec, secs};
 
 /// Returns four members. m01 and m02 are assigned Apply, and the other two are observed.
 fn two_applying() -> Simulation {
@@ -70,7 +70,7 @@ fn rule_37_member_reconnecting_after_its_deadline_is_evaluated_by_its_report() {
                 assignments.into_iter().find(|assignment| assignment.starts_with("Rollback"))
             };
             assert_eq!(find_rollback(sim.decide_commands()), None, "the first heartbeat carries no health information");
-            assert_eq!(sim.wake_at, Some(sim.now + 15_000));
+            assert_eq!(sim.wake_at, Some(sim.now + secs(15)));
             sim.advance(14);
             sim.send_report("m01", outcome);
             assert_eq!(find_rollback(sim.decide_commands()), None);

@@ -2,7 +2,7 @@
 //! rejected revision is never reported as rolled back.
 
 use crds::{ActionKind, Phase};
-use rollout_core::Reachability;
+use rollout_core::{Reachability, TimeDelta};
 
 use crate::simulation::{Simulation, Spec, images};
 
@@ -103,7 +103,7 @@ fn rule_51_retained_states_expire_and_belong_to_their_objects() {
     sim.edit(|spec| spec.workload = Some(workload.to_owned()));
     sim.decide();
     assert!(sim.state.members.values().all(|record| record.previous().is_none()));
-    let expired_after = |days: i64| sim.claims.retained.expired(sim.now + days * 86_400_000).count();
+    let expired_after = |days: i64| sim.claims.retained.expired(sim.now + TimeDelta::from_days(days)).count();
     assert_eq!((expired_after(6), expired_after(7)), (0, 2));
 }
 

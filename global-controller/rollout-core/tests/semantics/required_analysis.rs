@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crds::{ActionKind, Intent, Phase, QueryResult, ReportOutcome, Verdict};
 use rollout_core::{
-    AnalysisTemplate, Policy, Problem, Reachability, RequiredAnalysis, preview, resolve_policy_analysis,
+    AnalysisTemplate, Policy, Problem, Reachability, RequiredAnalysis, RunNumber, preview, resolve_policy_analysis,
 };
 
 use crate::simulation::metrics::{configured, single_value};
@@ -211,7 +211,10 @@ fn rule_76_later_runs_do_not_displace_an_unverified_one() {
     for tag in 3..12 {
         sim.release_image(&format!("v{tag}"));
     }
-    assert!(sim.state.runs.iter().any(|run| run.number == 1), "the run is kept while its members are measured");
+    assert!(
+        sim.state.runs.iter().any(|run| run.number == RunNumber::new(1)),
+        "the run is kept while its members are measured"
+    );
 }
 
 #[test]

@@ -42,7 +42,7 @@ fn rule_43_lower_generation_holds_until_a_user_accepts_the_hub() {
         (Phase::Succeeded, vec!["shop:v2".to_owned(); 2]),
         "the restored spec supersedes the run"
     );
-    assert_eq!(sim.state.header.runs_started, 3);
+    assert_eq!(sim.runs_started(), 3);
 }
 
 #[test]
@@ -227,7 +227,7 @@ fn rule_43_new_abort_rolls_back_while_the_hub_is_on_hold() {
     sim.run_to_completion();
     assert!(sim.outcome_of(&abort).starts_with("Applied"), "{}", sim.outcome_of(&abort));
     assert_eq!((sim.reason(), sim.running_images()), ("HubRestored", vec!["shop:v2".to_owned(); 2]));
-    assert_eq!((&sim.state.run().unwrap().phase, sim.state.header.runs_started), (&RunPhase::RolledBack, 2));
+    assert_eq!((&sim.state.run().unwrap().phase, sim.runs_started()), (&RunPhase::RolledBack, 2));
 }
 
 #[test]

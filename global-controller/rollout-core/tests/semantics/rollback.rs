@@ -134,7 +134,7 @@ fn rule_29_quarantined_revision_is_never_rolled_out_again() {
     sim.settle();
     sim.edit(|spec| spec.image = Some("v3".to_owned()));
     sim.run_to_completion();
-    assert_eq!((sim.phase(), sim.state.header.runs_started), (Phase::Succeeded, 2));
+    assert_eq!((sim.phase(), sim.runs_started()), (Phase::Succeeded, 2));
     sim.edit(|spec| spec.image = Some("bad".to_owned()));
     assert_eq!(
         sim.run_to_completion(),

@@ -4,7 +4,7 @@ use crds::{Phase, ReportOutcome};
 use rollout_core::Reachability;
 
 use crate::rollback::two_of_three_failed;
-use crate::simulation::{Simulation, images};
+use crate::simulation::{Simulation, images, millis, secs};
 
 #[test]
 fn rule_30_incomplete_rollback_fails_names_the_members_and_keeps_their_previous_states() {
@@ -15,10 +15,10 @@ fn rule_30_incomplete_rollback_fails_names_the_members_and_keeps_their_previous_
     }
     sim.send_report_with_message("m02", ReportOutcome::Progressing, "0 of 2 pods");
     sim.decide();
-    assert_eq!((sim.reason(), sim.wake_at), ("Rollback", Some(sim.now + 30_000)));
-    sim.now += 29_999;
+    assert_eq!((sim.reason(), sim.wake_at), ("Rollback", Some(sim.now + secs(30))));
+    sim.now += millis(29_999);
     assert_eq!(sim.decide(), [""; 0]);
-    sim.now += 1;
+    sim.now += millis(1);
     assert_eq!(
         sim.decide(),
         ["Warning RollbackIncomplete: Rollback of run 1 incomplete on cluster m02; 2 rolled back"]

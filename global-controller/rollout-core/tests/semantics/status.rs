@@ -3,7 +3,7 @@
 use crds::{Phase, ReportOutcome};
 use rollout_core::{ConditionSummary, MAX_CLUSTERS_IN_STATUS, Reachability};
 
-use crate::simulation::{START, Simulation, Spec};
+use crate::simulation::{START, Simulation, Spec, secs};
 
 /// Returns the type, status and reason of each condition.
 fn conditions(sim: &Simulation) -> Vec<String> {
@@ -173,16 +173,16 @@ fn status_has_run_step_weight_and_times() {
     let status = sim.summary().status;
     assert_eq!((status.observed_generation, status.run, status.step, status.weight), (1, 1, 1, 25));
     assert_eq!((status.step_summary.as_str(), status.healthy_summary.as_str()), ("1/3", "1/4"));
-    assert_eq!(status.started_at, Some(crds::time_from_millis(START)));
+    assert_eq!(status.started_at, Some(START.to_time()));
     let waiting = status.waiting_on.unwrap();
     assert_eq!(waiting.reason.as_str(), "Pause");
     assert_eq!(waiting.message, "Step paused until 2026-01-01T00:01:00Z: 1 cluster healthy");
-    assert_eq!(waiting.until, Some(crds::time_from_millis(START + 60_000)));
+    assert_eq!(waiting.until, Some((START + secs(60)).to_time()));
     sim.run_to_completion();
     let status = sim.summary().status;
     assert_eq!((status.step, status.weight, status.step_summary.as_str()), (3, 100, "3/3"));
     assert_eq!((status.waiting_on, status.healthy_summary.as_str()), (None, "4/4"));
-    assert_eq!(status.finished_at, Some(crds::time_from_millis(START + 240_000)));
+    assert_eq!(status.finished_at, Some((START + secs(240)).to_time()));
     assert_eq!(status.clusters, []);
 }
 

@@ -3,7 +3,7 @@
 use crds::{ActionKind, ReportOutcome};
 use rollout_core::{RunPhase, preview};
 
-use crate::simulation::{Simulation, Spec};
+use crate::simulation::{Simulation, Spec, millis, secs};
 
 /// Returns the number of updated members after each step, including the implicit final step.
 fn wave_ends(count: usize, steps: &str) -> Vec<usize> {
@@ -85,10 +85,10 @@ fn rule_09_pause_starts_when_the_wave_is_healthy_and_is_exact_to_the_millisecond
         sim.decide(),
         ["Normal PauseStarted: Pause started with 2 clusters healthy: lasts 5m, until 2026-01-01T00:06:40Z"]
     );
-    assert_eq!(sim.wake_at, Some(sim.now + 300_000));
-    sim.now += 299_999;
+    assert_eq!(sim.wake_at, Some(sim.now + secs(300)));
+    sim.now += millis(299_999);
     assert_eq!(sim.decide(), [""; 0]);
-    sim.now += 1;
+    sim.now += millis(1);
     assert_eq!(sim.decide_commands(), ["Observe m3: run 1 v2"]);
 }
 
@@ -147,7 +147,7 @@ fn rule_10_soak_seconds_overrides_the_default() {
         let mut sim = Simulation::new(spec, &["m1"]);
         sim.run_to_completion();
         let run = sim.state.run().unwrap();
-        assert_eq!(run.finished_at.map(|at| (at - run.started_at) / 1000), Some(end), "with a soak of {soak:?}");
+        assert_eq!(run.finished_at.map(|at| (at - run.started_at).as_secs()), Some(end), "with a soak of {soak:?}");
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crds::{Phase, ReportOutcome};
 
-use crate::simulation::{START, Simulation, Spec};
+use crate::simulation::{START, Simulation, Spec, millis, secs};
 
 /// Returns two members with manual rollback. m1 is assigned Apply.
 fn applying(deadline_seconds: Option<i64>) -> Simulation {
@@ -19,13 +19,13 @@ fn applying(deadline_seconds: Option<i64>) -> Simulation {
 fn rule_39_decision_time_is_monotonic() {
     let mut sim = Simulation::in_first_pause();
     let decided_at = sim.state.header.decided_at;
-    sim.now = START - 3_600_000;
+    sim.now = START - secs(3_600);
     sim.edit(|spec| spec.paused = true);
     sim.decide();
     assert_eq!(sim.state.header.decided_at, decided_at);
     sim.edit(|spec| spec.paused = false);
     sim.decide();
-    assert_eq!(sim.wake_at, Some(decided_at + 60_000), "a clock that is an hour behind does not extend the pause");
+    assert_eq!(sim.wake_at, Some(decided_at + secs(60)), "a clock that is an hour behind does not extend the pause");
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn rule_39_no_op_decision_is_not_counted() {
     assert_eq!((sim.state.header.decisions, sim.state.header.decided_at), (decisions, decided_at));
     sim.advance(1);
     sim.decide();
-    assert_eq!((sim.state.header.decisions, sim.state.header.decided_at), (decisions + 1, START + 60_000));
+    assert_eq!((sim.state.header.decisions, sim.state.header.decided_at), (decisions + 1, START + secs(60)));
 }
 
 #[test]
@@ -45,10 +45,10 @@ fn rule_32_member_past_its_deadline_holds_the_run_until_healthy_in_manual_mode()
     let mut sim = applying(Some(30));
     sim.send_report_with_message("m1", ReportOutcome::Progressing, "1 of 2 pods");
     sim.decide();
-    assert_eq!(sim.wake_at, Some(START + 30_000));
-    sim.now += 29_999;
+    assert_eq!(sim.wake_at, Some(START + secs(30)));
+    sim.now += millis(29_999);
     assert_eq!((sim.decide(), sim.reason()), (vec![], "MemberHealth"));
-    sim.now += 1;
+    sim.now += millis(1);
     assert_eq!(
         sim.decide(),
         [
@@ -67,10 +67,10 @@ fn rule_32_member_past_its_deadline_holds_the_run_until_healthy_in_manual_mode()
 #[test]
 fn rule_28_deadline_defaults_to_600_seconds_and_changes_apply_immediately() {
     let mut sim = applying(None);
-    assert_eq!(sim.wake_at, Some(START + 600_000));
+    assert_eq!(sim.wake_at, Some(START + secs(600)));
     sim.edit(|spec| spec.deadline_seconds = Some(900));
     sim.decide();
-    assert_eq!(sim.wake_at, Some(START + 900_000));
+    assert_eq!(sim.wake_at, Some(START + secs(900)));
     sim.advance(60);
     sim.edit(|spec| spec.deadline_seconds = Some(60));
     sim.decide();
@@ -86,7 +86,7 @@ fn rule_32_new_payload_ends_a_deadline_hold_in_manual_mode() {
     assert_eq!(sim.decide_commands(), ["Observe m1: run 2 v3, previous v1"]);
     sim.send_report("m1", ReportOutcome::Observed);
     assert_eq!(sim.decide_commands(), ["Apply m1: run 2 v3 over v1, previous v1"]);
-    assert_eq!(sim.wake_at, Some(sim.now + 30_000), "the new run has its own deadline");
+    assert_eq!(sim.wake_at, Some(sim.now + secs(30)), "the new run has its own deadline");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use crds::{ClusterScopeRollout, IntOrPercent};
 use rollout_core::{Problem, Rollout, Weight, validate};
 
-use crate::simulation::Spec;
+use crate::simulation::{Spec, secs};
 
 /// A reference manifest that must remain valid verbatim.
 const FRAGMENT: &str = r#"
@@ -63,7 +63,7 @@ fn rule_10_and_12_defaults_match_the_rules() {
 fn metadata_is_copied() {
     let rollout = Spec::new(&["m1"], "[{setWeight: 100}]").validate().unwrap();
     assert_eq!((rollout.name.as_str(), rollout.uid.as_str(), rollout.generation), ("checkout", "11e8-b0a7", 1));
-    assert_eq!(rollout.created_at, crate::simulation::START - 60_000);
+    assert_eq!(rollout.created_at, crate::simulation::START - secs(60));
 }
 
 #[test]

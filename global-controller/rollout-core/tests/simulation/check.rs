@@ -5,16 +5,16 @@ use std::collections::BTreeSet;
 use crds::{Intent, RolloutAssignmentSpec};
 use rollout_core::{
     AlertKind, AlertRule, Cause, Clock, Command, Decision, DesiredState, GateId, Inputs, MAX_CLUSTERS_IN_STATUS,
-    MIN_BATCH_SIZE, MemberPhase, Millis, RolloutState, Run, RunPhase, SampleKey, Summary, decide, is_recovering,
-    lint_decision, summarize, waiting_on,
+    MIN_BATCH_SIZE, MemberPhase, RolloutState, Run, RunPhase, SampleKey, Summary, TimeDelta, Timestamp, decide,
+    is_recovering, lint_decision, summarize, waiting_on,
 };
 
-use super::Simulation;
+use super::{Simulation, millis, secs};
 
 /// Maximum length of a message in the CRD schema.
 const MAX_MESSAGE_CHARS: usize = 1024;
 /// Two months: longer than the longest pause.
-const LONG_MILLIS: Millis = 60 * 86_400_000;
+const LONG_TIME: TimeDelta = TimeDelta::from_days(60);
 
 impl Simulation {
     pub fn check(&self, decision: &Decision) {
@@ -66,7 +66,7 @@ impl Simulation {
             "the controller would detect a rewound store"
         );
         let (now, decided_at) = (decision.state.header.decided_at, self.state.header.decided_at);
-        assert!(now >= decided_at, "decision time decreased from {decided_at} to {now}");
+        assert!(now >= decided_at, "decision time decreased from {decided_at:?} to {now:?}");
     }
 
     /// Checks that Apply is assigned only to reachable members. The linter checks admission and the numeric limits.
@@ -166,7 +166,7 @@ impl Simulation {
             let waived_before = match sample.verdict {
                 _ if key.metric == rollout_core::MEAN_DURATION => after.gating.waivers.duration.0,
                 crds::Verdict::NoData => after.gating.waivers.traffic.0,
-                _ => 0,
+                _ => None,
             };
             let is_waived = record.is_some_and(|record| record.assigned_at < waived_before);
             assert!(passed || is_waived, "advanced although {key} is {sample:?}");
@@ -269,7 +269,7 @@ impl Simulation {
             assert!(!counts, "advanced although {alert:?} is firing");
         }
         if let Some(watchdog) = &rule.watchdog {
-            let fresh = |received_at: i64| received_at + i64::from(watchdog.timeout_seconds) * 1000 > self.now;
+            let fresh = |received_at: Timestamp| received_at + secs(watchdog.timeout_seconds.into()) > self.now;
             let in_effect =
                 firing.iter().any(|alert| is_watchdog(&alert.labels["alertname"]) && fresh(alert.received_at));
             assert!(in_effect, "advanced although the watchdog alert is missing");
@@ -304,7 +304,7 @@ impl Simulation {
             inputs.apply_commands(&observations, crds::Fence { epoch: self.epoch, generation: self.generation + 1 });
         }
         let now = self.now.max(decision.state.header.decided_at);
-        let last = decision.wake_at.map_or(now + LONG_MILLIS, |at| at - 1);
+        let last = decision.wake_at.map_or(now + LONG_TIME, |at| at - millis(1));
         assert!(last >= now, "wake_at is in the past");
         for at in [self.now, now, now + (last - now) / 2, last] {
             let mut repeated = decide(&decision.state, &Inputs { now: at, ..inputs.clone() });
@@ -315,16 +315,20 @@ impl Simulation {
                 repeated.commands,
                 [],
                 "not idempotent after {} ms, following {:#?}",
-                at - now,
+                (at - now).as_millis(),
                 self.render(&decision.commands)
             );
             assert!(
                 repeated.state == decision.state,
                 "not idempotent after {} ms: {}",
-                at - now,
+                (at - now).as_millis(),
                 first_difference(&decision.state, &repeated.state)
             );
-            assert!(!repeated.has_more && repeated.changed_members.is_empty(), "not idempotent after {} ms", at - now);
+            assert!(
+                !repeated.has_more && repeated.changed_members.is_empty(),
+                "not idempotent after {} ms",
+                (at - now).as_millis()
+            );
         }
     }
 

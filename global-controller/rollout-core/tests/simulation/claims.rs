@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use rollout_core::{Claim, ClaimTable, Claims, Command, Decision, Target};
+use rollout_core::{Claim, ClaimTable, Claims, Command, Decision, Target, Timestamp};
 
 use super::{Simulation, render::format_command};
 
@@ -13,7 +13,7 @@ pub fn is_claim_command(command: &Command) -> bool {
 
 /// Returns the claim of another rollout that is older than the one under test.
 pub fn claim_of(rollout: &str) -> Claim {
-    Claim { uid: format!("uid-of-{rollout}"), rollout: rollout.to_owned(), created_at: 0 }
+    Claim { uid: format!("uid-of-{rollout}"), rollout: rollout.to_owned(), created_at: Timestamp::EPOCH }
 }
 
 /// Returns the target of every fixture. See `Spec`.

@@ -1,7 +1,7 @@
 //! Simulates a hub that is restored from an older backup.
 
 use crds::Scopes;
-use rollout_core::{Dependencies, HubInfo, HubMember, HubRestore, Millis, Policies, SpecHash, detect_hub_restore};
+use rollout_core::{Dependencies, HubInfo, HubMember, HubRestore, Policies, SpecHash, Timestamp, detect_hub_restore};
 
 use super::{Simulation, Spec};
 
@@ -15,7 +15,7 @@ pub struct Hub {
     pub replaced: bool,
     pub accepted: u64,
     /// The time at which the restore was detected, and the evidence.
-    pub restored: Option<(Millis, String)>,
+    pub restored: Option<(Timestamp, String)>,
     /// The hub as a member that contains the rollout's objects.
     pub member: Option<HubMember>,
     /// The state of the rollouts in `dependsOn`.

@@ -2,11 +2,11 @@
 
 use crds::{GateMode, QueryResult};
 use rollout_core::{
-    DefaultRate, GateSettings, MeasurementRequest, Millis, PlanPreflight, Sample, SampleKey, Samples, measurements_due,
-    preview,
+    DefaultRate, GateSettings, MeasurementRequest, PlanPreflight, Sample, SampleKey, Samples, Timestamp,
+    measurements_due, preview,
 };
 
-use super::Simulation;
+use super::{Simulation, secs};
 
 /// Returns gate settings without a metrics source.
 pub fn unconfigured(mode: GateMode) -> GateSettings {
@@ -58,7 +58,7 @@ pub fn single_value(value: f64) -> Vec<QueryResult> {
 /// A constant rate of requests to a member.
 #[derive(Clone, Copy, Debug)]
 pub struct Traffic {
-    from: Millis,
+    from: Timestamp,
     per_second: f64,
     failure_rate: f64,
 }
@@ -100,19 +100,19 @@ impl Simulation {
     }
 
     /// Evaluates a default query against the simulated traffic: the exact number of requests in its window.
-    fn count_requests(&self, query: &str, at: Millis) -> Option<QueryResult> {
+    fn count_requests(&self, query: &str, at: Timestamp) -> Option<QueryResult> {
         let (metric, rest) = query.split_once("{cluster=\"")?;
         let (member, window) = rest.split_once("\"}[")?;
-        let window: Millis = window.strip_suffix("s]")?.parse().ok()?;
+        let window: i64 = window.strip_suffix("s]")?.parse().ok()?;
         if self.traffic.is_empty() {
             return None;
         }
         let Some(traffic) = self.traffic.get(member) else { return Some(QueryResult::Values(vec![])) };
         let ends = traffic.iter().skip(1).map(|next| next.from).chain([at]);
-        let requests_in = |(segment, end): (&Traffic, Millis)| {
-            let millis = (end.min(at) - segment.from.max(at - window * 1000)).max(0);
+        let requests_in = |(segment, end): (&Traffic, Timestamp)| {
+            let overlap = end.min(at).saturating_since(segment.from.max(at - secs(window)));
             let fraction = if metric == "good" { 1.0 - segment.failure_rate } else { 1.0 };
-            f64::from(u32::try_from(millis).expect("the window fits in u32")) / 1000.0 * segment.per_second * fraction
+            overlap.as_secs_f64() * segment.per_second * fraction
         };
         Some(QueryResult::Values(vec![traffic.iter().zip(ends).map(requests_in).sum()]))
     }

@@ -30,8 +30,8 @@ use crds::{
 };
 use rollout_core::{
     ActionInfo, Alert, AlertKind, Claims, Command, ConditionSummary, Decision, DesiredState, GateSettings, Inputs, Map,
-    MemberInfo, Millis, Problem, Reachability, ReceivedAlerts, Rollout, RolloutState, SampleKey, Samples, Summary,
-    WaitingOn, alerts, summarize, waiting_on,
+    MemberInfo, Problem, Reachability, ReceivedAlerts, Rollout, RolloutState, SampleKey, Samples, Summary, TimeDelta,
+    Timestamp, WaitingOn, alerts, summarize, waiting_on,
 };
 
 pub use agent::{Agent, images};
@@ -40,7 +40,15 @@ pub use recovery::Backup;
 pub use spec::Spec;
 
 /// The start time of every simulation: 2026-01-01T00:00:00Z.
-pub const START: Millis = 1_767_225_600_000;
+pub const START: Timestamp = Timestamp::from_secs(1_767_225_600);
+
+pub const fn secs(seconds: i64) -> TimeDelta {
+    TimeDelta::from_secs(seconds)
+}
+
+pub const fn millis(millis: i64) -> TimeDelta {
+    TimeDelta::from_millis(millis)
+}
 
 /// Number of decisions after which a run is considered to never settle.
 const MAX_DECISIONS_TO_SETTLE: usize = 200;
@@ -68,8 +76,8 @@ pub struct Simulation {
     pub service: Option<service::Service>,
     pub hub_fresh: bool,
     pub batch_size: usize,
-    pub judging_since: Millis,
-    pub now: Millis,
+    pub judging_since: Timestamp,
+    pub now: Timestamp,
     pub state: RolloutState,
     pub assignments: Map<RolloutAssignment>,
     pub reports: Map<RolloutAssignmentStatus>,
@@ -88,7 +96,7 @@ pub struct Simulation {
     pub hub: hub::Hub,
     /// The status most recently written to the hub.
     pub status: ClusterScopeRolloutStatus,
-    pub wake_at: Option<Millis>,
+    pub wake_at: Option<Timestamp>,
     /// Whether the last decision left more changes than fit in one transaction.
     pub more: bool,
     /// The notifications of the committed decisions.
@@ -118,7 +126,7 @@ impl Simulation {
             service: None,
             hub_fresh: true,
             batch_size: rollout_core::MIN_BATCH_SIZE,
-            judging_since: 0,
+            judging_since: Timestamp::EPOCH,
             now: START,
             state: RolloutState::new("checkout", "11e8-b0a7"),
             assignments: Map::new(),
@@ -311,7 +319,12 @@ impl Simulation {
     // Time.
 
     pub fn advance(&mut self, seconds: i64) {
-        self.now += seconds * 1000;
+        self.now += secs(seconds);
+    }
+
+    /// Returns the number of runs that have started.
+    pub fn runs_started(&self) -> i64 {
+        self.state.header.runs_started.get()
     }
 
     // Decisions.

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use crds::{ClusterSelector, Intent};
-use rollout_core::{ClosedPeriod, Millis, Policy};
+use rollout_core::{ClosedPeriod, Policy, Timestamp};
 
-use super::{START, Simulation};
+use super::{START, Simulation, secs};
 
 /// Returns a policy that selects everything and requires nothing.
 pub fn policy(name: &str) -> Policy {
@@ -15,8 +15,8 @@ pub fn policy(name: &str) -> Policy {
 /// Returns a policy that is closed in these periods, given in seconds since [`START`].
 pub fn closed(name: &str, periods: &[(i64, i64)]) -> Policy {
     let period = |(start, end): &(i64, i64)| ClosedPeriod {
-        start: START + start * 1000,
-        end: START + end * 1000,
+        start: START + secs(*start),
+        end: START + secs(*end),
         description: String::new(),
     };
     Policy { closed: periods.iter().map(period).collect(), ..policy(name) }
@@ -24,7 +24,7 @@ pub fn closed(name: &str, periods: &[(i64, i64)]) -> Policy {
 
 /// Returns a freeze named `freeze` that selects everything and never ends.
 pub fn freeze() -> Policy {
-    let period = ClosedPeriod { start: 0, end: Millis::MAX, description: "incident 42".to_owned() };
+    let period = ClosedPeriod { start: Timestamp::EPOCH, end: Timestamp::MAX, description: "incident 42".to_owned() };
     Policy { closed: vec![period], frozen_by: Some("carol".to_owned()), ..policy("freeze") }
 }
 

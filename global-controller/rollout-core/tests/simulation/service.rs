@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use crds::QueryResult;
-use rollout_core::{DefaultRate, Millis};
+use rollout_core::{DefaultRate, Timestamp};
 
-use super::Simulation;
 use super::metrics::configured;
+use super::{Simulation, secs};
 
 /// The scrape interval in seconds.
 pub const TICK: i64 = 10;
@@ -70,7 +70,7 @@ pub struct Service {
     pub counter: &'static str,
     /// The queries that contain this text are rejected.
     pub rejected: Option<&'static str>,
-    started_at: Millis,
+    started_at: Timestamp,
     /// Each member's totals at the start, and at the end of each tick.
     totals: BTreeMap<String, Vec<Load>>,
     /// Each member's tag, and the elapsed seconds when it got it.
@@ -79,7 +79,7 @@ pub struct Service {
 
 impl Service {
     /// Evaluates a built-in query, or returns `None` for any other.
-    pub fn evaluate(&self, query: &str, at: Millis) -> Option<QueryResult> {
+    pub fn evaluate(&self, query: &str, at: Timestamp) -> Option<QueryResult> {
         let (member, _) = query.split_once("cluster=\"")?.1.split_once("\",namespace=")?;
         if self.rejected.is_some_and(|text| query.contains(text)) {
             return Some(QueryResult::Failed("unsupported".to_owned()));
@@ -88,7 +88,7 @@ impl Service {
             let (_, rest) = text.split_once(prefix)?;
             rest.split(|char: char| !char.is_ascii_digit()).next()?.parse().ok()
         };
-        let read = |seconds, offset: i64| self.increase(member, at - offset * 1000, seconds);
+        let read = |seconds, offset: i64| self.increase(member, at - secs(offset), seconds);
         let mean = |load: Load| load.seconds / load.successful();
         let Some(window) = number_after(query, "}[") else { return Some(QueryResult::Values(Vec::new())) };
         let load = read(window, 0);
@@ -118,16 +118,16 @@ impl Service {
         Some(QueryResult::Values(if has_series { value.into_iter().collect() } else { Vec::new() }))
     }
 
-    fn increase(&self, member: &str, until: Millis, seconds: i64) -> Load {
+    fn increase(&self, member: &str, until: Timestamp, seconds: i64) -> Load {
         let Some(totals) = self.totals.get(member) else { return Load::default() };
-        let total_at = |at: Millis| {
-            let tick = usize::try_from((at - self.started_at) / 1000 / TICK).unwrap_or(0);
+        let total_at = |at: Timestamp| {
+            let tick = usize::try_from((at - self.started_at).as_secs() / TICK).unwrap_or(0);
             totals[tick.min(totals.len() - 1)]
         };
         // Like `increase`, extrapolate from whole scrapes to the range.
         let scraped = (seconds / TICK * TICK).max(TICK);
         let factor = f64::from(u32::try_from(seconds).unwrap()) / f64::from(u32::try_from(scraped).unwrap());
-        Load::default().combine(total_at(until).combine(total_at(until - scraped * 1000), -1.0), factor)
+        Load::default().combine(total_at(until).combine(total_at(until - secs(scraped)), -1.0), factor)
     }
 }
 
@@ -171,7 +171,7 @@ impl Simulation {
 
     fn serve_tick(&mut self, load: &mut impl FnMut(Pods<'_>) -> Load) {
         let service = self.service.as_mut().expect("the service has started");
-        let elapsed = (self.now - service.started_at) / 1000;
+        let elapsed = (self.now - service.started_at).as_secs();
         for (member, agent) in &self.agents {
             let image = agent.live_images.as_ref().and_then(|images| images.get("app"));
             let tag = image.and_then(|image| image.strip_prefix("shop:")).unwrap_or_default();

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crds::{ActionOutcome, RolloutAction, millis_from_time};
+use crds::{ActionOutcome, RolloutAction};
 use kube::ResourceExt as _;
-use rollout_core::ActionInfo;
+use rollout_core::{ActionInfo, Timestamp};
 
 type ByName = BTreeMap<String, Arc<RolloutAction>>;
 
@@ -74,9 +74,9 @@ pub(crate) fn has_outcome(action: &RolloutAction) -> bool {
     action.status.as_ref().is_some_and(|status| status.outcome != ActionOutcome::Pending)
 }
 
-/// Returns the creation time in milliseconds since the Unix epoch, or 0 if it is not set.
-pub(crate) fn created_at(action: &RolloutAction) -> i64 {
-    action.metadata.creation_timestamp.as_ref().map_or(0, millis_from_time)
+/// Returns the creation time, or the epoch if it is not set.
+pub(crate) fn created_at(action: &RolloutAction) -> Timestamp {
+    action.metadata.creation_timestamp.as_ref().map_or(Timestamp::EPOCH, Timestamp::from_time)
 }
 
 #[cfg(test)]

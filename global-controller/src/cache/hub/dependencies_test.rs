@@ -1,6 +1,6 @@
 //! Tests of what a rollout reads of its dependencies, and of when it is notified.
 
-use rollout_core::RolloutState;
+use rollout_core::{RolloutState, RunNumber, Timestamp};
 use serde_json::{Value, json};
 
 use super::*;
@@ -44,7 +44,12 @@ fn rule_60_dependent_is_notified_only_of_what_it_reads() {
     assert!(store(&state).is_empty(), "a decision that accepts nothing");
     let inputs = caches.snapshot("db", &caches.member_facts()).inputs;
     let rollout = inputs.desired.rollout().unwrap();
-    let mut run = rollout_core::Run::new(1, rollout.payload.clone().unwrap(), rollout.pipeline.clone(), 0);
+    let mut run = rollout_core::Run::new(
+        RunNumber::new(1),
+        rollout.payload.clone().unwrap(),
+        rollout.pipeline.clone(),
+        Timestamp::EPOCH,
+    );
     run.acceptance = Some(rollout_core::Acceptance::default());
     state.runs.push(run);
     assert_eq!(store(&state), ["app"]);

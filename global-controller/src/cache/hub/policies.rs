@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crds::{AUTHOR_ANNOTATION, FREEZE_LABEL, RolloutPolicy};
 use kube::ResourceExt as _;
 use kube::api::ObjectMeta;
-use rollout_core::{FieldLimit, JsonSize, Millis, Policies, Policy, Problem, ProblemScope};
+use rollout_core::{FieldLimit, JsonSize, Policies, Policy, Problem, ProblemScope, TimeDelta, Timestamp};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
@@ -20,7 +20,7 @@ use crate::common::clock;
 const SPEC_LIMIT: FieldLimit<'static> =
     FieldLimit { field: "spec", size: JsonSize::kibibytes(64, 1024), fix: "split the policy" };
 /// How far back closed periods are computed. It covers a clock that steps back until the next check.
-const LOOKBACK_MILLIS: Millis = 60_000;
+const LOOKBACK: TimeDelta = TimeDelta::from_mins(1);
 /// Maximum length of a freeze's author in messages.
 const MAX_AUTHOR_CHARS: usize = 256;
 
@@ -35,7 +35,7 @@ pub(crate) struct HubPolicy {
     calendar: Arc<Calendar>,
     analysis: Option<Arc<crds::PolicyAnalysis>>,
     /// The time at which the closed periods were computed.
-    computed_at: Millis,
+    computed_at: Timestamp,
 }
 
 /// The fields that determine what a policy selects.
@@ -73,7 +73,7 @@ impl HubPolicy {
             analysis: object.spec.analysis.map(Arc::new),
             ..Self::default()
         }
-        .extended(clock::now_millis()))
+        .extended(clock::now()))
     }
 
     /// Returns a policy that blocks whatever the unreadable one might select.
@@ -90,16 +90,16 @@ impl HubPolicy {
     }
 
     /// Returns the policy with the closed periods from `now` on.
-    pub fn extended(&self, now: Millis) -> Self {
-        let (closed, horizon) = self.calendar.closed_periods(now - LOOKBACK_MILLIS);
+    pub fn extended(&self, now: Timestamp) -> Self {
+        let (closed, horizon) = self.calendar.closed_periods(now - LOOKBACK);
         let policy = Arc::new(Policy { closed, horizon, ..Policy::clone(&self.policy) });
         Self { policy, computed_at: now, ..self.clone() }
     }
 
     /// Returns whether a week or half the time to the horizon has passed, or the clock has stepped back.
-    fn needs_extension(&self, now: Millis) -> bool {
-        let lifetime = self.policy.horizon.map(|horizon| ((horizon - self.computed_at) / 2).min(7 * DAY));
-        lifetime.is_some_and(|lifetime| !(0..lifetime).contains(&(now - self.computed_at)))
+    fn needs_extension(&self, now: Timestamp) -> bool {
+        let lifetime = self.policy.horizon.map(|horizon| ((horizon - self.computed_at) / 2).min(DAY * 7));
+        lifetime.is_some_and(|lifetime| !(TimeDelta::ZERO..lifetime).contains(&(now - self.computed_at)))
     }
 }
 
@@ -145,7 +145,7 @@ impl PolicyIndex {
     }
 
     /// Returns the policies whose closed periods must be computed again.
-    pub(super) fn due_for_extension(&self, now: Millis) -> Vec<Arc<HubPolicy>> {
+    pub(super) fn due_for_extension(&self, now: Timestamp) -> Vec<Arc<HubPolicy>> {
         self.objects.values().filter(|object| object.needs_extension(now)).cloned().collect()
     }
 

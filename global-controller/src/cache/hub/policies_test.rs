@@ -1,6 +1,6 @@
 //! Tests for reading policies and computing their windows.
 
-use crds::time_from_millis;
+use rollout_core::{TimeDelta, Timestamp};
 use serde_json::{Value, json};
 
 use super::*;
@@ -18,8 +18,8 @@ fn parse(spec: &Value) -> Result<HubPolicy, Problem> {
 }
 
 /// Converts a UTC time in 2027, such as `03-28T01:00`.
-fn at(time: &str) -> Millis {
-    format!("2027-{time}:00Z").parse::<jiff::Timestamp>().unwrap().as_millisecond()
+fn at(time: &str) -> Timestamp {
+    Timestamp::from_millis(format!("2027-{time}:00Z").parse::<jiff::Timestamp>().unwrap().as_millisecond())
 }
 
 fn window(kind: &str, schedule: &str, duration: &str, zone: &str) -> Value {
@@ -34,7 +34,7 @@ fn computed(windows: &[Value], now: &str) -> HubPolicy {
 #[track_caller]
 fn assert_closed(windows: &[Value], now: &str, expected: &str) {
     let policy = computed(windows, now).policy;
-    let time = |millis: Millis| time_from_millis(millis.max(at(now))).0.strftime("%m-%dT%H:%M").to_string();
+    let time = |instant: Timestamp| instant.max(at(now)).to_time().0.strftime("%m-%dT%H:%M").to_string();
     let periods = policy.closed.iter().map(|period| format!("{}/{}", time(period.start), time(period.end)));
     assert_eq!(periods.take(expected.split(' ').count()).collect::<Vec<_>>().join(" "), expected, "{windows:?}");
 }
@@ -87,7 +87,7 @@ fn rule_74_any_allow_window_opens_and_any_deny_window_closes() {
     assert_closed(&windows, "01-01T00:00", "01-01T00:00/01-01T09:00 01-01T10:00/01-01T11:00 01-01T13:00/01-02T09:00");
     assert_eq!(computed(&windows, "01-01T00:00").policy.closed[1].description, "Sale");
     let ended = computed(&[json!({"kind": "Allow", "end": "2027-01-01T11:00:00Z"})], "01-01T00:00").policy;
-    assert_eq!((ended.closed[0].start, ended.closed[0].end, ended.horizon), (at("01-01T11:00"), Millis::MAX, None));
+    assert_eq!((ended.closed[0].start, ended.closed[0].end, ended.horizon), (at("01-01T11:00"), Timestamp::MAX, None));
 }
 
 #[test]
@@ -97,7 +97,8 @@ fn rule_74_periods_are_bounded_and_extended_before_the_horizon() {
         let (now, horizon) = (at("01-01T00:00"), object.policy.horizon.unwrap());
         assert_eq!(object.policy.closed.len(), periods, "{schedule}");
         assert!(object.policy.is_closed_at(horizon));
-        let times = [now - 1, now + 1_800_000, horizon - 1_800_000];
+        let times =
+            [now - TimeDelta::from_millis(1), now + TimeDelta::from_mins(30), horizon - TimeDelta::from_mins(30)];
         assert_eq!(times.map(|time| object.needs_extension(time)), [true, false, true], "{schedule}");
         let mut index = PolicyIndex::default();
         index.put([object.clone()]);

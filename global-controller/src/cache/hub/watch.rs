@@ -63,7 +63,7 @@ pub(crate) async fn run(hub: Arc<SharedHub>, incidents: Arc<Incidents>, client: 
 async fn extend_windows(hub: &SharedHub) {
     loop {
         tokio::time::sleep(WINDOW_CHECK_INTERVAL).await;
-        let now = clock::now_millis();
+        let now = clock::now();
         let due = hub.read().policies.due_for_extension(now);
         if !due.is_empty() {
             let extended = run_blocking(move || due.iter().map(|policy| policy.extended(now)).collect()).await;

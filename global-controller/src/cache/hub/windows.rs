@@ -6,19 +6,19 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use crds::{DeploymentWindow, MAX_DURATION_SECONDS, WindowKind, millis_from_time, time_from_millis};
+use crds::{DeploymentWindow, MAX_DURATION_SECONDS, WindowKind};
 use croner::parser::{CronParser, Seconds};
 use croner::{CronPattern, Weekday};
 use jiff::SignedDuration;
 use jiff::civil::{Date, DateTime};
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
-use rollout_core::{ClosedPeriod, Millis, Problem, ProblemScope};
+use rollout_core::{ClosedPeriod, Problem, ProblemScope, TimeDelta, Timestamp};
 
-const MINUTE: Millis = 60_000;
-const HOUR: Millis = 60 * MINUTE;
-pub(super) const DAY: Millis = 24 * HOUR;
+const MINUTE: TimeDelta = TimeDelta::from_mins(1);
+const HOUR: TimeDelta = TimeDelta::from_hours(1);
+pub(super) const DAY: TimeDelta = TimeDelta::from_days(1);
 /// How far ahead recurring windows are computed. A yearly window always starts within this time.
-const HORIZON: Millis = 400 * DAY;
+const HORIZON: TimeDelta = TimeDelta::from_days(400);
 /// Maximum number of closed periods of a policy: four months of daily windows. More shorten the horizon.
 const MAX_PERIODS: usize = 128;
 /// Number of separate intervals after which the search in one window stops. A daily window stays below it.
@@ -41,7 +41,7 @@ struct Window {
 
 #[derive(Debug)]
 enum Times {
-    Once(Range<Millis>),
+    Once(Range<Timestamp>),
     Recurring(Box<Schedule>),
 }
 
@@ -49,8 +49,8 @@ enum Times {
 struct Schedule {
     pattern: CronPattern,
     /// The start times on a matching day, since midnight and in ascending order.
-    starts: Vec<Millis>,
-    duration: Millis,
+    starts: Vec<TimeDelta>,
+    duration: TimeDelta,
     zone: TimeZone,
 }
 
@@ -66,9 +66,9 @@ impl Calendar {
 
     /// Returns the closed periods from `from` on, and the time up to which they are complete. Without a recurring window,
     /// returns all periods.
-    pub fn closed_periods(&self, from: Millis) -> (Vec<ClosedPeriod>, Option<Millis>) {
+    pub fn closed_periods(&self, from: Timestamp) -> (Vec<ClosedPeriod>, Option<Timestamp>) {
         let is_recurring = self.0.iter().any(|window| matches!(window.times, Times::Recurring(_)));
-        let mut known = if is_recurring { from..from + HORIZON } else { 0..Millis::MAX };
+        let mut known = if is_recurring { from..from + HORIZON } else { Timestamp::EPOCH..Timestamp::MAX };
         let mut intervals = Vec::new();
         for window in &self.0 {
             intervals.push(match &window.times {
@@ -77,7 +77,7 @@ impl Calendar {
             });
         }
         let edges = intervals.iter().flatten().flat_map(|range| [range.start, range.end]);
-        let edges: BTreeSet<Millis> =
+        let edges: BTreeSet<Timestamp> =
             edges.filter(|edge| known.contains(edge)).chain([known.start, known.end]).collect();
         let mut periods: Vec<ClosedPeriod> = Vec::new();
         for (&start, &end) in edges.iter().zip(edges.iter().skip(1)) {
@@ -95,8 +95,8 @@ impl Calendar {
 
     /// Returns the description of a Deny window that is active at `time`, or an empty one if an Allow window is missing.
     /// `intervals` are those of each window.
-    fn describe_if_closed(&self, intervals: &[Vec<Range<Millis>>], time: Millis) -> Option<&str> {
-        let is_active = |ranges: &[Range<Millis>]| {
+    fn describe_if_closed(&self, intervals: &[Vec<Range<Timestamp>>], time: Timestamp) -> Option<&str> {
+        let is_active = |ranges: &[Range<Timestamp>]| {
             ranges.get(ranges.partition_point(|range| range.end <= time)).is_some_and(|range| range.start <= time)
         };
         let of_kind = |kind| self.0.iter().zip(intervals).filter(move |(window, _)| window.kind == kind);
@@ -135,9 +135,10 @@ fn parse_times(window: &DeploymentWindow) -> Result<Times, Problem> {
             (text, duration.0)
         }
         DeploymentWindow { schedule: None, duration: None, time_zone: None, start, end, .. } => {
-            let range = start.as_ref().map_or(0, millis_from_time)..end.as_ref().map_or(Millis::MAX, millis_from_time);
+            let range = start.as_ref().map_or(Timestamp::EPOCH, Timestamp::from_time)
+                ..end.as_ref().map_or(Timestamp::MAX, Timestamp::from_time);
             if range.is_empty() {
-                return Err(problem("end", &time_from_millis(range.end).0.to_string(), "must be after start"));
+                return Err(problem("end", &range.end.to_time().0.to_string(), "must be after start"));
             }
             return Ok(Times::Once(range));
         }
@@ -165,10 +166,10 @@ fn parse_times(window: &DeploymentWindow) -> Result<Times, Problem> {
     let minutes = (0..24 * 60_u32).filter(|minute| {
         matches!((pattern.hour_match(minute / 60), pattern.minute_match(minute % 60)), (Ok(true), Ok(true)))
     });
-    let starts = minutes.map(|minute| Millis::from(minute) * MINUTE).collect();
-    let schedule = Schedule { pattern, starts, duration: seconds * 1000, zone };
+    let starts = minutes.map(|minute| TimeDelta::from_mins(minute.into())).collect();
+    let schedule = Schedule { pattern, starts, duration: TimeDelta::from_secs(seconds), zone };
     // Such a Deny window would protect nothing.
-    if !(0..CALENDAR_CYCLE_DAYS).any(|day| schedule.matches(to_civil(day * DAY).date())) {
+    if !(0..CALENDAR_CYCLE_DAYS).any(|day| schedule.matches(to_civil(Timestamp::EPOCH + DAY * day).date())) {
         return Err(problem("schedule", text, "must match a date that exists; correct the day or the month"));
     }
     Ok(Times::Recurring(Box::new(schedule)))
@@ -187,13 +188,15 @@ impl Schedule {
 
     /// Returns the intervals in which the window is active during `known`, in ascending order and without overlaps. If
     /// there are too many, shortens `known`.
-    fn intervals(&self, known: &mut Range<Millis>) -> Vec<Range<Millis>> {
-        let from_start = |start: &Millis| *start..start + self.duration;
+    fn intervals(&self, known: &mut Range<Timestamp>) -> Vec<Range<Timestamp>> {
+        let from_start = |start: &Timestamp| *start..*start + self.duration;
         let (mut daily, mut intervals) = (Vec::new(), Vec::new());
-        merge(&mut daily, self.starts.iter().map(from_start));
+        merge(&mut daily, self.starts.iter().map(|start| *start..*start + self.duration));
         // Local time differs from UTC by less than a day.
-        let days = (known.start - self.duration) / DAY - 1..=known.end / DAY + 1;
-        for midnight in days.map(|day| day * DAY).filter(|midnight| self.matches(to_civil(*midnight).date())) {
+        let days = day_number(known.start - self.duration) - 1..=day_number(known.end) + 1;
+        for midnight in
+            days.map(|day| Timestamp::EPOCH + DAY * day).filter(|midnight| self.matches(to_civil(*midnight).date()))
+        {
             let ranges: Vec<_> = match [midnight, midnight + DAY - MINUTE].map(|local| self.offset_at(local)) {
                 [first @ AmbiguousOffset::Unambiguous { offset }, last] if first == last => {
                     let midnight = to_instant(midnight, offset);
@@ -212,21 +215,21 @@ impl Schedule {
 
     /// Returns the starts on a day on which the clocks change. As in cron, a fixed time occurs exactly once, and a
     /// schedule that repeats at least hourly keeps its interval.
-    fn starts_on_transition_day(&self, midnight: Millis) -> BTreeSet<Millis> {
+    fn starts_on_transition_day(&self, midnight: Timestamp) -> BTreeSet<Timestamp> {
         let mut instants = BTreeSet::new();
         for start in &self.starts {
-            let local = midnight + start;
+            let local = midnight + *start;
             match self.offset_at(local) {
                 AmbiguousOffset::Unambiguous { offset } => instants.extend([to_instant(local, offset)]),
                 // Another start has the instant that this one would have had.
                 AmbiguousOffset::Gap { before, after }
-                    if self.starts.contains(&(start + to_instant(local, before) - to_instant(local, after))) => {}
+                    if self.starts.contains(&(*start + (to_instant(local, before) - to_instant(local, after)))) => {}
                 AmbiguousOffset::Gap { after, .. } => {
-                    let change = self.zone.following(time_from_millis(to_instant(local, after)).0).next();
-                    instants.extend(change.map(|change| change.timestamp().as_millisecond()));
+                    let change = self.zone.following(to_instant(local, after).to_time().0).next();
+                    instants.extend(change.map(|change| Timestamp::from_millis(change.timestamp().as_millisecond())));
                 }
                 AmbiguousOffset::Fold { before, after } => {
-                    let repeats = self.starts.iter().any(|other| (1..=HOUR).contains(&(other - start).abs()));
+                    let repeats = self.starts.iter().any(|other| other != start && (*other - *start).abs() <= HOUR);
                     instants.insert(to_instant(local, before));
                     instants.extend(repeats.then(|| to_instant(local, after)));
                 }
@@ -235,22 +238,27 @@ impl Schedule {
         instants
     }
 
-    fn offset_at(&self, local: Millis) -> AmbiguousOffset {
+    fn offset_at(&self, local: Timestamp) -> AmbiguousOffset {
         self.zone.to_ambiguous_timestamp(to_civil(local)).offset()
     }
 }
 
-/// Converts a local time, in milliseconds since 1970 on the local calendar, to a date and time.
-fn to_civil(local: Millis) -> DateTime {
-    Offset::UTC.to_datetime(time_from_millis(local).0)
+/// Returns the number of whole days since 1970.
+fn day_number(time: Timestamp) -> i64 {
+    time.as_secs() / DAY.as_secs()
 }
 
-fn to_instant(local: Millis, offset: Offset) -> Millis {
-    local - Millis::from(offset.seconds()) * 1000
+/// Converts a local time, counted from 1970 on the local calendar, to a date and time.
+fn to_civil(local: Timestamp) -> DateTime {
+    Offset::UTC.to_datetime(local.to_time().0)
+}
+
+fn to_instant(local: Timestamp, offset: Offset) -> Timestamp {
+    local - TimeDelta::from_secs(offset.seconds().into())
 }
 
 /// Appends ranges in ascending order, and joins those that overlap or touch.
-fn merge(merged: &mut Vec<Range<Millis>>, ranges: impl Iterator<Item = Range<Millis>>) {
+fn merge<T: Copy + Ord>(merged: &mut Vec<Range<T>>, ranges: impl Iterator<Item = Range<T>>) {
     for range in ranges {
         match merged.last_mut() {
             Some(last) if range.start <= last.end => last.end = last.end.max(range.end),

@@ -124,6 +124,8 @@ impl ClaimIndex {
 
 #[cfg(test)]
 mod tests {
+    use rollout_core::Timestamp;
+
     use super::*;
 
     fn target(name: &str) -> Target {
@@ -131,7 +133,7 @@ mod tests {
     }
 
     fn claim(uid: &str) -> Claim {
-        Claim { uid: uid.to_owned(), rollout: format!("{uid}-name"), created_at: 7 }
+        Claim { uid: uid.to_owned(), rollout: format!("{uid}-name"), created_at: Timestamp::from_millis(7) }
     }
 
     fn take(index: &mut ClaimIndex, uid: &str, member: &str, target: &Target) {

@@ -120,7 +120,7 @@ async fn apply_watch_events(mirror: &SharedMirror, mut loaded: InitialLoad) -> b
 
 #[cfg(test)]
 mod tests {
-    use rollout_core::ReceivedAlert;
+    use rollout_core::{ReceivedAlert, Timestamp};
     use serde_json::json;
     use store::Op;
 
@@ -136,9 +136,9 @@ mod tests {
         let store = open_leader(dir.path()).await;
         let alert = ReceivedAlert {
             labels: [("alertname".to_owned(), "a".to_owned())].into(),
-            starts_at: 1,
+            starts_at: Timestamp::from_millis(1),
             ended_at: None,
-            received_at: 1,
+            received_at: Timestamp::from_millis(1),
         };
         let fence = json!({"epoch": 6, "generation": 1});
         let assignment = crds::RolloutAssignment::new(

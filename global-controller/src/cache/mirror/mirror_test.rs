@@ -3,7 +3,7 @@ use crds::{
     AssignedRollout, AssignedWorkload, Fence, IfMissing, Intent, OnDeadline, OnDrift, Payload, ReportOutcome, Revision,
     WorkloadKind, WorkloadPayload,
 };
-use rollout_core::{MemberPhase, MemberRecord, RunHistoryEntry};
+use rollout_core::{MemberPhase, MemberRecord, RunHistoryEntry, RunId, RunNumber, Timestamp};
 
 use super::*;
 use crate::common::keys;
@@ -90,10 +90,10 @@ fn deleted_keys_leave_no_entries() {
     };
     let payload = Payload::from(workload);
     let past_run = RunHistoryEntry {
-        number: 1,
+        number: RunNumber::new(1),
         revision: revision.clone(),
         generation: 1,
-        started_at: 1,
+        started_at: Timestamp::from_millis(1),
         finished_at: None,
         outcome: None,
         reason: String::new(),
@@ -108,7 +108,7 @@ fn deleted_keys_leave_no_entries() {
     mirror.apply(&delete(keys::payload("u", &revision)), 2);
     mirror.apply(&delete(keys::history("u")), 2);
     assert_eq!(mirror.rollout("u").unwrap().state.history, rollout_core::History::default());
-    mirror.apply(&put(keys::member("u", "m"), &MemberRecord::new(1)), 1);
+    mirror.apply(&put(keys::member("u", "m"), &MemberRecord::new(RunId::starting_with(RunNumber::new(1)))), 1);
     mirror.apply(&put(keys::assignment("m", "r"), &spec("u")), 1);
     mirror.apply(&put(keys::report("m", "r"), &report), 2);
     mirror.apply(&put(keys::info("m"), &AgentInfo::default()), 3);

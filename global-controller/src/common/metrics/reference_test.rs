@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crds::ClusterScopeRolloutStatus;
+use rollout_core::{RunNumber, Timestamp};
 use serde_json::json;
 
 use super::*;
@@ -29,13 +30,18 @@ fn populated_metrics() -> Metrics {
         "gate": {"verdict": "Pass", "message": ""}, "waitingOn": {"reason": "Pause", "message": ""},
     });
     let status = serde_json::from_value(status).unwrap();
-    metrics.rollouts.record_status("checkout", &ClusterScopeRolloutStatus::default(), &status, 60_000);
+    metrics.rollouts.record_status(
+        "checkout",
+        &ClusterScopeRolloutStatus::default(),
+        &status,
+        Timestamp::from_secs(60),
+    );
     let run = |outcome| rollout_core::RunHistoryEntry {
-        number: 1,
+        number: RunNumber::new(1),
         revision: crds::Revision("7a".into()),
         generation: 1,
-        started_at: 0,
-        finished_at: Some(60_000),
+        started_at: Timestamp::EPOCH,
+        finished_at: Some(Timestamp::from_secs(60)),
         outcome,
         reason: String::new(),
         expedited_by: None,

@@ -6,10 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Error;
 use std::sync::Arc;
 
-use crds::{
-    ClusterScopeRolloutStatus, Counts, Phase, Reason, Revision, RunOutcome, StagePhase, StageStatus, Verdict,
-    millis_from_time,
-};
+use crds::{ClusterScopeRolloutStatus, Counts, Phase, Reason, Revision, RunOutcome, StagePhase, StageStatus, Verdict};
 use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric as _};
@@ -19,7 +16,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
-use rollout_core::{Millis, RunHistoryEntry};
+use rollout_core::{RunHistoryEntry, TimeDelta, Timestamp};
 
 /// Maximum number of rollouts with metrics. Each has about 50 series and 3 per stage, and further rollouts have none.
 const MAX_ROLLOUTS: usize = 500;
@@ -74,14 +71,14 @@ struct StatusMetrics {
     /// The runs that continue after a later one has started, by number.
     earlier_runs: BTreeMap<i64, EarlierRun>,
     verdict: Option<Verdict>,
-    started_at: Option<Millis>,
+    started_at: Option<Timestamp>,
     /// True if a member became healthy at the revision in this run, or none ever will.
     has_first_healthy: bool,
     /// True if the last wave finished updating in this run, or never will.
     has_last_wave_updated: bool,
     has_ended: bool,
     /// The start time of the step, or `None` if it started under another leader or the run has ended.
-    step_started_at: Option<Millis>,
+    step_started_at: Option<Timestamp>,
 }
 
 /// The times of a run in progress that is no longer the latest.
@@ -90,13 +87,13 @@ struct EarlierRun {
     revision: Option<Revision>,
     /// The stage and the step.
     position: (String, i32),
-    step_started_at: Option<Millis>,
+    step_started_at: Option<Timestamp>,
     /// The start of the run, until its last wave has finished updating.
-    started_at: Option<Millis>,
+    started_at: Option<Timestamp>,
 }
 
-fn whole_seconds(duration: Millis) -> f64 {
-    f64::from(i32::try_from(duration.max(0) / 1000).unwrap_or(i32::MAX))
+fn whole_seconds(duration: TimeDelta) -> f64 {
+    f64::from(i32::try_from(duration.as_secs().max(0)).unwrap_or(i32::MAX))
 }
 
 fn duration_histogram() -> Histogram {
@@ -141,7 +138,7 @@ impl RolloutMetrics {
         name: &str,
         before: &ClusterScopeRolloutStatus,
         after: &ClusterScopeRolloutStatus,
-        now: Millis,
+        now: Timestamp,
     ) {
         let mut statuses = self.lock();
         if !statuses.contains_key(name) && statuses.len() >= MAX_ROLLOUTS {
@@ -149,7 +146,7 @@ impl RolloutMetrics {
         }
         let old = statuses.get(name).cloned().unwrap_or_else(|| StatusMetrics::from_status(before));
         let mut new = StatusMetrics::from_status(after);
-        let seconds_since = |since: Millis| whole_seconds(now - since);
+        let seconds_since = |since: Timestamp| whole_seconds(now - since);
         let labels = || RolloutLabels { rollout: name.to_owned() };
         let is_new_run = old.run != new.run;
         if is_new_run {
@@ -203,7 +200,7 @@ impl RolloutMetrics {
         labels: &RolloutLabels,
         (number, run): (i64, &mut EarlierRun),
         status: &ClusterScopeRolloutStatus,
-        now: Millis,
+        now: Timestamp,
     ) -> bool {
         let current = status.runs.iter().find(|current| current.run == number);
         if current.is_none() && (run.revision.is_none() || run.revision != status.accepted_revision) {
@@ -243,7 +240,7 @@ impl RolloutMetrics {
                 _ => continue,
             };
             let labels = OutcomeLabels { rollout: name.to_owned(), outcome: phase.as_str() };
-            let duration = run.finished_at.map_or(0, |at| at - run.started_at);
+            let duration = run.finished_at.map_or(TimeDelta::ZERO, |at| at - run.started_at);
             self.run_durations.get_or_create(&labels).observe(whole_seconds(duration));
         }
     }
@@ -296,7 +293,7 @@ impl StatusMetrics {
             revision: status.revision.clone(),
             earlier_runs: BTreeMap::new(),
             verdict: status.gate.as_ref().and_then(|gate| gate.verdict),
-            started_at: status.started_at.as_ref().map(millis_from_time),
+            started_at: status.started_at.as_ref().map(Timestamp::from_time),
             has_first_healthy: status.counts.healthy > 0 || status.finished_at.is_some(),
             has_last_wave_updated: false,
             has_ended: status.finished_at.is_some(),
@@ -353,7 +350,7 @@ impl Collector for RolloutMetrics {
         encode_gauge("members_unreachable", help, None, &|status| Some(status.counts.unreachable.into()))?;
         let help = "Unix time at which the latest run started";
         encode_gauge("run_started_timestamp", help, Some(&Unit::Seconds), &|status| {
-            status.started_at.map(|at| at / 1000)
+            status.started_at.map(Timestamp::as_secs)
         })?;
         let help = "1 for the rollout's current phase";
         let mut phases = encoder.encode_descriptor("phase", help, None, MetricType::Gauge)?;
@@ -410,11 +407,12 @@ fn encode_stages(encoder: &mut DescriptorEncoder<'_>, statuses: &BTreeMap<String
 #[cfg(test)]
 mod tests {
     use prometheus_client::encoding::text::encode;
+    use rollout_core::RunNumber;
     use serde_json::{Value, json};
 
     use super::*;
 
-    const START: Millis = 1_767_225_600_000;
+    const START: Timestamp = Timestamp::from_secs(1_767_225_600);
 
     fn status(overrides: &Value) -> ClusterScopeRolloutStatus {
         let mut all = json!({"run": 1, "step": 1, "stepSummary": "1/2", "phase": "Progressing",
@@ -439,7 +437,12 @@ mod tests {
             status(&json!({"run": 2, "revision": "b", "runs": [run]}))
         };
         let record = |seconds: i64, after| {
-            metrics.record_status("r", &ClusterScopeRolloutStatus::default(), &after, START + seconds * 1000);
+            metrics.record_status(
+                "r",
+                &ClusterScopeRolloutStatus::default(),
+                &after,
+                START + TimeDelta::from_secs(seconds),
+            );
             encode_metrics(&metrics)
         };
         record(0, status(&json!({"revision": "a"})));
@@ -478,7 +481,7 @@ mod tests {
         ];
         let mut before = ClusterScopeRolloutStatus::default();
         for (seconds, after) in steps {
-            let now = START + seconds * 1000;
+            let now = START + TimeDelta::from_secs(seconds);
             metrics.record_status("checkout", &before, &after, now);
             // Nothing is counted twice, whether or not the hub watch lags.
             metrics.record_status("checkout", &before, &after, now);
@@ -510,7 +513,7 @@ mod tests {
     fn run_without_healthy_member_has_no_first_member_time() {
         let metrics = RolloutMetrics::default();
         let failed = status(&json!({"phase": "RolledBack", "finishedAt": "2026-01-01T00:10:00Z"}));
-        metrics.record_status("checkout", &status(&json!({})), &failed, START + 600_000);
+        metrics.record_status("checkout", &status(&json!({})), &failed, START + TimeDelta::from_secs(600));
         assert!(!encode_metrics(&metrics).contains("first_member_seconds_count"));
     }
 
@@ -525,7 +528,7 @@ mod tests {
             (900, json!({"phase": "RolledBack", "finishedAt": end})),
         ] {
             let before = ClusterScopeRolloutStatus::default();
-            metrics.record_status("r", &before, &status(&overrides), START + seconds * 1000);
+            metrics.record_status("r", &before, &status(&overrides), START + TimeDelta::from_secs(seconds));
         }
         let all = encode_metrics(&metrics);
         for line in [r#"wave_duration_seconds_count{rollout="r"} 2"#, r#"last_member_seconds_sum{rollout="r"} 60.0"#] {
@@ -541,7 +544,7 @@ mod tests {
             revision: Revision("7a".into()),
             generation: 1,
             started_at: START,
-            finished_at: Some(START + 60_000),
+            finished_at: Some(START + TimeDelta::from_secs(60)),
             outcome,
             reason: String::new(),
             expedited_by: None,
@@ -550,7 +553,11 @@ mod tests {
         };
         let mut before = None;
         for after in [Some(RunOutcome::Succeeded), Some(RunOutcome::Succeeded), None, Some(RunOutcome::RolledBack)] {
-            metrics.record_outcomes("r", &[run(1, before), run(2, None)], &[run(1, after), run(2, None)]);
+            metrics.record_outcomes(
+                "r",
+                &[run(RunNumber::new(1), before), run(RunNumber::new(2), None)],
+                &[run(RunNumber::new(1), after), run(RunNumber::new(2), None)],
+            );
             before = after;
         }
         let all = encode_metrics(&metrics);

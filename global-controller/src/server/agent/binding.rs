@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::{Extension, Json};
 use crds::{BindRequest, Binding, is_dns_label};
 use mtls::{Peer, Role};
-use rollout_core::Millis;
+use rollout_core::{TimeDelta, Timestamp};
 
 use super::ingest::{IngestState, commit_or_reject};
 use super::rate_limit::WriteKind;
@@ -21,10 +21,10 @@ use crate::server::error::ApiError;
 /// How long a request waits for the leader to bind the member. It is well within the agent's timeout of 5s.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(2);
 /// The age at which the sighting of a wrong cluster is written again.
-const RENEW_AFTER_MILLIS: Millis = 10_000;
+const RENEW_AFTER: TimeDelta = TimeDelta::from_secs(10);
 /// The age at which the bound cluster's agent replaces that sighting, because two renewals were missed. Otherwise the
 /// condition would flap while two clusters use the same certificate.
-const EXPIRE_AFTER_MILLIS: Millis = 30_000;
+const EXPIRE_AFTER: TimeDelta = TimeDelta::from_secs(30);
 
 pub(super) async fn bind(
     State((ingest, wakers)): State<(IngestState, Arc<StreamWakers>)>,
@@ -39,7 +39,7 @@ pub(super) async fn bind(
     let mut changes = wakers.subscribe(member);
     if needs_sighting(&ingest, &request, peer.role) {
         ingest.check_rate_limit(member, WriteKind::Sighting)?;
-        let sighting = Sighting { request: request.clone(), at: clock::now_millis() };
+        let sighting = Sighting { request: request.clone(), at: clock::now() };
         commit_or_reject(&ingest.store, Vec::new(), vec![put(keys::sighting(member), &sighting)?]).await?;
     }
     let decided = async { while verdict(&ingest, &request).is_none() && changes.changed().await.is_ok() {} };
@@ -63,14 +63,14 @@ fn needs_sighting(ingest: &IngestState, request: &BindRequest, role: Role) -> bo
         return false;
     }
     let Some(stored) = bindings.sighting(&request.member) else { return true };
-    let age = clock::now_millis() - stored.at;
+    let age = clock::now() - stored.at;
     // Remote agents share one kubeconfig, so their latest sighting is the only one.
     let may_be_copy =
         role == Role::Member && matches!(BindingState::of(bindings, &request.member), BindingState::Changed { .. });
     if stored.request == *request {
-        return may_be_copy && age >= RENEW_AFTER_MILLIS;
+        return may_be_copy && age >= RENEW_AFTER;
     }
-    !may_be_copy || age >= EXPIRE_AFTER_MILLIS
+    !may_be_copy || age >= EXPIRE_AFTER
 }
 
 /// Returns the answer to an agent, or `None` if the leader has yet to decide.
@@ -78,14 +78,14 @@ fn verdict(ingest: &IngestState, request: &BindRequest) -> Option<Result<Binding
     let BindRequest { member, cluster_id, .. } = request;
     let (hub, mirror) = (ingest.hub.read(), ingest.mirror.read());
     let record = mirror.bindings.record(member)?;
-    if hub.member(member).is_some_and(|object| !is_current(Some(record), object, clock::now_millis())) {
+    if hub.member(member).is_some_and(|object| !is_current(Some(record), object, clock::now())) {
         return None;
     }
     if let Some(text) = BindingState::for_agent(Some(record), Some(cluster_id)).mismatch(member) {
         return Some(Err(ApiError::NotBound(text)));
     }
     // A member without an ID may still turn out to be a duplicate.
-    let sighting = Sighting { request: request.clone(), at: 0 };
+    let sighting = Sighting { request: request.clone(), at: Timestamp::EPOCH };
     let is_decided = record_after_sighting(&mirror.bindings, record.clone(), &sighting) == *record;
     is_decided.then(|| Ok(record.binding.clone()))
 }

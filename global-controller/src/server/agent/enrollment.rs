@@ -31,6 +31,7 @@ use k8s_openapi::api::core::v1::ServiceAccount;
 use kube::api::{DeleteParams, ObjectMeta, PostParams, Preconditions};
 use kube::{Api, Client};
 use mtls::{Csr, Peer, Role, buffer_body};
+use rollout_core::TimeDelta;
 use store::{Store, TxnOutcome};
 use tokio::time::timeout;
 
@@ -54,7 +55,7 @@ const MAX_CONCURRENT_ENROLLMENTS: usize = 16;
 /// Maximum attempts to store an enrollment. The leader updates the same record when a member is recreated.
 const MAX_ATTEMPTS: usize = 3;
 /// How long after an enrollment the same key can obtain another certificate without a valid token.
-const REISSUE_WINDOW_MILLIS: i64 = 3_600_000;
+const REISSUE_WINDOW: TimeDelta = TimeDelta::from_hours(1);
 
 /// Maximum length of a remote agent name, which is a pod name.
 const MAX_REMOTE_AGENT_NAME_BYTES: usize = 253;
@@ -235,9 +236,9 @@ impl EnrollmentService {
         let stored = self.store.get(&keys::enrollment(member)).await?;
         let previous =
             stored.as_ref().and_then(|entry| decode::<EnrollmentRecord>(&keys::enrollment(member), &entry.value));
-        let now = clock::now_millis();
+        let now = clock::now();
         if let Some(previous) = previous.as_ref().filter(|previous| previous.key == key_hash)
-            && now.saturating_sub(previous.at) < REISSUE_WINDOW_MILLIS
+            && now.saturating_since(previous.at) < REISSUE_WINDOW
         {
             // The certificate has the original enrollment time, so a revocation that is not stored yet covers it too.
             return Ok(Some(previous.peer(member)));
@@ -266,7 +267,7 @@ impl EnrollmentService {
         };
         // `enrolled_at` distinguishes certificates of different enrollments, so it must increase even if the clock does
         // not.
-        let enrolled_at = current.as_ref().map_or(0, |current| current.enrolled_at + 1).max(now / 1_000);
+        let enrolled_at = current.as_ref().map_or(0, |current| current.enrolled_at + 1).max(now.as_secs());
         // The marker dates the first enrollment of this object.
         let hub_marker = current.filter(|current| current.revoked.is_none()).and_then(|current| current.hub_marker);
         let record = EnrollmentRecord {

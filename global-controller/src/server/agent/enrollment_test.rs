@@ -7,9 +7,10 @@ use axum::http::StatusCode;
 use axum::{Extension, Router};
 use crds::{ENROLLMENT_AUDIENCE, IssuedCertificate};
 use mtls::{Credentials, Peer, Role, create_csr, generate_key};
+use rollout_core::TimeDelta;
 use serde_json::{Value, json};
 
-use super::{MAX_CONCURRENT_ENROLLMENTS, POD_NAME_KEY, REISSUE_WINDOW_MILLIS, enrollment_routes, renewal_routes};
+use super::{MAX_CONCURRENT_ENROLLMENTS, POD_NAME_KEY, REISSUE_WINDOW, enrollment_routes, renewal_routes};
 use crate::common::keys;
 use crate::common::records::{EnrollmentRecord, put};
 use crate::config::IssuerConfig;
@@ -140,7 +141,7 @@ async fn certificate_is_reissued_for_an_hour_to_the_same_key_and_member() {
     );
     assert_eq!(fixture.enroll(MEMBER_PATH, &expired_token, &key(), "m1").await.status, 401);
     assert_eq!(fixture.enroll(MEMBER_PATH, &expired_token, &own_key, "m2").await.status, 401);
-    fixture.edit_record(|record| record.at -= REISSUE_WINDOW_MILLIS + 60_000).await;
+    fixture.edit_record(|record| record.at -= REISSUE_WINDOW + TimeDelta::from_secs(60)).await;
     fixture
         .enroll(MEMBER_PATH, &expired_token, &own_key, "m1")
         .await

@@ -21,7 +21,7 @@ use crate::server::error::ApiError;
 /// assignment.
 pub(super) fn check_epoch(mirror: &SharedMirror, metrics: &Metrics, member: &str, epoch: i64) -> Result<(), ApiError> {
     let was_issued = mirror.read().epoch.is_some_and(|current| epoch <= current);
-    if was_issued || is_plausible_epoch(epoch, clock::now_millis()) {
+    if was_issued || is_plausible_epoch(epoch, clock::now()) {
         return Ok(());
     }
     let earlier_rejections = metrics.epochs_rejected.get_or_create(&MemberLabels::new(member)).inc();
@@ -52,7 +52,7 @@ pub(super) async fn detect_rewind(
     }
     tracing::error!(member, %fence, source, "member has an assignment that the store never issued; it will receive no new assignments");
     metrics.members_ahead.get_or_create(&MemberLabels::new(member)).inc();
-    let record = AheadRecord { store_epoch: epoch, fence, at: clock::now_millis() };
+    let record = AheadRecord { store_epoch: epoch, fence, at: clock::now() };
     let operation = put(keys::ahead(member), &record)?;
     // A conflict means that the epoch was just raised, which supersedes all earlier evidence of a rewind.
     store.txn(None, vec![epoch_unchanged], vec![operation]).await?;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use rollout_core::Timestamp;
 use serde_json::{Value, json};
 use store::Op;
 use tokio::time::Instant;
@@ -16,8 +17,11 @@ use crate::testing::requests::rollout;
 
 fn start_recovery_operations(epoch: i64) -> Vec<Op> {
     vec![
-        put(keys::RECOVERY.to_owned(), &RecoveryRecord { epoch, cause: RecoveryCause::Rebuilt, at: 0, open: true })
-            .unwrap(),
+        put(
+            keys::RECOVERY.to_owned(),
+            &RecoveryRecord { epoch, cause: RecoveryCause::Rebuilt, at: Timestamp::EPOCH, open: true },
+        )
+        .unwrap(),
     ]
 }
 

@@ -12,9 +12,8 @@ use axum::middleware::{self, Next};
 use axum::response::Response;
 use axum::routing::{MethodRouter, post};
 use axum::{Extension, Json};
-use jiff::Timestamp;
 use mtls::{BodyLimiter, BodyLimits, RejectionCounters, buffer_body};
-use rollout_core::{LOST_ALERTS_PREFIX, Millis, ReceivedAlert, ReceivedAlerts};
+use rollout_core::{LOST_ALERTS_PREFIX, ReceivedAlert, ReceivedAlerts, TimeDelta, Timestamp};
 use serde::Deserialize;
 use store::{Op, Store};
 use tokio::sync::Mutex;
@@ -49,11 +48,11 @@ const MAX_FINGERPRINT_LEN: usize = 64;
 /// Number of keys written per transaction. Stays below the store's limit of 100 operations per transaction.
 const BATCH_SIZE: usize = 90;
 /// How long a resolved alert is retained.
-const RESOLVED_RETENTION: Millis = 60 * 60 * 1000;
+const RESOLVED_RETENTION: TimeDelta = TimeDelta::from_hours(1);
 /// How long an alert is retained after it was last received. Longer than any `repeat_interval`.
-const STALE_RETENTION: Millis = 7 * 24 * 60 * 60 * 1000;
+const STALE_RETENTION: TimeDelta = TimeDelta::from_days(7);
 /// Deduplication window, because each Alertmanager replica sends the same alert.
-const DEDUP_WINDOW: Millis = 5_000;
+const DEDUP_WINDOW: TimeDelta = TimeDelta::from_secs(5);
 
 /// The configured credentials, and the [`Authorization`] that reads and caches the token from them.
 type TokenSource = (Credentials, Arc<Authorization>);
@@ -103,16 +102,16 @@ pub(crate) struct Notification {
 struct IncomingAlert {
     status: Status,
     labels: BTreeMap<String, String>,
-    starts_at: Timestamp,
-    ends_at: Timestamp,
+    starts_at: jiff::Timestamp,
+    ends_at: jiff::Timestamp,
     fingerprint: String,
 }
 
 impl IncomingAlert {
     /// Returns `startsAt`, but at most `now`. A start in the future would fail runs that have not begun, and would make
     /// every real notification of the alert a late delivery.
-    fn start_time(&self, now: Millis) -> Millis {
-        self.starts_at.as_millisecond().min(now)
+    fn start_time(&self, now: Timestamp) -> Timestamp {
+        Timestamp::from_millis(self.starts_at.as_millisecond()).min(now)
     }
 }
 
@@ -136,7 +135,7 @@ async fn receive_alerts(
 ) -> Result<StatusCode, ApiError> {
     let Json(Notification { alerts }) = body.map_err(|error| ApiError::Invalid(error.body_text()))?;
     let Webhook { mirror, store, metrics, .. } = &webhook;
-    let (operations, dropped) = alert_operations(mirror.read().alerts(), alerts, clock::now_millis());
+    let (operations, dropped) = alert_operations(mirror.read().alerts(), alerts, clock::now());
     if dropped > 0 {
         metrics.alerts_dropped.inc_by(dropped);
         tracing::warn!(dropped, "dropped alerts that exceed the size or count limit");
@@ -184,7 +183,7 @@ impl Webhook {
 ///
 /// Beyond [`MAX_ALERTS`], resolved alerts are evicted first, and then the oldest of the namespace that has the most. The
 /// loss of a firing alert is recorded, so that the gates that it could have failed do not pass.
-fn alert_operations(stored: &ReceivedAlerts, incoming: Vec<IncomingAlert>, now: Millis) -> (Vec<Op>, u64) {
+fn alert_operations(stored: &ReceivedAlerts, incoming: Vec<IncomingAlert>, now: Timestamp) -> (Vec<Op>, u64) {
     let (losses, mut retained): (BTreeMap<_, _>, BTreeMap<_, _>) = stored
         .iter()
         .filter(|(_, alert)| !is_expired(alert, now))
@@ -225,9 +224,9 @@ fn alert_operations(stored: &ReceivedAlerts, incoming: Vec<IncomingAlert>, now: 
 fn record_losses(
     before: &BTreeMap<String, ReceivedAlert>,
     dropped: &[ReceivedAlert],
-    now: Millis,
+    now: Timestamp,
 ) -> Vec<(String, ReceivedAlert)> {
-    let mut latest: BTreeMap<Option<&str>, Millis> = BTreeMap::new();
+    let mut latest: BTreeMap<Option<&str>, Timestamp> = BTreeMap::new();
     for alert in before.values().chain(dropped).filter(|alert| alert.ended_at.is_none()) {
         let has_room = latest.len() < MAX_LOSS_NAMESPACES || latest.contains_key(&alert.namespace());
         let starts_at = latest.entry(alert.namespace().filter(|_| has_room)).or_insert(alert.starts_at);
@@ -236,7 +235,7 @@ fn record_losses(
     let records = latest.into_iter().map(|(namespace, starts_at)| {
         // The time is part of the key, so that a concurrent request cannot overwrite a later loss.
         let suffix = namespace.map(|namespace| format!("-{}", crds::short_sha256(namespace))).unwrap_or_default();
-        let key = format!("{LOST_ALERTS_PREFIX}{starts_at}{suffix}");
+        let key = format!("{LOST_ALERTS_PREFIX}{}{suffix}", starts_at.as_millis());
         let labels = namespace.map(|name| (ReceivedAlert::NAMESPACE.to_owned(), name.to_owned())).into_iter().collect();
         let loss =
             before.get(&key).cloned().unwrap_or(ReceivedAlert { labels, starts_at, ended_at: None, received_at: now });
@@ -245,11 +244,11 @@ fn record_losses(
     records.collect()
 }
 
-fn to_stored_alert(incoming: IncomingAlert, now: Millis) -> ReceivedAlert {
+fn to_stored_alert(incoming: IncomingAlert, now: Timestamp) -> ReceivedAlert {
     let starts_at = incoming.start_time(now);
     let IncomingAlert { status, mut labels, ends_at, .. } = incoming;
     labels.retain(|_, value| value.len() <= MAX_VALUE_BYTES);
-    let ended_at = (status == Status::Resolved).then(|| ends_at.as_millisecond());
+    let ended_at = (status == Status::Resolved).then(|| Timestamp::from_millis(ends_at.as_millisecond()));
     ReceivedAlert { labels, starts_at, ended_at, received_at: now }
 }
 
@@ -271,7 +270,7 @@ fn should_store(stored: Option<&ReceivedAlert>, alert: &ReceivedAlert) -> bool {
     alert.starts_at >= stored.starts_at && (!is_unchanged || is_repeat_notification)
 }
 
-fn is_expired(alert: &ReceivedAlert, now: Millis) -> bool {
+fn is_expired(alert: &ReceivedAlert, now: Timestamp) -> bool {
     let resolved_expired = alert.ended_at.is_some_and(|_| alert.received_at + RESOLVED_RETENTION < now);
     resolved_expired || alert.received_at + STALE_RETENTION < now
 }
@@ -280,7 +279,7 @@ fn is_expired(alert: &ReceivedAlert, now: Millis) -> bool {
 mod tests {
     use super::*;
 
-    const NOW: Millis = 1_767_323_100_000;
+    const NOW: Timestamp = Timestamp::from_secs(1_767_323_100);
 
     fn incoming(status: &str, fingerprint: &str, starts_at: &str) -> IncomingAlert {
         let body = serde_json::json!({
@@ -290,9 +289,13 @@ mod tests {
         serde_json::from_value(body).unwrap()
     }
 
-    fn stored(pairs: &[(&str, Millis, Option<Millis>)]) -> ReceivedAlerts {
-        let alert =
-            |received_at, ended_at| ReceivedAlert { labels: BTreeMap::new(), starts_at: 0, ended_at, received_at };
+    fn stored(pairs: &[(&str, Timestamp, Option<Timestamp>)]) -> ReceivedAlerts {
+        let alert = |received_at, ended_at| ReceivedAlert {
+            labels: BTreeMap::new(),
+            starts_at: Timestamp::EPOCH,
+            ended_at,
+            received_at,
+        };
         pairs.iter().map(|(name, received_at, ended_at)| ((*name).to_owned(), alert(*received_at, *ended_at))).collect()
     }
 
@@ -315,19 +318,23 @@ mod tests {
         let writes_after = |status: &str, started: &str, later| {
             alert_operations(&received, vec![incoming(status, "7a", started)], NOW + later).0.len()
         };
-        assert_eq!(writes_after("firing", started, 1_000), 0, "duplicate from another Alertmanager");
-        assert_eq!(writes_after("firing", started, 60_000), 1, "repeated notification");
-        assert_eq!(writes_after("resolved", started, 1_000), 1);
-        assert_eq!(writes_after("resolved", "2026-01-02T02:00:00Z", 1_000), 0, "late resolution of an earlier alert");
+        assert_eq!(writes_after("firing", started, TimeDelta::from_secs(1)), 0, "duplicate from another Alertmanager");
+        assert_eq!(writes_after("firing", started, TimeDelta::from_secs(60)), 1, "repeated notification");
+        assert_eq!(writes_after("resolved", started, TimeDelta::from_secs(1)), 1);
+        assert_eq!(
+            writes_after("resolved", "2026-01-02T02:00:00Z", TimeDelta::from_secs(1)),
+            0,
+            "late resolution of an earlier alert"
+        );
         assert!(alert_operations(&ReceivedAlerts::new(), vec![incoming("resolved", "7a", started)], NOW).0.is_empty());
     }
 
     #[test]
     fn resolved_and_stale_alerts_expire() {
         let old = stored(&[
-            ("a", NOW - RESOLVED_RETENTION - 1, Some(1)),
-            ("b", NOW - RESOLVED_RETENTION, Some(1)),
-            ("c", NOW - STALE_RETENTION - 1, None),
+            ("a", NOW - RESOLVED_RETENTION - TimeDelta::from_millis(1), Some(Timestamp::from_millis(1))),
+            ("b", NOW - RESOLVED_RETENTION, Some(Timestamp::from_millis(1))),
+            ("c", NOW - STALE_RETENTION - TimeDelta::from_millis(1), None),
             ("d", NOW - STALE_RETENTION, None),
         ]);
         assert_eq!(
@@ -363,19 +370,21 @@ mod tests {
     #[test]
     fn full_table_stores_a_new_alert_and_records_the_evicted_one() {
         let names: Vec<String> = (0..MAX_ALERTS).map(|number| format!("{number:x}")).collect();
-        let mut full = stored(&names.iter().map(|name| (name.as_str(), NOW - 1, None)).collect::<Vec<_>>());
+        let mut full = stored(
+            &names.iter().map(|name| (name.as_str(), NOW - TimeDelta::from_millis(1), None)).collect::<Vec<_>>(),
+        );
         let receive = |stored: &ReceivedAlerts| {
             let (operations, dropped) =
                 alert_operations(stored, vec![incoming("firing", "fffff", "2026-01-02T03:00:00Z")], NOW);
             (describe_operations(&operations).join(", "), dropped)
         };
         full.insert("lost-0".to_owned(), full["7"].clone());
-        full.get_mut("7").unwrap().received_at -= 1;
+        full.get_mut("7").unwrap().received_at -= TimeDelta::from_millis(1);
         assert_eq!(receive(&full), ("put alerts/fffff, delete alerts/7".to_owned(), 1), "the loss is already recorded");
-        full.get_mut("7").unwrap().starts_at = 5;
+        full.get_mut("7").unwrap().starts_at = Timestamp::from_millis(5);
         let expected = "put alerts/lost-5, put alerts/fffff, delete alerts/7, delete alerts/lost-0";
         assert_eq!(receive(&full), (expected.to_owned(), 1));
-        full.get_mut("8").unwrap().ended_at = Some(1);
+        full.get_mut("8").unwrap().ended_at = Some(Timestamp::from_millis(1));
         assert_eq!(receive(&full), ("put alerts/fffff, delete alerts/8".to_owned(), 0), "a resolved alert is no loss");
     }
 
@@ -383,7 +392,8 @@ mod tests {
     fn start_in_the_future_counts_as_the_time_of_receipt() {
         for status in ["firing", "resolved"] {
             let forged = to_stored_alert(incoming(status, "7a", "2100-01-01T00:00:00Z"), NOW);
-            let real = to_stored_alert(incoming("firing", "7a", "2026-01-02T03:06:00Z"), NOW + 90_000);
+            let real =
+                to_stored_alert(incoming("firing", "7a", "2026-01-02T03:06:00Z"), NOW + TimeDelta::from_secs(90));
             assert_eq!((forged.starts_at, should_store(Some(&forged), &real)), (NOW, true), "{status}");
         }
     }

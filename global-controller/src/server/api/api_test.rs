@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use crds::{DecisionRecord, Payload, Revision, RunOutcome};
-use rollout_core::{RolloutState, RunHistoryEntry};
+use rollout_core::{RolloutState, RunHistoryEntry, RunNumber, TimeDelta};
 use serde_json::{Value, json};
 use store::Op;
 
@@ -61,10 +61,10 @@ fn decision(uid: &str, number: u64, at: u64) -> Op {
 fn finished_run(name: &str, number: i64) -> Op {
     let before = RolloutState::new(name, name);
     let mut after = before.clone();
-    let at = clock::now_millis() - 3_600_000 + number * 60_000;
+    let at = clock::now() - TimeDelta::from_hours(1) + TimeDelta::from_mins(number);
     after.header.decided_at = at;
     after.history.runs.push(RunHistoryEntry {
-        number,
+        number: RunNumber::new(number),
         revision: Revision("7a".into()),
         generation: 1,
         started_at: at,
@@ -222,9 +222,9 @@ async fn latest_decisions_are_sorted_by_time_and_skip_corrupt_records() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn decisions_page_into_the_journal_by_number_despite_clock_skew() {
-    let now = u64::try_from(clock::now_millis()).unwrap();
+    let now = u64::try_from(clock::now().as_millis()).unwrap();
     let older = (1..=3).flat_map(|number| {
-        let record = DecisionRecord { number, run: 1, at: clock::now_millis(), ..DecisionRecord::default() };
+        let record = DecisionRecord { number, run: 1, at: clock::now().as_millis(), ..DecisionRecord::default() };
         history::record_decision("u", &record).unwrap()
     });
     let records = older.chain([decision("u", 4, now + 9), decision("u", 5, now + 1)]);
@@ -338,7 +338,7 @@ async fn rule_78_changes_are_filtered_by_tenant_and_name_their_gaps() {
     check("ada", "limit=6", 6, "Limit", false).await;
     check("ada", "limit=5", 5, "Limit", true).await;
     replica
-        .put("journal-ends/brief", &json!({"untilMillis": clock::now_millis() - 3_600_000, "reason": "bytes"}))
+        .put("journal-ends/brief", &json!({"untilMillis": clock::now().as_millis() - 3_600_000, "reason": "bytes"}))
         .await;
     check("ada", "", 6, "Retention", true).await;
     check("ada", "sinceSeconds=1800", 6, "Retention", false).await;

@@ -3,11 +3,8 @@
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
-use crds::{
-    ChangeGap, ClusterChanges, DeadlineState, Intent, PendingChange, ReportOutcome, RolloutAssignmentSpec,
-    time_from_millis,
-};
-use rollout_core::Millis;
+use crds::{ChangeGap, ClusterChanges, DeadlineState, Intent, PendingChange, ReportOutcome, RolloutAssignmentSpec};
+use rollout_core::{TimeDelta, Timestamp};
 use serde::Deserialize;
 
 use super::{RouteState, read_error_response};
@@ -40,7 +37,7 @@ pub(super) async fn list_changes(
 ) -> Result<Json<ClusterChanges>, ErrorResponse> {
     // The semaphore is never closed.
     let _permit = query_permits.acquire().await;
-    let since = clock::now_millis() - i64::from(query.since_seconds.unwrap_or(DEFAULT_SECONDS)) * 1_000;
+    let since = clock::now() - TimeDelta::from_secs(query.since_seconds.unwrap_or(DEFAULT_SECONDS).into());
     let limit = query.limit.unwrap_or(CHANGE_LIMITS.0).clamp(1, CHANGE_LIMITS.1);
     let exists = hub.read().member(&cluster).is_some();
     // Read before the journal, so that an assignment that is applied in between is not missing from both.
@@ -112,13 +109,13 @@ fn agent_gap(mirror: &Mirror, cluster: &str, exists: bool) -> Option<ChangeGap> 
     None
 }
 
-fn store_gap(mirror: &Mirror, since: Millis) -> Option<ChangeGap> {
+fn store_gap(mirror: &Mirror, since: Timestamp) -> Option<ChangeGap> {
     let recovery = mirror.recovery.filter(|recovery| recovery.at >= since)?;
     let event = match recovery.cause {
         RecoveryCause::Rebuilt => "created",
         RecoveryCause::Restored | RecoveryCause::Rewound => "restored to an earlier state",
     };
-    let at = time_from_millis(recovery.at).0;
+    let at = recovery.at.to_time().0;
     Some(gap("StoreReset", &format!("The controller's store was {event} at {at}, so earlier changes may be missing")))
 }
 

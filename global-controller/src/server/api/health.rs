@@ -134,7 +134,7 @@ impl Inspector {
         // `up` has few series, but pushed or federated metrics come without it.
         for metric in ["up", Instrumentation::most_common(gates.success_rate.convention).counter()] {
             let query = format!("count by (cluster) ({metric})");
-            let now = EvalTimes::At(clock::now_millis());
+            let now = EvalTimes::At(clock::now().as_millis());
             match self.sources.query_at_times(source, PLAN_TENANT, &query, now, deadline).await.pop() {
                 Some(QueryOutput::Vector(series)) => {
                     values

@@ -50,7 +50,7 @@ fn to_api_history(state: &RolloutState) -> RolloutHistory {
 #[cfg(test)]
 mod tests {
     use crds::{Revision, RunOutcome};
-    use rollout_core::RunHistoryEntry;
+    use rollout_core::{RunHistoryEntry, RunNumber, Timestamp};
     use serde_json::json;
 
     use super::*;
@@ -59,11 +59,11 @@ mod tests {
     fn history_is_serialized_with_rfc3339_times() {
         let mut state = RolloutState::new("checkout", "u");
         state.history.runs.push(RunHistoryEntry {
-            number: 2,
+            number: RunNumber::new(2),
             revision: Revision("7a".into()),
             generation: 0,
-            started_at: 1_767_225_600_000,
-            finished_at: Some(1_767_225_660_000),
+            started_at: Timestamp::from_secs(1_767_225_600),
+            finished_at: Some(Timestamp::from_secs(1_767_225_660)),
             outcome: Some(RunOutcome::RolledBack),
             reason: "1 member failed, 0 allowed".to_owned(),
             expedited_by: None,

@@ -399,7 +399,7 @@ async fn run_back_test(
     let busy = || (StatusCode::TOO_MANY_REQUESTS, "another back-test is running; try again later".to_owned());
     let _permit = planner.back_test_permit.try_acquire().map_err(|_| busy())?;
     let result =
-        timeout(BACK_TEST_TIMEOUT, backtest::run(&planner.measurer.sources, gates, seconds, clock::now_millis())).await;
+        timeout(BACK_TEST_TIMEOUT, backtest::run(&planner.measurer.sources, gates, seconds, clock::now())).await;
     result.map_err(|_| {
         let seconds = BACK_TEST_TIMEOUT.as_secs();
         (StatusCode::GATEWAY_TIMEOUT, format!("the back-test timed out after {seconds}s; use a shorter window"))

@@ -83,7 +83,7 @@ pub(crate) fn check_certificate(hub_cache: &SharedHub, mirror: &SharedMirror, pe
     let mirror = mirror.read();
     let member = MemberOnHub::cached(&hub, &mirror, name);
     let object = require_agent_member(name, member.object)?;
-    let record = current_record(mirror.enrollment(name), member, clock::now_millis());
+    let record = current_record(mirror.enrollment(name), member, clock::now());
     if *enrolled_at >= certificates_valid_from(record.as_ref(), object) {
         return Ok(());
     }
@@ -128,7 +128,7 @@ impl MemberAuth {
         let is_presented = stored.map_or(self.presented.is_unset(), |stored| {
             stored.binding == self.presented && stored.duplicate_of.is_none()
         });
-        if is_presented && hub.member(member).is_none_or(|object| is_current(stored, object, clock::now_millis())) {
+        if is_presented && hub.member(member).is_none_or(|object| is_current(stored, object, clock::now())) {
             return Ok(());
         }
         Err(ApiError::NotBound(format!("the request does not carry the current binding of cluster '{member}'")))

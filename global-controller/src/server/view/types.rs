@@ -11,7 +11,7 @@ use crds::{
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
-use rollout_core::{ConditionSummary, MemberInfo, MemberPhase, Reachability, RolloutState, Run, Step};
+use rollout_core::{ConditionSummary, MemberInfo, MemberPhase, Reachability, RolloutState, Run, RunNumber, Step};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -87,7 +87,7 @@ pub(super) struct RunView {
     #[serde(flatten)]
     status: RunStatus,
     /// The number under which the run started. An edit to the strategy gives it a new one.
-    first_run: i64,
+    first_run: RunNumber,
     /// As in [`RolloutView::steps`].
     steps: Vec<i32>,
     /// Whether the run has reached a member of its stage. Until then it waits at the entry.
@@ -96,9 +96,9 @@ pub(super) struct RunView {
 
 impl RunView {
     fn of(status: RunStatus, runs: &[Run]) -> Self {
-        let run = runs.iter().find(|run| run.number == status.run);
+        let run = runs.iter().find(|run| run.number == RunNumber::new(status.run));
         Self {
-            first_run: run.map_or(status.run, |run| run.id),
+            first_run: run.map_or(RunNumber::new(status.run), |run| run.id.first_number()),
             steps: run.map(|run| step_weights(&run.stage_spec().steps)).unwrap_or_default(),
             has_entered: run.is_some_and(|run| !run.admitted.is_empty()),
             status,
@@ -109,7 +109,7 @@ impl RunView {
 /// A run that is rolling back or was rolled back.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct RejectedRun {
-    run: i64,
+    run: RunNumber,
     revision: Revision,
     stage: String,
     /// `RollingBack`, `RolledBack` or `Failed`.

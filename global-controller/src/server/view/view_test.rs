@@ -2,7 +2,7 @@
 
 use axum::extract::Query;
 use crds::{Fence, MemberCluster, Report, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation};
-use rollout_core::MemberPhase;
+use rollout_core::{MemberPhase, RunId, RunNumber, Timestamp};
 
 use super::query::{DisplayState, Grouping};
 use super::*;
@@ -209,11 +209,11 @@ fn unrelated_changes_recompute_no_rollout() {
 fn member_is_updated_only_if_it_is_healthy_in_the_latest_run() {
     let healthy = Some(ReportOutcome::Healthy);
     for (phase, outcome, state) in [
-        (MemberPhase::Healthy { since: 0 }, healthy, DisplayState::Updated),
-        (MemberPhase::Healthy { since: 0 }, None, DisplayState::Updating),
-        (MemberPhase::Healthy { since: 0 }, Some(ReportOutcome::Drifted), DisplayState::Attention),
+        (MemberPhase::Healthy { since: Timestamp::EPOCH }, healthy, DisplayState::Updated),
+        (MemberPhase::Healthy { since: Timestamp::EPOCH }, None, DisplayState::Updating),
+        (MemberPhase::Healthy { since: Timestamp::EPOCH }, Some(ReportOutcome::Drifted), DisplayState::Attention),
         (MemberPhase::Planned, healthy, DisplayState::Pending),
-        (MemberPhase::RolledBack { since: 0 }, healthy, DisplayState::RolledBack),
+        (MemberPhase::RolledBack { since: Timestamp::EPOCH }, healthy, DisplayState::RolledBack),
         (MemberPhase::Skipped, Some(ReportOutcome::WorkloadMissing), DisplayState::Pending),
     ] {
         assert_eq!(placement::progress_state(phase, outcome), state, "{phase:?} {outcome:?}");
@@ -223,8 +223,14 @@ fn member_is_updated_only_if_it_is_healthy_in_the_latest_run() {
 #[test]
 fn rule_79_member_has_its_phase_in_an_earlier_run_until_that_run_ends() {
     let mut state = crate::testing::objects::pipeline_state(&[json!({}), json!({})]);
-    let phase = MemberPhase::Unhealthy { since: 1 };
-    state.members.insert("m1".to_owned(), rollout_core::MemberRecord { phase, ..rollout_core::MemberRecord::new(1) });
+    let phase = MemberPhase::Unhealthy { since: Timestamp::from_millis(1) };
+    state.members.insert(
+        "m1".to_owned(),
+        rollout_core::MemberRecord {
+            phase,
+            ..rollout_core::MemberRecord::new(RunId::starting_with(RunNumber::new(1)))
+        },
+    );
     assert_eq!(placement::current_phase(&state, "m1"), phase);
     state.runs[0].phase = rollout_core::RunPhase::Succeeded;
     assert_eq!(placement::current_phase(&state, "m1"), MemberPhase::Planned);

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use rollout_core::{Alert, AlertKind, Millis, Severity, alerts};
+use rollout_core::{Alert, AlertKind, Severity, Timestamp, alerts};
 
 use crate::cache::Caches;
 use crate::cache::bus::DirtySet;
@@ -37,7 +37,7 @@ impl AlertCache {
         if dirty.everything || refresh {
             uids.extend(self.rollouts.keys().cloned());
         }
-        let now = clock::now_millis();
+        let now = clock::now();
         let has_no_alerts =
             |uid: &String| caches.mirror.read().rollout(uid).map(|stored| stored.state.header.alerts.is_empty());
         let (mut alerting, mut deleted_uids, mut changed) = (Vec::new(), Vec::new(), false);
@@ -69,7 +69,7 @@ impl AlertCache {
     }
 
     /// Resolves the alerts of a rollout whose records were deleted. Returns true if it had any.
-    fn resolve_deleted(&mut self, uid: &str, now: Millis) -> bool {
+    fn resolve_deleted(&mut self, uid: &str, now: Timestamp) -> bool {
         let Some(removed) = self.rollouts.remove(uid) else { return false };
         self.deleted_rollout_alerts
             .extend(removed.into_iter().map(|alert| Alert { until: alert.until.or(Some(now)), ..alert }));
@@ -112,7 +112,7 @@ fn severity_rank(kind: AlertKind) -> u8 {
 }
 
 /// Returns the alert that summarizes omitted alerts. It expires once it is no longer resent.
-fn omitted_alerts_summary(omitted: usize, since: Millis) -> Alert {
+fn omitted_alerts_summary(omitted: usize, since: Timestamp) -> Alert {
     let labels = [("alertname", OMITTED_ALERT_NAME), ("severity", Severity::Warning.as_str())];
     Alert {
         kind: AlertKind::Held,
@@ -128,15 +128,15 @@ fn omitted_alerts_summary(omitted: usize, since: Millis) -> Alert {
 mod tests {
     use super::*;
 
-    fn alert(kind: AlertKind, number: usize, until: Option<Millis>) -> Alert {
+    fn alert(kind: AlertKind, number: usize, until: Option<Timestamp>) -> Alert {
         let labels = [("alertname".to_owned(), kind.name().to_owned()), ("rollout".to_owned(), format!("r{number}"))];
         let (summary, description) = (String::new(), String::new());
-        Alert { kind, labels: labels.into(), summary, description, since: 1, until }
+        Alert { kind, labels: labels.into(), summary, description, since: Timestamp::from_millis(1), until }
     }
 
     #[test]
     fn alerts_get_configured_labels_and_resolved_come_last() {
-        let alerts = vec![alert(AlertKind::Held, 1, Some(5)), alert(AlertKind::Held, 2, None)];
+        let alerts = vec![alert(AlertKind::Held, 1, Some(Timestamp::from_millis(5))), alert(AlertKind::Held, 2, None)];
         let cache = AlertCache { rollouts: [("u".to_owned(), alerts)].into(), deleted_rollout_alerts: Vec::new() };
         let batch = cache.alerts(&[], &[("hub".to_owned(), "eu".to_owned())].into());
         let names: Vec<_> =
@@ -160,20 +160,25 @@ mod tests {
 
     #[test]
     fn duplicate_labels_prefer_firing_then_most_recent() {
-        let (firing, resolved) = (alert(AlertKind::Held, 1, None), alert(AlertKind::RolledBack, 1, Some(9)));
-        let deleted = vec![alert(AlertKind::Held, 1, Some(5)), alert(AlertKind::RolledBack, 1, Some(3))];
+        let (firing, resolved) =
+            (alert(AlertKind::Held, 1, None), alert(AlertKind::RolledBack, 1, Some(Timestamp::from_millis(9))));
+        let deleted = vec![
+            alert(AlertKind::Held, 1, Some(Timestamp::from_millis(5))),
+            alert(AlertKind::RolledBack, 1, Some(Timestamp::from_millis(3))),
+        ];
         let cache =
             AlertCache { rollouts: [("u".to_owned(), vec![resolved, firing])].into(), deleted_rollout_alerts: deleted };
         let until: Vec<_> = cache.alerts(&[], &BTreeMap::new()).iter().map(|alert| alert.until).collect();
-        assert_eq!(until, [None, Some(9)]);
+        assert_eq!(until, [None, Some(Timestamp::from_millis(9))]);
     }
 
     #[test]
     fn alerts_of_deleted_rollout_are_resolved() {
-        let alerts = vec![alert(AlertKind::Held, 1, None), alert(AlertKind::RolledBack, 1, Some(3))];
+        let alerts =
+            vec![alert(AlertKind::Held, 1, None), alert(AlertKind::RolledBack, 1, Some(Timestamp::from_millis(3)))];
         let mut cache = AlertCache { rollouts: [("u".to_owned(), alerts)].into(), deleted_rollout_alerts: Vec::new() };
-        cache.resolve_deleted("u", 9);
+        cache.resolve_deleted("u", Timestamp::from_millis(9));
         let until: Vec<_> = cache.alerts(&[], &BTreeMap::new()).iter().map(|alert| alert.until).collect();
-        assert_eq!(until, [Some(9), Some(3)]);
+        assert_eq!(until, [Some(Timestamp::from_millis(9)), Some(Timestamp::from_millis(3))]);
     }
 }

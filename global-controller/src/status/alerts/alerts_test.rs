@@ -1,6 +1,7 @@
 //! Tests for alert delivery from the store to Alertmanagers across rollout, configuration and leader changes.
 
 use axum::{Json, Router};
+use rollout_core::Timestamp;
 use serde_json::{Value, json};
 use store::Op;
 use tokio::sync::mpsc;
@@ -46,7 +47,7 @@ impl Alertmanager {
 }
 
 /// Returns a write of the header of a rollout that is on hold, or was until `until`.
-fn put_held_header(name: &str, until: Option<i64>) -> Op {
+fn put_held_header(name: &str, until: Option<Timestamp>) -> Op {
     let alert = json!({"key": {"kind": "Held"}, "since": 1_000, "until": until});
     put(keys::header(name), &json!({"name": name, "uid": name, "alerts": [alert]})).unwrap()
 }
@@ -80,7 +81,7 @@ async fn alert_is_sent_on_firing_resolution_and_rollout_deletion() {
     assert_eq!(alertmanager.next().await, ["a firing"]);
     for (change, expected) in [
         (put_held_header("b", None), "b firing"),
-        (put_held_header("b", Some(clock::now_millis())), "b resolved"),
+        (put_held_header("b", Some(clock::now())), "b resolved"),
         (Op::Delete { key: keys::header("a") }, "a resolved"),
     ] {
         replica.write(vec![change]).await;

@@ -44,9 +44,9 @@ impl Receiver {
             let current = Arc::clone(&updates.borrow_and_update());
             self.outbox.retain_current(&current);
             let now = Instant::now();
-            let due = self.outbox.due_alerts(&current, now, clock::now_millis());
+            let due = self.outbox.due_alerts(&current, now, clock::now());
             if due.is_empty() {
-                let next = self.outbox.next_due_at(&current, now, clock::now_millis());
+                let next = self.outbox.next_due_at(&current, now, clock::now());
                 if wait_for_update(&mut updates, next).await.is_err() {
                     return;
                 }
@@ -60,7 +60,7 @@ impl Receiver {
 
     /// Posts the alerts. Returns true if the Alertmanager accepted them.
     async fn send_alerts(&mut self, current: &AlertBatch, alerts: &[&Alert]) -> bool {
-        let now = clock::now_millis();
+        let now = clock::now();
         let batch: Vec<_> = alerts.iter().map(|alert| PostableAlert::new(alert, current, now)).collect();
         // Labels, strings and timestamps always serialize.
         let body = serde_json::to_vec(&batch).unwrap_or_default();

@@ -5,7 +5,7 @@ use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Redirect;
 use axum::routing::any;
-use rollout_core::AlertKind;
+use rollout_core::{AlertKind, Timestamp};
 
 use super::*;
 use crate::config::Credentials;
@@ -24,12 +24,19 @@ async fn rejected_alert_stays_due_and_is_retried_with_current_token() {
     config.server.credentials = Credentials::BearerFile(token.path().to_owned());
     let mut receiver = Receiver::new(&config, Secrets::none(), AlertMetrics::default());
     let (summary, description) = (String::new(), String::new());
-    let alert = Alert { kind: AlertKind::Held, labels: [].into(), summary, description, since: 1, until: None };
+    let alert = Alert {
+        kind: AlertKind::Held,
+        labels: [].into(),
+        summary,
+        description,
+        since: Timestamp::from_millis(1),
+        until: None,
+    };
     let batch = AlertBatch { alerts: vec![alert], external_url: None, resend: Duration::from_mins(5) };
     for (content, accepted) in [("old", false), ("new", true)] {
         std::fs::write(token.path(), content).unwrap();
         assert_eq!(receiver.send_alerts(&batch, &[&batch.alerts[0]]).await, accepted);
-        assert_eq!(receiver.outbox.due_alerts(&batch, Instant::now(), 2).is_empty(), accepted);
+        assert_eq!(receiver.outbox.due_alerts(&batch, Instant::now(), Timestamp::from_millis(2)).is_empty(), accepted);
     }
 }
 

@@ -1,10 +1,8 @@
 //! The alert format of Alertmanager's API v2.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use jiff::Timestamp;
-use rollout_core::{Alert, Millis};
+use rollout_core::{Alert, TimeDelta, Timestamp};
 use serde::Serialize;
 
 use super::AlertBatch;
@@ -26,8 +24,8 @@ pub(super) struct PostableAlert<'a> {
 }
 
 impl<'a> PostableAlert<'a> {
-    pub fn new(alert: &'a Alert, batch: &'a AlertBatch, now: Millis) -> Self {
-        let expires = now.max(alert.since) + millis(batch.resend * EXPIRY_INTERVALS);
+    pub fn new(alert: &'a Alert, batch: &'a AlertBatch, now: Timestamp) -> Self {
+        let expires = now.max(alert.since) + TimeDelta::from_duration(batch.resend * EXPIRY_INTERVALS);
         let texts = [("summary", alert.summary.as_str()), ("description", alert.description.as_str())];
         Self {
             labels: &alert.labels,
@@ -39,18 +37,16 @@ impl<'a> PostableAlert<'a> {
     }
 }
 
-fn millis(duration: Duration) -> Millis {
-    Millis::try_from(duration.as_millis()).unwrap_or(Millis::MAX)
-}
-
 /// Formats a timestamp with millisecond precision, so that an alert shorter than a second has distinct start and end
 /// times.
-fn format_timestamp(millis: Millis) -> String {
-    Timestamp::from_millisecond(millis).unwrap_or_default().to_string()
+fn format_timestamp(at: Timestamp) -> String {
+    jiff::Timestamp::from_millisecond(at.as_millis()).unwrap_or_default().to_string()
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use rollout_core::AlertKind;
 
@@ -61,7 +57,7 @@ mod tests {
             labels: [("alertname".to_owned(), "RolloutHeld".to_owned())].into(),
             summary: "Rollout checkout is on hold".to_owned(),
             description: String::new(),
-            since: 1_767_323_045_678,
+            since: Timestamp::from_millis(1_767_323_045_678),
             until,
         };
         let batch = AlertBatch {
@@ -69,7 +65,9 @@ mod tests {
             resend: Duration::from_secs(30),
             ..AlertBatch::default()
         };
-        let json = |alert: &Alert| serde_json::to_value(PostableAlert::new(alert, &batch, 1_767_323_100_000)).unwrap();
+        let json = |alert: &Alert| {
+            serde_json::to_value(PostableAlert::new(alert, &batch, Timestamp::from_secs(1_767_323_100))).unwrap()
+        };
         let expected = serde_json::json!({
             "labels": {"alertname": "RolloutHeld"},
             "annotations": {"summary": "Rollout checkout is on hold"},
@@ -78,6 +76,6 @@ mod tests {
             "generatorURL": "https://r",
         });
         assert_eq!(json(&alert(None)), expected);
-        assert_eq!(json(&alert(Some(1_767_323_099_000)))["endsAt"], "2026-01-02T03:04:59Z");
+        assert_eq!(json(&alert(Some(Timestamp::from_secs(1_767_323_099))))["endsAt"], "2026-01-02T03:04:59Z");
     }
 }

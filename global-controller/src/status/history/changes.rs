@@ -9,7 +9,7 @@ use bytes::Bytes;
 use crds::{
     AppliedChange, ChangeGap, ChangeLog, ChangeOutcome, ClusterChange, ClusterChanges, Report, time_from_millis,
 };
-use rollout_core::{Millis, RolloutState, attribute_change};
+use rollout_core::{RolloutState, Timestamp, attribute_change};
 use serde::{Deserialize, Serialize};
 use store::{ExceededLimit, JournalPage, JournalPartition, JournalRecord, ReadError, Retention, Store};
 
@@ -38,7 +38,7 @@ enum ChangeEvent {
     },
     /// The agent's log overflowed before it was reported.
     Lost {
-        until: Millis,
+        until: Timestamp,
     },
 }
 
@@ -87,10 +87,13 @@ pub(crate) fn build_record(
     };
     let mut events: Vec<ChangeEvent> =
         log.entries.iter().filter(|entry| entry.updated_at > recorded_until).cloned().map(to_event).collect();
-    events.extend((log.truncated_at > recorded_until).then_some(ChangeEvent::Lost { until: log.truncated_at }));
+    events.extend(
+        (log.truncated_at > recorded_until)
+            .then_some(ChangeEvent::Lost { until: Timestamp::from_millis(log.truncated_at) }),
+    );
     // Neither name can contain an underscore. Values stay uncompressed, because a sealed file compresses them together.
     let name = format!("{member}_{rollout}_{}", log.version());
-    let key = partition(&partition_name(member)).key(journal_time(clock::now_millis()), &name);
+    let key = partition(&partition_name(member)).key(journal_time(clock::now()), &name);
     Ok(Some((key, serde_json::to_vec(&events)?.into())))
 }
 
@@ -100,7 +103,7 @@ pub(crate) async fn list_changes(
     store: &Store,
     member: &str,
     include: impl Fn(&str) -> bool,
-    since: Millis,
+    since: Timestamp,
     limit: usize,
 ) -> Result<ClusterChanges, ReadError> {
     let (name, since) = (partition_name(member), journal_time(since));
@@ -133,7 +136,7 @@ pub(crate) async fn list_changes(
 }
 
 fn format_time(at: u64) -> String {
-    time_from_millis(Millis::try_from(at).unwrap_or_default()).0.to_string()
+    time_from_millis(i64::try_from(at).unwrap_or_default()).0.to_string()
 }
 
 /// Merges records, newest first, into changes. The maps are keyed by ID and rollout name.
@@ -177,7 +180,7 @@ impl ListBuilder {
                     }
                 }
                 ChangeEvent::Lost { until } => {
-                    let until = time_from_millis(until).0;
+                    let until = until.to_time().0;
                     let message =
                         format!("The agent discarded changes from before {until} that the hub had not recorded");
                     self.gaps.entry("LogOverflow").or_insert(message);

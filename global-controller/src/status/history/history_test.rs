@@ -1,7 +1,7 @@
 //! Tests of writing history to the journal of a real store and reading it back.
 
 use crds::{MetricRound, Revision, RunList, Verdict};
-use rollout_core::GateId;
+use rollout_core::{GateId, RunNumber, Timestamp};
 
 use super::*;
 use crate::common::clock;
@@ -10,13 +10,13 @@ use crate::testing::replica::TestReplica;
 /// Returns the state of a rollout with `runs` finished runs.
 fn state_after_runs(name: &str, uid: &str, runs: i64) -> RolloutState {
     let mut state = RolloutState::new(name, uid);
-    (state.header.decisions, state.header.decided_at) = (journal_time(runs), clock::now_millis());
+    (state.header.decisions, state.header.decided_at) = (runs.try_into().unwrap(), clock::now());
     state.history.runs.extend((1..=runs).map(|number| RunHistoryEntry {
-        number,
+        number: RunNumber::new(number),
         revision: Revision(uid.into()),
         generation: number,
-        started_at: 1,
-        finished_at: Some(2),
+        started_at: Timestamp::from_millis(1),
+        finished_at: Some(Timestamp::from_millis(2)),
         outcome: Some(RunOutcome::Succeeded),
         reason: String::new(),
         expedited_by: None,
@@ -41,12 +41,12 @@ fn numbers(list: &RunList) -> Vec<i64> {
     list.runs.iter().map(|record| record.run.run).collect()
 }
 
-fn sample(step: usize, at: Millis) -> (SampleKey, Sample) {
+fn sample(step: usize, at: i64) -> (SampleKey, Sample) {
     let sample = Sample {
         check: None,
-        gate: GateId { run: 1, step, started_at: 0 },
+        gate: GateId { run: RunNumber::new(1), step, started_at: Timestamp::EPOCH },
         revision: Revision("7a".into()),
-        at,
+        at: Timestamp::from_millis(at),
         verdict: Verdict::Pass,
         detail: String::new(),
         total_is_empty: false,
@@ -98,7 +98,7 @@ fn abandoned_run_has_an_outcome_and_finish_time() {
 async fn older_decisions_are_paged_across_runs() {
     let replica = TestReplica::open().await;
     for (run, number) in [(0, 1), (1, 2), (1, 3), (3, 4), (3, 5)] {
-        let record = DecisionRecord { number, run, at: clock::now_millis(), ..DecisionRecord::default() };
+        let record = DecisionRecord { number, run, at: clock::now().as_millis(), ..DecisionRecord::default() };
         replica.write(record_decision("u", &record).unwrap()).await;
     }
     for (before, expected) in [(6, &[5, 4][..]), (5, &[4, 3]), (2, &[1]), (1, &[])] {
@@ -110,7 +110,7 @@ async fn older_decisions_are_paged_across_runs() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_round_is_retained_long_term_and_survives_downsampling() {
-    let (replica, started) = (TestReplica::open().await, clock::now_millis() - MINUTE);
+    let (replica, started) = (TestReplica::open().await, (clock::now() - MINUTE).as_millis());
     finish_runs(&replica, "checkout", "u", (0, 1)).await;
     let mut long_term = 0;
     for at in started..started + 400 {
@@ -133,7 +133,7 @@ async fn run_pages_list_each_run_once_newest_first() {
         finish_runs(&replica, "checkout-eu", "other", runs).await;
         finish_runs(&replica, "checkout", "u", runs).await;
     }
-    replica.put(RUNS_PARTITION.key(journal_time(clock::now_millis()), "checkout_u_x"), &"garbage").await;
+    replica.put(RUNS_PARTITION.key(journal_time(clock::now()), "checkout_u_x"), &"garbage").await;
     let first = list_runs(&replica.store, |name| name == "checkout", None, 2).await.unwrap();
     assert_eq!(numbers(&first), [5, 4, 3], "runs finished by one decision stay on one page");
     let rest = list_runs(&replica.store, |name| name == "checkout", first.next.as_deref(), 10).await.unwrap();
@@ -148,7 +148,7 @@ async fn run_details_exclude_other_runs_and_recreated_rollouts() {
     finish_runs(&replica, "checkout", "u", (0, 2)).await;
     finish_runs(&replica, "checkout", "u2", (0, 3)).await;
     for (uid, run, number) in [("u", 1, 1), ("u", 2, 2), ("u2", 1, 3)] {
-        let record = DecisionRecord { number, run, at: clock::now_millis(), ..DecisionRecord::default() };
+        let record = DecisionRecord { number, run, at: clock::now().as_millis(), ..DecisionRecord::default() };
         // A decision appears in both places if it is archived between the two reads.
         replica.put(crate::common::keys::decision(uid, number), &record).await;
         replica.write(record_decision(uid, &record).unwrap()).await;
@@ -162,8 +162,9 @@ async fn run_details_exclude_other_runs_and_recreated_rollouts() {
 
 #[test]
 fn only_the_first_round_of_a_minute_or_gate_is_retained_long_term() {
-    let before: Samples = [sample(0, MINUTE)].into_iter().collect();
-    for (step, at, partitions) in [(0, 2 * MINUTE - 1, 1), (0, 2 * MINUTE, 2), (1, MINUTE + 1, 2)] {
+    let minute = MINUTE.as_millis();
+    let before: Samples = [sample(0, minute)].into_iter().collect();
+    for (step, at, partitions) in [(0, 2 * minute - 1, 1), (0, 2 * minute, 2), (1, minute + 1, 2)] {
         let operations =
             record_round("u", &MeasurementRound { at, ..MeasurementRound::default() }, &before, &[sample(step, at)])
                 .unwrap();
@@ -173,7 +174,7 @@ fn only_the_first_round_of_a_minute_or_gate_is_retained_long_term() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn many_rounds_are_downsampled_evenly_and_last_round_keeps_member_values() {
-    let (replica, started) = (TestReplica::open().await, clock::now_millis() - MINUTE);
+    let (replica, started) = (TestReplica::open().await, (clock::now() - MINUTE).as_millis());
     finish_runs(&replica, "checkout", "u", (0, 1)).await;
     let metric = MetricRound { members: [("m1".to_owned(), 0.5)].into(), ..MetricRound::default() };
     let mut operations = Vec::new();
@@ -190,8 +191,8 @@ async fn many_rounds_are_downsampled_evenly_and_last_round_keeps_member_values()
         replica.write(batch.to_vec()).await;
     }
     let rounds = run_details(&replica.caches.mirror, &replica.store, "u", 1).await.unwrap().unwrap().rounds;
-    let times: Vec<Millis> = rounds.iter().map(|round| round.at - started).collect();
-    assert_eq!(times, (1..400).step_by(2).collect::<Vec<Millis>>());
+    let times: Vec<i64> = rounds.iter().map(|round| round.at - started).collect();
+    assert_eq!(times, (1..400).step_by(2).collect::<Vec<i64>>());
     assert!(rounds[0].metrics["errors"].members.is_empty());
     assert_eq!(rounds[199].metrics["errors"], metric);
     replica.close().await;
@@ -233,12 +234,13 @@ async fn rule_79_decision_is_listed_under_each_run_that_it_concerns() {
     let before = crate::testing::objects::pipeline_state(&vec![serde_json::json!({}); 3]);
     let mut state = before.clone();
     state.runs[0].phase = RunPhase::AwaitingApproval;
-    let commands = [("ApprovalRequired", Some(1)), ("Paused", None)].map(|(reason, run)| Command::EmitEvent {
-        event: Event { kind: EventKind::Normal, reason: reason.into(), message: String::new(), run },
-    });
+    let commands =
+        [("ApprovalRequired", Some(RunNumber::new(1))), ("Paused", None)].map(|(reason, run)| Command::EmitEvent {
+            event: Event { kind: EventKind::Normal, reason: reason.into(), message: String::new(), run },
+        });
     let decision =
         Decision { state, commands: commands.into(), changed_members: [].into(), has_more: false, wake_at: None };
-    let record = records::decision_record(&before, &decision, clock::now_millis(), ("c", 1));
+    let record = records::decision_record(&before, &decision, clock::now(), ("c", 1));
     replica.write(record_decision("u", &DecisionRecord { number: 1, ..record.clone() }).unwrap()).await;
     replica.put(crate::common::keys::decision("u", 2), &DecisionRecord { number: 2, ..record }).await;
     for (run, expected) in

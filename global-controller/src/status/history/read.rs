@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{DecisionRecord, HistoryGaps, MeasurementRound, RunDetails, RunList, RunRecord, time_from_millis};
-use rollout_core::{Millis, RolloutState, RunHistoryEntry};
+use rollout_core::{RolloutState, RunHistoryEntry, RunNumber, Timestamp};
 use store::{ExceededLimit, JournalPage, JournalPartition, ReadError, Retention, Store};
 
 use super::{RUNS_PARTITION, decisions_partition, overlaps_partition, payload_lines, rounds_partition};
@@ -57,12 +57,12 @@ pub(crate) fn to_api_run(state: &RolloutState, run: &RunHistoryEntry) -> crds::R
         strategy,
     } = run;
     crds::RunSummary {
-        run: *number,
+        run: number.get(),
         revision: revision.clone(),
         info: revision_info(state, revision).cloned().unwrap_or_default(),
         generation: (*generation > 0).then_some(*generation),
-        started_at: time_from_millis(*started_at),
-        finished_at: finished_at.map(time_from_millis),
+        started_at: started_at.to_time(),
+        finished_at: finished_at.map(Timestamp::to_time),
         outcome: *outcome,
         reason: reason.clone(),
         expedited_by: expedited_by.clone(),
@@ -173,7 +173,7 @@ pub(crate) async fn run_details(
         let mirror = mirror.read();
         let state = mirror.rollout(uid).map(|stored| &stored.state);
         state.and_then(|state| {
-            let run = state.history.runs.iter().find(|run| run.number == number)?;
+            let run = state.history.runs.iter().find(|run| run.number == RunNumber::new(number))?;
             Some(run_record(state, run))
         })
     };
@@ -304,7 +304,7 @@ async fn read_decisions(store: &Store, uid: &str, run: i64) -> Result<(Vec<Decis
 /// downsampled, and their older rounds omit per-member values.
 async fn read_rounds(store: &Store, uid: &str, run: i64) -> Result<Vec<MeasurementRound>, ReadError> {
     let partition = rounds_partition(uid, run);
-    let mut rounds: BTreeMap<Millis, MeasurementRound> = BTreeMap::new();
+    let mut rounds: BTreeMap<i64, MeasurementRound> = BTreeMap::new();
     for retention in [Retention::Short, Retention::Long] {
         let (mut pager, mut count) =
             (JournalPager::new(store, JournalPartition { retention, name: &partition }, ROUND_PAGE_SIZE), 0);
@@ -326,7 +326,7 @@ async fn read_rounds(store: &Store, uid: &str, run: i64) -> Result<Vec<Measureme
     }
     let stride = rounds.len().div_ceil(MAX_ROUNDS.1).max(1);
     // Always include the last round and the latest failed rounds, which are what users are looking for.
-    let mut kept_times: BTreeSet<Millis> =
+    let mut kept_times: BTreeSet<i64> =
         rounds.values().rev().filter(|round| round.has_failure()).take(MAX_ROUNDS.1).map(|round| round.at).collect();
     // A Job has only a few rounds in each step, which the sampling could skip.
     let series = rounds.values().flat_map(|round| {
@@ -348,7 +348,7 @@ fn history_gaps(page: &JournalPage) -> HistoryGaps {
         ExceededLimit::Bytes => "the history exceeded store.history.maxMebibytes",
     };
     HistoryGaps {
-        deleted_until: page.truncation.and_then(|end| Some(time_from_millis(Millis::try_from(end.until_millis).ok()?))),
+        deleted_until: page.truncation.and_then(|end| Some(time_from_millis(i64::try_from(end.until_millis).ok()?))),
         deletion_reason: page.truncation.map(|end| describe(end.reason).to_owned()).unwrap_or_default(),
         missing_files: page.missing_files,
     }

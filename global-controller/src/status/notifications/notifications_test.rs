@@ -4,7 +4,7 @@ use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::post;
 use parking_lot::Mutex;
-use rollout_core::{Map, RolloutNotification};
+use rollout_core::{Map, RolloutNotification, TimeDelta, Timestamp};
 use serde_json::{Value, json};
 
 use super::*;
@@ -27,7 +27,7 @@ fn record(uid: &str, number: usize, receivers: &[&str]) -> (String, OutboxRecord
     let notification = notification("Started", &["shop"], &number.to_string());
     let entries =
         vec![OutboxEntry { notification, receivers: receivers.iter().map(|name| (*name).to_owned()).collect() }];
-    let (tenant, at) = (uid.chars().take(1).collect(), clock::now_millis());
+    let (tenant, at) = (uid.chars().take(1).collect(), clock::now());
     (
         keys::outbox(uid, number as u64),
         OutboxRecord { rollout: uid.to_owned(), uid: uid.to_owned(), tenant, at, entries },
@@ -93,7 +93,7 @@ fn full_outbox_evicts_only_the_noisy_tenant_of_the_longest_queue() {
     let mut records: Map<_> = (0..3).map(|number| record("quiet", number, &["dead", "other"])).collect();
     records
         .extend((0..outbox::MAX_PENDING).map(|number| record(&format!("noisy{}", number / 2), number % 2, &["dead"])));
-    let dropped = outbox::prune(&mut pending(&records), |_| true, clock::now_millis());
+    let dropped = outbox::prune(&mut pending(&records), |_| true, clock::now());
     assert_eq!(dropped.len(), 6);
     for (id, reason) in dropped {
         assert!(id.key.contains("noisy") && id.key.ends_with('0') && reason == Some(DropReason::Overflow), "{id:?}");
@@ -103,14 +103,14 @@ fn full_outbox_evicts_only_the_noisy_tenant_of_the_longest_queue() {
 #[test]
 fn old_notifications_expire_and_unknown_receivers_get_a_grace_period() {
     let records = [record("a", 1, &["known", "unknown"])].into_iter().collect();
-    let prune = |age: i64| {
+    let prune = |age: TimeDelta| {
         let mut pending = pending(&records);
-        let dropped = outbox::prune(&mut pending, |delivery| delivery.receiver == "known", clock::now_millis() + age);
+        let dropped = outbox::prune(&mut pending, |delivery| delivery.receiver == "known", clock::now() + age);
         (pending.len(), dropped.into_iter().map(|(_, reason)| reason).collect::<Vec<_>>())
     };
-    assert_eq!(prune(0), (1, vec![]));
-    assert_eq!(prune(outbox::MAX_AGE_MILLIS / 2), (1, vec![None]));
-    assert_eq!(prune(outbox::MAX_AGE_MILLIS + 1), (0, vec![Some(DropReason::Expired), None]));
+    assert_eq!(prune(TimeDelta::ZERO), (1, vec![]));
+    assert_eq!(prune(outbox::MAX_AGE / 2), (1, vec![None]));
+    assert_eq!(prune(outbox::MAX_AGE + TimeDelta::from_millis(1)), (0, vec![Some(DropReason::Expired), None]));
 }
 
 #[test]
@@ -139,7 +139,10 @@ async fn retry_after_is_honored_and_errors_hide_the_address() {
     let mut next_after = |seconds| schedule.take_next(&pending(&records), now + Duration::from_secs(seconds));
     assert!(next_after(89).is_none());
     assert_eq!(next_after(90).unwrap().record.uid, "a2", "a failing notification blocks only its own rollout");
-    assert_eq!(sender::parse_retry_after("Thu, 01 Jan 1970 00:00:09 GMT", 2000), Some(Duration::from_secs(7)));
+    assert_eq!(
+        sender::parse_retry_after("Thu, 01 Jan 1970 00:00:09 GMT", Timestamp::from_secs(2)),
+        Some(Duration::from_secs(7))
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rollout_core::{Decision, Map, Millis, NotificationEvent, RolloutNotification, RolloutState};
+use rollout_core::{Decision, Map, NotificationEvent, RolloutNotification, RolloutState, TimeDelta, Timestamp};
 use store::Op;
 
 use crate::cache::SharedHub;
@@ -13,10 +13,10 @@ use crate::config::NotificationReceiver;
 /// Maximum number of pending deliveries for all receivers. A typical one takes 1 KB, in the store and in the mirror.
 pub(super) const MAX_PENDING: usize = 5_000;
 /// The age at which a notification is dropped. A receiver can be down overnight.
-pub(super) const MAX_AGE_MILLIS: Millis = 24 * 60 * 60 * 1000;
+pub(super) const MAX_AGE: TimeDelta = TimeDelta::from_days(1);
 /// The age at which a notification is dropped if its receiver no longer wants it. Until then, this leader may merely have
 /// an older configuration than the previous one, because kubelets update a `ConfigMap` at different times.
-const UNWANTED_AGE_MILLIS: Millis = 5 * 60 * 1000;
+const UNWANTED_AGE: TimeDelta = TimeDelta::from_mins(5);
 /// Maximum number of namespaces in a notification. Only an invalid spec has more.
 const MAX_NAMESPACES: usize = 100;
 /// Records changed per transaction. With 100 namespaces and receivers each, they take half of its size limit.
@@ -103,12 +103,12 @@ pub(super) fn list_pending<'a>(
 pub(super) fn prune(
     pending: &mut Vec<Delivery<'_>>,
     is_wanted: impl Fn(&Delivery<'_>) -> bool,
-    now: Millis,
+    now: Timestamp,
 ) -> Vec<(DeliveryId, Option<DropReason>)> {
     let mut dropped = Vec::new();
     pending.retain(|delivery| {
         let is_wanted = is_wanted(delivery);
-        let is_expired = now - delivery.record.at > if is_wanted { MAX_AGE_MILLIS } else { UNWANTED_AGE_MILLIS };
+        let is_expired = now - delivery.record.at > if is_wanted { MAX_AGE } else { UNWANTED_AGE };
         dropped.extend(is_expired.then(|| (delivery.id(), is_wanted.then_some(DropReason::Expired))));
         is_wanted && !is_expired
     });

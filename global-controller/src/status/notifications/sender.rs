@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use reqwest::header::{CONTENT_TYPE, RETRY_AFTER};
 use reqwest::{StatusCode, Url};
-use rollout_core::Millis;
+use rollout_core::Timestamp;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -68,7 +68,7 @@ impl Sender {
             Ok(response) if response.status().is_success() => return Ok(()),
             Ok(response) => {
                 let header = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok());
-                let retry_after = header.and_then(|text| parse_retry_after(text, clock::now_millis()));
+                let retry_after = header.and_then(|text| parse_retry_after(text, clock::now()));
                 SendError::Response { status: response.status(), retry_after: retry_after.unwrap_or_default() }
             }
             Err(reason) => SendError::NoResponse(reason),
@@ -96,8 +96,7 @@ impl Sender {
             let server = Server { address: address.clone(), ..self.config.endpoint.server.clone() };
             (ServerClient::new(&server, self.secrets.clone(), CredentialPurpose::Notifications), server.address)
         });
-        let headers =
-            cache.keys.as_ref().map(|keys| wire::sign(&message, keys, clock::now_millis() / 1000)).transpose()?;
+        let headers = cache.keys.as_ref().map(|keys| wire::sign(&message, keys, clock::now().as_secs())).transpose()?;
         let sent = client.send(|http| {
             let request = http.post(address).header(CONTENT_TYPE, "application/json").body(message.body.clone());
             headers.iter().flatten().fold(request, |request, (name, value)| request.header(*name, value))
@@ -121,9 +120,9 @@ impl Sender {
 }
 
 /// Parses a number of seconds or an HTTP date (RFC 9110, section 10.2.3). Returns `None` for a date in the past.
-pub(super) fn parse_retry_after(text: &str, now: Millis) -> Option<Duration> {
+pub(super) fn parse_retry_after(text: &str, now: Timestamp) -> Option<Duration> {
     text.parse().ok().map(Duration::from_secs).or_else(|| {
         let date = jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(text).ok()?;
-        u64::try_from(date.as_millisecond() - now).ok().map(Duration::from_millis)
+        (Timestamp::from_millis(date.as_millisecond()) - now).to_duration()
     })
 }

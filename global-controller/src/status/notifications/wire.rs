@@ -2,7 +2,6 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use jiff::Timestamp;
 use ring::hmac;
 use rollout_core::{NotificationEvent, RolloutNotification};
 use serde_json::{Value, json};
@@ -26,7 +25,7 @@ pub(super) fn render(delivery: &Delivery<'_>, receiver: &NotificationReceiver) -
     let Delivery { key, record, index, notification, .. } = delivery;
     let RolloutNotification { event, reason, message, namespaces, run, stage } = notification;
     // Decision numbers are reused after a store loss, so the time is part of the ID.
-    let id = format!("msg_{}", crds::short_sha256(&format!("{key}/{index}/{}", record.at)));
+    let id = format!("msg_{}", crds::short_sha256(&format!("{key}/{index}/{}", record.at.as_millis())));
     // The rollout's page has the waiting reason and the buttons.
     let needs_action = matches!(event, NotificationEvent::ApprovalNeeded | NotificationEvent::OnHold);
     let url = match run.as_ref().filter(|_| !needs_action) {
@@ -46,7 +45,7 @@ pub(super) fn render(delivery: &Delivery<'_>, receiver: &NotificationReceiver) -
         NotificationFormat::Slack => render_slack(&format!(":{emoji}: {summary}"), &url, notification),
         NotificationFormat::Webhook(_) => json!({
             "type": kind,
-            "timestamp": Timestamp::from_millisecond(record.at).unwrap_or_default().to_string(),
+            "timestamp": jiff::Timestamp::from_millisecond(record.at.as_millis()).unwrap_or_default().to_string(),
             "data": {
                 "id": id, "event": event, "rollout": record.rollout, "uid": record.uid, "namespaces": namespaces,
                 "run": run, "stage": stage, "reason": reason, "summary": summary, "message": message, "url": url,

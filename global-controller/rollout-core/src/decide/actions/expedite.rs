@@ -7,7 +7,7 @@ use crate::action_checks::{check_expedite, check_not_deleted, evaluate_gate};
 use crate::common::format;
 use crate::decide::draft::Draft;
 use crate::model::decision::EventKind;
-use crate::{ActionInfo, select_members};
+use crate::{ActionInfo, RunNumber, Timestamp, select_members};
 
 pub(super) fn handle_expedite(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
     check_not_deleted(draft.inputs)?;
@@ -36,7 +36,7 @@ fn describe_effect(draft: &Draft<'_>) -> String {
     {
         let run = crate::Run {
             previous_namespaces: draft.state.previous_namespaces(inputs),
-            ..crate::Run::new(0, payload.clone(), std::sync::Arc::default(), 0)
+            ..crate::Run::new(RunNumber::NONE, payload.clone(), std::sync::Arc::default(), Timestamp::EPOCH)
         };
         for name in select_members(rollout, &inputs.members).members {
             for policy in inputs.policies_for(&run, &name).filter(|policy| !policy.allow_expedite) {

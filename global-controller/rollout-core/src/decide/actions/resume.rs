@@ -7,7 +7,7 @@ use crate::decide::draft::Draft;
 use crate::holds::may_end_phase;
 use crate::model::decision::EventKind;
 use crate::model::run::UpdatedBefore;
-use crate::{ActionInfo, GateHold, Millis, RollbackCheck, Run, RunId, WaitingOn};
+use crate::{ActionInfo, GateHold, Timestamp, RollbackCheck, Run, RunId, RunNumber, WaitingOn};
 
 pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
     check_not_deleted(draft.inputs)?;
@@ -15,14 +15,15 @@ pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> Actio
     let number = draft.state.header.runs_started;
     // After a store loss, recovery may have found only the run's number. There is then no revision to check, and an
     // action that names this number is accepted.
-    if draft.state.run().is_some() || number != action.spec.run {
+    if draft.state.run().is_some() || number != RunNumber::new(action.spec.run) {
         let run = target_run(draft, action)?;
         check_revision(&action.spec.revision, &run.revision, "the run")?;
     }
     check_not_before_store_loss(draft, action)?;
-    let run = draft.state.runs.iter().find(|run| run.number == action.spec.run).map(|run| run.id);
+    let named = RunNumber::new(action.spec.run);
+    let run = draft.state.runs.iter().find(|run| run.number == named).map(|run| run.id);
     let waiting = run.and_then(|id| find_hold(draft, id));
-    let (subject, effect) = match check_resume(action.spec.run, waiting.as_ref(), &draft.state)? {
+    let (subject, effect) = match check_resume(named, waiting.as_ref(), &draft.state)? {
         ResumeEffect::ReleaseStoreHold => {
             draft.state.header.rebuilt_at = None;
             let effect = "The run continues by restarting its current step or finishing its rollback.";
@@ -49,7 +50,7 @@ fn find_hold(draft: &mut Draft<'_>, id: RunId) -> Option<WaitingOn> {
 }
 
 /// Records what the user has accepted, and describes the effect.
-fn apply_waiver(run: &mut Run, waiver: Waiver, now: Millis) -> &'static str {
+fn apply_waiver(run: &mut Run, waiver: Waiver, now: Timestamp) -> &'static str {
     match waiver {
         Waiver::RollbackCheck => {
             run.rollback_check = RollbackCheck::Waived;
@@ -59,13 +60,13 @@ fn apply_waiver(run: &mut Run, waiver: Waiver, now: Millis) -> &'static str {
             run.gating.waivers.missing_metrics = true;
             "The run continues. Its gate passes only if the revision adds request metrics."
         }
-        Waiver::Gate(GateHold::TrafficDropped) => {
-            run.gating.waivers.traffic = UpdatedBefore(now);
-            "The clusters that are updated so far may have less traffic. Errors still fail the run."
+        Waiver::Gate( GateHold::TrafficDropped) => {
+            run.gating.
+            waivers.traffic = UpdatedBefore(Some(now));"The clusters that are updated so far may have less traffic. Errors still fail the run."
         }
-        Waiver::Gate(GateHold::SlowerThanBaseline) => {
-            run.gating.waivers.duration = UpdatedBefore(now);
-            "The clusters that are updated so far may be slower. Errors still fail the run."
+        Waiver::Gate( GateHold::SlowerThanBaseline) => {
+            run.gating.
+            waivers.duration = UpdatedBefore(Some(now));"The clusters that are updated so far may be slower. Errors still fail the run."
         }
         Waiver::Gate(GateHold::EarlierStageFailing) => {
             run.gating.waivers.earlier_stages = true;

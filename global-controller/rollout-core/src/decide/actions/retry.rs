@@ -31,7 +31,7 @@ pub(super) fn handle_retry(draft: &mut Draft<'_>, action: &ActionInfo) -> Action
     let Some(description) = apply_effect(draft, revision, effect) else { return Ok(ActionProgress::Pending) };
     draft.state.header.rebuilt_at = None;
     let live = draft.state.live_runs().find(|run| run.revision == *revision);
-    let id = live.map_or(named_number, |run| run.id);
+    let id = live.map_or(RunId::starting_with(named_number), |run| run.id);
     let number = live.map_or(named_number, |run| run.number);
     let message = format!("Run {number} retried {}. {description}", format_author(action));
     draft.emit_run_event(id, EventKind::Normal, "Retried", &message);
@@ -72,7 +72,7 @@ fn lift_quarantine(draft: &mut Draft<'_>, revision: &Revision) -> String {
         state.record_event(revision, RevisionEvent::Assigned);
     }
     state.record_event(revision, RevisionEvent::Retried);
-    let number = state.header.runs_started + 1;
+    let number = state.header.runs_started.next();
     format!("Revision {} is released from quarantine. Run {number} starts once nothing blocks it.", revision.short())
 }
 
@@ -100,14 +100,14 @@ pub(in crate::decide) fn apply_retries(draft: &mut Draft<'_>) {
 
 /// Restarts a failed gate, and reissues the assignments of blocked members with a full progress deadline. The new
 /// assignment fence makes each agent start over.
-fn restart_blocked_members(draft: &mut Draft<'_>, id: RunId, requested_at: crate::Millis) {
+fn restart_blocked_members(draft: &mut Draft<'_>, id: RunId, requested_at: crate::Timestamp) {
     let now = draft.inputs.now;
     let Some(view) = draft.run_view(id) else { return };
     let mut members = blocked_members(view);
     // A member that was already retried may have been reverted by GitOps again.
     members.retain(|name| {
         !is_blocked_by_policy(view, name)
-            && view.rollout.state.members.get(name).is_some_and(|one| one.retried_at < requested_at)
+            && view.rollout.state.members.get(name).is_some_and(|one| one.retried_at < Some(requested_at))
     });
     if view.run.is_progressing()
         && let Some(evaluation) = GateEvaluation::of(view.run, view.rollout.state, view.rollout.inputs)
@@ -122,7 +122,7 @@ fn restart_blocked_members(draft: &mut Draft<'_>, id: RunId, requested_at: crate
         let Some(record) = draft.record_mut(&name) else { continue };
         record.phase = record.phase.restarted_at(now);
         record.outage = Outage::None;
-        record.retried_at = now;
+        record.retried_at = Some(now);
         let policy = record.policy;
         build_assignment::reissue(draft, &name, policy);
     }
@@ -131,14 +131,17 @@ fn restart_blocked_members(draft: &mut Draft<'_>, id: RunId, requested_at: crate
 /// Lets the members that have failed and rolled back get the accepted revision again, like new members.
 fn forget_failures(draft: &mut Draft<'_>, id: RunId) {
     let inputs = draft.inputs;
-    let failed =
-        draft.state.members.iter().filter(|(_, record)| record.failed_in == id && !record.phase.has_pending_rollback());
+    let failed = draft
+        .state
+        .members
+        .iter()
+        .filter(|(_, record)| record.failed_in == Some(id) && !record.phase.has_pending_rollback());
     for name in failed.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
         if !draft.reserve_member(&name) {
             return;
         }
         let Some(record) = draft.record_mut(&name) else { continue };
-        record.failed_in = 0;
+        record.failed_in = None;
         record.stage = None;
     }
     draft.update_run(id, |run, state| {

@@ -11,7 +11,7 @@ use crate::decide::draft::Draft;
 use crate::decide::reject::{quarantine, reject, reject_accepted};
 use crate::holds::may_end_phase;
 use crate::progress::view::RolloutView;
-use crate::{ActionInfo, Cause, EventKind, RunId, WaitingOn, waiting_on};
+use crate::{ActionInfo, Cause, EventKind, RunId, RunNumber, WaitingOn, waiting_on};
 
 /// The maximum length of the stored description of the run's problem.
 const MAX_PROBLEM_CHARS: usize = 360;
@@ -40,12 +40,11 @@ pub(super) fn handle_rollback(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
     let revision = &action.spec.revision;
     let run = match check_rollback(revision, &draft.state)? {
         RollbackEffect::AlreadyRejected => {
-            return Ok(ActionProgress::Repeated(format!("Revision {} is already rejected.", revision.short())));
-        }
-        RollbackEffect::RejectRevision => return Ok(reject_without_run(draft, action)),
-        RollbackEffect::RejectRun(run) => run,
-    };
-    if action.spec.run < run.id {
+        return Ok(ActionProgress::Repeated(format!("Revision {} is already rejected.", revision.short())));
+    }
+        RollbackEffect::RejectRevision => return Ok( reject_without_run(draft, action)),
+        RollbackEffect::RejectRun(run) => run, };
+    if run.id.started_after(RunNumber::new( action.spec.run)) {
         return Err(Rejection(format!(
             "The action is for run {}, but the revision has run again as run {}. Check that run and create a new action for it.",
             action.spec.run, run.number
@@ -76,7 +75,7 @@ fn reject_without_run(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionProgr
 
 /// Rejects a run that has not succeeded. Its problem at the time is stored, so that the status and the history can explain why.
 fn abort(draft: &mut Draft<'_>, id: RunId, action: &ActionInfo) -> ActionProgress {
-    let number = draft.state.find_run(id).map_or(0, |run| run.number);
+    let number = draft.state.find_run(id).map_or(RunNumber::NONE, |run| run.number);
     let waiting = if number == draft.state.header.runs_started {
         waiting_on(&draft.state, draft.inputs)
     } else {

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crds::{ActionKind, Binding, CheckOperation, Intent, Phase, QueryResult, Revision, Verdict};
-use rollout_core::{AnalysisTemplate, Policy, QueryTarget, Reachability, resolve_policy_analysis};
+use rollout_core::{AnalysisTemplate, Policy, QueryTarget, Reachability, Timestamp, resolve_policy_analysis};
 
 use super::event::{CLUSTERS, Event, PayloadKind, Plan, UNREADY, Version, WITH_SIDECAR};
 use super::oracle::{Member, Oracle, Restrictions};
 use crate::simulation::metrics::{configured, of_thousand, single_value};
 use crate::simulation::policies::{freeze, on_label, policy};
 use crate::simulation::stages::APPROVAL;
-use crate::simulation::{Agent, Simulation, Spec, strategies};
+use crate::simulation::{Agent, Simulation, Spec, secs, strategies};
 
 /// More rounds than any scenario needs without a livelock.
 const MAX_ROUNDS: usize = 200;
@@ -242,7 +242,8 @@ impl Fleet {
         self.sim.advance(1);
         self.sim.add_member(name, initial_stage(cluster));
         self.sim.set_label(name, "selected", "true");
-        self.sim.members.get_mut(name).unwrap().binding = Binding { serial: self.sim.now, cluster_id: cluster.into() };
+        self.sim.members.get_mut(name).unwrap().binding =
+            Binding { serial: self.sim.now.as_millis(), cluster_id: cluster.into() };
         let agent = self.sim.agents.get_mut(name).unwrap();
         agent.assignment = None;
         reset_sidecar(agent);
@@ -364,10 +365,10 @@ impl Fleet {
     }
 
     fn wait(&mut self, seconds: i64) {
-        let end = self.sim.now + seconds * 1000;
+        let end = self.sim.now + secs(seconds);
         self.settle();
         while let Some(next) = self.next_wakeup().filter(|next| *next <= end) {
-            self.sim.now = next.max(self.sim.now + 1000);
+            self.sim.now = next.max(self.sim.now + secs(1));
             self.measure();
             self.decide();
             self.settle();
@@ -375,14 +376,14 @@ impl Fleet {
         self.sim.now = self.sim.now.max(end);
     }
 
-    fn next_wakeup(&self) -> Option<i64> {
+    fn next_wakeup(&self) -> Option<Timestamp> {
         let due = self.sim.due_measurements();
         let now = (!due.requests.is_empty()).then_some(self.sim.now);
         self.sim.wake_at.into_iter().chain(due.next_at).chain(now).min()
     }
 
     fn finish(&mut self) {
-        let end = self.sim.now + RUN_SECONDS * 1000;
+        let end = self.sim.now + secs(RUN_SECONDS);
         self.settle();
         while self.sim.now < end {
             if self.sim.reason() == "done" {

@@ -50,7 +50,7 @@ pub(super) async fn add_warning(planner: &Planner, workload: &ObjectRef, is_loca
 
 async fn find_release(planner: &Planner, member: &str, workload: &ObjectRef) -> Option<String> {
     let agents = planner.measurer.agent_queries(PLAN_TENANT);
-    let query = agents.send(member, vec![ProviderQuery::HelmRelease(Box::new(workload.clone()))], clock::now_millis());
+    let query = agents.send(member, vec![ProviderQuery::HelmRelease(Box::new(workload.clone()))], clock::now());
     match tokio::time::timeout(TIMEOUT, query).await.ok()?.ok()?.pop()? {
         QueryResult::Finished(Verdict::Pass, release) if !release.is_empty() => {
             Some(format!("Helm release {} on cluster {member}", crds::truncate_middle(&release, MAX_RELEASE_CHARS)))

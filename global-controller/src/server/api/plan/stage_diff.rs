@@ -9,7 +9,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
 use crds::{Payload, PlannedDiff, Revision};
 use rollout_client::HubClient;
-use rollout_core::{Rollout, Transition, transitions};
+use rollout_core::{Rollout, RunNumber, Transition, transitions};
 
 use super::diff::{Payloads, compute_diffs, previous_revisions};
 use super::payloads::MAX_REVISIONS;
@@ -24,7 +24,7 @@ use crate::server::{ErrorResponse, rollout_uid};
 /// in a plan (rule 63).
 pub(super) async fn get_diff(
     State(planner): State<Planner>,
-    Path((name, number)): Path<(String, i64)>,
+    Path((name, number)): Path<(String, RunNumber)>,
     ConnectInfo(client_address): ConnectInfo<SocketAddr>,
     user_client: Option<Extension<HubClient>>,
     headers: HeaderMap,
@@ -60,7 +60,7 @@ struct StageChange {
 }
 
 impl StageChange {
-    fn of(Snapshot { state, inputs, .. }: &Snapshot, number: i64) -> Result<Self, ErrorResponse> {
+    fn of(Snapshot { state, inputs, .. }: &Snapshot, number: RunNumber) -> Result<Self, ErrorResponse> {
         let not_found = || (StatusCode::NOT_FOUND, format!("run {number} is not in progress"));
         let run = state.active_runs().find(|run| run.number == number).ok_or_else(not_found)?;
         let invalid = || (StatusCode::CONFLICT, "the spec is invalid or waits for validation".to_owned());
