@@ -26,7 +26,7 @@ use crds::Revision;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use rollout_core::{Command, Decider, Decision, Inputs, MIN_BATCH_SIZE, Map, MemberInfo, Timestamp};
+use rollout_core::{Command, Decider, Decision, Inputs, MIN_BATCH_SIZE, MemberInfo, MemberMap, Timestamp};
 use store::{Store, TermFence};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -227,7 +227,7 @@ impl<'a> Driver<'a> {
         let mut committing: BTreeMap<String, String> = BTreeMap::new();
         let mut bulk_commits = BTreeSet::new();
         let mut dirty = DirtySet { everything: true, ..DirtySet::default() };
-        let (mut members, mut checked_at, mut was_fresh) = (Map::new(), Instant::now(), true);
+        let (mut members, mut checked_at, mut was_fresh) = (MemberMap::new(), Instant::now(), true);
         loop {
             // Each lock is released before the next is taken.
             let is_rewound = self.caches.mirror.read().rewind_evidence.is_some();
@@ -339,11 +339,13 @@ impl<'a> Driver<'a> {
 
     fn name_of(&self, uid: &str) -> String {
         let on_hub = self.caches.hub.read().rollout_by_uid(uid).and_then(|object| object.metadata.name.clone());
-        on_hub.or_else(|| Some(self.caches.mirror.read().rollout(uid)?.state.header.name.clone())).unwrap_or_default()
+        on_hub
+            .or_else(|| Some(self.caches.mirror.read().rollout(uid)?.state.header.name.to_string()))
+            .unwrap_or_default()
     }
 
     /// Makes one decision for a rollout and waits for its commit.
-    async fn reconcile(&mut self, uid: &str, members: &Map<MemberInfo>) -> ReconcileOutcome {
+    async fn reconcile(&mut self, uid: &str, members: &MemberMap<MemberInfo>) -> ReconcileOutcome {
         match self.prepare_decision(uid, members).await {
             Some(pending) => {
                 let finished = pending.run().await;
@@ -354,7 +356,7 @@ impl<'a> Driver<'a> {
     }
 
     /// Makes one decision for a rollout. Returns `None` if there is nothing to write.
-    async fn prepare_decision(&mut self, uid: &str, members: &Map<MemberInfo>) -> Option<Box<PendingCommit<'a>>> {
+    async fn prepare_decision(&mut self, uid: &str, members: &MemberMap<MemberInfo>) -> Option<Box<PendingCommit<'a>>> {
         if let Some(evidence) = self
             .caches
             .catch_panic(uid, || self.detect_rewind(uid, members))
@@ -505,7 +507,7 @@ impl<'a> Driver<'a> {
 }
 
 /// Returns the number of members that one decision for the rollout can change.
-fn expected_batch_size(caches: &Caches, uid: &str, members: &Map<MemberInfo>) -> usize {
+fn expected_batch_size(caches: &Caches, uid: &str, members: &MemberMap<MemberInfo>) -> usize {
     let planned = caches.mirror.read().rollout(uid).map(|stored| stored.state.plan.len());
     let selected = || {
         let object = caches.hub.read().rollout_by_uid(uid).cloned()?;

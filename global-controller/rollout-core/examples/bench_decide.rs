@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use crds::{ClusterScopeRollout, Fence, GateMode, Intent, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation};
 use rollout_core::{
-    Claims, Command, Decider, DesiredState, GateSettings, HubInfo, Inputs, Map, MemberInfo, Reachability,
+    Claims, Command, Decider, DesiredState, GateSettings, HubInfo, Inputs, Map, MemberInfo, MemberName, Reachability,
     ReceivedAlerts, Recovery, RolloutState, RunPhase, Samples, TimeDelta, Timestamp, lint, validate,
 };
 
@@ -35,7 +35,7 @@ struct Fleet {
     decider: Decider,
     revision: i64,
     /// Members that have not yet reported on their assignment.
-    pending: VecDeque<String>,
+    pending: VecDeque<MemberName>,
     /// The duration of each decision, by phase.
     durations: [Vec<Duration>; 4],
 }
@@ -58,7 +58,7 @@ impl Fleet {
             batch_size: rollout_core::MIN_BATCH_SIZE,
             now: Timestamp::from_secs(1_767_225_600),
             desired: DesiredState::Present { rollout: Arc::new(validate(&object).expect("the rollout is valid")) },
-            members: (0..members).map(|number| (format!("m{number:05}"), facts.clone())).collect(),
+            members: (0..members).map(|number| (format!("m{number:05}").into(), facts.clone())).collect(),
             assignments: Map::new(),
             reports: Map::new(),
             claims: Claims::default(),
@@ -71,7 +71,7 @@ impl Fleet {
             hub: HubInfo::default(),
             recovery: Some(Arc::new(Recovery { epoch: 1, ..Recovery::default() })),
         };
-        let state = RolloutState::new("checkout", "u");
+        let state = RolloutState::new(&"checkout".into(), "u");
         Self {
             state,
             inputs,
@@ -106,7 +106,7 @@ impl Fleet {
         decision.has_more
     }
 
-    fn send_report(&mut self, member: String) {
+    fn send_report(&mut self, member: MemberName) {
         let spec = &self.inputs.assignments[&member];
         let (images, outcome) = match spec.intent {
             Intent::Observe => ([("app".into(), "v1".into())].into(), ReportOutcome::Observed),

@@ -9,7 +9,10 @@ use crds::{ActionKind, Revision};
 use crate::analysis::GateEvaluation;
 use crate::common::format;
 use crate::recovery::is_store_behind;
-use crate::{RunNumber, DesiredState, Finding, GateHold, Inputs, RollbackCheck, RolloutState, Run, RunId, RunPhase, WaitingOn};
+use crate::{
+    DesiredState, Finding, GateHold, Inputs, RollbackCheck, RolloutState, Run, RunId, RunNumber, RunPhase, StageName,
+    WaitingOn,
+};
 
 /// The message for a rejected action: the reason, and what to do instead.
 pub(crate) struct Rejection(pub String);
@@ -69,7 +72,7 @@ pub(crate) fn evaluate_gate(revision: &Revision, state: &RolloutState, inputs: &
 }
 
 /// Checks that a run is at the requested step, and that the step needs an approval, now or after its pause.
-pub(crate) fn check_approve(run: &Run, requested_stage: &str, requested_step: i32) -> Result<(), Rejection> {
+pub(crate) fn check_approve(run: &Run, requested_stage: &StageName, requested_step: i32) -> Result<(), Rejection> {
     let number = run.number;
     if !run.is_progressing() {
         return Err(Rejection(format!("Run {number} is no longer progressing, so there is nothing to approve")));

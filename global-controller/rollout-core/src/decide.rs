@@ -36,7 +36,7 @@ use crate::holds::may_roll_back;
 use crate::planning::impact::{Impact, member_impact};
 use crate::progress::tally::Tally;
 use crate::recovery::restore_payload;
-use crate::{Command, Decision, Inputs, RolloutState};
+use crate::{Command, Decision, Inputs, MemberName, RolloutState};
 use draft::Draft;
 
 /// Decides what to do next.
@@ -118,9 +118,9 @@ struct DecisionCache {
     inputs: Inputs,
     tally: Tally,
     /// The members whose reports did not fit in the decision.
-    unobserved: BTreeSet<String>,
+    unobserved: BTreeSet<MemberName>,
     /// The members whose records or assignments the decision changed.
-    changed: BTreeSet<String>,
+    changed: BTreeSet<MemberName>,
 }
 
 impl Decider {
@@ -172,7 +172,7 @@ impl Decider {
 }
 
 /// Returns the members whose progress may differ from `before`, or `None` if the plan may differ too.
-fn changed_members(state: &RolloutState, before: &Inputs, inputs: &Inputs) -> Option<BTreeSet<String>> {
+fn changed_members(state: &RolloutState, before: &Inputs, inputs: &Inputs) -> Option<BTreeSet<MemberName>> {
     // Nothing is cached about samples and alerts.
     let Inputs {
         now,
@@ -215,7 +215,7 @@ fn changed_members(state: &RolloutState, before: &Inputs, inputs: &Inputs) -> Op
 }
 
 /// Returns whether a stage may run again once the member is reachable (rule 80).
-fn can_repeat_stage(name: &str, state: &RolloutState, inputs: &Inputs) -> bool {
+fn can_repeat_stage(name: &MemberName, state: &RolloutState, inputs: &Inputs) -> bool {
     state.active_runs().chain(state.run()).any(|run| {
         let Some(content) = run.untested_content(name, state, inputs) else { return false };
         let index = inputs.stage_of(run, name, state.members.get(name));
@@ -228,7 +228,7 @@ fn has_new_action(state: &RolloutState, inputs: &Inputs) -> bool {
     inputs.actions.iter().any(|action| state.header.handled.get(&action.uid).is_none())
 }
 
-fn affected_member(command: &Command) -> Option<&String> {
+fn affected_member(command: &Command) -> Option<&MemberName> {
     match command {
         Command::Assign { member, .. } | Command::Forget { member } | Command::DeleteUpload { member } => Some(member),
         Command::Claim { .. }

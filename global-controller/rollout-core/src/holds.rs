@@ -23,8 +23,9 @@ use crate::progress::view::{RolloutView, RunView};
 use crate::recovery::hub::missing_hold_end;
 use crate::recovery::is_store_behind;
 use crate::{
-    DesiredState, Inputs, MemberPhase, PayloadDescription, RollbackCheck, Rollout, RolloutState, Run, RunId, RunNumber,
-    RunPhase, ShortList, TimeDelta, Timestamp, WaitingOn, detect_hub_restore, is_missing, select_members,
+    DesiredState, Inputs, MemberName, MemberPhase, PayloadDescription, RollbackCheck, Rollout, RolloutState, Run,
+    RunId, RunNumber, RunPhase, ShortList, TimeDelta, Timestamp, WaitingOn, detect_hub_restore, is_missing,
+    select_members,
 };
 
 /// The time without a response after which a watch is stale.
@@ -73,7 +74,7 @@ pub(crate) fn may_start(
     rollout: &Rollout,
     state: &RolloutState,
     inputs: &Inputs,
-) -> Result<Vec<String>, WaitingOn> {
+) -> Result<Vec<MemberName>, WaitingOn> {
     if let NextRun::New(payload) = next
         && state.header.revisions.is_quarantined(&payload.revision)
     {
@@ -101,9 +102,7 @@ pub(crate) fn may_start(
     let needs_all = state.header.runs_started == RunNumber::NONE || contested.len() == selection.members.len();
     let is_accepted = state.accepted_revision() == Some(next.revision());
     let is_irreplaceable = !is_accepted
-        && has_irreplaceable_member(state, rollout, &selection.members, inputs, |name| {
-            contested.contains(name.as_str())
-        });
+        && has_irreplaceable_member(state, rollout, &selection.members, inputs, |name| contested.contains(name));
     if !contested.is_empty() && (needs_all || is_irreplaceable) {
         return Err(WaitingOn::Conflicted { holders: availability.contested });
     }
@@ -114,7 +113,7 @@ pub(crate) fn may_start(
     if is_new && let Some(wait) = dependency_wait(state, rollout, inputs) {
         return Err(WaitingOn::Dependency(wait));
     }
-    selection.members.retain(|name| !contested.contains(name.as_str()));
+    selection.members.retain(|name| !contested.contains(name));
     if !is_new {
         selection.members.retain(|name| state.phase_of(name) != MemberPhase::Skipped);
     }
@@ -127,10 +126,7 @@ pub(crate) fn may_enter_stage(run: &Run, state: &RolloutState, inputs: &Inputs) 
         return Ok(());
     }
     if let Some(occupant) = state.find_occupant(run, inputs) {
-        return Err(WaitingOn::StageBusy {
-            stage: occupant.stage_name().to_owned(),
-            occupant: occupant.revision_name(),
-        });
+        return Err(WaitingOn::StageBusy { stage: occupant.stage_name().clone(), occupant: occupant.revision_name() });
     }
     stage_dependency_wait(run, state, inputs).map_or(Ok(()), |wait| Err(WaitingOn::Dependency(wait)))
 }

@@ -14,8 +14,8 @@ use crate::progress::category::Category;
 use crate::progress::tally::Tally;
 use crate::progress::view::{RolloutView, RunView};
 use crate::{
-    Claims, Command, Decision, History, Inputs, MAX_PAST_RUNS, MemberPhase, MemberRecord, RolloutState, Run, RunPhase,
-    UpdateStatus, detect_hub_restore, is_recovering,
+    Claims, Command, Decision, History, Inputs, MAX_PAST_RUNS, MemberName, MemberPhase, MemberRecord, RolloutState,
+    Run, RunPhase, UpdateStatus, detect_hub_restore, is_recovering,
 };
 
 /// The descriptions of violated invariants.
@@ -35,7 +35,7 @@ impl Violations {
 /// `inputs` may be older than the state, as is the case right after a decision.
 pub fn lint(state: &RolloutState, inputs: &Inputs) -> Vec<String> {
     let mut violations = Violations::default();
-    let distinct: BTreeSet<&String> = state.plan.iter().collect();
+    let distinct: BTreeSet<&MemberName> = state.plan.iter().collect();
     violations.require(distinct.len() == state.plan.len(), || "the plan lists a member twice".to_owned());
     lint_runs(state, &mut violations);
     // After a store loss, member records are rebuilt one at a time.
@@ -103,7 +103,7 @@ fn lint_approvals(
     for (index, stage) in run.stages.iter().enumerate().filter(|(_, stage)| stage.members > 0) {
         let location = format::in_stage(&stage.name);
         let pending = run.pending_approvals(index);
-        let given = applied.clone().filter(|action| action.spec.stage == stage.name).count();
+        let given = applied.clone().filter(|action| stage.name == action.spec.stage).count();
         let required = previous.map_or(0, |previous| previous.pending_approvals(index).len());
         // A repeated stage may end without its approvals if it passes no content.
         let is_canceled = previous
@@ -185,6 +185,7 @@ fn lint_assignments(decision: &Decision, inputs: &Inputs, tally: Option<&Tally>,
     let mut stages = BTreeSet::new();
     for spec in assignments {
         let RolloutAssignmentSpec { member, intent, .. } = &**spec;
+        let member = &MemberName::from(member);
         let intent_name = intent.as_str();
         let Some(run) = state.live_runs().rfind(|run| run.has_issued(spec)) else {
             violations.0.push(format!("{member} is assigned {intent_name} for a run that is rejected or superseded"));
@@ -212,8 +213,9 @@ fn lint_assignments(decision: &Decision, inputs: &Inputs, tally: Option<&Tally>,
 }
 
 fn starts_update(spec: &RolloutAssignmentSpec, inputs: &Inputs) -> bool {
-    let uploaded = inputs.recovery.as_ref().and_then(|recovery| recovery.assignments.get(&spec.member));
-    let mut existing = inputs.assignments.get(&spec.member).into_iter().chain(uploaded.map(|uploaded| &uploaded.spec));
+    let uploaded = inputs.recovery.as_ref().and_then(|recovery| recovery.assignments.get(spec.member.as_str()));
+    let mut existing =
+        inputs.assignments.get(spec.member.as_str()).into_iter().chain(uploaded.map(|uploaded| &uploaded.spec));
     let is_repeated = existing.any(|existing| {
         let is_recall = existing.intent == Intent::Apply && spec.intent == Intent::Observe;
         (existing.intent == spec.intent || is_recall)
@@ -235,7 +237,7 @@ fn lint_limits(view: RunView<'_>, index: usize, violations: &mut Violations) {
     });
 }
 
-fn lint_member(name: &str, record: &MemberRecord, state: &RolloutState, violations: &mut Violations) {
+fn lint_member(name: &MemberName, record: &MemberRecord, state: &RolloutState, violations: &mut Violations) {
     let latest = state.header.runs_started;
     violations.require(!record.run.started_after(latest), || {
         format!("{name} refers to run {}, but the latest run is {latest}", record.run.first_number())

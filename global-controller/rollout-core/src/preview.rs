@@ -26,8 +26,8 @@ use crate::planning::approvals::order_canaries_first;
 use crate::planning::dependencies::prerequisites;
 use crate::planning::next_run::{NextRun, build_run, next_run};
 use crate::{
-    DesiredState, Inputs, Metric, Payload, Prerequisites, Rollout, RolloutState, Rule, Run, Timestamp, WaitingOn,
-    select_members,
+    DesiredState, Inputs, MemberName, Metric, Payload, Prerequisites, Rollout, RolloutState, Rule, Run, Timestamp,
+    WaitingOn, select_members,
 };
 
 pub use backtest::{BacktestOutcome, GateBacktest};
@@ -42,7 +42,7 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
     let members =
         order_canaries_first(state, &rollout.pipeline, select_members(rollout, &inputs.members).members, inputs);
     let mut plan = PlanResponse {
-        name: rollout.name.clone(),
+        name: rollout.name.to_string(),
         revision: rollout.payload.as_ref().map(|payload| payload.revision.clone()),
         members: members.len(),
         ..PlanResponse::default()
@@ -123,7 +123,7 @@ struct Wave {
     /// The run at this step. If the step has both a pause and the soak, the run is at the longer of the two.
     run: Run,
     /// The members of the stage, in update order.
-    members: Arc<[String]>,
+    members: Arc<[MemberName]>,
     /// The number of those members that are updated before the step. `end` is the number after it.
     start: usize,
     end: usize,
@@ -132,7 +132,7 @@ struct Wave {
 fn plan_waves(
     rollout: &Rollout,
     payload: &Payload,
-    members: &[String],
+    members: &[MemberName],
     previous_namespaces: BTreeSet<String>,
     inputs: &Inputs,
 ) -> Vec<Wave> {
@@ -144,7 +144,7 @@ fn plan_waves(
     for index in 0..run.stages.len() {
         run.enter_stage(index);
         let stage = run.stage_spec().clone();
-        let own: Arc<[String]> =
+        let own: Arc<[MemberName]> =
             members.iter().filter(|name| inputs.stage_of(&run, name, None) == index).cloned().collect();
         let steps = if own.is_empty() { 0 } else { stage.steps.len() + usize::from(stage.has_implicit_step()) };
         for step in 0..steps {
@@ -176,14 +176,15 @@ fn strategy_notes(state: &RolloutState, rollout: &Arc<Rollout>, waves: &[Wave], 
 }
 
 /// Adds what a user may not expect of the stages: empty ones, unmatched members, and names that have no effect.
-fn describe_stages(run: &Run, members: &[String], inputs: &Inputs, plan: &mut PlanResponse) {
+fn describe_stages(run: &Run, members: &[MemberName], inputs: &Inputs, plan: &mut PlanResponse) {
     if let Some(stage) = run.empty_stage() {
         WaitingOn::StageEmpty { stage: stage.name.clone(), policy: stage.required_by.clone() }
             .block_start(plan, inputs);
     }
     for (index, stage) in run.pipeline.stages.iter().enumerate() {
         let name = &stage.name;
-        let own: Vec<&String> = members.iter().filter(|member| inputs.stage_of(run, member, None) == index).collect();
+        let own: Vec<&MemberName> =
+            members.iter().filter(|member| inputs.stage_of(run, member, None) == index).collect();
         match (name == IMPLICIT_STAGE, own.is_empty()) {
             (true, false) => plan.notes.push(format!(
                 "no stage matches {}, so the implicit last stage {name} follows, without steps or approval",
@@ -194,7 +195,7 @@ fn describe_stages(run: &Run, members: &[String], inputs: &Inputs, plan: &mut Pl
             }
             _ => {}
         }
-        let ignored: Vec<&String> = stage.targets.keys().filter(|target| !own.contains(target)).collect();
+        let ignored: Vec<&MemberName> = stage.targets.keys().filter(|target| !own.contains(target)).collect();
         if !ignored.is_empty() {
             let names = format::named_clusters(&ignored);
             plan.warnings.push(format!(
@@ -212,7 +213,7 @@ fn with_rollout(inputs: &Inputs, rollout: &Arc<Rollout>) -> Inputs {
 /// Images and fields are resolved for the members in `variables`.
 fn planned_content(
     payload: &Payload,
-    members: &[String],
+    members: &[MemberName],
     variables: &[PlannedVariables],
     inputs: &Inputs,
 ) -> Vec<PlannedContent> {
@@ -230,10 +231,10 @@ fn planned_content(
             PlannedContent { objects: vec![planned_fields(&fields.object, &fields.set)], ..PlannedContent::default() }
         }
     };
-    let resolved: BTreeSet<&String> = variables.iter().flat_map(|group| &group.members).collect();
+    let resolved: BTreeSet<&str> = variables.iter().flat_map(|group| &group.members).map(String::as_str).collect();
     let (payload, mut groups, mut indexes) = (&payload.content, vec![base], BTreeMap::new());
     for member in members.iter().filter(|member| inputs.variant_of(payload, member).is_some()) {
-        let content = if resolved.contains(member) {
+        let content = if resolved.contains(member.as_str()) {
             inputs.content_for(payload, member)
         } else {
             MemberContent::unresolved(payload, member, inputs.labels_of(member))
@@ -250,7 +251,7 @@ fn planned_content(
                     groups.len() - 1
                 })
         });
-        groups[index].members.push(member.clone());
+        groups[index].members.push(member.to_string());
     }
     groups
 }
@@ -283,7 +284,7 @@ fn planned_objects(payload: &crds::Payload, variant: &str, for_member: &[i32]) -
 }
 
 /// Returns a warning for each override that matches no member, which usually indicates a wrong selector.
-fn unmatched_overrides(payload: &Payload, members: &[String], inputs: &Inputs) -> Vec<String> {
+fn unmatched_overrides(payload: &Payload, members: &[MemberName], inputs: &Inputs) -> Vec<String> {
     let is_unmatched =
         |entry: &Override| !members.iter().any(|member| entry.applies_to(member, inputs.labels_of(member)));
     let overrides = payload.content.overrides.iter().enumerate().filter(|(_, entry)| is_unmatched(entry));
@@ -291,14 +292,15 @@ fn unmatched_overrides(payload: &Payload, members: &[String], inputs: &Inputs) -
 }
 
 /// Returns a warning for each label that an override selects by and that some members lack.
-fn unlabeled_for_overrides(payload: &Payload, members: &[String], inputs: &Inputs) -> Vec<String> {
+fn unlabeled_for_overrides(payload: &Payload, members: &[MemberName], inputs: &Inputs) -> Vec<String> {
     let selectors = payload.content.overrides.iter().map(|entry| &entry.cluster_selector);
     let keys = selectors.flat_map(|selector| {
         let by_value = selector.match_expressions.iter().filter(|requirement| !requirement.values.is_empty());
         selector.match_labels.keys().chain(by_value.map(|requirement| &requirement.key))
     });
     let warn = |key: &String| {
-        let unlabeled: Vec<&String> = members.iter().filter(|name| !inputs.labels_of(name).contains_key(key)).collect();
+        let unlabeled: Vec<&MemberName> =
+            members.iter().filter(|name| !inputs.labels_of(name).contains_key(key)).collect();
         let names = format::named_clusters(&unlabeled);
         (!unlabeled.is_empty()).then(|| format!("spec.overrides selects by label {key}, which is not set on {names}"))
     };
@@ -327,11 +329,11 @@ impl Wave {
         let number = run.step_number();
         let explicit_step = run.stage_spec().steps.get(number - usize::from(!run.stage_spec().has_approval_before()));
         PlannedStep {
-            stage: run.stage_name().to_owned(),
+            stage: run.stage_name().to_string(),
             number,
             weight: run.weight().percent(),
             members: *end,
-            adds: members.get(*start..*end).unwrap_or_default().to_vec(),
+            adds: members.get(*start..*end).unwrap_or_default().iter().map(ToString::to_string).collect(),
             earliest_start: None,
             max_concurrency: run.stage().concurrency_limit(),
             max_failures: run.stage().failure_limit(),
@@ -349,11 +351,11 @@ impl Wave {
     fn required_analyses<'a>(
         &'a self,
         inputs: &'a Inputs,
-    ) -> BTreeMap<&'a str, (&'a crate::RequiredAnalysis, Vec<&'a str>)> {
+    ) -> BTreeMap<&'a str, (&'a crate::RequiredAnalysis, Vec<&'a MemberName>)> {
         let mut required = BTreeMap::new();
         for member in self.members.get(self.start..self.end).unwrap_or_default() {
             for (policy, analysis) in inputs.required_analyses(&self.run, member, None) {
-                required.entry(policy).or_insert((analysis, Vec::new())).1.push(member.as_str());
+                required.entry(policy).or_insert((analysis, Vec::new())).1.push(member);
             }
         }
         required
@@ -369,7 +371,7 @@ impl Wave {
                 let queries = self.run.render_metric(metric, scope, inputs).unwrap_or_default();
                 PlannedMetric {
                     name: metric.name.clone(),
-                    member: member.map(str::to_owned),
+                    member: member.map(ToString::to_string),
                     queries: queries.into_iter().map(|query| query.text).collect(),
                     condition: describe_criteria(&metric.rule),
                     schedule: format!("{}, {period}", describe_schedule(metric, seconds)),
@@ -388,7 +390,7 @@ impl Wave {
         let gate = self.run.gating.gate.as_ref().filter(|_| self.run.pause_seconds() > 0)?;
         let backtest = self.backtest(1, inputs);
         let requests = backtest.as_ref().map(|backtest| backtest.first_requests(inputs.now)).unwrap_or_default();
-        let variant = self.run.measured_variant(self.members.first().map(String::as_str), inputs);
+        let variant = self.run.measured_variant(self.members.first(), inputs);
         let has_control_group = self.end < self.members.len();
         let series_count = |metric: &Metric| match metric.rule {
             Rule::Drop { .. } => usize::from(has_control_group),
@@ -400,7 +402,7 @@ impl Wave {
             let own = requests.iter().filter(|request| request.metric().is_some_and(|own| own.name == metric.name));
             PlannedMetric {
                 name: metric.name.clone(),
-                member: own.clone().find_map(|request| request.key.member.clone()),
+                member: own.clone().find_map(|request| request.key.member.as_ref()).map(ToString::to_string),
                 queries: own.flat_map(|request| &request.queries).map(|query| query.text.clone()).collect(),
                 condition: describe_criteria(&metric.rule),
                 schedule: describe_schedule(metric, self.run.pause_seconds()),
@@ -463,7 +465,7 @@ fn describe_criteria(rule: &Rule) -> String {
     }
 }
 
-fn plan_notes(rollout: &Rollout, members: &[String], waves: &[Wave], inputs: &Inputs) -> Vec<String> {
+fn plan_notes(rollout: &Rollout, members: &[MemberName], waves: &[Wave], inputs: &Inputs) -> Vec<String> {
     let mut notes = Vec::new();
     if rollout.paused {
         notes.push(
@@ -505,10 +507,11 @@ fn plan_notes(rollout: &Rollout, members: &[String], waves: &[Wave], inputs: &In
 }
 
 /// Returns notes about members that cannot currently be updated.
-fn unavailable_member_notes(members: &[String], waves: &[Wave], inputs: &Inputs) -> Vec<String> {
-    let (cordoned, others): (Vec<&String>, Vec<&String>) = members.iter().partition(|name| inputs.is_cordoned(name));
-    let unreachable = |name: &&&String| inputs.is_unreachable(name);
-    let unreachable: Vec<&String> = others.iter().filter(unreachable).copied().collect();
+fn unavailable_member_notes(members: &[MemberName], waves: &[Wave], inputs: &Inputs) -> Vec<String> {
+    let (cordoned, others): (Vec<&MemberName>, Vec<&MemberName>) =
+        members.iter().partition(|name| inputs.is_cordoned(name));
+    let unreachable = |name: &&&MemberName| inputs.is_unreachable(name);
+    let unreachable: Vec<&MemberName> = others.iter().filter(unreachable).copied().collect();
     let allowed = waves.last().map_or(0, |wave| wave.run.unreachable_limit());
     let mut notes = Vec::new();
     if !cordoned.is_empty() {

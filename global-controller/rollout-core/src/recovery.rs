@@ -16,7 +16,8 @@ use crds::{
 
 use crate::planning::promotion::MAX_ACTIVE_RUNS;
 use crate::{
-    Cause, Failure, Inputs, Payload, Pipeline, Recovery, RevisionEvent, RolloutState, Run, RunId, RunNumber, RunPhase, Stage, select_members,
+    Cause, Failure, Inputs, Payload, Pipeline, Recovery, RevisionEvent, RolloutState, Run, RunId, RunNumber, RunPhase,
+    Stage, StageName, select_members,
 };
 
 use checkpoint::{Checkpoint, SavedRun};
@@ -70,9 +71,8 @@ pub(crate) fn adopt_state(stored: &RolloutState, recovery: &Recovery, inputs: &I
     state.header.settled_run = state.header.settled_run.max(RunNumber::new(status.settled_run.min(status.run)));
     state.header.strategy_has_approvals |= status.strategy_has_approvals;
     if is_status_newer(stored, status) {
-        let Checkpoint { runs, revisions, unlocated_members, .. } =
-            Checkpoint::decode(status);
-        state.header.runs_started = RunNumber::new( status.run);
+        let Checkpoint { runs, revisions, unlocated_members, .. } = Checkpoint::decode(status);
+        state.header.runs_started = RunNumber::new(status.run);
         state.header.revisions = revisions;
         state.header.unlocated.add_deselected(&unlocated_members);
         state.runs = runs.iter().filter_map(|saved| restore_run(saved, stored, recovery, inputs)).collect();
@@ -160,7 +160,7 @@ fn adopt_later_run(state: &mut RolloutState, recovery: &Recovery, inputs: &Input
     let rollout = inputs.desired.rollout().filter(|rollout| rollout.revision() == Some(&spec.revision));
     let pipeline = match rollout.filter(|rollout| rollout.pipeline.resolution.problem.is_none()) {
         Some(rollout) => Arc::clone(&rollout.pipeline),
-        None => Arc::new(Pipeline { stages: vec![Stage::of_name(String::new())], ..Pipeline::default() }),
+        None => Arc::new(Pipeline { stages: vec![Stage::of_name(StageName::unnamed())], ..Pipeline::default() }),
     };
     let mut run = Run::new(number, Payload { revision: spec.revision.clone(), content }, pipeline, inputs.now);
     run.rules = inputs.desired.rollout().map_or(run.rules, |rollout| rollout.failures);

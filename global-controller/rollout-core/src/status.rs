@@ -30,8 +30,8 @@ use crate::progress::tally::Tally;
 use crate::progress::view::{RolloutView, RunView};
 use crate::recovery::checkpoint::Checkpoint;
 use crate::{
-    Cause, Inputs, MemberPhase, MemberProblem, QueryEvidence, RolloutState, Run, RunPhase, StageProgress, Timestamp,
-    WaitingOn, select_members, strategy_key,
+    Cause, Inputs, MemberName, MemberPhase, MemberProblem, QueryEvidence, RolloutName, RolloutState, Run, RunPhase,
+    StageName, StageProgress, Timestamp, WaitingOn, select_members, strategy_key,
 };
 use actions::AvailableActions;
 
@@ -111,7 +111,7 @@ impl StatusView<'_> {
         self.rollout_view.inputs
     }
 
-    fn name(&self) -> &str {
+    fn name(&self) -> &RolloutName {
         &self.state().header.name
     }
 
@@ -121,17 +121,17 @@ impl StatusView<'_> {
     }
 
     /// Returns the planned members whose phase in the latest run matches `predicate`.
-    fn members_in(&self, predicate: fn(MemberPhase) -> bool) -> Vec<&str> {
+    fn members_in(&self, predicate: fn(MemberPhase) -> bool) -> Vec<&MemberName> {
         self.state().run().map(|run| self.state().members_in(run, predicate)).unwrap_or_default()
     }
 
     /// Returns the planned members that failed in the latest run and were assigned a rollback.
-    fn failed_members(&self) -> Vec<&str> {
+    fn failed_members(&self) -> Vec<&MemberName> {
         self.members_in(MemberPhase::is_rollback_assigned)
     }
 
     /// Returns the planned members that are healthy at the revision but still run pods of an older template.
-    fn partial_members(&self) -> Vec<&str> {
+    fn partial_members(&self) -> Vec<&MemberName> {
         self.state().run().map(|run| self.state().partial_members(run)).unwrap_or_default()
     }
 
@@ -148,8 +148,8 @@ impl StatusView<'_> {
             run: run.map_or(0, |run| run.number.get()),
             stage: run
                 .filter(|run| run.stage().members > 0 || !run.is_finished())
-                .map_or("", Run::stage_name)
-                .to_owned(),
+                .map_or(StageName::UNNAMED, Run::stage_name)
+                .to_string(),
             stages: run.map(|run| self.stages(run)).unwrap_or_default(),
             queued_revision: self.queued_revision().cloned(),
             expedited_by: run.and_then(|run| run.expedited_by.clone()),
@@ -208,11 +208,11 @@ impl StatusView<'_> {
         }
         let passed = run.stages.iter().filter(|stage| stage.has_succeeded());
         RunStatus {
-            passed_stages: passed.map(|stage| stage.name.clone()).collect(),
+            passed_stages: passed.map(|stage| stage.name.to_string()).collect(),
             run: run.number.get(),
             revision: run.revision.clone(),
             version: run.payload.info.version.clone(),
-            stage: run.stage_name().to_owned(),
+            stage: run.stage_name().to_string(),
             step: format::status_count(run.step_number()),
             approval: run.current_step().and_then(|step| step.approval),
             waiting_on,
@@ -255,7 +255,7 @@ impl StatusView<'_> {
 
     fn stages(&self, run: &Run) -> Vec<StageStatus> {
         let to_status = |(index, stage): (usize, &StageProgress)| StageStatus {
-            name: stage.name.clone(),
+            name: stage.name.to_string(),
             phase: match stage.phase {
                 StagePhase::Progressing if run.is_rolled_back() => StagePhase::Failed,
                 StagePhase::Progressing if may_enter_stage(run, self.state(), self.inputs()).is_err() => {
@@ -364,7 +364,7 @@ impl StatusView<'_> {
             (None, Some(rollout)) => select_members(rollout, &inputs.members).members,
             _ => state.plan.to_vec(),
         };
-        let is_unreachable = |name: &&String| inputs.is_unreachable(name);
+        let is_unreachable = |name: &&MemberName| inputs.is_unreachable(name);
         // Include members that no step has reached: those that a superseded run updated also roll back.
         let phases: Vec<MemberPhase> = planned.iter().map(|name| state.phase_of(name)).collect();
         let count_phases =
@@ -373,16 +373,17 @@ impl StatusView<'_> {
         let (failed_members, rolling_back) =
             (count_phases(MemberPhase::is_rollback_assigned), count_phases(MemberPhase::has_pending_rollback));
         // A member that still runs the rejected revision has not rolled back.
-        let unchanged: BTreeSet<&String> =
+        let unchanged: BTreeSet<&MemberName> =
             self.rollout_view.rollbacks(&RollbackCategory::REMAINING).map(|(_, name)| name).collect();
-        let is_stuck =
-            |name: &&String| unchanged.contains(name) && matches!(state.phase_of(name), MemberPhase::RolledBack { .. });
+        let is_stuck = |name: &&MemberName| {
+            unchanged.contains(name) && matches!(state.phase_of(name), MemberPhase::RolledBack { .. })
+        };
         let rolling_back = rolling_back + planned.iter().filter(is_stuck).count();
         let deferred = self.deferred_members();
         let deferred_assigned = deferred.iter().filter(|name| state.phase_of(name).is_assigned()).count();
         let failures = state.run().map_or(0, Run::failures);
         // Such a member was healthy on a cluster that its name no longer leads to.
-        let is_displaced = |name: &&String| {
+        let is_displaced = |name: &&MemberName| {
             inputs.mismatch(name).is_some() && matches!(state.phase_of(name), MemberPhase::Healthy { .. })
         };
         let displaced = planned.iter().filter(is_displaced).count();
@@ -406,7 +407,7 @@ impl StatusView<'_> {
 
     /// Returns the admitted members whose update is deferred: cordoned members, and unreachable members
     /// that were not healthy at the revision when last seen.
-    fn deferred_members(&self) -> Vec<&String> {
+    fn deferred_members(&self) -> Vec<&MemberName> {
         let Some(latest) = self.latest() else { return Vec::new() };
         let inputs = self.inputs();
         let others = self.rollout_view.tally.unhealthy_members(latest.run.id).map(|(name, _)| name);

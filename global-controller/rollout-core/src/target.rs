@@ -5,8 +5,11 @@
 
 use crds::Revision;
 
-use crate::{ClusterContent, FormerMember, Inputs, MemberPhase, MemberRecord, Quarantine, RolloutState, Run, RunPhase, Standing, Timestamp, targets_of};
-use crate::model::presence::{Presence};
+use crate::model::presence::Presence;
+use crate::{
+    ClusterContent, FormerMember, Inputs, MemberName, MemberPhase, MemberRecord, Quarantine, RolloutState, Run,
+    RunPhase, Standing, Timestamp, targets_of,
+};
 
 /// What a member should run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +39,7 @@ pub(crate) enum Selection {
 
 impl Selection {
     /// Returns why a member is not in the plan.
-    pub fn of_unplanned(name: &str, inputs: &Inputs) -> Self {
+    pub fn of_unplanned(name: &MemberName, inputs: &Inputs) -> Self {
         if !inputs.has_agent(name) {
             Self::Deleted
         } else if inputs.members.contains_key(name) && inputs.is_selected(name) {
@@ -50,7 +53,7 @@ impl Selection {
 /// One member, and what its target depends on.
 #[derive(Clone, Copy)]
 pub(crate) struct Member<'a> {
-    pub name: &'a str,
+    pub name: &'a MemberName,
     pub record: Option<&'a MemberRecord>,
     /// The newest live run that has admitted the member.
     pub run: Option<&'a Run>,
@@ -62,7 +65,7 @@ pub(crate) struct Member<'a> {
 }
 
 impl<'a> Member<'a> {
-    pub fn new(name: &'a str, selection: Selection, state: &'a RolloutState, inputs: &'a Inputs) -> Self {
+    pub fn new(name: &'a MemberName, selection: Selection, state: &'a RolloutState, inputs: &'a Inputs) -> Self {
         let record = state.members.get(name);
         let rejected = rejected_revision(name, state, inputs);
         let mut member = Self { name, record, run: None, rejected, selection, state, inputs };
@@ -315,7 +318,11 @@ enum Previous {
 }
 
 /// Returns a revision that a member may have and must not keep.
-pub(crate) fn rejected_revision<'a>(name: &str, state: &'a RolloutState, inputs: &Inputs) -> Option<&'a Revision> {
+pub(crate) fn rejected_revision<'a>(
+    name: &MemberName,
+    state: &'a RolloutState,
+    inputs: &Inputs,
+) -> Option<&'a Revision> {
     let left_with = match state.presence_of(name, inputs) {
         Presence::Managed(record) => return rejected_on_member(record, state),
         Presence::Left(former) => rejected_on_former_member(name, former, state, inputs),
@@ -338,7 +345,7 @@ fn rejected_on_member<'a>(record: &'a MemberRecord, state: &'a RolloutState) -> 
 }
 
 fn rejected_on_former_member<'a>(
-    name: &str,
+    name: &MemberName,
     former: &'a FormerMember,
     state: &RolloutState,
     inputs: &Inputs,

@@ -26,7 +26,8 @@ use crds::{
 
 use crate::model::content::is_valid_image;
 use crate::{
-    FailureRules, FieldLimit, JsonSize, MAX_PAST_RUNS, OnConflict, Payload, Problem, ProblemScope, Rollout, Timestamp,
+    FailureRules, FieldLimit, JsonSize, MAX_PAST_RUNS, MemberName, OnConflict, Payload, Problem, ProblemScope, Rollout,
+    RolloutName, Timestamp,
 };
 
 /// The maximum number of named targets. Larger fleets select by label.
@@ -99,18 +100,18 @@ pub fn validate_with_artifact(
     let depends_on: Vec<String> = spec.depends_on.iter().map(|dependency| dependency.name.clone()).collect();
     problems.check_count("spec.dependsOn", depends_on.len(), 0..=MAX_DEPENDENCIES, "must list at most 16 rollouts");
     problems.into_result(Rollout {
-        name,
+        name: name.into(),
         uid,
         generation: object.metadata.generation.unwrap_or_default(),
         created_at: object.metadata.creation_timestamp.as_ref().map_or(Timestamp::EPOCH, Timestamp::from_time),
         payload: payload.map(Payload::new),
         hooks: summary.hooks,
-        targets,
+        targets: targets.into_iter().map(MemberName::from).collect(),
         selectors,
         pipeline: pipeline.into(),
         references: (!references.analyses.is_empty() || references.strategy.is_some()).then(|| references.into()),
         on_new_revision,
-        depends_on,
+        depends_on: depends_on.into_iter().map(RolloutName::from).collect(),
         window_seconds,
         failures: FailureRules {
             mode: spec.rollback.mode,

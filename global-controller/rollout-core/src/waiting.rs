@@ -13,8 +13,8 @@ use crds::{PlanResponse, Reason, Revision, Verdict, WaitingOnStatus};
 
 use crate::analysis::GateEvaluation;
 use crate::{
-    DependencyWait, Finding, GateHold, Inputs, MemberProblem, MissingSource, Opening, PolicyBlock, Problem, Run,
-    RunNumber, ShortList, TemplateProblem, TimeDelta, Timestamp,
+    DependencyWait, Finding, GateHold, Inputs, MemberName, MemberProblem, MissingSource, Opening, PolicyBlock, Problem,
+    RolloutName, Run, RunNumber, ShortList, StageName, TemplateProblem, TimeDelta, Timestamp,
 };
 
 /// The text shown for a member whose agent has not reported on its assignment.
@@ -26,7 +26,7 @@ pub enum WaitingOn {
     /// The rollout is being deleted, and some members have not acknowledged the withdrawal.
     Withdrawal {
         /// The names of the members.
-        members: ShortList<String>,
+        members: ShortList<MemberName>,
     },
     /// The spec is invalid.
     Invalid {
@@ -48,24 +48,24 @@ pub enum WaitingOn {
         /// The number and revision of the run, if known.
         run: Option<(RunNumber, Revision)>,
         /// Members that have not uploaded their assignments yet.
-        unknown: ShortList<String>,
+        unknown: ShortList<MemberName>,
     },
     /// The spec has no payload.
     NoPayload,
     /// The run cannot start because some target clusters have no `MemberCluster`.
     TargetMissing {
         /// The names of the targets.
-        names: ShortList<String>,
+        names: ShortList<MemberName>,
     },
     /// Members match no variant of the payload.
     VariantMissing {
         /// The members.
-        members: ShortList<String>,
+        members: ShortList<MemberName>,
     },
     /// An earlier run is in the stage that the run is about to enter.
     StageBusy {
         /// The name of the stage. Empty for `canary`.
-        stage: String,
+        stage: StageName,
         /// The version and the revision of the earlier run.
         occupant: String,
     },
@@ -74,7 +74,7 @@ pub enum WaitingOn {
     /// A stage that is not optional has no members.
     StageEmpty {
         /// The name of the stage.
-        stage: String,
+        stage: StageName,
         /// The policy that forbids skipping the stage, if any.
         policy: Option<String>,
     },
@@ -92,7 +92,7 @@ pub enum WaitingOn {
     /// Other rollouts hold claims on members that this rollout selects.
     Conflicted {
         /// The contested members, keyed by the name of the rollout that holds the claim.
-        holders: BTreeMap<String, Vec<String>>,
+        holders: BTreeMap<RolloutName, Vec<MemberName>>,
     },
     /// The revision was rolled back and is not rolled out again unless it is retried.
     Quarantined {
@@ -187,7 +187,7 @@ pub enum WaitingOn {
     /// An updated member would be unable to roll back, and an operator must accept that risk.
     RollbackBlocked {
         /// The member.
-        member: String,
+        member: MemberName,
         /// The object, field and reason, as reported by the member's API server.
         reason: String,
     },
@@ -218,7 +218,7 @@ pub enum WaitingOn {
     /// evidence.
     MemberUnreachable {
         /// The names of the members.
-        members: ShortList<String>,
+        members: ShortList<MemberName>,
         /// `maxUnreachable`, as a number of members.
         allowed: usize,
     },
@@ -229,7 +229,7 @@ pub enum WaitingOn {
         /// `maxFailures`, as a number of members.
         allowed: usize,
         /// The names of the failed members.
-        members: ShortList<String>,
+        members: ShortList<MemberName>,
         /// The number of members that have not received the revision.
         pending: usize,
         /// Whether the accepted run is the latest one.
@@ -238,19 +238,19 @@ pub enum WaitingOn {
     /// All admitted members that could be updated are cordoned.
     Cordoned {
         /// The names of the members.
-        members: ShortList<String>,
+        members: ShortList<MemberName>,
     },
     /// The agents of some members reach another cluster, or the cluster of another member.
     ClusterMismatch {
         /// The names of the members.
-        members: ShortList<String>,
+        members: ShortList<MemberName>,
         /// The explanation and the next step for the first member.
         text: String,
     },
     /// A policy keeps the next members from being updated.
     Policy {
         /// The names of the members that wait for the same reason and until the same time.
-        members: ShortList<String>,
+        members: ShortList<MemberName>,
         /// The reason.
         block: PolicyBlock,
         /// The description of the active Deny window. May be empty.
@@ -261,23 +261,23 @@ pub enum WaitingOn {
     /// Some agents are too old for the payload.
     AgentTooOld {
         /// The names of the members.
-        members: ShortList<String>,
+        members: ShortList<MemberName>,
         /// The agent API level that the payload requires.
         required_level: i32,
     },
     /// The run succeeded, but the update is deferred for unreachable or cordoned members.
     Deferred {
         /// The names of the unreachable members.
-        members: ShortList<String>,
+        members: ShortList<MemberName>,
         /// The names of the cordoned members.
-        cordoned: ShortList<String>,
+        cordoned: ShortList<MemberName>,
         /// The revision.
         revision: Revision,
     },
     /// Some members have not reported their current state yet.
     Observation {
         /// The names of the members.
-        members: ShortList<String>,
+        members: ShortList<MemberName>,
     },
     /// Old pods must be deleted manually because the workload's update strategy is `OnDelete`.
     ManualPodDeletion {
@@ -303,7 +303,7 @@ pub enum WaitingOn {
     /// The pause of a step has ended, and the step needs approval.
     Approval {
         /// The name of the stage. Empty for `canary`.
-        stage: String,
+        stage: StageName,
         /// The 1-based step number, or 0 for the stage's `approvalBefore`.
         step: usize,
         /// The total number of steps, including any implicit final step.
@@ -395,7 +395,7 @@ impl WaitingOn {
         let contents: Vec<String> = run.retested_contents().iter().map(|one| one.describe(&run.payload)).collect();
         let untested = (!contents.is_empty()).then(|| crate::common::format::list(&contents));
         Self::Approval {
-            stage: run.stage_name().to_owned(),
+            stage: run.stage_name().clone(),
             step,
             steps,
             members,
@@ -495,14 +495,14 @@ impl WaitingOn {
     }
 
     /// Returns the waiting reason in the form used by the status and by plans.
-    pub(crate) fn status(&self, rollout: &str, inputs: &Inputs) -> WaitingOnStatus {
+    pub(crate) fn status(&self, rollout: &RolloutName, inputs: &Inputs) -> WaitingOnStatus {
         let until = self.until().map(Timestamp::to_time);
         WaitingOnStatus { reason: self.reason(), message: self.message_with_problem(rollout, inputs), until }
     }
 
     /// Adds a reason why a planned rollout would not start. Any but the first also becomes a warning.
     pub(crate) fn block_start(&self, plan: &mut PlanResponse, inputs: &Inputs) {
-        let status = self.status(&plan.name, inputs);
+        let status = self.status(&RolloutName::from(&plan.name), inputs);
         if self.needs_edit() {
             plan.needs_edit.get_or_insert_with(|| status.clone());
         }
@@ -515,7 +515,7 @@ impl WaitingOn {
 
     /// Warns that a planned rollout would go on hold.
     pub(crate) fn warn_of_hold(&self, plan: &mut PlanResponse, inputs: &Inputs) {
-        let WaitingOnStatus { reason, message, .. } = self.status(&plan.name, inputs);
+        let WaitingOnStatus { reason, message, .. } = self.status(&RolloutName::from(&plan.name), inputs);
         plan.warnings.push(format!("a run would hold: {reason}: {message}"));
     }
 

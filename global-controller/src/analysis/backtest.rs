@@ -106,7 +106,7 @@ async fn query_history(sources: &Sources, gate: &GateBacktest, starts: PauseStar
 /// Evaluates every pause against the query results.
 fn evaluate_pauses(step: usize, gate: &GateBacktest, starts: PauseStarts, results: &GateResults) -> BackTestedGate {
     let mut gate_result = BackTestedGate {
-        stage: gate.stage().to_owned(),
+        stage: gate.stage().to_string(),
         step,
         members: gate.member_counts().1,
         pauses: 0,
@@ -157,7 +157,7 @@ fn lookup_samples(
 }
 
 fn gate_label(step: usize, gate: &GateBacktest) -> String {
-    match gate.stage() {
+    match gate.stage().as_str() {
         "" => format!("step {step}"),
         stage => format!("stage {stage}, step {step}"),
     }

@@ -2,7 +2,7 @@
 
 use crds::{AgentInfo, ClusterScopeRollout, MemberCluster, MemberClusterSpec};
 use mtls::{Peer, Role};
-use rollout_core::{DesiredState, Map, MemberInfo, Reachability, Timestamp};
+use rollout_core::{DesiredState, MemberInfo, MemberMap, Reachability, Timestamp};
 use serde_json::{Value, json};
 
 use super::*;
@@ -18,8 +18,8 @@ use crate::testing::environment::{caches, commit, member_names};
 fn assert_facts_change(caches: &Caches, change: impl FnOnce()) {
     let before = caches.member_facts();
     change();
-    let recomputed: Map<MemberInfo> =
-        caches.hub.read().members().map(|(name, member)| (name.clone(), caches.facts_of(member))).collect();
+    let recomputed: MemberMap<MemberInfo> =
+        caches.hub.read().members().map(|(name, member)| (name.into(), caches.facts_of(member))).collect();
     assert_eq!(caches.member_facts(), recomputed);
     assert_ne!(before, recomputed);
 }
@@ -139,7 +139,7 @@ fn rule_50_rollout_sees_and_follows_a_claim_on_its_hub_object_under_another_name
         ],
     );
     let claims = caches.snapshot("direct", &caches.member_facts()).inputs.claims;
-    assert_eq!(claims.holder("hub", &resolved).map(|claim| claim.rollout.as_str()), Some("on-hub"));
+    assert_eq!(claims.holder(&"hub".into(), &resolved).map(|claim| claim.rollout.as_str()), Some("on-hub"));
     assert_eq!(caches.hub.rollouts_overlapping(&[pattern].into()), ["direct"]);
 }
 

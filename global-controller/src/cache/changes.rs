@@ -4,7 +4,8 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use rollout_core::{
-    DesiredState, Impact, Map, MemberInfo, Policies, RolloutState, annotations_read, involves_member, member_impact,
+    DesiredState, Impact, MemberInfo, MemberMap, Policies, RolloutName, RolloutState, annotations_read,
+    involves_member, member_impact,
 };
 
 use super::Caches;
@@ -17,7 +18,7 @@ const MAX_CHECKED_CHANGES: usize = 256;
 /// Tracks the member facts and the policies that one subscriber has seen.
 #[derive(Default)]
 pub(crate) struct ChangeTracker {
-    members: Map<MemberInfo>,
+    members: MemberMap<MemberInfo>,
     policies: Policies,
 }
 
@@ -81,14 +82,15 @@ impl ChangeTracker {
     }
 
     /// Returns the facts as of the last call of [`Self::affected_rollouts`].
-    pub fn members(&self) -> &Map<MemberInfo> {
+    pub fn members(&self) -> &MemberMap<MemberInfo> {
         &self.members
     }
 }
 
 /// Calls `visit` with the UID, state and spec of each rollout.
 fn visit_rollouts(caches: &Caches, mut visit: impl FnMut(String, &RolloutState, &DesiredState)) {
-    let (deleted, unstarted) = (DesiredState::Deleted { generation: 0 }, RolloutState::new("", ""));
+    let (deleted, unstarted) =
+        (DesiredState::Deleted { generation: 0 }, RolloutState::new(&RolloutName::default(), ""));
     for uid in caches.rollout_uids() {
         let (hub, mirror) = (caches.hub.read(), caches.mirror.read());
         let desired = hub.rollout_by_uid(&uid).map_or(&deleted, |object| object.desired());

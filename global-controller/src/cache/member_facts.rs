@@ -2,11 +2,12 @@
 //! decisions need. They combine the hub cache, the store mirror and liveness. The facts are cached and only recomputed
 //! for changed members, so the cost of one change does not depend on the fleet size.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crds::{CONNECTED_CONDITION, ConnectionType, MAX_PROBLEM_MESSAGE_CHARS, MemberCluster};
 use kube::ResourceExt as _;
-use rollout_core::{Map, MemberInfo, Reachability};
+use rollout_core::{MemberInfo, MemberMap, MemberName, Reachability};
 use tokio::time::Instant;
 
 use super::Caches;
@@ -21,14 +22,18 @@ const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The cached facts and the notifications since they were computed.
 pub(super) struct FactsCache {
-    facts: Map<MemberInfo>,
+    facts: MemberMap<MemberInfo>,
     changes: Subscription,
     resync_at: Instant,
 }
 
 impl FactsCache {
     pub(super) fn new(bus: &Bus) -> Self {
-        Self { facts: Map::new(), changes: bus.subscribe(Notification::affects_members), resync_at: Instant::now() }
+        Self {
+            facts: MemberMap::new(),
+            changes: bus.subscribe(Notification::affects_members),
+            resync_at: Instant::now(),
+        }
     }
 }
 
@@ -48,15 +53,15 @@ pub(crate) fn blocking_problem(member: &MemberCluster, stored: Option<&StoredMem
 impl Caches {
     /// Returns the facts of every member. While nothing changes, the same shared map is returned, which makes
     /// comparisons free.
-    pub fn member_facts(&self) -> Map<MemberInfo> {
+    pub fn member_facts(&self) -> MemberMap<MemberInfo> {
         let mut cache = self.facts.lock();
         // Lock the hub before reading notifications, so that the facts reflect a relist either fully or not at all.
         let hub = self.hub.read();
         let (dirty, now) = (cache.changes.take_dirty(), Instant::now());
-        let mut names = dirty.members;
+        let mut names: BTreeSet<MemberName> = dirty.members.into_iter().map(MemberName::from).collect();
         if dirty.everything || cache.resync_at <= now {
             cache.resync_at = now + RESYNC_INTERVAL;
-            names.extend(hub.members().map(|(name, _)| name).chain(cache.facts.keys()).cloned());
+            names.extend(hub.members().map(|(name, _)| name.into()).chain(cache.facts.keys().cloned()));
         }
         for name in names {
             let is_ignored =

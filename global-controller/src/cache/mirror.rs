@@ -10,11 +10,13 @@ mod interner;
 pub(crate) mod shared;
 mod table;
 
+use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{AgentInfo, Report, Revision, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus};
 use rollout_core::{
-    Map, ReceivedAlerts, RetainedStates, RolloutState, RunHistoryEntry, RunNumber, Sample, SampleKey, Samples,
+    Map, MemberMap, ReceivedAlerts, RetainedStates, RolloutState, RunHistoryEntry, RunNumber, Sample, SampleKey,
+    Samples,
 };
 use serde::de::DeserializeOwned;
 use store::KeyChange;
@@ -66,7 +68,7 @@ impl StoredRollout {
         change(&mut self.state);
         let mut notifications = rollout_changed(uid);
         if self.read_by_dependents() != before {
-            notifications.push(Notification::Dependency { name: self.state.header.name.clone() });
+            notifications.push(Notification::Dependency { name: self.state.header.name.to_string() });
         }
         notifications
     }
@@ -104,7 +106,7 @@ pub(crate) struct Mirror {
     /// The clusters that the members are bound to.
     pub bindings: Bindings,
     /// Assignments uploaded by members, by rollout UID and member.
-    uploads: BTreeMap<String, Map<RolloutAssignment>>,
+    uploads: BTreeMap<String, MemberMap<RolloutAssignment>>,
     /// Rollouts by UID.
     rollouts: BTreeMap<String, StoredRollout>,
     assignments: MemberTable<RolloutAssignmentSpec>,
@@ -159,17 +161,17 @@ impl Mirror {
     }
 
     /// Returns the assignments of a rollout, by member.
-    pub fn assignments_by_rollout(&self, uid: &str) -> Map<RolloutAssignmentSpec> {
+    pub fn assignments_by_rollout(&self, uid: &str) -> MemberMap<RolloutAssignmentSpec> {
         self.assignments.of_rollout(uid)
     }
 
     /// Returns the reports for a rollout, by member.
-    pub fn reports_by_rollout(&self, uid: &str) -> Map<RolloutAssignmentStatus> {
+    pub fn reports_by_rollout(&self, uid: &str) -> MemberMap<RolloutAssignmentStatus> {
         self.reports.of_rollout(uid)
     }
 
     /// Returns the uploaded assignments of a rollout that are not processed yet, by member.
-    pub fn uploads(&self, uid: &str) -> Map<RolloutAssignment> {
+    pub fn uploads(&self, uid: &str) -> MemberMap<RolloutAssignment> {
         self.uploads.get(uid).cloned().unwrap_or_default()
     }
 
@@ -370,7 +372,7 @@ impl Mirror {
             Some(Key::Retained { uid, member }) => {
                 self.retained.set(
                     uid,
-                    member,
+                    &member.into(),
                     decode_value(key, value).map(|state| self.interner.intern_retained(state)),
                 );
                 // The release of the claims follows, and notifies the rollouts that may inherit the state.
@@ -484,7 +486,7 @@ impl Mirror {
     }
 
     fn apply_upload(&mut self, member: &str, name: &str, assignment: Option<RolloutAssignment>) -> Vec<Notification> {
-        let has_name = |assignments: &Map<RolloutAssignment>| {
+        let has_name = |assignments: &MemberMap<RolloutAssignment>| {
             assignments.get(member).is_some_and(|assignment| assignment.spec.rollout.name == name)
         };
         let before: Vec<String> =
@@ -496,7 +498,7 @@ impl Mirror {
         }
         if let Some(assignment) = assignment {
             let uid = assignment.spec.rollout.uid.clone();
-            self.uploads.entry(uid.clone()).or_default().insert(member.to_owned(), assignment);
+            self.uploads.entry(uid.clone()).or_default().insert(member.into(), assignment);
             notifications.push(Notification::Rollout { uid });
         }
         notifications
@@ -533,9 +535,13 @@ fn set_or_remove<V>(map: &mut BTreeMap<String, V>, key: &str, value: Option<V>) 
     }
 }
 
-fn set_shared<V: Clone>(map: &mut Map<V>, key: &str, value: Option<V>) {
+fn set_shared<'k, V: Clone, K: Clone + Ord + Borrow<str> + From<&'k str>>(
+    map: &mut Map<V, K>,
+    key: &'k str,
+    value: Option<V>,
+) {
     match value {
-        Some(value) => map.insert(key.to_owned(), value),
+        Some(value) => map.insert(key.into(), value),
         None => drop(map.remove(key)),
     }
 }

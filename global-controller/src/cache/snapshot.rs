@@ -11,8 +11,9 @@ use std::time::Duration;
 use crds::{ActionKind, ClusterScopeRolloutStatus};
 use rollout_core::{
     ActionInfo, Claims, Dependencies, DependencyInfo, DesiredState, GateSettings, HubInfo, HubMember, HubRestore,
-    Inputs, Map, MemberInfo, Problem, ProblemScope, Reachability, ReceivedAlerts, Recovery, RolloutState, RunNumber,
-    Summary, Timestamp, find_action_mismatch, is_recovering, select_members, summarize, targets_of,
+    Inputs, MemberInfo, MemberMap, MemberName, Problem, ProblemScope, Reachability, ReceivedAlerts, Recovery,
+    RolloutState, RunNumber, Summary, Timestamp, find_action_mismatch, is_recovering, select_members, summarize,
+    targets_of,
 };
 use tokio::time::Instant;
 
@@ -51,13 +52,13 @@ pub(crate) struct Snapshot {
 
 impl Caches {
     /// Returns a snapshot of a rollout with the given member facts.
-    pub fn snapshot(&self, uid: &str, members: &Map<MemberInfo>) -> Snapshot {
+    pub fn snapshot(&self, uid: &str, members: &MemberMap<MemberInfo>) -> Snapshot {
         let object = self.hub.read().rollout_by_uid(uid).cloned();
         self.snapshot_with(uid, object.as_deref(), members)
     }
 
     /// Returns a snapshot of a rollout as if `object` were on the hub.
-    pub fn snapshot_with(&self, uid: &str, object: Option<&HubRollout>, members: &Map<MemberInfo>) -> Snapshot {
+    pub fn snapshot_with(&self, uid: &str, object: Option<&HubRollout>, members: &MemberMap<MemberInfo>) -> Snapshot {
         let (mut actions, hub_fresh, finalizer_removed, policies) = {
             let hub = self.hub.read();
             (
@@ -79,7 +80,7 @@ impl Caches {
         let state = stored.map_or_else(
             || {
                 let name = object.and_then(|object| object.metadata.name.as_deref()).unwrap_or_default();
-                RolloutState::new(name, uid)
+                RolloutState::new(&name.into(), uid)
             },
             |stored| stored.state,
         );
@@ -206,7 +207,7 @@ impl Caches {
         &self,
         desired: DesiredState,
         uid: &str,
-        members: &Map<MemberInfo>,
+        members: &MemberMap<MemberInfo>,
     ) -> (DesiredState, Option<HubMember>) {
         let payload = desired.rollout().and_then(|rollout| rollout.payload.as_ref());
         let is_on_hub = payload.map(|payload| payload.content.is_on_hub()).or_else(|| {
@@ -221,7 +222,7 @@ impl Caches {
         if !is_on_hub {
             return (desired, None);
         }
-        let (name, hub) = (self.hub.hub_member_name.clone(), self.hub.read());
+        let (name, hub) = (MemberName::from(&self.hub.hub_member_name), self.hub.read());
         let Some(member) = hub.member(&name).cloned() else {
             drop(hub);
             // The hub is not enrolled and no other agent can manage these objects, so treat it as unreachable. If the
@@ -247,7 +248,12 @@ impl Caches {
     }
 
     /// Returns the problem with a rollout's `spec.workload.location`, if there is one.
-    fn location_problem(&self, desired: &DesiredState, is_on_hub: bool, members: &Map<MemberInfo>) -> Option<Problem> {
+    fn location_problem(
+        &self,
+        desired: &DesiredState,
+        is_on_hub: bool,
+        members: &MemberMap<MemberInfo>,
+    ) -> Option<Problem> {
         let rollout = desired.rollout()?;
         let problem = |message: String| Problem {
             field: "spec.workload.location".to_owned(),
@@ -270,7 +276,7 @@ impl Caches {
             return None;
         }
         // The new assignments would overwrite withdrawals that another agent has not received yet.
-        let has_other_location = |member: &&String| {
+        let has_other_location = |member: &&MemberName| {
             let assignment = mirror.assignment(member, &rollout.name);
             assignment.is_some_and(|spec| spec.rollout.uid != rollout.uid && spec.on_behalf_of.is_some() != is_on_hub)
         };
@@ -297,7 +303,7 @@ impl Caches {
     }
 
     /// Returns the status and conditions of a rollout, or `None` while its spec is waiting for validation.
-    pub fn summary(&self, uid: &str, members: &Map<MemberInfo>) -> Option<Summary> {
+    pub fn summary(&self, uid: &str, members: &MemberMap<MemberInfo>) -> Option<Summary> {
         let summary = self.catch_panic(uid, || {
             let snapshot = self.snapshot(uid, members);
             snapshot.is_validated.then(|| summarize(&snapshot.state, &snapshot.inputs))

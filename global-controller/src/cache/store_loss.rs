@@ -53,7 +53,7 @@ mod tests {
         Header {
             runs_started: RunNumber::new(runs_started),
             settled_run: RunNumber::new(settled_run),
-            ..RolloutState::new("r", "u").header
+            ..RolloutState::new(&"r".into(), "u").header
         }
     }
 

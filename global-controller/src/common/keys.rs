@@ -37,7 +37,7 @@
 //! A sample key has `-` in place of the member if the metric is measured once for all members.
 
 use crds::Revision;
-use rollout_core::SampleKey;
+use rollout_core::{MemberName, SampleKey};
 
 /// The key of the epoch.
 pub(crate) const EPOCH: &str = "meta/epoch";
@@ -144,8 +144,8 @@ impl<'a> Key<'a> {
             ["claims", uid] => Self::Claims { uid },
             ["retained", uid, member] => Self::Retained { uid, member },
             ["samples", uid, metric, member] => {
-                let member = (*member != NO_MEMBER).then_some(*member);
-                Self::Sample { uid, key: SampleKey::new(metric, member) }
+                let member = (*member != NO_MEMBER).then(|| MemberName::from(*member));
+                Self::Sample { uid, key: SampleKey::new(metric, member.as_ref()) }
             }
             ["alerts", fingerprint] => Self::Alert { fingerprint },
             ["outbox", _, _] => Self::Outbox,
@@ -272,7 +272,7 @@ mod tests {
     use super::*;
 
     fn metric_key(member: Option<&str>) -> SampleKey {
-        SampleKey { metric: "success-rate".to_owned(), member: member.map(str::to_owned) }
+        SampleKey { metric: "success-rate".to_owned(), member: member.map(MemberName::from) }
     }
 
     #[test]

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use crds::{Content, DecisionRecord, EarlierRun, Fence, Reason, RecordedEvent, Revision, RevisionInfo};
 use mtls::{Peer, Role};
 use rollout_core::{
-    Claim, ClaimTable, Command, Decision, Event, Header, History, MemberClaims, RolloutNotification, RolloutState, Run,
-    RunId, RunNumber, Target, Timestamp,
+    Claim, ClaimTable, Command, Decision, Event, Header, History, MemberClaims, MemberName, RolloutNotification,
+    RolloutState, Run, RunId, RunNumber, Target, Timestamp,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use store::{Op, Precondition};
@@ -43,10 +43,10 @@ pub(crate) struct HeaderRecord {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct PlanRecord {
     /// The planned members, in rollout order.
-    pub members: Arc<Vec<String>>,
+    pub members: Arc<Vec<MemberName>>,
     /// The members that the latest run has admitted.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub admitted: Arc<BTreeSet<String>>,
+    pub admitted: Arc<BTreeSet<MemberName>>,
     /// The runs before the latest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier: Vec<Run>,
@@ -114,7 +114,7 @@ pub(crate) struct ClaimsRecord {
     #[serde(flatten)]
     pub holder: Claim,
     /// Pairs of objects and the members in which exactly these objects are claimed. Usually there is one.
-    pub groups: Vec<(BTreeSet<Target>, Vec<String>)>,
+    pub groups: Vec<(BTreeSet<Target>, Vec<MemberName>)>,
 }
 
 impl ClaimsRecord {
@@ -340,7 +340,7 @@ pub(crate) fn decision_record(
         at: at.as_millis(),
         by: replica_id.to_owned(),
         term,
-        rollout: header.name.clone(),
+        rollout: header.name.to_string(),
         run: header.runs_started.get(),
         stage,
         step,
@@ -362,7 +362,7 @@ fn position(state: &RolloutState, number: RunNumber) -> EarlierRun {
     };
     EarlierRun {
         run: number.get(),
-        stage: run.stage_name().to_owned(),
+        stage: run.stage_name().to_string(),
         step: i64::try_from(run.step_number()).unwrap_or_default(),
         phase: run.phase.as_str().to_owned(),
         hold_reason: if state.header.paused && run.is_progressing() {

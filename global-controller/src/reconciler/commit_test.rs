@@ -69,8 +69,8 @@ async fn claim_conflict_aborts_whole_decision() {
     let replica = leader_replica(&json!({})).await;
     let decision = next_decision(&replica);
     let target = replica.caches.hub.read().rollout("checkout").unwrap().targets().remove(0);
-    let other = Claim { uid: "r".to_owned(), rollout: "rival".to_owned(), created_at: Timestamp::EPOCH };
-    let claims = ClaimsRecord { holder: other, groups: vec![([target].into(), vec!["m2".to_owned()])] };
+    let other = Claim { uid: "r".to_owned(), rollout: "rival".into(), created_at: Timestamp::EPOCH };
+    let claims = ClaimsRecord { holder: other, groups: vec![([target].into(), vec!["m2".into()])] };
     replica
         .write(vec![put(keys::claims("r"), &claims).unwrap(), put(keys::CLAIMS_VERSION.to_owned(), &()).unwrap()])
         .await;
@@ -90,7 +90,7 @@ async fn member_removal_skips_keys_of_recreated_rollout() {
     let mut commands = Vec::new();
     for member in ["m1", "m2"] {
         replica.put(keys::report(member, "checkout"), &json!({})).await;
-        commands.push(Command::Forget { member: member.to_owned() });
+        commands.push(Command::Forget { member: member.into() });
     }
     run(&replica, decision_with(&replica, commands)).await.unwrap();
     assert_eq!(replica.keys(keys::ASSIGNMENTS).await, [keys::assignment("m2", "checkout")]);

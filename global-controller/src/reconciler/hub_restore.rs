@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use rollout_core::{HubInfo, Map, MemberInfo, detect_hub_restore, is_missing};
+use rollout_core::{HubInfo, MemberInfo, MemberMap, detect_hub_restore, is_missing};
 use store::TxnOutcome;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -51,7 +51,7 @@ enum Comparison {
 impl Driver<'_> {
     /// Returns the member facts after making sure that any hub restore is recorded. The check follows the read of the
     /// facts, so members that are missing from a restored hub are not mistaken for deleted ones.
-    pub(super) async fn checked_member_facts(&mut self) -> Map<MemberInfo> {
+    pub(super) async fn checked_member_facts(&mut self) -> MemberMap<MemberInfo> {
         loop {
             let members = self.caches.member_facts();
             let recorded = match self.find_restore_evidence().await {
@@ -151,7 +151,7 @@ impl Driver<'_> {
                 return Some(Comparison::Older(evidence));
             }
             if is_missing(header, &hub_info) {
-                missing.insert(uid.clone(), header.name.clone());
+                missing.insert(uid.clone(), header.name.to_string());
             }
         }
         Some(Comparison::Missing(missing))

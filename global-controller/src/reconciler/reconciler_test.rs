@@ -84,7 +84,8 @@ async fn fleet_rolls_out_in_waves_and_rolls_back_bad_revision() {
     replica.caches.hub.update(|hub| hub.populate(vec![rollout(2, "bad", &members)], &members));
     simulate_agents_until(&replica, 2, &RunPhase::RolledBack).await;
     let images = |member: &String| {
-        replica.caches.mirror.read().reports_by_rollout("u")[member].workload.as_ref().unwrap().images["app"].clone()
+        replica.caches.mirror.read().reports_by_rollout("u")[member.as_str()].workload.as_ref().unwrap().images["app"]
+            .clone()
     };
     assert_eq!(members.iter().map(images).filter(|image| image == "v2").count(), MEMBERS);
     assert_eq!(replica.metrics.invariant_violations.get(), 0);

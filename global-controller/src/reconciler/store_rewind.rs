@@ -5,7 +5,7 @@
 
 use crds::Fence;
 use kube::ResourceExt as _;
-use rollout_core::{Map, MemberInfo, is_recovering};
+use rollout_core::{MemberInfo, MemberMap, is_recovering};
 use store::{Precondition, Store, TermFence};
 
 use super::Driver;
@@ -17,7 +17,7 @@ impl Driver<'_> {
     /// Returns evidence of a store rewind if the rollout's status on the hub shows a later run, or a later end of a
     /// run, than the store. This is conclusive because a status is only computed from committed records. Returns `None`
     /// while the rollout is being recovered, because the store is still catching up.
-    pub(super) fn detect_rewind(&self, uid: &str, members: &Map<MemberInfo>) -> Option<RewindEvidence> {
+    pub(super) fn detect_rewind(&self, uid: &str, members: &MemberMap<MemberInfo>) -> Option<RewindEvidence> {
         let object = self.caches.hub.read().rollout_by_uid(uid).cloned()?;
         let status = object.status.as_ref()?;
         let loss =

@@ -4,7 +4,7 @@ use anyhow::Result;
 use crds::{ActionKind, ActionOutcome, ClusterScopeRollout, RolloutAction, RolloutActionStatus, Scopes};
 use kube::api::{DeleteParams, GetParams, Preconditions, Request};
 use kube::{Client, Resource as _, ResourceExt as _};
-use rollout_core::{TimeDelta, Timestamp, find_action_mismatch};
+use rollout_core::{RolloutName, TimeDelta, Timestamp, find_action_mismatch};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
@@ -59,15 +59,15 @@ fn committed_status(mirror: &SharedMirror, action: &RolloutAction) -> Option<Rol
 
 /// Returns the name and scopes of the action's rollout, if it exists. The decision loop handles the actions that match
 /// both. A rollout that is only in the store has no scopes.
-fn name_and_scopes(hub: &SharedHub, mirror: &SharedMirror, action: &RolloutAction) -> Option<(String, Scopes)> {
+fn name_and_scopes(hub: &SharedHub, mirror: &SharedMirror, action: &RolloutAction) -> Option<(RolloutName, Scopes)> {
     let uid = &action.spec.rollout.uid;
     let on_hub = name_and_scopes_on_hub(&hub.read(), uid);
     on_hub.or_else(|| Some((mirror.read().rollout(uid)?.state.header.name.clone(), Scopes::default())))
 }
 
-fn name_and_scopes_on_hub(hub: &HubCache, uid: &str) -> Option<(String, Scopes)> {
+fn name_and_scopes_on_hub(hub: &HubCache, uid: &str) -> Option<(RolloutName, Scopes)> {
     let rollout = hub.rollout_by_uid(uid)?;
-    Some((rollout.metadata.name.clone()?, rollout.scopes()))
+    Some((rollout.metadata.name.as_ref()?.into(), rollout.scopes()))
 }
 
 fn rejected_status(message: String) -> RolloutActionStatus {

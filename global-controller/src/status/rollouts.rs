@@ -4,7 +4,7 @@ use anyhow::Result;
 use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, FINALIZER, Reason, WaitingOnStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::{Client, ResourceExt as _};
-use rollout_core::{ConditionSummary, Map, MemberInfo, is_recovering};
+use rollout_core::{ConditionSummary, MemberInfo, MemberMap, is_recovering};
 use serde_json::json;
 
 use super::write::{apply_json_patch, write_status};
@@ -21,7 +21,7 @@ pub(super) async fn publish(
     metrics: &RolloutMetrics,
     client: &Client,
     uid: &str,
-    member_facts: &Map<MemberInfo>,
+    member_facts: &MemberMap<MemberInfo>,
 ) -> Result<bool> {
     let Some(object) = caches.hub.read().rollout_by_uid(uid).cloned() else { return Ok(false) };
     let is_oversized = caches.hub.read().object_size(uid) == ObjectSize::Oversized;
@@ -70,7 +70,7 @@ fn is_ahead_of_store(
     caches: &Caches,
     uid: &str,
     status: &ClusterScopeRolloutStatus,
-    member_facts: &Map<MemberInfo>,
+    member_facts: &MemberMap<MemberInfo>,
 ) -> bool {
     let has_store_loss =
         StoreLoss::detect(status, caches.mirror.read().rollout(uid).map(|stored| &stored.state.header)).is_some();

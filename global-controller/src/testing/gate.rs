@@ -117,8 +117,8 @@ pub(crate) async fn replica_with_analysis(
     replica.write(vec![put(keys::header("u"), &HeaderRecord::of(&state)).unwrap()]).await;
     let mut operations = vec![put(keys::plan("u"), &PlanRecord::of(&state)).unwrap()];
     for name in &members {
-        operations.push(put(keys::member("u", name), &state.members[name]).unwrap());
-        operations.push(put(keys::assignment(name, "checkout"), &inputs.assignments[name]).unwrap());
+        operations.push(put(keys::member("u", name), &state.members[name.as_str()]).unwrap());
+        operations.push(put(keys::assignment(name, "checkout"), &inputs.assignments[name.as_str()]).unwrap());
     }
     replica.write(operations).await;
     // Reports must carry the fences that the store assigned.

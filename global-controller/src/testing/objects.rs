@@ -44,7 +44,7 @@ pub(crate) fn action(kind: &str, patch: &Value) -> RolloutAction {
 
 /// Returns the state of a rollout with one run in progress for each merge patch of [`checkout`].
 pub(crate) fn pipeline_state(patches: &[Value]) -> rollout_core::RolloutState {
-    let mut state = rollout_core::RolloutState::new("checkout", "u");
+    let mut state = rollout_core::RolloutState::new(&"checkout".into(), "u");
     for (number, patch) in (1..).zip(patches) {
         let rollout = rollout_core::validate(&checkout(patch)).unwrap();
         let run = rollout_core::Run::new(
@@ -102,5 +102,5 @@ pub(crate) fn closed_policy(member: &str) -> HubPolicy {
 
 /// Returns the header of a rollout without runs, whose UID is its name.
 pub(crate) fn empty_header(name: &str) -> store::Op {
-    put(keys::header(name), &HeaderRecord::of(&rollout_core::RolloutState::new(name, name))).unwrap()
+    put(keys::header(name), &HeaderRecord::of(&rollout_core::RolloutState::new(&name.into(), name))).unwrap()
 }

@@ -9,7 +9,7 @@ use crate::analysis::window::window_failure;
 use crate::common::format;
 use crate::progress::category::Category;
 use crate::progress::view::{RolloutView, RunView};
-use crate::{Inputs, MemberPhase, Rollout, RolloutState, RunId, RunPhase};
+use crate::{Inputs, MemberName, MemberPhase, Rollout, RolloutState, RunId, RunPhase};
 
 /// What a `Retry` action does.
 pub(crate) enum RetryEffect {
@@ -137,7 +137,7 @@ fn describe_retry_in_run(view: RunView<'_>, gate: Option<&GateEvaluation>) -> Re
         let number = view.run.number;
         return Err(Rejection(format!("No cluster or gate has failed in run {number}, so there is nothing to retry")));
     }
-    let allowed: Vec<&String> = blocked.iter().filter(|name| !is_blocked_by_policy(view, name)).collect();
+    let allowed: Vec<&MemberName> = blocked.iter().filter(|name| !is_blocked_by_policy(view, name)).collect();
     if allowed.is_empty() {
         let names = format::named_clusters(&blocked);
         return Err(Rejection(format!(
@@ -182,7 +182,7 @@ pub(crate) fn can_restart_gate(gate: &GateEvaluation) -> bool {
 
 /// Returns the members that stay blocked until a user retries: those reverted by `GitOps` and, with manual rollback,
 /// those that failed.
-pub(crate) fn blocked_members(view: RunView<'_>) -> Vec<String> {
+pub(crate) fn blocked_members(view: RunView<'_>) -> Vec<MemberName> {
     let categories = match view.run.rules.mode {
         RollbackMode::Manual => &[Category::ManagedByGitOps, Category::Overdue, Category::UnhealthyTooLong][..],
         RollbackMode::Automatic => &[Category::ManagedByGitOps],
@@ -191,6 +191,6 @@ pub(crate) fn blocked_members(view: RunView<'_>) -> Vec<String> {
 }
 
 /// Returns whether a policy keeps a retry from applying the revision to a member again.
-pub(crate) fn is_blocked_by_policy(RunView { run, rollout }: RunView<'_>, name: &str) -> bool {
+pub(crate) fn is_blocked_by_policy(RunView { run, rollout }: RunView<'_>, name: &MemberName) -> bool {
     rollout.inputs.policy_block(run, name, rollout.state.members.get(name)).is_some()
 }

@@ -6,7 +6,10 @@ use crds::{MetricConvention, QueryResult, Revision};
 
 use crate::gate::baseline::{BASELINE_SECONDS, BaselinePeriod, COMPARABLE_FOR, Discovery};
 use crate::gate::measure::parse_request_counts;
-use crate::{Baseline, ClusterContent, Condition, Inputs, Instrumentation, RolloutState, Run, Sample, SampleKey, TimeDelta, Timestamp, UpdateStatus};
+use crate::{
+    Baseline, ClusterContent, Condition, Inputs, Instrumentation, MemberName, RolloutState, Run, Sample, SampleKey,
+    TimeDelta, Timestamp, UpdateStatus,
+};
 
 /// The metric name in the keys of preflight samples. It is not a DNS label, so no metric has it.
 pub(crate) const PREFLIGHT_SERIES: &str = "_preflight";
@@ -23,19 +26,19 @@ const MIN_SUCCESSFUL_SHARE: f64 = 0.75;
 /// Below this many requests per second, the time between two scrapes has too few to show that traffic has fallen.
 const MIN_CURRENT_RATE: f64 = 1.0;
 
-pub(crate) fn preflight_key(member: &str) -> SampleKey {
+pub(crate) fn preflight_key(member: &MemberName) -> SampleKey {
     SampleKey::new(PREFLIGHT_SERIES, Some(member))
 }
 
 /// Returns the preflight that has the baselines for a member's update by `run`.
-pub(crate) fn find_preflight<'a>(run: &Run, member: &str, inputs: &'a Inputs) -> Option<&'a Sample> {
+pub(crate) fn find_preflight<'a>(run: &Run, member: &MemberName, inputs: &'a Inputs) -> Option<&'a Sample> {
     inputs.samples.get(&preflight_key(member)).filter(|sample| sample.gate.run.is_at_or_after(run.id))
 }
 
 /// Returns the baseline of a series on an updated member. `series` is the `metric` of its key.
 pub(crate) fn find_baseline<'a>(
     run: &Run,
-    member: &str,
+    member: &MemberName,
     series: &str,
     state: &RolloutState,
     inputs: &'a Inputs,
@@ -58,7 +61,7 @@ pub(super) struct TrustedState {
 
 impl TrustedState {
     /// Returns the state that a rollback of the member's next update would restore.
-    pub fn of(member: &str, state: &RolloutState, now: Timestamp) -> Self {
+    pub fn of(member: &MemberName, state: &RolloutState, now: Timestamp) -> Self {
         let Some(record) = state.members.get(member) else {
             return Self { revision: None, seconds: Some(BASELINE_SECONDS) };
         };
@@ -68,7 +71,7 @@ impl TrustedState {
             return Self { revision, seconds: None };
         }
         let settled_seconds = match record.content {
-            ClusterContent::At { since,.. } | ClusterContent::Restored { since } => (now - since).as_secs(),
+            ClusterContent::At { since, .. } | ClusterContent::Restored { since } => (now - since).as_secs(),
             ClusterContent::Changing { .. } => 0,
             ClusterContent::Untouched => BASELINE_SECONDS,
         };

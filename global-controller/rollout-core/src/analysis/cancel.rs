@@ -27,12 +27,12 @@ pub(super) fn add_cancellations(
     let active = |key: &SampleKey| measured.get(key).copied().or_else(|| in_pause(key));
     for (key, sample) in inputs.samples.iter().filter(|(key, _)| awaits_cancellation(key, active(key), inputs)) {
         let Some(progress) = &sample.check else { continue };
-        let (handle, member) = (&progress.handle, key.member.as_deref().unwrap_or_default());
+        let (handle, member) = (&progress.handle, &key.member.clone().unwrap_or_default());
         let source = handle.spec.source().map(str::to_owned);
         let is_recent = handle.operation == CheckOperation::Cancel && inputs.now < sample.at + RETRY_DELAY;
         due.wake_at(if is_recent { sample.at } else { inputs.now } + RETRY_DELAY);
         if !is_recent && (source.is_some() || inputs.is_reachable(member)) {
-            let target = source.map_or_else(|| QueryTarget::Member(member.to_owned()), QueryTarget::Source);
+            let target = source.map_or_else(|| QueryTarget::Member(member.to_string()), QueryTarget::Source);
             let query = Query::of_check(target, Check { operation: CheckOperation::Cancel, ..handle.clone() });
             let request = MeasurementRequest::new(latest, key.clone(), sample.gate, RequestPurpose::Cancel, inputs.now);
             due.requests.push(MeasurementRequest { queries: vec![query], ..request });

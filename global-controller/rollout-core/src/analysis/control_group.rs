@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::gate::comparison::{Group, GroupMember};
-use crate::{Inputs, RolloutState, Run, Timestamp};
+use crate::{Inputs, MemberName, RolloutState, Run, Timestamp};
 
 /// The maximum number of members per group, taken from either side of the wave boundary in plan order. More members
 /// would make each measurement more expensive but barely speed up the test.
@@ -16,7 +16,7 @@ pub(super) fn control_group_candidates<'a>(
     run: &'a Run,
     state: &'a RolloutState,
     inputs: &'a Inputs,
-) -> impl Iterator<Item = &'a String> {
+) -> impl Iterator<Item = &'a MemberName> {
     let waiting = state.plan.iter().filter(move |name| {
         !run.admitted.contains(*name) && inputs.stage_of(run, name, state.members.get(*name)) == run.stage_index
     });
@@ -37,13 +37,13 @@ pub(crate) fn has_control_group(run: &Run, state: &RolloutState, inputs: &Inputs
 pub(crate) fn compared_members(
     run: &Run,
     started_at: Timestamp,
-    updated: &BTreeMap<&str, Timestamp>,
+    updated: &BTreeMap<&MemberName, Timestamp>,
     state: &RolloutState,
     inputs: &Inputs,
 ) -> Vec<GroupMember> {
-    let is_reachable = |name: &&String| inputs.is_reachable(name);
-    let group_member = |name: &str, group, since: Timestamp| GroupMember {
-        name: name.to_owned(),
+    let is_reachable = |name: &&MemberName| inputs.is_reachable(name);
+    let group_member = |name: &MemberName, group, since: Timestamp| GroupMember {
+        name: name.clone(),
         group,
         since: since.max(started_at),
     };
@@ -51,7 +51,7 @@ pub(crate) fn compared_members(
         .filter(is_reachable)
         .take(MAX_COMPARED)
         .map(|name| group_member(name, Group::Control, Timestamp::EPOCH));
-    let last_updated = state.plan.iter().rev().filter_map(|name| Some((name, updated.get(name.as_str())?)));
+    let last_updated = state.plan.iter().rev().filter_map(|name| Some((name, updated.get(name)?)));
     let updated = last_updated.take(MAX_COMPARED).map(|(name, since)| group_member(name, Group::Updated, *since));
     control.chain(updated).collect()
 }
@@ -63,12 +63,12 @@ pub(super) fn unchanged_members<'a>(
     since: Timestamp,
     state: &'a RolloutState,
     inputs: &Inputs,
-) -> Vec<&'a str> {
+) -> Vec<&'a MemberName> {
     /// The median of five ignores two clusters that have problems of their own.
     const COUNT: usize = 5;
-    let is_unchanged =
-        |record: &crate::MemberRecord| { record.assigned_at.is_none_or(|at| at < since) && record.content.revision() != Some(&run.revision)
+    let is_unchanged = |record: &crate::MemberRecord| {
+        record.assigned_at.is_none_or(|at| at < since) && record.content.revision() != Some(&run.revision)
     };
     let unchanged = state.plan.iter().filter(|name| state.members.get(*name).is_none_or(is_unchanged));
-    unchanged.filter(|name| inputs.is_reachable(name)).take(COUNT).map(String::as_str).collect()
+    unchanged.filter(|name| inputs.is_reachable(name)).take(COUNT).collect()
 }

@@ -44,7 +44,7 @@ pub fn build_round(completed: &[CompletedMeasurement<'_>]) -> Option<Measurement
     let mut baselines: BTreeMap<&str, Vec<f64>> = BTreeMap::new();
     let mut round = MeasurementRound {
         at: first.request.at.as_millis(),
-        stage: first.request.stage.clone(),
+        stage: first.request.stage.to_string(),
         step,
         metrics: BTreeMap::new(),
     };
@@ -60,7 +60,7 @@ pub fn build_round(completed: &[CompletedMeasurement<'_>]) -> Option<Measurement
         if metric.rule.check().is_some() {
             let checks = &mut metric_round.checks;
             checks.push(CheckResult {
-                member: key.member.clone(),
+                member: key.member.as_ref().map(ToString::to_string),
                 verdict: sample.verdict,
                 detail: sample.detail.clone(),
             });
@@ -84,7 +84,7 @@ pub fn build_round(completed: &[CompletedMeasurement<'_>]) -> Option<Measurement
             metric_round.at_most = Some(metric_round.at_most.map_or(limit, |other| other.max(limit)));
         }
         let member = key.member.clone().unwrap_or_default();
-        values.entry(&metric.name).or_default().push((member, value, sample.verdict));
+        values.entry(&metric.name).or_default().push((member.to_string(), value, sample.verdict));
     }
     for (metric, mut values) in values {
         let Some(metric_round) = round.metrics.get_mut(metric) else { continue };
@@ -157,9 +157,9 @@ mod tests {
             source: crate::MetricSource::default(),
             schedule: crate::AnalysisSchedule::default(),
         };
-        let key = SampleKey { metric: metric.name.clone(), member: member.map(str::to_owned) };
+        let key = SampleKey { metric: metric.name.clone(), member: member.map(Into::into) };
         MeasurementRequest {
-            stage: String::new(),
+            stage: crate::StageName::unnamed(),
             key,
             gate: GateId { run: RunNumber::new(1), step: 1, started_at: Timestamp::EPOCH },
             step_number: 2,

@@ -8,7 +8,7 @@ use super::baselines::find_preflight;
 use super::run::Subject;
 use super::verdict::GateEvaluation;
 use crate::gate::baseline::TrafficFinding;
-use crate::{Inputs, MemberRecord, RolloutState, Run, Sample, SampleKey};
+use crate::{Inputs, MemberName, MemberRecord, RolloutState, Run, Sample, SampleKey};
 
 /// Why a gate holds a run until the evidence changes or a user resumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +70,7 @@ pub(crate) fn find_stopped_member(run: &Run, state: &RolloutState, inputs: &Inpu
     if run.gating.gate.is_none() || run.stage().is_expedited {
         return None;
     }
-    let is_candidate = |(_, record): &(&String, &MemberRecord)| {
+    let is_candidate = |(_, record): &(&MemberName, &MemberRecord)| {
         record.idle && run.can_undo(record) && !run.gating.waivers.traffic.covers(record)
     };
     state.records_in(run).filter(is_candidate).find_map(|(name, _)| {

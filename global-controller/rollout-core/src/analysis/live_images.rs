@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use crds::{AssignedWorkload, Verdict, WorkloadKind};
 
 use crate::model::placeholders::{has_namespace, list_workloads};
-use crate::{GateId, Inputs, Measurement, RolloutState, Run, RunPhase, Sample, SampleKey};
+use crate::{GateId, Inputs, Measurement, MemberName, RolloutState, Run, RunPhase, Sample, SampleKey};
 
 /// The metric name in the keys of these samples. It is not a DNS label, so no metric has it.
 pub(crate) const SERIES: &str = "_images";
@@ -17,7 +17,7 @@ pub(crate) const SERIES: &str = "_images";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImageLookup {
     /// The name of the member.
-    pub member: String,
+    pub member: MemberName,
     /// The workload to read. It lists no images, so that it reveals nothing about the revision.
     pub workload: AssignedWorkload,
 }
@@ -73,7 +73,7 @@ impl ImageLookup {
 
 impl Inputs {
     /// Returns the images of a member without an assignment, by container. `None` if they or the workload have not been found.
-    pub fn unreached_images(&self, member: &str) -> Option<BTreeMap<String, String>> {
+    pub fn unreached_images(&self, member: &MemberName) -> Option<BTreeMap<String, String>> {
         if self.assignments.contains_key(member) {
             return None;
         }

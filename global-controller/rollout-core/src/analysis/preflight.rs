@@ -19,8 +19,8 @@ use crate::progress::reports::current_report;
 use crate::progress::tally::Tally;
 use crate::progress::view::{RolloutView, RunView};
 use crate::{
-    Baseline, Condition, Gate, GateId, Inputs, MemberPhase, Metric, Query, RolloutState, Rule, Run, Sample, Template,
-    TimeDelta, Timestamp,
+    Baseline, Condition, Gate, GateId, Inputs, MemberName, MemberPhase, Metric, Query, RolloutState, Rule, Run, Sample,
+    Template, TimeDelta, Timestamp,
 };
 
 pub(crate) const SERIES: &str = PREFLIGHT_SERIES;
@@ -125,7 +125,7 @@ impl<'a> Preflight<'a> {
     }
 
     /// Returns the gates that a member's update will wait for.
-    fn gates(&self, member: &str) -> impl Iterator<Item = (&'a Gate, MetricUse)> + use<'a> {
+    fn gates(&self, member: &MemberName) -> impl Iterator<Item = (&'a Gate, MetricUse)> + use<'a> {
         let required = self.inputs.required_analyses(self.run, member, self.state.members.get(member));
         self.gate
             .map(|gate| (gate, MetricUse::Gate))
@@ -133,7 +133,7 @@ impl<'a> Preflight<'a> {
             .chain(required.into_iter().map(|(_, analysis)| (&analysis.gate, MetricUse::Policy)))
     }
 
-    fn is_needed(&self, member: &str) -> bool {
+    fn is_needed(&self, member: &MemberName) -> bool {
         self.gates(member).next().is_some() || self.metrics(member).next().is_some()
     }
 
@@ -146,7 +146,7 @@ impl<'a> Preflight<'a> {
     }
 
     /// Returns a predicate for the ready members that may be updated now.
-    pub fn into_filter(self, view: RunView<'_>) -> impl Fn(&&String) -> bool + use<'a> {
+    pub fn into_filter(self, view: RunView<'_>) -> impl Fn(&&MemberName) -> bool + use<'a> {
         let finding = match self.find_unresolved_control() {
             Some(_) => Some(Finding::PlaceholderUnresolved),
             None => self.worst_finding(view).map(|(finding, ..)| finding),
@@ -156,7 +156,7 @@ impl<'a> Preflight<'a> {
     }
 
     /// Returns the finding that keeps the next members from being updated, with its member and sample.
-    pub fn worst_finding<'t>(&self, view: RunView<'t>) -> Option<(Finding, &'t String, Option<&'a Sample>)> {
+    pub fn worst_finding<'t>(&self, view: RunView<'t>) -> Option<(Finding, &'t MemberName, Option<&'a Sample>)> {
         // One decision assigns no more members than this.
         let count = self.run.stage_at(self.stage).concurrency_limit().min(self.inputs.batch_size + 1);
         let findings = self.next_members(view, count).filter_map(|name| {
@@ -182,14 +182,14 @@ impl<'a> Preflight<'a> {
     }
 
     /// Returns the first member if the default gate would have nothing to measure after the first change of a stage.
-    fn find_blind_member<'t>(&self, view: RunView<'t>) -> Option<&'t String> {
+    fn find_blind_member<'t>(&self, view: RunView<'t>) -> Option<&'t MemberName> {
         let counts = view.stage(self.stage);
         let is_waived = self.run.gating.waivers.missing_metrics || self.run.stage_at(self.stage).is_expedited;
         if self.gate.is_none() || is_waived || counts.assigned + counts.failed > 0 {
             return None;
         }
         let lacks_metrics =
-            |name: &String| self.sample(name).is_some_and(|sample| sample.total_is_empty) && !self.is_down(name);
+            |name: &MemberName| self.sample(name).is_some_and(|sample| sample.total_is_empty) && !self.is_down(name);
         if !self.next_members(view, usize::MAX).all(lacks_metrics) {
             return None;
         }
@@ -204,7 +204,7 @@ impl<'a> Preflight<'a> {
     }
 
     /// Returns the members of later steps that have not been searched for request metrics yet.
-    fn unsearched_members(&self) -> impl Iterator<Item = &'a String> {
+    fn unsearched_members(&self) -> impl Iterator<Item = &'a MemberName> {
         let is_updating = |record: &crate::MemberRecord| {
             record.phase.is_assigned() && self.state.active_runs().any(|run| run.id == record.run)
         };
@@ -216,7 +216,7 @@ impl<'a> Preflight<'a> {
         })
     }
 
-    fn check_request_metrics<'t>(&self, view: RunView<'t>) -> Option<(Finding, &'t String, Option<&'a Sample>)> {
+    fn check_request_metrics<'t>(&self, view: RunView<'t>) -> Option<(Finding, &'t MemberName, Option<&'a Sample>)> {
         let member = self.find_blind_member(view)?;
         let is_pending = self.unsearched_members().next().is_some()
             || self.next_members(view, usize::MAX).any(|name| self.is_serving(name).is_none());
@@ -235,7 +235,7 @@ impl<'a> Preflight<'a> {
         }
         // A run that waits for something else does not repeat its preflights.
         let can_update = view.can_update(self.stage) && !(self.run.is_progressing() && view.has_problems());
-        let due_at = |name: &String| {
+        let due_at = |name: &MemberName| {
             if !self.is_needed(name) {
                 return None;
             }
@@ -261,7 +261,7 @@ impl<'a> Preflight<'a> {
 
     /// Returns the `count` members that are updated next. Before the first change, and if failure domains decide the
     /// order, these are all waiting members.
-    fn next_members<'t>(&self, view: RunView<'t>, count: usize) -> impl Iterator<Item = &'t String> + use<'t> {
+    fn next_members<'t>(&self, view: RunView<'t>, count: usize) -> impl Iterator<Item = &'t MemberName> + use<'t> {
         let (order, counts) = (self.run.pipeline.order.as_ref(), view.stage(self.stage));
         let is_first_change = counts.assigned + counts.failed == 0;
         let needs_all = is_first_change || order.is_some_and(|order| order.max_per_domain.is_some());
@@ -270,17 +270,17 @@ impl<'a> Preflight<'a> {
     }
 
     /// Returns whether the member's workload is running and healthy, or `None` before the member has reported.
-    fn is_serving(&self, member: &str) -> Option<bool> {
+    fn is_serving(&self, member: &MemberName) -> Option<bool> {
         let (_, report) = current_report(self.run, member, MemberPhase::Observing, self.inputs)?;
         Some(report.workload.as_ref()?.is_serving(&self.run.payload))
     }
 
-    fn is_down(&self, member: &str) -> bool {
+    fn is_down(&self, member: &MemberName) -> bool {
         self.is_serving(member) == Some(false)
     }
 
     /// Returns the member's sample, if it is for the member's current queries.
-    pub fn sample(&self, member: &str) -> Option<&'a Sample> {
+    pub fn sample(&self, member: &MemberName) -> Option<&'a Sample> {
         let sample =
             Sample::if_in_gate(self.inputs.samples.get(&preflight_key(member)), self.gate_id(), &self.run.revision)?;
         (sample.preflight_hash == self.hash(member)?).then_some(sample)
@@ -291,7 +291,7 @@ impl<'a> Preflight<'a> {
     }
 
     /// Returns the metrics in the preflight of a member.
-    fn metrics(&self, member: &str) -> impl Iterator<Item = (&'a Metric, MetricUse)> {
+    fn metrics(&self, member: &MemberName) -> impl Iterator<Item = (&'a Metric, MetricUse)> {
         let is_expedited = self.run.stage_at(self.stage).is_expedited;
         let gates = self.gates(member).chain(self.unawaited_gate.map(|gate| (gate, MetricUse::Baseline)));
         let metrics = gates.flat_map(|(gate, usage)| gate.metrics.iter().map(move |metric| (metric, usage)));
@@ -308,7 +308,7 @@ impl<'a> Preflight<'a> {
         })
     }
 
-    fn scope<'s>(&self, metric: &Metric, usage: MetricUse, member: &'s str) -> QueryScope<'s>
+    fn scope<'s>(&self, metric: &Metric, usage: MetricUse, member: &'s MemberName) -> QueryScope<'s>
     where
         'a: 's,
     {
@@ -322,7 +322,7 @@ impl<'a> Preflight<'a> {
 
     /// Identifies the sources and the queries of a member, regardless of what a preflight discovers. Returns `None` if a
     /// placeholder has no value.
-    fn hash(&self, member: &str) -> Option<String> {
+    fn hash(&self, member: &MemberName) -> Option<String> {
         let watchdogs: Vec<_> = self
             .gates(member)
             .flat_map(|(gate, _)| &gate.alerts)
@@ -339,7 +339,7 @@ impl<'a> Preflight<'a> {
     }
 
     /// Returns the request for a member's preflight, or `None` if a placeholder has no value.
-    pub fn request(&self, member: &str) -> Option<MeasurementRequest> {
+    pub fn request(&self, member: &MemberName) -> Option<MeasurementRequest> {
         let missing_watchdog = self
             .gates(member)
             .flat_map(|(gate, _)| &gate.alerts)
@@ -400,9 +400,9 @@ struct PreflightSeries<'a> {
 /// Collects the queries of one member's preflight.
 struct RequestBuilder<'a> {
     run: &'a Run,
-    plan: &'a [String],
+    plan: &'a [MemberName],
     inputs: &'a Inputs,
-    member: &'a str,
+    member: &'a MemberName,
     trusted: TrustedState,
     check: PreflightCheck,
     queries: Vec<Query>,

@@ -12,8 +12,8 @@ use super::run::Subject;
 use super::{AMBIGUOUS_SUFFIX, AnalysisRun};
 use crate::common::format;
 use crate::{
-    AlertKind, AlertRule, Inputs, LOST_ALERTS_PREFIX, ReceivedAlert, RolloutState, Run, TimeDelta, Timestamp,
-    WatchdogRule,
+    AlertKind, AlertRule, Inputs, LOST_ALERTS_PREFIX, MemberName, ReceivedAlert, RolloutState, Run, TimeDelta,
+    Timestamp, WatchdogRule,
 };
 
 /// The label that contains the alert name.
@@ -40,17 +40,17 @@ impl AlertRule {
     }
 
     fn names_member(&self, alert: &ReceivedAlert, inputs: &Inputs) -> bool {
-        alert.labels.get(&self.cluster_label).is_some_and(|name| inputs.members.contains_key(name))
+        alert.labels.get(&self.cluster_label).is_some_and(|name| inputs.members.contains_key(name.as_str()))
     }
 
     /// Returns whether an alert is about the release, as far as its `rollout` and `namespace` labels show (rule 29).
     fn concerns(&self, alert: &ReceivedAlert, run: &Run, state: &RolloutState, inputs: &Inputs) -> bool {
-        if alert.labels.get(ROLLOUT).is_some_and(|rollout| *rollout != state.header.name) {
+        if alert.labels.get(ROLLOUT).is_some_and(|rollout| state.header.name != *rollout) {
             return self.labels.contains_key(ROLLOUT);
         }
         let Some(namespace) = alert.namespace() else { return true };
         let includes = |names: &[String]| names.iter().any(|name| name == namespace || name == "*");
-        let is_managed_on = |member: &String| {
+        let is_managed_on = |member: &MemberName| {
             let observed = inputs.report(member).and_then(|(_, report)| report.workload.as_ref());
             observed.is_some_and(|observed| includes(&observed.target_namespaces))
         };
@@ -61,7 +61,7 @@ impl AlertRule {
             return true;
         }
         match alert.labels.get(&self.cluster_label) {
-            Some(member) => is_managed_on(member),
+            Some(member) => is_managed_on(&member.into()),
             None => state.records_in(run).any(|(name, _)| is_managed_on(name)),
         }
     }
@@ -70,17 +70,18 @@ impl AlertRule {
     /// missed. A member without its own watchdog uses the one that has no member label.
     pub(super) fn missing_watchdog<'m>(
         &self,
-        members: impl Iterator<Item = &'m str>,
+        members: impl Iterator<Item = &'m MemberName>,
         inputs: &Inputs,
     ) -> Option<String> {
         let watchdog = self.watchdog.as_ref()?;
-        let watchdogs_for = |member: Option<&str>| -> Vec<&ReceivedAlert> {
-            let is_for_member =
-                |alert: &&ReceivedAlert| alert.labels.get(&self.cluster_label).map(String::as_str) == member;
+        let watchdogs_for = |member: Option<&MemberName>| -> Vec<&ReceivedAlert> {
+            let is_for_member = |alert: &&ReceivedAlert| {
+                alert.labels.get(&self.cluster_label).map(String::as_str) == member.map(MemberName::as_str)
+            };
             inputs.alerts.values().filter(|alert| alert.name() == watchdog.alertname).filter(is_for_member).collect()
         };
         let fleet_watchdogs = watchdogs_for(None);
-        let overdue: Vec<&str> = members
+        let overdue: Vec<&MemberName> = members
             .filter(|member| {
                 let member_watchdogs = watchdogs_for(Some(member));
                 let watchdogs = if member_watchdogs.is_empty() { &fleet_watchdogs } else { &member_watchdogs };
@@ -154,13 +155,13 @@ fn stage_alert_failure(
     state: &RolloutState,
     inputs: &Inputs,
 ) -> Option<String> {
-    let assignment_times: BTreeMap<&str, Timestamp> = state
+    let assignment_times: BTreeMap<&MemberName, Timestamp> = state
         .records_in(run)
         .filter(|(name, record)| {
             inputs.stage_of(run, name, Some(record)) == stage && run.counts_for(subject, stage, record)
         })
         .filter(|(name, record)| record.outage != crate::Outage::Withheld && !inputs.is_withheld(run, name, record))
-        .map(|(name, record)| (name.as_str(), record.assigned_at.unwrap_or(Timestamp::EPOCH)))
+        .map(|(name, record)| (name, record.assigned_at.unwrap_or(Timestamp::EPOCH)))
         .collect();
     // An edit in the rollback window starts a successor, which must not hide an alert.
     let first =
@@ -173,7 +174,7 @@ fn stage_alert_failure(
 pub(super) fn find_firing_alerts(
     rule: &AlertRule,
     subject: Subject,
-    assignment_times: &BTreeMap<&str, Timestamp>,
+    assignment_times: &BTreeMap<&MemberName, Timestamp>,
     since: Timestamp,
     run: &Run,
     state: &RolloutState,
@@ -182,17 +183,17 @@ pub(super) fn find_firing_alerts(
     let mut descriptions = Vec::new();
     let is_new = |alert: &&ReceivedAlert| alert.is_firing() && alert.starts_at >= since;
     for alert in inputs.alerts.values().filter(is_new).filter(|alert| rule.matches(alert)) {
-        let started_after_assignment = |name: &String| {
-            assignment_times.get(name.as_str()).is_some_and(|assigned_at| alert.starts_at >= *assigned_at)
-        };
-        let member = alert.labels.get(&rule.cluster_label).filter(|name| started_after_assignment(name));
+        let started_after_assignment =
+            |name: &MemberName| assignment_times.get(name).is_some_and(|assigned_at| alert.starts_at >= *assigned_at);
+        let member =
+            alert.labels.get(&rule.cluster_label).filter(|name| started_after_assignment(&MemberName::from(*name)));
         // In a pipeline, an alert on a member concerns only the run that has updated it.
         let is_of_other_run = rule.names_member(alert, inputs)
             && inputs.desired.rollout().is_some_and(|rollout| rollout.is_pipelined(run));
         let names_rollout = !state.is_overtaken(run)
             && !run.is_masked(subject)
             && !is_of_other_run
-            && alert.labels.get(ROLLOUT).is_some_and(|name| *name == state.header.name);
+            && alert.labels.get(ROLLOUT).is_some_and(|name| state.header.name == *name);
         if (member.is_none() && !names_rollout) || !rule.concerns(alert, run, state, inputs) {
             continue;
         }
@@ -229,7 +230,7 @@ impl AnalysisRun<'_> {
         }
         inputs.alerts.values().find(|alert| {
             alert.is_firing()
-                && alert.labels.get(ROLLOUT) == Some(&state.header.name)
+                && alert.labels.get(ROLLOUT).is_some_and(|name| state.header.name == *name)
                 && rule.matches(alert)
                 && !rule.names_member(alert, inputs)
                 && rule.concerns(alert, self.run, state, inputs)

@@ -9,7 +9,7 @@ use crate::gate::measure::{format_number, parse_request_counts};
 use crate::gate::sample::{CheckPhase, RECOVERY_PASSES};
 use crate::{
     CheckProgress, GateId, Measurement, Metric, Query, RateLimits, Rule, Run, RunId, Sample, SampleKey, Samples,
-    SeriesHistory, Template, TimeDelta, Timestamp,
+    SeriesHistory, StageName, Template, TimeDelta, Timestamp,
 };
 
 /// Ends the evidence of a ratio that is empty although its denominator is not.
@@ -42,7 +42,7 @@ pub struct MeasurementRequest {
     /// The gate that the measurement counts toward.
     pub gate: GateId,
     /// The stage under which the history lists the measurement.
-    pub(crate) stage: String,
+    pub(crate) stage: StageName,
     /// The 1-based step number under which the history lists the measurement.
     pub(crate) step_number: usize,
     /// The analysis that the gate is a part of.
@@ -225,7 +225,7 @@ impl MeasurementRequest {
         Self {
             key,
             gate,
-            stage: run.stage_name().to_owned(),
+            stage: run.stage_name().clone(),
             step_number: run.step_number(),
             analysis: gate,
             rate_count: 1,

@@ -12,8 +12,8 @@ use super::run::Subject;
 use super::{AnalysisRun, GateEvaluation, PolicyScope};
 use crate::progress::reports::proves_health;
 use crate::{
-    GateId, Inputs, MemberRecord, Outage, Policy, QueryEvidence, RolloutState, Run, RunPhase, TimeDelta, Timestamp,
-    Verification, VerificationPhase,
+    GateId, Inputs, MemberName, MemberRecord, Outage, Policy, QueryEvidence, RolloutState, Run, RunPhase, TimeDelta,
+    Timestamp, Verification, VerificationPhase,
 };
 
 /// How long a member may take to become healthy before it is measured anyway, and how much longer than expected a deleted
@@ -22,7 +22,7 @@ pub(crate) const GRACE_PERIOD: TimeDelta = TimeDelta::from_mins(10);
 
 /// A member that the analysis of policies applies to.
 pub(crate) struct VerifiedMember<'a> {
-    pub name: &'a String,
+    pub name: &'a MemberName,
     pub record: &'a MemberRecord,
     pub verification: &'a Verification,
     /// The run of the update. `None` if too many later ones have displaced it.
@@ -170,7 +170,7 @@ impl VerifiedMember<'_> {
             text: format!("policy {}: {}", policy.name, result.text),
             ..result
         };
-        let assigned = BTreeMap::from([(self.name.as_str(), self.assigned_at())]);
+        let assigned = BTreeMap::from([(self.name, self.assigned_at())]);
         let is_withheld =
             self.record.outage == Outage::Withheld && self.verification.phase == VerificationPhase::Assigned;
         let counts_alerts = !is_withheld && inputs.has_received_update(self.name, self.record);

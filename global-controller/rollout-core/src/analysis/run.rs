@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use crate::{Gate, GateId, MemberRecord, Metric, RequiredAnalysis, Run, RunPhase, TimeDelta, Timestamp};
+use crate::{Gate, GateId, MemberName, MemberRecord, Metric, RequiredAnalysis, Run, RunPhase, TimeDelta, Timestamp};
 
 /// The time after which a pause, or its hold, is likely to contain a blip that the revision did not cause.
 const LONG_PAUSE: TimeDelta = TimeDelta::from_hours(1);
@@ -33,7 +33,7 @@ pub(crate) struct AnalysisRun<'a> {
 /// What the gate of a policy measures.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PolicyScope<'a> {
-    pub member: &'a str,
+    pub member: &'a MemberName,
     pub assigned_at: Timestamp,
     /// Whether the member has passed the analysis.
     pub has_passed: bool,
@@ -153,7 +153,7 @@ impl<'a> AnalysisRun<'a> {
 
     /// Returns whether `metric` is measured on a member. A successor may have Jobs that no approval has covered yet, so a Job runs
     /// only on the members that the steps have reached (rule 67).
-    pub(super) fn covers(&self, metric: &Metric, member: &str) -> bool {
+    pub(super) fn covers(&self, metric: &Metric, member: &MemberName) -> bool {
         self.policy.is_some() || !metric.rule.runs_once() || self.run.admitted.contains(member)
     }
 

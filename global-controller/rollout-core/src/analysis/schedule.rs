@@ -18,8 +18,8 @@ use crate::gate::comparison::GroupMember;
 use crate::gate::ranges::Timing;
 use crate::model::placeholders::QueryScope;
 use crate::{
-    GateId, Inputs, Metric, Query, QueryRanges, RolloutState, Rule, Run, Sample, SampleKey, Template, TimeDelta,
-    Timestamp,
+    GateId, Inputs, MemberName, Metric, Query, QueryRanges, RolloutState, Rule, Run, Sample, SampleKey, Template,
+    TimeDelta, Timestamp,
 };
 
 /// The lowest limit of `{{window}}`. It covers two scrapes at the default interval of Prometheus.
@@ -147,7 +147,7 @@ struct Slowdown<'a> {
     /// The age of the oldest baseline of a slow member, in seconds.
     seconds: i64,
     /// Members that have not changed in that time. All slow series query the same ones, so the queries are sent once.
-    controls: Vec<&'a str>,
+    controls: Vec<&'a MemberName>,
 }
 
 impl<'a> Slowdown<'a> {
@@ -248,18 +248,18 @@ fn build_request(
     let now = inputs.now;
     let seconds_since = |since: Timestamp| now.saturating_since(since).as_secs();
     let window_since = |since: Timestamp| seconds_since(since + metric.schedule.initial_delay());
-    let render = |templates: &[&Template], member: Option<&str>, window_seconds: i64| {
+    let render = |templates: &[&Template], member: Option<&MemberName>, window_seconds: i64| {
         let scope = QueryScope { rollout: &state.header.name, member, window_seconds, gate: Some(active.id) };
         let queries = run.render_series(metric, series.workload.as_ref(), templates, scope, inputs);
-        queries.map_err(|unresolved| unresolved.describe(member.unwrap_or_default()))
+        queries.map_err(|unresolved| unresolved.describe(&member.cloned().unwrap_or_default()))
     };
-    let (member, mut compared) = (series.key.member.as_deref(), Vec::new());
+    let (member, mut compared) = (series.key.member.as_ref(), Vec::new());
     let mut discovery = member.map(|member| series.discovery(member, state, inputs)).unwrap_or_default();
     let mut extra_roles = Vec::new();
     let started = sample.and_then(|sample| sample.check.as_ref()).filter(|check| check.phase != CheckPhase::Starting);
     let queries = if let Some(started) = started {
         let poll = Check { operation: CheckOperation::Poll, ..started.handle.clone() };
-        Ok(vec![Query::of_check(metric.target(member.unwrap_or_default()), poll)])
+        Ok(vec![Query::of_check(metric.target(member.map_or("", MemberName::as_str)), poll)])
     } else if metric.rule.is_comparison() {
         let updated = active.measurable_members(state, inputs);
         compared = compared_members(run, active.id.started_at, &updated, state, inputs);
@@ -330,7 +330,7 @@ struct ExtraQuery<'a> {
     role: QueryRole,
     template: Cow<'a, Template>,
     /// The member to query instead of that of the series.
-    control: Option<&'a str>,
+    control: Option<&'a MemberName>,
 }
 
 impl<'a> ExtraQuery<'a> {

@@ -9,7 +9,9 @@ use super::{AnalysisRun, control_group};
 use crate::common::format;
 use crate::gate::baseline::{BaselinePeriod, COMPARABLE_FOR, Discovery};
 use crate::gate::conventions::shorten_query;
-use crate::{Inputs, MemberPhase, MemberRecord, Metric, RolloutState, Run, Sample, SampleKey, Template, Timestamp};
+use crate::{
+    Inputs, MemberName, MemberPhase, MemberRecord, Metric, RolloutState, Run, Sample, SampleKey, Template, Timestamp,
+};
 
 /// The maximum length of a query quoted in a message. `status.gate` has the full query.
 const MAX_QUERY_CHARS: usize = 400;
@@ -63,7 +65,7 @@ impl Series<'_> {
     }
 
     /// Returns what is known about the workload's instrumentation on an updated member.
-    pub(super) fn discovery(&self, member: &str, state: &RolloutState, inputs: &Inputs) -> Discovery {
+    pub(super) fn discovery(&self, member: &MemberName, state: &RolloutState, inputs: &Inputs) -> Discovery {
         if self.metric.built_in.is_none() {
             return Discovery::default();
         }
@@ -78,7 +80,7 @@ impl Series<'_> {
     }
 
     /// Returns what was measured before a member's update, if the same queries measured it.
-    fn find_baseline(&self, member: &str, state: &RolloutState, inputs: &Inputs) -> Option<BaselinePeriod> {
+    fn find_baseline(&self, member: &MemberName, state: &RolloutState, inputs: &Inputs) -> Option<BaselinePeriod> {
         let baseline = find_baseline(self.run, member, &self.rate_series(), state, inputs)?;
         let has_value = baseline.period?.value.is_some();
         if !self.metric.rule.counts_requests() {
@@ -138,7 +140,7 @@ impl<'a> AnalysisRun<'a> {
         };
         let mut all_series = Vec::new();
         for metric in self.gate.metrics.iter().filter(|metric| self.measures(metric)) {
-            let members: Vec<(Option<&str>, Timestamp)> = if metric.rule.is_comparison() {
+            let members: Vec<(Option<&MemberName>, Timestamp)> = if metric.rule.is_comparison() {
                 control_group::has_control_group(self.run, state, inputs)
                     .then_some((None, self.id.started_at))
                     .into_iter()
@@ -208,7 +210,7 @@ impl<'a> AnalysisRun<'a> {
 
     /// Returns the member of a Job that must not start yet. A successor may have Jobs that were not part of the member's update, so
     /// they wait for its policies like an update. Any Job waits for a freeze (rule 67).
-    pub(super) fn find_blocked_job<'s>(&self, series: &'s Series<'_>, inputs: &Inputs) -> Option<&'s String> {
+    pub(super) fn find_blocked_job<'s>(&self, series: &'s Series<'_>, inputs: &Inputs) -> Option<&'s MemberName> {
         if self.policy.is_some() || !series.metric.rule.runs_once() || series.sample.is_some() {
             return None;
         }
@@ -218,11 +220,11 @@ impl<'a> AnalysisRun<'a> {
     }
 
     /// Returns the key of a series. Stages are measured concurrently, so a series without a member names its stage.
-    fn key(&self, metric: &Metric, workload: Option<&MeasuredWorkload>, member: Option<&str>) -> SampleKey {
+    fn key(&self, metric: &Metric, workload: Option<&MeasuredWorkload>, member: Option<&MemberName>) -> SampleKey {
         let stage = &self.run.stage_at(self.stage).name;
         let name = series_name(&metric.name, workload);
         let metric = if member.is_none() && !stage.is_empty() { format!("{stage}.{name}") } else { name };
-        SampleKey { metric, member: member.map(str::to_owned) }
+        SampleKey { metric, member: member.cloned() }
     }
 
     /// Returns the stage's updated members that are healthy or only disrupted, reachable and scaled above zero (rule 19).
@@ -230,12 +232,16 @@ impl<'a> AnalysisRun<'a> {
     ///
     /// Each is paired with the start of its measurement window: when it became healthy or when the last fleet-wide
     /// degradation ended, whichever is later.
-    pub fn measurable_members<'s>(&self, state: &'s RolloutState, inputs: &Inputs) -> BTreeMap<&'s str, Timestamp> {
+    pub fn measurable_members<'s>(
+        &self,
+        state: &'s RolloutState,
+        inputs: &Inputs,
+    ) -> BTreeMap<&'s MemberName, Timestamp> {
         if let Some(policy) = self.policy {
             let member = state.members.get_key_value(policy.member);
-            return member.map(|(name, _)| (name.as_str(), self.id.started_at)).into_iter().collect();
+            return member.map(|(name, _)| (name, self.id.started_at)).into_iter().collect();
         }
-        let healthy_since = |(name, record): (&'s String, &MemberRecord)| {
+        let healthy_since = |(name, record): (&'s MemberName, &MemberRecord)| {
             let accepted = if self.run.can_undo(record) { None } else { self.run.acceptance };
             let since = match (record.phase, accepted.map(|acceptance| acceptance.at)) {
                 _ if record.run != self.run.id => record.content.converged_at()?,
@@ -253,7 +259,7 @@ impl<'a> AnalysisRun<'a> {
                 && inputs.is_reachable(name)
                 && !record.idle
                 && self.run.counts_for(self.subject, self.stage, record);
-            is_measurable.then_some((name.as_str(), since.max(self.run.gating.degraded_until)))
+            is_measurable.then_some((name, since.max(self.run.gating.degraded_until)))
         };
         state.records_in(self.run).filter_map(healthy_since).collect()
     }
@@ -265,12 +271,12 @@ pub(crate) fn format_workload(MeasuredWorkload { kind, namespace, name }: &Measu
 }
 
 /// Returns the members on which a policy keeps a Job of the current pause from starting.
-pub(crate) fn find_blocked_jobs(run: &Run, state: &RolloutState, inputs: &Inputs) -> Vec<String> {
+pub(crate) fn find_blocked_jobs(run: &Run, state: &RolloutState, inputs: &Inputs) -> Vec<MemberName> {
     let Some(pause) = AnalysisRun::of_pause(run).filter(|_| !inputs.hub.policies.is_empty()) else {
         return Vec::new();
     };
     let all_series = pause.series(state, inputs);
-    let mut members: Vec<String> =
+    let mut members: Vec<MemberName> =
         all_series.iter().filter_map(|series| pause.find_blocked_job(series, inputs)).cloned().collect();
     members.sort();
     members.dedup();

@@ -6,7 +6,7 @@ use crds::Verdict;
 
 use super::preflight::SERIES;
 use crate::common::format;
-use crate::{Gate, Inputs, QueryRanges, Run, Sample, Samples, Step};
+use crate::{Gate, Inputs, MemberName, QueryRanges, Run, Sample, Samples, Step};
 
 /// The maximum number of warnings, as set by the status schema.
 const MAX_WARNINGS: usize = 8;
@@ -14,7 +14,7 @@ const MAX_WARNINGS: usize = 8;
 const MAX_QUERY_CHARS: usize = 400;
 
 /// Describes the result of a preflight on these members, quoting the query of the first.
-pub(crate) fn describe_preflight(members: &[&str], sample: &Sample) -> String {
+pub(crate) fn describe_preflight(members: &[&MemberName], sample: &Sample) -> String {
     let quote = |query: &String| format!(" (query: {})", format::truncate_middle(query, MAX_QUERY_CHARS));
     let query = sample.queries.first().map(quote).unwrap_or_default();
     format!("on {}: {}{query}", format::named_clusters(members), sample.detail)
@@ -37,14 +37,14 @@ pub(crate) fn gate_warnings(run: &Run, samples: &Samples, inputs: &Inputs) -> Ve
         gate.iter().flat_map(|gate| &gate.alerts).flat_map(|rule| rule.warnings(inputs)).collect();
     warnings.dedup();
     warnings.extend(gate.and_then(|gate| range_warning(run, gate)));
-    let mut empty: BTreeMap<&str, (Vec<&str>, &Sample)> = BTreeMap::new();
+    let mut empty: BTreeMap<&str, (Vec<&MemberName>, &Sample)> = BTreeMap::new();
     for (key, sample) in samples.iter() {
         if key.metric == SERIES
             && sample.gate.run == run.number
             && sample.verdict == Verdict::NoData
             && !sample.preflight_hash.is_empty()
         {
-            empty.entry(&sample.detail).or_insert((Vec::new(), sample)).0.extend(key.member.as_deref());
+            empty.entry(&sample.detail).or_insert((Vec::new(), sample)).0.extend(key.member.as_ref());
         }
     }
     warnings.extend(empty.values().map(|(members, sample)| {
@@ -57,7 +57,7 @@ pub(crate) fn gate_warnings(run: &Run, samples: &Samples, inputs: &Inputs) -> Ve
 }
 
 /// Returns a warning if the first member to be updated reports a workload without a readiness probe.
-pub(crate) fn readiness_probe_warning(members: &[String], inputs: &Inputs) -> Option<String> {
+pub(crate) fn readiness_probe_warning(members: &[MemberName], inputs: &Inputs) -> Option<String> {
     let member = members.first()?;
     inputs.report(member)?.1.workload.as_ref()?.lacks_readiness_probe.then(|| {
         format!(

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 pub(crate) use crds::truncate_middle;
 use crds::{Content, Counts, FieldsPayload, Payload};
 
-use crate::Timestamp;
+use crate::{MemberName, StageName, Timestamp};
 
 /// The maximum number of names in a message. Ten names of 63 characters fit within the limit of 1024 characters.
 const MAX_NAMES: usize = 10;
@@ -59,8 +59,8 @@ pub(crate) fn tolerated_suffix<T: AsRef<str>>(failed: &[T]) -> String {
 
 /// Formats the suffix for deferred members: "; 2 deferred (unreachable): a, b; 1 deferred (cordoned): c". Empty if
 /// there are none.
-pub(crate) fn deferred_suffix((unreachable, cordoned): (&[&str], &[&str])) -> String {
-    let suffix_for = |reason: &str, names: &[&str]| match names.len() {
+pub(crate) fn deferred_suffix((unreachable, cordoned): (&[&MemberName], &[&MemberName])) -> String {
+    let suffix_for = |reason: &str, names: &[&MemberName]| match names.len() {
         0 => String::new(),
         count => format!("; {count} deferred ({reason}): {}", list(names)),
     };
@@ -68,7 +68,7 @@ pub(crate) fn deferred_suffix((unreachable, cordoned): (&[&str], &[&str])) -> St
 }
 
 /// Formats the suffix for skipped members: "; 2 skipped (workload missing): a, b". Empty if there are none.
-pub(crate) fn skipped_suffix(clusters: &[&str]) -> String {
+pub(crate) fn skipped_suffix(clusters: &[&MemberName]) -> String {
     match clusters.len() {
         0 => String::new(),
         count => format!("; {count} skipped (workload missing): {}", list(clusters)),
@@ -83,7 +83,7 @@ pub(crate) fn healthy_summary(Counts { healthy, total, partial, .. }: Counts) ->
 
 /// Formats the suffix for partially updated members: "; 2 partially updated (a partition keeps older pods): a, b".
 /// Empty if there are none.
-pub(crate) fn partial_suffix(clusters: &[&str]) -> String {
+pub(crate) fn partial_suffix(clusters: &[&MemberName]) -> String {
     match clusters.len() {
         0 => String::new(),
         count => format!("; {count} partially updated (a partition keeps older pods): {}", list(clusters)),
@@ -150,12 +150,12 @@ pub(crate) fn status_count(clusters: usize) -> i32 {
 }
 
 /// Returns " in stage prod", or an empty string for the unnamed stage of `canary`.
-pub(crate) fn in_stage(name: &str) -> String {
+pub(crate) fn in_stage(name: &StageName) -> String {
     if name.is_empty() { String::new() } else { format!(" in stage {name}") }
 }
 
 /// Formats a step: "step 2", "step 2 in stage prod", or "the start of stage prod" for step 0.
-pub(crate) fn step(stage: &str, number: i32) -> String {
+pub(crate) fn step(stage: &StageName, number: i32) -> String {
     if number == 0 && !stage.is_empty() {
         format!("the start of stage {stage}")
     } else {

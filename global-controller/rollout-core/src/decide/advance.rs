@@ -11,7 +11,10 @@ use crate::common::format;
 use crate::holds::{may_advance, may_end_phase, may_enter_stage, may_follow_spec};
 use crate::progress::category::Category;
 use crate::progress::view::RunView;
-use crate::{Acceptance, Effect, EventKind, MemberPhase, RevisionEvent, Rollout, Run, RunId, RunNumber, RunPhase, WaitingOn};
+use crate::{
+    Acceptance, Effect, EventKind, MemberName, MemberPhase, RevisionEvent, Rollout, Run, RunId, RunNumber, RunPhase,
+    WaitingOn,
+};
 
 /// Each iteration ends a phase or a run, so the number of steps bounds the loops.
 pub(super) fn advance_runs(draft: &mut Draft<'_>) {
@@ -95,7 +98,7 @@ fn try_advance(draft: &mut Draft<'_>, id: RunId) -> bool {
 }
 
 /// Returns an unreachable member that the stage has admitted but not updated, and the next reachable one (rule 24).
-fn find_replacement(view: RunView<'_>, rollout: &Rollout) -> Option<(String, String)> {
+fn find_replacement(view: RunView<'_>, rollout: &Rollout) -> Option<(MemberName, MemberName)> {
     let run = view.run;
     let state = view.rollout.state;
     let inputs = view.rollout.inputs;
@@ -126,7 +129,7 @@ fn find_replacement(view: RunView<'_>, rollout: &Rollout) -> Option<(String, Str
     Some((canary.clone(), replacement.clone()))
 }
 
-fn replace_canary(draft: &mut Draft<'_>, id: RunId, canary: &str, replacement: String) {
+fn replace_canary(draft: &mut Draft<'_>, id: RunId, canary: &MemberName, replacement: MemberName) {
     let message = format!("Cluster {replacement} replaces unreachable cluster {canary} as a canary");
     draft.emit_run_event(id, EventKind::Normal, "CanaryReplaced", &message);
     draft.update_run(id, |run, _| {
@@ -240,7 +243,7 @@ fn record_pass(draft: &mut Draft<'_>, id: RunId) {
     let Some(run) = draft.state.find_run(id).filter(|run| run.phase.clock().is_some()) else { return };
     let gate = GateEvaluation::of(run, &draft.state, draft.inputs);
     let Some(run) = draft.state.find_run_mut(id) else { return };
-    run.gating.passed_in_stage = run.stage_name().to_owned();
+    run.gating.passed_in_stage = run.stage_name().clone();
     let Some(gate) = gate else { return };
     let message = format!("Gate passed: {}", gate.text);
     run.gating.pass_evidence = gate.text;
@@ -268,7 +271,7 @@ fn finish_step(draft: &mut Draft<'_>, id: RunId) {
         run.step += 1;
         return start_step(draft, id, 1);
     }
-    let name = run.stage_name().to_owned();
+    let name = run.stage_name().clone();
     let inputs = draft.inputs;
     draft.update_run(id, |run, state| run.pass_stage(state, inputs));
     draft.needs_replan = true;
@@ -320,7 +323,7 @@ fn describe_success(view: RunView<'_>) -> (Reason, String) {
         return (reason, format!("Run {number} succeeded: accepted revision {revision} has no stage left to pass"));
     }
     let total = format::clusters(view.total().healthy);
-    let (cordoned, mut unreachable): (Vec<&str>, Vec<&str>) = view
+    let (cordoned, mut unreachable): (Vec<&MemberName>, Vec<&MemberName>) = view
         .pending_members()
         .into_iter()
         .partition(|name| rollout.inputs.is_blocked_by_cordon(name, state.phase_in(run, name)));

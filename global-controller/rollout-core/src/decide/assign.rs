@@ -13,13 +13,13 @@ use crate::progress::reports::current_report;
 use crate::progress::tally::Group;
 use crate::progress::upkeep::{Upkeep, changed_policy};
 use crate::progress::view::RunView;
-use crate::{Effect, EventKind, MemberPhase, RollbackCheck, Run, RunId, UpdateStatus};
+use crate::{Effect, EventKind, MemberName, MemberPhase, RollbackCheck, Run, RunId, UpdateStatus};
 
 /// Corrects the assignments that are out of date, and releases the members that have left.
 pub(super) fn maintain_assignments(draft: &mut Draft<'_>) {
     if may_follow_spec(&draft.state, draft.inputs).is_ok() {
         // A member stays in this group until it acknowledges, so the first ones may need nothing.
-        let leavers: Vec<String> = draft.view().tally.members(Group::Upkeep(Upkeep::Release)).cloned().collect();
+        let leavers: Vec<MemberName> = draft.view().tally.members(Group::Upkeep(Upkeep::Release)).cloned().collect();
         for name in leavers {
             release::withdraw_member(draft, &name, false);
         }
@@ -77,7 +77,7 @@ fn assign_observe(draft: &mut Draft<'_>, id: RunId) {
                 record.updated() == UpdateStatus::No || (record.inherited().is_some() && record.assigned_at.is_none())
             })
     });
-    let members: Vec<String> = members.take(view.rollout.inputs.batch_size + 1).cloned().collect();
+    let members: Vec<MemberName> = members.take(view.rollout.inputs.batch_size + 1).cloned().collect();
     let run = view.run.clone();
     let mut late = Vec::new();
     for name in members {
@@ -93,7 +93,7 @@ fn assign_observe(draft: &mut Draft<'_>, id: RunId) {
     report_catch_up(draft, &run, &late);
 }
 
-fn report_catch_up(draft: &mut Draft<'_>, run: &Run, members: &[String]) {
+fn report_catch_up(draft: &mut Draft<'_>, run: &Run, members: &[MemberName]) {
     if members.is_empty() {
         return;
     }
@@ -134,7 +134,7 @@ fn assign_apply(draft: &mut Draft<'_>, id: RunId) {
 }
 
 /// Returns a filter that updates the first member with untested content alone, because it runs the rollback check for that content.
-fn limit_unchecked_content(view: RunView<'_>) -> impl FnMut(&&String) -> bool {
+fn limit_unchecked_content(view: RunView<'_>) -> impl FnMut(&&MemberName) -> bool {
     let RunView { run, rollout } = view;
     let unchecked = &run.contents.planned - &run.contents.rollback_checked;
     let mut started = BTreeSet::new();
@@ -150,12 +150,12 @@ fn limit_unchecked_content(view: RunView<'_>) -> impl FnMut(&&String) -> bool {
 }
 
 /// Returns the members of a stage that are updated now, within the limits and as far as the preflight allows (rule 26).
-fn next_members(view: RunView<'_>, stage: usize) -> Vec<String> {
+fn next_members(view: RunView<'_>, stage: usize) -> Vec<MemberName> {
     if !view.can_update(stage) {
         return Vec::new();
     }
     let inputs = view.rollout.inputs;
-    let mut ready: Box<dyn Iterator<Item = &String>> = Box::new(view.in_stage(stage, Category::Ready));
+    let mut ready: Box<dyn Iterator<Item = &MemberName>> = Box::new(view.in_stage(stage, Category::Ready));
     if let Some(preflight) = Preflight::of(view.run, stage, view.rollout.state, inputs) {
         ready = Box::new(ready.filter(preflight.into_filter(view)));
     }

@@ -15,13 +15,13 @@ use crate::model::decision::Command;
 use crate::progress::rollback::convert_to_rollback;
 use crate::target::rejected_revision;
 use crate::{
-    AssignmentPolicy, ClusterContent, MemberPhase, Outage, Reachability, RestorePoint, RevisionEvent, RolloutState,
-    Run, RunId, UpdateStatus,
+    AssignmentPolicy, ClusterContent, MemberName, MemberPhase, Outage, Reachability, RestorePoint, RevisionEvent,
+    RolloutState, Run, RunId, UpdateStatus,
 };
 
 /// Assigns `Observe`. The state that the agent reports becomes the member's previous state when it is updated, unless the
 /// member keeps an earlier one.
-pub(super) fn observe(draft: &mut Draft<'_>, run: &Run, name: &str) {
+pub(super) fn observe(draft: &mut Draft<'_>, run: &Run, name: &MemberName) {
     let policy = run.observe_policy();
     let accepted_hashes = accepted_hashes(draft, name);
     let updated = if keeps_previous(draft, run, name) { UpdateStatus::Yes } else { UpdateStatus::No };
@@ -39,7 +39,7 @@ pub(super) fn observe(draft: &mut Draft<'_>, run: &Run, name: &str) {
 }
 
 /// Returns whether a member keeps its previous state through an update by `run`.
-fn keeps_previous(draft: &Draft<'_>, run: &Run, name: &str) -> bool {
+fn keeps_previous(draft: &Draft<'_>, run: &Run, name: &MemberName) -> bool {
     let Draft { state, inputs, .. } = draft;
     let Some(record) = state.members.get(name) else { return false };
     let Some(point) = &record.restore_point else { return false };
@@ -65,12 +65,12 @@ fn keeps_previous(draft: &Draft<'_>, run: &Run, name: &str) -> bool {
 }
 
 /// Returns whether a member already runs the content that it gets from the accepted `run`.
-fn is_confirmation(run: &Run, name: &str, record: &crate::MemberRecord, inputs: &crate::Inputs) -> bool {
+fn is_confirmation(run: &Run, name: &MemberName, record: &crate::MemberRecord, inputs: &crate::Inputs) -> bool {
     record.content.converged_revision() == Some(&run.revision) && inputs.has_run_content(run, name, record)
 }
 
 /// Records that a member is updated from the `observed` state to the revision of `run`.
-fn record_update(draft: &mut Draft<'_>, run: &Run, name: &str, observed: &WorkloadObservation) {
+fn record_update(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observed: &WorkloadObservation) {
     let Draft { state, inputs, .. } = &*draft;
     let Some(mut record) = state.members.get(name).cloned() else { return };
     let is_confirmation = is_confirmation(run, name, &record, inputs);
@@ -127,7 +127,7 @@ fn is_replaced_by_hand(state: &RolloutState, revision: &crds::Revision, observed
 
 /// Adds the previous image of each container that a revision changed without being accepted and that `spec` omits.
 fn restore_dropped_images(spec: &mut RolloutAssignmentSpec, state: &RolloutState) {
-    let Some((workload, record)) = spec.workload.as_mut().zip(state.members.get(&spec.member)) else { return };
+    let Some((workload, record)) = spec.workload.as_mut().zip(state.members.get(spec.member.as_str())) else { return };
     if !record.content.outgoing().is_some_and(|revision| state.standing(revision).is_untrusted()) {
         return;
     }
@@ -140,7 +140,7 @@ fn restore_dropped_images(spec: &mut RolloutAssignmentSpec, state: &RolloutState
 }
 
 /// Assigns `Apply`. The agent applies it only if the workload still matches `observed`.
-pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &str, observed: &WorkloadObservation) {
+pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observed: &WorkloadObservation) {
     let since = draft.inputs.now;
     let stage = run.stages.get(draft.inputs.stage_of(run, name, draft.state.members.get(name)));
     let verification = draft.inputs.new_verification(run, name, draft.state.members.get(name));
@@ -156,7 +156,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &str, observed: &Wor
         if verification.is_some() || !record.is_unverified() {
             record.verification = verification;
         }
-        record.assigned_at = Some( since);
+        record.assigned_at = Some(since);
         record.untested_content = if is_fallback { None } else { content };
         record.stage = stage.map(|stage| stage.name.clone());
         record.policy = run.apply_policy(record);
@@ -174,7 +174,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &str, observed: &Wor
 
 /// Assigns a rollback to the member's previous state, regardless of what it runs now. An unreachable member receives
 /// the assignment when it reconnects.
-pub(super) fn roll_back(draft: &mut Draft<'_>, id: RunId, name: &str) {
+pub(super) fn roll_back(draft: &mut Draft<'_>, id: RunId, name: &MemberName) {
     let since = draft.inputs.now;
     let phase =
         if draft.inputs.is_unreachable(name) { MemberPhase::Deferred } else { MemberPhase::RollingBack { since } };
@@ -206,12 +206,12 @@ pub(super) fn roll_back(draft: &mut Draft<'_>, id: RunId, name: &str) {
 pub(super) fn withdraw(draft: &mut Draft<'_>, current: &RolloutAssignmentSpec, retain_snapshot: bool) {
     let (fence, on_drift) = (Fence::default(), OnDrift::default());
     let spec = RolloutAssignmentSpec { intent: Intent::Withdraw, fence, on_drift, ..current.clone() };
-    let running_revision = running_revision(draft, &spec.member, Intent::Withdraw);
+    let running_revision = running_revision(draft, &MemberName::from(&spec.member), Intent::Withdraw);
     push_assignment(draft, RolloutAssignmentSpec { inherited: None, running_revision, retain_snapshot, ..spec });
 }
 
 /// Replaces a member's `Apply` with `Observe`. The previous state is kept, because the agent may apply in between.
-pub(super) fn recall(draft: &mut Draft<'_>, name: &str) {
+pub(super) fn recall(draft: &mut Draft<'_>, name: &MemberName) {
     let inputs = draft.inputs;
     let Some((current, record)) = inputs.assignments.get(name).zip(draft.record_mut(name)) else { return };
     let policy = AssignmentPolicy { on_conflict: record.policy.on_conflict, ..AssignmentPolicy::default() };
@@ -231,7 +231,7 @@ pub(super) fn recall(draft: &mut Draft<'_>, name: &str) {
 }
 
 /// Makes a member's run treat it like one that has just joined its stage. It keeps its assignment until then.
-pub(super) fn replan(draft: &mut Draft<'_>, name: &str) {
+pub(super) fn replan(draft: &mut Draft<'_>, name: &MemberName) {
     let accepted_hashes = accepted_hashes(draft, name);
     let Some(record) = draft.record_mut(name) else { return };
     record.accepted_hashes = accepted_hashes.into();
@@ -247,7 +247,7 @@ pub(super) fn replan(draft: &mut Draft<'_>, name: &str) {
 
 /// Reissues a member's assignment with a new policy and a new assignment fence, which makes the agent start over. The
 /// member's record keeps referring to the same run.
-pub(super) fn reissue(draft: &mut Draft<'_>, name: &str, policy: AssignmentPolicy) {
+pub(super) fn reissue(draft: &mut Draft<'_>, name: &MemberName, policy: AssignmentPolicy) {
     let (inputs, now) = (draft.inputs, draft.inputs.now);
     let current = inputs.assignments.get(name);
     let Some(current) = current.filter(|spec| spec.intent != Intent::Withdraw) else { return };
@@ -266,7 +266,7 @@ pub(super) fn reissue(draft: &mut Draft<'_>, name: &str, policy: AssignmentPolic
 }
 
 /// Returns a member's [`accepted_hashes`](crate::MemberRecord::accepted_hashes), including that of its assignment.
-fn accepted_hashes(draft: &Draft<'_>, name: &str) -> Vec<String> {
+fn accepted_hashes(draft: &Draft<'_>, name: &MemberName) -> Vec<String> {
     let Some(record) = draft.state.members.get(name) else { return Vec::new() };
     let mut hashes = record.accepted_hashes.to_vec();
     if matches!(record.phase, MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. })
@@ -282,7 +282,7 @@ fn accepted_hashes(draft: &Draft<'_>, name: &str) -> Vec<String> {
 }
 
 /// Returns [`RolloutAssignmentSpec::running_revision`].
-fn running_revision(draft: &Draft<'_>, name: &str, intent: Intent) -> Option<crds::Revision> {
+fn running_revision(draft: &Draft<'_>, name: &MemberName, intent: Intent) -> Option<crds::Revision> {
     let record = draft.state.members.get(name)?;
     if intent == Intent::Apply {
         return record.content.outgoing().cloned();
@@ -290,14 +290,14 @@ fn running_revision(draft: &Draft<'_>, name: &str, intent: Intent) -> Option<crd
     draft.state.least_trusted_revision(record).cloned()
 }
 
-fn previous_state_of(draft: &Draft<'_>, name: &str) -> Option<PreviousState> {
+fn previous_state_of(draft: &Draft<'_>, name: &MemberName) -> Option<PreviousState> {
     draft.state.members.get(name)?.previous().cloned()
 }
 
 fn build_spec(
     draft: &Draft<'_>,
     run: &Run,
-    member: &str,
+    member: &MemberName,
     intent: Intent,
     previous: Option<PreviousState>,
 ) -> RolloutAssignmentSpec {
@@ -322,14 +322,15 @@ fn build_spec(
     };
     let hub_fields = run.payload.fields().filter(|fields| !fields.location.is_member());
     let on_behalf_of = hub_fields.map(|fields| OnBehalfOf {
-        member: member.to_owned(),
-        rollout: header.name.clone(),
+        member: member.to_string(),
+        rollout: header.name.to_string(),
         name: fields.object.name.clone(),
     });
     RolloutAssignmentSpec {
-        member: member.to_owned(),
+        member: member.to_string(),
         binding: draft.inputs.binding(member).cloned().unwrap_or_default().into(),
-        rollout: AssignedRollout { name: header.name.clone(), uid: header.uid.clone(), run: run.number.get() }.into(),
+        rollout: AssignedRollout { name: header.name.to_string(), uid: header.uid.clone(), run: run.number.get() }
+            .into(),
         revision: run.revision.clone(),
         intent,
         fence: Fence::default(),
@@ -350,5 +351,5 @@ fn build_spec(
 fn push_assignment(draft: &mut Draft<'_>, spec: RolloutAssignmentSpec) {
     // A transaction writes each key once, and the last assignment is the one that the record refers to.
     draft.commands.retain(|command| !matches!(command, Command::Assign { member, .. } if *member == spec.member));
-    draft.push_command(Command::Assign { member: spec.member.clone(), spec: Box::new(spec) });
+    draft.push_command(Command::Assign { member: MemberName::from(&spec.member), spec: Box::new(spec) });
 }

@@ -12,14 +12,20 @@ use super::draft::Draft;
 use crate::model::claims::{claim_of, targets, targets_of};
 use crate::model::decision::{Command, EventKind};
 use crate::planning::claims::ClaimAvailability;
-use crate::{Claims, MemberPhase, Rollout, RolloutState, RunNumber, RunPhase, Target, WaitingOn};
+use crate::{
+    Claims, MemberName, MemberPhase, Rollout, RolloutName, RolloutState, RunNumber, RunPhase, Target, WaitingOn,
+};
 
 /// The maximum number of conflicting rollouts that get an Event and are recorded. Others appear only in the status.
 const MAX_REPORTED_CONFLICTS: usize = 16;
 
 /// Takes the free claims of the spec and of the live runs. Returns the `selected` members that the newest of those runs cannot
 /// update. A conflict over an object of any other revision removes no member from the plan, because others would move up in it.
-pub(super) fn acquire_claims(draft: &mut Draft<'_>, rollout: &Rollout, selected: &[String]) -> BTreeSet<String> {
+pub(super) fn acquire_claims(
+    draft: &mut Draft<'_>,
+    rollout: &Rollout,
+    selected: &[MemberName],
+) -> BTreeSet<MemberName> {
     let state = &draft.state;
     let newest = state.live_runs().next_back().or(state.run()).map(|run| targets_of(&run.payload)).unwrap_or_default();
     let desired = targets(rollout);
@@ -47,8 +53,8 @@ pub(super) fn acquire_claims(draft: &mut Draft<'_>, rollout: &Rollout, selected:
 
 /// Emits an Event if other rollouts' claims exclude members from this rollout. Each conflicting rollout is reported
 /// only once.
-fn emit_conflict_event(draft: &mut Draft<'_>, contested: &BTreeMap<String, Vec<String>>) {
-    let mut new_conflicts: BTreeMap<String, Vec<String>> = contested
+fn emit_conflict_event(draft: &mut Draft<'_>, contested: &BTreeMap<RolloutName, Vec<MemberName>>) {
+    let mut new_conflicts: BTreeMap<RolloutName, Vec<MemberName>> = contested
         .iter()
         .take(MAX_REPORTED_CONFLICTS)
         .map(|(holder, members)| (holder.clone(), members.clone()))
@@ -75,7 +81,7 @@ pub(super) fn release_unneeded_claims(draft: &mut Draft<'_>) {
         return release_claims(draft, |_, _| true, |_| true);
     }
     let Some(rollout) = inputs.desired.rollout() else { return };
-    let is_selected = |member: &String| inputs.members.contains_key(member) && inputs.is_selected(member);
+    let is_selected = |member: &MemberName| inputs.members.contains_key(member) && inputs.is_selected(member);
     release_claims(draft, |state, member| !state.members.contains_key(member) && !is_selected(member), |_| true);
     if let Some(needed) = needed_targets(&draft.state, rollout) {
         release_claims(draft, |state, member| has_converged(state, member), |target| !needed.contains(target));
@@ -98,7 +104,7 @@ fn needed_targets(state: &RolloutState, rollout: &Rollout) -> Option<BTreeSet<Ta
 
 /// Returns whether a member has no objects of an earlier revision: it is healthy at the latest revision and cannot roll
 /// back, or it never had an assignment.
-fn has_converged(state: &RolloutState, member: &str) -> bool {
+fn has_converged(state: &RolloutState, member: &MemberName) -> bool {
     let is_healthy = matches!(state.phase_of(member), MemberPhase::Healthy { .. });
     state.members.get(member).is_none_or(|record| is_healthy && !state.is_updated(record))
 }
@@ -109,12 +115,12 @@ pub(super) fn release_claims_after_deletion(draft: &mut Draft<'_>) {
     if !draft.state.header.finalizer_released {
         return;
     }
-    let is_withdrawn = |name: &String| {
+    let is_withdrawn = |name: &MemberName| {
         let is_committed =
             draft.inputs.assignments.get(name).is_some_and(|assignment| assignment.intent == Intent::Withdraw);
         draft.state.phase_of(name) == MemberPhase::Withdrawing && is_committed
     };
-    let retained_members: BTreeSet<String> =
+    let retained_members: BTreeSet<MemberName> =
         draft.state.members.keys().filter(|name| !is_withdrawn(name)).cloned().collect();
     release_claims(draft, |_, member| !retained_members.contains(member), |_| true);
 }
@@ -122,7 +128,7 @@ pub(super) fn release_claims_after_deletion(draft: &mut Draft<'_>) {
 /// Releases the rollout's claims on the objects that match `on_target` in the members that match `in_member`.
 fn release_claims(
     draft: &mut Draft<'_>,
-    in_member: impl Fn(&RolloutState, &String) -> bool,
+    in_member: impl Fn(&RolloutState, &MemberName) -> bool,
     on_target: impl Fn(&Target) -> bool,
 ) {
     // Several phases may release the same claim.

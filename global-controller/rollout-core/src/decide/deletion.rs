@@ -5,10 +5,10 @@ use crds::{Intent, RolloutAssignmentSpec};
 
 use super::draft::Draft;
 use super::{claims, inherit, release};
-use crate::MemberPhase;
 use crate::analysis::required::verified_members;
 use crate::common::format;
 use crate::model::decision::{Command, EventKind};
+use crate::{MemberName, MemberPhase};
 
 /// Records that the rollout is being deleted.
 pub(super) fn begin_deletion(draft: &mut Draft<'_>) {
@@ -53,7 +53,7 @@ fn withdraw_all(draft: &mut Draft<'_>) {
             }
         }
     }
-    let is_committed = |name: &String| {
+    let is_committed = |name: &MemberName| {
         let assignment = draft.inputs.assignments.get(name);
         let intent = if must_roll_back_first(draft, name) { Intent::Rollback } else { Intent::Withdraw };
         assignment.is_some_and(|assignment| assignment.intent == intent)
@@ -68,7 +68,7 @@ fn withdraw_all(draft: &mut Draft<'_>) {
 ///
 /// The rollback assignment is already in the store. It is withdrawn once the member has rolled back, or has exceeded
 /// its deadline since it reconnected.
-fn must_roll_back_first(draft: &Draft<'_>, name: &str) -> bool {
+fn must_roll_back_first(draft: &Draft<'_>, name: &MemberName) -> bool {
     let (Some(run), Some(record)) = (draft.state.run(), draft.state.members.get(name)) else { return false };
     let (inputs, now) = (draft.inputs, draft.inputs.now);
     let since = match record.phase {

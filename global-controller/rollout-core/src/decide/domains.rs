@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use crds::IntOrPercent;
 
-use crate::Inputs;
 use crate::progress::view::RunView;
+use crate::{Inputs, MemberName};
 
 /// The number of updating members in each domain, and the limit.
 pub(super) struct DomainLimits<'a> {
@@ -39,7 +39,7 @@ impl<'a> DomainLimits<'a> {
     }
 
     /// Counts one more member as updating, and returns whether its domain had the capacity.
-    pub(super) fn reserve(&mut self, name: &str) -> bool {
+    pub(super) fn reserve(&mut self, name: &MemberName) -> bool {
         let limit = self.limit;
         let count = self.count_of(name);
         let fits = count.updating < limit.resolve_ceil(count.planned).max(1);
@@ -48,7 +48,7 @@ impl<'a> DomainLimits<'a> {
     }
 
     /// Members without the label form one domain.
-    fn count_of(&mut self, name: &str) -> &mut DomainCount {
+    fn count_of(&mut self, name: &MemberName) -> &mut DomainCount {
         let domain = self.inputs.members.get(name).map_or("", |info| info.label(self.label));
         self.counts.entry(domain).or_default()
     }

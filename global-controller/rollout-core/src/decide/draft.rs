@@ -9,7 +9,7 @@ use crate::common::format::{MAX_MESSAGE_CHARS, truncate_middle};
 use crate::model::decision::{Command, Event, EventKind};
 use crate::progress::tally::{Group, Tally};
 use crate::progress::view::{RolloutView, RunView};
-use crate::{ClusterContent, FormerMember, Inputs, MemberRecord, RolloutState, Run, RunId};
+use crate::{ClusterContent, FormerMember, Inputs, MemberName, MemberRecord, RolloutState, Run, RunId};
 
 /// A decision under construction.
 pub(super) struct Draft<'a> {
@@ -26,16 +26,16 @@ pub(super) struct Draft<'a> {
     /// The commands, in order.
     pub commands: Vec<Command>,
     /// The members whose records this decision may have changed. Transaction capacity is reserved for each of them.
-    pub changed_members: BTreeSet<String>,
+    pub changed_members: BTreeSet<MemberName>,
     /// Whether the plan is known to be current, so that only the `unobserved` members are examined.
     pub is_incremental: bool,
     /// The members whose reports or reachability may not be in their records yet.
-    pub unobserved: BTreeSet<String>,
+    pub unobserved: BTreeSet<MemberName>,
     /// The number of writes to the records of former members.
     former_writes: usize,
     tally: Option<Tally>,
     /// The members whose records or inputs have changed since the tally examined them.
-    stale_members: BTreeSet<String>,
+    stale_members: BTreeSet<MemberName>,
 }
 
 impl<'a> Draft<'a> {
@@ -56,7 +56,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Continues from the tally and the unobserved members of the previous decision, after which the `changed` members changed.
-    pub fn resume(&mut self, tally: Tally, unobserved: BTreeSet<String>, mut changed: BTreeSet<String>) {
+    pub fn resume(&mut self, tally: Tally, unobserved: BTreeSet<MemberName>, mut changed: BTreeSet<MemberName>) {
         changed.extend(tally.due_until(self.inputs.now).cloned());
         self.is_incremental = true;
         self.unobserved = unobserved;
@@ -76,9 +76,9 @@ impl<'a> Draft<'a> {
     }
 
     /// Reserves transaction capacity to change a member. If there is none, sets `has_more` and returns `false`.
-    pub fn reserve_member(&mut self, member: &str) -> bool {
+    pub fn reserve_member(&mut self, member: &MemberName) -> bool {
         let fits = self.changed_members.contains(member)
-            || (self.has_capacity() && self.changed_members.insert(member.to_owned()));
+            || (self.has_capacity() && self.changed_members.insert(member.clone()));
         self.has_more |= !fits;
         fits
     }
@@ -126,7 +126,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Applies `change` to a member's record. First creates the record if necessary, and makes it refer to a run.
-    pub fn update_record(&mut self, id: RunId, member: &str, change: impl FnOnce(&mut MemberRecord)) {
+    pub fn update_record(&mut self, id: RunId, member: &MemberName, change: impl FnOnce(&mut MemberRecord)) {
         let mut record = self
             .state
             .members
@@ -139,7 +139,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Records that a member's cluster has returned, and returns what it had left with.
-    pub fn take_former_content(&mut self, member: &str) -> ClusterContent {
+    pub fn take_former_content(&mut self, member: &MemberName) -> ClusterContent {
         let Some(former) = self.state.find_former_member(member, self.inputs).cloned() else {
             return ClusterContent::Untouched;
         };
@@ -162,13 +162,13 @@ impl<'a> Draft<'a> {
     }
 
     /// Returns a member's record mutably, without changing the run that it refers to.
-    pub fn record_mut(&mut self, member: &str) -> Option<&mut MemberRecord> {
+    pub fn record_mut(&mut self, member: &MemberName) -> Option<&mut MemberRecord> {
         self.mark_stale(member);
         self.state.members.get_mut(member)
     }
 
     /// Replaces a member's record.
-    pub fn set_record(&mut self, member: &str, record: MemberRecord) {
+    pub fn set_record(&mut self, member: &MemberName, record: MemberRecord) {
         // A relabeled member moves to its new stage as soon as it no longer has the revision of its old one.
         if let Some(before) = self.state.members.get(member).filter(|before| before.stage.is_some())
             && (before.run != record.run || record.phase.is_unassigned())
@@ -178,18 +178,18 @@ impl<'a> Draft<'a> {
             self.needs_replan |= stage != self.inputs.stage_of(run, member, Some(&record));
         }
         self.mark_stale(member);
-        self.state.members.insert(member.to_owned(), record);
+        self.state.members.insert(member.clone(), record);
     }
 
     /// Removes a member's record.
-    pub fn remove_record(&mut self, member: &str) {
+    pub fn remove_record(&mut self, member: &MemberName) {
         self.mark_stale(member);
         self.state.members.remove(member);
     }
 
-    fn mark_stale(&mut self, member: &str) {
+    fn mark_stale(&mut self, member: &MemberName) {
         if self.tally.is_some() {
-            self.stale_members.insert(member.to_owned());
+            self.stale_members.insert(member.clone());
         }
     }
 
@@ -215,7 +215,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Returns the first members of a group. There is one more than fits in a transaction, so that `has_more` gets set.
-    pub fn next_batch(&mut self, group: Group) -> Vec<String> {
+    pub fn next_batch(&mut self, group: Group) -> Vec<MemberName> {
         let limit = self.inputs.batch_size + 1;
         self.view().tally.members(group).take(limit).cloned().collect()
     }

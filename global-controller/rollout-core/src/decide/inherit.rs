@@ -17,7 +17,8 @@ use crate::model::decision::{Command, EventKind};
 use crate::progress::reports::rollback_report;
 use crate::progress::rollback::convert_to_rollback;
 use crate::{
-    ClusterContent, MemberPhase, MemberRecord, PayloadKind, RestorePoint, RetainedState, Run, Target, UpdateStatus,
+    ClusterContent, MemberName, MemberPhase, MemberRecord, PayloadKind, RestorePoint, RetainedState, Run, Target,
+    UpdateStatus,
 };
 
 /// The maximum number of deleted rollouts in [`PreviousStateOrigin::rollouts`], as set by the schema. A rollout is added to an
@@ -28,12 +29,12 @@ const MAX_RETAINED_TARGETS: usize = 100;
 
 /// Retains the previous state of a member of a deleted rollout, unless its update succeeded or it has rolled back.
 /// Returns whether the member has such a state. If the transaction is full, `has_more` is set instead.
-pub(super) fn retain_previous_state(draft: &mut Draft<'_>, name: &str) -> bool {
+pub(super) fn retain_previous_state(draft: &mut Draft<'_>, name: &MemberName) -> bool {
     let Some(mut state) = state_to_retain(draft, name) else { return false };
     if draft.reserve_member(name) {
         state.targets = draft.state.run().map(retained_targets).unwrap_or_default().into();
         let uid = draft.state.header.uid.clone();
-        draft.push_command(Command::SetRetained { uid, member: name.to_owned(), state: Some(Box::new(state)) });
+        draft.push_command(Command::SetRetained { uid, member: name.clone(), state: Some(Box::new(state)) });
         if let Some(record) = draft.record_mut(name) {
             record.forget_previous();
         }
@@ -49,7 +50,7 @@ fn retained_targets(run: &Run) -> BTreeSet<Target> {
 }
 
 /// Returns the state to retain for a member, without its targets.
-fn state_to_retain(draft: &Draft<'_>, name: &str) -> Option<RetainedState> {
+fn state_to_retain(draft: &Draft<'_>, name: &MemberName) -> Option<RetainedState> {
     let (header, run, record) = (&draft.state.header, draft.state.run()?, draft.state.members.get(name)?);
     if !draft.state.is_updated(record) {
         return None;
@@ -59,7 +60,7 @@ fn state_to_retain(draft: &Draft<'_>, name: &str) -> Option<RetainedState> {
         PreviousStateOrigin { applied: record.updated() == UpdateStatus::Yes, ..PreviousStateOrigin::default() }.into(),
     );
     if record.inherited().is_none() || record.assigned_at.is_some() || record.phase.is_rollback_assigned() {
-        let name = if run.payload.is_on_hub() { format!("{}.{name}", header.name) } else { header.name.clone() };
+        let name = if run.payload.is_on_hub() { format!("{}.{name}", header.name) } else { header.name.to_string() };
         origin.rollouts.insert(0, DeletedRollout { name, uid: header.uid.clone() });
         origin.rollouts.truncate(MAX_ORIGINS);
     }
@@ -84,7 +85,7 @@ pub(super) fn inherit_previous_states(draft: &mut Draft<'_>) {
     let Some(run) = draft.state.rolling_back_run().or(draft.state.live_runs().next_back()).cloned() else { return };
     let retained = draft.inputs.claims.retained.for_targets(&targets_of(&run.payload));
     let plan = std::sync::Arc::clone(&draft.state.plan);
-    let mut planned: BTreeSet<&String> = plan.iter().collect();
+    let mut planned: BTreeSet<&MemberName> = plan.iter().collect();
     let mut heirs = Vec::new();
     for (uid, members) in retained.newest_first() {
         // A member that is already part of this transaction may have no operation left.
@@ -109,7 +110,7 @@ pub(super) fn inherit_previous_states(draft: &mut Draft<'_>) {
     }
 }
 
-fn can_inherit(draft: &Draft<'_>, run: &Run, name: &str, state: &RetainedState) -> bool {
+fn can_inherit(draft: &Draft<'_>, run: &Run, name: &MemberName, state: &RetainedState) -> bool {
     let is_untouched = |record: &MemberRecord| {
         record.updated() == UpdateStatus::No && matches!(record.phase, MemberPhase::Planned | MemberPhase::Withdrawing)
     };
@@ -146,7 +147,7 @@ pub(super) fn verify_inherited(record: &mut MemberRecord, observed: &WorkloadObs
 /// workload was changed in between. The rollback is assigned again and then changes nothing.
 ///
 /// Returns `false` if the transaction is full.
-pub(super) fn replace_outdated_previous(draft: &mut Draft<'_>, name: &str) -> bool {
+pub(super) fn replace_outdated_previous(draft: &mut Draft<'_>, name: &MemberName) -> bool {
     let is_inherited =
         draft.state.members.get(name).is_some_and(|one| one.phase.has_pending_rollback() && one.inherited().is_some());
     let Some((assignment, report)) = rollback_report(name, draft.inputs)
@@ -175,6 +176,6 @@ pub(super) fn replace_outdated_previous(draft: &mut Draft<'_>, name: &str) -> bo
         ..assignment.clone()
     };
     convert_to_rollback(&mut spec, point);
-    draft.push_command(Command::Assign { member: name.to_owned(), spec: Box::new(spec) });
+    draft.push_command(Command::Assign { member: name.clone(), spec: Box::new(spec) });
     true
 }

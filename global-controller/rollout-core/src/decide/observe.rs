@@ -9,8 +9,8 @@ use crate::model::decision::EventKind;
 use crate::progress::reports::{current_report, proves_health, rollback_report};
 use crate::progress::rollback::proves_rollback;
 use crate::{
-    Inputs, MemberPhase, MemberRecord, Outage, Reachability, RollbackCheck, RolloutState, Run, RunPhase, Stability,
-    TimeDelta, Timestamp, UpdateStatus,
+    Inputs, MemberName, MemberPhase, MemberRecord, Outage, Reachability, RollbackCheck, RolloutState, Run, RunPhase,
+    Stability, TimeDelta, Timestamp, UpdateStatus,
 };
 
 /// Records what the unobserved members have reported, as far as that fits in the transaction.
@@ -27,7 +27,7 @@ pub(super) fn record_reports(draft: &mut Draft<'_>) {
 }
 
 /// Returns `false` if the member's record must change, but the transaction is full.
-fn record_report(draft: &mut Draft<'_>, name: &str) -> bool {
+fn record_report(draft: &mut Draft<'_>, name: &MemberName) -> bool {
     let inputs = draft.inputs;
     if !inherit::replace_outdated_previous(draft, name) {
         return false;
@@ -56,7 +56,7 @@ fn record_report(draft: &mut Draft<'_>, name: &str) -> bool {
 }
 
 /// Returns a member's record after its latest report and its reachability.
-fn observe_member(name: &str, record: &MemberRecord, state: &RolloutState, inputs: &Inputs) -> MemberRecord {
+fn observe_member(name: &MemberName, record: &MemberRecord, state: &RolloutState, inputs: &Inputs) -> MemberRecord {
     let run = state.find_run(record.run).filter(|run| run.phase != RunPhase::Superseded || run.is_accepted());
     let mut next = record.clone();
     if record.phase.has_pending_rollback() {
@@ -89,7 +89,7 @@ fn observe_member(name: &str, record: &MemberRecord, state: &RolloutState, input
 }
 
 /// Records whether an updated member would be able to roll back.
-fn update_rollback_check(draft: &mut Draft<'_>, name: &str) {
+fn update_rollback_check(draft: &mut Draft<'_>, name: &MemberName) {
     let Some(record) = draft.state.members.get(name) else { return };
     let Some(run) = draft.state.find_run(record.run).filter(|run| run.is_progressing() && run.can_undo(record)) else {
         return;
@@ -103,7 +103,7 @@ fn update_rollback_check(draft: &mut Draft<'_>, name: &str) {
     if let Some(run) = draft.state.find_run_mut(record.run) {
         run.contents.rollback_checked.extend(content);
         run.rollback_check = match &report.rollback_rejection {
-            Some(reason) => RollbackCheck::Rejected { member: name.to_owned(), reason: reason.clone() },
+            Some(reason) => RollbackCheck::Rejected { member: name.clone(), reason: reason.clone() },
             None => RollbackCheck::Passed,
         };
     }
@@ -150,7 +150,7 @@ fn record_after_report(
             }
         }
         (MemberPhase::Applying { .. } | MemberPhase::Unhealthy { .. }, _) if is_healthy => {
-            next.set_updated( UpdateStatus::Yes);
+            next.set_updated(UpdateStatus::Yes);
             mark_healthy_when_ready(&mut next, min_ready, now);
         }
         (
@@ -232,7 +232,7 @@ fn mark_healthy_when_ready(next: &mut MemberRecord, min_ready: Option<TimeDelta>
 
 fn emit_phase_event(
     draft: &mut Draft<'_>,
-    name: &str,
+    name: &MemberName,
     phases: (MemberPhase, MemberPhase),
     report: &RolloutAssignmentStatus,
 ) {
@@ -259,7 +259,7 @@ fn emit_phase_event(
     }
 }
 
-fn emit_drift_event(draft: &mut Draft<'_>, name: &str, report: &RolloutAssignmentStatus) {
+fn emit_drift_event(draft: &mut Draft<'_>, name: &MemberName, report: &RolloutAssignmentStatus) {
     let detail = format::truncate_middle(&report.message, format::MAX_MESSAGE_CHARS / 2);
     match report.outcome {
         ReportOutcome::Drifted => {
@@ -285,7 +285,7 @@ fn emit_drift_event(draft: &mut Draft<'_>, name: &str, report: &RolloutAssignmen
 /// An updating member does not fail while it is unreachable. It is evaluated by the report that arrives shortly after
 /// it reconnects. The rollback of an unreachable member is deferred, and the member gets its full deadline when it
 /// reconnects.
-fn record_reachability(next: &mut MemberRecord, name: &str, run: Option<&Run>, inputs: &Inputs) {
+fn record_reachability(next: &mut MemberRecord, name: &MemberName, run: Option<&Run>, inputs: &Inputs) {
     let now = inputs.now;
     let is_updating = match next.phase {
         MemberPhase::Applying { .. } => run.is_some(),

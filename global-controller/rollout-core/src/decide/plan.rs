@@ -13,12 +13,13 @@ use crate::planning::selection::select_members_for;
 use crate::planning::strategy::{coverage_after, protect_stages};
 use crate::progress::reports::{current_report, member_problem};
 use crate::{
-    ClusterContent, EventKind, Inputs, MemberPhase, MemberProblem, Rollout, RolloutState, Run, RunPhase, UpdateStatus,
+    ClusterContent, EventKind, Inputs, MemberName, MemberPhase, MemberProblem, Rollout, RolloutState, Run, RunPhase,
+    UpdateStatus,
 };
 
 /// Syncs the plan, which was `before` at the start of the decision. Returns whether it stays current until the spec, a policy,
 /// a claim or a member's labels change.
-pub(super) fn sync_plan(draft: &mut Draft<'_>, rollout: &Rollout, before: &Arc<Vec<String>>) -> bool {
+pub(super) fn sync_plan(draft: &mut Draft<'_>, rollout: &Rollout, before: &Arc<Vec<MemberName>>) -> bool {
     let inputs = draft.inputs;
     let Some(latest) = draft.state.run() else { return false };
     let selected = select_members_for(&latest.pipeline, rollout, &inputs.members).members;
@@ -59,16 +60,21 @@ pub(super) fn sync_plan(draft: &mut Draft<'_>, rollout: &Rollout, before: &Arc<V
 }
 
 /// Returns the members that stay in the plan although they have left, until the analysis of a policy has ended (rule 76).
-fn unverified_leavers(before: &[String], plan: &[String], state: &RolloutState, inputs: &Inputs) -> Vec<String> {
+fn unverified_leavers(
+    before: &[MemberName],
+    plan: &[MemberName],
+    state: &RolloutState,
+    inputs: &Inputs,
+) -> Vec<MemberName> {
     if !state.header.verifying {
         return Vec::new();
     }
-    let planned: BTreeSet<&String> = plan.iter().collect();
+    let planned: BTreeSet<&MemberName> = plan.iter().collect();
     let leavers = before.iter().filter(|name| !planned.contains(name) && inputs.has_agent(name));
     leavers.filter(|name| must_stay_in_plan(name, state, inputs)).cloned().collect()
 }
 
-pub(super) fn must_stay_in_plan(name: &str, state: &RolloutState, inputs: &Inputs) -> bool {
+pub(super) fn must_stay_in_plan(name: &MemberName, state: &RolloutState, inputs: &Inputs) -> bool {
     state.members.get(name).is_some_and(|record| {
         record.is_unverified()
             && state.live_runs().any(|run| run.phase_of(record).is_assigned())

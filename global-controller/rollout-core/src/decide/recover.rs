@@ -16,7 +16,10 @@ use crate::recovery::hub::missing_hold_end;
 use crate::recovery::{
     AdoptedMember, adopt_member, adopt_state, is_outdated, is_status_newer, needs_adoption, recover_payloads,
 };
-use crate::{RunNumber, Timestamp, Claim, Recovery, RevisionEvent, RolloutState, RunPhase, SeenSpec, Target, detect_hub_restore, is_missing};
+use crate::{
+    Claim, MemberName, Recovery, RevisionEvent, RolloutState, RunNumber, RunPhase, SeenSpec, Target, Timestamp,
+    detect_hub_restore, is_missing,
+};
 
 /// Returns `Break` if the decision must do nothing else.
 pub(super) fn recover_records(draft: &mut Draft<'_>) -> ControlFlow<()> {
@@ -181,12 +184,12 @@ fn emit_adopted_event(draft: &mut Draft<'_>) {
     draft.emit_event(EventKind::Warning, "Adopted", &message);
 }
 
-fn adopt_upload(draft: &mut Draft<'_>, name: &str, assignment: &RolloutAssignment, checkpoint: &Checkpoint) {
+fn adopt_upload(draft: &mut Draft<'_>, name: &MemberName, assignment: &RolloutAssignment, checkpoint: &Checkpoint) {
     // Take the claim in the same transaction, or another rollout could take it before the missing claims are acquired.
     if !draft.reserve_member(name) {
         return;
     }
-    draft.push_command(Command::DeleteUpload { member: name.to_owned() });
+    draft.push_command(Command::DeleteUpload { member: name.clone() });
     let left_with = draft.take_former_content(name);
     recover_payloads(&mut draft.state, assignment);
     let Some(AdoptedMember { mut record, assignment: mut reissued }) =
@@ -196,7 +199,10 @@ fn adopt_upload(draft: &mut Draft<'_>, name: &str, assignment: &RolloutAssignmen
     };
     let spec = &assignment.spec;
     let is_unaccepted = draft.state.accepted_revision() != Some(&spec.revision);
-    if spec.intent == crds::Intent::Apply && RunNumber::new( spec.rollout.run) > draft.state.header.settled_run && is_unaccepted {
+    if spec.intent == crds::Intent::Apply
+        && RunNumber::new(spec.rollout.run) > draft.state.header.settled_run
+        && is_unaccepted
+    {
         draft.state.record_event(&spec.revision, RevisionEvent::Assigned);
     }
     // An assignment names only one of the revisions that a cluster has returned with.
@@ -210,24 +216,24 @@ fn adopt_upload(draft: &mut Draft<'_>, name: &str, assignment: &RolloutAssignmen
         claim_target(draft, name, &Target::of_assigned(workload));
     }
     reissued.fence = Fence::default();
-    draft.push_command(Command::Assign { member: name.to_owned(), spec: Box::new(reissued) });
+    draft.push_command(Command::Assign { member: name.clone(), spec: Box::new(reissued) });
 }
 
 /// Deletes a member's record and assignment that were restored from a store backup. The member's agent uploads the
 /// assignment that it really has.
-fn forget_outdated_member(draft: &mut Draft<'_>, recovery: &Recovery, name: &str) {
+fn forget_outdated_member(draft: &mut Draft<'_>, recovery: &Recovery, name: &MemberName) {
     if !recovery.assignments.contains_key(name) && draft.reserve_member(name) {
         draft.remove_record(name);
-        draft.push_command(Command::Forget { member: name.to_owned() });
+        draft.push_command(Command::Forget { member: name.clone() });
     }
 }
 
-fn claim_target(draft: &mut Draft<'_>, name: &str, target: &Target) {
+fn claim_target(draft: &mut Draft<'_>, name: &MemberName, target: &Target) {
     if draft.inputs.claims.holder(name, target).is_some() {
         return;
     }
     let created_at = draft.inputs.desired.rollout().map_or(Timestamp::EPOCH, |rollout| rollout.created_at);
     let header = &draft.state.header;
     let claim = Claim { uid: header.uid.clone(), rollout: header.name.clone(), created_at };
-    draft.push_command(Command::Claim { members: vec![name.to_owned()], targets: vec![target.clone()], claim });
+    draft.push_command(Command::Claim { members: vec![name.clone()], targets: vec![target.clone()], claim });
 }

@@ -7,7 +7,7 @@ use crds::{Intent, ReportOutcome};
 use super::build_assignment;
 use super::draft::Draft;
 use crate::model::decision::{Command, EventKind};
- use crate::{ClusterContent, FormerMember, MemberPhase, RunId, RunPhase};
+use crate::{ClusterContent, FormerMember, MemberName, MemberPhase, RunId, RunPhase};
 
 /// The maximum number of former members of a rollout whose clusters are no longer registered. Each takes about 300 bytes. The
 /// others are bounded by the size of the fleet.
@@ -44,7 +44,7 @@ pub(super) fn forget_rebound_members(draft: &mut Draft<'_>) -> bool {
 
 /// Advances the removal of a member: writes the withdrawal, then forgets the member once it acknowledges. A member
 /// without an agent is forgotten immediately. With `retain_snapshot`, the agent keeps the previous state of manifests.
-pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &str, retain_snapshot: bool) {
+pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &MemberName, retain_snapshot: bool) {
     let has_agent = draft.inputs.has_agent(name);
     match draft.inputs.assignments.get(name).filter(|_| has_agent) {
         Some(assignment) if assignment.intent == Intent::Withdraw => {
@@ -80,17 +80,17 @@ pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &str, retain_snapshot
     }
 }
 
-fn forget_member(draft: &mut Draft<'_>, name: &str) {
+fn forget_member(draft: &mut Draft<'_>, name: &MemberName) {
     if draft.reserve_member(name) {
         record_departure(draft, name);
         draft.remove_record(name);
         draft.discard_tally();
-        draft.push_command(Command::Forget { member: name.to_owned() });
+        draft.push_command(Command::Forget { member: name.clone() });
     }
 }
 
 /// Remembers the revisions of a member that is forgotten, so that no rollback claims to have removed them.
-fn record_departure(draft: &mut Draft<'_>, name: &str) {
+fn record_departure(draft: &mut Draft<'_>, name: &MemberName) {
     let Some(mut former) = FormerMember::of(name, &draft.state, draft.inputs) else { return };
     former.content = ClusterContent::unconfirmed(former.revisions_at_risk(&draft.state));
     if former.content == ClusterContent::Untouched || draft.state.header.deleting {
@@ -129,7 +129,7 @@ pub(super) fn prune_former_members(draft: &mut Draft<'_>) {
     }
     for key in expired.into_iter().map(FormerMember::key).collect::<Vec<_>>() {
         if !draft.has_capacity() {
-            draft.has_more = true;
+            draft.needs_replan = true;
             return;
         }
         draft.remove_former_member(&key);

@@ -11,7 +11,7 @@ use crate::progress::rollback::RollbackCategory;
 use crate::progress::tally::Group;
 use crate::progress::view::RolloutView;
 use crate::target::rejected_revision;
-use crate::{EventKind, RevisionEvent, RolloutState, Run, RunId, RunPhase, Timestamp};
+use crate::{EventKind, MemberName, RevisionEvent, RolloutState, Run, RunId, RunPhase, Timestamp};
 
 /// Assigns the rollbacks that are due, within `rollback.maxConcurrency`. Unreachable members take no slot.
 pub(super) fn assign_rollbacks(draft: &mut Draft<'_>) {
@@ -30,7 +30,7 @@ pub(super) fn assign_rollbacks(draft: &mut Draft<'_>) {
 }
 
 /// Returns the run that a member's rollback is attributed to.
-fn find_rejected_run(draft: &Draft<'_>, name: &str) -> RunId {
+fn find_rejected_run(draft: &Draft<'_>, name: &MemberName) -> RunId {
     let state = &draft.state;
     let record = state.members.get(name);
     let revision = rejected_revision(name, state, draft.inputs);
@@ -107,7 +107,8 @@ fn is_falling_back(view: RolloutView<'_>, in_progress: &[Category]) -> bool {
 fn end_rollback(draft: &mut Draft<'_>, id: RunId) {
     let view = draft.view();
     let rolled_back = view.count_rollbacks(&[RollbackCategory::RolledBack]);
-    let remaining: Vec<String> = view.rollbacks(&RollbackCategory::REMAINING).map(|(_, name)| name.clone()).collect();
+    let remaining: Vec<MemberName> =
+        view.rollbacks(&RollbackCategory::REMAINING).map(|(_, name)| name.clone()).collect();
     let Some(run) = draft.state.find_run_mut(id) else { return };
     run.phase = if remaining.is_empty() { RunPhase::RolledBack } else { RunPhase::Failed };
     run.finished_at.get_or_insert(draft.inputs.now);

@@ -12,7 +12,7 @@ use crate::common::format;
 use crate::model::decision::EventKind;
 use crate::progress::category::progress_deadline;
 use crate::progress::reports::member_problem;
-use crate::{Cause, Inputs, MemberPhase, RolloutState, Timestamp, Verification, VerificationPhase};
+use crate::{Cause, Inputs, MemberName, MemberPhase, RolloutState, Timestamp, Verification, VerificationPhase};
 
 /// Starts, passes and fails the analysis of each member.
 pub(super) fn check_members(draft: &mut Draft<'_>) {
@@ -48,7 +48,7 @@ pub(super) fn check_members(draft: &mut Draft<'_>) {
         }
     }
     if let Some((_, text)) = passed.first() {
-        let names: Vec<&String> = passed.iter().map(|(name, _)| *name).collect();
+        let names: Vec<&MemberName> = passed.iter().map(|(name, _)| *name).collect();
         let message = format!("Required analysis passed on {}: {text}", format::named_clusters(&names));
         draft.emit_event(EventKind::Normal, "PolicyAnalysisPassed", &message);
     }
@@ -66,7 +66,7 @@ pub(super) fn sync_verifying(draft: &mut Draft<'_>) {
 }
 
 /// Replaces a member's verification. Returns `false` if the transaction is full.
-fn store(draft: &mut Draft<'_>, name: &str, verification: Option<Verification>) -> bool {
+fn store(draft: &mut Draft<'_>, name: &MemberName, verification: Option<Verification>) -> bool {
     let fits = draft.reserve_member(name);
     if fits && let Some(record) = draft.record_mut(name) {
         record.verification = verification.map(Box::new);
@@ -87,7 +87,7 @@ fn next_phase(member: &VerifiedMember<'_>, inputs: &Inputs) -> Option<Verificati
 }
 
 /// Rolls back one member whose update has not arrived, so that it never does. This is not a failure (rule 77).
-pub(super) fn cancel_update(draft: &mut Draft<'_>, name: &str) {
+pub(super) fn cancel_update(draft: &mut Draft<'_>, name: &MemberName) {
     let Some(id) = draft.state.members.get(name).map(|record| record.run) else { return };
     if draft.reserve_member(name) {
         build_assignment::roll_back(draft, id, name);
@@ -180,7 +180,7 @@ fn roll_back(draft: &mut Draft<'_>, member: &VerifiedMember<'_>, result: GateEva
 }
 
 /// Restarts the analysis of the members whose Job has ended without evidence, and returns their names.
-pub(super) fn restart_inconclusive(draft: &mut Draft<'_>) -> Vec<String> {
+pub(super) fn restart_inconclusive(draft: &mut Draft<'_>) -> Vec<MemberName> {
     let (state, inputs) = (draft.state.clone(), draft.inputs);
     let restarted = inconclusive_members(&state, inputs).into_iter().filter(|member| {
         store(draft, member.name, Some(Verification { since: inputs.now, ..member.verification.clone() }))

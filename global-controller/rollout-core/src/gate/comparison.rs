@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::measure::{Measurement, format_rate, parse_request_counts};
 use super::sequential::{DropTest, Requests};
 use super::{Rule, wilson};
-use crate::{TimeDelta, Timestamp};
+use crate::{MemberName, TimeDelta, Timestamp};
 
 /// The requirement for a query that is used in a comparison, as stated in messages.
 pub(crate) const COMPARISON_REQUIREMENT: &str = "must use {{window}} and either {{cluster}} or {{labels.KEY}}, and must not use {{revision}}, when analysis.compare is set";
@@ -29,7 +29,7 @@ pub(crate) enum Group {
 /// A member of a group, and the time from which its requests count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct GroupMember {
-    pub name: String,
+    pub name: MemberName,
     pub group: Group,
     pub since: Timestamp,
 }
@@ -60,7 +60,7 @@ struct RequestCounts {
 #[serde(rename_all = "camelCase")]
 pub struct Comparison {
     test: DropTest,
-    members: BTreeMap<String, RequestCounts>,
+    members: BTreeMap<MemberName, RequestCounts>,
     /// The requests in the current, unfinished block.
     open: GroupRequests,
     /// The part of `open` that remains after discounting for extrapolation. It is added to the test when the block

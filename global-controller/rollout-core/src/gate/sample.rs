@@ -11,7 +11,7 @@ use super::measure::Measurement;
 use super::success_rate::{Bursts, RateTest};
 use super::template::Query;
 use crate::common::format;
-use crate::{Map, RunNumber, Timestamp};
+use crate::{Map, MemberName, RunNumber, Timestamp};
 
 /// The maximum number of queries stored for display: both queries of a success rate, or the first two of a comparison.
 const MAX_STORED_QUERIES: usize = 2;
@@ -30,13 +30,13 @@ pub struct SampleKey {
     /// The name of the metric, with the stage or the workload if it has a series for each.
     pub metric: String,
     /// The measured member, or `None` for a fleet-wide series.
-    pub member: Option<String>,
+    pub member: Option<MemberName>,
 }
 
 impl SampleKey {
     /// Creates the key of a metric on a member, or on all members.
-    pub fn new(metric: &str, member: Option<&str>) -> Self {
-        Self { metric: metric.to_owned(), member: member.map(str::to_owned) }
+    pub fn new(metric: &str, member: Option<&MemberName>) -> Self {
+        Self { metric: metric.to_owned(), member: member.cloned() }
     }
 }
 
@@ -53,7 +53,7 @@ impl From<SampleKey> for String {
 impl From<String> for SampleKey {
     fn from(text: String) -> Self {
         match text.split_once('/') {
-            Some((metric, member)) => Self::new(metric, Some(member)),
+            Some((metric, member)) => Self::new(metric, Some(&member.into())),
             None => Self::new(&text, None),
         }
     }

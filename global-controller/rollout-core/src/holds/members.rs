@@ -11,7 +11,9 @@ use crate::planning::claims::ClaimAvailability;
 use crate::progress::category::{Category, describe_unhealthy, progress_deadline};
 use crate::progress::reports::member_problem;
 use crate::progress::view::{RolloutView, RunView};
-use crate::{GateHold, Inputs, MemberPhase, MemberProblem, Rollout, ShortList, Timestamp, WaitingOn, select_members};
+use crate::{
+    GateHold, Inputs, MemberName, MemberPhase, MemberProblem, Rollout, ShortList, Timestamp, WaitingOn, select_members,
+};
 
 /// Fails with `reason` if the list has any member.
 fn require_none<T>(members: ShortList<T>, reason: impl FnOnce(ShortList<T>) -> WaitingOn) -> Result<(), WaitingOn> {
@@ -78,7 +80,7 @@ pub(crate) fn check_obstacles(view: RunView<'_>) -> Result<(), WaitingOn> {
     })
 }
 
-fn unresolved(members: &ShortList<String>, describe: impl Fn(&str) -> Option<String>) -> WaitingOn {
+fn unresolved(members: &ShortList<MemberName>, describe: impl Fn(&MemberName) -> Option<String>) -> WaitingOn {
     let problem = members.first.first().and_then(|name| describe(name)).unwrap_or_default();
     let text = format!("on {}: {problem}", format::named_clusters_of(&members.first, members.len()));
     WaitingOn::Preflight { finding: Finding::PlaceholderUnresolved, text }
@@ -155,7 +157,11 @@ pub(crate) fn check_updates(view: RunView<'_>) -> Result<(), WaitingOn> {
 }
 
 /// Checks that each of the members matches a variant of the payload (rule 80).
-pub(super) fn check_variants(payload: &crds::Payload, members: &[String], inputs: &Inputs) -> Result<(), WaitingOn> {
+pub(super) fn check_variants(
+    payload: &crds::Payload,
+    members: &[MemberName],
+    inputs: &Inputs,
+) -> Result<(), WaitingOn> {
     let unmatched = members.iter().filter(|name| inputs.variant_of(payload, name).is_none());
     require_none(unmatched.cloned().collect(), |members| WaitingOn::VariantMissing { members })
 }
@@ -165,7 +171,7 @@ pub(crate) fn check_policies(view: RunView<'_>, category: Category) -> Result<()
     let RunView { run, rollout: RolloutView { state, inputs, is_for_decision, .. } } = view;
     // A decision emits no Event about a closed window, so it needs no complete list.
     let limit = if is_for_decision && category == Category::WindowClosed { 1 } else { usize::MAX };
-    let names: Vec<&String> = if run.is_progressing() {
+    let names: Vec<&MemberName> = if run.is_progressing() {
         view.in_stage(run.stage_index, category).take(limit).collect()
     } else {
         view.members(category).take(limit).collect()
@@ -196,7 +202,7 @@ pub(super) fn check_evidence(view: RunView<'_>) -> Result<(), WaitingOn> {
 
 /// Returns the waiting reason for unreachable members. If their objects are on the hub, names the hub's own agent
 /// instead.
-pub(crate) fn unreachable_reason(view: RunView<'_>, members: ShortList<String>) -> WaitingOn {
+pub(crate) fn unreachable_reason(view: RunView<'_>, members: ShortList<MemberName>) -> WaitingOn {
     match &view.rollout.inputs.hub.member {
         Some(hub) => WaitingOn::MemberUnreachable { members: [hub.name.clone()].into_iter().collect(), allowed: 0 },
         None => WaitingOn::MemberUnreachable { members, allowed: view.run.unreachable_limit() },

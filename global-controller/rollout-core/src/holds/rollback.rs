@@ -4,7 +4,7 @@ use crate::progress::reports::{member_problem, rollback_problems};
 use crate::progress::rollback::RollbackCategory;
 use crate::progress::view::RolloutView;
 use crate::target::rejected_revision;
-use crate::{MemberProblem, PayloadDescription, Run, RunPhase, ShortList, WaitingOn};
+use crate::{MemberName, MemberProblem, PayloadDescription, Run, RunPhase, ShortList, WaitingOn};
 
 /// Returns the waiting reason for a run that is rolling back, if there is one.
 pub(crate) fn rollback_in_progress(view: RolloutView<'_>) -> Option<WaitingOn> {
@@ -60,7 +60,11 @@ pub(crate) fn incomplete_rollback(view: RolloutView<'_>) -> Option<WaitingOn> {
 }
 
 /// Returns a member with what keeps it from rolling back.
-pub(crate) fn describe_remaining(view: RolloutView<'_>, category: RollbackCategory, name: &String) -> MemberProblem {
+pub(crate) fn describe_remaining(
+    view: RolloutView<'_>,
+    category: RollbackCategory,
+    name: &MemberName,
+) -> MemberProblem {
     let RolloutView { state, inputs, .. } = view;
     let block = state.accepted_run().and_then(|run| inputs.policy_block(run, name, state.members.get(name)));
     let cause = match (category, block) {

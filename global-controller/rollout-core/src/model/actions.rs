@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use crds::{ActionKind, ActionOutcome, RolloutActionSpec, Scopes};
 use serde::{Deserialize, Serialize};
 
-use crate::Timestamp;
 use crate::common::format::{MAX_MESSAGE_CHARS, truncate_middle};
+use crate::{RolloutName, Timestamp};
 
 /// The maximum number of action outcomes that a rollout stores. Every decision writes the log, and this covers a day of
 /// user activity.
@@ -27,9 +27,9 @@ pub struct ActionInfo {
 ///
 /// The API server authorizes an action only for the name and scopes that the action lists, so an action that does not
 /// match may come from any tenant. `AcceptHub` is authorized by name alone.
-pub fn find_action_mismatch(action: &RolloutActionSpec, name: &str, scopes: &Scopes) -> Option<String> {
+pub fn find_action_mismatch(action: &RolloutActionSpec, name: &RolloutName, scopes: &Scopes) -> Option<String> {
     let (requested, uid) = (&action.rollout.name, &action.rollout.uid);
-    let message = if requested != name {
+    let message = if name != requested {
         format!(
             "The action names rollout \"{requested}\", but UID {uid} belongs to rollout \"{name}\". Create an action with the name and UID of the same rollout."
         )

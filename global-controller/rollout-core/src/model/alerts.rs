@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crds::{Reason, Revision};
 use serde::{Deserialize, Serialize};
 
-use crate::{RunNumber, Timestamp};
+use crate::{RunNumber, StageName, Timestamp};
 
 /// The maximum number of resolved alerts that are stored, so that the next leader can still send them. A run resolves
 /// only a few.
@@ -52,7 +52,7 @@ pub struct AlertKey {
     pub run: Option<(RunNumber, Revision)>,
     /// The name of the stage that `step` belongs to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub stage: Option<String>,
+    pub stage: Option<StageName>,
     /// The 1-based step number, for alerts that are raised separately for each step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step: Option<usize>,

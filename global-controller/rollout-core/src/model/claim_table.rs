@@ -3,6 +3,7 @@
 //! Nearly all members of a rollout have the same claims. They share one [`MemberClaims`], and every operation works once
 //! for each distinct value.
 
+use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Map, Target, Timestamp};
+use crate::{MemberMap, MemberName, RolloutName, Target, Timestamp};
 
 /// A claim on one object in one member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -19,7 +20,7 @@ pub struct Claim {
     /// The holder's `metadata.uid`.
     pub uid: String,
     /// The holder's `metadata.name`.
-    pub rollout: String,
+    pub rollout: RolloutName,
     /// The holder's `metadata.creationTimestamp`. Among rollouts that have not started, the oldest has priority.
     #[serde(default)]
     pub created_at: Timestamp,
@@ -71,11 +72,11 @@ impl Ord for MemberClaims {
 
 /// The claims by member and target. It is serialized as pairs of claims and their members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ClaimTable(Map<MemberClaims>);
+pub struct ClaimTable(MemberMap<MemberClaims>);
 
 impl ClaimTable {
     /// Returns each distinct value with its members.
-    pub fn groups(&self) -> BTreeMap<&MemberClaims, Vec<&String>> {
+    pub fn groups(&self) -> BTreeMap<&MemberClaims, Vec<&MemberName>> {
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for (member, claims) in self.iter() {
             groups.entry(claims).or_default().push(member);
@@ -84,7 +85,7 @@ impl ClaimTable {
     }
 
     /// Adds a claim on the `targets` in the `members`, except where they are already claimed.
-    pub fn claim(&mut self, members: &[impl AsRef<str>], targets: &[Target], claim: &Claim) {
+    pub fn claim(&mut self, members: &[impl Borrow<MemberName>], targets: &[Target], claim: &Claim) {
         self.update(members, |claims| {
             for target in targets {
                 claims.entry(target.clone()).or_insert_with(|| claim.clone());
@@ -93,7 +94,7 @@ impl ClaimTable {
     }
 
     /// Removes the claims on the `targets` in the `members`.
-    pub fn release(&mut self, members: &[String], targets: &[Target]) {
+    pub fn release(&mut self, members: &[MemberName], targets: &[Target]) {
         self.update(members, |claims| {
             for target in targets {
                 claims.remove(target);
@@ -102,9 +103,9 @@ impl ClaimTable {
     }
 
     /// Calls `change` once for each distinct value among the `members`.
-    fn update(&mut self, members: &[impl AsRef<str>], change: impl Fn(&mut BTreeMap<Target, Claim>)) {
+    fn update(&mut self, members: &[impl Borrow<MemberName>], change: impl Fn(&mut BTreeMap<Target, Claim>)) {
         let mut results = BTreeMap::<_, MemberClaims>::new();
-        for member in members.iter().map(AsRef::as_ref) {
+        for member in members.iter().map(Borrow::borrow) {
             let after = results.entry(self.get(member).cloned()).or_insert_with_key(|before| {
                 let mut claims = before.as_deref().cloned().unwrap_or_default();
                 change(&mut claims);
@@ -114,25 +115,25 @@ impl ClaimTable {
         }
     }
 
-    fn set(&mut self, member: &str, claims: &MemberClaims) {
+    fn set(&mut self, member: &MemberName, claims: &MemberClaims) {
         if claims.is_empty() {
             self.0.remove(member);
         } else {
-            self.0.insert(member.to_owned(), claims.clone());
+            self.0.insert(member.clone(), claims.clone());
         }
     }
 }
 
 impl Deref for ClaimTable {
-    type Target = Map<MemberClaims>;
+    type Target = MemberMap<MemberClaims>;
 
     fn deref(&self) -> &Self::Target {
         &self.0
     }
 }
 
-impl FromIterator<(String, MemberClaims)> for ClaimTable {
-    fn from_iter<I: IntoIterator<Item = (String, MemberClaims)>>(entries: I) -> Self {
+impl FromIterator<(MemberName, MemberClaims)> for ClaimTable {
+    fn from_iter<I: IntoIterator<Item = (MemberName, MemberClaims)>>(entries: I) -> Self {
         Self(entries.into_iter().collect())
     }
 }

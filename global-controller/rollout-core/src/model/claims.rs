@@ -7,7 +7,7 @@
 use crds::Content;
 use serde::Serialize;
 
-use crate::{Claim, ClaimTable, RetainedStates, Rollout, Target};
+use crate::{Claim, ClaimTable, MemberName, RetainedStates, Rollout, Target};
 
 /// The claims that a decision about one rollout depends on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -23,7 +23,7 @@ pub struct Claims {
 
 impl Claims {
     /// Returns the claims of one rollout as pairs of members and the objects that it holds in each of them.
-    pub fn held_by<'a>(&'a self, uid: &'a str) -> impl Iterator<Item = (Vec<&'a String>, Vec<&'a Target>)> {
+    pub fn held_by<'a>(&'a self, uid: &'a str) -> impl Iterator<Item = (Vec<&'a MemberName>, Vec<&'a Target>)> {
         self.held.groups().into_iter().filter_map(move |(claims, members)| {
             let own: Vec<_> = claims.iter().filter(|(_, claim)| claim.uid == uid).map(|(target, _)| target).collect();
             (!own.is_empty()).then_some((members, own))
@@ -31,16 +31,16 @@ impl Claims {
     }
 
     /// Returns whether the rollout `uid` holds all `targets` in a member.
-    pub(crate) fn holds_all(&self, uid: &str, member: &str, targets: &[Target]) -> bool {
+    pub(crate) fn holds_all(&self, uid: &str, member: &MemberName, targets: &[Target]) -> bool {
         targets.iter().all(|target| self.holder(member, target).is_some_and(|claim| claim.uid == uid))
     }
 
     /// Returns the claim on an object in a member, if any.
-    pub fn holder(&self, member: &str, target: &Target) -> Option<&Claim> {
+    pub fn holder(&self, member: &MemberName, target: &Target) -> Option<&Claim> {
         self.held.get(member)?.get(target)
     }
 
-    pub(crate) fn reservation(&self, member: &str, target: &Target) -> Option<&Claim> {
+    pub(crate) fn reservation(&self, member: &MemberName, target: &Target) -> Option<&Claim> {
         self.reserved.get(member)?.get(target)
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crds::{AssignedFields, AssignedManifests, AssignedWorkload, Content, Intent, Payload, Substitution, images_hash};
 
 use super::variables::resolve_variables;
-use crate::{Inputs, Run};
+use crate::{Inputs, MemberName, Run};
 
 /// The maximum length of an image reference, in bytes.
 const MAX_IMAGE_BYTES: usize = 512;
@@ -23,7 +23,7 @@ pub(crate) enum MemberContent {
 
 impl MemberContent {
     /// Returns the content with the member's overrides, but without its variables.
-    pub fn unresolved(payload: &Payload, member: &str, labels: &BTreeMap<String, String>) -> Self {
+    pub fn unresolved(payload: &Payload, member: &MemberName, labels: &BTreeMap<String, String>) -> Self {
         match &payload.content {
             Content::Images(workload) => {
                 let (kind, namespace, name) = (workload.kind, workload.namespace.clone(), workload.name.clone());
@@ -86,12 +86,12 @@ fn check_image(image: &str) -> Result<(), String> {
 
 impl Inputs {
     /// Returns a member's [variant](Payload::variant_for) of a payload.
-    pub(crate) fn variant_of<'a>(&self, payload: &'a Payload, member: &str) -> Option<&'a str> {
+    pub(crate) fn variant_of<'a>(&self, payload: &'a Payload, member: &MemberName) -> Option<&'a str> {
         payload.variant_for(member, self.labels_of(member))
     }
 
     /// Returns the content that a member would be assigned now. The error describes a missing or unusable value.
-    pub(crate) fn resolve_content(&self, payload: &Payload, member: &str) -> Result<MemberContent, String> {
+    pub(crate) fn resolve_content(&self, payload: &Payload, member: &MemberName) -> Result<MemberContent, String> {
         if self.variant_of(payload, member).is_none() {
             return Err("the cluster matches no variant. Label it, or add a variant to spec.variants".to_owned());
         }
@@ -101,13 +101,13 @@ impl Inputs {
 
     /// Like [`Self::resolve_content`], but leaves the variables in place after an error, because a rollback needs no
     /// values. Other assignments require that [`Self::find_variable_problem`] finds nothing.
-    pub(crate) fn content_for(&self, payload: &Payload, member: &str) -> MemberContent {
+    pub(crate) fn content_for(&self, payload: &Payload, member: &MemberName) -> MemberContent {
         self.resolve_content(payload, member)
             .unwrap_or_else(|_| MemberContent::unresolved(payload, member, self.labels_of(member)))
     }
 
     /// Returns the problem and the next step if a member has no variant, or no usable value for a variable.
-    pub fn find_variable_problem(&self, payload: &Payload, member: &str) -> Option<String> {
+    pub fn find_variable_problem(&self, payload: &Payload, member: &MemberName) -> Option<String> {
         if payload.substitute.is_empty() && payload.variants.is_empty() {
             None
         } else {
@@ -117,7 +117,7 @@ impl Inputs {
 
     /// Returns whether a member's content has changed since it was assigned `Observe` in this run. The result of its
     /// dry run then says nothing about the content that it would apply.
-    pub(crate) fn has_outdated_observation(&self, run: &Run, member: &str) -> bool {
+    pub(crate) fn has_outdated_observation(&self, run: &Run, member: &MemberName) -> bool {
         !run.payload.is_uniform()
             && self.assignments.get(member).is_some_and(|spec| {
                 (spec.intent, spec.rollout.run) == (Intent::Observe, run.number.get())
@@ -127,7 +127,7 @@ impl Inputs {
 
     /// Returns whether the observed `images` match those that the member receives in a run. Always false for manifests,
     /// which the hub cannot verify.
-    pub(crate) fn runs_revision(&self, run: &Run, member: &str, images: &BTreeMap<String, String>) -> bool {
+    pub(crate) fn runs_revision(&self, run: &Run, member: &MemberName, images: &BTreeMap<String, String>) -> bool {
         let content = run.payload.workload().map(|_| self.content_for(&run.payload, member));
         let Some(MemberContent::Workload(desired)) = content else { return false };
         desired.images.iter().all(|(container, image)| images.get(container) == Some(image))

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use crds::Payload;
 use serde::{Deserialize, Serialize};
 
+use crate::MemberName;
+
 /// Identifies content within one payload: the index of the variant, and a bit for each of the at most 32 overrides.
 /// Variables are not part of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -12,7 +14,7 @@ pub struct ContentId(usize, u32);
 
 impl ContentId {
     /// Returns the content that a member's labels select. `None` if the payload offers no choice, or no variant matches.
-    pub(crate) fn of(payload: &Payload, member: &str, labels: &BTreeMap<String, String>) -> Option<Self> {
+    pub(crate) fn of(payload: &Payload, member: &MemberName, labels: &BTreeMap<String, String>) -> Option<Self> {
         if payload.variants.is_empty() && payload.overrides.is_empty() {
             return None;
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crds::{Fence, Reason, RolloutAssignmentSpec};
 use serde::Serialize;
 
-use crate::{Claim, ClaimTable, Inputs, RetainedState, RolloutState, RunNumber, Target, Timestamp};
+use crate::{Claim, ClaimTable, Inputs, MemberName, RetainedState, RolloutState, RunNumber, Target, Timestamp};
 
 /// An [`Inputs::batch_size`] whose decisions fit in one transaction of any store backend.
 pub const MIN_BATCH_SIZE: usize = 30;
@@ -19,7 +19,7 @@ pub struct Decision {
     /// The commands, in order.
     pub commands: Vec<Command>,
     /// The members whose records were changed or removed.
-    pub changed_members: BTreeSet<String>,
+    pub changed_members: BTreeSet<MemberName>,
     /// Whether work remains, usually because more changes are needed than fit in one transaction. If so, decide again
     /// as soon as this decision is committed.
     pub has_more: bool,
@@ -34,7 +34,7 @@ pub enum Command {
     /// Writes an assignment.
     Assign {
         /// The member.
-        member: String,
+        member: MemberName,
         /// The assignment. Its assignment fence (`spec.fence`) is zero, and the controller fills it in from the commit.
         spec: Box<RolloutAssignmentSpec>,
     },
@@ -42,12 +42,12 @@ pub enum Command {
     /// `MemberCluster` was deleted.
     Forget {
         /// The member.
-        member: String,
+        member: MemberName,
     },
     /// Writes a claim on unclaimed objects.
     Claim {
         /// The members.
-        members: Vec<String>,
+        members: Vec<MemberName>,
         /// The objects in each of these members.
         targets: Vec<Target>,
         /// The claim to write.
@@ -56,7 +56,7 @@ pub enum Command {
     /// Deletes claims that this rollout holds.
     Release {
         /// The members.
-        members: Vec<String>,
+        members: Vec<MemberName>,
         /// The objects in each of these members.
         targets: Vec<Target>,
     },
@@ -65,14 +65,14 @@ pub enum Command {
         /// The UID of the deleted rollout.
         uid: String,
         /// The member.
-        member: String,
+        member: MemberName,
         /// The state to write, or `None` to delete it.
         state: Option<Box<RetainedState>>,
     },
     /// Deletes the assignment that a member uploaded for this rollout, because it has been adopted.
     DeleteUpload {
         /// The member.
-        member: String,
+        member: MemberName,
     },
     /// Records that an operator accepted the restored hub.
     AcceptHub,

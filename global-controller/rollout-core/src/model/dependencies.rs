@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use crds::Revision;
 use serde::{Deserialize, Serialize};
 
-use crate::Timestamp;
+use crate::{RolloutName, StageName, Timestamp};
 
 /// The state of the rollouts in `dependsOn`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Dependencies {
     /// The dependencies that exist on the hub and are not being deleted, by name.
-    pub rollouts: BTreeMap<String, DependencyInfo>,
+    pub rollouts: BTreeMap<RolloutName, DependencyInfo>,
     /// A path of names from the rollout back to itself, such as `[app, database, app]`. Empty if there is none.
-    pub cycle: Vec<String>,
+    pub cycle: Vec<RolloutName>,
 }
 
 /// The state of one dependency.
@@ -34,7 +34,7 @@ pub struct DependencyInfo {
     pub accepted_generation: i64,
     /// For each stage that a run in progress has passed, the newest such revision and its generation.
     #[serde(skip)]
-    pub passed: BTreeMap<String, (Revision, i64)>,
+    pub passed: BTreeMap<StageName, (Revision, i64)>,
 }
 
 /// The dependencies as they were when a payload was set.
@@ -46,12 +46,12 @@ pub struct Prerequisites {
     /// The time before which the run does not start, because a dependency may be changed by the same `kubectl apply`.
     pub not_before: Timestamp,
     /// The dependencies by name. Each has a revision.
-    pub rollouts: BTreeMap<String, DependencyInfo>,
+    pub rollouts: BTreeMap<RolloutName, DependencyInfo>,
 }
 
 impl DependencyInfo {
     /// Returns the dependency as if the revision that has passed a stage were accepted.
-    pub(crate) fn in_stage(&self, stage: &str) -> Option<Self> {
+    pub(crate) fn in_stage(&self, stage: &StageName) -> Option<Self> {
         let (revision, accepted_generation) = self.passed.get(stage)?.clone();
         Some(Self { accepted_revision: Some(revision), accepted_generation, ..self.clone() })
     }

@@ -6,7 +6,7 @@ use crds::Scopes;
 use serde::{Deserialize, Serialize};
 
 use crate::common::format;
-use crate::{Dependencies, Map, Policies, Problem, ProblemScope, Timestamp};
+use crate::{Dependencies, MemberMap, MemberName, Policies, Problem, ProblemScope, Timestamp};
 
 /// The state of the hub, other than the rollout object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,7 +38,7 @@ pub struct HubInfo {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HubMember {
     /// The name of its `MemberCluster`.
-    pub name: String,
+    pub name: MemberName,
     /// The state of the member.
     pub info: MemberInfo,
 }
@@ -129,12 +129,12 @@ impl MemberInfo {
 impl Problem {
     /// Returns a copy whose message names the affected `members`.
     #[must_use]
-    pub fn with_member_names(&self, members: &Map<MemberInfo>) -> Self {
+    pub fn with_member_names(&self, members: &MemberMap<MemberInfo>) -> Self {
         if !matches!(self.scope, ProblemScope::Members(_)) {
             return self.clone();
         }
         let affected = members.iter().filter(|(name, info)| self.affects(name, info));
-        let names: Vec<&String> = affected.map(|(name, _)| name).collect();
+        let names: Vec<&MemberName> = affected.map(|(name, _)| name).collect();
         let message = match names.as_slice() {
             [] => format!("{}; currently affects no clusters", self.message),
             names => format!("{}; affects {}", self.message, format::list(names)),
@@ -143,7 +143,7 @@ impl Problem {
     }
 
     /// Returns whether the problem affects this member.
-    pub(crate) fn affects(&self, member: &str, info: &MemberInfo) -> bool {
+    pub(crate) fn affects(&self, member: &MemberName, info: &MemberInfo) -> bool {
         matches!(&self.scope, ProblemScope::Members(selector) if selector.selects(member, &info.labels))
     }
 }

@@ -7,8 +7,8 @@ use crds::{ClusterScopeRolloutStatus, RolloutAssignment, RolloutAssignmentSpec, 
 
 use super::hub::{MemberInfo, Reachability};
 use crate::{
-    ActionInfo, Claims, GateSettings, HubInfo, Map, MemberPhase, MemberRecord, Problem, ReceivedAlerts, Rollout, Run,
-    Samples, Timestamp,
+    ActionInfo, Claims, GateSettings, HubInfo, MemberMap, MemberName, MemberPhase, MemberRecord, Problem,
+    ReceivedAlerts, Rollout, Run, Samples, Timestamp,
 };
 
 /// The inputs of a decision about one rollout, other than its state.
@@ -23,12 +23,12 @@ pub struct Inputs {
     /// The rollout object on the hub.
     pub desired: DesiredState,
     /// Every `MemberCluster` on the hub.
-    pub members: Map<MemberInfo>,
+    pub members: MemberMap<MemberInfo>,
     /// The rollout's committed assignments by member. Each assignment fence (`spec.fence`) is derived from the store
     /// revision.
-    pub assignments: Map<RolloutAssignmentSpec>,
+    pub assignments: MemberMap<RolloutAssignmentSpec>,
     /// Each member's latest report for this rollout's UID.
-    pub reports: Map<RolloutAssignmentStatus>,
+    pub reports: MemberMap<RolloutAssignmentStatus>,
     /// The claims on the rollout's targets. Must be as recent as the state.
     pub claims: Claims,
     /// The user actions on this rollout whose outcome is not yet on the hub, ordered by `created_at` and UID.
@@ -91,7 +91,7 @@ pub struct Recovery {
     /// Whether the status reflects the current spec.
     pub is_current: bool,
     /// The assignment and status that each member uploaded for this rollout and that have not been adopted yet.
-    pub assignments: Map<RolloutAssignment>,
+    pub assignments: MemberMap<RolloutAssignment>,
 }
 
 impl DesiredState {
@@ -125,7 +125,7 @@ impl Inputs {
 
     /// Returns the reachability of a member's agent. A member without a `MemberCluster` is unreachable. A connected
     /// member that has not uploaded its assignments is `Unknown`.
-    pub fn reachability(&self, member: &str) -> Reachability {
+    pub fn reachability(&self, member: &MemberName) -> Reachability {
         match self.acting_member(member) {
             None => Reachability::Unreachable,
             Some(MemberInfo { reachable: Reachability::Reachable, uploaded: false, .. }) => Reachability::Unknown,
@@ -135,22 +135,22 @@ impl Inputs {
 
     /// Returns the member whose agent acts for `member`, if any. This is the member itself or, for objects on the hub,
     /// the hub member, even after the member's `MemberCluster` is deleted.
-    fn acting_member(&self, member: &str) -> Option<&MemberInfo> {
+    fn acting_member(&self, member: &MemberName) -> Option<&MemberInfo> {
         self.hub.member.as_ref().map(|hub| &hub.info).or_else(|| self.members.get(member))
     }
 
     /// Returns the binding of the cluster to which the member's assignments are applied.
-    pub(crate) fn binding(&self, member: &str) -> Option<&crds::Binding> {
+    pub(crate) fn binding(&self, member: &MemberName) -> Option<&crds::Binding> {
         self.acting_member(member).map(|info| &info.binding)
     }
 
     /// Returns the explanation if the agent that acts for the member reaches the wrong cluster (rule 53).
-    pub(crate) fn mismatch(&self, member: &str) -> Option<&str> {
+    pub(crate) fn mismatch(&self, member: &MemberName) -> Option<&str> {
         self.acting_member(member)?.mismatch.as_deref()
     }
 
     /// Returns the error that blocks the agent that acts for a member, if any.
-    pub(crate) fn problem(&self, member: &str) -> Option<&str> {
+    pub(crate) fn problem(&self, member: &MemberName) -> Option<&str> {
         self.acting_member(member)?.problem.as_deref().or_else(|| {
             // An observation has no progress to report, except that it is being retried.
             let (assignment, report) = self.report(member)?;
@@ -161,28 +161,28 @@ impl Inputs {
     }
 
     /// Returns whether there is an agent that can receive the member's assignments.
-    pub(crate) fn has_agent(&self, member: &str) -> bool {
+    pub(crate) fn has_agent(&self, member: &MemberName) -> bool {
         self.acting_member(member).is_some()
     }
 
     /// Returns whether a member's agent is reachable.
-    pub(crate) fn is_reachable(&self, member: &str) -> bool {
+    pub(crate) fn is_reachable(&self, member: &MemberName) -> bool {
         self.reachability(member) == Reachability::Reachable
     }
 
     /// Returns whether a member's agent is unreachable.
-    pub(crate) fn is_unreachable(&self, member: &str) -> bool {
+    pub(crate) fn is_unreachable(&self, member: &MemberName) -> bool {
         self.reachability(member) == Reachability::Unreachable
     }
 
     /// Returns whether the store knows the member's assignments. Always true for a member without a `MemberCluster`.
-    pub fn has_uploaded(&self, member: &str) -> bool {
+    pub fn has_uploaded(&self, member: &MemberName) -> bool {
         self.acting_member(member).is_none_or(|info| info.uploaded)
     }
 
     /// Returns the index of a member's stage in a run: the stage that assigned it the revision, or else the first one
     /// that matches it.
-    pub(crate) fn stage_of(&self, run: &Run, member: &str, record: Option<&MemberRecord>) -> usize {
+    pub(crate) fn stage_of(&self, run: &Run, member: &MemberName, record: Option<&MemberRecord>) -> usize {
         if run.stages.len() <= 1 {
             return 0;
         }
@@ -193,36 +193,36 @@ impl Inputs {
     }
 
     /// Returns whether the rollout selects a member. A spec that cannot be read may select any, and a deleted one none.
-    pub(crate) fn is_selected(&self, member: &str) -> bool {
+    pub(crate) fn is_selected(&self, member: &MemberName) -> bool {
         let Some(rollout) = self.desired.rollout() else { return !self.desired.is_deleted() };
         rollout.targets.iter().any(|target| target == member) || rollout.matches(member, self.labels_of(member))
     }
 
     /// Returns a member's labels, which are empty if it has no `MemberCluster`.
-    pub(crate) fn labels_of(&self, member: &str) -> &BTreeMap<String, String> {
+    pub(crate) fn labels_of(&self, member: &MemberName) -> &BTreeMap<String, String> {
         static NONE: BTreeMap<String, String> = BTreeMap::new();
         self.members.get(member).map_or(&NONE, |info| &info.labels)
     }
 
     /// Returns whether a member is cordoned.
-    pub fn is_cordoned(&self, member: &str) -> bool {
+    pub fn is_cordoned(&self, member: &MemberName) -> bool {
         self.members.get(member).is_some_and(|info| info.cordoned)
     }
 
     /// Returns whether a member's agent is too old to understand the run's assignments (rule 49).
-    pub(crate) fn is_agent_too_old(&self, run: &Run, member: &str) -> bool {
+    pub(crate) fn is_agent_too_old(&self, run: &Run, member: &MemberName) -> bool {
         self.acting_member(member).is_some_and(|info| info.api_level < run.payload.api_level())
     }
 
     /// Returns whether a cordon prevents assigning the revision to a member. A member that was already assigned
     /// continues.
-    pub(crate) fn is_blocked_by_cordon(&self, member: &str, phase: MemberPhase) -> bool {
+    pub(crate) fn is_blocked_by_cordon(&self, member: &MemberName, phase: MemberPhase) -> bool {
         self.is_cordoned(member) && !phase.is_assigned()
     }
 
     /// Returns the member's committed assignment and its report on that assignment, matched by the assignment fence. A
     /// report on an earlier assignment is ignored, because it may describe the health of a different revision.
-    pub fn report(&self, member: &str) -> Option<(&RolloutAssignmentSpec, &RolloutAssignmentStatus)> {
+    pub fn report(&self, member: &MemberName) -> Option<(&RolloutAssignmentSpec, &RolloutAssignmentStatus)> {
         let assignment = self.assignments.get(member)?;
         let report = self.reports.get(member)?;
         (report.fence == assignment.fence).then_some((assignment, report))

@@ -6,7 +6,10 @@
 use crds::{CopyOnWrite, OnDeadline, OnDrift, PreviousState, PreviousStateOrigin, RolloutAssignmentSpec};
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterContent, ContentId, OnConflict, RestorePoint, RunId, Stability, Timestamp, UpdateStatus, Verification, VerificationPhase};
+use crate::{
+    ClusterContent, ContentId, OnConflict, RestorePoint, RunId, Stability, StageName, Timestamp, UpdateStatus,
+    Verification, VerificationPhase,
+};
 
 /// The persisted state of one member in a rollout.
 // The flags are independent observations.
@@ -20,7 +23,7 @@ pub struct MemberRecord {
     pub phase: MemberPhase,
     /// The stage in which the member was updated, whatever its labels are now (rule 55).
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub stage: Option<String>,
+    pub stage: Option<StageName>,
     /// What the member runs.
     pub content: ClusterContent,
     /// What a rollback would restore.
@@ -216,8 +219,8 @@ impl MemberRecord {
 
     /// Records that the member runs its previous state.
     pub(crate) fn return_to_previous(&mut self, now: Timestamp) {
-        let Some(point) = &mut
-        self.restore_point else { return }; self.content = ClusterContent::converged(point.state.revision.clone(),now);
+        let Some(point) = &mut self.restore_point else { return };
+        self.content = ClusterContent::converged(point.state.revision.clone(), now);
         point.is_replaced = false;
         point.inherited = None;
     }

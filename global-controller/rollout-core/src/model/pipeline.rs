@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crds::{Approval, ClusterSelector, IntOrPercent, WaveOrder};
 use serde::{Deserialize, Serialize};
 
-use crate::{Analysis, Resolution};
+use crate::{Analysis, MemberName, Resolution, StageName};
 
 /// The stages that a revision passes through, with their order of members and their analysis.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,10 +42,10 @@ pub(crate) fn template_path(path: &str, name: &str) -> String {
 #[serde(rename_all = "camelCase")]
 pub struct Stage {
     /// The name. Empty for `canary`.
-    pub name: String,
+    pub name: StageName,
     /// The position of each member that the stage lists by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub targets: BTreeMap<String, usize>,
+    pub targets: BTreeMap<MemberName, usize>,
     /// Matches additional members by label.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selector: Option<ClusterSelector>,
@@ -69,7 +69,7 @@ pub struct Stage {
 
 impl Pipeline {
     /// Returns the index of the first stage that matches a member.
-    pub(crate) fn position_of(&self, member: &str, labels: &BTreeMap<String, String>) -> usize {
+    pub(crate) fn position_of(&self, member: &MemberName, labels: &BTreeMap<String, String>) -> usize {
         let matches = |stage: &Stage| {
             stage.targets.contains_key(member)
                 || stage.selector.as_ref().is_some_and(|selector| selector.selects(member, labels))
@@ -88,13 +88,13 @@ impl Pipeline {
     }
 
     /// Returns the stage with this name.
-    pub(crate) fn stage(&self, name: &str) -> Option<&Stage> {
-        self.stages.iter().find(|stage| stage.name == name)
+    pub(crate) fn stage(&self, name: &StageName) -> Option<&Stage> {
+        self.stages.iter().find(|stage| stage.name == *name)
     }
 
     /// Returns the stage with this index, or an empty one if there is none.
     pub(crate) fn stage_at(&self, index: usize) -> &Stage {
-        static NONE: Stage = Stage::of_name(String::new());
+        static NONE: Stage = Stage::of_name(StageName::unnamed());
         self.stages.get(index).unwrap_or(&NONE)
     }
 
@@ -152,7 +152,7 @@ impl Pipeline {
 
 impl Stage {
     /// Creates a stage that matches no member and has no steps.
-    pub(crate) const fn of_name(name: String) -> Self {
+    pub(crate) const fn of_name(name: StageName) -> Self {
         Self {
             name,
             targets: BTreeMap::new(),

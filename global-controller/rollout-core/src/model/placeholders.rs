@@ -5,7 +5,7 @@ use crds::{CLUSTER_PLACEHOLDER, Check, CheckOperation, Content, MeasuredWorkload
 use crate::gate::baseline::Discovery;
 use crate::gate::conventions::pod_name_pattern;
 use crate::gate::template::{PlaceholderValues, UnresolvedPlaceholder};
-use crate::{GateId, Inputs, MemberRecord, Metric, Query, Rule, Run, Template};
+use crate::{GateId, Inputs, MemberName, MemberRecord, Metric, Query, Rule, Run, Template};
 
 /// The maximum number of workloads that a success rate measures. Each has a series on every member.
 pub(crate) const MAX_WORKLOADS: usize = 32;
@@ -16,7 +16,7 @@ pub(crate) struct QueryScope<'a> {
     /// The name of the rollout.
     pub rollout: &'a str,
     /// The member, or `None` for all members.
-    pub member: Option<&'a str>,
+    pub member: Option<&'a MemberName>,
     pub window_seconds: i64,
     /// The gate of the measurement, or `None` for a preflight.
     pub gate: Option<GateId>,
@@ -58,7 +58,7 @@ impl Run {
     }
 
     /// Returns the variant whose workloads are measured on a member. It is empty for a series of all members.
-    pub(crate) fn measured_variant(&self, member: Option<&str>, inputs: &Inputs) -> &str {
+    pub(crate) fn measured_variant(&self, member: Option<&MemberName>, inputs: &Inputs) -> &str {
         member.and_then(|member| inputs.variant_of(&self.payload, member)).unwrap_or_default()
     }
 
@@ -84,7 +84,7 @@ impl Run {
             None => workload,
         };
         // Only a template that does not select a member is rendered without one.
-        let (cluster, revision) = (member.unwrap_or_default(), self.revision.as_str());
+        let (cluster, revision) = (&member.cloned().unwrap_or_default(), self.revision.as_str());
         let labels = inputs.labels_of(cluster);
         let values = PlaceholderValues { cluster, namespace, workload, pods, revision, labels, window_seconds };
         if let Rule::Check { check } = &metric.rule {
@@ -105,7 +105,7 @@ impl Run {
             let run = self.number.get();
             let step = gate.map_or(0, |gate| gate.step);
             let id = short_sha256(&format!("{rollout}/{}/{step}/{started_at}/{}", self.id.first_number(), metric.name));
-            let check = Check { operation, rollout: rollout.to_owned(), run, metric: metric.name.clone(), id, spec };
+            let check = Check { operation, rollout: rollout.to_string(), run, metric: metric.name.clone(), id, spec };
             return Ok(vec![Query::of_check(metric.target(cluster), check)]);
         }
         // Batching is exact only in PromQL. MetricsQL, for example, treats a series without labels as a scalar.
@@ -137,7 +137,7 @@ impl Run {
     /// Returns the next step for a user if a placeholder has no value for a member that waits for the revision.
     pub(crate) fn find_unresolved(
         &self,
-        member: &str,
+        member: &MemberName,
         record: Option<&MemberRecord>,
         inputs: &Inputs,
     ) -> Option<String> {
@@ -170,7 +170,7 @@ impl Run {
 
 impl UnresolvedPlaceholder {
     /// Describes what is missing on `member`, followed by the next step.
-    pub(crate) fn describe(&self, member: &str) -> String {
+    pub(crate) fn describe(&self, member: &MemberName) -> String {
         match self {
             Self::Label(key) => format!(
                 "cluster {member} has no value for label {key}. Correct the query, or run: kubectl label --overwrite membercluster {member} {key}=VALUE"

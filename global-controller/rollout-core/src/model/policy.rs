@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crds::ClusterSelector;
 
-use crate::{Problem, Timestamp};
+use crate::{MemberName, Problem, Timestamp};
 
 /// A parsed `RolloutPolicy`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub struct Policies(pub Arc<Vec<Arc<Policy>>>);
 
 impl Policy {
     /// Returns whether the policy selects a member.
-    pub fn selects(&self, member: &str, labels: &BTreeMap<String, String>) -> bool {
+    pub fn selects(&self, member: &MemberName, labels: &BTreeMap<String, String>) -> bool {
         self.selector.as_ref().is_none_or(|selector| selector.selects(member, labels))
     }
 

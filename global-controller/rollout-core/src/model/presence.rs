@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crds::Revision;
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterContent, Inputs, MemberRecord, Timestamp, RolloutState, Standing};
+use crate::{ClusterContent, Inputs, MemberName, MemberRecord, RolloutState, Standing, Timestamp};
 
 /// The record that a rollout has of a cluster.
 #[derive(Clone, Copy, Debug)]
@@ -23,7 +23,7 @@ pub(crate) enum Presence<'a> {
 #[serde(rename_all = "camelCase")]
 pub struct FormerMember {
     /// The name of its `MemberCluster` when it left.
-    pub name: String,
+    pub name: MemberName,
     /// The UID of its `kube-system` namespace, or empty if that is unknown.
     pub cluster_id: String,
     /// What it was left with.
@@ -34,7 +34,7 @@ pub struct FormerMember {
 
 impl FormerMember {
     /// Describes a member as if it left now. Returns `None` if it would take no revision with it.
-    pub(crate) fn of(name: &str, state: &RolloutState, inputs: &Inputs) -> Option<Self> {
+    pub(crate) fn of(name: &MemberName, state: &RolloutState, inputs: &Inputs) -> Option<Self> {
         let binding = inputs.assignments.get(name).map(|spec| &*spec.binding).or(inputs.binding(name))?;
         let record = state.members.get(name)?;
         // If the catch-up from v2 to the accepted v3 has failed, the cluster is on its way back to v2.
@@ -49,7 +49,12 @@ impl FormerMember {
             return None;
         }
         let cluster_id = binding.cluster_id.clone();
-        Some(Self { name: name.to_owned(), cluster_id, content, assigned_at: record.assigned_at.unwrap_or(Timestamp::EPOCH) })
+        Some(Self {
+            name: name.clone(),
+            cluster_id,
+            content,
+            assigned_at: record.assigned_at.unwrap_or(Timestamp::EPOCH),
+        })
     }
 
     /// Returns the key of the record. A name alone is not enough, because another cluster can take it.
@@ -58,7 +63,7 @@ impl FormerMember {
     }
 
     /// Returns whether a member is this cluster. Another member with its ID that was bound before the update is a clone.
-    pub(crate) fn is_member(&self, name: &str, inputs: &Inputs) -> bool {
+    pub(crate) fn is_member(&self, name: &MemberName, inputs: &Inputs) -> bool {
         let Some(binding) = inputs.binding(name) else { return false };
         let is_renamed =
             !self.cluster_id.is_empty() && inputs.hub.member.is_none() && binding.serial > self.assigned_at.as_millis();
@@ -78,7 +83,7 @@ fn key_prefix(cluster_id: &str) -> String {
 
 impl RolloutState {
     /// Returns the record of the cluster that a member is bound to.
-    pub(crate) fn presence_of(&self, name: &str, inputs: &Inputs) -> Presence<'_> {
+    pub(crate) fn presence_of(&self, name: &MemberName, inputs: &Inputs) -> Presence<'_> {
         match self.members.get(name) {
             Some(record) => Presence::Managed(record),
             None => self.find_former_member(name, inputs).map_or(Presence::Unknown, Presence::Left),
@@ -86,7 +91,7 @@ impl RolloutState {
     }
 
     /// Returns the record with which a member's cluster has left, under this name or another.
-    pub(crate) fn find_former_member(&self, name: &str, inputs: &Inputs) -> Option<&FormerMember> {
+    pub(crate) fn find_former_member(&self, name: &MemberName, inputs: &Inputs) -> Option<&FormerMember> {
         if self.former_members.is_empty() {
             return None;
         }
@@ -96,7 +101,7 @@ impl RolloutState {
     }
 
     /// Returns whether a member with this cluster ID may be one that has left.
-    pub(crate) fn has_former_member(&self, name: &str, cluster_id: &str) -> bool {
+    pub(crate) fn has_former_member(&self, name: &MemberName, cluster_id: &str) -> bool {
         if self.former_members.is_empty() {
             return false;
         }
@@ -122,7 +127,7 @@ pub struct Unlocated {
     /// The revisions that were in the fleet at the time of the loss.
     pub revisions: Vec<Revision>,
     /// The members that were deselected before they uploaded. A full list stands for all members.
-    pub deselected: BTreeSet<String>,
+    pub deselected: BTreeSet<MemberName>,
 }
 
 impl Unlocated {
@@ -130,12 +135,12 @@ impl Unlocated {
     const MAX_DESELECTED: usize = 64;
 
     /// Returns whether a member that is not selected may have been at the time of the loss.
-    pub(crate) fn was_selected(&self, name: &str) -> bool {
+    pub(crate) fn was_selected(&self, name: &MemberName) -> bool {
         self.deselected.len() >= Self::MAX_DESELECTED || self.deselected.contains(name)
     }
 
     /// Returns the revisions that a member may have although no record shows it.
-    pub(crate) fn revisions_of(&self, name: &str, inputs: &Inputs) -> &[Revision] {
+    pub(crate) fn revisions_of(&self, name: &MemberName, inputs: &Inputs) -> &[Revision] {
         if !inputs.has_uploaded(name) && (inputs.is_selected(name) || self.was_selected(name)) {
             &self.revisions
         } else {
@@ -144,7 +149,7 @@ impl Unlocated {
     }
 
     /// Remembers members that were deselected before they uploaded.
-    pub(crate) fn add_deselected<'a>(&mut self, names: impl IntoIterator<Item = &'a String>) {
+    pub(crate) fn add_deselected<'a>(&mut self, names: impl IntoIterator<Item = &'a MemberName>) {
         for name in names {
             if self.deselected.len() < Self::MAX_DESELECTED {
                 self.deselected.insert(name.clone());

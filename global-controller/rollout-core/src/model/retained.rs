@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crds::{Content, PreviousState, PreviousStateOrigin};
 use serde::{Deserialize, Serialize};
 
-use crate::{Map, Target, TimeDelta, Timestamp};
+use crate::{Map, MemberMap, MemberName, Target, TimeDelta, Timestamp};
 
 /// How long a previous state is retained. A week covers a weekend between an uninstall and the next install, and a
 /// revision that has run for longer is unlikely to be the one that a user wants to leave.
@@ -54,7 +54,7 @@ impl PayloadKind {
 
 /// The retained states, by the UID of the deleted rollout and by member. Cloning is O(1).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct RetainedStates(pub(crate) Map<Map<RetainedState>>);
+pub struct RetainedStates(pub(crate) Map<MemberMap<RetainedState>>);
 
 impl RetainedStates {
     /// Returns whether nothing is retained.
@@ -63,10 +63,10 @@ impl RetainedStates {
     }
 
     /// Stores a member's state, or removes it if `state` is `None`.
-    pub fn set(&mut self, uid: &str, member: &str, state: Option<RetainedState>) {
+    pub fn set(&mut self, uid: &str, member: &MemberName, state: Option<RetainedState>) {
         let mut members = self.0.get(uid).cloned().unwrap_or_default();
         match state {
-            Some(state) => members.insert(member.to_owned(), state),
+            Some(state) => members.insert(member.clone(), state),
             None => drop(members.remove(member)),
         }
         if members.is_empty() {
@@ -86,7 +86,7 @@ impl RetainedStates {
     }
 
     /// Returns the UID and member of each state that is too old, or beyond the limit on rollouts.
-    pub fn expired(&self, now: Timestamp) -> impl Iterator<Item = (&String, &String)> {
+    pub fn expired(&self, now: Timestamp) -> impl Iterator<Item = (&String, &MemberName)> {
         let rollouts = self.newest_first().into_iter().enumerate();
         rollouts.flat_map(move |(rank, (uid, members))| {
             let is_expired = rank >= MAX_RETAINED_ROLLOUTS || deleted_at(members) + RETENTION <= now;
@@ -95,13 +95,13 @@ impl RetainedStates {
     }
 
     /// Returns the UID and the states of each rollout, most recently deleted first.
-    pub(crate) fn newest_first(&self) -> Vec<(&String, &Map<RetainedState>)> {
+    pub(crate) fn newest_first(&self) -> Vec<(&String, &MemberMap<RetainedState>)> {
         let mut rollouts: Vec<_> = self.0.iter().collect();
         rollouts.sort_by_key(|(_, members)| std::cmp::Reverse(deleted_at(members)));
         rollouts
     }
 }
 
-fn deleted_at(members: &Map<RetainedState>) -> Timestamp {
+fn deleted_at(members: &MemberMap<RetainedState>) -> Timestamp {
     members.values().next().map_or(Timestamp::EPOCH, |state| state.since)
 }

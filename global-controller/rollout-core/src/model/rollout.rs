@@ -7,13 +7,13 @@ use crds::{ClusterSelector, OnDrift, OnNewRevision, Revision};
 use serde::{Deserialize, Serialize};
 
 use crate::model::hooks::HookSummary;
-use crate::{FailureRules, Pipeline, TemplateProblem, TemplateReferences, Timestamp};
+use crate::{FailureRules, MemberName, Pipeline, RolloutName, TemplateProblem, TemplateReferences, Timestamp};
 
 /// A validated rollout spec. Created only by [`crate::validate`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rollout {
     /// The rollout's `metadata.name`.
-    pub name: String,
+    pub name: RolloutName,
     /// The rollout's `metadata.uid`.
     pub uid: String,
     /// The rollout's `metadata.generation`.
@@ -25,7 +25,7 @@ pub struct Rollout {
     /// The hooks among the manifests.
     pub hooks: HookSummary,
     /// The members selected by name, in canary order and without duplicates.
-    pub targets: Vec<String>,
+    pub targets: Vec<MemberName>,
     /// Each selects additional members by label.
     pub selectors: Vec<ClusterSelector>,
     /// The stages and their analysis, with the current templates. A run keeps the pipeline that it started with.
@@ -35,7 +35,7 @@ pub struct Rollout {
     /// What happens when the payload changes during a run.
     pub on_new_revision: OnNewRevision,
     /// The names of the rollouts that must succeed first. At most 16.
-    pub depends_on: Vec<String>,
+    pub depends_on: Vec<RolloutName>,
     /// The seconds for which the analysis continues after a success.
     pub window_seconds: u32,
     /// What counts as a failure, how many failures are tolerated, and how they are handled.
@@ -87,7 +87,7 @@ impl Rollout {
     }
 
     /// Returns whether any selector matches a member.
-    pub(crate) fn matches(&self, member: &str, labels: &BTreeMap<String, String>) -> bool {
+    pub(crate) fn matches(&self, member: &MemberName, labels: &BTreeMap<String, String>) -> bool {
         self.selectors.iter().any(|selector| selector.selects(member, labels))
     }
 

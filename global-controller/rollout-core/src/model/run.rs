@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::common::format;
 use crate::{
-    Analysis, AssignmentPolicy, ContentId, ContentProgress, Coverage, FailureRules, Gate, GateDefaults, MemberPhase,
-    MemberRecord, OnConflict, Payload, Pipeline, Prerequisites, QueryEvidence, RunId, RunNumber, Stage, StageProgress,
-    Step, TimeDelta, Timestamp, Weight,
+    Analysis, AssignmentPolicy, ContentId, ContentProgress, Coverage, FailureRules, Gate, GateDefaults, MemberName,
+    MemberPhase, MemberRecord, OnConflict, Payload, Pipeline, Prerequisites, QueryEvidence, RunId, RunNumber, Stage,
+    StageName, StageProgress, Step, TimeDelta, Timestamp, Weight,
 };
 
 /// One attempt to bring the fleet to a revision.
@@ -46,7 +46,7 @@ pub struct Run {
     pub step: usize,
     /// The members of the current stage that its steps have reached. A stage that has succeeded admits all its members.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub admitted: Arc<BTreeSet<String>>,
+    pub admitted: Arc<BTreeSet<MemberName>>,
     /// Which variants and overrides have been tested.
     #[serde(default, skip_serializing_if = "crate::gate::sample::is_default")]
     pub contents: ContentProgress,
@@ -145,8 +145,8 @@ pub struct GateProgress {
     /// The time at which a pause or soak last passed, or the epoch.
     pub passed_at: Timestamp,
     /// The name of the last stage in which a pause or soak has passed. A successor keeps it.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub passed_in_stage: String,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub passed_in_stage: StageName,
     /// The holds of the gate that a user has released.
     #[serde(skip_serializing_if = "crate::gate::sample::is_default")]
     pub waivers: Waivers,
@@ -225,7 +225,7 @@ pub enum RollbackCheck {
     /// A member cannot roll back. No more members are updated until an operator accepts the risk.
     Rejected {
         /// The member.
-        member: String,
+        member: MemberName,
         /// The object, field and reason, as reported by the member's API server.
         reason: String,
     },
@@ -462,7 +462,7 @@ impl Run {
 
     /// Returns the progress in the stage with this index, or that of an empty stage if there is none.
     pub(crate) fn stage_at(&self, index: usize) -> &StageProgress {
-        static NONE: StageProgress = StageProgress::of_name(String::new());
+        static NONE: StageProgress = StageProgress::of_name(StageName::unnamed());
         self.stages.get(index).unwrap_or(&NONE)
     }
 
@@ -472,13 +472,13 @@ impl Run {
     }
 
     /// Returns the name of the current stage. Empty for `canary`.
-    pub fn stage_name(&self) -> &str {
+    pub fn stage_name(&self) -> &StageName {
         &self.stage().name
     }
 
     /// Returns whether the stage with this name has succeeded.
-    pub(crate) fn has_passed(&self, name: &str) -> bool {
-        self.stages.iter().any(|stage| stage.name == name && stage.has_passed())
+    pub(crate) fn has_passed(&self, name: &StageName) -> bool {
+        self.stages.iter().any(|stage| stage.name == *name && stage.has_passed())
     }
 
     /// Returns whether any stage has succeeded.

@@ -3,14 +3,14 @@
 use crds::{IntOrPercent, StagePhase};
 use serde::{Deserialize, Serialize};
 
-use crate::Stage;
+use crate::{Stage, StageName};
 
 /// The progress and the limits of a run in one stage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StageProgress {
     /// The name of the stage. Empty for `canary`.
-    pub name: String,
+    pub name: StageName,
     /// How far the run has come. Never `Failed`, which the status derives from the run.
     pub phase: StagePhase,
     /// The number of planned members.
@@ -45,7 +45,7 @@ impl StageProgress {
         progress
     }
 
-    pub(crate) const fn of_name(name: String) -> Self {
+    pub(crate) const fn of_name(name: StageName) -> Self {
         Self {
             name,
             phase: StagePhase::Pending,

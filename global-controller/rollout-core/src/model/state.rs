@@ -12,7 +12,10 @@ use serde::{Deserialize, Serialize};
 use super::alerts::Alerts;
 use super::presence::Presence;
 use crate::model::actions::ActionLog;
-use crate::{FormerMember, History, Inputs, Map, MemberPhase, MemberRecord, Prerequisites, RevisionEvent, Revisions, Run, RunId, RunNumber, RunPhase, SeenSpec, Standing, Timestamp, Unlocated};
+use crate::{
+    FormerMember, History, Inputs, Map, MemberMap, MemberName, MemberPhase, MemberRecord, Prerequisites, RevisionEvent,
+    Revisions, RolloutName, Run, RunId, RunNumber, RunPhase, SeenSpec, StageName, Standing, Timestamp, Unlocated,
+};
 
 /// The maximum number of superseded runs that are kept. Each has a copy of its payload and its pipeline.
 const MAX_SUPERSEDED_RUNS: usize = 4;
@@ -26,9 +29,9 @@ pub struct RolloutState {
     /// The runs that members may still run or return to, oldest first. The last one is the latest run.
     pub runs: Vec<Run>,
     /// The plan: the members that the runs update, in order.
-    pub plan: Arc<Vec<String>>,
+    pub plan: Arc<Vec<MemberName>>,
     /// The records of the members that have had an assignment.
-    pub members: Map<MemberRecord>,
+    pub members: MemberMap<MemberRecord>,
     /// The records of the clusters that have left with a revision, by [`FormerMember::key`].
     pub former_members: Map<FormerMember>,
     /// The runs of the rollout and their payloads.
@@ -41,7 +44,7 @@ pub struct RolloutState {
 #[serde(rename_all = "camelCase", default)]
 pub struct Header {
     /// The rollout's `metadata.name`.
-    pub name: String,
+    pub name: RolloutName,
     /// The rollout's `metadata.uid`.
     pub uid: String,
     /// The number of the latest run, or `NONE` before the first.
@@ -98,7 +101,7 @@ pub struct Header {
     /// The rollouts that hold claims on selected members, as last reported in an Event. Runs continue without those
     /// members.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub contested_with: BTreeSet<String>,
+    pub contested_with: BTreeSet<RolloutName>,
     /// The store epoch in which the runs were started or adopted, or 0 if the store was never lost or rewound. In a
     /// later epoch, the runs are adopted before anything else is decided.
     pub epoch: i64,
@@ -118,8 +121,8 @@ pub struct Header {
 
 impl RolloutState {
     /// Creates the state of a rollout before its first decision.
-    pub fn new(name: &str, uid: &str) -> Self {
-        let header = Header { name: name.to_owned(), uid: uid.to_owned(), ..Header::default() };
+    pub fn new(name: &RolloutName, uid: &str) -> Self {
+        let header = Header { name: name.clone(), uid: uid.to_owned(), ..Header::default() };
         Self {
             header,
             runs: Vec::new(),
@@ -166,7 +169,7 @@ impl RolloutState {
     }
 
     /// Returns whether a member has a later revision than that of a run, and may keep it.
-    pub(crate) fn is_ahead(&self, run: &Run, name: &str, inputs: &Inputs) -> bool {
+    pub(crate) fn is_ahead(&self, run: &Run, name: &MemberName, inputs: &Inputs) -> bool {
         // A candidate that has yet to update a member has no later run ahead of it.
         let is_unlisted = run.is_candidate() && self.header.revisions.position_of(&run.revision).is_none();
         if run.number == self.header.runs_started || is_unlisted {
@@ -277,12 +280,12 @@ impl RolloutState {
     }
 
     /// Returns a member's phase in the latest run.
-    pub fn phase_of(&self, member: &str) -> MemberPhase {
+    pub fn phase_of(&self, member: &MemberName) -> MemberPhase {
         self.run().map_or(MemberPhase::Planned, |run| self.phase_in(run, member))
     }
 
     /// Returns the newest live run that has started to update a stage with this name, or has passed it.
-    pub(crate) fn run_in_stage(&self, name: &str) -> Option<&Run> {
+    pub(crate) fn run_in_stage(&self, name: &StageName) -> Option<&Run> {
         self.live_runs().rfind(|run| run.has_passed(name) || (run.stage_name() == name && !run.admitted.is_empty()))
     }
 
@@ -293,7 +296,7 @@ impl RolloutState {
     }
 
     /// Returns [`DependencyInfo::passed`](crate::DependencyInfo::passed).
-    pub fn passed_stages(&self) -> BTreeMap<String, (Revision, i64)> {
+    pub fn passed_stages(&self) -> BTreeMap<StageName, (Revision, i64)> {
         let mut passed = BTreeMap::new();
         for run in self.runs.iter().filter(|run| run.is_candidate() && !self.is_held(run)) {
             for stage in run.stages.iter().filter(|stage| stage.has_succeeded()) {
@@ -304,30 +307,32 @@ impl RolloutState {
     }
 
     /// Returns a member's phase in a run.
-    pub(crate) fn phase_in(&self, run: &Run, member: &str) -> MemberPhase {
+    pub(crate) fn phase_in(&self, run: &Run, member: &MemberName) -> MemberPhase {
         self.members.get(member).map_or(MemberPhase::Planned, |record| run.phase_of(record))
     }
 
     /// Returns the planned members whose phase in a run matches `predicate`.
-    pub(crate) fn members_in(&self, run: &Run, predicate: impl Fn(MemberPhase) -> bool) -> Vec<&str> {
-        self.plan.iter().map(String::as_str).filter(|name| predicate(self.phase_in(run, name))).collect()
+    pub(crate) fn members_in(&self, run: &Run, predicate: impl Fn(MemberPhase) -> bool) -> Vec<&MemberName> {
+        self.plan.iter().filter(|name| predicate(self.phase_in(run, name))).collect()
     }
 
     /// Returns the planned members that are healthy in a run but still run pods of an older template.
-    pub(crate) fn partial_members(&self, run: &Run) -> Vec<&str> {
+    pub(crate) fn partial_members(&self, run: &Run) -> Vec<&MemberName> {
         let mut healthy = self.members_in(run, |phase| matches!(phase, MemberPhase::Healthy { .. }));
         healthy.retain(|name| self.members.get(*name).is_some_and(|record| record.partial));
         healthy
     }
 
     /// Returns the members that are excluded from the plan because they lack the workload.
-    pub(crate) fn skipped_members(&self) -> Vec<&str> {
-        self.members.keys().map(String::as_str).filter(|name| self.phase_of(name) == MemberPhase::Skipped).collect()
+    pub(crate) fn skipped_members(&self) -> Vec<&MemberName> {
+        self.members.keys().filter(|name| self.phase_of(name) == MemberPhase::Skipped).collect()
     }
 
     /// Returns the name of a member's stage in the latest run. Empty for `canary`.
-    pub fn stage_of(&self, member: &str, inputs: &Inputs) -> &str {
-        self.run().map_or("", |run| &run.stage_at(inputs.stage_of(run, member, self.members.get(member))).name)
+    pub fn stage_of(&self, member: &MemberName, inputs: &Inputs) -> &StageName {
+        self.run().map_or(StageName::UNNAMED, |run| {
+            &run.stage_at(inputs.stage_of(run, member, self.members.get(member))).name
+        })
     }
 
     /// Returns whether the rollout is deleted and all members have forgotten it, so that its records can be removed.
@@ -339,7 +344,9 @@ impl RolloutState {
     pub(crate) fn is_overtaken(&self, run: &Run) -> bool {
         let Some(latest) = self.run().filter(|latest| latest.id != run.id) else { return false };
         // If v3 ran and was rolled back after v2, its errors may still be measured. They must not reject v2.
-        latest.has_assigned() || latest.id.started_after( run.number.next()) || (run.is_finished() &&self.header.revisions.unaccepted().next().is_some())
+        latest.has_assigned()
+            || latest.id.started_after(run.number.next())
+            || (run.is_finished() && self.header.revisions.unaccepted().next().is_some())
     }
 
     /// Returns whether such measurements of a stage say nothing about a run, because it has left the stage to later runs.
@@ -354,7 +361,7 @@ impl RolloutState {
     pub(crate) fn records_in<'a, 'r>(
         &'a self,
         run: &'r Run,
-    ) -> impl Iterator<Item = (&'a String, &'a MemberRecord)> + use<'a, 'r> {
+    ) -> impl Iterator<Item = (&'a MemberName, &'a MemberRecord)> + use<'a, 'r> {
         let planned = self.plan.iter().filter_map(|name| self.members.get_key_value(name));
         planned.filter(move |(_, record)| {
             if record.run == run.id {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crds::{MAX_VARIABLES_BYTES, MEMBER_LABEL, Payload};
 
-use crate::{JsonSize, MemberInfo};
+use crate::{JsonSize, MemberInfo, MemberName};
 
 /// A part of a variable's template.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub(crate) fn template_parts(payload: &Payload) -> impl Iterator<Item = Part<'_>
 /// Returns a member's values by variable name. The error describes the problem and the next step.
 pub(crate) fn resolve_variables(
     payload: &Payload,
-    member: &str,
+    member: &MemberName,
     info: Option<&MemberInfo>,
 ) -> Result<BTreeMap<String, String>, String> {
     let too_large =
@@ -67,7 +67,7 @@ pub(crate) fn resolve_variables(
 }
 
 impl<'a> Part<'a> {
-    fn resolve(self, member: &'a str, info: Option<&'a MemberInfo>) -> Result<&'a str, String> {
+    fn resolve(self, member: &'a MemberName, info: Option<&'a MemberInfo>) -> Result<&'a str, String> {
         let find = |values: Option<&'a BTreeMap<String, String>>, key: &str| {
             values?.get(key).map(String::as_str).filter(|value| !value.is_empty())
         };

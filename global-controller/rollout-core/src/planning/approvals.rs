@@ -5,18 +5,18 @@ use std::sync::Arc;
 
 use crds::StagePhase;
 
-use crate::{Inputs, Pipeline, Rollout, RolloutState, Run, UpdateStatus, Weight};
+use crate::{Inputs, MemberName, Pipeline, Rollout, RolloutState, Run, UpdateStatus, Weight};
 
 /// Returns whether a member counts toward the share that the rollout may update without an approval: the pipeline has
 /// approvals, and the member was updated after the last success or rollback.
 ///
 /// A step admits these members first. Otherwise a series of superseding runs could update a different share each, and reach
 /// the whole fleet without an approval.
-pub(crate) fn is_canary(state: &RolloutState, pipeline: &Pipeline, member: &str) -> bool {
+pub(crate) fn is_canary(state: &RolloutState, pipeline: &Pipeline, member: &MemberName) -> bool {
     pipeline.has_approvals()
         && state.members.get(member).is_some_and(|record| {
-            let is_recent = record.run.started_after( state.header.settled_run) && record.updated() != UpdateStatus::No;
-            is_recent || record.failed_in.is_some_and(|id| id.started_after( state.header.settled_run))
+            let is_recent = record.run.started_after(state.header.settled_run) && record.updated() != UpdateStatus::No;
+            is_recent || record.failed_in.is_some_and(|id| id.started_after(state.header.settled_run))
         })
 }
 
@@ -24,9 +24,9 @@ pub(crate) fn is_canary(state: &RolloutState, pipeline: &Pipeline, member: &str)
 pub(crate) fn order_canaries_first(
     state: &RolloutState,
     pipeline: &Pipeline,
-    mut members: Vec<String>,
+    mut members: Vec<MemberName>,
     inputs: &Inputs,
-) -> Vec<String> {
+) -> Vec<MemberName> {
     members.sort_by_cached_key(|name| {
         (pipeline.position_of(name, inputs.labels_of(name)), !is_canary(state, pipeline, name))
     });
@@ -89,15 +89,15 @@ impl Run {
 pub(crate) fn has_irreplaceable_member(
     state: &RolloutState,
     rollout: &Rollout,
-    selected: &[String],
+    selected: &[MemberName],
     inputs: &Inputs,
-    is_contested: impl Fn(&String) -> bool,
+    is_contested: impl Fn(&MemberName) -> bool,
 ) -> bool {
     let mut stages = rollout.pipeline.stages.iter().enumerate().rev();
     let Some((last, weight)) = stages.find_map(|(index, stage)| Some((index, stage.approvals().last()?))) else {
         return false;
     };
-    let stage_of = |name: &&String| rollout.pipeline.position_of(name, inputs.labels_of(name));
+    let stage_of = |name: &&MemberName| rollout.pipeline.position_of(name, inputs.labels_of(name));
     let earlier = selected.iter().filter(|name| stage_of(name) < last).count();
     // The stage needs a member even for its `approvalBefore`, because an empty optional stage is skipped.
     let count = earlier + weight.max(Weight::MIN).of(selected.iter().filter(|name| stage_of(name) == last).count());

@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::selection::select_members;
 use crate::model::claims::targets_of;
-use crate::{Claim, ClaimTable, Claims, Map, MemberInfo, Rollout, RolloutState, Target, Timestamp, claim_of, targets};
+use crate::{
+    Claim, ClaimTable, Claims, MemberInfo, MemberMap, MemberName, Rollout, RolloutName, RolloutState, Target,
+    Timestamp, claim_of, targets,
+};
 
 /// A rollout that could start if it acquired its claims.
 #[derive(Clone, Copy, Debug)]
@@ -19,19 +22,19 @@ pub struct Contender<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct ClaimAvailability {
     /// Groups of uncontested members, each with the targets that are unclaimed in them.
-    pub free: Vec<(Vec<String>, Vec<Target>)>,
+    pub free: Vec<(Vec<MemberName>, Vec<Target>)>,
     /// The members that other rollouts have claimed, keyed by rollout name.
-    pub contested: BTreeMap<String, Vec<String>>,
+    pub contested: BTreeMap<RolloutName, Vec<MemberName>>,
 }
 
 impl ClaimAvailability {
     /// Checks the rollout's own targets on all `members`.
-    pub fn of(rollout: &Rollout, members: &[String], claims: &Claims) -> Self {
+    pub fn of(rollout: &Rollout, members: &[MemberName], claims: &Claims) -> Self {
         Self::for_targets(rollout, &targets(rollout), members, claims)
     }
 
     /// Checks the given `targets` on all `members`.
-    pub fn for_targets(rollout: &Rollout, targets: &[Target], members: &[String], claims: &Claims) -> Self {
+    pub fn for_targets(rollout: &Rollout, targets: &[Target], members: &[MemberName], claims: &Claims) -> Self {
         let mut availability = Self::default();
         // The conflicting claim and the index in `free`, for each distinct state of a member.
         let mut results = BTreeMap::new();
@@ -53,8 +56,8 @@ impl ClaimAvailability {
     }
 
     /// Returns the members that another rollout has claimed.
-    pub fn contested_members(&self) -> BTreeSet<&str> {
-        self.contested.values().flatten().map(String::as_str).collect()
+    pub fn contested_members(&self) -> BTreeSet<&MemberName> {
+        self.contested.values().flatten().collect()
     }
 }
 
@@ -65,7 +68,7 @@ pub fn live_targets(state: &RolloutState) -> Vec<Target> {
 
 impl Claims {
     /// Returns the claim or reservation of another rollout on one of `targets` in a member.
-    pub(crate) fn find_conflict(&self, uid: &str, member: &str, targets: &[Target]) -> Option<&Claim> {
+    pub(crate) fn find_conflict(&self, uid: &str, member: &MemberName, targets: &[Target]) -> Option<&Claim> {
         targets.iter().find_map(|target| {
             let held = self.holder(member, target).filter(|claim| claim.uid != uid);
             held.or_else(|| self.reservation(member, target))
@@ -79,7 +82,7 @@ impl Claims {
 pub fn reserved_by_older(
     rollout: &Rollout,
     contenders: &[Contender<'_>],
-    members: &Map<MemberInfo>,
+    members: &MemberMap<MemberInfo>,
     held: &ClaimTable,
 ) -> ClaimTable {
     let mut older: Vec<&Rollout> = contenders
@@ -98,7 +101,7 @@ pub fn reserved_by_older(
     let mut reserved = ClaimTable::default();
     for older in older {
         let selection = select_members(older, members);
-        let is_blocked = |member: &String, target: &Target| {
+        let is_blocked = |member: &MemberName, target: &Target| {
             let holder = held.get(member).and_then(|claims| claims.get(target)).filter(|claim| claim.uid != older.uid);
             let has_priority = |claim: &Claim| {
                 unstarted.get(claim.uid.as_str()).is_none_or(|holder| priority_key(holder) < priority_key(older))

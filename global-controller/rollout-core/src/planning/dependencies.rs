@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use crds::Revision;
 
-use crate::{DependencyInfo, Inputs, Prerequisites, Rollout, RolloutState, Run, TimeDelta, Timestamp};
+use crate::{
+    DependencyInfo, Inputs, Prerequisites, Rollout, RolloutName, RolloutState, Run, StageName, TimeDelta, Timestamp,
+};
 
 /// How long after a payload a change to a dependency counts as part of the same release. `kubectl apply`, Helm and
 /// `GitOps` tools write the objects of one commit within seconds, in an order that users rarely control.
@@ -14,13 +16,13 @@ const SETTLE_DELAY: TimeDelta = TimeDelta::from_secs(5);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DependencyWait {
     /// The dependencies form this cycle of names.
-    Cycle(Vec<String>),
+    Cycle(Vec<RolloutName>),
     /// No rollout has this name.
-    Missing(String),
+    Missing(RolloutName),
     /// The named dependency has not succeeded with this revision. `None` if it has no valid payload.
-    NotReady(String, Option<Revision>),
+    NotReady(RolloutName, Option<Revision>),
     /// The named dependency will not succeed with this revision unless a user acts.
-    Failed(String, Revision),
+    Failed(RolloutName, Revision),
     /// The payload was set just now, so a dependency may still be created or changed.
     Settling,
 }
@@ -90,7 +92,7 @@ pub(crate) fn stage_dependency_wait(run: &Run, state: &RolloutState, inputs: &In
 
 fn find_wait(
     prerequisites: &Prerequisites,
-    stage: Option<&str>,
+    stage: Option<&StageName>,
     rollout: &Rollout,
     inputs: &Inputs,
 ) -> Option<DependencyWait> {
@@ -100,7 +102,7 @@ fn find_wait(
         return Some(DependencyWait::Cycle(dependencies.cycle.clone()));
     }
     let is_settling = inputs.now < *not_before;
-    let wait_for = |name: &String| {
+    let wait_for = |name: &RolloutName| {
         let Some(current) = dependencies.rollouts.get(name) else {
             // A hold would make Helm and Flux give up on a release whose objects are still being applied.
             return Some(if is_settling { DependencyWait::Settling } else { DependencyWait::Missing(name.clone()) });

@@ -6,7 +6,7 @@ use crds::{ClusterSelector, Payload};
 
 use crate::gate::Analysis;
 use crate::model::variables::{Part, template_parts};
-use crate::{DesiredState, MemberInfo, Pipeline, Policies, Rollout, RolloutState, Run};
+use crate::{DesiredState, MemberInfo, MemberName, Pipeline, Policies, Rollout, RolloutState, Run};
 
 /// What a change to a member can change in a rollout, in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,7 +27,7 @@ pub fn member_impact(
     state: &RolloutState,
     desired: &DesiredState,
     policies: &Policies,
-    name: &str,
+    name: &MemberName,
     before: Option<&MemberInfo>,
     after: Option<&MemberInfo>,
 ) -> Impact {
@@ -61,12 +61,12 @@ pub fn member_impact(
 }
 
 /// Returns whether a rollout selects a member or has a record of it, so that the member's policies can affect it.
-pub fn involves_member(state: &RolloutState, desired: &DesiredState, name: &str, info: &MemberInfo) -> bool {
+pub fn involves_member(state: &RolloutState, desired: &DesiredState, name: &MemberName, info: &MemberInfo) -> bool {
     state.members.contains_key(name) || concerns_member(state, desired, name, info)
 }
 
 /// Returns whether the rollout reads a member even if it has neither planned nor assigned it.
-fn concerns_member(state: &RolloutState, desired: &DesiredState, name: &str, info: &MemberInfo) -> bool {
+fn concerns_member(state: &RolloutState, desired: &DesiredState, name: &MemberName, info: &MemberInfo) -> bool {
     let is_selected = match desired {
         DesiredState::Present { rollout } => {
             rollout.selectors.iter().any(|selector| selector.matches(&info.labels))

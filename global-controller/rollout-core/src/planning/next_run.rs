@@ -9,7 +9,7 @@ use super::dependencies::dependency_wait;
 use super::promotion::MAX_ACTIVE_RUNS;
 use super::strategy::{needs_restart, protect_stages};
 use crate::analysis::GateEvaluation;
-use crate::{Coverage, Effect, Inputs, Payload, Rollout, RolloutState, Run, RunPhase, Stage};
+use crate::{Coverage, Effect, Inputs, MemberName, Payload, Rollout, RolloutState, Run, RunPhase, Stage};
 
 /// The number of consecutive superseded runs from which a rollout warns. Two are common while a user fixes a mistake.
 const SUPERSEDED_RUNS_WARNING: u32 = 3;
@@ -75,7 +75,7 @@ fn needs_successor(run: &Run, rollout: &Rollout, state: &RolloutState, inputs: &
 
 impl Rollout {
     /// Returns a member's stage in the spec.
-    pub(crate) fn stage_of(&self, member: &str, inputs: &Inputs) -> &Stage {
+    pub(crate) fn stage_of(&self, member: &MemberName, inputs: &Inputs) -> &Stage {
         self.pipeline.stage_at(self.pipeline.position_of(member, inputs.labels_of(member)))
     }
 }
@@ -88,7 +88,7 @@ impl Run {
     }
 
     /// Gives a run that has not started the approvals that a required strategy implies (rule 75).
-    pub(crate) fn protect(&mut self, plan: &[String], state: &RolloutState, inputs: &Inputs) {
+    pub(crate) fn protect(&mut self, plan: &[MemberName], state: &RolloutState, inputs: &Inputs) {
         for index in protect_stages(self, plan, state, inputs) {
             self.add_approval_before(index);
         }
@@ -118,7 +118,7 @@ impl Run {
 pub(crate) fn build_run(
     next: NextRun<'_>,
     rollout: &Rollout,
-    plan: &[String],
+    plan: &[MemberName],
     state: &RolloutState,
     inputs: &Inputs,
 ) -> Run {
@@ -196,7 +196,7 @@ fn continue_from(base: &Run, run: &mut Run) {
 }
 
 /// Marks the stages as succeeded that a successor need not repeat.
-fn keep_passed_stages(base: &Run, run: &mut Run, plan: &[String], state: &RolloutState, inputs: &Inputs) {
+fn keep_passed_stages(base: &Run, run: &mut Run, plan: &[MemberName], state: &RolloutState, inputs: &Inputs) {
     run.coverage =
         base.coverage.clone().filter(|coverage| Some(coverage.strategy.as_str()) == run.pipeline.strategy_name());
     // For each stage that has members, whether all of them have been healthy with the revision.

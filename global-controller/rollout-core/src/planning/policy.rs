@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crds::{Content, Payload, Reason};
 
-use crate::{DesiredState, Inputs, MemberRecord, Policies, Policy, RolloutState, Run, RunPhase, Timestamp};
+use crate::{DesiredState, Inputs, MemberName, MemberRecord, Policies, Policy, RolloutState, Run, RunPhase, Timestamp};
 
 /// Why a policy keeps a run from updating a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,13 +75,17 @@ impl Opening {
 
 impl Inputs {
     /// Returns the policies that apply when a run updates a member.
-    pub fn policies_for<'a>(&'a self, run: &'a Run, member: &'a str) -> impl Iterator<Item = &'a Arc<Policy>> + Clone {
+    pub fn policies_for<'a>(
+        &'a self,
+        run: &'a Run,
+        member: &'a MemberName,
+    ) -> impl Iterator<Item = &'a Arc<Policy>> + Clone {
         self.hub.policies.matching(run, member, self.labels_of(member))
     }
 
     /// Returns why a run may not assign its revision to a member now. Holds take precedence over a freeze, and a freeze
     /// over a window.
-    pub fn policy_block(&self, run: &Run, member: &str, record: Option<&MemberRecord>) -> Option<PolicyBlock> {
+    pub fn policy_block(&self, run: &Run, member: &MemberName, record: Option<&MemberRecord>) -> Option<PolicyBlock> {
         if self.hub.policies.is_empty()
             || record.is_some_and(|record| {
                 self.has_run_content(run, member, record) || self.missed_recall(run, member, record)
@@ -102,23 +106,23 @@ impl Inputs {
     }
 
     /// Returns whether the run is expedited, and every policy that matches on the member allows that.
-    pub fn is_expedited(&self, run: &Run, member: &str) -> bool {
+    pub fn is_expedited(&self, run: &Run, member: &MemberName) -> bool {
         run.expedited_by.is_some() && self.policies_for(run, member).all(|policy| policy.allow_expedite)
     }
 
     /// Returns whether windows do not apply. A catch-up can follow weeks after the emergency, so it is not expedited.
-    pub(crate) fn skips_windows(&self, run: &Run, member: &str) -> bool {
+    pub(crate) fn skips_windows(&self, run: &Run, member: &MemberName) -> bool {
         run.is_progressing() && self.is_expedited(run, member)
     }
 
     /// Returns the next time at which [`Self::policy_block`] can change without new input.
-    pub(crate) fn next_policy_edge(&self, run: &Run, member: &str) -> Option<Timestamp> {
+    pub(crate) fn next_policy_edge(&self, run: &Run, member: &MemberName) -> Option<Timestamp> {
         self.policies_for(run, member).filter_map(|policy| policy.next_edge(self.now)).min()
     }
 
     /// Returns whether `run` is accepted, and the member has been healthy with exactly the content that it gets in that run.
     /// Labels may have changed since, so that other overrides or values apply.
-    pub(crate) fn has_run_content(&self, run: &Run, member: &str, record: &MemberRecord) -> bool {
+    pub(crate) fn has_run_content(&self, run: &Run, member: &MemberName, record: &MemberRecord) -> bool {
         if !run.is_accepted() {
             return false;
         }
@@ -143,7 +147,7 @@ impl Policies {
     pub fn matching<'a>(
         &'a self,
         run: &'a Run,
-        member: &'a str,
+        member: &'a MemberName,
         labels: &'a BTreeMap<String, String>,
     ) -> impl Iterator<Item = &'a Arc<Policy>> + Clone {
         self.0.iter().filter(move |policy| policy.selects(member, labels) && policy.covers_run(run))

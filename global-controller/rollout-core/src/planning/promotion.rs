@@ -44,7 +44,7 @@ impl RolloutState {
     /// first.
     fn runs_caught_by<'a>(&'a self, run: &'a Run) -> impl Iterator<Item = (&'a Run, usize)> {
         self.active_runs().filter(|other| other.id < run.id).filter_map(|other| {
-            let index = run.stages.iter().position(|stage| stage.name == other.stage_name()).unwrap_or(0);
+            let index = run.stages.iter().position(|stage| stage.name == *other.stage_name()).unwrap_or(0);
             (index <= run.stage_index).then_some((other, index))
         })
     }

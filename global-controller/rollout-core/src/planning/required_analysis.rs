@@ -1,6 +1,6 @@
 //! Determines which updates must pass the analysis of a policy (rule 76).
 
-use crate::{Inputs, MemberRecord, Policies, RequiredAnalysis, Run, Verification, VerificationPhase};
+use crate::{Inputs, MemberName, MemberRecord, Policies, RequiredAnalysis, Run, Verification, VerificationPhase};
 
 impl Policies {
     /// Returns the analyses that a run can require on some member.
@@ -15,7 +15,7 @@ impl Inputs {
     pub(crate) fn required_analyses<'a>(
         &'a self,
         run: &Run,
-        member: &str,
+        member: &MemberName,
         record: Option<&MemberRecord>,
     ) -> Vec<(&'a str, &'a RequiredAnalysis)> {
         let required = self.hub.policies.0.iter().filter_map(|policy| {
@@ -34,7 +34,7 @@ impl Inputs {
     pub(crate) fn new_verification(
         &self,
         run: &Run,
-        member: &str,
+        member: &MemberName,
         record: Option<&MemberRecord>,
     ) -> Option<Box<Verification>> {
         let (phase, since) = (VerificationPhase::Assigned, self.now);

@@ -4,27 +4,31 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::WaveOrder;
 
-use crate::{Map, MemberInfo, Pipeline, Rollout};
+use crate::{MemberInfo, MemberMap, MemberName, Pipeline, Rollout};
 
 /// The members that a rollout currently selects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberSelection {
     /// The members in update order. Each stage has its named members in list order, and then its label-selected members
     /// by name or by `rolloutStrategy.order`.
-    pub members: Vec<String>,
+    pub members: Vec<MemberName>,
     /// The named members that have no `MemberCluster`.
-    pub missing: Vec<String>,
+    pub missing: Vec<MemberName>,
 }
 
 /// Selects and orders the members of `rollout` from those on the hub.
-pub fn select_members(rollout: &Rollout, members: &Map<MemberInfo>) -> MemberSelection {
+pub fn select_members(rollout: &Rollout, members: &MemberMap<MemberInfo>) -> MemberSelection {
     select_members_for(&rollout.pipeline, rollout, members)
 }
 
 /// Like [`select_members`], in the order of `pipeline`.
-pub(crate) fn select_members_for(pipeline: &Pipeline, rollout: &Rollout, members: &Map<MemberInfo>) -> MemberSelection {
+pub(crate) fn select_members_for(
+    pipeline: &Pipeline,
+    rollout: &Rollout,
+    members: &MemberMap<MemberInfo>,
+) -> MemberSelection {
     let missing = rollout.targets.iter().filter(|name| !members.contains_key(*name)).cloned().collect();
-    let named: BTreeSet<&String> = rollout.targets.iter().collect();
+    let named: BTreeSet<&MemberName> = rollout.targets.iter().collect();
     let by_label = rollout.selectors.first().into_iter().flat_map(|_| {
         members.iter().filter(|(name, info)| {
             !named.contains(name) && rollout.selectors.iter().any(|selector| selector.matches(&info.labels))
@@ -37,9 +41,9 @@ pub(crate) fn select_members_for(pipeline: &Pipeline, rollout: &Rollout, members
 /// Returns `members` in update order. The `named` ones keep their order and come first in their stages.
 pub(crate) fn order_members<'a>(
     pipeline: &Pipeline,
-    named: &BTreeSet<&String>,
-    members: impl Iterator<Item = (&'a String, &'a MemberInfo)>,
-) -> Vec<String> {
+    named: &BTreeSet<&MemberName>,
+    members: impl Iterator<Item = (&'a MemberName, &'a MemberInfo)>,
+) -> Vec<MemberName> {
     let mut by_stage = vec![Vec::new(); pipeline.stages.len()];
     for (name, info) in members {
         if let Some(group) = by_stage.get_mut(pipeline.position_of(name, &info.labels)) {
@@ -62,7 +66,7 @@ pub(crate) fn order_members<'a>(
 /// Sorts name-ordered members by priority and, with `spreadBy`, round-robin across domains within each priority.
 ///
 /// The last member of each domain goes after all others, so that no earlier wave covers a whole domain.
-fn sort_members(members: &mut [(&String, &MemberInfo)], wave_order: &WaveOrder) {
+fn sort_members(members: &mut [(&MemberName, &MemberInfo)], wave_order: &WaveOrder) {
     let priority = |info: &MemberInfo| {
         let label = wave_order.priority_label.as_ref().map_or("", |key| info.label(key));
         label.parse::<i64>().unwrap_or(i64::MAX)
@@ -76,7 +80,7 @@ fn sort_members(members: &mut [(&String, &MemberInfo)], wave_order: &WaveOrder) 
     }
     // Each member's index within its domain and priority.
     let mut next_index: BTreeMap<(String, i64), usize> = BTreeMap::new();
-    let mut sort_keys: BTreeMap<&String, (bool, i64, usize, String)> = BTreeMap::new();
+    let mut sort_keys: BTreeMap<&MemberName, (bool, i64, usize, String)> = BTreeMap::new();
     for (name, info) in members.iter() {
         let (domain, priority) = (domain(info), priority(info));
         let is_last = remaining.get_mut(&domain).is_some_and(|remaining| {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crds::StagePhase;
 
 use super::approvals::is_canary;
-use crate::{Inputs, RolloutState, Run, RunPhase, StageProgress};
+use crate::{Inputs, MemberName, RolloutState, Run, RunPhase, StageProgress};
 
 impl Run {
     /// Moves the run to the first step of a stage. If the current stage has not succeeded, it is pending again.
@@ -76,7 +76,7 @@ impl Run {
     }
 
     /// Counts the members of each stage in `plan`, and forgets admitted members that have left the current one.
-    pub(crate) fn count_members(&mut self, plan: &[String], state: &RolloutState, inputs: &Inputs) {
+    pub(crate) fn count_members(&mut self, plan: &[MemberName], state: &RolloutState, inputs: &Inputs) {
         let mut members = vec![0; self.stages.len()];
         let mut reached = members.clone();
         let mut untested = members.clone();
@@ -118,8 +118,8 @@ impl Run {
     /// Admits members of the current stage until it has `size` of them. Those that the stage runs again for go first, then
     /// those that already have the revision, the [canaries](is_canary), and then the others in the order of `plan`.
     /// Each retested content gets a member, even beyond `size`. Returns the number of members that lack the revision.
-    pub(crate) fn admit(&mut self, size: usize, plan: &[String], state: &RolloutState, inputs: &Inputs) -> usize {
-        let mut waiting: Vec<&String> = plan
+    pub(crate) fn admit(&mut self, size: usize, plan: &[MemberName], state: &RolloutState, inputs: &Inputs) -> usize {
+        let mut waiting: Vec<&MemberName> = plan
             .iter()
             .filter(|name| inputs.stage_of(self, name, state.members.get(*name)) == self.stage_index)
             .filter(|name| !self.admitted.contains(*name))

@@ -8,16 +8,16 @@ use std::sync::Arc;
 
 use super::approvals::order_canaries_first;
 use super::selection::order_members;
-use crate::{Coverage, Inputs, Policy, Rollout, RolloutState, Run, Weight};
+use crate::{Coverage, Inputs, MemberName, Policy, Rollout, RolloutState, Run, Weight};
 
 impl Inputs {
     /// Returns the policies that require a strategy for a member of the run.
-    fn strategy_policies<'a>(&'a self, run: &'a Run, member: &'a str) -> impl Iterator<Item = &'a Arc<Policy>> {
+    fn strategy_policies<'a>(&'a self, run: &'a Run, member: &'a MemberName) -> impl Iterator<Item = &'a Arc<Policy>> {
         self.policies_for(run, member).filter(|policy| !policy.allowed_strategies.is_empty())
     }
 
     /// Returns whether a policy requires a strategy for a member of the run.
-    pub(crate) fn is_protected(&self, run: &Run, member: &str) -> bool {
+    pub(crate) fn is_protected(&self, run: &Run, member: &MemberName) -> bool {
         self.strategy_policies(run, member).next().is_some()
     }
 }
@@ -35,7 +35,7 @@ impl Coverage {
 pub(crate) fn needs_restart(
     run: &Run,
     rollout: &Rollout,
-    members: &[String],
+    members: &[MemberName],
     state: &RolloutState,
     inputs: &Inputs,
 ) -> bool {
@@ -55,7 +55,7 @@ pub(crate) fn needs_restart(
 
 /// Forbids skipping the empty stages that precede a protected member of `plan`. Returns the stages in which the rollout has
 /// chosen its own canaries, so that they need an `approvalBefore`.
-pub(crate) fn protect_stages(run: &mut Run, plan: &[String], state: &RolloutState, inputs: &Inputs) -> Vec<usize> {
+pub(crate) fn protect_stages(run: &mut Run, plan: &[MemberName], state: &RolloutState, inputs: &Inputs) -> Vec<usize> {
     // The name of a policy for each stage that has a protected member.
     let mut policies = vec![None; run.stages.len()];
     if run.pipeline.strategy_name().is_some() && run.is_progressing() {
@@ -77,7 +77,7 @@ pub(crate) fn protect_stages(run: &mut Run, plan: &[String], state: &RolloutStat
 
 /// Returns whether a protected member would be updated before the first approval of a stage, although it would not be
 /// if the rollout selected all members of the hub, or all protected ones.
-fn has_own_canaries(run: &Run, index: usize, plan: &[String], state: &RolloutState, inputs: &Inputs) -> bool {
+fn has_own_canaries(run: &Run, index: usize, plan: &[MemberName], state: &RolloutState, inputs: &Inputs) -> bool {
     let Some(weight) = run.pipeline.stage_at(index).approvals().next().filter(|weight| *weight > Weight::ZERO) else {
         return false;
     };
@@ -114,7 +114,7 @@ fn required_by(run: &Run, index: usize, policies: &[Option<String>], inputs: &In
     }
     let later = run.stages.iter().zip(policies).skip(index + 1);
     let mut unreached =
-        later.filter(|(later, _)| later.reached == 0 || (!later.has_succeeded() && later.name != run.stage_name()));
+        later.filter(|(later, _)| later.reached == 0 || (!later.has_succeeded() && later.name != *run.stage_name()));
     let policy = unreached.find_map(|(_, policy)| policy.clone())?;
     let is_required = !run.pipeline.stage_at(index).optional
         || inputs.members.keys().any(|name| inputs.stage_of(run, name, None) == index);
@@ -125,8 +125,8 @@ fn required_by(run: &Run, index: usize, policies: &[Option<String>], inputs: &In
 /// no protected member.
 pub(crate) fn coverage_after(
     run: &Run,
-    before: &[String],
-    selected: &[String],
+    before: &[MemberName],
+    selected: &[MemberName],
     rollout: &Rollout,
     state: &RolloutState,
     inputs: &Inputs,
@@ -135,20 +135,20 @@ pub(crate) fn coverage_after(
     let selection_hash = rollout.selection_hash();
     // Otherwise a new member has joined the hub or was relabeled, which no tenant can cause.
     if coverage.is_partial || coverage.selection_hash != selection_hash {
-        let known: BTreeSet<&String> = before.iter().collect();
+        let known: BTreeSet<&MemberName> = before.iter().collect();
         if state.plan.iter().any(|name| !known.contains(name) && is_late(run, name, inputs)) {
             return None;
         }
     }
     // A claim or `ifMissing: Skip` keeps such a member out of the plan, and a tenant controls both.
-    let planned: BTreeSet<&String> = state.plan.iter().collect();
+    let planned: BTreeSet<&MemberName> = state.plan.iter().collect();
     let has_omitted = selected.iter().any(|name| !planned.contains(name) && inputs.is_protected(run, name));
     let may_be_chosen = coverage.is_partial || coverage.selection_hash != selection_hash || run.is_progressing();
     Some(Coverage { selection_hash, is_partial: has_omitted && may_be_chosen, strategy: coverage.strategy.clone() })
 }
 
 /// Returns whether a member may be protected, and its stage has already begun.
-fn is_late(run: &Run, name: &str, inputs: &Inputs) -> bool {
+fn is_late(run: &Run, name: &MemberName, inputs: &Inputs) -> bool {
     // An unreadable policy may turn out to require a strategy.
     if !inputs.is_protected(run, name) && inputs.policies_for(run, name).all(|policy| policy.problem.is_none()) {
         return false;

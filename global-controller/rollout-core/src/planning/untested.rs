@@ -4,18 +4,23 @@ use std::collections::BTreeSet;
 
 use crds::StagePhase;
 
-use crate::{ContentId, Inputs, RolloutState, Run};
+use crate::{ContentId, Inputs, MemberName, RolloutState, Run};
 
 impl Inputs {
     /// Returns whether a step could update and measure a member now.
-    pub(crate) fn is_available(&self, name: &str) -> bool {
+    pub(crate) fn is_available(&self, name: &MemberName) -> bool {
         self.is_reachable(name) && self.has_uploaded(name) && !self.is_cordoned(name)
     }
 }
 
 impl Run {
     /// Returns the content that a member was assigned or would be assigned now, unless that has passed.
-    pub(crate) fn untested_content(&self, name: &str, state: &RolloutState, inputs: &Inputs) -> Option<ContentId> {
+    pub(crate) fn untested_content(
+        &self,
+        name: &MemberName,
+        state: &RolloutState,
+        inputs: &Inputs,
+    ) -> Option<ContentId> {
         if self.payload.is_uniform() {
             return None;
         }
@@ -30,7 +35,7 @@ impl Run {
     }
 
     /// Returns whether a member needs the steps of its stage, which has this index, for untested content.
-    pub(crate) fn needs_steps(&self, name: &str, index: usize, state: &RolloutState, inputs: &Inputs) -> bool {
+    pub(crate) fn needs_steps(&self, name: &MemberName, index: usize, state: &RolloutState, inputs: &Inputs) -> bool {
         if self.untested_content(name, state, inputs).is_none() || state.is_ahead(self, name, inputs) {
             return false;
         }
@@ -53,7 +58,7 @@ impl Run {
     }
 
     /// Returns whether a member of the current stage has the content that the steps run for.
-    pub(crate) fn is_evidence(&self, name: &str, state: &RolloutState, inputs: &Inputs) -> bool {
+    pub(crate) fn is_evidence(&self, name: &MemberName, state: &RolloutState, inputs: &Inputs) -> bool {
         !self.is_retesting() || self.retested_content(name, state, inputs).is_some()
     }
 
@@ -63,7 +68,12 @@ impl Run {
     }
 
     /// Returns the content of a member of the current stage, if the stage runs again for that content.
-    pub(crate) fn retested_content(&self, name: &str, state: &RolloutState, inputs: &Inputs) -> Option<ContentId> {
+    pub(crate) fn retested_content(
+        &self,
+        name: &MemberName,
+        state: &RolloutState,
+        inputs: &Inputs,
+    ) -> Option<ContentId> {
         let content =
             self.untested_content(name, state, inputs).filter(|one| self.retested_contents().contains(one))?;
         self.needs_steps(name, self.stage_index, state, inputs).then_some(content)
@@ -72,10 +82,10 @@ impl Run {
     /// Returns the first available member in `names` for each retested content that has no admitted member left.
     pub(crate) fn find_missing_canaries<'a>(
         &self,
-        names: impl Iterator<Item = &'a String>,
+        names: impl Iterator<Item = &'a MemberName>,
         state: &RolloutState,
         inputs: &Inputs,
-    ) -> Vec<&'a String> {
+    ) -> Vec<&'a MemberName> {
         if !self.is_retesting() {
             return Vec::new();
         }
@@ -99,7 +109,7 @@ impl Run {
         index: usize,
         state: &'a RolloutState,
         inputs: &Inputs,
-    ) -> Vec<(&'a String, ContentId)> {
+    ) -> Vec<(&'a MemberName, ContentId)> {
         let members = state.plan.iter().filter(|name| {
             self.needs_steps(name, index, state, inputs)
                 && inputs.stage_of(self, name, state.members.get(*name)) == index
@@ -126,7 +136,7 @@ impl Run {
     }
 
     /// Makes the stage restart if a relabeled member of its steps gets content that none of them runs.
-    pub(crate) fn unplan_content(&mut self, name: &str, state: &RolloutState, inputs: &Inputs) {
+    pub(crate) fn unplan_content(&mut self, name: &MemberName, state: &RolloutState, inputs: &Inputs) {
         let Some(content) = self.untested_content(name, state, inputs) else { return };
         let mut records = self.admitted.iter().filter_map(|name| state.members.get(name));
         if self.contents.planned.contains(&content)

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crds::{Intent, ReportOutcome, RolloutAssignmentSpec, RolloutAssignmentStatus};
 
 use crate::{
-    Claims, DesiredState, HubInfo, Inputs, Map, MemberInfo, MemberPhase, MemberRecord, Outage, Policies,
+    Claims, DesiredState, HubInfo, Inputs, Map, MemberInfo, MemberName, MemberPhase, MemberRecord, Outage, Policies,
     ReceivedAlerts, RolloutState, Run, Samples, Timestamp, UpdateStatus, VerificationPhase,
 };
 
@@ -24,7 +24,7 @@ pub struct Delivery<'a> {
 
 impl Delivery<'_> {
     fn record(&self) -> Option<&MemberRecord> {
-        self.state.members.get(&self.assignment.member)
+        self.state.members.get(self.assignment.member.as_str())
     }
 
     /// Returns whether sending the assignment can start an update. No other assignment is ever withheld.
@@ -40,7 +40,7 @@ impl Delivery<'_> {
 
     /// Returns whether a policy blocks the update at `now`. Only the labels and annotations of `member` are read.
     pub fn is_blocked(&self, policies: &Policies, member: MemberInfo, now: Timestamp) -> bool {
-        let name = &self.assignment.member;
+        let name = &MemberName::from(&self.assignment.member);
         let Some(run) = self.state.live_runs().rfind(|run| run.has_issued(self.assignment)) else {
             // Nothing waits for the assignments of a superseded run, and its selection is no longer checked.
             let mut selecting = policies.0.iter().filter(|policy| policy.selects(name, &member.labels));
@@ -71,14 +71,14 @@ impl Delivery<'_> {
 
 impl Inputs {
     /// Returns whether a policy blocks an update that the run has assigned and the agent is not known to have started.
-    pub(crate) fn is_withheld(&self, run: &Run, member: &str, record: &MemberRecord) -> bool {
+    pub(crate) fn is_withheld(&self, run: &Run, member: &MemberName, record: &MemberRecord) -> bool {
         matches!(run.phase_of(record), MemberPhase::Applying { .. })
             && self.policy_block(run, member, Some(record)).is_some()
             && self.assignments.get(member).is_some_and(|spec| !has_started(spec, self.reports.get(member), record))
     }
 
     /// Returns whether an update that a policy must measure may have changed the member.
-    pub(crate) fn has_received_update(&self, member: &str, record: &MemberRecord) -> bool {
+    pub(crate) fn has_received_update(&self, member: &MemberName, record: &MemberRecord) -> bool {
         let Some(verification) = &record.verification else { return false };
         let report = self.reports.get(member);
         verification.phase != VerificationPhase::Assigned
@@ -92,7 +92,7 @@ impl Inputs {
     }
 
     /// Returns whether an update that a policy must measure has not reached the member, and cannot reach it now.
-    pub(crate) fn is_undeliverable(&self, state: &RolloutState, member: &str, record: &MemberRecord) -> bool {
+    pub(crate) fn is_undeliverable(&self, state: &RolloutState, member: &MemberName, record: &MemberRecord) -> bool {
         record.is_unverified()
             && !self.has_received_update(member, record)
             && (is_recalled(record)
@@ -102,7 +102,7 @@ impl Inputs {
     }
 
     /// Returns whether a reachable agent keeps retrying an update that a policy now blocks.
-    pub(crate) fn needs_recall(&self, run: &Run, member: &str, record: &MemberRecord) -> bool {
+    pub(crate) fn needs_recall(&self, run: &Run, member: &MemberName, record: &MemberRecord) -> bool {
         self.is_withheld(run, member, record)
             && self.is_reachable(member)
             && self.reports.get(member).is_some_and(is_obstructed)
@@ -110,7 +110,7 @@ impl Inputs {
 
     /// Returns whether the agent applied the run's update just before it was recalled. The member must then be assigned
     /// again, so that it is evaluated.
-    pub(crate) fn missed_recall(&self, run: &Run, member: &str, record: &MemberRecord) -> bool {
+    pub(crate) fn missed_recall(&self, run: &Run, member: &MemberName, record: &MemberRecord) -> bool {
         let was_assigned = record.run == run.id && record.stage.is_some();
         was_assigned
             && self.report(member).is_some_and(|(spec, report)| {

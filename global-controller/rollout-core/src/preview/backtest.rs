@@ -11,9 +11,9 @@ use crate::analysis::{GateEvaluation, MAX_COMPARED};
 use crate::gate::baseline::Discovery;
 use crate::{
     Baseline, Claims, Clock, DesiredState, DueMeasurements, Gate, GateId, HubInfo, Inputs, Map, Measurement,
-    MeasurementRequest, MemberInfo, MemberPhase, MemberRecord, Metric, Pipeline, Reachability, ReceivedAlerts,
-    RolloutState, Run, RunPhase, Sample, SampleKey, Samples, StageProgress, Template, TimeDelta, Timestamp,
-    measurements_due,
+    MeasurementRequest, MemberInfo, MemberMap, MemberName, MemberPhase, MemberRecord, Metric, Pipeline, Reachability,
+    ReceivedAlerts, RolloutName, RolloutState, Run, RunPhase, Sample, SampleKey, Samples, StageName, StageProgress,
+    Template, TimeDelta, Timestamp, measurements_due,
 };
 
 /// The maximum number of members retained beyond the step's wave, which is the maximum size of a control group.
@@ -25,7 +25,7 @@ pub struct GateBacktest {
     /// The run. Its timer is set for each simulation.
     run: Run,
     /// The admitted members, followed by the control group.
-    plan: Arc<Vec<String>>,
+    plan: Arc<Vec<MemberName>>,
     /// Inputs in which all members are reachable.
     inputs: Inputs,
     /// The number of members that the step updates, before truncation.
@@ -52,7 +52,7 @@ impl GateBacktest {
     /// The members up to `end` count as updated, and the first `max_members` of them are measured.
     pub(crate) fn of(
         run: &Run,
-        (members, end): (&[String], usize),
+        (members, end): (&[MemberName], usize),
         max_members: usize,
         inputs: &Inputs,
     ) -> Option<Self> {
@@ -64,7 +64,7 @@ impl GateBacktest {
 
         let wave_end = end.min(max_members);
         let control = members.iter().skip(end).take(MAX_CONTROL_MEMBERS);
-        let members: Vec<String> = members.iter().take(wave_end).chain(control).cloned().collect();
+        let members: Vec<MemberName> = members.iter().take(wave_end).chain(control).cloned().collect();
         let as_reachable = |info: &MemberInfo| MemberInfo {
             binding: crds::Binding::default(),
             mismatch: None,
@@ -76,7 +76,7 @@ impl GateBacktest {
             api_level: info.api_level,
             problem: None,
         };
-        let entry = |name: &String| Some((name.clone(), as_reachable(inputs.members.get(name)?)));
+        let entry = |name: &MemberName| Some((name.clone(), as_reachable(inputs.members.get(name)?)));
         let preflights = inputs.samples.clone();
         let inputs = minimal_inputs(members.iter().filter_map(entry).collect(), inputs);
         // Only the pause itself is simulated, so the run has no other stage.
@@ -145,7 +145,7 @@ impl GateBacktest {
     }
 
     /// Returns the name of the stage. Empty for `canary`.
-    pub fn stage(&self) -> &str {
+    pub fn stage(&self) -> &StageName {
         self.run.stage_name()
     }
 
@@ -240,7 +240,7 @@ impl GateBacktest {
     }
 
     fn simulated_state(&self, started_at: Timestamp) -> RolloutState {
-        let mut state = RolloutState::new("", "");
+        let mut state = RolloutState::new(&RolloutName::default(), "");
         let mut run = self.run.clone();
         let clock = Clock::Running { ends_at: started_at + TimeDelta::from_secs(run.pause_seconds().into()) };
         run.phase = if run.is_past_steps() { RunPhase::Soaking(clock) } else { RunPhase::Pausing(clock) };
@@ -262,7 +262,7 @@ impl GateBacktest {
 }
 
 /// Returns inputs that contain only these members.
-fn minimal_inputs(members: Map<MemberInfo>, inputs: &Inputs) -> Inputs {
+fn minimal_inputs(members: MemberMap<MemberInfo>, inputs: &Inputs) -> Inputs {
     Inputs {
         batch_size: crate::MIN_BATCH_SIZE,
         now: Timestamp::EPOCH,

@@ -6,18 +6,18 @@ use crds::PlanResponse;
 
 use crate::common::format;
 use crate::status::policies::matched_policies;
-use crate::{Inputs, Map, Opening, Run, TimeDelta, Timestamp, WaitingOn};
+use crate::{Inputs, Map, MemberName, Opening, RolloutName, Run, StageName, TimeDelta, Timestamp, WaitingOn};
 
 /// Lists the matching policies, and reports the members that they block now.
-pub(super) fn add_policies(run: &Run, members: &[String], inputs: &Inputs, plan: &mut PlanResponse) {
+pub(super) fn add_policies(run: &Run, members: &[MemberName], inputs: &Inputs, plan: &mut PlanResponse) {
     plan.policies = matched_policies(run, members, inputs).collect();
     let Some(waiting) = WaitingOn::for_policies(run, members, &Map::new(), inputs) else { return };
-    let is_held = |name: &String| inputs.policy_block(run, name, None).is_some_and(|block| block.is_hold());
+    let is_held = |name: &MemberName| inputs.policy_block(run, name, None).is_some_and(|block| block.is_hold());
     let first_step = plan.steps.iter().find(|step| !step.adds.is_empty());
     if !waiting.is_hold() {
-        let status = waiting.status(&plan.name, inputs);
+        let status = waiting.status(&RolloutName::from(&plan.name), inputs);
         plan.notes.push(format!("a run would wait now: {}: {}", status.reason, status.message));
-    } else if first_step.is_some_and(|step| step.adds.iter().all(is_held)) {
+    } else if first_step.is_some_and(|step| step.adds.iter().all(|name| is_held(&name.into()))) {
         waiting.block_start(plan, inputs);
     } else {
         waiting.warn_of_hold(plan, inputs);
@@ -26,8 +26,8 @@ pub(super) fn add_policies(run: &Run, members: &[String], inputs: &Inputs, plan:
 
 /// Sets the earliest start of each step. `offsets` are the seconds from now at which the steps would start without windows.
 pub(super) fn estimate_starts(run: &Run, offsets: &[i64], inputs: &Inputs, plan: &mut PlanResponse) {
-    let has_windows = |name: &String| inputs.policies_for(run, name).any(|policy| !policy.closed.is_empty());
-    if !plan.steps.iter().flat_map(|step| &step.adds).any(has_windows) {
+    let has_windows = |name: &MemberName| inputs.policies_for(run, name).any(|policy| !policy.closed.is_empty());
+    if !plan.steps.iter().flat_map(|step| &step.adds).any(|name| has_windows(&name.into())) {
         return;
     }
     let mut delay = TimeDelta::ZERO;
@@ -35,7 +35,8 @@ pub(super) fn estimate_starts(run: &Run, offsets: &[i64], inputs: &Inputs, plan:
         let reached_at = inputs.now + TimeDelta::from_secs(*offset) + delay;
         // Most members have the same policies.
         let mut openings = BTreeMap::new();
-        for name in step.adds.iter().filter(|name| !inputs.is_cordoned(name)) {
+        let added: Vec<MemberName> = step.adds.iter().map(MemberName::from).collect();
+        for name in added.iter().filter(|name| !inputs.is_cordoned(name)) {
             let policies: Vec<_> = inputs.policies_for(run, name).collect();
             let key: Vec<&String> = policies.iter().map(|policy| &policy.name).collect();
             openings.entry(key).or_insert_with(|| (Opening::of(&policies, reached_at), name));
@@ -54,7 +55,7 @@ pub(super) fn estimate_starts(run: &Run, offsets: &[i64], inputs: &Inputs, plan:
         plan.warnings.push(format!(
             "step {}{} cannot end: no window opens on cluster {name} {limit} (policies: {})",
             step.number,
-            format::in_stage(&step.stage),
+            format::in_stage(&StageName::from(&step.stage)),
             format::list(policies)
         ));
         return;

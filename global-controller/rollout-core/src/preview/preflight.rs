@@ -11,7 +11,10 @@ use crate::analysis::warnings::{describe_preflight, gate_warnings};
 use crate::analysis::{Finding, MAX_COMPARED, Preflight, missing_source};
 use crate::common::format;
 use crate::planning::next_run::{NextRun, build_run};
-use crate::{Baseline, Inputs, Instrumentation, MeasurementRequest, Rollout, RolloutState, Run, Samples, WaitingOn};
+use crate::{
+    Baseline, Inputs, Instrumentation, MeasurementRequest, MemberName, Rollout, RolloutName, RolloutState, Run,
+    Samples, WaitingOn,
+};
 
 /// The maximum number of members that a plan queries. They fit in one batched query.
 const MAX_QUERIED: usize = 100;
@@ -32,7 +35,7 @@ struct StagePreflight {
     /// The number of members to query.
     queried: usize,
     /// The members in update order.
-    members: Vec<String>,
+    members: Vec<MemberName>,
     /// The number of members in the run's first step. 0 for later stages.
     first_step: usize,
     inputs: Inputs,
@@ -56,7 +59,7 @@ impl PlanPreflight {
             Some(StagePreflight {
                 run: run.clone(),
                 queried: MAX_QUERIED / stages.len(),
-                members: steps.iter().flat_map(|step| step.adds.clone()).collect(),
+                members: steps.iter().flat_map(|step| &step.adds).map(MemberName::from).collect(),
                 first_step: std::mem::take(&mut first_step),
                 inputs: inputs.clone(),
             })
@@ -105,11 +108,11 @@ impl StagePreflight {
     }
 
     fn requests(&self) -> Vec<MeasurementRequest> {
-        let state = crate::RolloutState::new("", "");
+        let state = crate::RolloutState::new(&RolloutName::default(), "");
         let Some(preflight) = Preflight::of(&self.run, self.run.stage_index, &state, &self.inputs) else {
             return Vec::new();
         };
-        let can_run = |query: &crate::Query| !matches!(&query.target, crate::QueryTarget::Member(name) if !self.inputs.is_reachable(name));
+        let can_run = |query: &crate::Query| !matches!(&query.target, crate::QueryTarget::Member(name) if !self.inputs.is_reachable(&name.into()));
         let pending = self.members.iter().take(self.queried).filter(|name| preflight.sample(name).is_none());
         let mut requests: Vec<_> = pending.filter_map(|name| preflight.request(name)).collect();
         requests.retain(|request| request.queries.iter().all(can_run));
@@ -156,11 +159,10 @@ impl StagePreflight {
 
     /// Returns each kind of finding, with the position of its first member and its description.
     fn findings(&self, samples: &Samples) -> Vec<(Finding, usize, String)> {
-        let position = |member: &str| self.members.iter().position(|name| name == member);
+        let position = |member: &MemberName| self.members.iter().position(|name| name == member);
         let unresolved = || {
-            let problem = |name: &&str| self.run.find_unresolved(name, None, &self.inputs);
-            let names: Vec<&str> =
-                self.members.iter().map(String::as_str).filter(|name| problem(name).is_some()).collect();
+            let problem = |name: &&MemberName| self.run.find_unresolved(name, None, &self.inputs);
+            let names: Vec<&MemberName> = self.members.iter().filter(|name| problem(name).is_some()).collect();
             let text = format!("on {}: {}", format::named_clusters(&names), problem(names.first()?)?);
             Some((Finding::PlaceholderUnresolved, position(names.first()?)?, text))
         };
@@ -168,9 +170,9 @@ impl StagePreflight {
             let found = samples
                 .iter()
                 .filter(|(key, sample)| key.metric == SERIES && Finding::of(sample.verdict) == Some(finding));
-            let mut found: Vec<_> = found.filter_map(|(key, sample)| Some((key.member.as_deref()?, sample))).collect();
+            let mut found: Vec<_> = found.filter_map(|(key, sample)| Some((key.member.as_ref()?, sample))).collect();
             found.sort_by_key(|(name, _)| position(name));
-            let (names, (first, sample)): (Vec<&str>, _) =
+            let (names, (first, sample)): (Vec<&MemberName>, _) =
                 (found.iter().map(|(name, _)| *name).collect(), found.first()?);
             Some((finding, position(first)?, describe_preflight(&names, sample)))
         };

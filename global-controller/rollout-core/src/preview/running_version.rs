@@ -8,13 +8,13 @@ use crate::analysis::preflight::WINDOW_SECONDS;
 use crate::analysis::request::RequestPurpose;
 use crate::analysis::series::{format_workload, series_name};
 use crate::model::placeholders::QueryScope;
-use crate::{GateId, Inputs, MeasurementRequest, Metric, Rule, Run, SampleKey, Samples, Template};
+use crate::{GateId, Inputs, MeasurementRequest, MemberName, Metric, Rule, Run, SampleKey, Samples, Template};
 
 /// The measurements of one stage's gate on members that are not updated yet.
 pub(super) struct RunningVersion<'a> {
     pub run: &'a Run,
     /// The members to query.
-    pub members: &'a [String],
+    pub members: &'a [MemberName],
     /// The inputs, with the samples of the preflights.
     pub inputs: &'a Inputs,
 }
@@ -52,7 +52,7 @@ impl RunningVersion<'_> {
             .filter(|metric| !metric.rule.any_template(Template::selects_revision))
     }
 
-    fn requests_on(&self, member: &str, metric: &Metric) -> Vec<MeasurementRequest> {
+    fn requests_on(&self, member: &MemberName, metric: &Metric) -> Vec<MeasurementRequest> {
         let gate = GateId::default();
         let scope = QueryScope { rollout: "", member: Some(member), window_seconds: WINDOW_SECONDS, gate: Some(gate) };
         let workloads = self.run.workloads_of(metric, self.run.measured_variant(Some(member), self.inputs));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crds::{AssignedWorkload, Intent, ReportOutcome, Revision};
 
 use crate::model::content::MemberContent;
-use crate::{Inputs, MemberPhase, Rollout, RolloutState, UpdateStatus, select_members};
+use crate::{Inputs, MemberName, MemberPhase, Rollout, RolloutState, UpdateStatus, select_members};
 
 const UNKNOWN: &str = "the hub has no record of what these clusters run, so the whole payload is shown; existing objects would be updated";
 const DRIFTED: &str = "these clusters have drifted; the diff is against what the rollout last applied";
@@ -46,8 +46,8 @@ pub struct Transition {
 }
 
 /// Returns the selected members by their transition.
-pub fn transitions(state: &RolloutState, rollout: &Rollout, inputs: &Inputs) -> BTreeMap<Transition, Vec<String>> {
-    let mut groups: BTreeMap<Transition, Vec<String>> = BTreeMap::new();
+pub fn transitions(state: &RolloutState, rollout: &Rollout, inputs: &Inputs) -> BTreeMap<Transition, Vec<MemberName>> {
+    let mut groups: BTreeMap<Transition, Vec<MemberName>> = BTreeMap::new();
     let Some(payload) = &rollout.payload else { return groups };
     for member in select_members(rollout, &inputs.members).members {
         let content = inputs.resolve_content(&payload.content, &member).ok();
@@ -69,7 +69,7 @@ pub fn transitions(state: &RolloutState, rollout: &Rollout, inputs: &Inputs) -> 
 }
 
 /// Returns the live images of the containers in `workload`.
-fn reported_images(workload: &AssignedWorkload, member: &str, inputs: &Inputs) -> Option<MemberContent> {
+fn reported_images(workload: &AssignedWorkload, member: &MemberName, inputs: &Inputs) -> Option<MemberContent> {
     if let Some(mut images) = inputs.unreached_images(member) {
         images.retain(|container, _| workload.images.contains_key(container));
         return Some(MemberContent::Workload(AssignedWorkload { images, ..workload.clone() }));
@@ -87,7 +87,7 @@ fn reported_images(workload: &AssignedWorkload, member: &str, inputs: &Inputs) -
 }
 
 /// Returns the manifests or fields that the agent has applied, or restored with a rollback.
-fn applied_version(state: &RolloutState, member: &str, inputs: &Inputs) -> Option<ContentVersion> {
+fn applied_version(state: &RolloutState, member: &MemberName, inputs: &Inputs) -> Option<ContentVersion> {
     let (assignment, record) = (inputs.assignments.get(member)?, state.members.get(member)?);
     if assignment.intent == Intent::Apply {
         let report = inputs.reports.get(member)?;

@@ -6,7 +6,9 @@ use super::reports::current_report;
 use crate::common::format;
 use crate::model::stability::{Instability, MAX_POD_FAILURES};
 use crate::target::{Member, MemberTarget};
-use crate::{FailureRules, Inputs, MemberPhase, MemberRecord, Outage, Reachability, Run, RunId, TimeDelta, Timestamp};
+use crate::{
+    FailureRules, Inputs, MemberName, MemberPhase, MemberRecord, Outage, Reachability, Run, RunId, TimeDelta, Timestamp,
+};
 
 /// How long a member's report may take to arrive after its first heartbeat. Equal to the unreachable timeout.
 const REPORT_GRACE: TimeDelta = TimeDelta::from_secs(15);
@@ -195,7 +197,12 @@ fn categorize_unassigned(member: &Member<'_>, run: &Run, phase: MemberPhase) -> 
     }
 }
 
-fn categorize_assigned(name: &str, record: &MemberRecord, run: &Run, inputs: &Inputs) -> (Category, Option<Timestamp>) {
+fn categorize_assigned(
+    name: &MemberName,
+    record: &MemberRecord,
+    run: &Run,
+    inputs: &Inputs,
+) -> (Category, Option<Timestamp>) {
     if matches!(record.phase, MemberPhase::Healthy { .. }) {
         return (Category::Healthy, None);
     }
@@ -290,7 +297,12 @@ pub(crate) fn describe_unhealthy(record: Option<&MemberRecord>, rules: &FailureR
 }
 
 /// Returns the time at which a member fails unless it becomes healthy first, based on its current report.
-pub(crate) fn progress_deadline(run: &Run, name: &str, record: &MemberRecord, inputs: &Inputs) -> Option<Timestamp> {
+pub(crate) fn progress_deadline(
+    run: &Run,
+    name: &MemberName,
+    record: &MemberRecord,
+    inputs: &Inputs,
+) -> Option<Timestamp> {
     let phase = run.phase_of(record);
     let outcome = current_report(run, name, phase, inputs).map(|(_, report)| report.outcome);
     fails_at(run, record, outcome, inputs.leading_since)

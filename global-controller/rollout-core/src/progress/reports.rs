@@ -2,13 +2,13 @@
 
 use crds::{Intent, ReportOutcome, RolloutAssignmentSpec, RolloutAssignmentStatus};
 
-use crate::{Inputs, MemberPhase, Run};
+use crate::{Inputs, MemberName, MemberPhase, Run};
 
 /// A member and the latest report of its agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberProblem {
     /// The member.
-    pub name: String,
+    pub name: MemberName,
     /// The outcome reported for the current assignment, if there is a report yet.
     pub outcome: Option<ReportOutcome>,
     /// The agent's message. May be empty.
@@ -21,7 +21,7 @@ pub struct MemberProblem {
 /// are ignored.
 pub(crate) fn current_report<'a>(
     run: &Run,
-    name: &str,
+    name: &MemberName,
     phase: MemberPhase,
     inputs: &'a Inputs,
 ) -> Option<(&'a RolloutAssignmentSpec, &'a RolloutAssignmentStatus)> {
@@ -47,16 +47,16 @@ pub(crate) fn confirms_applied(assignment: &RolloutAssignmentSpec, report: &Roll
 
 /// Returns the given members with their reports on their rollback assignments.
 pub(crate) fn rollback_problems<'n>(
-    names: impl IntoIterator<Item = &'n String>,
+    names: impl IntoIterator<Item = &'n MemberName>,
     inputs: &Inputs,
 ) -> Vec<MemberProblem> {
-    let to_problem = |name: &String| member_problem(name, rollback_report(name, inputs).map(|(_, report)| report));
+    let to_problem = |name: &MemberName| member_problem(name, rollback_report(name, inputs).map(|(_, report)| report));
     names.into_iter().map(to_problem).collect()
 }
 
-pub(crate) fn member_problem(name: &str, report: Option<&RolloutAssignmentStatus>) -> MemberProblem {
+pub(crate) fn member_problem(name: &MemberName, report: Option<&RolloutAssignmentStatus>) -> MemberProblem {
     MemberProblem {
-        name: name.to_owned(),
+        name: name.clone(),
         outcome: report.map(|report| report.outcome),
         message: report.map(|report| report.message.clone()).unwrap_or_default(),
         cause: report.and_then(|report| report.cause.as_ref()).map(|cause| cause.message.clone()).unwrap_or_default(),
@@ -65,7 +65,7 @@ pub(crate) fn member_problem(name: &str, report: Option<&RolloutAssignmentStatus
 
 /// Returns the member's rollback assignment and its report on it, from any run.
 pub(crate) fn rollback_report<'a>(
-    name: &str,
+    name: &MemberName,
     inputs: &'a Inputs,
 ) -> Option<(&'a RolloutAssignmentSpec, &'a RolloutAssignmentStatus)> {
     inputs.report(name).filter(|(assignment, _)| assignment.intent == Intent::Rollback)

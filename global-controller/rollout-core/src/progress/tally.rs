@@ -9,8 +9,8 @@ use std::sync::Arc;
 use super::category::{Category, Progress, assess_progress, next_observation};
 use super::rollback::{RollbackCategory, assess_rollback};
 use super::upkeep::{Upkeep, assess_upkeep};
-use crate::{Inputs, RolloutState, RunId, Timestamp};
 use crate::target::{Member, Selection};
+use crate::{Inputs, MemberName, RolloutState, RunId, Timestamp};
 
 /// A set of members. A member is in at most one group of each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,9 +28,9 @@ pub(crate) enum Group {
 /// The members of a rollout in their groups. Each group is in plan order, followed by the members outside the plan.
 #[derive(Clone, Debug)]
 pub(crate) struct Tally {
-    plan: Arc<Vec<String>>,
+    plan: Arc<Vec<MemberName>>,
     /// The members outside the plan that have a record, or may have a rejected revision.
-    others: Vec<String>,
+    others: Vec<MemberName>,
     /// The positions of all members, sorted by name.
     by_name: Vec<usize>,
     entries: Vec<Entry>,
@@ -121,7 +121,7 @@ impl Tally {
         tally.index_names();
         let left_with = state.former_members.values().flat_map(|former| former.content.revisions());
         let mut unrecorded = left_with.chain(&state.header.unlocated.revisions);
-        let mut others: BTreeSet<&String> =
+        let mut others: BTreeSet<&MemberName> =
             state.members.keys().filter(|name| tally.position(name).is_none()).collect();
         if unrecorded.any(|revision| state.standing(revision).is_rejected()) {
             others.extend(inputs.members.keys().filter(|name| tally.position(name).is_none()));
@@ -143,17 +143,17 @@ impl Tally {
         self.by_name = by_name;
     }
 
-    fn name(&self, position: usize) -> Option<&String> {
+    fn name(&self, position: usize) -> Option<&MemberName> {
         self.plan.get(position).or_else(|| self.others.get(position - self.plan.len()))
     }
 
-    fn position(&self, name: &str) -> Option<usize> {
-        let found = self.by_name.binary_search_by_key(&Some(name), |position| self.name(*position).map(String::as_str));
+    fn position(&self, name: &MemberName) -> Option<usize> {
+        let found = self.by_name.binary_search_by_key(&Some(name), |position| self.name(*position));
         self.by_name.get(found.ok()?).copied()
     }
 
     /// Examines one member again, after its record or its inputs have changed.
-    pub fn refresh(&mut self, name: &str, state: &RolloutState, inputs: &Inputs) {
+    pub fn refresh(&mut self, name: &MemberName, state: &RolloutState, inputs: &Inputs) {
         if let Some(position) = self.position(name) {
             self.update(position, state, inputs);
         }
@@ -192,12 +192,12 @@ impl Tally {
     }
 
     /// Returns the members of a group.
-    pub fn members(&self, group: Group) -> impl Iterator<Item = &String> {
+    pub fn members(&self, group: Group) -> impl Iterator<Item = &MemberName> {
         self.groups.get(&group).into_iter().flatten().filter_map(|position| self.name(*position))
     }
 
     /// Returns the members of a run in all categories but `Healthy`.
-    pub fn unhealthy_members(&self, run: RunId) -> impl Iterator<Item = (&String, Category)> {
+    pub fn unhealthy_members(&self, run: RunId) -> impl Iterator<Item = (&MemberName, Category)> {
         let mut found = BTreeMap::new();
         for (group, positions) in &self.groups {
             if let Group::Progress(id, category) = *group
@@ -211,7 +211,7 @@ impl Tally {
     }
 
     /// Returns a member's progress, if a run is responsible for it.
-    pub fn progress_of(&self, name: &str) -> Option<Progress> {
+    pub fn progress_of(&self, name: &MemberName) -> Option<Progress> {
         self.entries.get(self.position(name)?)?.progress
     }
 
@@ -226,7 +226,7 @@ impl Tally {
     }
 
     /// Returns the members that must be examined again by `now`.
-    pub fn due_until(&self, now: Timestamp) -> impl Iterator<Item = &String> {
+    pub fn due_until(&self, now: Timestamp) -> impl Iterator<Item = &MemberName> {
         let due = self.due_times.iter().take_while(move |(due, _)| *due <= now);
         due.filter_map(|(_, position)| self.name(*position))
     }

@@ -3,7 +3,7 @@
 use crds::{Intent, OnDrift};
 
 use crate::target::{Member, MemberTarget, Selection};
-use crate::{AssignmentPolicy, Inputs, MemberPhase, MemberRecord, RolloutState, Run, RunPhase};
+use crate::{AssignmentPolicy, Inputs, MemberName, MemberPhase, MemberRecord, RolloutState, Run, RunPhase};
 
 /// How a member's assignment is out of date.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +46,7 @@ pub(super) fn assess_upkeep(member: &Member<'_>, target: MemberTarget<'_>) -> Op
 }
 
 /// Returns whether a member has finished its update to a live revision, and now matches another variant of it.
-fn has_other_variant(name: &str, record: &MemberRecord, state: &RolloutState, inputs: &Inputs) -> bool {
+fn has_other_variant(name: &MemberName, record: &MemberRecord, state: &RolloutState, inputs: &Inputs) -> bool {
     let run = state.live_runs().find(|run| run.id == record.run && !run.payload.variants.is_empty());
     let Some(variant) = run.and_then(|run| inputs.variant_of(&run.payload, name)) else { return false };
     let assigned = inputs.assignments.get(name).filter(|spec| spec.intent == Intent::Apply);
@@ -58,7 +58,7 @@ fn has_other_variant(name: &str, record: &MemberRecord, state: &RolloutState, in
 /// Returns the policy that a member's assignment should have, if it differs from the current one. It changes with the spec,
 /// when the member converges, and when the run ends.
 pub(crate) fn changed_policy(
-    name: &str,
+    name: &MemberName,
     record: &MemberRecord,
     state: &RolloutState,
     inputs: &Inputs,
@@ -87,7 +87,12 @@ pub(crate) fn changed_policy(
 }
 
 /// It is unknown which assignment an unreachable member has received, so its policy is left unchanged.
-fn updating_run<'a>(name: &str, record: &MemberRecord, state: &'a RolloutState, inputs: &Inputs) -> Option<&'a Run> {
+fn updating_run<'a>(
+    name: &MemberName,
+    record: &MemberRecord,
+    state: &'a RolloutState,
+    inputs: &Inputs,
+) -> Option<&'a Run> {
     state.live_runs().find(|run| run.id == record.run && inputs.is_reachable(name))
 }
 

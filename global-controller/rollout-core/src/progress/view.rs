@@ -6,7 +6,7 @@ use super::category::Category;
 use super::reports::{current_report, member_problem, rollback_problems};
 use super::rollback::RollbackCategory;
 use super::tally::{Group, StageCounts, Tally};
-use crate::{ContentId, Inputs, MemberProblem, RollbackCheck, RolloutState, Run, ShortList, Weight};
+use crate::{ContentId, Inputs, MemberName, MemberProblem, RollbackCheck, RolloutState, Run, ShortList, Weight};
 
 /// A rollout's state and inputs, with the tally of its members.
 #[derive(Clone, Copy)]
@@ -35,8 +35,8 @@ impl<'a> RolloutView<'a> {
     }
 
     /// Returns the first members of a group.
-    pub fn names(&self, group: Group) -> ShortList<String> {
-        let first = self.tally.members(group).take(ShortList::<String>::MAX_ITEMS).cloned().collect();
+    pub fn names(&self, group: Group) -> ShortList<MemberName> {
+        let first = self.tally.members(group).take(ShortList::<MemberName>::MAX_ITEMS).cloned().collect();
         ShortList { first, total: self.tally.count(group) }
     }
 
@@ -49,7 +49,7 @@ impl<'a> RolloutView<'a> {
     pub fn rollbacks<'c>(
         &self,
         categories: &'c [RollbackCategory],
-    ) -> impl Iterator<Item = (RollbackCategory, &'a String)> + use<'a, 'c> {
+    ) -> impl Iterator<Item = (RollbackCategory, &'a MemberName)> + use<'a, 'c> {
         let tally = self.tally;
         categories.iter().flat_map(move |one| tally.members(Group::Rollback(*one)).map(move |name| (*one, name)))
     }
@@ -81,12 +81,12 @@ impl<'a> RunView<'a> {
     }
 
     /// Returns the members in a category, in plan order.
-    pub fn members(&self, category: Category) -> impl Iterator<Item = &'a String> + use<'a> {
+    pub fn members(&self, category: Category) -> impl Iterator<Item = &'a MemberName> + use<'a> {
         self.rollout.tally.members(Group::Progress(self.run.id, category))
     }
 
     /// Returns the members of one stage in a category, in plan order.
-    pub fn in_stage(&self, index: usize, category: Category) -> impl Iterator<Item = &'a String> + use<'a> {
+    pub fn in_stage(&self, index: usize, category: Category) -> impl Iterator<Item = &'a MemberName> + use<'a> {
         let tally = self.rollout.tally;
         let has_one_stage = self.run.stages.len() == 1;
         self.members(category).filter(move |name| {
@@ -95,7 +95,7 @@ impl<'a> RunView<'a> {
     }
 
     /// Returns the first members in a category.
-    pub fn names(&self, category: Category) -> ShortList<String> {
+    pub fn names(&self, category: Category) -> ShortList<MemberName> {
         self.rollout.names(Group::Progress(self.run.id, category))
     }
 
@@ -109,7 +109,7 @@ impl<'a> RunView<'a> {
     }
 
     /// Returns whether a later stage than that of a member has passed a pause (rule 83).
-    pub fn is_outweighed(&self, name: &str) -> bool {
+    pub fn is_outweighed(&self, name: &MemberName) -> bool {
         self.rollout.tally.progress_of(name).is_some_and(|progress| self.run.has_later_evidence(progress.stage))
     }
 
@@ -123,7 +123,7 @@ impl<'a> RunView<'a> {
     }
 
     /// Returns a member with its agent's report on its assignment in the run.
-    pub fn problem_of(&self, name: &str) -> MemberProblem {
+    pub fn problem_of(&self, name: &MemberName) -> MemberProblem {
         let phase = self.rollout.state.phase_in(self.run, name);
         member_problem(name, current_report(self.run, name, phase, self.rollout.inputs).map(|(_, report)| report))
     }
@@ -139,14 +139,14 @@ impl<'a> RunView<'a> {
     }
 
     /// Returns the members that have neither reached the revision nor failed.
-    pub fn pending_members(&self) -> Vec<&'a str> {
+    pub fn pending_members(&self) -> Vec<&'a MemberName> {
         let others = self.rollout.tally.unhealthy_members(self.run.id);
         let pending = others.filter(|(name, category)| {
             let phase = self.rollout.state.phase_in(self.run, name);
             let has_failed = matches!(category, Category::RollingBack | Category::RollbackEnded);
             !has_failed && (phase.is_pending() || phase.is_rollback_assigned())
         });
-        pending.map(|(name, _)| name.as_str()).collect()
+        pending.map(|(name, _)| name).collect()
     }
 
     /// Returns the number of healthy members that are evidence for the current step: those of its stage. An

@@ -10,7 +10,9 @@ use crds::{ClusterScopeRolloutStatus, Revision, StagePhase};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Acceptance, Cause, ClusterContent, ContentId, ContentProgress, Coverage, Effect, Failure, FormerMember, Inputs, MemberPhase, Payload, Pipeline, QueryEvidence, Revisions, RolloutState, Run, RunId, RunNumber, RunPhase, Stage, Timestamp,
+    Acceptance, Cause, ClusterContent, ContentId, ContentProgress, Coverage, Effect, Failure, FormerMember, Inputs,
+    MemberName, MemberPhase, Payload, Pipeline, QueryEvidence, Revisions, RolloutState, Run, RunId, RunNumber,
+    RunPhase, Stage, StageName, Timestamp,
 };
 
 /// The limit of `status.checkpoint` in the schema.
@@ -38,10 +40,10 @@ pub(crate) struct Checkpoint {
     pub omitted_members: usize,
     /// See [`crate::Unlocated::deselected`].
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub unlocated_members: BTreeSet<String>,
+    pub unlocated_members: BTreeSet<MemberName>,
     /// The members that have yet to pass the analysis of a policy with the accepted revision.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    unverified: BTreeSet<String>,
+    unverified: BTreeSet<MemberName>,
 }
 
 /// What remains of a run. The fields are those of [`Run`], unless they are described.
@@ -80,7 +82,7 @@ pub(crate) struct SavedRun {
 
 /// The name, the phase and the failures of a stage, whether it has an `approvalBefore`, and whether any approval is pending.
 #[derive(Debug, Serialize, Deserialize)]
-struct SavedStage(String, StagePhase, usize, bool, bool);
+struct SavedStage(StageName, StagePhase, usize, bool, bool);
 
 /// Identifies the stages and steps of a pipeline. Those of a referenced strategy can change under the same hash.
 fn pipeline_version(pipeline: &Pipeline) -> String {
@@ -120,7 +122,7 @@ impl Checkpoint {
     }
 
     /// Returns whether a member may have yet to pass the analysis of a policy with the accepted revision.
-    pub fn is_unverified(&self, name: &str) -> bool {
+    pub fn is_unverified(&self, name: &MemberName) -> bool {
         self.unverified.len() >= MAX_UNVERIFIED || self.unverified.contains(name)
     }
 }
@@ -145,7 +147,7 @@ fn summarize_former_members(state: &RolloutState, inputs: &Inputs) -> (Vec<Forme
 }
 
 /// The status lags, so a member is listed from before it is assigned the revision.
-fn unverified_members(state: &RolloutState, inputs: &Inputs) -> BTreeSet<String> {
+fn unverified_members(state: &RolloutState, inputs: &Inputs) -> BTreeSet<MemberName> {
     let Some(accepted) = state.accepted_run() else { return BTreeSet::new() };
     if inputs.hub.policies.0.iter().all(|policy| policy.analysis.is_none()) {
         return BTreeSet::new();

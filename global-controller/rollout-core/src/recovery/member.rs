@@ -8,7 +8,10 @@ use crds::{
 use super::checkpoint::Checkpoint;
 use crate::progress::reports::proves_health;
 use crate::progress::rollback::convert_to_rollback;
-use crate::{AssignmentPolicy, ClusterContent, ContentId, Inputs, MemberPhase, MemberRecord, RestorePoint, RolloutState, Run, RunId, RunNumber, Timestamp, UpdateStatus};
+use crate::{
+    AssignmentPolicy, ClusterContent, ContentId, Inputs, MemberName, MemberPhase, MemberRecord, RestorePoint,
+    RolloutState, Run, RunId, RunNumber, Timestamp, UpdateStatus,
+};
 
 /// A member as reconstructed from its uploaded assignment.
 #[derive(Clone, Debug, PartialEq)]
@@ -23,7 +26,7 @@ pub(crate) struct AdoptedMember {
 ///
 /// Returns `None` for an assignment that changes the workload but has no previous state, which this controller never writes.
 pub(crate) fn adopt_member(
-    name: &str,
+    name: &MemberName,
     assignment: &RolloutAssignment,
     checkpoint: &Checkpoint,
     state: &RolloutState,
@@ -79,10 +82,10 @@ fn recover_record(
     now: Timestamp,
 ) -> MemberRecord {
     let spec = &assignment.spec;
-    let mut record = MemberRecord::new(run.map_or(RunId::starting_with(RunNumber::new(spec.rollout.run)), |run| run.id));
+    let mut record =
+        MemberRecord::new(run.map_or(RunId::starting_with(RunNumber::new(spec.rollout.run)), |run| run.id));
     record.restore_point = recover_restore_point(assignment);
-    if spec.intent = =
-        Intent::Apply &&spec.on_deadline == OnDeadline::Rollback {
+    if spec.intent == Intent::Apply && spec.on_deadline == OnDeadline::Rollback {
         record.policy.rollback_after = Some(spec.deadline_seconds);
     }
     if matches!(spec.intent, Intent::Apply | Intent::Rollback) {
@@ -99,7 +102,7 @@ fn recover_record(
     record
 }
 
- fn recover_restore_point(assignment: &RolloutAssignment) -> Option<RestorePoint> {
+fn recover_restore_point(assignment: &RolloutAssignment) -> Option<RestorePoint> {
     let spec = &assignment.spec;
     let previous = spec.previous.as_ref()?;
     let mut point = RestorePoint::new(previous.clone(), UpdateStatus::Yes);
@@ -118,7 +121,8 @@ fn recover_record(
         point.containers.extend(changed.map(|(name, _)| name.clone()));
     }
     Some(point)
-}fn recover_phase(assignment: &RolloutAssignment, now: Timestamp) -> MemberPhase {
+}
+fn recover_phase(assignment: &RolloutAssignment, now: Timestamp) -> MemberPhase {
     match assignment.spec.intent {
         Intent::Observe => MemberPhase::Observing,
         Intent::Apply if content_report(assignment).is_some_and(|report| proves_health(&assignment.spec, report)) => {
@@ -166,12 +170,11 @@ fn has_reverted(assignment: &RolloutAssignment) -> bool {
 }
 
 /// Restores what the member runs.
- fn recover_content(record: &mut MemberRecord, spec: &RolloutAssignmentSpec, now: Timestamp) {
-    let running =spec.running_revision.clone();
+fn recover_content(record: &mut MemberRecord, spec: &RolloutAssignmentSpec, now: Timestamp) {
+    let running = spec.running_revision.clone();
     record.content = match spec.intent {
-        Intent::Apply=> ClusterContent::Changing { from: running.clone(), to: spec.revision.clone() },
-        Intent::Observe | Intent::Rollback | Intent::Withdraw => ClusterContent::unconfirmed(
-        &running),
+        Intent::Apply => ClusterContent::Changing { from: running.clone(), to: spec.revision.clone() },
+        Intent::Observe | Intent::Rollback | Intent::Withdraw => ClusterContent::unconfirmed(&running),
     };
     match record.phase {
         MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. } => record.converge(now),

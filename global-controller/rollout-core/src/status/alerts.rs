@@ -19,8 +19,8 @@ use crate::progress::tally::Tally;
 use crate::progress::view::RolloutView;
 use crate::status::reason::{catch_up_hold, degraded_after_success, earlier_reasons, select_reason};
 use crate::{
-    AlertKey, AlertKind, Cause, Inputs, PayloadDescription, RaisedAlert, RolloutState, Run, RunPhase, TimeDelta,
-    Timestamp, WaitingOn,
+    AlertKey, AlertKind, Cause, Inputs, PayloadDescription, RaisedAlert, RolloutName, RolloutState, Run, RunPhase,
+    TimeDelta, Timestamp, WaitingOn,
 };
 
 /// How long a resolved alert continues to be sent. Alertmanager expires its notification log after
@@ -45,7 +45,7 @@ pub struct Alert {
 }
 
 impl AlertKind {
-    fn summary(self, rollout: &str, payload: Option<&PayloadDescription>) -> String {
+    fn summary(self, rollout: &RolloutName, payload: Option<&PayloadDescription>) -> String {
         let event = match self {
             Self::GateFailed => "failed its gate",
             Self::RollingBack => "is rolling back",
@@ -66,7 +66,7 @@ impl AlertKey {
         Self { kind, run, stage: None, step: None, reason: None }
     }
 
-    fn labels(&self, rollout: &str) -> BTreeMap<String, String> {
+    fn labels(&self, rollout: &RolloutName) -> BTreeMap<String, String> {
         let Self { kind, run, stage, step, reason } = self;
         let common_labels = [("alertname", kind.name()), ("rollout", rollout), ("severity", kind.severity().as_str())];
         let mut labels: BTreeMap<String, String> =
@@ -75,7 +75,7 @@ impl AlertKey {
             labels.insert("run".to_owned(), number.to_string());
             labels.insert("revision".to_owned(), revision.to_string());
         }
-        labels.extend(stage.clone().map(|stage| ("stage".to_owned(), stage)));
+        labels.extend(stage.as_ref().map(|stage| ("stage".to_owned(), stage.to_string())));
         labels.extend(step.map(|step| ("step".to_owned(), step.to_string())));
         labels.extend(reason.as_ref().map(|reason| ("reason".to_owned(), reason.to_string())));
         labels
@@ -113,7 +113,7 @@ pub fn alerts(state: &RolloutState, inputs: &Inputs) -> Vec<Alert> {
 
 /// Appends the `explain` command to an alert's text. A long text is shortened in the middle so that the command is
 /// never cut.
-fn format_description(text: &str, rollout: &str) -> String {
+fn format_description(text: &str, rollout: &RolloutName) -> String {
     let hint = format!(". For details, run: kubectl clusterrollout explain {rollout}");
     let max_chars = format::MAX_MESSAGE_CHARS.saturating_sub(hint.chars().count());
     format!("{}{hint}", format::truncate_middle(text.trim_end_matches('.'), max_chars))
@@ -161,7 +161,7 @@ pub(crate) fn firing_alerts(
         // fluctuate.
         if run.phase == RunPhase::AwaitingApproval && !state.header.paused {
             let members = view.of(run).total().assigned;
-            let stage = Some(run.stage_name().to_owned()).filter(|name| !name.is_empty());
+            let stage = Some(run.stage_name().clone()).filter(|name| !name.is_empty());
             let key = AlertKey {
                 stage,
                 step: Some(run.step_number()),

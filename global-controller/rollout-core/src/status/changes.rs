@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use crds::{ActionKind, AppliedChange, Author, ChangeKind, ClusterChange, RunOutcome, truncate_middle};
 
-use crate::{Cause, RolloutState, Run, RunHistoryEntry, RunNumber, Timestamp};
+use crate::{Cause, MemberName, RolloutState, Run, RunHistoryEntry, RunNumber, Timestamp};
 
 /// Adds the author and the context to a change on `member`. `state` is that of the rollout with the change's UID. The
 /// author is unknown if its history no longer has the run.
-pub fn attribute_change(state: &RolloutState, member: &str, applied: AppliedChange) -> ClusterChange {
+pub fn attribute_change(state: &RolloutState, member: &MemberName, applied: AppliedChange) -> ClusterChange {
     let AppliedChange { started_at, updated_at: _, mut kind, uid, run, revision, summary, outcome, message } = applied;
     let started_at = Timestamp::from_millis(started_at);
     let entry =
@@ -24,11 +24,11 @@ pub fn attribute_change(state: &RolloutState, member: &str, applied: AppliedChan
             attribute_update(state, member, entry)
         }
     };
-    let (time, rollout) = (started_at.to_time(), state.header.name.clone());
+    let (time, rollout) = (started_at.to_time(), state.header.name.to_string());
     ClusterChange { time, rollout, uid, run, revision, kind, summary, outcome, message, author, notes }
 }
 
-fn attribute_rollback(state: &RolloutState, member: &str, entry: &RunHistoryEntry) -> (Author, Vec<String>) {
+fn attribute_rollback(state: &RolloutState, member: &MemberName, entry: &RunHistoryEntry) -> (Author, Vec<String>) {
     let requester =
         entry.authors.rolled_back_by.clone().map(Author::User).or_else(|| entry.authors.reverted_by.clone());
     let run = state.runs.iter().find(|run| run.number == entry.number);
@@ -47,7 +47,7 @@ fn attribute_rollback(state: &RolloutState, member: &str, entry: &RunHistoryEntr
     (author, vec![truncate_middle(&cause, AppliedChange::MAX_CHARS)])
 }
 
-fn attribute_update(state: &RolloutState, member: &str, entry: &RunHistoryEntry) -> (Author, Vec<String>) {
+fn attribute_update(state: &RolloutState, member: &MemberName, entry: &RunHistoryEntry) -> (Author, Vec<String>) {
     let authors = &entry.authors;
     let retried_at = state.members.get(member).and_then(|record| record.retried_at);
     // The retry of a catch-up is recorded with a later run.

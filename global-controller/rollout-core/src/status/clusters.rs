@@ -1,5 +1,6 @@
 //! Builds the list of members that need attention, most severe first.
 
+use std::borrow::Borrow;
 use std::collections::BTreeSet;
 
 use crds::{ClusterStatus, ReportOutcome};
@@ -15,7 +16,8 @@ use crate::progress::view::RunView;
 use crate::target::{Member, Selection};
 use crate::waiting::NO_REPORT_YET;
 use crate::{
-    MAX_CLUSTERS_IN_STATUS, MemberPhase, MemberProblem, MemberSelection, Run, ShortList, WaitingOn, select_members,
+    MAX_CLUSTERS_IN_STATUS, MemberName, MemberPhase, MemberProblem, MemberSelection, Run, ShortList, WaitingOn,
+    select_members,
 };
 
 const NO_HEARTBEAT: &str = "No heartbeat received by the current leader yet";
@@ -77,7 +79,7 @@ pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterSt
         list.add(name, "Skipped", &skipped_message(view, name));
     }
     let failed = names_in(view, Category::RollbackEnded);
-    for name in view.failed_members().into_iter().chain(failed.iter().map(String::as_str)) {
+    for name in view.failed_members().into_iter().chain(&failed) {
         list.add(name, "RolledBack", &rolled_back_message(view, name));
     }
     for held in live_runs(view).filter(|view| view.run.is_finished() && view.run.is_catch_up_held()) {
@@ -108,7 +110,7 @@ pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterSt
     add_members_behind(view, &mut list);
     add_members_ahead(view, &mut list);
     for cluster in &mut list.clusters {
-        if let Some(problem) = inputs.problem(&cluster.name) {
+        if let Some(problem) = inputs.problem(&MemberName::from(&cluster.name)) {
             let message = format!("{}. Blocked: {problem}", cluster.message.trim_end_matches('.'));
             cluster.message = format::truncate_middle(&message, MAX_CLUSTER_MESSAGE_CHARS);
         }
@@ -123,20 +125,20 @@ pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterSt
 #[derive(Default)]
 struct ClusterList {
     clusters: Vec<ClusterStatus>,
-    seen: BTreeSet<String>,
+    seen: BTreeSet<MemberName>,
 }
 
 impl ClusterList {
-    fn add(&mut self, name: &str, state: &str, message: &str) {
-        if self.clusters.len() < MAX_CLUSTERS_IN_STATUS && self.seen.insert(name.to_owned()) {
+    fn add(&mut self, name: &MemberName, state: &str, message: &str) {
+        if self.clusters.len() < MAX_CLUSTERS_IN_STATUS && self.seen.insert(name.clone()) {
             let message = format::truncate_middle(message, MAX_CLUSTER_MESSAGE_CHARS);
-            self.clusters.push(ClusterStatus { name: name.to_owned(), state: state.to_owned(), message });
+            self.clusters.push(ClusterStatus { name: name.to_string(), state: state.to_owned(), message });
         }
     }
 
-    fn add_all<T: AsRef<str>>(&mut self, names: &[T], state: &str, message: &str) {
+    fn add_all<T: Borrow<MemberName>>(&mut self, names: &[T], state: &str, message: &str) {
         for name in names {
-            self.add(name.as_ref(), state, message);
+            self.add(name.borrow(), state, message);
         }
     }
 
@@ -160,7 +162,7 @@ fn live_runs<'a>(view: &'a StatusView<'_>) -> impl Iterator<Item = RunView<'a>> 
     view.state().live_runs().rev().map(|run| view.rollout_view.of(run))
 }
 
-fn names_in(view: &StatusView<'_>, category: Category) -> Vec<String> {
+fn names_in(view: &StatusView<'_>, category: Category) -> Vec<MemberName> {
     live_runs(view).flat_map(|run| run.names(category).first).collect()
 }
 
@@ -290,7 +292,7 @@ fn add_members_with_caveats(view: &StatusView<'_>, list: &mut ClusterList) {
             ("Retained", workload.retained.as_ref().map(|retained| &retained.message)),
         ] {
             let Some(text) = text else { continue };
-            match list.clusters.iter_mut().find(|cluster| cluster.name == *name) {
+            match list.clusters.iter_mut().find(|cluster| *name == cluster.name) {
                 Some(cluster) if ["RolledBack", "ConfigUntested", "Excused"].contains(&cluster.state.as_str()) => {
                     let message = format!("{}; {text}", cluster.message.trim_end_matches('.'));
                     cluster.message = format::truncate_middle(&message, MAX_CLUSTER_MESSAGE_CHARS);
@@ -302,7 +304,7 @@ fn add_members_with_caveats(view: &StatusView<'_>, list: &mut ClusterList) {
 }
 
 /// Returns the message for a skipped member. The workload may have been created since, too late for this run.
-fn skipped_message(view: &StatusView<'_>, name: &str) -> String {
+fn skipped_message(view: &StatusView<'_>, name: &MemberName) -> String {
     let report = view.inputs().report(name).map(|(_, report)| report);
     match report {
         Some(report) if report.outcome == ReportOutcome::Observed => {
@@ -315,13 +317,13 @@ fn skipped_message(view: &StatusView<'_>, name: &str) -> String {
 
 /// Returns the message for a healthy member whose update partition keeps old pods. A user set the partition
 /// deliberately, so such members are listed last.
-fn partial_message(view: &StatusView<'_>, name: &str) -> String {
+fn partial_message(view: &StatusView<'_>, name: &MemberName) -> String {
     let reported = view.inputs().report(name).map(|(_, report)| report.message.as_str());
     reported.unwrap_or("Healthy; a partition keeps pods of an older template").to_owned()
 }
 
 /// Returns the message for a member that has rolled back. Members that are still rolling back are already listed.
-fn rolled_back_message(view: &StatusView<'_>, name: &str) -> String {
+fn rolled_back_message(view: &StatusView<'_>, name: &MemberName) -> String {
     let images =
         view.state().members.get(name).and_then(crate::MemberRecord::previous).map(|previous| &previous.images);
     let images: Vec<String> =

@@ -12,7 +12,7 @@ use crate::progress::category::Category;
 use crate::progress::crashes::find_recent_crash;
 use crate::progress::reports::member_problem;
 use crate::status::reason::degraded_after_success;
-use crate::{DesiredState, Effect, MemberPhase, MemberProblem, Rollout, Run, RunPhase, WaitingOn};
+use crate::{DesiredState, Effect, MemberName, MemberPhase, MemberProblem, Rollout, Run, RunPhase, WaitingOn};
 
 /// The maximum number of excluded hooks that the `Accepted` condition names. Typical names then fit in its message.
 const MAX_LISTED_HOOKS: usize = 12;
@@ -79,7 +79,7 @@ fn ready_condition(view: &StatusView<'_>) -> ConditionSummary {
     let Some(latest) = view.latest().filter(|_| view.is_done()) else {
         return condition("Ready", Some(false), "Deleted", "Assignments withdrawn from all clusters");
     };
-    let names = |categories: &[Category]| -> Vec<String> {
+    let names = |categories: &[Category]| -> Vec<MemberName> {
         categories.iter().flat_map(|category| latest.members(*category)).cloned().collect()
     };
     let failed = view.failed_members();

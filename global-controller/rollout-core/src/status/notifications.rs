@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::common::format;
 use crate::{
     AlertKind, Cause, Command, Decision, Event, Failure, PayloadDescription, RaisedAlert, RolloutState, Run, RunNumber,
-    TimeDelta, Timestamp, targets_of,
+    StageName, TimeDelta, Timestamp, targets_of,
 };
 
 /// A hold that returns within this time after it ended is flapping, and is not reported again.
@@ -57,7 +57,7 @@ pub struct RolloutNotification {
     pub run: Option<NotifiedRun>,
     /// The named stage that succeeded or is waiting for approval.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub stage: Option<String>,
+    pub stage: Option<StageName>,
 }
 
 /// The run that a notification is about.
@@ -118,13 +118,14 @@ fn events(decision: &Decision) -> impl DoubleEndedIterator<Item = &Event> {
 
 /// Returns the notifications about one run. `before` is the same run before the decision.
 fn report_progress(before: Option<&Run>, run: &Run, decision: &Decision) -> Vec<RolloutNotification> {
-    let had_succeeded =
-        |name: &str| before.iter().flat_map(|old| &old.stages).any(|stage| stage.name == name && stage.has_succeeded());
+    let had_succeeded = |name: &StageName| {
+        before.iter().flat_map(|old| &old.stages).any(|stage| stage.name == *name && stage.has_succeeded())
+    };
     // The Events are read backward, because a new run can also inherit earlier stages as succeeded.
     let mut completed = run.stages.iter().rev().filter(|stage| stage.has_succeeded() && !had_succeeded(&stage.name));
     let report = |Event { reason, message, .. }: &Event| {
-        let progressed = |event, stage: Option<&str>| RolloutNotification {
-            stage: stage.filter(|name| !name.is_empty()).map(str::to_owned),
+        let progressed = |event, stage: Option<&StageName>| RolloutNotification {
+            stage: stage.filter(|name| !name.is_empty()).cloned(),
             ..RolloutNotification::new(event, reason.as_str(), message, Some(run))
         };
         let failed = |event, reason: &str| {
@@ -135,7 +136,7 @@ fn report_progress(before: Option<&Run>, run: &Run, decision: &Decision) -> Vec<
             Reason::RunStarted => progressed(NotificationEvent::Started, None),
             Reason::ApprovalRequired => progressed(NotificationEvent::ApprovalNeeded, Some(run.stage_name())),
             Reason::StageSucceeded => {
-                progressed(NotificationEvent::StageCompleted, completed.next().map(|stage| stage.name.as_str()))
+                progressed(NotificationEvent::StageCompleted, completed.next().map(|stage| &stage.name))
             }
             Reason::Succeeded | Reason::NothingToDo => progressed(NotificationEvent::Succeeded, None),
             Reason::RolledBack | Reason::RevertCompleted => failed(NotificationEvent::RolledBack, rollback_reason(run)),

@@ -3,7 +3,7 @@
 use crds::MatchedPolicy;
 
 use crate::common::format;
-use crate::{Inputs, Policy, Run};
+use crate::{Inputs, MemberName, Policy, Run};
 
 /// The maximum number of policies in a status, as set by the schema.
 pub(super) const MAX_POLICIES_IN_STATUS: usize = 32;
@@ -13,7 +13,7 @@ const MAX_REQUIREMENTS_CHARS: usize = 512;
 /// Returns the policies that match a run on one of `members`.
 pub(crate) fn matched_policies<'a>(
     run: &'a Run,
-    members: &'a [String],
+    members: &'a [MemberName],
     inputs: &'a Inputs,
 ) -> impl Iterator<Item = MatchedPolicy> {
     let matching = inputs.hub.policies.0.iter().filter(|policy| {

@@ -16,7 +16,7 @@ use crate::planning::next_run::next_run;
 use crate::progress::category::Category;
 use crate::progress::tally::Tally;
 use crate::progress::view::{RolloutView, RunView};
-use crate::{Inputs, MemberPhase, Rollout, RolloutState, Run, ShortList, WaitingOn, select_members};
+use crate::{Inputs, MemberName, MemberPhase, Rollout, RolloutState, Run, ShortList, WaitingOn, select_members};
 
 /// Returns the reason the rollout is waiting, or `None` if it is done.
 pub fn waiting_on(state: &RolloutState, inputs: &Inputs) -> Option<WaitingOn> {
@@ -60,7 +60,7 @@ fn check_done(view: RolloutView<'_>) -> Result<(), WaitingOn> {
     check_caught_up(view.of(run), rollout)
 }
 
-fn check_withdrawn(view: RolloutView<'_>, members: ShortList<String>) -> Result<(), WaitingOn> {
+fn check_withdrawn(view: RolloutView<'_>, members: ShortList<MemberName>) -> Result<(), WaitingOn> {
     rollback_in_progress(view).map_or(Ok(()), Err)?;
     match (members.is_empty(), view.state.header.finalizer_released) {
         (true, true) => Ok(()),
@@ -80,8 +80,8 @@ fn check_caught_up(view: RunView<'_>, rollout: &Rollout) -> Result<(), WaitingOn
         pending.into_iter().partition(|name| inputs.is_blocked_by_cordon(name, state.phase_in(run, name)));
     if !run.is_catch_up_held() && deferred.iter().all(|name| inputs.is_unreachable(name)) {
         return Err(WaitingOn::Deferred {
-            members: deferred.into_iter().map(str::to_owned).collect(),
-            cordoned: cordoned.into_iter().map(str::to_owned).collect(),
+            members: deferred.into_iter().cloned().collect(),
+            cordoned: cordoned.into_iter().cloned().collect(),
             revision: run.revision.clone(),
         });
     }
@@ -108,7 +108,7 @@ fn check_selection(view: RunView<'_>, rollout: &Rollout) -> Result<(), WaitingOn
     }
     check_claims(rollout, inputs)?;
     let selected = select_members(rollout, &inputs.members).members;
-    let planned: BTreeSet<&String> = state.plan.iter().collect();
+    let planned: BTreeSet<&MemberName> = state.plan.iter().collect();
     let has_joiner =
         selected.iter().any(|name| !planned.contains(name) && state.phase_of(name) != MemberPhase::Skipped);
     if has_joiner || view.total().total < planned.len() {
@@ -185,7 +185,7 @@ fn policy_analysis_reason(view: RolloutView<'_>, other: Option<&WaitingOn>) -> O
 fn cluster_mismatch(view: RolloutView<'_>) -> Option<WaitingOn> {
     let latest = view.of(view.state.run()?);
     let names = latest.members(Category::UnreachableAssigned).chain(latest.members(Category::UnreachableUnassigned));
-    let members: ShortList<String> = names.filter(|name| view.inputs.mismatch(name).is_some()).cloned().collect();
+    let members: ShortList<MemberName> = names.filter(|name| view.inputs.mismatch(name).is_some()).cloned().collect();
     let text = view.inputs.mismatch(members.first.first()?)?.to_owned();
     Some(WaitingOn::ClusterMismatch { members, text })
 }

@@ -6,7 +6,7 @@ use crds::{IMPLICIT_STAGE, RolloutStrategySpec};
 
 use super::analysis::{check_analysis, check_ranges};
 use super::{Problems, check_budget, check_concurrency, check_targets};
-use crate::{JsonSize, Pipeline, STAGES_LIMIT, Stage, Step, TemplateReferences, Weight};
+use crate::{JsonSize, MemberName, Pipeline, STAGES_LIMIT, Stage, StageName, Step, TemplateReferences, Weight};
 
 /// The maximum number of stages in the spec.
 const MAX_STAGES: usize = 16;
@@ -43,7 +43,7 @@ pub(super) fn check_pipeline(
     let analysis = written.and_then(|analysis| references.collect(None, analysis, None, problems));
     let substituted = substitute_stages(&strategy.stages, written, &mut references, problems).unwrap_or_default();
     let implicit = Stage {
-        name: IMPLICIT_STAGE.to_owned(),
+        name: IMPLICIT_STAGE.into(),
         targets: BTreeMap::new(),
         selector: None,
         optional: true,
@@ -114,7 +114,7 @@ fn check_canary(canary: &crds::Canary, defaults: Stage, problems: &mut Problems)
     problems.check_count(field, canary.steps.len(), 1..=MAX_STEPS, "must have 1 to 32 steps");
     let steps = check_steps(field, &canary.steps, problems);
     let soak_seconds = check_soak("spec.rolloutStrategy.canary.soakSeconds", canary.soak_seconds, &steps, problems);
-    Stage { name: String::new(), optional: false, steps, soak_seconds, ..defaults }
+    Stage { name: StageName::unnamed(), optional: false, steps, soak_seconds, ..defaults }
 }
 
 fn check_stage(path: &str, spec: &crds::Stage, defaults: &Stage, problems: &mut Problems) -> Stage {
@@ -136,8 +136,8 @@ fn check_stage(path: &str, spec: &crds::Stage, defaults: &Stage, problems: &mut 
         );
     }
     let stage = Stage {
-        name: spec.name.clone(),
-        targets: spec.target_clusters.iter().cloned().zip(0..).collect(),
+        name: StageName::from(&spec.name),
+        targets: spec.target_clusters.iter().map(MemberName::from).zip(0..).collect(),
         selector: spec.cluster_selector.clone(),
         optional: spec.optional,
         soak_seconds: check_soak(&field("soak"), spec.soak.map(|soak| soak.0), &steps, problems),

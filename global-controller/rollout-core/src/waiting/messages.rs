@@ -11,8 +11,8 @@ use super::policy::format_block;
 use super::{NO_REPORT_YET, PayloadDescription, WaitingOn};
 use crate::common::format;
 use crate::{
-    Address, DependencyWait, Finding, MemberProblem, MissingSource, RunNumber, ShortList, SourceKind, TemplateProblem,
-    Timestamp,
+    Address, DependencyWait, Finding, MemberName, MemberProblem, MissingSource, RolloutName, RunNumber, ShortList,
+    SourceKind, StageName, TemplateProblem, Timestamp,
 };
 
 /// The next step for a run that is on hold because members failed. The abort command follows it.
@@ -22,7 +22,7 @@ impl WaitingOn {
     /// Returns the human-readable message, at most 1024 characters long.
     ///
     /// Lists of names are truncated. Suggested commands refer to the rollout named `rollout`.
-    pub fn message(&self, rollout: &str) -> String {
+    pub fn message(&self, rollout: &RolloutName) -> String {
         let text = self.message_with_reports(rollout).unwrap_or_else(|| self.other_message(rollout));
         format::truncate_middle(&text, format::MAX_MESSAGE_CHARS)
     }
@@ -55,7 +55,7 @@ impl WaitingOn {
     }
 
     /// Returns the message for a waiting reason that quotes agent reports, or `None` for other reasons.
-    fn message_with_reports(&self, rollout: &str) -> Option<String> {
+    fn message_with_reports(&self, rollout: &RolloutName) -> Option<String> {
         Some(match self {
             Self::ProgressDeadlineExceeded { members, deadline_seconds } => {
                 format_overdue(members, *deadline_seconds, rollout)
@@ -138,7 +138,7 @@ impl WaitingOn {
         })
     }
 
-    fn other_message(&self, rollout: &str) -> String {
+    fn other_message(&self, rollout: &RolloutName) -> String {
         match self {
             Self::Withdrawal { members } => format!(
                 "Waiting for {} to acknowledge the withdrawal. This does not delay the deletion.",
@@ -228,8 +228,8 @@ impl WaitingOn {
     }
 }
 
-fn format_approval(stage: &str, (step, steps): (usize, usize), members: usize, rollout: &str) -> String {
-    let subject = match (stage, step) {
+fn format_approval(stage: &StageName, (step, steps): (usize, usize), members: usize, rollout: &RolloutName) -> String {
+    let subject = match (stage.as_str(), step) {
         ("", 0) => "to start the first step".to_owned(),
         ("", _) => format!("of step {step} of {steps}"),
         (_, 0) => format!("to start stage {stage}"),
@@ -264,7 +264,7 @@ fn format_dependency(wait: &DependencyWait) -> String {
     }
 }
 
-fn format_gate_hold(hold: crate::GateHold, text: &str, rollout: &str) -> String {
+fn format_gate_hold(hold: crate::GateHold, text: &str, rollout: &RolloutName) -> String {
     let (summary, next_step) = match hold {
         crate::GateHold::TrafficDropped => ("Traffic dropped with the update", "If that is expected"),
         crate::GateHold::SlowerThanBaseline => ("Slower than before the update", "If the revision is not the cause"),
@@ -278,7 +278,7 @@ fn format_gate_hold(hold: crate::GateHold, text: &str, rollout: &str) -> String 
 }
 
 /// Returns the message for a preflight that is running or has failed.
-fn format_preflight(finding: Finding, text: &str, rollout: &str) -> String {
+fn format_preflight(finding: Finding, text: &str, rollout: &RolloutName) -> String {
     match finding {
         Finding::NoRequestMetrics => format!(
             "No request metrics {text}. Check that Prometheus scrapes the workload. If it serves no requests, set spec.analysis.timerOnly: true, or add a query or a Job to spec.analysis.metrics. If this revision adds the metrics, run: kubectl clusterrollout resume {rollout} --reason REASON"
@@ -295,7 +295,7 @@ fn format_preflight(finding: Finding, text: &str, rollout: &str) -> String {
 }
 
 /// Returns the message for members on which a `GitOps` tool would revert the change.
-fn format_managed_by_gitops(members: &ShortList<MemberProblem>, rollout: &str) -> String {
+fn format_managed_by_gitops(members: &ShortList<MemberProblem>, rollout: &RolloutName) -> String {
     let names: Vec<&str> = members.first.iter().map(|member| member.name.as_str()).collect();
     // The suggested configuration is only useful in full and is nearly the same for all members, so quote one report.
     let message = members.first.first().map_or("", |member| member.message.as_str());
@@ -320,7 +320,7 @@ fn format_deadline(count: usize, failure: &str, until: Option<Timestamp>, auto_r
 }
 
 /// Returns the message for a revision that was rolled back in this run or, if `cause` is empty, in an earlier run.
-fn format_quarantined(payload: &PayloadDescription, cause: &str, rollout: &str) -> String {
+fn format_quarantined(payload: &PayloadDescription, cause: &str, rollout: &RolloutName) -> String {
     let (revision, remedy) = (&payload.revision, format_retry_hint(rollout));
     match cause {
         "" => format!("Rolled back in an earlier run. Revision {revision} is quarantined. {remedy}"),
@@ -328,12 +328,16 @@ fn format_quarantined(payload: &PayloadDescription, cause: &str, rollout: &str) 
     }
 }
 
-fn format_retry_hint(rollout: &str) -> String {
+fn format_retry_hint(rollout: &RolloutName) -> String {
     format!("To retry, run: kubectl clusterrollout retry {rollout} --reason REASON")
 }
 
 /// Returns the message for members whose update is deferred, and until when.
-fn format_deferred(unreachable: &ShortList<String>, cordoned: &ShortList<String>, revision: &Revision) -> String {
+fn format_deferred(
+    unreachable: &ShortList<MemberName>,
+    cordoned: &ShortList<MemberName>,
+    revision: &Revision,
+) -> String {
     let mut parts = Vec::new();
     for (names, reason, until) in
         [(unreachable, "unreachable", "reachable again"), (cordoned, "cordoned", "uncordoned")]
@@ -349,7 +353,7 @@ fn format_deferred(unreachable: &ShortList<String>, cordoned: &ShortList<String>
     parts.join(" ")
 }
 
-fn format_rollback_blocked(member: &str, reason: &str, rollout: &str) -> String {
+fn format_rollback_blocked(member: &MemberName, reason: &str, rollout: &RolloutName) -> String {
     format!(
         "Rollback would fail on cluster {member}, which is already updated: {}. No more clusters are updated. Change the spec, or accept the risk by running: kubectl clusterrollout resume {rollout} --reason REASON",
         crds::shorten_message(reason, format::MAX_MESSAGE_CHARS / 2)
@@ -357,7 +361,7 @@ fn format_rollback_blocked(member: &str, reason: &str, rollout: &str) -> String 
 }
 
 /// Returns the message for more unreachable members than `maxUnreachable` allows.
-fn format_members_unreachable(members: &ShortList<String>, allowed: usize) -> String {
+fn format_members_unreachable(members: &ShortList<MemberName>, allowed: usize) -> String {
     let limit = if allowed == 0 { String::new() } else { format!("; maxUnreachable allows {allowed}") };
     format!(
         "Cannot reach {}{limit}. The rollout is on hold until the connection recovers. Check the agent's logs and its connection to the hub. If a cluster has no agent, run kubectl clusterrollout enroll --contexts CONTEXT",
@@ -369,7 +373,7 @@ fn format_members_unreachable(members: &ShortList<String>, allowed: usize) -> St
 fn format_catch_up_held(
     subject: &str,
     (failures, allowed): (usize, usize),
-    members: &ShortList<String>,
+    members: &ShortList<MemberName>,
     pending: usize,
 ) -> String {
     let names = format::list_of(&members.first, members.total);
@@ -470,7 +474,7 @@ fn format_address_not_allowed(address: &Address, allowed: &[String]) -> String {
     )
 }
 
-fn format_policy_analysis(verdict: Option<Verdict>, text: &str, rollout: &str) -> String {
+fn format_policy_analysis(verdict: Option<Verdict>, text: &str, rollout: &RolloutName) -> String {
     match verdict {
         None => format!("Waiting for the analysis of {text}"),
         Some(Verdict::Fail) => format!(
@@ -482,7 +486,7 @@ fn format_policy_analysis(verdict: Option<Verdict>, text: &str, rollout: &str) -
     }
 }
 
-fn format_gate(verdict: Option<Verdict>, text: &str, rollout: &str) -> String {
+fn format_gate(verdict: Option<Verdict>, text: &str, rollout: &RolloutName) -> String {
     match verdict {
         None | Some(Verdict::Pass) => format!("Waiting for more measurements: {text}"),
         Some(Verdict::Fail) => format!(
@@ -501,7 +505,7 @@ fn format_gate(verdict: Option<Verdict>, text: &str, rollout: &str) -> String {
     }
 }
 
-fn format_agent_too_old(members: &ShortList<String>, required_level: i32) -> String {
+fn format_agent_too_old(members: &ShortList<MemberName>, required_level: i32) -> String {
     format!(
         "Agent too old on {}: the revision requires API level {required_level}. Upgrade the agent to continue the run.",
         members.format_clusters()
@@ -509,14 +513,14 @@ fn format_agent_too_old(members: &ShortList<String>, required_level: i32) -> Str
 }
 
 /// Returns the message for a hub that was restored from a backup.
-fn format_hub_restored(evidence: &str, rollout: &str) -> String {
+fn format_hub_restored(evidence: &str, rollout: &RolloutName) -> String {
     format!(
         "Hub restored from an older backup: {evidence}. All rollouts are on hold and no assignments are withdrawn. Aborts and rollbacks still work. Bring the hub up to date, including any missing rollouts. Then run: kubectl clusterrollout accept-hub {rollout} --reason REASON"
     )
 }
 
 /// Returns the message for a rollout that disappeared from the hub.
-fn format_rollout_missing(until: Timestamp, rollout: &str) -> String {
+fn format_rollout_missing(until: Timestamp, rollout: &RolloutName) -> String {
     format!(
         "Rollout {rollout} disappeared from the hub while the controller was not watching. Its clusters keep their assignments until {}, and the rollout then counts as deleted. To end the hold earlier, create the rollout again.",
         format::time(until)
@@ -524,7 +528,11 @@ fn format_rollout_missing(until: Timestamp, rollout: &str) -> String {
 }
 
 /// Returns the message for a run that was recovered after the store was lost or rewound.
-fn format_store_rebuilt(run: Option<&(RunNumber, Revision)>, unknown: &ShortList<String>, rollout: &str) -> String {
+fn format_store_rebuilt(
+    run: Option<&(RunNumber, Revision)>,
+    unknown: &ShortList<MemberName>,
+    rollout: &RolloutName,
+) -> String {
     let recovered = run.map_or_else(
         || "the run".to_owned(),
         |(number, revision)| format!("run {number} (revision {})", revision.short()),
@@ -540,11 +548,11 @@ fn format_store_rebuilt(run: Option<&(RunNumber, Revision)>, unknown: &ShortList
 }
 
 /// Returns the message for members that other rollouts have claimed.
-fn format_conflict(holders: &BTreeMap<String, Vec<String>>) -> String {
+fn format_conflict(holders: &BTreeMap<RolloutName, Vec<MemberName>>) -> String {
     let claims: Vec<String> = holders
         .iter()
         .map(|(rollout, members)| {
-            let first: Vec<&String> = members.iter().take(format::MAX_PROBLEMS).collect();
+            let first: Vec<&MemberName> = members.iter().take(format::MAX_PROBLEMS).collect();
             format!(
                 "rollout {rollout} already manages the same objects on {}",
                 format::named_clusters_of(&first, members.len())
@@ -607,7 +615,7 @@ impl ShortList<MemberProblem> {
     /// Formats the names of members that are rolling back, with a cause for each member that is blocked.
     fn format_rolling_back(&self) -> String {
         self.format_each(|member, max_chars| match member.cause.as_str() {
-            "" => member.name.clone(),
+            "" => member.name.to_string(),
             cause => format!("{} ({})", member.name, crds::shorten_message(cause, max_chars)),
         })
     }
@@ -622,7 +630,7 @@ impl ShortList<MemberProblem> {
     }
 }
 
-impl ShortList<String> {
+impl ShortList<MemberName> {
     /// Formats the members as "cluster m1" or "14 clusters (a, b and 12 more)".
     pub(super) fn format_clusters(&self) -> String {
         format::named_clusters_of(&self.first, self.total)
@@ -670,7 +678,7 @@ impl MemberProblem {
 }
 
 /// Formats the message for members that did not become healthy and are not rolled back automatically.
-fn format_overdue(members: &ShortList<MemberProblem>, deadline_seconds: i64, rollout: &str) -> String {
+fn format_overdue(members: &ShortList<MemberProblem>, deadline_seconds: i64, rollout: &RolloutName) -> String {
     let all_report = |outcome| members.first.iter().all(|member| member.outcome == Some(outcome));
     let (subject, reports) = (members.subject(), members.format_reports());
     if all_report(ReportOutcome::HookFailed) {

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use super::WaitingOn;
 use crate::common::format;
-use crate::{Inputs, Map, MemberRecord, Opening, PolicyBlock, Run, ShortList};
+use crate::{Inputs, MemberMap, MemberName, MemberRecord, Opening, PolicyBlock, Run, ShortList};
 
 impl WaitingOn {
     /// Returns the most relevant reason why policies block some of these members: a hold, or else a freeze, or else the
     /// window that opens first.
     pub(crate) fn for_policies<'a>(
         run: &Run,
-        names: impl IntoIterator<Item = &'a String>,
-        records: &Map<MemberRecord>,
+        names: impl IntoIterator<Item = &'a MemberName>,
+        records: &MemberMap<MemberRecord>,
         inputs: &Inputs,
     ) -> Option<Self> {
         // Most members have the same policies.
@@ -31,7 +31,7 @@ impl WaitingOn {
             waits.push((name, (rank, block)));
         }
         let first = waits.iter().map(|(_, wait)| wait).min_by_key(|(rank, _)| *rank)?;
-        let members = waits.iter().filter(|(_, wait)| wait == first).map(|(name, _)| String::clone(name)).collect();
+        let members = waits.iter().filter(|(_, wait)| wait == first).map(|(name, _)| MemberName::clone(name)).collect();
         let (rank, block) = first.clone();
         let period = if let PolicyBlock::Closed(policy) = &block { policy.period_at(inputs.now) } else { None };
         let description = period.map(|period| period.description.clone()).unwrap_or_default();
@@ -41,7 +41,7 @@ impl WaitingOn {
 
 /// Returns the message of [`WaitingOn::Policy`].
 pub(super) fn format_block(
-    members: &ShortList<String>,
+    members: &ShortList<MemberName>,
     block: &PolicyBlock,
     description: &str,
     opening: Opening,

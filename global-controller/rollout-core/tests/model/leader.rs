@@ -213,7 +213,7 @@ fn recreate(fleet: &Fleet, state: &mut State) {
         claims.retained = rollout_core::RetainedStates::default();
     }
     (state.deleting, state.accepted_earlier) = (false, fleet.accepted_tag(&state.committed.state));
-    let new = RolloutState::new("checkout", &fleet.rollouts[state.requested].uid);
+    let new = RolloutState::new(&"checkout".into(), &fleet.rollouts[state.requested].uid);
     state.committed = Shared::<StoreContents>::from_value(StoreContents { state: new, assignments: [].into(), claims });
 }
 

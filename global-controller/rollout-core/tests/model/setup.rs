@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Mutex};
 
 use crds::{ClusterScopeRollout, OnNewRevision, RolloutAssignmentSpec, images_hash};
-use rollout_core::{Rollout, RolloutState, TimeDelta, Timestamp, validate};
+use rollout_core::{MemberName, Rollout, RolloutState, TimeDelta, Timestamp, validate};
 
 use super::leader::Evaluation;
 use super::spec::Spec;
@@ -105,7 +105,7 @@ pub enum Bug {
 pub struct Fleet {
     pub setup: Setup,
     pub bug: Option<Bug>,
-    pub names: Vec<String>,
+    pub names: Vec<MemberName>,
     /// The validated rollouts that users request.
     pub rollouts: Vec<Arc<Rollout>>,
     hashes: BTreeMap<String, Tag>,
@@ -119,7 +119,7 @@ pub struct Fleet {
 
 impl Fleet {
     pub fn new(setup: Setup, bug: Option<Bug>) -> Self {
-        let names: Vec<String> = (1..=setup.members).map(|number| format!("m{number}")).collect();
+        let names: Vec<MemberName> = (1..=setup.members).map(|number| format!("m{number}").into()).collect();
         let rollouts = (0..setup.images.len()).map(|index| Arc::new(rollout(&setup, bug, &names, index))).collect();
         let initial = (0..setup.members).map(initial_tag);
         let tags = initial.chain(setup.images.iter().copied());
@@ -182,8 +182,8 @@ pub fn tag_of_assignment(spec: &RolloutAssignmentSpec) -> Tag {
     tag_of(spec.images())
 }
 
-fn rollout(setup: &Setup, bug: Option<Bug>, names: &[String], index: usize) -> Rollout {
-    let targets: Vec<&str> = names.iter().map(String::as_str).collect();
+fn rollout(setup: &Setup, bug: Option<Bug>, names: &[MemberName], index: usize) -> Rollout {
+    let targets: Vec<&str> = names.iter().map(MemberName::as_str).collect();
     let pause = UNIT.as_secs() * i64::from(PAUSE_UNITS);
     let mut spec = Spec::new(&targets, &format!("[{{setWeight: {}, pause: {pause}}}]", setup.weight));
     spec.image = Some(setup.images[index].to_string());

@@ -14,8 +14,8 @@ use std::sync::Arc;
 
 use crds::{Intent, ReportOutcome, Revision, RolloutAssignment, RunOutcome};
 use rollout_core::{
-    Claims, Clock, Decision, Map, MemberPhase, MemberRecord, Outage, Reachability, RolloutState, RunHistoryEntry,
-    RunPhase, Timestamp,
+    Claims, Clock, Decision, MemberMap, MemberName, MemberPhase, MemberRecord, Outage, Reachability, RolloutState,
+    RunHistoryEntry, RunPhase, Timestamp,
 };
 use serde::Serialize;
 
@@ -106,7 +106,7 @@ pub struct State {
 pub struct StoreContents {
     pub state: RolloutState,
     /// The committed assignments, with fence zero.
-    pub assignments: BTreeMap<String, RolloutAssignment>,
+    pub assignments: BTreeMap<MemberName, RolloutAssignment>,
     pub claims: Claims,
 }
 
@@ -415,8 +415,8 @@ fn update_timestamps(record: &mut MemberRecord, change: fn(Timestamp) -> Timesta
     record.ready_since = record.ready_since.map(change);
 }
 
-pub fn update_members(members: &mut Map<MemberRecord>, change: impl Fn(&mut MemberRecord)) {
-    let changed = |(name, record): (&String, &MemberRecord)| {
+pub fn update_members(members: &mut MemberMap<MemberRecord>, change: impl Fn(&mut MemberRecord)) {
+    let changed = |(name, record): (&MemberName, &MemberRecord)| {
         let mut record = record.clone();
         change(&mut record);
         (name.clone(), record)

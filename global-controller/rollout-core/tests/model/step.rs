@@ -60,7 +60,7 @@ impl Model for Fleet {
 
     fn init_states(&self) -> Vec<State> {
         let committed = StoreContents {
-            state: RolloutState::new("checkout", "11e8-b0a7"),
+            state: RolloutState::new(&"checkout".into(), "11e8-b0a7"),
             assignments: [].into(),
             claims: Claims::default(),
         };

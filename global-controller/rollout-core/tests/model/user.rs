@@ -56,7 +56,7 @@ pub fn action_info(fleet: &Fleet, state: &State) -> Option<ActionInfo> {
         (ActionKind::Rollback, "")
     };
     let spec = RolloutActionSpec {
-        rollout: ActionTarget { name: header.name.clone(), uid: header.uid.clone() },
+        rollout: ActionTarget { name: header.name.to_string(), uid: header.uid.clone() },
         run: run.get(),
         stage: stage.to_owned(),
         step: 0,

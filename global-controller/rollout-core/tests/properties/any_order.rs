@@ -320,16 +320,16 @@ impl Scenario {
             Event::ReconcileWithLostReport(member) => self.reconcile_with_lost_report(name(member)),
             Event::Report(member, outcome) => {
                 let member = name(member);
-                if sim.assignments.contains_key(&member) {
+                if sim.assignments.contains_key(member.as_str()) {
                     self.exempt.insert(member.clone());
                     sim.send_report(&member, outcome);
                 }
             }
             Event::RedeliverReport(member) => {
                 if let Some(report) =
-                    self.previous_reports.get(&name(member)).filter(|_| sim.reports.contains_key(&name(member)))
+                    self.previous_reports.get(&name(member)).filter(|_| sim.reports.contains_key(name(member).as_str()))
                 {
-                    sim.reports.insert(name(member), report.clone());
+                    sim.reports.insert(name(member).into(), report.clone());
                 }
             }
             Event::ReconcileAll => {
@@ -343,15 +343,19 @@ impl Scenario {
                 self.set_image(&name(member), &tag);
             }
             Event::ApplyByHand(member) => {
-                if let Some(tag) = sim.spec.image.clone().filter(|_| !sim.assignments.contains_key(&name(member))) {
+                if let Some(tag) =
+                    sim.spec.image.clone().filter(|_| !sim.assignments.contains_key(name(member).as_str()))
+                {
                     self.set_image(&name(member), &tag);
                 }
             }
             Event::Recreate => self.recreate(),
             Event::DeleteWorkload(member) => {
                 let member = name(member);
-                let assigned =
-                    sim.assignments.get(&member).is_some_and(|assigned| assigned.spec.intent != Intent::Observe);
+                let assigned = sim
+                    .assignments
+                    .get(member.as_str())
+                    .is_some_and(|assigned| assigned.spec.intent != Intent::Observe);
                 if let Some(agent) = sim.agents.get_mut(&member).filter(|_| !assigned) {
                     agent.live_images = None;
                     self.exempt.insert(member);
@@ -423,11 +427,11 @@ impl Scenario {
     }
 
     fn reconcile_with_lost_report(&mut self, member: String) {
-        let before = self.sim.reports.get(&member).cloned();
+        let before = self.sim.reports.get(member.as_str()).cloned();
         self.reconcile_agent(&member);
         match before {
-            Some(report) => self.sim.reports.insert(member, report),
-            None => drop(self.sim.reports.remove(&member)),
+            Some(report) => self.sim.reports.insert(member.into(), report),
+            None => drop(self.sim.reports.remove(member.as_str())),
         }
     }
 
@@ -475,13 +479,13 @@ impl Scenario {
         }
         let sim = &self.sim;
         self.original.retain(|member, original| {
-            let is_settled = before.members.get(member).is_some_and(|record| {
+            let is_settled = before.members.get(member.as_str()).is_some_and(|record| {
                 record.run.first_number() <= before.header.settled_run
                     && !matches!(record.phase, MemberPhase::Applying { .. })
             });
             let agent = &sim.agents[member];
             let is_left = !agent.is_changed_by_hand() && agent.live_images.as_ref() != Some(original);
-            is_left && !is_settled && sim.members.contains_key(member)
+            is_left && !is_settled && sim.members.contains_key(member.as_str())
         });
         self.previous_reports.clear();
     }
@@ -541,7 +545,7 @@ impl Scenario {
             // target.
             let records = &self.sim.state.members;
             let still_pending = |member: &String| {
-                records.get(member).is_some_and(|record| {
+                records.get(member.as_str()).is_some_and(|record| {
                     record.phase.has_pending_rollback() || matches!(record.phase, MemberPhase::Applying { .. })
                 })
             };
@@ -549,7 +553,7 @@ impl Scenario {
                 self.before_success.clone_from(&self.original);
                 self.before_success.retain(|member, _| {
                     !self.exempt.contains(member)
-                        && matches!(self.sim.state.phase_of(member), MemberPhase::Healthy { .. })
+                        && matches!(self.sim.state.phase_of(&member.into()), MemberPhase::Healthy { .. })
                 });
             }
             self.original.retain(|member, _| still_pending(member));
@@ -565,7 +569,7 @@ impl Scenario {
         let header = &self.sim.state.header;
         let records = &self.sim.state.members;
         self.original.retain(|member, _| {
-            let caught_up = records.get(member).is_some_and(|record| {
+            let caught_up = records.get(member.as_str()).is_some_and(|record| {
                 let is_settled = record.run.first_number() <= header.settled_run
                     && record.content.revision() == self.sim.state.accepted_revision();
                 (is_settled && matches!(record.phase, MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. }))
@@ -599,9 +603,9 @@ impl Scenario {
     fn check_rollbacks(&self) {
         let rolled_back = self.sim.status.phase == Some(crds::Phase::RolledBack);
         for (member, original) in self.original.iter().filter(|(member, _)| !self.exempt.contains(*member)) {
-            let Some(assignment) = self.sim.assignments.get(member) else { continue };
+            let Some(assignment) = self.sim.assignments.get(member.as_str()) else { continue };
             let spec = &assignment.spec;
-            let catching_up = self.sim.state.members[member].revision == self.sim.status.accepted_revision;
+            let catching_up = self.sim.state.members[member.as_str()].revision == self.sim.status.accepted_revision;
             assert!(
                 !rolled_back || catching_up || spec.intent == Intent::Rollback,
                 "{member} was updated but not rolled back"
@@ -634,9 +638,9 @@ impl Scenario {
         // the member's current images were set before or after it.
         let updated = self.sim.state.members.iter().filter(|(_, record)| record.updated() == UpdateStatus::Yes);
         self.exempt
-            .extend(updated.map(|(member, _)| member.clone()).filter(|member| !self.original.contains_key(member)));
+            .extend(updated.map(|(member, _)| member.to_string()).filter(|member| !self.original.contains_key(member)));
         for (member, original) in &self.original {
-            let Some(record) = self.sim.state.members.get(member) else { continue };
+            let Some(record) = self.sim.state.members.get(member.as_str()) else { continue };
             let in_current_run =
                 record.run.first_number() > self.sim.state.header.settled_run && record.updated() == UpdateStatus::Yes;
             if in_current_run && !self.exempt.contains(member) {
@@ -709,7 +713,7 @@ fn assert_succeeded(sim: &Simulation) {
     assert_eq!(sim.reason(), "done", "waiting for {:?}", sim.waiting_on());
     let expected = images(sim.spec.image.as_ref().unwrap());
     for member in sim.state.plan.iter() {
-        assert_eq!(sim.agents[member].live_images.as_ref(), Some(&expected), "{member} runs the wrong image");
+        assert_eq!(sim.agents[member.as_str()].live_images.as_ref(), Some(&expected), "{member} runs the wrong image");
     }
     let status = sim.summary().status;
     assert_eq!(status.phase, Some(crds::Phase::Succeeded));
@@ -862,7 +866,7 @@ proptest! {
             scenario.pass_deadlines();
             // The new leader's grace period also ends. Members queued behind unreachable ones have their own deadlines.
             for member in scenario.sim.member_names() {
-                if scenario.sim.members[&member].reachable == Reachability::Unknown {
+                if scenario.sim.members[member.as_str()].reachable == Reachability::Unknown {
                     scenario.sim.set_unreachable(&member);
                 }
             }

@@ -132,7 +132,7 @@ impl Scenario {
     fn check(&self, decision: &Decision) {
         for command in &decision.commands {
             let Command::Assign { member, spec } = command else { continue };
-            let current = self.sim.agents[member].assignment.as_ref().map(|assignment| &assignment.spec);
+            let current = self.sim.agents[member.as_str()].assignment.as_ref().map(|assignment| &assignment.spec);
             let repeated = current.is_some_and(|current| {
                 current.intent == spec.intent && current.revision == spec.revision && current.workload == spec.workload
             });

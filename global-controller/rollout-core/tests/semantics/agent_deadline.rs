@@ -124,7 +124,7 @@ fn report_progress(sim: &mut Simulation, counters: impl IntoIterator<Item = i32>
     for counter in counters {
         sim.send_report("m1", ReportOutcome::Progressing);
         let report = crds::RolloutAssignmentStatus { progress: counter, ..sim.reports["m1"].clone() };
-        sim.reports.insert("m1".to_owned(), report);
+        sim.reports.insert("m1".into(), report);
         sim.decide();
         sim.now += secs(20);
         sim.decide();

@@ -47,7 +47,7 @@ fn rule_29_alert_on_updated_member_rolls_back_the_fleet() {
     sim.settle();
     assert_eq!(sim.phase(), Phase::RolledBack);
     for member in ["m1", "m2"] {
-        assert!(matches!(sim.state.phase_of(member), MemberPhase::RolledBack { .. }), "{member}");
+        assert!(matches!(sim.state.phase_of(&member.into()), MemberPhase::RolledBack { .. }), "{member}");
     }
     let firing: Vec<_> = sim
         .alerts()

@@ -30,7 +30,7 @@ fn change_on(sim: &Simulation, member: &str) -> ClusterChange {
     let spec = &inputs.assignments[member];
     let kind = if spec.intent == Intent::Rollback { ChangeKind::Rollback } else { ChangeKind::Update };
     log.push(spec, kind, "", inputs.now.as_millis());
-    attribute_change(&sim.state, member, log.entries.remove(0))
+    attribute_change(&sim.state, &member.into(), log.entries.remove(0))
 }
 
 #[track_caller]

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{Phase, ReportOutcome};
 use rollout_core::{
-    Claim, ClaimTable, Contender, DesiredState, Inputs, Map, MemberInfo, Payload, Reachability, Rollout, Timestamp,
-    claim_of, decide, reserved_by_older, targets,
+    Claim, ClaimTable, Contender, DesiredState, Inputs, MemberInfo, MemberMap, MemberName, Payload, Reachability,
+    Rollout, Timestamp, claim_of, decide, reserved_by_older, targets,
 };
 use serde_json::json;
 
@@ -67,7 +67,8 @@ fn rule_07_rollout_that_cannot_start_claims_nothing() {
 fn rule_07_younger_unstarted_rollout_yields_claims_to_the_older() {
     let mut sim = Simulation::with_fleet(60, Spec::selecting("[{setWeight: 100}]"));
     let ours = sim.rollout().unwrap().clone();
-    sim.claims.held.claim(&sim.member_names()[..40], &targets(&ours), &claim_of(&ours));
+    let members: Vec<MemberName> = sim.member_names().iter().map(MemberName::from).collect();
+    sim.claims.held.claim(&members[..40], &targets(&ours), &claim_of(&ours));
     sim.add_pending_claim("older", "m60");
     assert_eq!(sim.decide_claims().len(), 40);
     assert_eq!((sim.claimed_members().len(), sim.reason()), (0, "Conflicted"));
@@ -221,7 +222,7 @@ fn rule_07_claims_cost_objects_plus_members() {
 
 // Pending claims of other rollouts that have not started.
 
-fn fleet(names: &[&str]) -> Map<MemberInfo> {
+fn fleet(names: &[&str]) -> MemberMap<MemberInfo> {
     let reachable = Reachability::Reachable;
     let facts = || MemberInfo {
         binding: crds::Binding::default(),
@@ -234,22 +235,17 @@ fn fleet(names: &[&str]) -> Map<MemberInfo> {
         api_level: crds::AGENT_API_LEVEL,
         problem: None,
     };
-    names.iter().map(|name| ((*name).to_owned(), facts())).collect()
+    names.iter().map(|name| ((*name).into(), facts())).collect()
 }
 
 fn rollout(name: &str, created_at: i64, targets: &[&str]) -> Rollout {
     let valid = Spec::new(targets, "[{setWeight: 100}]").validate().unwrap();
-    Rollout {
-        name: name.to_owned(),
-        uid: format!("uid-{name}"),
-        created_at: Timestamp::from_millis(created_at),
-        ..valid
-    }
+    Rollout { name: name.into(), uid: format!("uid-{name}"), created_at: Timestamp::from_millis(created_at), ..valid }
 }
 
 fn held_by(claim: &Claim, member: &str) -> ClaimTable {
     let target = targets(&rollout("any", 0, &["m1"])).remove(0);
-    [(member.to_owned(), [(target, claim.clone())].into_iter().collect())].into_iter().collect()
+    [(member.into(), [(target, claim.clone())].into_iter().collect())].into_iter().collect()
 }
 
 /// Returns the members that older rollouts are about to claim, each with the name of that rollout.
@@ -279,7 +275,7 @@ fn rule_07_older_rollout_that_cannot_get_all_claims_blocks_no_other() {
     let older = rollout("older", 1, &["m1", "m2"]);
     let started = rollout("started", 50, &["m2"]);
     assert_eq!(pending_claims(&[(&older, false), (&started, true)], &held_by(&claim_of(&started), "m2")), [""; 0]);
-    let deleted = Claim { uid: "gone".to_owned(), rollout: "gone".to_owned(), created_at: Timestamp::from_millis(60) };
+    let deleted = Claim { uid: "gone".to_owned(), rollout: "gone".into(), created_at: Timestamp::from_millis(60) };
     assert_eq!(
         pending_claims(&[(&older, false)], &held_by(&deleted, "m2")),
         [""; 0],

@@ -36,12 +36,12 @@ fn settle_without_proxy(sim: &mut Simulation, member: &str) {
         sim.decide();
         sim.publish_outcomes();
         for name in sim.member_names() {
-            let Some(assignment) = sim.assignments.get(&name) else { continue };
+            let Some(assignment) = sim.assignments.get(name.as_str()) else { continue };
             let needs_proxy =
                 assignment.spec.intent == Intent::Observe && assignment.spec.images().contains_key("proxy");
             if needs_proxy && name == member {
                 sim.send_report(&name, ReportOutcome::Observed);
-                sim.reports.get_mut(&name).unwrap().outcome = ReportOutcome::WorkloadMissing;
+                sim.reports.get_mut(name.as_str()).unwrap().outcome = ReportOutcome::WorkloadMissing;
             } else {
                 sim.reconcile_agent(&name);
             }

@@ -222,7 +222,7 @@ fn members_updated_by_an_earlier_run_are_not_in_the_control_group() {
     let mut sim = with_control_group();
     sim.edit(|spec| "[{setWeight: 75, pause: 120}]".clone_into(&mut spec.steps));
     sim.run_for(20);
-    assert!(matches!(sim.state.phase_of("m3"), MemberPhase::Healthy { .. }));
+    assert!(matches!(sim.state.phase_of(&"m3".into()), MemberPhase::Healthy { .. }));
     sim.edit(|spec| {
         "[{setWeight: 50, pause: 120}]".clone_into(&mut spec.steps);
         spec.image = Some("v3".to_owned());

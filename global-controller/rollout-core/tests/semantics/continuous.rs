@@ -24,8 +24,8 @@ fn mid_wave(analysis: &str) -> Simulation {
     let mut sim = fixture(analysis);
     sim.agents.get_mut("m2").unwrap().never_healthy = true;
     sim.settle();
-    assert!(matches!(sim.state.phase_of("m1"), MemberPhase::Healthy { .. }));
-    assert!(matches!(sim.state.phase_of("m2"), MemberPhase::Applying { .. }));
+    assert!(matches!(sim.state.phase_of(&"m1".into()), MemberPhase::Healthy { .. }));
+    assert!(matches!(sim.state.phase_of(&"m2".into()), MemberPhase::Applying { .. }));
     sim
 }
 

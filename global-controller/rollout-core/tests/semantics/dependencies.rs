@@ -2,7 +2,7 @@
 
 use crds::ActionKind::{Expedite, Rollback};
 use crds::{Phase, Revision};
-use rollout_core::DependencyInfo;
+use rollout_core::{DependencyInfo, RolloutName};
 
 use crate::simulation::Simulation;
 use crate::simulation::stages::staged;
@@ -24,7 +24,7 @@ fn set_ledger(sim: &mut Simulation, spec: (&str, i64), accepted: (&str, i64)) {
         accepted_generation: accepted.1,
         ..DependencyInfo::default()
     };
-    sim.hub.dependencies.rollouts.insert("ledger".to_owned(), info);
+    sim.hub.dependencies.rollouts.insert("ledger".into(), info);
     sim.settle();
 }
 
@@ -77,7 +77,7 @@ fn rule_60_failed_missing_and_cyclic_dependencies_hold() {
     assert_holds("DependencyFailed", quarantine_ledger);
     assert_holds("DependencyMissing", |sim| sim.hub.dependencies.rollouts.clear());
     assert_holds("DependencyCycle", |sim| {
-        sim.hub.dependencies.cycle = ["checkout", "ledger", "checkout"].map(str::to_owned).to_vec();
+        sim.hub.dependencies.cycle = ["checkout", "ledger", "checkout"].map(RolloutName::from).to_vec();
     });
 }
 

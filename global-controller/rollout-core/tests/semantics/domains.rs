@@ -1,7 +1,7 @@
 //! Rule 7 with `order`: priorities and failure domains.
 
 use crds::ReportOutcome;
-use rollout_core::select_members;
+use rollout_core::{MemberName, select_members};
 
 use crate::simulation::{Simulation, Spec};
 
@@ -22,7 +22,7 @@ fn fleet(rollout_order: &str, steps: &str, members: &[&str]) -> Simulation {
     sim
 }
 
-fn planned(rollout_order: &str, members: &[&str]) -> Vec<String> {
+fn planned(rollout_order: &str, members: &[&str]) -> Vec<MemberName> {
     let sim = fleet(rollout_order, "[{setWeight: 10}]", members);
     select_members(sim.rollout().unwrap(), &sim.inputs().members).members
 }

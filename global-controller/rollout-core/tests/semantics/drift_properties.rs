@@ -60,7 +60,7 @@ fn apply_event(sim: &mut Simulation, event: Event) {
         Event::ReconcileAll => drop(sim.reconcile_agents()),
         Event::Reconcile(member) => drop(sim.reconcile_agent(&name(member))),
         Event::Report(member, outcome) => {
-            if sim.assignments.contains_key(&name(member)) {
+            if sim.assignments.contains_key(name(member).as_str()) {
                 sim.send_report(&name(member), outcome);
             }
         }

@@ -58,7 +58,7 @@ fn on_hub(members: usize) -> Simulation {
     let workload = revision("v2").replace("name: checkout", name);
     let mut sim = fleet(members, &workload);
     let facts = sim.members["m01"].clone();
-    sim.hub.member = Some(HubMember { name: "hub".to_owned(), info: facts });
+    sim.hub.member = Some(HubMember { name: "hub".into(), info: facts });
     for name in sim.members.clone().keys() {
         let member = sim.members.get_mut(name).unwrap();
         (member.reachable, member.uploaded, member.api_level) = (Reachability::Unreachable, false, 0);

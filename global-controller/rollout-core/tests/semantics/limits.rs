@@ -81,7 +81,7 @@ fn rule_36_many_deleted_members_are_forgotten_in_batches() {
     sim.settle();
     sim.members = rollout_core::Map::new();
     let mut forgotten = BTreeSet::new();
-    for _ in 0..3 {
+    for _ in 0..4 {
         forgotten.extend(sim.decide_commands());
     }
     assert_eq!(forgotten.len(), 70);

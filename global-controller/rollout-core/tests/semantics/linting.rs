@@ -2,8 +2,8 @@
 
 use crds::ReportOutcome;
 use rollout_core::{
-    Clock, Decision, DesiredState, Inputs, RolloutState, RunId, RunNumber, RunPhase, Timestamp, UpdateStatus, lint,
-    lint_decision,
+    Clock, Decision, DesiredState, Inputs, MemberName, RolloutState, RunId, RunNumber, RunPhase, Timestamp,
+    UpdateStatus, lint, lint_decision,
 };
 
 use crate::simulation::{Simulation, Spec, millis};
@@ -22,7 +22,7 @@ fn valid_state_has_no_findings() {
 
 #[test]
 fn corrupt_plan_is_detected() {
-    let plan = std::sync::Arc::new(["m1", "m2", "m2"].map(str::to_owned).to_vec());
+    let plan = std::sync::Arc::new(["m1", "m2", "m2"].map(MemberName::from).to_vec());
     assert_eq!(findings(|state| state.plan = plan), ["the plan lists a member twice"]);
 }
 

@@ -129,7 +129,7 @@ fn rule_36_rejoining_member_waits_for_the_next_wave_and_keeps_its_previous_state
     sim.add_member("m02", "prod");
     assert_eq!(sim.decide(), [""; 0]);
     assert_eq!(*sim.state.plan, ["m01", "m02", "m03", "m04"]);
-    assert_eq!((sim.started_members().len(), sim.state.phase_of("m02")), (1, MemberPhase::Withdrawing));
+    assert_eq!((sim.started_members().len(), sim.state.phase_of(&"m02".into())), (1, MemberPhase::Withdrawing));
     sim.advance(60);
     assert_eq!(
         sim.decide_commands(),

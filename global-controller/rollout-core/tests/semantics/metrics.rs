@@ -69,7 +69,7 @@ fn rule_29_failed_gate_rolls_back_the_fleet_and_quarantines_the_revision() {
     assert_eq!(sim.phase(), Phase::RolledBack);
     assert_eq!(sim.reason(), "Quarantined");
     for member in ["m1", "m2"] {
-        assert!(matches!(sim.state.phase_of(member), MemberPhase::RolledBack { .. }), "{member}");
+        assert!(matches!(sim.state.phase_of(&member.into()), MemberPhase::RolledBack { .. }), "{member}");
     }
     assert_eq!(sim.state.header.revisions.quarantined().count(), 1);
     let degraded = sim.condition("Degraded");
@@ -345,7 +345,7 @@ fn rule_32_failed_gate_holds_without_rollback_in_manual_mode() {
     assert_eq!((sim.reason(), sim.phase()), ("GateFailed", Phase::Holding));
     assert_eq!(events(&lines, "GateFailed").len(), 1);
     assert!(sim.message().contains("rollback.mode is Manual"), "{}", sim.message());
-    assert!(matches!(sim.state.phase_of("m2"), MemberPhase::Healthy { .. }));
+    assert!(matches!(sim.state.phase_of(&"m2".into()), MemberPhase::Healthy { .. }));
 }
 
 #[test]

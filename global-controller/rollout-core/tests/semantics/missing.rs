@@ -82,7 +82,7 @@ fn rule_21_member_whose_workload_appears_joins_a_later_step() {
     assert_eq!(sim.reason(), "Pause");
     sim.agents.get_mut("m02").unwrap().live_images = Some(images("v1"));
     assert_eq!(sim.settle(), [""; 0]);
-    assert_eq!(sim.state.phase_of("m02"), MemberPhase::Observing);
+    assert_eq!(sim.state.phase_of(&"m02".into()), MemberPhase::Observing);
     assert_eq!((sim.started_members().len(), sim.state.plan.len()), (2, 10), "the member is not admitted");
     sim.run_to_completion();
     assert_eq!((sim.reason(), sim.applied_members().len()), ("done", 10));
@@ -118,7 +118,7 @@ fn rule_21_new_member_without_the_workload_is_skipped_after_success() {
     sim.add_member("m11", "prod");
     sim.agents.get_mut("m11").unwrap().live_images = None;
     sim.run_to_completion();
-    assert_eq!((sim.reason(), sim.state.phase_of("m11")), ("done", MemberPhase::Skipped));
+    assert_eq!((sim.reason(), sim.state.phase_of(&"m11".into())), ("done", MemberPhase::Skipped));
 }
 
 #[test]
@@ -154,7 +154,7 @@ fn rule_21_every_run_reevaluates_which_members_to_skip() {
     sim.edit(|spec| spec.image = Some("v3".to_owned()));
     sim.run_to_completion();
     assert_eq!(sim.agents["m02"].live_images, Some(images("v3")));
-    assert_eq!((sim.reason(), sim.state.phase_of("m05")), ("done", MemberPhase::Skipped));
+    assert_eq!((sim.reason(), sim.state.phase_of(&"m05".into())), ("done", MemberPhase::Skipped));
 }
 
 #[test]

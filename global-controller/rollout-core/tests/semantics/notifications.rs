@@ -2,7 +2,7 @@
 
 use crds::ActionKind::{Abort, Rollback};
 use crds::Phase;
-use rollout_core::Timestamp;
+use rollout_core::{MemberName, Timestamp};
 
 use crate::simulation::Simulation;
 use crate::simulation::stages::{APPROVAL, staged};
@@ -13,7 +13,7 @@ fn take(sim: &mut Simulation) -> Vec<String> {
         format!(
             "{:?} {} {}",
             found.event,
-            found.stage.unwrap_or(found.reason),
+            found.stage.as_deref().unwrap_or(&found.reason),
             found.run.map_or(0, |run| run.number.get())
         )
     });
@@ -105,13 +105,10 @@ fn rule_71_flapping_hold_is_reported_once() {
 #[test]
 fn rule_71_conflict_does_not_name_the_other_rollout() {
     let mut sim = Simulation::with_targets(&["m1"], "[{setWeight: 50}]");
-    let claim = rollout_core::Claim {
-        uid: "other".to_owned(),
-        rollout: "acquisition".to_owned(),
-        created_at: Timestamp::EPOCH,
-    };
+    let claim =
+        rollout_core::Claim { uid: "other".to_owned(), rollout: "acquisition".into(), created_at: Timestamp::EPOCH };
     let targets = rollout_core::targets(sim.rollout().unwrap());
-    sim.claims.held.claim(&["m1".to_owned()], &targets, &claim);
+    sim.claims.held.claim(&[MemberName::from("m1")], &targets, &claim);
     sim.settle();
     assert!(sim.message().contains("acquisition") && !sim.notifications[0].message.contains("acquisition"));
     assert_eq!(take(&mut sim), ["OnHold Conflicted 0"]);

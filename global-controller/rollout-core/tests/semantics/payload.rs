@@ -118,11 +118,11 @@ fn rule_02_healthy_report_must_match_the_assigned_hash_and_images() {
     let mut no_observation = good.clone();
     no_observation.workload = None;
     for report in [other_hash, other_images, old_generation, no_observation] {
-        sim.reports.insert("m1".to_owned(), report.clone());
+        sim.reports.insert("m1".into(), report.clone());
         sim.decide();
         assert_eq!(sim.reason(), "MemberHealth", "accepted {report:?} as healthy");
     }
-    sim.reports.insert("m1".to_owned(), good);
+    sim.reports.insert("m1".into(), good);
     sim.decide();
     assert_eq!(sim.reason(), "Pause");
 }

@@ -123,11 +123,11 @@ fn rule_81_member_that_no_run_has_reached_shows_its_images() {
     assert_eq!((lookup.member.as_str(), lookup.workload.images.len()), ("eu1", 0));
     sim.samples.extend(lookup.record(r#"{"app":"shop:v1"}"#, &sim.state, &sim.inputs()));
     sim.run_for(40);
-    assert_eq!(sim.inputs().unreached_images("eu1"), Some([("app".into(), "shop:v1".into())].into()));
+    assert_eq!(sim.inputs().unreached_images(&"eu1".into()), Some([("app".into(), "shop:v1".into())].into()));
     assert_eq!(lookup.record(r#"{"app":"shop:v1"}"#, &sim.state, &sim.inputs()), None);
     sim.apply_action(Approve, "v2");
     sim.run_for(20);
-    assert_eq!((sim.state.has_unreached_members(), sim.inputs().unreached_images("eu1")), (false, None));
+    assert_eq!((sim.state.has_unreached_members(), sim.inputs().unreached_images(&"eu1".into())), (false, None));
 }
 
 #[test]
@@ -233,7 +233,7 @@ fn rule_60_each_stage_waits_for_the_same_stage_of_a_dependency() {
     let mut sim = pipeline(&RINGS[..2]);
     sim.run_for(140);
     let ledger = DependencyInfo { revision: Some(revision("b")), generation: 2, ..DependencyInfo::default() };
-    sim.hub.dependencies.rollouts.insert("ledger".to_owned(), ledger);
+    sim.hub.dependencies.rollouts.insert("ledger".into(), ledger);
     sim.edit(|spec| spec.depends_on = Some("[{name: ledger}]".to_owned()));
     sim.release_image("v3");
     sim.run_for(10);
@@ -241,7 +241,7 @@ fn rule_60_each_stage_waits_for_the_same_stage_of_a_dependency() {
     // The dependency moves on, and v3 still needs only the revision that it was submitted with.
     let ledger = sim.hub.dependencies.rollouts.get_mut("ledger").unwrap();
     (ledger.revision, ledger.generation) = (Some(revision("c")), 3);
-    ledger.passed.insert("dev".to_owned(), (revision("b"), 2));
+    ledger.passed.insert("dev".into(), (revision("b"), 2));
     sim.run_for(40);
     assert_runs(&sim, "v3 eu DependencyNotReady");
     sim.release_image("v4");

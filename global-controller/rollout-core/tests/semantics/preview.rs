@@ -55,7 +55,7 @@ fn rule_07_to_12_plan_matches_the_actual_run() {
         let expected: Vec<String> = plan.steps.iter().map(|step| step_started_message(step, &plan)).collect();
         assert_eq!(actual, expected);
         let adds: Vec<&String> = plan.steps.iter().flat_map(|step| &step.adds).collect();
-        assert_eq!(adds, sim.state.plan.iter().collect::<Vec<_>>());
+        assert_eq!(sim.state.plan.iter().collect::<Vec<_>>(), adds);
     }
 }
 

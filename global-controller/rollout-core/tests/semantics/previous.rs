@@ -182,7 +182,7 @@ fn rule_13_late_report_on_an_earlier_assignment_is_ignored() {
     sim.edit(|spec| spec.image = Some("v3".to_owned()));
     sim.decide();
     for late in [observed, healthy] {
-        sim.reports.insert("m1".to_owned(), late);
+        sim.reports.insert("m1".into(), late);
         assert_eq!(sim.decide(), [""; 0]);
     }
     assert_eq!(sim.state.members["m1"].phase, MemberPhase::Observing);

@@ -144,7 +144,7 @@ fn rule_38_error_of_a_blocked_member_is_in_the_waiting_message() {
         let mut sim = two_applying();
         let problem = Some(format!("Unauthorized {} (401)", "x".repeat(2_000)));
         let info = rollout_core::MemberInfo { reachable, problem, ..sim.members.get("m01").unwrap().clone() };
-        sim.members.insert("m01".to_owned(), info);
+        sim.members.insert("m01".into(), info);
         sim.decide();
         let message = sim.message();
         assert_eq!(sim.reason(), reason);

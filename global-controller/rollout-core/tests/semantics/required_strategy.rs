@@ -422,6 +422,7 @@ fn rule_61_cordoning_an_unselected_member_does_not_affect_a_protected_run() {
     let before = sim.members["other1"].clone();
     sim.cordon("other1", true);
     let (inputs, after) = (sim.inputs(), &sim.members["other1"]);
-    let impact = member_impact(&sim.state, &inputs.desired, &inputs.hub.policies, "other1", Some(&before), Some(after));
+    let impact =
+        member_impact(&sim.state, &inputs.desired, &inputs.hub.policies, &"other1".into(), Some(&before), Some(after));
     assert_eq!(impact, Impact::None);
 }

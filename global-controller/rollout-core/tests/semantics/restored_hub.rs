@@ -85,7 +85,7 @@ fn rule_43_member_missing_from_the_backup_is_kept_until_the_hub_is_accepted() {
     sim.delete_member("m1");
     assert_on_hold(&mut sim);
     assert!(sim.state.members.contains_key("m1"));
-    sim.members.insert("m1".to_owned(), lost);
+    sim.members.insert("m1".into(), lost);
     sim.resolve_hold(ActionKind::AcceptHub);
     sim.run_to_completion();
     assert_eq!((sim.phase(), sim.running_images()), (Phase::Succeeded, vec!["shop:v2".to_owned(); 2]));
@@ -251,7 +251,7 @@ fn rule_43_rollback_waits_for_a_member_that_is_missing_from_the_backup() {
     sim.submit_action(ActionKind::Abort);
     sim.run_to_completion();
     assert_eq!(sim.state.run().unwrap().phase, RunPhase::RollingBack);
-    sim.members.insert("m1".to_owned(), lost);
+    sim.members.insert("m1".into(), lost);
     sim.run_to_completion();
     assert_eq!(sim.state.run().unwrap().phase, RunPhase::RolledBack);
     assert_eq!(sim.running_images(), ["shop:v2"; 2]);

@@ -140,7 +140,7 @@ fn rule_66_unread_annotations_cause_no_work() {
             &sim.state,
             &inputs.desired,
             &inputs.hub.policies,
-            "m01",
+            &"m01".into(),
             Some(&before),
             sim.members.get("m01"),
         );

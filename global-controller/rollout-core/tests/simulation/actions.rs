@@ -19,7 +19,7 @@ impl Simulation {
         let spec_revision = payload.filter(|_| action == ActionKind::Retry).map(|payload| payload.revision.clone());
         let mut spec = RolloutActionSpec {
             stage: run.map_or("", |run| run.stage_name()).to_owned(),
-            rollout: ActionTarget { name: header.name.clone(), uid: header.uid.clone() },
+            rollout: ActionTarget { name: header.name.to_string(), uid: header.uid.clone() },
             run: run.map_or(1, |run| run.number.get()),
             step: run.map_or(1, |run| i32::try_from(run.step_number()).expect("there are at most 33 steps")),
             revision: spec_revision.or_else(|| run.map(|run| run.revision.clone())).unwrap_or(Revision("none".into())),

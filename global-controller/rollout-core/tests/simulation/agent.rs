@@ -6,6 +6,7 @@ use crds::{
     Cause, Fence, Intent, OnDeadline, OnDrift, ReportOutcome, RolloutAssignment, RolloutAssignmentSpec,
     RolloutAssignmentStatus, WorkloadObservation, images_hash, short_sha256,
 };
+use rollout_core::MemberName;
 
 use super::Simulation;
 
@@ -142,7 +143,7 @@ impl Simulation {
         if let Some(workload) = &report.workload {
             self.hash_names.insert(images_hash(&workload.images), super::render::images_text(&workload.images));
         }
-        self.reports.insert(member.to_owned(), report);
+        self.reports.insert(member.into(), report);
     }
 
     pub fn send_reports(&mut self, members: &[impl AsRef<str>], outcome: ReportOutcome) {
@@ -186,12 +187,13 @@ impl Simulation {
     /// Returns true if the agent does not have the assignment, and a policy keeps the hub from sending it.
     fn is_withheld(&self, assignment: &RolloutAssignmentSpec) -> bool {
         let name = &assignment.member;
-        let delivery = rollout_core::Delivery { assignment, report: self.reports.get(name), state: &self.state };
+        let delivery =
+            rollout_core::Delivery { assignment, report: self.reports.get(name.as_str()), state: &self.state };
         self.agents[name].assignment.as_ref().is_none_or(|local| local.spec.fence != assignment.fence)
             && delivery.starts_update()
             && self
                 .members
-                .get(name)
+                .get(name.as_str())
                 .is_some_and(|member| delivery.is_blocked(&self.hub.policies, member.clone(), self.now))
     }
 
@@ -218,7 +220,7 @@ impl Simulation {
 
     /// Makes all reachable agents carry out their assignments. Returns true if any report changed.
     pub fn reconcile_agents(&mut self) -> bool {
-        let members: Vec<String> = self.assignments.keys().cloned().collect();
+        let members: Vec<MemberName> = self.assignments.keys().cloned().collect();
         let changed = members.iter().filter(|member| self.reconcile_agent(member)).count();
         changed > 0
     }

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use crds::{Intent, RolloutAssignmentSpec};
 use rollout_core::{
     AlertKind, AlertRule, Cause, Clock, Command, Decision, DesiredState, GateId, Inputs, MAX_CLUSTERS_IN_STATUS,
-    MIN_BATCH_SIZE, MemberPhase, RolloutState, Run, RunPhase, SampleKey, Summary, TimeDelta, Timestamp, decide,
-    is_recovering, lint_decision, summarize, waiting_on,
+    MIN_BATCH_SIZE, MemberName, MemberPhase, RolloutState, Run, RunPhase, SampleKey, Summary, TimeDelta, Timestamp,
+    decide, is_recovering, lint_decision, summarize, waiting_on,
 };
 
 use super::{Simulation, millis, secs};
@@ -34,11 +34,11 @@ impl Simulation {
     /// assignment per member.
     fn check_changes(&self, decision: &Decision) {
         let (before, after) = (&self.state.members, &decision.state.members);
-        let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
-        let differing: BTreeSet<String> =
+        let names: BTreeSet<&MemberName> = before.keys().chain(after.keys()).collect();
+        let differing: BTreeSet<MemberName> =
             names.into_iter().filter(|name| before.get(*name) != after.get(*name)).cloned().collect();
         assert_eq!(differing, decision.changed_members, "changed_members does not match the members that changed");
-        let mut assigned: Vec<&String> = decision
+        let mut assigned: Vec<&MemberName> = decision
             .commands
             .iter()
             .filter_map(|command| match command {
@@ -56,7 +56,7 @@ impl Simulation {
         assigned.sort();
         assigned.dedup();
         assert_eq!(assigned.len(), assignments, "a member has two assignments in one decision");
-        let affected: BTreeSet<&String> = assigned.into_iter().chain(&decision.changed_members).collect();
+        let affected: BTreeSet<&MemberName> = assigned.into_iter().chain(&decision.changed_members).collect();
         let former_writes = decision.state.former_members.changes_since(&self.state.former_members).count();
         assert!(affected.len() + former_writes / 3 <= MIN_BATCH_SIZE + 1, "{former_writes} former members changed");
         assert!(affected.len() <= MIN_BATCH_SIZE, "{} members in one transaction", affected.len());
@@ -71,7 +71,7 @@ impl Simulation {
 
     /// Checks that Apply is assigned only to reachable members. The linter checks admission and the numeric limits.
     fn check_limits(&self, decision: &Decision) {
-        let applied: Vec<&String> = decision
+        let applied: Vec<&MemberName> = decision
             .commands
             .iter()
             .filter_map(|command| match command {
@@ -122,7 +122,7 @@ impl Simulation {
             Clock::Stopped { .. } => self.now,
         };
         let gate = GateId { run: before.number, step: before.step, started_at: before.gating.started_at };
-        let is_measured = |member: &String| {
+        let is_measured = |member: &MemberName| {
             self.state.members.get(member).is_some_and(|record| {
                 let is_latest = before.number == self.state.header.runs_started;
                 let is_in_stage = if is_latest {
@@ -184,7 +184,7 @@ impl Simulation {
         let Some(run) = state.run().filter(is_decided) else { return };
         // No report can cover a change that someone makes right after it.
         for (name, agent) in self.agents.iter().filter(|(_, agent)| !agent.is_changed_by_hand()) {
-            let Some(member) = self.members.get(name) else { continue };
+            let Some(member) = self.members.get(name.as_str()) else { continue };
             let (content, runs_revision) = if let Some(manifests) = run.payload.manifests() {
                 let overrides = run.payload.overrides_for(name, &member.labels);
                 let variant = run.payload.variant_for(name, &member.labels).unwrap_or_default();
@@ -208,14 +208,14 @@ impl Simulation {
                 || !run.payload.variants.is_empty())
                 && self
                     .assignments
-                    .get(name)
+                    .get(name.as_str())
                     .is_some_and(|assigned| assigned.spec.content_hash().as_ref() != Some(&content));
-            match (&run.phase, state.phase_of(name)) {
+            match (&run.phase, state.phase_of(&name.into())) {
                 (RunPhase::Succeeded, MemberPhase::Healthy { .. }) => {
                     assert!(runs_revision || is_relabeled, "the run succeeded, but {name} does not run its revision");
                 }
                 (RunPhase::RolledBack, MemberPhase::RolledBack { .. }) => {
-                    let is_accepted = state.members[name].accepted_hashes.contains(&content)
+                    let is_accepted = state.members[name.as_str()].accepted_hashes.contains(&content)
                         || state.accepted_revision() == Some(&run.revision);
                     assert!(!runs_revision || is_accepted, "{name} is rolled back, but runs the rejected revision");
                 }
@@ -246,14 +246,14 @@ impl Simulation {
     }
 
     /// Checks that no matching alert is firing and that the watchdog alert, if configured, is fresh.
-    fn check_received_alerts(&self, run: &Run, rule: &AlertRule, is_measured: impl Fn(&String) -> bool) {
+    fn check_received_alerts(&self, run: &Run, rule: &AlertRule, is_measured: impl Fn(&MemberName) -> bool) {
         let is_watchdog = |name: &str| rule.watchdog.as_ref().is_some_and(|watchdog| watchdog.alertname == name);
         let (losses, alerts): (Vec<_>, Vec<_>) = self
             .received_alerts
             .iter()
             .filter(|(_, alert)| {
                 alert.namespace().is_none_or(|name| name == "shop")
-                    && alert.labels.get("rollout").is_none_or(|name| *name == self.state.header.name)
+                    && alert.labels.get("rollout").is_none_or(|name| self.state.header.name == *name)
             })
             .partition(|(key, _)| key.starts_with(rollout_core::LOST_ALERTS_PREFIX));
         assert!(losses.iter().all(|(_, loss)| loss.starts_at < run.started_at), "advanced although alerts were lost");
@@ -263,8 +263,8 @@ impl Simulation {
             let name = alert.labels["alertname"].as_str();
             let labeled = rule.labels.iter().all(|(label, value)| alert.labels.get(label) == Some(value));
             let member = alert.labels.get(&rule.cluster_label);
-            let targeted = member.is_some_and(&is_measured)
-                || alert.labels.get("rollout").is_some_and(|rollout| *rollout == self.state.header.name);
+            let targeted = member.is_some_and(|name| is_measured(&name.into()))
+                || alert.labels.get("rollout").is_some_and(|rollout| self.state.header.name == *rollout);
             let counts = labeled && targeted && !is_watchdog(name) && !name.starts_with("Rollout");
             assert!(!counts, "advanced although {alert:?} is firing");
         }
@@ -278,12 +278,14 @@ impl Simulation {
 
     /// Returns true if the member already has an assignment with the same intent, run and revision.
     fn is_already_assigned(&self, spec: &RolloutAssignmentSpec) -> bool {
-        self.assignments.get(&spec.member).into_iter().chain(self.uploads.get(&spec.member)).any(|current| {
-            let current = &current.spec;
-            current.intent == spec.intent
-                && current.rollout.run == spec.rollout.run
-                && current.revision == spec.revision
-        })
+        self.assignments.get(spec.member.as_str()).into_iter().chain(self.uploads.get(spec.member.as_str())).any(
+            |current| {
+                let current = &current.spec;
+                current.intent == spec.intent
+                    && current.rollout.run == spec.rollout.run
+                    && current.revision == spec.revision
+            },
+        )
     }
 
     /// Checks that decisions are deterministic and idempotent. Unless more work remains, deciding again changes nothing

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use rollout_core::{Claim, ClaimTable, Claims, Command, Decision, Target, Timestamp};
+use rollout_core::{Claim, ClaimTable, Claims, Command, Decision, MemberName, Target, Timestamp};
 
 use super::{Simulation, render::format_command};
 
@@ -13,7 +13,7 @@ pub fn is_claim_command(command: &Command) -> bool {
 
 /// Returns the claim of another rollout that is older than the one under test.
 pub fn claim_of(rollout: &str) -> Claim {
-    Claim { uid: format!("uid-of-{rollout}"), rollout: rollout.to_owned(), created_at: Timestamp::EPOCH }
+    Claim { uid: format!("uid-of-{rollout}"), rollout: rollout.into(), created_at: Timestamp::EPOCH }
 }
 
 /// Returns the target of every fixture. See `Spec`.
@@ -23,7 +23,10 @@ fn target() -> Target {
 }
 
 /// Returns every combination of a member and a target.
-pub fn pairs<'a>(members: &'a [String], targets: &'a [Target]) -> impl Iterator<Item = (&'a String, &'a Target)> {
+pub fn pairs<'a>(
+    members: &'a [MemberName],
+    targets: &'a [Target],
+) -> impl Iterator<Item = (&'a MemberName, &'a Target)> {
     members.iter().flat_map(move |member| targets.iter().map(move |target| (member, target)))
 }
 
@@ -40,12 +43,12 @@ pub fn retain(table: &mut ClaimTable, predicate: impl Fn(&Claim) -> bool) {
 impl Simulation {
     /// Makes another rollout claim this member, unless it is already claimed.
     pub fn claim_for(&mut self, rollout: &str, member: &str) {
-        self.claims.held.claim(&[member], &[target()], &claim_of(rollout));
+        self.claims.held.claim(&[MemberName::from(member)], &[target()], &claim_of(rollout));
     }
 
     /// Registers a pending claim on this member by an older rollout that has not started yet.
     pub fn add_pending_claim(&mut self, rollout: &str, member: &str) {
-        self.claims.reserved.claim(&[member], &[target()], &claim_of(rollout));
+        self.claims.reserved.claim(&[MemberName::from(member)], &[target()], &claim_of(rollout));
     }
 
     /// Releases all held and pending claims of another rollout.
@@ -57,7 +60,7 @@ impl Simulation {
 
     /// Returns the members that this rollout has claimed.
     pub fn claimed_members(&self) -> BTreeSet<String> {
-        self.claims.held_by(&self.state.header.uid).flat_map(|(members, _)| members).cloned().collect()
+        self.claims.held_by(&self.state.header.uid).flat_map(|(members, _)| members).map(ToString::to_string).collect()
     }
 
     /// Makes one decision like `decide`, and returns only the claim commands.

@@ -2,7 +2,7 @@
 
 use crds::{GateMode, QueryResult};
 use rollout_core::{
-    DefaultRate, GateSettings, MeasurementRequest, PlanPreflight, Sample, SampleKey, Samples, Timestamp,
+    DefaultRate, GateSettings, MeasurementRequest, MemberName, PlanPreflight, Sample, SampleKey, Samples, Timestamp,
     measurements_due, preview,
 };
 
@@ -43,7 +43,7 @@ pub fn canaries(pause: u32, analysis: &str) -> Simulation {
 }
 
 pub fn key(metric: &str, member: Option<&str>) -> SampleKey {
-    SampleKey { metric: metric.to_owned(), member: member.map(str::to_owned) }
+    SampleKey { metric: metric.to_owned(), member: member.map(MemberName::from) }
 }
 
 /// Returns the query results for `good` successful requests out of 1,000.

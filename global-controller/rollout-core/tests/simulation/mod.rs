@@ -29,9 +29,9 @@ use crds::{
     ClusterScopeRolloutStatus, Fence, GateMode, QueryResult, Reason, RolloutAssignment, RolloutAssignmentStatus,
 };
 use rollout_core::{
-    ActionInfo, Alert, AlertKind, Claims, Command, ConditionSummary, Decision, DesiredState, GateSettings, Inputs, Map,
-    MemberInfo, Problem, Reachability, ReceivedAlerts, Rollout, RolloutState, SampleKey, Samples, Summary, TimeDelta,
-    Timestamp, WaitingOn, alerts, summarize, waiting_on,
+    ActionInfo, Alert, AlertKind, Claims, Command, ConditionSummary, Decision, DesiredState, GateSettings, Inputs,
+    MemberInfo, MemberMap, MemberName, Problem, Reachability, ReceivedAlerts, Rollout, RolloutState, SampleKey,
+    Samples, Summary, TimeDelta, Timestamp, WaitingOn, alerts, summarize, waiting_on,
 };
 
 pub use agent::{Agent, images};
@@ -61,7 +61,7 @@ pub struct Simulation {
     /// Whether every decision gets all checks, and not only the lint that the controller runs.
     pub is_thorough: bool,
     pub deleted: bool,
-    pub members: Map<MemberInfo>,
+    pub members: MemberMap<MemberInfo>,
     pub agents: BTreeMap<String, Agent>,
     pub gates: GateSettings,
     /// The measured samples.
@@ -79,8 +79,8 @@ pub struct Simulation {
     pub judging_since: Timestamp,
     pub now: Timestamp,
     pub state: RolloutState,
-    pub assignments: Map<RolloutAssignment>,
-    pub reports: Map<RolloutAssignmentStatus>,
+    pub assignments: MemberMap<RolloutAssignment>,
+    pub reports: MemberMap<RolloutAssignmentStatus>,
     /// User actions whose outcome is not yet on the hub, in creation order.
     pub actions: Vec<ActionInfo>,
     pub actions_created: usize,
@@ -91,7 +91,7 @@ pub struct Simulation {
     /// Epoch of the store. Above 1 after the store was lost or rewound.
     pub epoch: i64,
     /// Assignments that members have uploaded and that are not yet adopted.
-    pub uploads: BTreeMap<String, RolloutAssignment>,
+    pub uploads: BTreeMap<MemberName, RolloutAssignment>,
     /// The hub's state, for detecting a restore.
     pub hub: hub::Hub,
     /// The status most recently written to the hub.
@@ -116,7 +116,7 @@ impl Simulation {
         let mut sim = Self {
             is_thorough: true,
             deleted: false,
-            members: Map::new(),
+            members: MemberMap::new(),
             agents: BTreeMap::new(),
             gates: metrics::unconfigured(GateMode::TimerOnly),
             samples: Samples::new(),
@@ -128,9 +128,9 @@ impl Simulation {
             batch_size: rollout_core::MIN_BATCH_SIZE,
             judging_since: Timestamp::EPOCH,
             now: START,
-            state: RolloutState::new("checkout", "11e8-b0a7"),
-            assignments: Map::new(),
-            reports: Map::new(),
+            state: RolloutState::new(&"checkout".into(), "11e8-b0a7"),
+            assignments: MemberMap::new(),
+            reports: MemberMap::new(),
             actions: Vec::new(),
             actions_created: 0,
             auto_approve: false,
@@ -209,10 +209,10 @@ impl Simulation {
         next.edit(|spec| spec.generation = 0);
         *self = Self {
             deleted: false,
-            state: RolloutState::new("checkout", &next.spec.uid()),
+            state: RolloutState::new(&"checkout".into(), &next.spec.uid()),
             status: ClusterScopeRolloutStatus::default(),
-            assignments: Map::new(),
-            reports: Map::new(),
+            assignments: MemberMap::new(),
+            reports: MemberMap::new(),
             samples: Samples::new(),
             actions: Vec::new(),
             last_decision: None,
@@ -234,12 +234,12 @@ impl Simulation {
             api_level: crds::AGENT_API_LEVEL,
             problem: None,
         };
-        self.members.insert(member.to_owned(), facts);
+        self.members.insert(member.into(), facts);
         self.agents.entry(member.to_owned()).or_default();
     }
 
     pub fn member_names(&self) -> Vec<String> {
-        self.members.keys().cloned().collect()
+        self.members.keys().map(ToString::to_string).collect()
     }
 
     pub fn set_label(&mut self, member: &str, key: &str, value: &str) {
@@ -461,7 +461,12 @@ impl Simulation {
     pub fn started_members(&self) -> Vec<String> {
         let Some(run) = self.state.run() else { return Vec::new() };
         let is_complete = run.phase == rollout_core::RunPhase::Succeeded;
-        self.state.plan.iter().filter(|name| is_complete || run.admitted.contains(*name)).cloned().collect()
+        self.state
+            .plan
+            .iter()
+            .filter(|name| is_complete || run.admitted.contains(*name))
+            .map(ToString::to_string)
+            .collect()
     }
 
     pub fn waiting_on(&self) -> Option<WaitingOn> {
@@ -531,7 +536,7 @@ impl Simulation {
             .filter(|(_, assignment)| {
                 assignment.spec.intent == crds::Intent::Apply && Some(&assignment.spec.revision) == revision
             })
-            .map(|(member, _)| member.clone())
+            .map(|(member, _)| member.to_string())
             .collect()
     }
 }

@@ -1,7 +1,7 @@
 //! Simulates the loss or rewind of the store, and recovery from the hub and the members.
 
 use crds::ActionKind;
-use rollout_core::{Map, Recovery, RolloutState};
+use rollout_core::{Map, MemberMap, Recovery, RolloutState};
 
 use super::Simulation;
 
@@ -9,8 +9,8 @@ use super::Simulation;
 #[derive(Clone)]
 pub struct Backup {
     state: RolloutState,
-    assignments: Map<crds::RolloutAssignment>,
-    reports: Map<crds::RolloutAssignmentStatus>,
+    assignments: MemberMap<crds::RolloutAssignment>,
+    reports: MemberMap<crds::RolloutAssignmentStatus>,
     claims: rollout_core::Claims,
 }
 
@@ -41,7 +41,7 @@ impl Simulation {
         let mut claims = self.claims.clone();
         super::claims::retain(&mut claims.held, |claim| claim.uid != uid);
         let state = RolloutState::new(&self.state.header.name, &uid);
-        self.restore(Backup { state, assignments: Map::new(), reports: Map::new(), claims });
+        self.restore(Backup { state, assignments: MemberMap::new(), reports: Map::new(), claims });
     }
 
     /// Loses the store, uploads the assignments of all reachable members and settles.
@@ -71,14 +71,14 @@ impl Simulation {
         let Some(facts) = self.members.get_mut(member).filter(|facts| !facts.uploaded) else { return };
         facts.uploaded = true;
         if let Some(assignment) = assignment {
-            self.uploads.insert(member.to_owned(), assignment);
+            self.uploads.insert(member.into(), assignment);
         }
     }
 
     /// Uploads the assignments of all reachable members.
     pub fn upload_all(&mut self) {
         for member in self.member_names() {
-            if self.members[&member].reachable == rollout_core::Reachability::Reachable {
+            if self.members[member.as_str()].reachable == rollout_core::Reachability::Reachable {
                 self.upload(&member);
             }
         }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use crds::{PreviousState, RolloutAssignmentSpec};
-use rollout_core::Command;
+use rollout_core::{Command, MemberName};
 
 use super::{Simulation, claims};
 
@@ -23,7 +23,7 @@ impl Simulation {
 }
 
 /// Formats one line for each member and object.
-fn format_claims(verb: &str, members: &[String], targets: &[rollout_core::Target]) -> String {
+fn format_claims(verb: &str, members: &[MemberName], targets: &[rollout_core::Target]) -> String {
     claims::pairs(members, targets)
         .map(|(member, target)| format!("{verb} {member}: {target}"))
         .collect::<Vec<_>>()
@@ -36,7 +36,7 @@ pub fn format_command(command: &Command) -> String {
             let RolloutAssignmentSpec {
                 member: spec_member, rollout, intent, expected_hash, previous, on_drift, ..
             } = &**spec;
-            assert_eq!(spec_member, member, "an assignment must name the member that it is sent to");
+            assert_eq!(member, spec_member, "an assignment must name the member that it is sent to");
             let over = expected_hash.as_ref().map(|hash| format!(" over {hash}")).unwrap_or_default();
             let previous =
                 previous.as_ref().map(|previous| format!(", previous {}", previous_text(previous))).unwrap_or_default();

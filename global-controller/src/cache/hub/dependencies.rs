@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use kube::ResourceExt as _;
+use rollout_core::RolloutName;
 
 use super::{HubCache, HubRollout};
 
@@ -16,16 +17,18 @@ impl HubCache {
         if names.is_empty() {
             return Vec::new();
         }
-        let dependents =
-            self.rollouts.values().filter(|object| object.depends_on().iter().any(|name| names.contains(name)));
+        let dependents = self
+            .rollouts
+            .values()
+            .filter(|object| object.depends_on().iter().any(|name| names.contains(name.as_str())));
         dependents.filter_map(|object| object.metadata.uid.clone()).collect()
     }
 
     /// Returns the shortest path of names from `object` back to itself, or an empty path if there is none. `object`
     /// takes the place of the cached rollout with its name.
-    pub fn find_cycle(&self, object: &HubRollout) -> Vec<String> {
-        let start = object.name_any();
-        let mut reached_from: BTreeMap<&String, &String> = BTreeMap::new();
+    pub fn find_cycle(&self, object: &HubRollout) -> Vec<RolloutName> {
+        let start = RolloutName::from(object.name_any());
+        let mut reached_from: BTreeMap<&RolloutName, &RolloutName> = BTreeMap::new();
         let mut queue = VecDeque::from([(&start, object.depends_on())]);
         while let Some((name, depends_on)) = queue.pop_front() {
             if depends_on.contains(&start) {
@@ -37,7 +40,7 @@ impl HubCache {
             for next in depends_on {
                 if reached_from.len() < MAX_VISITED
                     && !reached_from.contains_key(next)
-                    && let Some(dependency) = self.rollouts.get(next)
+                    && let Some(dependency) = self.rollouts.get(next.as_str())
                 {
                     reached_from.insert(next, name);
                     queue.push_back((next, dependency.depends_on()));

@@ -40,7 +40,7 @@ fn rule_60_dependent_is_notified_only_of_what_it_reads() {
     assert_eq!(apply(&caches, rollout("db", 1, &[])), ["app"]);
     assert!(apply(&caches, rollout("db", 1, &[])).is_empty(), "a status update");
 
-    let (mut state, revision) = (RolloutState::new("db", "db"), read()["db"].revision.clone().unwrap());
+    let (mut state, revision) = (RolloutState::new(&"db".into(), "db"), read()["db"].revision.clone().unwrap());
     assert!(store(&state).is_empty(), "a decision that accepts nothing");
     let inputs = caches.snapshot("db", &caches.member_facts()).inputs;
     let rollout = inputs.desired.rollout().unwrap();

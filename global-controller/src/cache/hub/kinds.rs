@@ -119,7 +119,8 @@ impl CachedKind for HubRollout {
 pub(super) fn notifications_for(cache: &HubCache, object: &HubRollout, uid: &str) -> Vec<Notification> {
     let claims = object.targets().into_iter().map(|target| Notification::Claims { target });
     // The change may close or break a cycle. If the rollout is on several, the periodic resync covers the longer ones.
-    let names = [object.name_any()].into_iter().chain(cache.find_cycle(object));
+    let names =
+        [object.name_any()].into_iter().chain(cache.find_cycle(object).into_iter().map(|name| name.to_string()));
     let dependencies = names.map(|name| Notification::Dependency { name });
     [Notification::Rollout { uid: uid.to_owned() }].into_iter().chain(claims).chain(dependencies).collect()
 }

@@ -14,7 +14,7 @@ use crds::{
 };
 use kube::api::{ObjectMeta, PartialObjectMeta, PartialObjectMetaExt as _};
 use rollout_core::{
-    Analysis, DesiredState, GateSettings, Problem, ProblemScope, Provenance, Rollout, SpecHash, Target,
+    Analysis, DesiredState, GateSettings, Problem, ProblemScope, Provenance, Rollout, RolloutName, SpecHash, Target,
     resolve_references, validate_with_artifact,
 };
 use serde_json::value::{RawValue, to_raw_value};
@@ -301,7 +301,7 @@ impl HubRollout {
     }
 
     /// Returns the names in `spec.dependsOn`, or none if the spec is not valid.
-    pub fn depends_on(&self) -> &[String] {
+    pub fn depends_on(&self) -> &[RolloutName] {
         self.desired().rollout().map(|rollout| rollout.depends_on.as_slice()).unwrap_or_default()
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use rollout_core::{Claim, ClaimTable, Target};
+use rollout_core::{Claim, ClaimTable, MemberName, Target};
 
 use crate::common::records::ClaimsRecord;
 
@@ -105,7 +105,7 @@ impl ClaimIndex {
                 for (alias_member, claim) in self.claims_of_others(uid, alias) {
                     let Some(name) = alias.name_on_hub(alias_member, hub) else { continue };
                     if let Some(member) = target.member_for(&name, hub) {
-                        table.claim(&[member], std::slice::from_ref(target), claim);
+                        table.claim(&[MemberName::from(member)], std::slice::from_ref(target), claim);
                     }
                 }
             }
@@ -133,12 +133,12 @@ mod tests {
     }
 
     fn claim(uid: &str) -> Claim {
-        Claim { uid: uid.to_owned(), rollout: format!("{uid}-name"), created_at: Timestamp::from_millis(7) }
+        Claim { uid: uid.to_owned(), rollout: format!("{uid}-name").into(), created_at: Timestamp::from_millis(7) }
     }
 
     fn take(index: &mut ClaimIndex, uid: &str, member: &str, target: &Target) {
         let mut held = index.held_by(uid);
-        held.claim(&[member], std::slice::from_ref(target), &claim(uid));
+        held.claim(&[MemberName::from(member)], std::slice::from_ref(target), &claim(uid));
         index.set(uid, ClaimsRecord::of(&held).as_ref());
     }
 
@@ -193,7 +193,7 @@ mod tests {
         let targets: Vec<_> = (0..500).map(|number| target(&number.to_string())).collect();
         let mut index = ClaimIndex::default();
         for (first, uid) in ["a", "b"].into_iter().enumerate() {
-            let members = (first..2_000).step_by(2).map(|number| format!("m{number}")).collect();
+            let members = (first..2_000).step_by(2).map(|number| format!("m{number}").into()).collect();
             index.set(
                 uid,
                 Some(&ClaimsRecord { holder: claim(uid), groups: vec![(targets.iter().cloned().collect(), members)] }),

@@ -77,7 +77,7 @@ fn deleted_keys_leave_no_entries() {
         on_behalf_of: None,
         status: RolloutAssignmentStatus { outcome: ReportOutcome::Healthy, ..RolloutAssignmentStatus::default() },
     };
-    let state = RolloutState::new("r", "u");
+    let state = RolloutState::new(&"r".into(), "u");
     mirror.apply(&put(keys::header("u"), &HeaderRecord::of(&state)), 1);
     mirror.apply(&put(keys::plan("u"), &PlanRecord::of(&state)), 1);
     let revision = Revision("7a".into());

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crds::{AssignedRollout, CopyOnWrite};
-use rollout_core::{Map, MapEntry};
+use rollout_core::{MapEntry, MemberMap, MemberName};
 
 /// An assignment or a report.
 #[derive(Clone, Debug, PartialEq)]
@@ -12,7 +12,7 @@ pub(crate) struct Row<V> {
     pub rollout: CopyOnWrite<AssignedRollout>,
     /// The store revision of the key.
     pub revision: u64,
-    entry: MapEntry<V>,
+    entry: MapEntry<V, MemberName>,
 }
 
 impl<V> Row<V> {
@@ -27,7 +27,7 @@ pub(super) struct MemberTable<V> {
     /// Each member's rows, sorted by rollout name.
     by_member: BTreeMap<String, Vec<Row<V>>>,
     /// The values by rollout UID and member, the form that decisions need.
-    by_rollout: BTreeMap<String, Map<V>>,
+    by_rollout: BTreeMap<String, MemberMap<V>>,
 }
 
 impl<V> Default for MemberTable<V> {
@@ -46,7 +46,7 @@ impl<V> MemberTable<V> {
         self.by_member.get(member).map_or(&[], Vec::as_slice)
     }
 
-    pub fn of_rollout(&self, uid: &str) -> Map<V> {
+    pub fn of_rollout(&self, uid: &str) -> MemberMap<V> {
         self.by_rollout.get(uid).cloned().unwrap_or_default()
     }
 
@@ -69,7 +69,7 @@ impl<V> MemberTable<V> {
             if rollout.name != name {
                 name.clone_into(&mut rollout.name);
             }
-            let entry = Arc::new((member.to_owned(), value));
+            let entry = Arc::new((member.into(), value));
             self.by_rollout.entry(rollout.uid.clone()).or_default().insert_entry(Arc::clone(&entry));
             uids.push(rollout.uid.clone());
             Row { rollout, revision, entry }
@@ -92,7 +92,7 @@ fn position<V>(rows: &[Row<V>], name: &str) -> Result<usize, usize> {
 }
 
 /// Removes an entry from an inner map, and that map if it is then empty.
-pub(super) fn remove_nested<V>(maps: &mut BTreeMap<String, Map<V>>, outer: &str, inner: &str) {
+pub(super) fn remove_nested<V>(maps: &mut BTreeMap<String, MemberMap<V>>, outer: &str, inner: &str) {
     if maps.get_mut(outer).is_some_and(|map| map.remove(inner) && map.is_empty()) {
         maps.remove(outer);
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use rollout_core::{DesiredState, Inputs, Map, MemberInfo, RolloutState, decide, lint, lint_decision};
+use rollout_core::{DesiredState, Inputs, MemberInfo, MemberMap, RolloutState, decide, lint, lint_decision};
 
 use super::Violation;
 use crate::cache::Caches;
@@ -17,7 +17,7 @@ pub(super) fn lint_all(caches: &Caches) -> (usize, BTreeSet<Violation>) {
     (uids.len(), violations)
 }
 
-fn lint_rollout(caches: &Caches, uid: &str, members: &Map<MemberInfo>) -> Vec<Violation> {
+fn lint_rollout(caches: &Caches, uid: &str, members: &MemberMap<MemberInfo>) -> Vec<Violation> {
     let result = catch_unwind(AssertUnwindSafe(|| {
         let Snapshot { state, mut inputs, .. } = caches.snapshot(uid, members);
         inputs.desired = with_stored_deletion(&state, inputs.desired);

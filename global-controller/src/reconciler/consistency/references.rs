@@ -103,7 +103,10 @@ impl StoreIndex {
             Key::Header { uid } => {
                 let HeaderRecord { header: Header { name, decisions, finalizer_released, .. }, run } = decode(value)?;
                 let revision = run.map(|run| run.revision);
-                self.headers.insert(uid.to_owned(), HeaderFacts { name, revision, decisions, finalizer_released });
+                self.headers.insert(
+                    uid.to_owned(),
+                    HeaderFacts { name: name.to_string(), revision, decisions, finalizer_released },
+                );
             }
             Key::Plan { uid } => {
                 let PlanRecord { earlier, .. } = decode(value)?;
@@ -255,7 +258,7 @@ impl StoreIndex {
                     .get(uid)
                     .into_iter()
                     .chain(self.claims.values())
-                    .find_map(|(_, held)| held.get(member)?.get(target));
+                    .find_map(|(_, held)| held.get(member.as_str())?.get(target));
                 check(claim.is_some_and(|claim| claim.uid == *uid), &|| {
                     let holder = claim.map_or("no rollout", |claim| claim.rollout.as_str());
                     format!("intent is {} but the claim on {target} is held by {holder}", intent.as_str())
@@ -307,7 +310,7 @@ impl StoreIndex {
             }
 
             let holder = self.headers.get(&claim.uid);
-            if holder.is_none_or(|header| header.name != claim.rollout) {
+            if holder.is_none_or(|header| claim.rollout != header.name) {
                 let (name, uid) = (&claim.rollout, &claim.uid);
                 let message = format!("orphaned: rollout '{name}' with UID {uid} not found");
                 violations.push(Violation::new(keys::claims(key_uid), message));

@@ -59,7 +59,7 @@ fn decision(uid: &str, number: u64, at: u64) -> Op {
 
 /// Returns the journal record of a finished run. The rollout's UID equals its name.
 fn finished_run(name: &str, number: i64) -> Op {
-    let before = RolloutState::new(name, name);
+    let before = RolloutState::new(&name.into(), name);
     let mut after = before.clone();
     let at = clock::now() - TimeDelta::from_hours(1) + TimeDelta::from_mins(number);
     after.header.decided_at = at;

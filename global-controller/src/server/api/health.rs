@@ -12,7 +12,7 @@ use axum::{Extension, Json, Router};
 use crds::{ControllerHealth, QueryLanguage, Scopes, SourceData, SourceHealth, truncate_middle};
 use mtls::Identity;
 use rollout_client::HubClient;
-use rollout_core::{GateSettings, Instrumentation};
+use rollout_core::{GateSettings, Instrumentation, MemberName};
 use store::Store;
 use tokio::time::{Instant, timeout};
 
@@ -64,13 +64,13 @@ async fn get_health(State(inspector): State<Inspector>) -> Json<ControllerHealth
     };
     let leader = store.leadership().borrow().leader.clone();
     let credentials = identity.credentials();
-    let reported_certificate = |name: &String| {
+    let reported_certificate = |name: &MemberName| {
         let certificate = caches.mirror.read().member(name)?.info.as_ref()?.certificate?;
-        Some((name.clone(), certificate))
+        Some((name.to_string(), certificate))
     };
-    let reported_namespaces = |name: &String| {
+    let reported_namespaces = |name: &MemberName| {
         let namespaces = caches.mirror.read().member(name)?.info.as_ref()?.privileged_namespaces.clone();
-        (!namespaces.is_empty()).then(|| (name.clone(), namespaces))
+        (!namespaces.is_empty()).then(|| (name.to_string(), namespaces))
     };
     Json(ControllerHealth {
         version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -101,7 +101,7 @@ async fn get_sources(
         return Err((StatusCode::SERVICE_UNAVAILABLE, "this replica has not synced its hub cache yet".to_owned()));
     }
     let gates = inspector.caches.settings.get().gates.clone();
-    let members: BTreeSet<String> = inspector.caches.member_facts().keys().cloned().collect();
+    let members: BTreeSet<String> = inspector.caches.member_facts().keys().map(ToString::to_string).collect();
     let checks = gates.sources.iter().map(|name| async {
         SourceHealth {
             name: name.clone(),

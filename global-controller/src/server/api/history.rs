@@ -19,9 +19,10 @@ pub(super) async fn get_history(
     let uid = rollout_uid(&hub, &name)?;
     let mirror = mirror.read();
     let stored = mirror.rollout(&uid);
-    Ok(Json(
-        stored.map_or_else(|| to_api_history(&RolloutState::new(&name, &uid)), |stored| to_api_history(&stored.state)),
-    ))
+    Ok(Json(stored.map_or_else(
+        || to_api_history(&RolloutState::new(&name.into(), &uid)),
+        |stored| to_api_history(&stored.state),
+    )))
 }
 
 /// Returns the full payload of one revision, using a quorum read.
@@ -38,7 +39,7 @@ pub(super) async fn get_payload(
 fn to_api_history(state: &RolloutState) -> RolloutHistory {
     let RolloutState { header, history, .. } = state;
     RolloutHistory {
-        rollout: header.name.clone(),
+        rollout: header.name.to_string(),
         uid: header.uid.clone(),
         accepted_revision: state.accepted_revision().cloned(),
         quarantined_revisions: header.revisions.quarantined().cloned().collect(),
@@ -57,7 +58,7 @@ mod tests {
 
     #[test]
     fn history_is_serialized_with_rfc3339_times() {
-        let mut state = RolloutState::new("checkout", "u");
+        let mut state = RolloutState::new(&"checkout".into(), "u");
         state.history.runs.push(RunHistoryEntry {
             number: RunNumber::new(2),
             revision: Revision("7a".into()),

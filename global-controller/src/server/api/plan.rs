@@ -26,8 +26,8 @@ use crds::{
 use kube::ResourceExt as _;
 use rollout_client::HubClient;
 use rollout_core::{
-    AnalysisTemplate, DesiredState, FieldLimit, GateBacktest, JsonSize, PlanPreflight, QueryTarget, Samples,
-    Transition, gate_backtests, preview, transitions,
+    AnalysisTemplate, DesiredState, FieldLimit, GateBacktest, JsonSize, MemberName, PlanPreflight, QueryTarget,
+    Samples, Transition, gate_backtests, preview, transitions,
 };
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -75,7 +75,7 @@ struct Preview {
     /// The gates to back-test, by step.
     gates: Vec<(usize, GateBacktest)>,
     /// The members by their change, if a diff was requested.
-    transitions: BTreeMap<Transition, Vec<String>>,
+    transitions: BTreeMap<Transition, Vec<MemberName>>,
     /// The existing object on the members that the rollout changes, unless it has manifests.
     workload: Option<crds::ObjectRef>,
 }
@@ -333,7 +333,7 @@ fn preview_rollout(
         return Err((StatusCode::SERVICE_UNAVAILABLE, message));
     }
     let mut members = caches.member_facts();
-    members.extend(extra_members.iter().map(|member| (member.name_any(), caches.facts_of(member))));
+    members.extend(extra_members.iter().map(|member| (member.name_any().into(), caches.facts_of(member))));
     let workload = object.spec.workload.as_ref().and_then(helm::find_workload);
     let uid = object.metadata.uid.clone().unwrap_or_default();
     let object = resolve_with(caches, HubRollout::validate(object, bundle), &templates, &strategies);

@@ -206,7 +206,7 @@ async fn rule_79_diff_of_a_run_covers_its_stage_and_hides_variables_without_depl
             if substitute == json!({}) { patch } else { set(patch, "spec.substitute", substitute.clone()) }
         });
         let mut state = pipeline_state(&patches);
-        state.plan = Arc::new(vec!["m1".to_owned(), "m2".to_owned()]);
+        state.plan = Arc::new(vec!["m1".into(), "m2".into()]);
         state.runs[0].stage_index = 1;
         let records =
             [put(keys::header("u"), &HeaderRecord::of(&state)), put(keys::plan("u"), &PlanRecord::of(&state))];

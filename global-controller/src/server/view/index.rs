@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crds::ClusterScopeRolloutStatus;
-use rollout_core::{ConditionSummary, Map, MemberInfo, Reachability};
+use rollout_core::{ConditionSummary, MemberInfo, MemberMap, MemberName, Reachability};
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -35,7 +35,7 @@ const MAX_COMPARED_MEMBERS: usize = 50;
 
 pub(super) struct Index {
     pub caches: Arc<Caches>,
-    pub members: Map<MemberInfo>,
+    pub members: MemberMap<MemberInfo>,
     changes: Subscription,
     tracker: ChangeTracker,
     resync_at: Instant,
@@ -61,7 +61,7 @@ struct CachedRollout {
 #[derive(Default)]
 struct Scope {
     fleet: Option<Arc<Fleet>>,
-    assignments: HashMap<String, AssignmentCounts>,
+    assignments: HashMap<MemberName, AssignmentCounts>,
 }
 
 /// The members that a user may see.
@@ -74,11 +74,11 @@ pub(super) struct Fleet {
     pub labels: Vec<String>,
     /// `None` for all members.
     #[serde(skip)]
-    names: Option<BTreeSet<String>>,
+    names: Option<BTreeSet<MemberName>>,
 }
 
 impl Fleet {
-    fn of(members: &Map<MemberInfo>, names: Option<BTreeSet<String>>) -> Self {
+    fn of(members: &MemberMap<MemberInfo>, names: Option<BTreeSet<MemberName>>) -> Self {
         let mut fleet = Self { names, ..Self::default() };
         let mut labels = BTreeMap::<&String, BTreeSet<&String>>::new();
         for (name, info) in members.iter() {
@@ -112,7 +112,7 @@ impl Index {
             changes: caches.bus.subscribe(|_| true),
             tracker: ChangeTracker::default(),
             caches,
-            members: Map::new(),
+            members: MemberMap::new(),
             resync_at: Instant::now(),
             has_deferred_rows: false,
             generation: 0,
@@ -159,14 +159,15 @@ impl Index {
                 scope.assignments.retain(|_, counts| !counts.is_provisional());
             }
             let assigned = dirty.assignments.iter().map(|(member, _)| member);
-            for member in assigned.chain(&dirty.workloads).chain(&changed_members) {
+            let dirty_members = assigned.chain(&dirty.workloads).map(String::as_str);
+            for member in dirty_members.chain(changed_members.iter().map(MemberName::as_str)) {
                 scope.assignments.remove(member);
             }
         }
     }
 
     /// Drops the totals in which one of the changed members now has another group or state.
-    fn drop_affected_totals(&mut self, previous: &Map<MemberInfo>, changed: &[String]) {
+    fn drop_affected_totals(&mut self, previous: &MemberMap<MemberInfo>, changed: &[MemberName]) {
         if changed.len() > MAX_COMPARED_MEMBERS {
             return self.totals.clear();
         }
@@ -285,7 +286,7 @@ impl Index {
     /// Returns the rows of these members, counting only the assignments that the user may see.
     pub fn clusters<'a>(
         &mut self,
-        members: impl Iterator<Item = (&'a String, &'a MemberInfo)>,
+        members: impl Iterator<Item = (&'a MemberName, &'a MemberInfo)>,
         visibility: &Visibility,
     ) -> Vec<ClusterRow<'a>> {
         let mirror = Arc::clone(&self.caches.mirror);

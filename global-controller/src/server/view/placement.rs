@@ -6,7 +6,7 @@ use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{Intent, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation, truncate_middle, version_of_images};
-use rollout_core::{ClusterContent, MemberInfo, MemberPhase, RolloutState};
+use rollout_core::{ClusterContent, MemberInfo, MemberName, MemberPhase, RolloutState};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -23,7 +23,7 @@ const MAX_IMAGES: usize = 4;
 const MAX_PROBLEMS: usize = 8;
 
 /// Returns the members that a rollout's latest run includes or that have an assignment.
-pub(super) fn members_of(snapshot: &Snapshot) -> BTreeSet<&String> {
+pub(super) fn members_of(snapshot: &Snapshot) -> BTreeSet<&MemberName> {
     snapshot.state.plan.iter().chain(snapshot.inputs.assignments.keys()).collect()
 }
 
@@ -41,7 +41,7 @@ pub(super) fn placements(snapshot: &Snapshot) -> impl Iterator<Item = Placement<
 pub(super) struct Placement<'a> {
     /// The name of the row: the member's in the table of a rollout, and the rollout's in the table of a member.
     pub name: &'a str,
-    member: &'a str,
+    member: &'a MemberName,
     info: &'a MemberInfo,
     snapshot: &'a Snapshot,
     /// The report for the current assignment.
@@ -57,7 +57,7 @@ pub(super) struct Placement<'a> {
 impl<'a> Placement<'a> {
     /// Returns `None` if the member does not exist.
     pub fn of(snapshot: &'a Snapshot, member: &'a str) -> Option<Self> {
-        let info = snapshot.inputs.members.get(member)?;
+        let (member, info) = snapshot.inputs.members.get_key_value(member)?;
         let report = snapshot.inputs.report(member).map(|(_, report)| report);
         let outcome = report.map(|report| report.outcome);
         let state =
@@ -169,7 +169,7 @@ impl<'a> Placement<'a> {
 }
 
 /// Returns a member's phase in its own run while that is unfinished, and otherwise in the latest run.
-pub(super) fn current_phase(state: &RolloutState, member: &str) -> MemberPhase {
+pub(super) fn current_phase(state: &RolloutState, member: &MemberName) -> MemberPhase {
     match state.members.get(member) {
         Some(record) if state.find_run(record.run).is_some_and(|run| !run.is_finished()) => record.phase,
         _ => state.phase_of(member),

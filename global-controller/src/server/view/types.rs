@@ -123,7 +123,7 @@ impl RejectedRun {
         Some(Self {
             run: run.number,
             revision: run.revision.clone(),
-            stage: run.stage_name().to_owned(),
+            stage: run.stage_name().to_string(),
             phase: run.phase.as_str(),
             cause: truncate_middle(&failure.message, MAX_MESSAGE_CHARS),
         })
@@ -333,7 +333,7 @@ impl AssignmentCounts {
             let report = mirror.report(member, rollout).filter(|report| report.value().fence == assignment.fence);
             let is_skipped = || {
                 let stored = mirror.rollout(&assignment.rollout.uid);
-                stored.is_some_and(|stored| stored.state.phase_of(member) == MemberPhase::Skipped)
+                stored.is_some_and(|stored| stored.state.phase_of(&member.into()) == MemberPhase::Skipped)
             };
             counts.total += 1;
             match report.map(|report| report.value().outcome) {

@@ -225,15 +225,15 @@ fn rule_79_member_has_its_phase_in_an_earlier_run_until_that_run_ends() {
     let mut state = crate::testing::objects::pipeline_state(&[json!({}), json!({})]);
     let phase = MemberPhase::Unhealthy { since: Timestamp::from_millis(1) };
     state.members.insert(
-        "m1".to_owned(),
+        "m1".into(),
         rollout_core::MemberRecord {
             phase,
             ..rollout_core::MemberRecord::new(RunId::starting_with(RunNumber::new(1)))
         },
     );
-    assert_eq!(placement::current_phase(&state, "m1"), phase);
+    assert_eq!(placement::current_phase(&state, &"m1".into()), phase);
     state.runs[0].phase = rollout_core::RunPhase::Succeeded;
-    assert_eq!(placement::current_phase(&state, "m1"), MemberPhase::Planned);
+    assert_eq!(placement::current_phase(&state, &"m1".into()), MemberPhase::Planned);
 }
 
 #[test]

@@ -79,11 +79,14 @@ pub(crate) fn build_record(
             let AppliedChange { updated_at: version, outcome, summary, message, .. } = entry;
             return ChangeEvent::Updated { id, progress: Progress { version, outcome, summary, message } };
         }
-        let (mirror, deleted) = (mirror.read(), RolloutState::new(rollout, &entry.uid));
+        let (mirror, deleted) = (mirror.read(), RolloutState::new(&rollout.into(), &entry.uid));
         // The agent chooses the UID, which must not expose the authors of another tenant's rollout.
         let state =
             mirror.rollout(&entry.uid).map(|stored| &stored.state).filter(|state| state.header.name == *rollout);
-        ChangeEvent::Started { id, change: Box::new(attribute_change(state.unwrap_or(&deleted), member, entry)) }
+        ChangeEvent::Started {
+            id,
+            change: Box::new(attribute_change(state.unwrap_or(&deleted), &member.into(), entry)),
+        }
     };
     let mut events: Vec<ChangeEvent> =
         log.entries.iter().filter(|entry| entry.updated_at > recorded_until).cloned().map(to_event).collect();

@@ -9,7 +9,7 @@ use crate::testing::replica::TestReplica;
 
 /// Returns the state of a rollout with `runs` finished runs.
 fn state_after_runs(name: &str, uid: &str, runs: i64) -> RolloutState {
-    let mut state = RolloutState::new(name, uid);
+    let mut state = RolloutState::new(&name.into(), uid);
     (state.header.decisions, state.header.decided_at) = (runs.try_into().unwrap(), clock::now());
     state.history.runs.extend((1..=runs).map(|number| RunHistoryEntry {
         number: RunNumber::new(number),

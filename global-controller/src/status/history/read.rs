@@ -34,7 +34,7 @@ pub(crate) fn run_record(state: &RolloutState, run: &RunHistoryEntry) -> RunReco
     let is_latest = state.run().is_some_and(|latest| latest.number == run.number);
     let has_plan = is_latest || run.finished_at.is_none_or(|at| at == header.decided_at);
     RunRecord {
-        rollout: header.name.clone(),
+        rollout: header.name.to_string(),
         uid: header.uid.clone(),
         run: to_api_run(state, run),
         payload: history.payloads.get(&run.revision).map(payload_lines).unwrap_or_default(),

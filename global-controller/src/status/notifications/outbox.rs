@@ -71,7 +71,7 @@ pub(crate) fn build_record(
     };
     let entries: Vec<OutboxEntry> = notifications.into_iter().filter_map(address).collect();
     (!entries.is_empty()).then(|| OutboxRecord {
-        rollout: header.name.clone(),
+        rollout: header.name.to_string(),
         uid: header.uid.clone(),
         tenant: object.map(|object| object.tenant()).unwrap_or_default(),
         at: header.decided_at,

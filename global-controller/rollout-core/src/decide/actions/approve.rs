@@ -11,7 +11,7 @@ use crate::common::format;
 use crate::decide::authors::record_action;
 use crate::decide::draft::Draft;
 use crate::model::decision::EventKind;
-use crate::{ActionInfo, RunId};
+use crate::{ActionInfo, RunId, StageName};
 
 /// Checks that an approval can still apply. A valid approval stays pending while the step waits for anything else, so
 /// it is neither lost nor applied early.
@@ -34,7 +34,10 @@ pub(in crate::decide) fn approve_step(draft: &mut Draft<'_>, id: RunId) -> bool 
     let limit = remaining_capacity(draft).min(MAX_ACTIONS_PER_DECISION);
     let approvals: Vec<&ActionInfo> = draft.inputs.actions.iter().filter(is_applicable).take(limit).collect();
     for action in &approvals {
-        let (run, step) = (action.spec.run, format::capitalize(&format::step(&action.spec.stage, action.spec.step)));
+        let (run, step) = (
+            action.spec.run,
+            format::capitalize(&format::step(&StageName::from(&action.spec.stage), action.spec.step)),
+        );
         draft.emit_run_event(
             id,
             EventKind::Normal,
@@ -50,5 +53,5 @@ pub(in crate::decide) fn approve_step(draft: &mut Draft<'_>, id: RunId) -> bool 
 fn check_applicable(draft: &Draft<'_>, action: &ActionInfo) -> Result<(), Rejection> {
     let run = target_run(draft, action)?;
     check_revision(&action.spec.revision, &run.revision, "the run")?;
-    check_approve(run, &action.spec.stage, action.spec.step)
+    check_approve(run, &StageName::from(&action.spec.stage), action.spec.step)
 }

@@ -7,7 +7,7 @@ use crate::decide::draft::Draft;
 use crate::holds::may_end_phase;
 use crate::model::decision::EventKind;
 use crate::model::run::UpdatedBefore;
-use crate::{ActionInfo, GateHold, Timestamp, RollbackCheck, Run, RunId, RunNumber, WaitingOn};
+use crate::{ActionInfo, GateHold, RollbackCheck, Run, RunId, RunNumber, Timestamp, WaitingOn};
 
 pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
     check_not_deleted(draft.inputs)?;
@@ -60,13 +60,13 @@ fn apply_waiver(run: &mut Run, waiver: Waiver, now: Timestamp) -> &'static str {
             run.gating.waivers.missing_metrics = true;
             "The run continues. Its gate passes only if the revision adds request metrics."
         }
-        Waiver::Gate( GateHold::TrafficDropped) => {
-            run.gating.
-            waivers.traffic = UpdatedBefore(Some(now));"The clusters that are updated so far may have less traffic. Errors still fail the run."
+        Waiver::Gate(GateHold::TrafficDropped) => {
+            run.gating.waivers.traffic = UpdatedBefore(Some(now));
+            "The clusters that are updated so far may have less traffic. Errors still fail the run."
         }
-        Waiver::Gate( GateHold::SlowerThanBaseline) => {
-            run.gating.
-            waivers.duration = UpdatedBefore(Some(now));"The clusters that are updated so far may be slower. Errors still fail the run."
+        Waiver::Gate(GateHold::SlowerThanBaseline) => {
+            run.gating.waivers.duration = UpdatedBefore(Some(now));
+            "The clusters that are updated so far may be slower. Errors still fail the run."
         }
         Waiver::Gate(GateHold::EarlierStageFailing) => {
             run.gating.waivers.earlier_stages = true;

@@ -40,11 +40,12 @@ pub(super) fn handle_rollback(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
     let revision = &action.spec.revision;
     let run = match check_rollback(revision, &draft.state)? {
         RollbackEffect::AlreadyRejected => {
-        return Ok(ActionProgress::Repeated(format!("Revision {} is already rejected.", revision.short())));
-    }
-        RollbackEffect::RejectRevision => return Ok( reject_without_run(draft, action)),
-        RollbackEffect::RejectRun(run) => run, };
-    if run.id.started_after(RunNumber::new( action.spec.run)) {
+            return Ok(ActionProgress::Repeated(format!("Revision {} is already rejected.", revision.short())));
+        }
+        RollbackEffect::RejectRevision => return Ok(reject_without_run(draft, action)),
+        RollbackEffect::RejectRun(run) => run,
+    };
+    if run.id.started_after(RunNumber::new(action.spec.run)) {
         return Err(Rejection(format!(
             "The action is for run {}, but the revision has run again as run {}. Check that run and create a new action for it.",
             action.spec.run, run.number

@@ -236,13 +236,13 @@ impl Fleet {
 
     fn join(&mut self, cluster: &str) {
         let name = &self.names[cluster];
-        if self.sim.members.contains_key(name) {
+        if self.sim.members.contains_key(name.as_str()) {
             return;
         }
         self.sim.advance(1);
         self.sim.add_member(name, initial_stage(cluster));
         self.sim.set_label(name, "selected", "true");
-        self.sim.members.get_mut(name).unwrap().binding =
+        self.sim.members.get_mut(name.as_str()).unwrap().binding =
             Binding { serial: self.sim.now.as_millis(), cluster_id: cluster.into() };
         let agent = self.sim.agents.get_mut(name).unwrap();
         agent.assignment = None;
@@ -252,7 +252,7 @@ impl Fleet {
     /// Deletes a member, unless its agent has the only record of what it runs.
     fn leave(&mut self, cluster: &str) -> bool {
         let name = self.names[cluster].clone();
-        if self.sim.members.get(&name).is_some_and(|member| !member.uploaded) {
+        if self.sim.members.get(name.as_str()).is_some_and(|member| !member.uploaded) {
             return false;
         }
         self.oracle.failing.retain(|(other, _)| other != cluster);
@@ -339,7 +339,7 @@ impl Fleet {
     fn step(&mut self) -> bool {
         let mut has_acted = self.sim.run_preflights();
         for name in self.sim.member_names() {
-            let Some(assignment) = self.sim.assignments.get(&name) else { continue };
+            let Some(assignment) = self.sim.assignments.get(name.as_str()) else { continue };
             let assigned = self.oracle.version_of(Some(&assignment.spec.revision));
             let undone = assigned.filter(|_| assignment.spec.intent == Intent::Rollback);
             self.sim.agents.get_mut(&name).unwrap().never_healthy = assigned == Some(UNREADY);

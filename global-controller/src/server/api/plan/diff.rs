@@ -13,7 +13,7 @@ use crds::{
 };
 use rollout_client::diff::{FieldDiff, compare_manifests};
 use rollout_core::manifests::render_object;
-use rollout_core::{ContentVersion, Target, Transition};
+use rollout_core::{ContentVersion, MemberName, Target, Transition};
 use serde_json::Value;
 
 /// The bytes of JSON that one request may parse for comparison: eight times the largest payload.
@@ -26,7 +26,7 @@ const TOO_LARGE: &str = "the diff is too large; select fewer clusters to see it"
 pub(super) type Payloads = BTreeMap<Revision, (Arc<FullPayload>, Option<ManifestBundle>)>;
 
 /// Returns the revisions whose manifests members have now.
-pub(super) fn previous_revisions(transitions: &BTreeMap<Transition, Vec<String>>) -> BTreeSet<&Revision> {
+pub(super) fn previous_revisions(transitions: &BTreeMap<Transition, Vec<MemberName>>) -> BTreeSet<&Revision> {
     let revisions = transitions.keys().filter_map(|transition| match &transition.before {
         Some(ContentVersion::Manifests { revision, .. }) => Some(revision),
         Some(ContentVersion::Values { .. }) | None => None,
@@ -35,7 +35,10 @@ pub(super) fn previous_revisions(transitions: &BTreeMap<Transition, Vec<String>>
 }
 
 /// Returns the diffs, largest group first. This can take seconds, so it must not run on the async runtime.
-pub(super) fn compute_diffs(transitions: BTreeMap<Transition, Vec<String>>, payloads: &Payloads) -> Vec<PlannedDiff> {
+pub(super) fn compute_diffs(
+    transitions: BTreeMap<Transition, Vec<MemberName>>,
+    payloads: &Payloads,
+) -> Vec<PlannedDiff> {
     let documents = payloads
         .iter()
         .filter_map(|(revision, (full, bundle))| Some((revision, Documents::read(full, bundle.as_ref()).ok()?)))
@@ -51,7 +54,7 @@ pub(super) fn compute_diffs(transitions: BTreeMap<Transition, Vec<String>>, payl
             differ.output_bytes +=
                 diff.0.iter().flatten().map(|object| object.object.len() + object.text.len()).sum::<usize>();
         }
-        groups.entry(diff).or_default().extend(members);
+        groups.entry(diff).or_default().extend(members.iter().map(ToString::to_string));
     }
     let mut diffs: Vec<_> =
         groups.into_iter().map(|((objects, note), members)| PlannedDiff { members, objects, note }).collect();
@@ -262,7 +265,7 @@ mod tests {
         let transitions = members.map(|(member, before, after)| {
             let transition =
                 Transition { before: Some(side("old", before)), after: Some(side("new", after)), note: None };
-            (transition, vec![member.to_owned()])
+            (transition, vec![member.into()])
         });
         let diffs = compute_diffs(transitions.into(), &payloads);
         let changes = |member: &str| -> Vec<_> {

@@ -37,7 +37,8 @@ pub(super) async fn add_warning(planner: &Planner, workload: &ObjectRef, is_loca
         return;
     }
     let facts = planner.measurer.caches.member_facts();
-    let can_answer = |name: &&String| facts.get(*name).is_some_and(|info| info.reachable == Reachability::Reachable);
+    let can_answer =
+        |name: &&String| facts.get(name.as_str()).is_some_and(|info| info.reachable == Reachability::Reachable);
     let share = (MAX_MEMBERS / plan.steps.len().max(1)).max(1);
     let members = plan.steps.iter().flat_map(|step| step.adds.iter().filter(can_answer).take(share));
     let answers = join_all(members.take(MAX_MEMBERS).map(|member| find_release(planner, member, workload))).await;

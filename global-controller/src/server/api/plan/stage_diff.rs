@@ -9,7 +9,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
 use crds::{Payload, PlannedDiff, Revision};
 use rollout_client::HubClient;
-use rollout_core::{Rollout, RunNumber, Transition, transitions};
+use rollout_core::{MemberName, Rollout, RunNumber, Transition, transitions};
 
 use super::diff::{Payloads, compute_diffs, previous_revisions};
 use super::payloads::MAX_REVISIONS;
@@ -56,7 +56,7 @@ struct StageChange {
     revision: Revision,
     /// Whether any payload of the rollout has an artifact or variables.
     is_restricted: bool,
-    transitions: BTreeMap<Transition, Vec<String>>,
+    transitions: BTreeMap<Transition, Vec<MemberName>>,
 }
 
 impl StageChange {
