@@ -74,7 +74,7 @@ impl<'a> AvailableActions<'a> {
         let RolloutView { state, inputs, .. } = self.view;
         let mut actions = Vec::new();
         if let Some(latest) = state.run() {
-            actions = match in_progress.iter().find(|run| run.run == latest.number) {
+            actions = match in_progress.iter().find(|run| run.run == latest.number.get()) {
                 Some(run) => run.available_actions.clone(),
                 None => self.of_run(latest, None),
             };

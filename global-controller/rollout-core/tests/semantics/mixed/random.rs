@@ -12,16 +12,17 @@ use super::fleet::Fleet;
 /// The number of scenarios that are shrunk for each kind of failure.
 const EXAMPLES: usize = 3;
 
-/// Runs for `SCENARIO_SECONDS`. Add each failure that it prints to `regressions.rs`.
+/// Runs for `SCENARIO_SECONDS`, and for at least `SCENARIOS` scenarios. Add each failure that it prints to `regressions.rs`.
 #[test]
 #[ignore = "make test-long"]
 fn fresh_scenarios_satisfy_the_oracle() {
     let seconds = std::env::var("SCENARIO_SECONDS").map_or(300, |text| text.parse().unwrap());
+    let min_count: usize = std::env::var("SCENARIOS").map_or(0, |text| text.parse().unwrap());
     let end = Instant::now() + Duration::from_secs(seconds);
     let mut runner = TestRunner::default();
     let mut failures = BTreeMap::<String, usize>::new();
     let mut count = 0;
-    while Instant::now() < end {
+    while Instant::now() < end || count < min_count {
         let (kind, events) = scenario().new_tree(&mut runner).unwrap().current();
         count += 1;
         let Some(failure) = find_failure(kind, &events) else { continue };
