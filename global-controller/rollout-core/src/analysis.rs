@@ -129,7 +129,8 @@ pub(crate) fn missing_source_of_part(
 }
 
 fn missing_web_source(name: &str, payload: Option<&Payload>, settings: &GateSettings) -> Option<MissingSource> {
-    let (kind, name) = (SourceKind::Web, name.to_owned());
+    let kind = SourceKind::Web;
+    let name = name.to_owned();
     let Some(allowed) = settings.web_sources.get(&name) else {
         return Some(MissingSource::Unknown { kind, name, configured: settings.web_sources.keys().cloned().collect() });
     };

@@ -56,9 +56,11 @@ fn run_phases(draft: &mut Draft<'_>) -> bool {
     actions::process_actions(draft);
 
     // Follow the spec. On a restored hub, it may be outdated.
-    let rollout = inputs.desired.rollout().filter(|_| inputs.hub.restored.is_none());
+    let rollout = if inputs.hub.restored.is_none() { inputs.desired.rollout() } else { None };
     let mut is_plan_stable = draft.is_incremental;
-    if let Some(rollout) = rollout.filter(|_| !draft.is_incremental) {
+    if !draft.is_incremental
+        && let Some(rollout) = rollout
+    {
         let before = Arc::clone(&draft.state.plan);
         // Once a new run has added the payload to the history, an earlier run that lost it would count as complete.
         if let Some(payload) = &rollout.payload {

@@ -139,7 +139,7 @@ impl GateSettings {
 
     /// Returns whether the queries of an analysis are PromQL, according to the analysis or else to its source.
     pub fn is_promql(&self, analysis: &Analysis) -> bool {
-        let source = analysis.source.as_ref().or(self.sources.first()).filter(|_| analysis.needs_source());
+        let source = if analysis.needs_source() { analysis.source.as_ref().or(self.sources.first()) } else { None };
         self.is_promql_source(analysis.query_language, source.map_or("", String::as_str))
     }
 
@@ -152,10 +152,15 @@ impl GateSettings {
     /// unless they have no source and the run needs one.
     pub(crate) fn defaults(&self, stored: Option<GateDefaults>, needs_source: bool) -> GateDefaults {
         let is_outdated = |stored: &GateDefaults| needs_source && stored.source.is_empty() && !self.sources.is_empty();
-        stored.filter(|stored| !is_outdated(stored)).unwrap_or_else(|| GateDefaults {
+        stored.filter(|stored| !is_outdated(stored)).unwrap_or_else(|| self.current_defaults())
+    }
+
+    /// Returns the defaults for a run that has stored none.
+    pub(crate) fn current_defaults(&self) -> GateDefaults {
+        GateDefaults {
             source: self.sources.first().cloned().unwrap_or_default(),
             success_rate: self.success_rate.clone(),
-        })
+        }
     }
 }
 
@@ -544,7 +549,8 @@ impl Metric {
     /// success rate.
     fn comparison_metric(&self, max_drop: Percentage) -> Option<Self> {
         let Rule::SuccessRate { good, total, minimum, min_requests } = &self.rule else { return None };
-        let (good, total) = (good.clone(), total.clone());
+        let good = good.clone();
+        let total = total.clone();
         let rule = Rule::Drop { good, total, minimum: *minimum, min_requests: *min_requests, max_drop };
         Some(Self { name: SUCCESS_RATE_DROP.to_owned(), rule, ..self.clone() })
     }
@@ -624,7 +630,10 @@ impl Metric {
 
     /// Returns whether this metric compares the success rate `rate` with the control group.
     pub(crate) fn compares(&self, rate: &Self) -> bool {
-        let template = self.name.strip_suffix(SUCCESS_RATE_DROP).filter(|_| self.rule.is_comparison());
+        if !self.rule.is_comparison() {
+            return false;
+        }
+        let template = self.name.strip_suffix(SUCCESS_RATE_DROP);
         template.is_some_and(|template| rate.name.strip_prefix(template) == Some(SUCCESS_RATE))
     }
 

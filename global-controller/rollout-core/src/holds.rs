@@ -216,7 +216,8 @@ pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
     check_timer(view)?;
     members::check_updates(view)?;
     members::check_evidence(view)?;
-    // A pause starts while the analysis of a policy is running, but nothing ends.
+    // The step's pause may start while the analysis of a policy is running, but the step cannot end before the
+    // analysis.
     if run.phase == RunPhase::Updating && run.pause_seconds() > 0 && run.stage().members > 0 {
         return Ok(());
     }

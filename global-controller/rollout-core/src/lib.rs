@@ -81,7 +81,7 @@ pub use gate::{
     MaxSlowdown, Metric, MetricSource, RateRule, Rule, SUCCESS_RATE, SUCCESS_RATE_DROP,
 };
 pub use lint::{lint, lint_decision};
-pub use model::actions::{ActionInfo, ActionLog, HandledAction, find_action_mismatch};
+pub use model::actions::{ActionInfo, ActionLog, ActionMismatch, HandledAction, check_action_target};
 pub use model::alerts::{AlertKey, AlertKind, Alerts, RaisedAlert, Severity};
 pub use model::authors::{MAX_AUTHOR_CHARS, Provenance, RevisionOrigin, RunAction, RunAuthors};
 pub use model::claim_table::{Claim, ClaimTable, MemberClaims};

@@ -113,7 +113,9 @@ fn lint_approvals(
         violations.require(has_ended || pending.len() + given >= required, || {
             format!("an approval{location} is no longer pending, but was not given")
         });
-        if let Some(weight) = pending.first().filter(|_| index == run.stage_index) {
+        if index == run.stage_index
+            && let Some(weight) = pending.first()
+        {
             let kept = previous.filter(|previous| previous.stage_index == index).map_or(0, |one| one.admitted.len());
             // A member that has failed is replaced if the others leave.
             let mut allowed = weight.of(stage.members).max(kept).max(stage.failures + 1);

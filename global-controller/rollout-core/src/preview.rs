@@ -52,7 +52,10 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
     }
     plan.notes.extend(rollout.hooks.describe_excluded(usize::MAX));
     plan.warnings.clone_from(&rollout.pipeline.resolution.warnings);
-    let Some(payload) = rollout.payload.as_ref().filter(|_| !members.is_empty()) else { return plan };
+    if members.is_empty() {
+        return plan;
+    }
+    let Some(payload) = rollout.payload.as_ref() else { return plan };
     variables::add_values(&payload.content, &members, inputs, &mut plan);
     plan.delivers = planned_content(payload, &members, &plan.variables, inputs);
     if state.is_revert(&payload.revision) {
@@ -65,8 +68,9 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
     for wave in &waves {
         offsets.push(plan.min_duration_seconds);
         let step = wave.planned_step(inputs);
-        let gate = wave.run.gating.gate.iter().filter(|_| wave.run.pause_seconds() > 0 && !step.adds.is_empty());
-        let warm_up = gate.flat_map(|gate| &gate.metrics).map(|metric| metric.first_measurement_seconds(0));
+        let gate =
+            if wave.run.pause_seconds() > 0 && !step.adds.is_empty() { wave.run.gating.gate.as_ref() } else { None };
+        let warm_up = gate.into_iter().flat_map(|gate| &gate.metrics).map(|metric| metric.first_measurement_seconds(0));
         let required = wave.required_analyses(inputs).into_values().map(|(analysis, _)| analysis.min_duration_seconds);
         plan.min_duration_seconds +=
             i64::from(warm_up.chain(required).fold(step.pause_seconds + step.soak_seconds, u32::max));
@@ -106,10 +110,14 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
 pub fn gate_backtests(
     rollout: &Rollout,
     inputs: &Inputs,
-    (max_members, max_measurements): (usize, u32),
+    max_members: usize,
+    max_measurements: u32,
 ) -> Vec<(usize, GateBacktest)> {
     let members = select_members(rollout, &inputs.members).members;
-    let Some(payload) = rollout.payload.as_ref().filter(|_| !members.is_empty()) else { return Vec::new() };
+    if members.is_empty() {
+        return Vec::new();
+    }
+    let Some(payload) = rollout.payload.as_ref() else { return Vec::new() };
     let waves = plan_waves(rollout, payload, &members, BTreeSet::new(), inputs);
     let for_wave = |wave: &Wave| {
         let backtest = wave.backtest(max_members, inputs)?;
@@ -232,7 +240,9 @@ fn planned_content(
         }
     };
     let resolved: BTreeSet<&str> = variables.iter().flat_map(|group| &group.members).map(String::as_str).collect();
-    let (payload, mut groups, mut indexes) = (&payload.content, vec![base], BTreeMap::new());
+    let payload = &payload.content;
+    let mut groups = vec![base];
+    let mut indexes = BTreeMap::new();
     for member in members.iter().filter(|member| inputs.variant_of(payload, member).is_some()) {
         let content = if resolved.contains(member.as_str()) {
             inputs.content_for(payload, member)
@@ -321,7 +331,7 @@ fn reason_blocking_start(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &
 
 impl Wave {
     fn backtest(&self, max_members: usize, inputs: &Inputs) -> Option<GateBacktest> {
-        GateBacktest::of(&self.run, (&self.members, self.end), max_members, inputs)
+        GateBacktest::of(&self.run, &self.members, self.end, max_members, inputs)
     }
 
     fn planned_step(&self, inputs: &Inputs) -> PlannedStep {
@@ -363,7 +373,8 @@ impl Wave {
 
     fn policy_gates(&self, inputs: &Inputs) -> Vec<PlannedGate> {
         let gates = self.required_analyses(inputs).into_iter().map(|(policy, (analysis, members))| {
-            let (seconds, member) = (analysis.min_duration_seconds, members.first().copied());
+            let seconds = analysis.min_duration_seconds;
+            let member = members.first().copied();
             let period = format!("for at least {}, required by policy {policy}", format::duration(seconds.into()));
             let metrics = analysis.gate.metrics.iter().map(|metric| {
                 let gate = Some(crate::GateId { run: self.run.number, step: 0, started_at: Timestamp::EPOCH });
@@ -387,7 +398,10 @@ impl Wave {
     }
 
     fn planned_gate(&self, inputs: &Inputs) -> Option<PlannedGate> {
-        let gate = self.run.gating.gate.as_ref().filter(|_| self.run.pause_seconds() > 0)?;
+        if self.run.pause_seconds() == 0 {
+            return None;
+        }
+        let gate = self.run.gating.gate.as_ref()?;
         let backtest = self.backtest(1, inputs);
         let requests = backtest.as_ref().map(|backtest| backtest.first_requests(inputs.now)).unwrap_or_default();
         let variant = self.run.measured_variant(self.members.first(), inputs);
@@ -443,8 +457,8 @@ fn describe_schedule(metric: &Metric, pause_seconds: u32) -> String {
     if metric.rule.runs_once() {
         return format!("{source}{delay}, once");
     }
-    let (interval, count) =
-        (format::duration(metric.schedule.interval_seconds.into()), metric.required_measurements(pause_seconds));
+    let interval = format::duration(metric.schedule.interval_seconds.into());
+    let count = metric.required_measurements(pause_seconds);
     format!("{source}{delay}, every {interval}, {count} required")
 }
 
@@ -473,7 +487,8 @@ fn plan_notes(rollout: &Rollout, members: &[MemberName], waves: &[Wave], inputs:
         );
     }
     for wave in waves.iter().filter(|wave| wave.end > 0) {
-        let (number, steps) = (wave.run.step_number(), wave.run.stage_spec().step_count());
+        let number = wave.run.step_number();
+        let steps = wave.run.stage_spec().step_count();
         let stage = format::in_stage(wave.run.stage_name());
         let label = if number == steps { "soak" } else { "pause" };
         if wave.run.pause_seconds() == 0 && wave.required_analyses(inputs).is_empty() {

@@ -199,7 +199,10 @@ impl StatusView<'_> {
         // A run that is about to be replaced waits for whatever holds its replacement.
         let is_shared = self.current_run().is_some_and(|current| current.id == run.id)
             || may_observe(view).err() == Some(WaitingOn::Decision);
-        let waiting = self.waiting.clone().filter(|_| is_shared).unwrap_or_else(|| reason::run_reason(view));
+        let waiting = match &self.waiting {
+            Some(waiting) if is_shared => waiting.clone(),
+            _ => reason::run_reason(view),
+        };
         let mut waiting_on = waiting.status(self.name(), self.inputs());
         if waiting.is_hold() && run.number < self.state().header.runs_started {
             let hint = format!("To act on this run, add --revision {}.", run.revision.short());
@@ -236,7 +239,8 @@ impl StatusView<'_> {
 
     /// Describes the revision that a stage runs. A member that has rolled back to it counts as well.
     fn running_in(&self, latest: &Run, index: usize) -> Option<RunningRevision> {
-        let (state, inputs) = (self.state(), self.inputs());
+        let state = self.state();
+        let inputs = self.inputs();
         let name = &latest.stage_at(index).name;
         // The accepted revision may have succeeded with other stages.
         let run = state.run_in_stage(name).or(state.accepted_run().filter(|run| run.pipeline.stage(name).is_none()))?;
@@ -359,7 +363,8 @@ impl StatusView<'_> {
     }
 
     fn counts(&self) -> Counts {
-        let (state, inputs) = (self.state(), self.inputs());
+        let state = self.state();
+        let inputs = self.inputs();
         let planned = match (state.run(), inputs.desired.rollout()) {
             (None, Some(rollout)) => select_members(rollout, &inputs.members).members,
             _ => state.plan.to_vec(),
@@ -369,9 +374,10 @@ impl StatusView<'_> {
         let phases: Vec<MemberPhase> = planned.iter().map(|name| state.phase_of(name)).collect();
         let count_phases =
             |matches_phase: fn(MemberPhase) -> bool| phases.iter().filter(|phase| matches_phase(**phase)).count();
-        let (assigned, updating) = (count_phases(MemberPhase::is_assigned), count_phases(MemberPhase::is_updating));
-        let (failed_members, rolling_back) =
-            (count_phases(MemberPhase::is_rollback_assigned), count_phases(MemberPhase::has_pending_rollback));
+        let assigned = count_phases(MemberPhase::is_assigned);
+        let updating = count_phases(MemberPhase::is_updating);
+        let failed_members = count_phases(MemberPhase::is_rollback_assigned);
+        let rolling_back = count_phases(MemberPhase::has_pending_rollback);
         // A member that still runs the rejected revision has not rolled back.
         let unchanged: BTreeSet<&MemberName> =
             self.rollout_view.rollbacks(&RollbackCategory::REMAINING).map(|(_, name)| name).collect();
@@ -446,7 +452,8 @@ impl StatusView<'_> {
 
     /// Returns the gate status, or `None` if the rollout has no pause or soak.
     fn gate_status(&self) -> Option<GateStatus> {
-        let (state, inputs) = (self.state(), self.inputs());
+        let state = self.state();
+        let inputs = self.inputs();
         let rollout = inputs.desired.rollout()?;
         let window = if state.run().is_some_and(|run| run.is_accepted() && run.is_finished()) {
             window_result(state, inputs)

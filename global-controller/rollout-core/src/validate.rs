@@ -65,8 +65,8 @@ pub fn validate_with_artifact(
     let strategy::ParsedStrategy { pipeline, references, failures, on_new_revision } =
         strategy::check_spec(spec, &mut problems);
     check_concurrency("spec.rollback.maxConcurrency", spec.rollback.max_concurrency, &mut problems);
-    let (history_limit, max) =
-        (i64::from(spec.revision_history_limit), i64::try_from(MAX_PAST_RUNS).unwrap_or(i64::MAX));
+    let history_limit = i64::from(spec.revision_history_limit);
+    let max = i64::try_from(MAX_PAST_RUNS).unwrap_or(i64::MAX);
     problems.check_range("spec.revisionHistoryLimit", history_limit, 1, max);
     variables::check_substitute(spec, &mut problems);
     if let Some(workload) = &spec.workload {
@@ -91,8 +91,9 @@ pub fn validate_with_artifact(
             }
         }
     }
-    if let Some(payload) =
-        payload.as_ref().filter(|_| spec.strategy_ref.is_none() && (spec.artifact.is_none() || bundle.is_some()))
+    if spec.strategy_ref.is_none()
+        && (spec.artifact.is_none() || bundle.is_some())
+        && let Some(payload) = payload.as_ref()
     {
         checks::check_placement(&pipeline, payload, &mut problems);
     }
@@ -246,9 +247,17 @@ struct Problems(Vec<Problem>);
 impl Problems {
     fn require(&mut self, condition: bool, field: &str, value: &str, message: &str) {
         if !condition {
-            let (field, value, message) = (field.to_owned(), value.to_owned(), message.to_owned());
-            self.push(Problem { field, value, message, scope: ProblemScope::Field });
+            self.add(field, value, message);
         }
+    }
+
+    fn add(&mut self, field: &str, value: &str, message: &str) {
+        self.push(Problem {
+            field: field.to_owned(),
+            value: value.to_owned(),
+            message: message.to_owned(),
+            scope: ProblemScope::Field,
+        });
     }
 
     fn push(&mut self, Problem { field, value, message, scope }: Problem) {

@@ -12,7 +12,7 @@ use crds::{ActionKind, ClusterScopeRolloutStatus};
 use rollout_core::{
     ActionInfo, Claims, Dependencies, DependencyInfo, DesiredState, GateSettings, HubInfo, HubMember, HubRestore,
     Inputs, MemberInfo, MemberMap, MemberName, Problem, ProblemScope, Reachability, ReceivedAlerts, Recovery,
-    RolloutState, RunNumber, Summary, Timestamp, find_action_mismatch, is_recovering, select_members, summarize,
+    RolloutState, RunNumber, Summary, Timestamp, check_action_target, is_recovering, select_members, summarize,
     targets_of,
 };
 use tokio::time::Instant;
@@ -88,7 +88,7 @@ impl Caches {
         // Any tenant can create an action that does not match, so the status publisher rejects those without a decision.
         actions.retain(|action| {
             state.header.handled.get(&action.uid).is_some()
-                || find_action_mismatch(&action.spec, &state.header.name, &scopes).is_none()
+                || check_action_target(&action.spec, &state.header.name, &scopes).is_ok()
         });
         let restored = mirror.hub_record.restored.as_ref();
         let inputs = Inputs {

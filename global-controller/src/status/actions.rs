@@ -4,7 +4,7 @@ use anyhow::Result;
 use crds::{ActionKind, ActionOutcome, ClusterScopeRollout, RolloutAction, RolloutActionStatus, Scopes};
 use kube::api::{DeleteParams, GetParams, Preconditions, Request};
 use kube::{Client, Resource as _, ResourceExt as _};
-use rollout_core::{RolloutName, TimeDelta, Timestamp, find_action_mismatch};
+use rollout_core::{RolloutName, TimeDelta, Timestamp, check_action_target};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
@@ -29,16 +29,16 @@ pub(super) async fn publish(hub: &SharedHub, mirror: &SharedMirror, client: &Cli
     };
     let status = match (committed_status(mirror, &action), name_and_scopes(hub, mirror, &action)) {
         (Some(status), _) => Some(status),
-        (None, Some((name, scopes))) => match find_action_mismatch(&action.spec, &name, &scopes) {
-            Some(mismatch) => {
+        (None, Some((name, scopes))) => match check_action_target(&action.spec, &name, &scopes) {
+            Err(mismatch) => {
                 let hub = hub.read();
                 let message = match hub.rollout_by_uid(&action.spec.rollout.uid) {
-                    Some(_) => mismatch,
+                    Some(_) => mismatch.0,
                     None => format!("rollout {name} no longer exists on the hub"),
                 };
                 hub.is_fresh(tokio::time::Instant::now()).then(|| rejected_status(message))
             }
-            None => pending_status(&action),
+            Ok(()) => pending_status(&action),
         },
         (None, None) => unknown_rollout_status(hub, client, &action).await?,
     };
@@ -156,7 +156,7 @@ fn all_expired_actions(hub: &HubCache, now: Timestamp) -> Vec<(String, Option<St
         let rollout = name_and_scopes_on_hub(hub, uid);
         let belongs_to_rollout = |action: &&RolloutAction| {
             action.status.as_ref().is_some_and(|status| status.outcome == ActionOutcome::Applied)
-                || rollout.iter().any(|(name, scopes)| find_action_mismatch(&action.spec, name, scopes).is_none())
+                || rollout.iter().any(|(name, scopes)| check_action_target(&action.spec, name, scopes).is_ok())
         };
         let (own, others): (Vec<&RolloutAction>, Vec<&RolloutAction>) =
             hub.actions().for_rollout(uid).map(AsRef::as_ref).partition(belongs_to_rollout);

@@ -27,7 +27,8 @@ pub(super) fn add_cancellations(
     let active = |key: &SampleKey| measured.get(key).copied().or_else(|| in_pause(key));
     for (key, sample) in inputs.samples.iter().filter(|(key, _)| awaits_cancellation(key, active(key), inputs)) {
         let Some(progress) = &sample.check else { continue };
-        let (handle, member) = (&progress.handle, &key.member.clone().unwrap_or_default());
+        let handle = &progress.handle;
+        let member = &key.member.clone().unwrap_or_default();
         let source = handle.spec.source().map(str::to_owned);
         let is_recent = handle.operation == CheckOperation::Cancel && inputs.now < sample.at + RETRY_DELAY;
         due.wake_at(if is_recent { sample.at } else { inputs.now } + RETRY_DELAY);

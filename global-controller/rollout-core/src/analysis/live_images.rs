@@ -51,8 +51,10 @@ fn find_workload(run: &Run, variant: &str) -> Option<AssignedWorkload> {
     }
     list_workloads(&run.payload, variant).into_iter().find_map(|workload| {
         // A declared workload may be in another tenant's namespace.
-        let kind =
-            WorkloadKind::from_name(&workload.kind).filter(|_| has_namespace(&run.payload, &workload.namespace))?;
+        if !has_namespace(&run.payload, &workload.namespace) {
+            return None;
+        }
+        let kind = WorkloadKind::from_name(&workload.kind)?;
         Some(AssignedWorkload { kind, namespace: workload.namespace, name: workload.name, images: BTreeMap::new() })
     })
 }
@@ -65,8 +67,9 @@ impl ImageLookup {
         if inputs.samples.get(&key).is_some_and(|sample| sample.detail == images) {
             return None;
         }
-        let gate = (GateId::default(), &state.run()?.revision);
-        let sample = Sample::with_measurement(None, gate, Measurement::new(Verdict::Pass, ""), (&[], inputs.now));
+        let revision = &state.run()?.revision;
+        let measured = Measurement::new(Verdict::Pass, "");
+        let sample = Sample::with_measurement(None, GateId::default(), revision, measured, &[], inputs.now);
         Some((key, Sample { detail: images.to_owned(), ..sample }))
     }
 }

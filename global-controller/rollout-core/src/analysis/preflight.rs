@@ -262,10 +262,12 @@ impl<'a> Preflight<'a> {
     /// Returns the `count` members that are updated next. Before the first change, and if failure domains decide the
     /// order, these are all waiting members.
     fn next_members<'t>(&self, view: RunView<'t>, count: usize) -> impl Iterator<Item = &'t MemberName> + use<'t> {
-        let (order, counts) = (self.run.pipeline.order.as_ref(), view.stage(self.stage));
+        let order = self.run.pipeline.order.as_ref();
+        let counts = view.stage(self.stage);
         let is_first_change = counts.assigned + counts.failed == 0;
         let needs_all = is_first_change || order.is_some_and(|order| order.max_per_domain.is_some());
-        let observing = view.in_stage(self.stage, Category::Observing).filter(move |_| is_first_change);
+        let max_observing = if is_first_change { usize::MAX } else { 0 };
+        let observing = view.in_stage(self.stage, Category::Observing).take(max_observing);
         view.in_stage(self.stage, Category::Ready).chain(observing).take(if needs_all { usize::MAX } else { count })
     }
 

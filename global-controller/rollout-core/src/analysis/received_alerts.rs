@@ -88,7 +88,8 @@ impl AlertRule {
                 !watchdogs.iter().any(|alert| alert.is_firing() && watchdog.expires_at(alert) > inputs.now)
             })
             .collect();
-        let (name, timeout) = (&watchdog.alertname, format::duration(watchdog.timeout_seconds.into()));
+        let name = &watchdog.alertname;
+        let timeout = format::duration(watchdog.timeout_seconds.into());
         (!overdue.is_empty()).then(|| {
             format!(
                 "watchdog alert {name} was not received from {} for {timeout}, so other alerts may be missed",

@@ -287,7 +287,7 @@ impl MeasurementRequest {
             return self.next_sample(before, history, measured).with_undecided();
         }
         let Some(limits) = ComparisonLimits::of(&metric.rule) else {
-            let check = self.check_progress(results).filter(|_| metric.rule.runs_once());
+            let check = if metric.rule.runs_once() { self.check_progress(results) } else { None };
             let own = results.get(..results.len().saturating_sub(self.extra_roles.len())).unwrap_or_default();
             let mut measured = metric.rule.measure(own);
             let has_denominator =
@@ -308,7 +308,7 @@ impl MeasurementRequest {
         }
         let previous_sample = Sample::if_in_gate(before.get(&self.key), self.gate, &self.revision);
         let mut comparison = previous_sample.and_then(|sample| sample.comparison.clone()).unwrap_or_default();
-        let measured = comparison.add_results((&self.compared, results), limits, (self.at, metric.schedule.interval()));
+        let measured = comparison.add_results(&self.compared, results, limits, self.at, metric.schedule.interval());
         Sample { comparison: Some(comparison), ..self.next_sample(before, history, measured) }
     }
 
@@ -368,8 +368,11 @@ impl MeasurementRequest {
         if measured.verdict == Verdict::Inconclusive && history.counted_at != Some(self.at) {
             history.errored_at = self.at;
         }
-        let gate = (self.gate, &self.revision);
-        Sample { history, ..Sample::with_measurement(before.get(&self.key), gate, measured, (&self.queries, self.at)) }
+        let previous = before.get(&self.key);
+        Sample {
+            history,
+            ..Sample::with_measurement(previous, self.gate, &self.revision, measured, &self.queries, self.at)
+        }
     }
 
     /// Returns whether the results are those of a success rate that is below its minimum.
@@ -386,7 +389,7 @@ impl MeasurementRequest {
 
     /// Forgets a canceled check, unless an outage prevented the cancellation.
     fn record_cancellation(&self, before: &Samples, results: &[QueryResult]) -> Option<(SampleKey, Sample)> {
-        let check = self.check_progress(results).filter(|_| matches!(results, [QueryResult::Unavailable(_)]));
+        let check = if matches!(results, [QueryResult::Unavailable(_)]) { self.check_progress(results) } else { None };
         Some((self.key.clone(), Sample { at: self.at, check, ..before.get(&self.key)?.clone() }))
     }
 
@@ -402,7 +405,7 @@ impl MeasurementRequest {
         // The counts are those of consecutive attempts with one result.
         let is_repeated = |sample: &&Sample| sample.preflight_hash == check.hash && sample.verdict == measured.verdict;
         let before = before.get(&self.key).filter(is_repeated);
-        let mut sample = Sample::with_measurement(before, (self.gate, &self.revision), measured, (query, self.at));
+        let mut sample = Sample::with_measurement(before, self.gate, &self.revision, measured, query, self.at);
         sample.preflight_hash.clone_from(&check.hash);
         sample.total_is_empty = check.lacks_series(results);
         let has_error = matches!(sample.verdict, Verdict::Fail | Verdict::Inconclusive);

@@ -107,7 +107,10 @@ impl VerifiedMember<'_> {
     pub fn gates(&self) -> impl Iterator<Item = (&Policy, AnalysisRun<'_>)> {
         let Verification { run, phase, since, .. } = *self.verification;
         let is_due = !matches!(phase, VerificationPhase::Assigned | VerificationPhase::Started);
-        self.policies.iter().filter(move |_| is_due).filter_map(move |policy| {
+        self.policies.iter().filter_map(move |policy| {
+            if !is_due {
+                return None;
+            }
             let analysis = policy.analysis.as_deref()?;
             let ends_at = since + TimeDelta::from_secs(analysis.min_duration_seconds.into());
             let active = AnalysisRun {
@@ -174,7 +177,10 @@ impl VerifiedMember<'_> {
         let is_withheld =
             self.record.outage == Outage::Withheld && self.verification.phase == VerificationPhase::Assigned;
         let counts_alerts = !is_withheld && inputs.has_received_update(self.name, self.record);
-        let alerts = self.policies.iter().filter(|_| counts_alerts).filter_map(|policy| {
+        let alerts = self.policies.iter().filter_map(|policy| {
+            if !counts_alerts {
+                return None;
+            }
             let mut rules = policy.analysis.as_ref()?.gate.alerts.iter();
             let text = rules.find_map(|rule| {
                 find_firing_alerts(rule, Subject::Run, &assigned, self.assigned_at(), self.run?, state, inputs)

@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use crate::gate::sample::CheckPhase;
 use crds::{Check, CheckOperation, Verdict};
 
 use super::AnalysisRun;
@@ -16,6 +15,7 @@ use super::{live_images, preflight};
 use crate::gate::baseline::{BASELINE_SECONDS, Discovery};
 use crate::gate::comparison::GroupMember;
 use crate::gate::ranges::Timing;
+use crate::gate::sample::CheckPhase;
 use crate::model::placeholders::QueryScope;
 use crate::{
     GateId, Inputs, MemberName, Metric, Query, QueryRanges, RolloutState, Rule, Run, Sample, SampleKey, Template,
@@ -37,7 +37,10 @@ const POLL_INTERVALS: [TimeDelta; 2] = [TimeDelta::from_secs(2), TimeDelta::from
 /// rollout never disables its gate.
 pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurements {
     // A deleted rollout makes no further progress, and waits only for the analysis of policies.
-    let Some(run) = state.run().filter(|_| !state.header.deleting || state.header.verifying) else {
+    if state.header.deleting && !state.header.verifying {
+        return DueMeasurements::default();
+    }
+    let Some(run) = state.run() else {
         return DueMeasurements::default();
     };
     let inputs = &inputs.not_before(state.header.decided_at);
@@ -99,7 +102,8 @@ fn add_series(
     measured: &mut BTreeMap<SampleKey, GateId>,
     due: &mut DueMeasurements,
 ) {
-    let (mut ranges, now) = (BTreeMap::new(), inputs.now);
+    let mut ranges = BTreeMap::new();
+    let now = inputs.now;
     let all_series = active.series(state, inputs);
     let rates = all_series.iter().filter(|series| series.metric.rule.is_success_rate());
     let rate_count =
@@ -253,7 +257,8 @@ fn build_request(
         let queries = run.render_series(metric, series.workload.as_ref(), templates, scope, inputs);
         queries.map_err(|unresolved| unresolved.describe(&member.cloned().unwrap_or_default()))
     };
-    let (member, mut compared) = (series.key.member.as_ref(), Vec::new());
+    let member = series.key.member.as_ref();
+    let mut compared = Vec::new();
     let mut discovery = member.map(|member| series.discovery(member, state, inputs)).unwrap_or_default();
     let mut extra_roles = Vec::new();
     let started = sample.and_then(|sample| sample.check.as_ref()).filter(|check| check.phase != CheckPhase::Starting);

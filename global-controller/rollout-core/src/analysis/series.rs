@@ -169,7 +169,7 @@ impl<'a> AnalysisRun<'a> {
                 let waiver = if metric.rule.max_slowdown().is_some() { waivers.duration } else { waivers.traffic };
                 let is_waived = self.policy.is_none() && record.is_some_and(|record| waiver.covers(record));
                 for workload in workloads.iter().cloned() {
-                    let key = self.key(metric, workload.as_ref().filter(|_| has_siblings), member);
+                    let key = self.key(metric, if has_siblings { workload.as_ref() } else { None }, member);
                     let stored = inputs.samples.get(&key);
                     let sample = Sample::if_in_gate(stored, self.id, &self.run.revision);
                     let latest = sample.or(Sample::if_in_analysis(stored, self.analysis_id(), &self.run.revision));
@@ -272,7 +272,10 @@ pub(crate) fn format_workload(MeasuredWorkload { kind, namespace, name }: &Measu
 
 /// Returns the members on which a policy keeps a Job of the current pause from starting.
 pub(crate) fn find_blocked_jobs(run: &Run, state: &RolloutState, inputs: &Inputs) -> Vec<MemberName> {
-    let Some(pause) = AnalysisRun::of_pause(run).filter(|_| !inputs.hub.policies.is_empty()) else {
+    if inputs.hub.policies.is_empty() {
+        return Vec::new();
+    }
+    let Some(pause) = AnalysisRun::of_pause(run) else {
         return Vec::new();
     };
     let all_series = pause.series(state, inputs);

@@ -65,7 +65,10 @@ impl GateEvaluation {
 
     /// Withholds a pass while a series of an earlier stage may be about to fail.
     fn with_earlier_stages(self, run: &Run, state: &RolloutState, inputs: &Inputs) -> Self {
-        let Some(current) = AnalysisRun::of_pause(run).filter(|_| self.passes()) else { return self };
+        if !self.passes() {
+            return self;
+        }
+        let Some(current) = AnalysisRun::of_pause(run) else { return self };
         for earlier in AnalysisRun::of_stages(run)
             .iter()
             .filter(|one| one.stage != current.stage && !run.ignores_failures_in(one.stage))
@@ -133,7 +136,7 @@ impl GateEvaluation {
             let text = "no updated cluster has requests, which a user has accepted".to_owned();
             SeriesVerdict::without_series(is_expired.then_some(Verdict::Pass), text)
         } else {
-            evaluate_series(active, &all_series, (is_expired, now))
+            evaluate_series(active, &all_series, is_expired, now)
         };
         let may_pass = is_expired && verdict.is_none_or(|verdict| verdict == Verdict::Pass);
         let alert_hold = if may_pass { active.alert_hold(state, inputs) } else { None };
@@ -249,7 +252,8 @@ impl SeriesVerdict {
 fn evaluate_series(
     active: &AnalysisRun<'_>,
     all_series: &[Series<'_>],
-    (is_expired, now): (bool, Timestamp),
+    is_expired: bool,
+    now: Timestamp,
 ) -> SeriesVerdict {
     let controls = ControlGroup::list(all_series);
     if let Some(series) = controls.iter().find(|control| control.is_degraded()).map(|control| control.series) {
@@ -272,14 +276,15 @@ fn evaluate_series(
         let text = format!("{}; {}", series.describe(), attribution_doubt.describe());
         return SeriesVerdict { is_fleet_wide, ..SeriesVerdict::of(series, verdict, text) };
     }
-    evaluate_without_failures(active, all_series, (is_expired, now))
+    evaluate_without_failures(active, all_series, is_expired, now)
 }
 
 /// Evaluates the series when none has exceeded its failure limit.
 fn evaluate_without_failures(
     active: &AnalysisRun<'_>,
     all_series: &[Series<'_>],
-    (is_expired, now): (bool, Timestamp),
+    is_expired: bool,
+    now: Timestamp,
 ) -> SeriesVerdict {
     if all_series.is_empty() {
         return SeriesVerdict::without_series(is_expired.then_some(Verdict::NoData), NO_MEMBERS_MESSAGE.to_owned());
@@ -477,7 +482,10 @@ impl Series<'_> {
     }
 
     pub(super) fn verdict(&self) -> Option<Verdict> {
-        self.sample.filter(|_| !self.is_running()).map(|sample| sample.verdict)
+        if self.is_running() {
+            return None;
+        }
+        self.sample.map(|sample| sample.verdict)
     }
 
     fn compares(&self, rate: &Series<'_>) -> bool {
@@ -510,7 +518,10 @@ impl Series<'_> {
 
     /// Returns whether the series is undecided, but not for long enough to need attention.
     fn is_within_grace(&self, active: &AnalysisRun<'_>) -> bool {
-        let Some(sample) = self.sample.filter(|_| self.is_undecided()) else { return false };
+        if !self.is_undecided() {
+            return false;
+        }
+        let Some(sample) = self.sample else { return false };
         let since = sample.history.passed_at.max(active.ends_at).unwrap_or(Timestamp::EPOCH);
         sample.at < since + UNDECIDED_GRACE
     }
@@ -554,7 +565,7 @@ impl Series<'_> {
     /// Formats where the series is measured, such as " on cluster staging". Empty for a fleet-wide series in a pause.
     fn format_location(&self) -> String {
         let cluster = self.key.member.as_ref().map(|cluster| format!(" on cluster {cluster}")).unwrap_or_default();
-        let workload = self.workload.as_ref().filter(|_| self.has_siblings);
+        let workload = if self.has_siblings { self.workload.as_ref() } else { None };
         let workload = workload.map(|workload| format!(" for {}", format_workload(workload))).unwrap_or_default();
         let period = if self.run.is_finished() { " during the rollback window" } else { "" };
         format!("{workload}{cluster}{period}")
@@ -562,9 +573,12 @@ impl Series<'_> {
 
     /// Formats the latest measurement: "metric latency passed on cluster staging (0.1, expected value < 0.25)".
     pub(super) fn describe(&self) -> String {
-        let (name, location) = (&self.metric.name, self.format_location());
+        let name = &self.metric.name;
+        let location = self.format_location();
         let Some(sample) = self.sample else { return format!("metric {name} has not been measured{location} yet") };
-        if let Some(query) = sample.queries.last().filter(|_| sample.total_is_empty) {
+        if sample.total_is_empty
+            && let Some(query) = sample.queries.last()
+        {
             return format!("metric {name} has no data: {}", self.describe_no_requests(query));
         }
         let outcome = match sample.verdict {

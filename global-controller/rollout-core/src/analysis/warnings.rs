@@ -32,7 +32,7 @@ fn range_warning(run: &Run, gate: &Gate) -> Option<String> {
 
 /// Returns the warnings about the run's gate, given the `samples` of its preflights.
 pub(crate) fn gate_warnings(run: &Run, samples: &Samples, inputs: &Inputs) -> Vec<String> {
-    let gate = run.gating.gate.as_ref().filter(|_| run.measures_from(0));
+    let gate = if run.measures_from(0) { run.gating.gate.as_ref() } else { None };
     let mut warnings: Vec<String> =
         gate.iter().flat_map(|gate| &gate.alerts).flat_map(|rule| rule.warnings(inputs)).collect();
     warnings.dedup();

@@ -59,7 +59,7 @@ pub(crate) fn tolerated_suffix<T: AsRef<str>>(failed: &[T]) -> String {
 
 /// Formats the suffix for deferred members: "; 2 deferred (unreachable): a, b; 1 deferred (cordoned): c". Empty if
 /// there are none.
-pub(crate) fn deferred_suffix((unreachable, cordoned): (&[&MemberName], &[&MemberName])) -> String {
+pub(crate) fn deferred_suffix(unreachable: &[&MemberName], cordoned: &[&MemberName]) -> String {
     let suffix_for = |reason: &str, names: &[&MemberName]| match names.len() {
         0 => String::new(),
         count => format!("; {count} deferred ({reason}): {}", list(names)),

@@ -17,7 +17,7 @@ use super::authors::record_action;
 use super::draft::Draft;
 use crate::action_checks::{Rejection, RestoredHub};
 use crate::common::format::{MAX_MESSAGE_CHARS, truncate_middle};
-use crate::{ActionInfo, HandledAction, Run, RunNumber, Timestamp, find_action_mismatch};
+use crate::{ActionInfo, HandledAction, Run, RunNumber, Timestamp, check_action_target};
 
 pub(super) use approve::approve_step;
 pub(super) use retry::apply_retries;
@@ -129,15 +129,16 @@ fn record_outcome(draft: &mut Draft<'_>, action: &ActionInfo, outcome: ActionOut
         let text = format!("{} by {} rejected. {message}", action.spec.action.as_str(), action.spec.user);
         draft.emit_event(crate::EventKind::Normal, "ActionRejected", &text);
     }
-    let (at, unpublished) = (draft.inputs.now, &draft.inputs.actions);
+    let at = draft.inputs.now;
+    let unpublished = &draft.inputs.actions;
     draft.state.header.handled.push(HandledAction { uid: action.uid.clone(), outcome, message, at }, unpublished);
 }
 
 /// Checks that the action names this rollout and its current scopes. The action's creator was authorized for the scopes
 /// that the action lists.
 fn check_rollout(draft: &Draft<'_>, action: &ActionInfo) -> Result<(), Rejection> {
-    let mismatch = find_action_mismatch(&action.spec, &draft.state.header.name, &draft.inputs.hub.scopes);
-    mismatch.map_or(Ok(()), |message| Err(Rejection(message)))
+    check_action_target(&action.spec, &draft.state.header.name, &draft.inputs.hub.scopes)
+        .map_err(|mismatch| Rejection(mismatch.0))
 }
 
 /// Returns the latest run or one in progress, if the action targets it. An abort can also name a run that it succeeds.

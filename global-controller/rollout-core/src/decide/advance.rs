@@ -87,7 +87,7 @@ fn try_advance(draft: &mut Draft<'_>, id: RunId) -> bool {
             }
             finish_step(draft, id);
         }
-        // An earlier run was approved, so this one is no longer on offer.
+        // An earlier run was approved and now occupies the stage, so this run stops asking for approval.
         Err(WaitingOn::StageBusy { .. }) => {
             draft.update_run(id, |run, _| run.phase = RunPhase::Updating);
             return false;
@@ -331,7 +331,7 @@ fn describe_success(view: RunView<'_>) -> (Reason, String) {
     let details = [
         format::partial_suffix(&state.partial_members(run)),
         format::tolerated_suffix(&state.members_in(run, MemberPhase::is_rollback_assigned)),
-        format::deferred_suffix((&unreachable, &cordoned)),
+        format::deferred_suffix(&unreachable, &cordoned),
         format::skipped_suffix(&state.skipped_members()),
     ]
     .concat();

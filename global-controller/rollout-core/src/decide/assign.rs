@@ -18,10 +18,11 @@ use crate::{Effect, EventKind, MemberName, MemberPhase, RollbackCheck, Run, RunI
 /// Corrects the assignments that are out of date, and releases the members that have left.
 pub(super) fn maintain_assignments(draft: &mut Draft<'_>) {
     if may_follow_spec(&draft.state, draft.inputs).is_ok() {
-        // A member stays in this group until it acknowledges, so the first ones may need nothing.
+        // A member stays in this group until it acknowledges its withdrawal. Visit the whole group, because a batch
+        // could consist only of members that are already waiting.
         let leavers: Vec<MemberName> = draft.view().tally.members(Group::Upkeep(Upkeep::Release)).cloned().collect();
         for name in leavers {
-            release::withdraw_member(draft, &name, false);
+            release::withdraw_member(draft, &name, release::Snapshot::Delete);
         }
         for name in draft.next_batch(Group::Upkeep(Upkeep::Cancel)) {
             verify::cancel_update(draft, &name);

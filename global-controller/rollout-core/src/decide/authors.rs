@@ -16,7 +16,8 @@ pub(super) fn record_action(state: &mut RolloutState, action: &RolloutActionSpec
     let names_run = is_rollback || state.runs.iter().any(|run| run.revision == action.revision && !run.is_finished());
     let entry = state.history.runs.iter_mut().rfind(|entry| !names_run || entry.revision == action.revision);
     let Some(RunHistoryEntry { authors, .. }) = entry else { return };
-    let (kind, user) = (action.action, truncate_middle(&action.user, MAX_AUTHOR_CHARS));
+    let kind = action.action;
+    let user = truncate_middle(&action.user, MAX_AUTHOR_CHARS);
     if is_rollback || (kind == ActionKind::Abort && is_aborter) {
         authors.rolled_back_by = Some(user);
     } else if matches!(kind, ActionKind::Approve | ActionKind::Retry) {
@@ -73,8 +74,8 @@ fn track_origin(state: &mut RolloutState, inputs: &Inputs) {
         }
         origin => {
             let is_new = origin.as_ref().is_none_or(|origin| origin.seen_cause != *change_cause);
-            let provenance =
-                Provenance { author: author.clone(), change_cause: change_cause.clone().filter(|_| is_new) };
+            let new_cause = if is_new { change_cause.clone() } else { None };
+            let provenance = Provenance { author: author.clone(), change_cause: new_cause };
             *origin = Some(Box::new(RevisionOrigin {
                 revision: revision.clone(),
                 provenance,

@@ -46,7 +46,8 @@ fn keeps_previous(draft: &Draft<'_>, run: &Run, name: &MemberName) -> bool {
     if record.run == run.id && !record.phase.is_rollback_assigned() && !run.is_accepted() {
         return record.updated() != UpdateStatus::No;
     }
-    // Confirming a revision must not end the possibility of rolling it back, and untested content is nothing to return to.
+    // If a member went from v1 to v2 and is assigned v2 again, a rollback must still restore v1. Likewise, content that
+    // has passed no stage must not become the state that a rollback restores.
     if is_confirmation(run, name, record, inputs) || run.untested_update(record).is_some() {
         return true;
     }
@@ -55,7 +56,8 @@ fn keeps_previous(draft: &Draft<'_>, run: &Run, name: &MemberName) -> bool {
     if run.payload.manifests().is_some() && is_fallback && record.run != run.id {
         return false;
     }
-    // If all revisions in progress fail, only the previous state has an image for a container that the accepted one omits.
+    // Suppose v2 sets the image of a sidecar that the accepted v1 omits. If v2 and v3 both fail, applying v1 does not
+    // reset the sidecar. Only the state from before v2 has its original image.
     let sets_all = |run: &Run| {
         run.payload.workload().is_none_or(|one| point.containers.iter().all(|name| one.images.contains_key(name)))
     };
@@ -76,7 +78,8 @@ fn record_update(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observed: 
     let is_confirmation = is_confirmation(run, name, &record, inputs);
     let mut outgoing = state.least_trusted_revision(&record).cloned();
     if record.updated() == UpdateStatus::No {
-        // Of a cluster that has returned, only one of the revisions that it may have is known.
+        // A cluster that left during the update from v2 to v3 may return with either, but `outgoing` names only one.
+        // Forget it only if the observation also rules out every unaccepted revision.
         outgoing.take_if(|revision| {
             let mut candidates = state.header.revisions.unaccepted().chain([&*revision]);
             state.standing(revision).is_untrusted() && candidates.all(|one| is_replaced_by_hand(state, one, observed))
@@ -145,14 +148,16 @@ pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observe
     let stage = run.stages.get(draft.inputs.stage_of(run, name, draft.state.members.get(name)));
     let verification = draft.inputs.new_verification(run, name, draft.state.members.get(name));
     draft.state.header.verifying |= verification.is_some();
-    // A fallback has nothing better to return to, so no step judges its content later.
+    // A member that falls back from a rejected v3 to v2 may get a variant of v2 that no member has passed. It has
+    // nothing better to return to, so the content is not recorded as untested, and no step judges it later.
     let content = run.untested_content(name, &draft.state, draft.inputs);
     let is_fallback = content.is_some() && !run.admitted.contains(name);
     draft.needs_replan |= is_fallback;
     record_update(draft, run, name, observed);
     draft.update_record(run.id, name, |record| {
         record.phase = MemberPhase::Applying { since };
-        // A payload that has left the policy's namespaces may leave the unverified objects behind.
+        // If v2 is unverified in a policy's namespace and v3 moves to another namespace, v3 needs no verification. The
+        // objects of v2 may remain, so keep the verification of v2.
         if verification.is_some() || !record.is_unverified() {
             record.verification = verification;
         }
@@ -204,7 +209,8 @@ pub(super) fn roll_back(draft: &mut Draft<'_>, id: RunId, name: &MemberName) {
 
 /// Assigns `Withdraw`, which makes the member forget the rollout regardless of its current assignment.
 pub(super) fn withdraw(draft: &mut Draft<'_>, current: &RolloutAssignmentSpec, retain_snapshot: bool) {
-    let (fence, on_drift) = (Fence::default(), OnDrift::default());
+    let fence = Fence::default();
+    let on_drift = OnDrift::default();
     let spec = RolloutAssignmentSpec { intent: Intent::Withdraw, fence, on_drift, ..current.clone() };
     let running_revision = running_revision(draft, &MemberName::from(&spec.member), Intent::Withdraw);
     push_assignment(draft, RolloutAssignmentSpec { inherited: None, running_revision, retain_snapshot, ..spec });
@@ -248,7 +254,8 @@ pub(super) fn replan(draft: &mut Draft<'_>, name: &MemberName) {
 /// Reissues a member's assignment with a new policy and a new assignment fence, which makes the agent start over. The
 /// member's record keeps referring to the same run.
 pub(super) fn reissue(draft: &mut Draft<'_>, name: &MemberName, policy: AssignmentPolicy) {
-    let (inputs, now) = (draft.inputs, draft.inputs.now);
+    let inputs = draft.inputs;
+    let now = draft.inputs.now;
     let current = inputs.assignments.get(name);
     let Some(current) = current.filter(|spec| spec.intent != Intent::Withdraw) else { return };
     let Some(record) = draft.record_mut(name) else { return };
@@ -258,7 +265,9 @@ pub(super) fn reissue(draft: &mut Draft<'_>, name: &MemberName, policy: Assignme
         record.phase = record.phase.restarted_at(now);
     }
     let mut spec = RolloutAssignmentSpec { fence: Fence::default(), ..current.clone() };
-    if let Some(manifests) = spec.manifests.as_mut().filter(|_| record.retried_at == Some(now)) {
+    if record.retried_at == Some(now)
+        && let Some(manifests) = spec.manifests.as_mut()
+    {
         manifests.retried_at = Some(now.as_millis());
     }
     policy.write_to(&mut spec);

@@ -140,7 +140,8 @@ fn release_claims(
         targets.retain(|target| on_target(target));
         members.retain(|member| !targets.is_empty() && in_member(&draft.state, member));
         if !members.is_empty() {
-            let (members, targets) = (members.into_iter().cloned().collect(), targets.into_iter().cloned().collect());
+            let members = members.into_iter().cloned().collect();
+            let targets = targets.into_iter().cloned().collect();
             draft.push_command(Command::Release { members, targets });
         }
     }

@@ -43,7 +43,8 @@ fn withdraw_all(draft: &mut Draft<'_>) {
         if is_retained && assignment.is_none_or(|assignment| assignment.intent == Intent::Withdraw) {
             draft.has_more = true;
         } else {
-            release::withdraw_member(draft, &name, is_retained);
+            let snapshot = if is_retained { release::Snapshot::Retain } else { release::Snapshot::Delete };
+            release::withdraw_member(draft, &name, snapshot);
             // The phase `Withdrawing` no longer shows that the member had settled.
             let is_withdrawn = !is_retained && draft.changed_members.contains(&name);
             if let Some(record) =
@@ -69,8 +70,10 @@ fn withdraw_all(draft: &mut Draft<'_>) {
 /// The rollback assignment is already in the store. It is withdrawn once the member has rolled back, or has exceeded
 /// its deadline since it reconnected.
 fn must_roll_back_first(draft: &Draft<'_>, name: &MemberName) -> bool {
-    let (Some(run), Some(record)) = (draft.state.run(), draft.state.members.get(name)) else { return false };
-    let (inputs, now) = (draft.inputs, draft.inputs.now);
+    let Some(run) = draft.state.run() else { return false };
+    let Some(record) = draft.state.members.get(name) else { return false };
+    let inputs = draft.inputs;
+    let now = draft.inputs.now;
     let since = match record.phase {
         // An unreachable member gets its full deadline when it reconnects.
         MemberPhase::Deferred => now,

@@ -97,7 +97,10 @@ impl<'a> Draft<'a> {
     pub fn emit_run_event(&mut self, id: RunId, kind: EventKind, reason: impl Into<Reason>, message: &str) {
         let run = self.state.find_run(id);
         let has_others = self.state.active_runs().any(|other| other.id != id);
-        let prefix = run.filter(|_| has_others).map(|run| format!("{}: ", run.revision_name())).unwrap_or_default();
+        let prefix = match run {
+            Some(run) if has_others => format!("{}: ", run.revision_name()),
+            _ => String::new(),
+        };
         let message = truncate_middle(&(prefix + message), MAX_MESSAGE_CHARS);
         let event = Event { kind, reason: reason.into(), message, run: run.map(|run| run.number) };
         self.commands.push(Command::EmitEvent { event });

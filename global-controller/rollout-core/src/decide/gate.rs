@@ -8,7 +8,7 @@ use crate::{Clock, EventKind, RunId, RunPhase, TimeDelta};
 /// Stops the timer while the rollout is paused or its spec is unusable, and restarts the pause if its evidence no longer counts.
 pub(super) fn sync_gate(draft: &mut Draft<'_>) {
     let inputs = draft.inputs;
-    let rollout = inputs.desired.rollout().filter(|_| inputs.hub.restored.is_none());
+    let rollout = if inputs.hub.restored.is_none() { inputs.desired.rollout() } else { None };
     if let Some(rollout) = rollout {
         sync_paused(draft, rollout.paused);
     }
@@ -23,7 +23,8 @@ pub(super) fn sync_gate(draft: &mut Draft<'_>) {
 fn sync_timer(draft: &mut Draft<'_>, id: RunId, is_stopped: bool) {
     let inputs = draft.inputs;
     let Some(run) = draft.state.find_run(id) else { return };
-    // Measurements from a degradation of both the updated members and the control group say nothing about the revision.
+    // If the updated members and the control group both degraded, as in an outage of a shared database, the
+    // measurements from that time say nothing about the revision.
     if GateEvaluation::has_recovered(run, &draft.state, inputs) {
         draft.update_run(id, |run, _| run.gating.degraded_until = inputs.now);
         restart_gate(draft, id, "ControlGroupRecovered", "Pause restarted: the control group recovered");

@@ -29,7 +29,9 @@ pub(super) fn update_history(
             history.runs.sort_by_key(|entry| entry.number);
         }
         let entry = history.runs.iter_mut().rfind(|entry| entry.number == run.number);
-        if let Some(entry) = entry.filter(|_| run.expedited_by.is_some()) {
+        if run.expedited_by.is_some()
+            && let Some(entry) = entry
+        {
             entry.expedited_by.clone_from(&run.expedited_by);
         }
     }

@@ -51,7 +51,9 @@ fn retained_targets(run: &Run) -> BTreeSet<Target> {
 
 /// Returns the state to retain for a member, without its targets.
 fn state_to_retain(draft: &Draft<'_>, name: &MemberName) -> Option<RetainedState> {
-    let (header, run, record) = (&draft.state.header, draft.state.run()?, draft.state.members.get(name)?);
+    let header = &draft.state.header;
+    let run = draft.state.run()?;
+    let record = draft.state.members.get(name)?;
     if !draft.state.is_updated(record) {
         return None;
     }
@@ -157,7 +159,10 @@ pub(super) fn replace_outdated_previous(draft: &mut Draft<'_>, name: &MemberName
     };
     // The withdrawal must be the member's only assignment in this decision.
     let is_withdrawing = draft.inputs.desired.is_deleted() && draft.state.rolling_back_run().is_none();
-    let Some(observed) = report.workload.as_ref().filter(|_| !is_withdrawing) else { return true };
+    if is_withdrawing {
+        return true;
+    }
+    let Some(observed) = report.workload.as_ref() else { return true };
     if !draft.reserve_member(name) {
         return false;
     }

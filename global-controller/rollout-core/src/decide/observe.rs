@@ -38,14 +38,14 @@ fn record_report(draft: &mut Draft<'_>, name: &MemberName) -> bool {
     if next == *record {
         return true;
     }
-    let phases = (record.phase, next.phase);
+    let before = record.phase;
     let has_drifted = next.drifted && !record.drifted;
     let was_retained = !inputs.is_selected(name) && plan::must_stay_in_plan(name, &draft.state, inputs);
     if !draft.reserve_member(name) {
         return false;
     }
     if let Some((_, report)) = inputs.report(name) {
-        emit_phase_event(draft, name, phases, report);
+        emit_phase_event(draft, name, before, next.phase, report);
         if has_drifted {
             emit_drift_event(draft, name, report);
         }
@@ -67,12 +67,12 @@ fn observe_member(name: &MemberName, record: &MemberRecord, state: &RolloutState
             next.return_to_previous(inputs.now);
         }
     } else if let Some(run) = run
-        && let Some(reported) = current_report(run, name, record.phase, inputs)
+        && let Some((assignment, report)) = current_report(run, name, record.phase, inputs)
     {
         // Time toward `minReadySeconds` counts only while the member is reachable and can still fail in the run.
         let min_ready = run.rules.min_ready();
         let tracks_readiness = (inputs.is_reachable(name) && run.evaluates_members()) || min_ready == TimeDelta::ZERO;
-        next = record_after_report(record, reported, tracks_readiness.then_some(min_ready), inputs.now);
+        next = record_after_report(record, assignment, report, tracks_readiness.then_some(min_ready), inputs.now);
     }
     // `Accepted` only means that the agent has started.
     if let Some((_, report)) = inputs.report(name).filter(|(_, report)| report.outcome != ReportOutcome::Accepted) {
@@ -115,14 +115,17 @@ fn update_rollback_check(draft: &mut Draft<'_>, name: &MemberName) {
 /// qualify: it is not reachable, so the duration is unknown, or the run is rolling back.
 fn record_after_report(
     record: &MemberRecord,
-    (assignment, report): (&RolloutAssignmentSpec, &RolloutAssignmentStatus),
+    assignment: &RolloutAssignmentSpec,
+    report: &RolloutAssignmentStatus,
     min_ready: Option<TimeDelta>,
     now: Timestamp,
 ) -> MemberRecord {
     let mut next = record.clone();
     let is_healthy = proves_health(assignment, report);
     // A report without a workload observation says nothing about the pods.
-    if let Some(workload) = report.workload.as_ref().filter(|_| record.phase.is_assigned()) {
+    if record.phase.is_assigned()
+        && let Some(workload) = report.workload.as_ref()
+    {
         next.idle = is_healthy && (workload.desired == 0 || workload.scaled_to_zero);
         next.partial = is_healthy && workload.partial;
     }
@@ -168,7 +171,7 @@ fn record_after_report(
         }
         _ => {}
     }
-    update_stability(record.phase, &mut next, (report, is_healthy), now);
+    update_stability(record.phase, &mut next, report, is_healthy, now);
     next
 }
 
@@ -176,7 +179,8 @@ fn record_after_report(
 fn update_stability(
     before: MemberPhase,
     next: &mut MemberRecord,
-    (report, is_healthy): (&RolloutAssignmentStatus, bool),
+    report: &RolloutAssignmentStatus,
+    is_healthy: bool,
     now: Timestamp,
 ) {
     match (before, next.phase) {
@@ -185,7 +189,8 @@ fn update_stability(
             // A disruption says nothing about the revision, so `minReadySeconds` and `{{window}}` do not restart.
             // Otherwise, a busy autoscaler would keep a gate from ever collecting its evidence.
             if let Some(since) = next.stability.end() {
-                (next.phase, next.ready_since) = (MemberPhase::Healthy { since }, None);
+                next.phase = MemberPhase::Healthy { since };
+                next.ready_since = None;
             }
         }
         (_, MemberPhase::Unhealthy { .. }) if report.outcome != ReportOutcome::Accepted => {
@@ -201,7 +206,10 @@ fn update_stability(
 
 /// Returns the state of the pods of a member that has the revision applied but is not healthy.
 fn pod_state(report: &RolloutAssignmentStatus) -> Option<PodState> {
-    report.workload.as_ref().filter(|_| report.outcome == ReportOutcome::Progressing)?.pod_state
+    if report.outcome != ReportOutcome::Progressing {
+        return None;
+    }
+    report.workload.as_ref()?.pod_state
 }
 
 /// Verifies an inherited previous state when the member is observed. It is final once a revision is applied.
@@ -233,11 +241,12 @@ fn mark_healthy_when_ready(next: &mut MemberRecord, min_ready: Option<TimeDelta>
 fn emit_phase_event(
     draft: &mut Draft<'_>,
     name: &MemberName,
-    phases: (MemberPhase, MemberPhase),
+    before: MemberPhase,
+    after: MemberPhase,
     report: &RolloutAssignmentStatus,
 ) {
     let detail = format::truncate_middle(&report.message, format::MAX_PROBLEM_CHARS);
-    match phases {
+    match (before, after) {
         (MemberPhase::Healthy { .. }, MemberPhase::Unhealthy { .. })
             if pod_state(report) == Some(PodState::Disrupted) =>
         {

@@ -84,13 +84,13 @@ pub(super) fn must_stay_in_plan(name: &MemberName, state: &RolloutState, inputs:
 
 /// Applies what the policies demand of a run's stages.
 fn sync_policies(run: &mut Run, state: &RolloutState, inputs: &Inputs) {
-    // A fallback prunes the objects of the runs that it undoes.
+    // A fallback from v3 to v2 prunes the objects that v3 added, so the policies for the namespaces of v3 apply too.
     if let Some(latest) = state.run().filter(|latest| latest.id != run.id && run.is_finished()) {
         let rejected = state.runs.iter().filter(|other| other.is_rolled_back() && other.has_assigned());
         run.previous_namespaces = rejected.flat_map(Run::affected_namespaces).map(str::to_owned).collect();
         run.previous_namespaces.extend(latest.previous_namespaces.iter().cloned());
     }
-    // A pipeline cannot gain an approval, so a successor must take over.
+    // The pipeline of a run is fixed. If a policy now demands an approval that it lacks, a successor must take over.
     if !protect_stages(run, &state.plan, state, inputs).is_empty() {
         run.coverage = None;
     }

@@ -75,8 +75,12 @@ fn hold_missing_rollout(draft: &mut Draft<'_>) -> bool {
 
 /// Records the spec that this decision is based on.
 fn record_seen_spec(draft: &mut Draft<'_>) {
-    let (hub, desired) = (&draft.inputs.hub, &draft.inputs.desired);
-    let Some(spec) = hub.spec.as_ref().filter(|_| draft.inputs.hub_fresh) else { return };
+    if !draft.inputs.hub_fresh {
+        return;
+    }
+    let hub = &draft.inputs.hub;
+    let desired = &draft.inputs.desired;
+    let Some(spec) = hub.spec.as_ref() else { return };
     let seen = SeenSpec { generation: desired.generation(), spec: spec.clone(), accepted: hub.accepted };
     draft.state.header.seen = Some(seen);
     if draft.state.header.deleting && !desired.is_deleted() {

@@ -84,7 +84,7 @@ fn reinstate_previous(draft: &mut Draft<'_>) -> Option<Revision> {
     run.gating.policy_failure = None;
     run.stages.iter_mut().for_each(|stage| stage.failures = 0);
     let revision = run.revision.clone();
-    // A second run of the revision has nothing left to prove.
+    // The revision is now accepted, so stop any other run that is still testing the same revision.
     for run in state.runs.iter_mut().filter(|run| run.is_progressing() && run.revision == revision) {
         run.supersede(draft.inputs.now);
     }

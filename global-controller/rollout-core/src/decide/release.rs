@@ -42,11 +42,21 @@ pub(super) fn forget_rebound_members(draft: &mut Draft<'_>) -> bool {
     draft.has_more
 }
 
+/// What an agent does with the previous state of manifests when its assignment is withdrawn.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Snapshot {
+    Retain,
+    Delete,
+}
+
 /// Advances the removal of a member: writes the withdrawal, then forgets the member once it acknowledges. A member
-/// without an agent is forgotten immediately. With `retain_snapshot`, the agent keeps the previous state of manifests.
-pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &MemberName, retain_snapshot: bool) {
-    let has_agent = draft.inputs.has_agent(name);
-    match draft.inputs.assignments.get(name).filter(|_| has_agent) {
+/// without an agent is forgotten immediately.
+pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &MemberName, snapshot: Snapshot) {
+    if !draft.inputs.has_agent(name) {
+        forget_member(draft, name);
+        return;
+    }
+    match draft.inputs.assignments.get(name) {
         Some(assignment) if assignment.intent == Intent::Withdraw => {
             let Some((_, report)) = draft.inputs.report(name) else { return };
             if report.outcome != ReportOutcome::Withdrawn || !draft.reserve_member(name) {
@@ -73,7 +83,7 @@ pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &MemberName, retain_s
                         record.forget_previous();
                     }
                 });
-                build_assignment::withdraw(draft, assignment, retain_snapshot);
+                build_assignment::withdraw(draft, assignment, snapshot == Snapshot::Retain);
             }
         }
         None => forget_member(draft, name),

@@ -45,7 +45,10 @@ fn find_rejected_run(draft: &Draft<'_>, name: &MemberName) -> RunId {
 
 /// Returns the time after which a run that is rolling back stops waiting for members to begin their fallback.
 pub(super) fn fallback_deadline(run: &Run) -> Option<Timestamp> {
-    let failure = run.failure.as_ref().filter(|_| run.phase == RunPhase::RollingBack)?;
+    if run.phase != RunPhase::RollingBack {
+        return None;
+    }
+    let failure = run.failure.as_ref()?;
     Some(failure.at + run.rules.progress_deadline())
 }
 

@@ -23,7 +23,7 @@ pub(super) fn is_start_due(state: &RolloutState, inputs: &Inputs) -> bool {
 pub(super) fn start_next_run(draft: &mut Draft<'_>) {
     let inputs = draft.inputs;
     let Ok(rollout) = may_follow_spec(&draft.state, inputs) else { return };
-    // A stale watch may show the spec from before the run.
+    // If the run for v3 has started, a stale watch may still show v2. That must not count as a revert to v2.
     if !inputs.hub_fresh || draft.has_more {
         return;
     }

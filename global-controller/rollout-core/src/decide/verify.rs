@@ -20,8 +20,9 @@ pub(super) fn check_members(draft: &mut Draft<'_>) {
     if !draft.state.header.verifying || draft.has_more {
         return;
     }
-    let (state, inputs) = (draft.state.clone(), draft.inputs);
-    // A stale or restored hub may lack a policy.
+    let state = draft.state.clone();
+    let inputs = draft.inputs;
+    // A stale or restored hub may lack a recent policy. A member that passed now would skip that policy's analysis.
     let may_pass = inputs.hub_fresh && inputs.hub.restored.is_none();
     let mut passed = Vec::new();
     for member in verified_members(&state, inputs) {
@@ -181,7 +182,8 @@ fn roll_back(draft: &mut Draft<'_>, member: &VerifiedMember<'_>, result: GateEva
 
 /// Restarts the analysis of the members whose Job has ended without evidence, and returns their names.
 pub(super) fn restart_inconclusive(draft: &mut Draft<'_>) -> Vec<MemberName> {
-    let (state, inputs) = (draft.state.clone(), draft.inputs);
+    let state = draft.state.clone();
+    let inputs = draft.inputs;
     let restarted = inconclusive_members(&state, inputs).into_iter().filter(|member| {
         store(draft, member.name, Some(Verification { since: inputs.now, ..member.verification.clone() }))
     });

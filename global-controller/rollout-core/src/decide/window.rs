@@ -25,10 +25,14 @@ pub(super) fn min_seconds(run: &Run, inputs: &Inputs) -> u32 {
 
 /// Opens the rollback window, or adapts its length to the spec of the same revision.
 pub(super) fn sync_window(draft: &mut Draft<'_>) {
+    if draft.inputs.hub.restored.is_some() {
+        return;
+    }
     let now = draft.inputs.now;
-    let Some(rollout) = draft.inputs.desired.rollout().filter(|_| draft.inputs.hub.restored.is_none()) else { return };
+    let Some(rollout) = draft.inputs.desired.rollout() else { return };
     let Some(run) = draft.state.successful_run() else { return };
-    // A queued revision comes with the spec under which this one has just succeeded.
+    // If v3 is queued when v2 succeeds, the spec already names v3. The window of v2 still opens, with that spec's
+    // length.
     let has_just_succeeded = run.finished_at == Some(now);
     if rollout.revision() != Some(&run.revision) && !(has_just_succeeded && run.window_ends_at().is_none()) {
         return;

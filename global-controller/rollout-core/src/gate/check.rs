@@ -95,7 +95,8 @@ fn replace_placeholders(text: &str, mut value_of: impl FnMut(&str) -> String) ->
             && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._/".contains(&byte))
             && !["else", "end"].contains(&name)
     };
-    let (mut replaced, mut rest) = (String::new(), text);
+    let mut replaced = String::new();
+    let mut rest = text;
     while let Some((before, from_braces)) = rest.find("{{").map(|at| rest.split_at(at)) {
         let (value, after) = match from_braces[2..].split_once("}}").map(|(name, after)| (name.trim(), after)) {
             Some((name, after)) if is_name(name) => (value_of(name), after),

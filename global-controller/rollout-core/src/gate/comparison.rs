@@ -116,18 +116,21 @@ impl Comparison {
     /// and `interval` is the time between measurements.
     pub(crate) fn add_results(
         &mut self,
-        (compared, results): (&[GroupMember], &[QueryResult]),
+        compared: &[GroupMember],
+        results: &[QueryResult],
         limits: ComparisonLimits,
-        (at, interval): (Timestamp, TimeDelta),
+        at: Timestamp,
+        interval: TimeDelta,
     ) -> Measurement {
         let is_first = self.members.is_empty();
-        let (mut failed, mut groups_with_results) = (None, BTreeSet::new());
+        let mut failed = None;
+        let mut groups_with_results = BTreeSet::new();
         let mut members = BTreeMap::new();
         for (member, results) in compared.iter().zip(results.chunks(2)) {
             let before = self.members.get(&member.name).filter(|before| before.since == member.since).copied();
             match parse_request_counts(results) {
                 Ok(seen) => {
-                    let counts = member.discounted_counts(before.as_ref(), seen, (at, interval));
+                    let counts = member.discounted_counts(before.as_ref(), seen, at, interval);
                     // A member that joins late has a different start time, so it counts from its next measurement.
                     if is_first || before.is_some() {
                         self.add(before, counts);
@@ -143,7 +146,9 @@ impl Comparison {
         }
         self.members = members;
         // If only some members lack a result, their requests are picked up by a later measurement.
-        if let Some(measured) = failed.filter(|_| groups_with_results.len() < 2) {
+        if groups_with_results.len() < 2
+            && let Some(measured) = failed
+        {
             return measured;
         }
         self.end_block(limits);
@@ -163,7 +168,8 @@ impl Comparison {
         if self.open.control.total < min_total || self.open.updated.total < min_total {
             return;
         }
-        let (block, certain) = (std::mem::take(&mut self.open), std::mem::take(&mut self.open_certain));
+        let block = std::mem::take(&mut self.open);
+        let certain = std::mem::take(&mut self.open_certain);
         self.latest = block;
         let sums = self.total_requests();
         let is_below_minimum = |requests: Requests| requests.is_confidently_below(limits.minimum);
@@ -187,7 +193,8 @@ impl Comparison {
         let min_total = f64::from(limits.min_requests);
         for (group, location) in [(sums.updated, "on the updated clusters"), (sums.control, "in the control group")] {
             if group.total < min_total {
-                let (total, min_total) = (group.total.round(), limits.min_requests);
+                let total = group.total.round();
+                let min_total = limits.min_requests;
                 let detail = format!("{total} requests {location}, minRequests is {min_total}");
                 return Measurement::new(Verdict::NoData, &detail);
             }
@@ -243,7 +250,8 @@ impl Comparison {
     /// Returns the health of the control group, based on the last block and on the whole gate.
     pub(crate) fn control_health(&self, limits: ComparisonLimits) -> ControlHealth {
         let ComparisonLimits { minimum, min_requests, .. } = limits;
-        let (all, latest) = (self.total_requests().control, self.latest.control);
+        let all = self.total_requests().control;
+        let latest = self.latest.control;
         if all.total < f64::from(min_requests) {
             return ControlHealth::Unknown;
         }
@@ -269,7 +277,8 @@ impl GroupMember {
         &self,
         before: Option<&RequestCounts>,
         seen: Requests,
-        (at, interval): (Timestamp, TimeDelta),
+        at: Timestamp,
+        interval: TimeDelta,
     ) -> RequestCounts {
         let window = at - self.since;
         let counted_fraction = if window > interval { (window - interval).fraction_of(window) } else { 0.0 };
@@ -280,7 +289,8 @@ impl GroupMember {
             failed: now.failed.max(before.failed),
         };
         let Some(before) = before else { return RequestCounts { group: self.group, since: self.since, seen, certain } };
-        let (seen, certain) = (at_least(seen, before.seen), at_least(certain, before.certain));
+        let seen = at_least(seen, before.seen);
+        let certain = at_least(certain, before.certain);
         RequestCounts { group: self.group, since: self.since, seen, certain }
     }
 }

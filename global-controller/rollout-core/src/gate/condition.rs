@@ -98,7 +98,8 @@ impl Comparison {
         let found = OPERATORS.iter().filter_map(|(sign, operator)| Some((text.find(sign)?, sign, operator)));
         // Take the first operator in the text. On a tie, the longer one wins because it is listed first.
         let (at, sign, operator) = found.min_by_key(|(at, ..)| *at)?;
-        let (subject, number) = (text.get(..at)?.trim(), text.get(at + sign.len()..)?.trim());
+        let subject = text.get(..at)?.trim();
+        let number = text.get(at + sign.len()..)?.trim();
         let (_, subject) = SUBJECTS.iter().find(|(name, _)| *name == subject)?;
         number.parse::<f64>().ok().filter(|number| number.is_finite())?;
         Some(Self { subject: *subject, operator: *operator, number: number.to_owned() })
@@ -145,13 +146,17 @@ impl Condition {
     /// Returns the left-hand side of the first comparison, computed over `values`.
     pub(crate) fn value(&self, values: &[f64]) -> f64 {
         let has_number = values.iter().any(|value| !value.is_nan());
-        let first = self.comparisons.first().filter(|_| has_number);
+        if !has_number {
+            return f64::NAN;
+        }
+        let first = self.comparisons.first();
         first.map_or(f64::NAN, |comparison| comparison.subject.aggregate(values))
     }
 
     /// Returns the lower and upper bounds that the condition sets on the left-hand side of its first comparison.
     pub(crate) fn bounds(&self) -> (Option<f64>, Option<f64>) {
-        let (mut lower, mut upper) = (None, None);
+        let mut lower = None;
+        let mut upper = None;
         let subject = self.comparisons.first().map(|comparison| comparison.subject);
         for comparison in self.comparisons.iter().filter(|comparison| Some(comparison.subject) == subject) {
             let number = comparison.number.parse().ok();

@@ -98,7 +98,8 @@ fn clamp_good(good: f64, total: f64) -> Result<f64, Measurement> {
     if (0.0..=total * MAX_EXTRAPOLATION_FACTOR + 1.0).contains(&good) {
         return Ok(good.min(total));
     }
-    let (good, total) = (format_number(good), format_number(total));
+    let good = format_number(good);
+    let total = format_number(total);
     let reason = format!("good is {good} but total is {total}; both queries must count the same requests");
     Err(Measurement::inconclusive(&reason))
 }
@@ -113,7 +114,8 @@ fn measure_values(result: &QueryResult, condition: &Condition) -> Measurement {
     let mut finite: Vec<f64> = numbers.iter().copied().filter(|value| value.is_finite()).collect();
     let is_ambiguous = condition.requires_one_series() && numbers.len() > 1;
     let has_failed = !finite.is_empty() && !is_ambiguous && condition.is_violated(values, &finite);
-    let checked = check_values(if numbers.is_empty() { values } else { &numbers }, is_ambiguous);
+    let expected = if is_ambiguous { SeriesCount::One } else { SeriesCount::Any };
+    let checked = check_values(if numbers.is_empty() { values } else { &numbers }, expected);
     let verdict = match checked {
         _ if has_failed => Verdict::Fail,
         Err(measured) => return measured,
@@ -126,7 +128,8 @@ fn measure_values(result: &QueryResult, condition: &Condition) -> Measurement {
     }
     let shown: Vec<String> = finite.iter().take(3).map(|value| format_number(*value)).collect();
     let suffix = |count: usize, what: &str| if count > 0 { format!(" and {count} {what}") } else { String::new() };
-    let (more, idle) = (suffix(numbers.len() - shown.len(), "more"), suffix(idle.len(), "idle (NaN)"));
+    let more = suffix(numbers.len() - shown.len(), "more");
+    let idle = suffix(idle.len(), "idle (NaN)");
     let detail = format!("{}{more}{idle}, expected {}", shown.join(", "), condition.as_str());
     Measurement::new(verdict, &detail)
 }
@@ -140,17 +143,24 @@ fn total_value(result: &QueryResult) -> Result<f64, Measurement> {
 /// Returns the single value of a result.
 fn single_value(result: &QueryResult, query_name: &str) -> Result<f64, Measurement> {
     let values = result.values().map_err(|reason| Measurement::inconclusive(&format!("{query_name}: {reason}")))?;
-    check_values(values, true)
+    check_values(values, SeriesCount::One)
         .map_err(|measured| Measurement { detail: format!("{query_name}: {}", measured.detail), ..measured })?;
     Ok(values.first().copied().unwrap_or(f64::NAN))
 }
 
+/// How many series a query may return.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SeriesCount {
+    One,
+    Any,
+}
+
 /// Checks that the values can serve as evidence. NaN results from dividing zero by zero, so it means no data.
-fn check_values(values: &[f64], requires_one: bool) -> Result<(), Measurement> {
+fn check_values(values: &[f64], expected: SeriesCount) -> Result<(), Measurement> {
     if values.is_empty() {
         return Err(Measurement::new(Verdict::NoData, "no series"));
     }
-    if requires_one && values.len() > 1 {
+    if expected == SeriesCount::One && values.len() > 1 {
         return Err(Measurement::inconclusive(&format!("{} series, expected 1; aggregate the query", values.len())));
     }
     if values.iter().any(|value| value.is_infinite()) {

@@ -52,7 +52,9 @@ impl QueryRanges {
     pub(crate) fn violation(&self, timing: Timing) -> Option<RangeViolation> {
         // {{window}} is at least one second.
         let window = timing.window.max(1);
-        let (now, seconds, changed) = (timing.now as f64, window as f64, timing.changed.max(window));
+        let now = timing.now as f64;
+        let seconds = window as f64;
+        let changed = timing.changed.max(window);
         let offset_of = |read: &Read| read.offset.at(seconds) + read.pinned_at.map_or(0.0, |at| now - at);
         // An offset that all selectors share allows for late samples. Any larger one marks a baseline, which must not
         // move into the new revision, or the revision would be compared with itself.

@@ -85,7 +85,8 @@ pub(super) struct Read {
 impl Read {
     /// Applies the range, offset and `@` of an enclosing expression.
     fn within(self, outer: Self) -> Self {
-        let (offset, range) = (self.offset.plus(outer.offset), self.range.plus(outer.range));
+        let offset = self.offset.plus(outer.offset);
+        let range = self.range.plus(outer.range);
         Self { offset, range, pinned_at: self.pinned_at.or(outer.pinned_at), ..self }
     }
 }
@@ -103,8 +104,10 @@ pub(super) fn requires_series(template: &str) -> bool {
 
 /// Splits a template into words and punctuation. A string or a set of label matchers becomes its first character.
 fn tokenize(template: &str) -> Vec<&str> {
-    let (mut tokens, mut rest) = (Vec::new(), template);
-    let (mut in_matchers, mut in_range) = (false, false);
+    let mut tokens = Vec::new();
+    let mut rest = template;
+    let mut in_matchers = false;
+    let mut in_range = false;
     while let Some(first) = rest.chars().next() {
         let word = word_length(rest, in_range);
         let length = match first {
@@ -223,7 +226,8 @@ impl<'a> Scanner<'a> {
     fn alternative(&mut self) -> Vec<Read> {
         let mut reads = Vec::new();
         while !["", ",", ")", "or", "default"].iter().any(|end| self.peek().eq_ignore_ascii_case(end)) {
-            let (operand, modifiers) = (self.nested(Self::operand), self.modifiers());
+            let operand = self.nested(Self::operand);
+            let modifiers = self.modifiers();
             add_distinct(&mut reads, operand.into_iter().map(|read| read.within(modifiers)));
         }
         reads
@@ -295,7 +299,8 @@ impl<'a> Scanner<'a> {
     /// Scans the definitions of `WITH (name = expression, name(parameter) = expression)`.
     fn define(&mut self) {
         while !matches!(self.peek(), "" | ")") {
-            let (name, scope) = (self.take(), self.definitions.len());
+            let name = self.take();
+            let scope = self.definitions.len();
             for (index, name) in self.names().into_iter().enumerate() {
                 let reads = vec![Read { parameter: Some(index), ..Read::default() }];
                 self.definitions.push(Definition { name, reads, duration: None });
@@ -364,7 +369,8 @@ impl<'a> Scanner<'a> {
             "+" => self.nested(Self::duration),
             "-" => Some(self.nested(Self::duration)?.times(-1.0)),
             "(" => {
-                let (inside, sum) = (self.tokens, self.nested(Self::sum));
+                let inside = self.tokens;
+                let sum = self.nested(Self::sum);
                 // Rescan, so that the closing parenthesis is found even if the sum cannot be evaluated.
                 self.tokens = inside;
                 self.skip_parentheses();

@@ -235,9 +235,11 @@ impl Sample {
     /// Returns `before` updated with one more measurement. Counts from a different gate are discarded.
     pub fn with_measurement(
         before: Option<&Self>,
-        (gate, revision): (GateId, &Revision),
+        gate: GateId,
+        revision: &Revision,
         measured: Measurement,
-        (queries, at): (&[Query], Timestamp),
+        queries: &[Query],
+        at: Timestamp,
     ) -> Self {
         let before = Self::if_in_gate(before, gate, revision);
         let counted = |field: fn(&Self) -> u32, counts: bool| before.map_or(0, field).saturating_add(u32::from(counts));

@@ -67,12 +67,11 @@ impl DropTest {
         if control.total <= 0.0 || updated.total <= 0.0 {
             return;
         }
-        let weights = (control.total, updated.total);
         let alternatives = BASELINES.iter().flat_map(|low| EXCESSES.iter().map(move |excess| (*low, excess)));
         for (logarithm, (low, excess)) in self.logarithms.iter_mut().zip(alternatives) {
             let high = low + max_drop + excess;
             if high < 1.0 {
-                let allowed = nearest_allowed((low, high), max_drop, weights);
+                let allowed = nearest_allowed(low, high, max_drop, control.total, updated.total);
                 *logarithm += log_likelihood_ratio(control, low, allowed)
                     + log_likelihood_ratio(updated, high, allowed + max_drop);
             }
@@ -103,16 +102,20 @@ fn log_likelihood_ratio(requests: Requests, alternative: f64, allowed: f64) -> f
 ///
 /// This is the zero of the derivative of n KL(low|c°) + m KL(high|c° + `max_drop`). The function is convex, so there is
 /// exactly one zero, between `low` and `high - max_drop`. The derivative's denominators are multiplied out.
-fn nearest_allowed((low, high): (f64, f64), max_drop: f64, (n, m): (f64, f64)) -> f64 {
-    let (n, m) = (n / (n + m), m / (n + m));
+fn nearest_allowed(low: f64, high: f64, max_drop: f64, n: f64, m: f64) -> f64 {
+    let total = n + m;
+    let n = n / total;
+    let m = m / total;
     let slope = |c: f64| {
         let u = c + max_drop;
-        let (control, updated) = (c * (1.0 - c), u * (1.0 - u));
+        let control = c * (1.0 - c);
+        let updated = u * (1.0 - u);
         let value = n * (c - low) * updated + m * (u - high) * control;
         let derivative = n * (updated + (c - low) * (1.0 - 2.0 * u)) + m * (control + (u - high) * (1.0 - 2.0 * c));
         (value, derivative)
     };
-    let (mut left, mut right) = (low, high - max_drop);
+    let mut left = low;
+    let mut right = high - max_drop;
     let mut c = n * left + m * right;
     for _ in 0..MAX_ITERATIONS {
         let (value, derivative) = slope(c);
@@ -148,7 +151,7 @@ mod tests {
     }
 
     /// Returns the exact expectation of the e-value after one block, summed over all outcomes.
-    fn expectation(max_drop: f64, (n, m): (u32, u32), (control, updated): (f64, f64), scale: f64) -> f64 {
+    fn expectation(max_drop: f64, n: u32, m: u32, control: f64, updated: f64, scale: f64) -> f64 {
         let outcomes = (0..=n).flat_map(|x| (0..=m).map(move |y| (x, y)));
         let valued = |(x, y): (u32, u32)| {
             let mut test = DropTest::default();
@@ -162,20 +165,20 @@ mod tests {
     #[test]
     fn expectation_is_at_most_one_under_null_hypothesis() {
         for max_drop in [0.0, 0.003, 0.2] {
-            for sizes in [(1, 1), (12, 3), (4, 15), (20, 20)] {
+            for (n, m) in [(1, 1), (12, 3), (4, 15), (20, 20)] {
                 for control in [0.0, 0.001, 0.03, 0.2, 0.5, 0.8] {
                     for drop in [-0.5, -0.01, 0.0, 0.5, 1.0].map(|part| part * max_drop) {
-                        let shares = (control, f64::clamp(control + drop, 0.0, 1.0));
+                        let updated = f64::clamp(control + drop, 0.0, 1.0);
                         for scale in [1.0, 0.7] {
-                            let mean = expectation(max_drop, sizes, shares, scale);
-                            assert!(mean <= 1.0 + 1e-9, "{mean} for {max_drop} {sizes:?} {shares:?} {scale}");
+                            let mean = expectation(max_drop, n, m, control, updated, scale);
+                            assert!(mean <= 1.0 + 1e-9, "{mean} for {max_drop} {n} {m} {control} {updated} {scale}");
                         }
                     }
                 }
             }
         }
         assert!(
-            expectation(0.003, (20, 20), (0.0, 0.3), 1.0) > 2.0,
+            expectation(0.003, 20, 20, 0.0, 0.3, 1.0) > 2.0,
             "the expectation must rise when the drop exceeds the margin"
         );
     }

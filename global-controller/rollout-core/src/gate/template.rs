@@ -58,6 +58,15 @@ pub struct MemberPattern {
     pub value: String,
 }
 
+/// What replaces a placeholder that selects a member.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum MemberForm {
+    /// The member's name or label value.
+    Value,
+    /// [`MEMBER_MARK`], which is the same for all members.
+    Mark,
+}
+
 /// PromQL with `{{name}}` placeholders.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Template {
@@ -151,7 +160,8 @@ impl std::str::FromStr for Template {
 pub(crate) fn find_variable(text: &str) -> Option<String> {
     let is_word = |char: char| char.is_ascii_alphanumeric() || char == '_';
     text.match_indices('$').find_map(|(at, _)| {
-        let (before, after) = (text.get(..at)?, text.get(at + 1..)?);
+        let before = text.get(..at)?;
+        let after = text.get(at + 1..)?;
         let bracketed = after.strip_prefix(['{', '(']);
         let name = bracketed.unwrap_or(after).split(|char| !is_word(char)).next()?;
         let is_name = name.starts_with(|char: char| !char.is_ascii_digit()) && !text.contains(&format!("<{name}>"));
@@ -166,7 +176,8 @@ fn remove_fallbacks(text: &str) -> String {
         let (start, end) = text.trim_end().split_at_checked(text.trim_end().len().checked_sub(word.len())?)?;
         end.eq_ignore_ascii_case(word).then_some(start)
     }
-    let (mut kept, mut rest) = (String::new(), text);
+    let mut kept = String::new();
+    let mut rest = text;
     while let Some((before, after)) = rest.split_once("vector") {
         let operator = [")", "(", "on"].into_iter().try_fold(before, strip_word).unwrap_or(before);
         let argument = after.trim_start().strip_prefix('(').and_then(|argument| argument.split_once(')'));
@@ -184,7 +195,8 @@ fn remove_fallbacks(text: &str) -> String {
 
 /// Removes each `default N` of `MetricsQL`.
 fn remove_defaults(text: &str) -> String {
-    let (mut kept, mut rest) = (String::new(), text);
+    let mut kept = String::new();
+    let mut rest = text;
     while let Some((before, after)) = rest.split_once("default ") {
         let (number, tail) = after.split_at(after.find([' ', '\n', ')', ',']).unwrap_or(after.len()));
         let is_fallback = before.ends_with(char::is_whitespace) && number.parse::<f64>().is_ok();
@@ -271,7 +283,10 @@ impl Template {
     /// Renders the template with dummy values, for syntax checks.
     pub fn render_example(&self) -> String {
         let labels = BTreeMap::new();
-        let (cluster, namespace, workload, revision) = ("cluster", "namespace", "workload", "revision");
+        let cluster = "cluster";
+        let namespace = "namespace";
+        let workload = "workload";
+        let revision = "revision";
         self.substitute(
             PlaceholderValues {
                 cluster,
@@ -282,7 +297,7 @@ impl Template {
                 labels: &labels,
                 window_seconds: 60,
             },
-            false,
+            MemberForm::Value,
         )
     }
 
@@ -318,7 +333,9 @@ impl Template {
 
     /// Returns what follows the outermost `/`, unless the query already has a fallback for an empty numerator.
     pub(crate) fn denominator(&self) -> Option<Self> {
-        let (mut depth, mut quote, mut is_escaped) = (0_i32, None, false);
+        let mut depth = 0_i32;
+        let mut quote = None;
+        let mut is_escaped = false;
         let mut code = Vec::new();
         for (at, char) in self.text.char_indices() {
             match (quote, char) {
@@ -360,10 +377,10 @@ impl Template {
             return Err(unresolved);
         }
         let member_pattern = self.member_placeholder().map(|placeholder| MemberPattern {
-            marked: self.substitute(values, true),
+            marked: self.substitute(values, MemberForm::Mark),
             value: placeholder.value_in(values).map_or_else(String::new, str::to_owned),
         });
-        Ok(Query { text: self.substitute(values, false), member_pattern, ..Query::default() })
+        Ok(Query { text: self.substitute(values, MemberForm::Value), member_pattern, ..Query::default() })
     }
 
     /// Returns the placeholder that identifies the member, if there is exactly one distinct such placeholder.
@@ -373,7 +390,7 @@ impl Template {
         placeholders.all(|other| other == first).then_some(first)
     }
 
-    fn substitute(&self, values: PlaceholderValues<'_>, marked: bool) -> String {
+    fn substitute(&self, values: PlaceholderValues<'_>, member: MemberForm) -> String {
         let mut query = String::with_capacity(self.text.len());
         for part in &self.parts {
             match part {
@@ -381,7 +398,7 @@ impl Template {
                 Part::Window => {
                     let _ = write!(query, "{}s", values.window_seconds.max(1));
                 }
-                part if marked && part.selects_member() => query.push_str(MEMBER_MARK),
+                part if member == MemberForm::Mark && part.selects_member() => query.push_str(MEMBER_MARK),
                 // Only an example has no labels.
                 part => push_escaped(&mut query, part.value_in(values).unwrap_or("label")),
             }
@@ -433,7 +450,9 @@ mod tests {
     fn queries_for_different_members_share_a_pattern() {
         let labels = BTreeMap::from([("zone".to_owned(), "east".to_owned())]);
         let pattern_of = |text: &str, cluster: &str| {
-            let (namespace, workload, revision) = ("shop", "checkout", "1f2e");
+            let namespace = "shop";
+            let workload = "checkout";
+            let revision = "1f2e";
             let values = PlaceholderValues {
                 pods: "",
                 cluster,

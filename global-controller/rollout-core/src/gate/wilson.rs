@@ -9,7 +9,8 @@ const Z: f64 = 1.959_963_984_540_054;
 /// Unlike the normal approximation, it does not collapse to a point for rates near 1 or small samples. For example, 50
 /// successes out of 50 are consistent with a true rate of 92.9%.
 pub(super) fn interval(good: f64, total: f64) -> (f64, f64) {
-    let (rate, z2) = (good / total, Z * Z);
+    let rate = good / total;
+    let z2 = Z * Z;
     let scale = 1.0 + z2 / total;
     let center = (rate + z2 / (2.0 * total)) / scale;
     let half = Z * (rate * (1.0 - rate) / total + z2 / (4.0 * total * total)).sqrt() / scale;

@@ -127,7 +127,8 @@ pub(crate) fn check_updates(view: RunView<'_>) -> Result<(), WaitingOn> {
     })?;
     let rolling_back = view.problems(Category::RollingBack).concat(view.problems(Category::EarlierRollback));
     require_none(rolling_back, |members| WaitingOn::MemberRollback { members })?;
-    // After the run, a member that has been healthy delays nothing.
+    // Once the run has ended, wait for manual pod deletion only on members that are still applying the revision, such
+    // as a cluster that joined late. A member that has already been healthy with it does not count.
     let mut awaiting = view.problems(Category::AwaitingPodDeletion);
     if !run.is_progressing() {
         let members = awaiting.first.into_iter();

@@ -37,7 +37,8 @@ pub(crate) fn incomplete_rollback(view: RolloutView<'_>) -> Option<WaitingOn> {
         return None;
     }
     let failed = state.runs.iter().rfind(|run| run.phase == RunPhase::Failed);
-    // A member that failed on its own rolls back from a revision that is not rejected.
+    // A member whose failure `maxFailures` tolerates rolls back while its run continues. Its revision is not rejected,
+    // so it does not count as an incomplete rollback.
     let found: ShortList<_> = view
         .rollbacks(&RollbackCategory::REMAINING)
         .chain(view.rollbacks(&RollbackCategory::IN_PROGRESS))

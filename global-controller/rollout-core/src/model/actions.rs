@@ -23,12 +23,25 @@ pub struct ActionInfo {
     pub spec: RolloutActionSpec,
 }
 
-/// Returns the rejection message if an action does not match the `name` and current `scopes` of the rollout with its UID.
+/// The message for an action that does not match its rollout.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ActionMismatch(pub String);
+
+/// Checks that an action lists the name and the scopes of the rollout whose UID it has.
 ///
 /// The API server authorizes an action only for the name and scopes that the action lists, so an action that does not
 /// match may come from any tenant. `AcceptHub` is authorized by name alone.
-pub fn find_action_mismatch(action: &RolloutActionSpec, name: &RolloutName, scopes: &Scopes) -> Option<String> {
-    let (requested, uid) = (&action.rollout.name, &action.rollout.uid);
+///
+/// # Errors
+///
+/// Fails if the name or the scopes differ.
+pub fn check_action_target(
+    action: &RolloutActionSpec,
+    name: &RolloutName,
+    scopes: &Scopes,
+) -> Result<(), ActionMismatch> {
+    let requested = &action.rollout.name;
+    let uid = &action.rollout.uid;
     let message = if name != requested {
         format!(
             "The action names rollout \"{requested}\", but UID {uid} belongs to rollout \"{name}\". Create an action with the name and UID of the same rollout."
@@ -39,9 +52,9 @@ pub fn find_action_mismatch(action: &RolloutActionSpec, name: &RolloutName, scop
             action.scopes
         )
     } else {
-        return None;
+        return Ok(());
     };
-    Some(truncate_middle(&message, MAX_MESSAGE_CHARS))
+    Err(ActionMismatch(truncate_middle(&message, MAX_MESSAGE_CHARS)))
 }
 
 /// The outcome of an action.

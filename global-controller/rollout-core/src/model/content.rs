@@ -26,7 +26,9 @@ impl MemberContent {
     pub fn unresolved(payload: &Payload, member: &MemberName, labels: &BTreeMap<String, String>) -> Self {
         match &payload.content {
             Content::Images(workload) => {
-                let (kind, namespace, name) = (workload.kind, workload.namespace.clone(), workload.name.clone());
+                let kind = workload.kind;
+                let namespace = workload.namespace.clone();
+                let name = workload.name.clone();
                 Self::Workload(AssignedWorkload { kind, namespace, name, images: payload.images_for(member, labels) })
             }
             Content::Manifests(manifests) => Self::Manifests(

@@ -86,7 +86,7 @@ impl History {
     /// Records a payload if it matches the revision. The images of some adopted runs are unknown.
     pub(crate) fn record_payload(&mut self, revision: &Revision, payload: &Payload) {
         if Revision::of(payload) == *revision && !self.payloads.contains_key(revision) {
-            // `ifMissing` belongs to the spec, not to the revision.
+            // `ifMissing` can change without a new revision, so store the payload with the default value.
             self.payloads.insert(revision.clone(), payload.with_if_missing(IfMissing::default()));
         }
     }

@@ -84,7 +84,8 @@ impl Run {
             None => workload,
         };
         // Only a template that does not select a member is rendered without one.
-        let (cluster, revision) = (&member.cloned().unwrap_or_default(), self.revision.as_str());
+        let cluster = &member.cloned().unwrap_or_default();
+        let revision = self.revision.as_str();
         let labels = inputs.labels_of(cluster);
         let values = PlaceholderValues { cluster, namespace, workload, pods, revision, labels, window_seconds };
         if let Rule::Check { check } = &metric.rule {
@@ -115,7 +116,7 @@ impl Run {
         let render = |template: &Template| {
             let query =
                 if gate.is_some() { template.render(values) } else { template.without_fallbacks().render(values) }?;
-            let member_pattern = query.member_pattern.filter(|_| is_promql);
+            let member_pattern = if is_promql { query.member_pattern } else { None };
             Ok(Query { target: metric.target(cluster), member_pattern, ..query })
         };
         templates.iter().copied().map(render).collect()
@@ -149,7 +150,8 @@ impl Run {
             }
         }
         let index = inputs.stage_of(self, member, record);
-        // Nothing delays the return of a changed member to the accepted revision.
+        // A member that returns from v3 to the accepted v2 must not be held because a query needs a label that it
+        // lacks.
         let is_return = self.is_accepted() && record.is_some_and(|record| record.content.revision().is_some());
         if is_return || self.pipeline.stage_at(index).longest_pause() == 0 {
             return None;
@@ -220,6 +222,7 @@ fn queried_workload<'p>(payload: &'p Payload, variant: &str) -> (&'p str, &'p st
         let first = values.next()?;
         Some(if values.all(|value| value == first) { first } else { "" })
     }
+
     fn namespace(object: &ObjectRef) -> Option<&str> {
         (!object.namespace.is_empty()).then_some(&object.namespace)
     }

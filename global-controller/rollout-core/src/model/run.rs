@@ -179,7 +179,8 @@ pub struct UpdatedBefore(pub Option<Timestamp>);
 impl UpdatedBefore {
     /// Returns whether an updated member is one of them.
     pub(crate) fn covers(self, record: &MemberRecord) -> bool {
-        // The decision that resumes may also start the next wave, whose evidence the user has not seen.
+        // The comparison is strict. A resume at 12:00 may start the next wave at 12:00 too, and must not waive evidence
+        // from that wave, which the user has not seen.
         self.0.is_some_and(|end| record.assigned_at.is_none_or(|at| at < end))
     }
 }
@@ -495,7 +496,8 @@ impl Run {
     /// Like [`Self::has_later_evidence`], but only for tested content, so it also applies to a repeated stage.
     pub(crate) fn has_later_pass(&self, index: usize) -> bool {
         (index + 1..self.stages.len()).any(|later| {
-            let (progress, stage) = (self.stage_at(later), self.pipeline.stage_at(later));
+            let progress = self.stage_at(later);
+            let stage = self.pipeline.stage_at(later);
             let has_passed_pause = if progress.has_passed() {
                 stage.longest_pause() > 0
             } else {

@@ -367,7 +367,8 @@ impl RolloutState {
             if record.run == run.id {
                 return record.phase.is_assigned();
             }
-            // A later run may have observed the member. If it has updated it, the damage can outlast the rollback.
+            // A member that v3 has only observed still counts for the accepted v2. A member that was updated to v3 and
+            // rolled back does not, because the errors of v3 may still be measured there.
             run.is_accepted()
                 && record.content.revision() == Some(&run.revision)
                 && matches!(record.phase, MemberPhase::Planned | MemberPhase::Observing)

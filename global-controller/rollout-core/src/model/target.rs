@@ -77,7 +77,8 @@ impl Target {
 
     /// Returns the text before the first placeholder and after the last one. Without one, both are the whole name.
     fn prefix_and_suffix(&self) -> (&str, &str) {
-        let (mut forward, mut backward) = (self.name.split(CLUSTER_PLACEHOLDER), self.name.rsplit(CLUSTER_PLACEHOLDER));
+        let mut forward = self.name.split(CLUSTER_PLACEHOLDER);
+        let mut backward = self.name.rsplit(CLUSTER_PLACEHOLDER);
         (forward.next().unwrap_or_default(), backward.next().unwrap_or_default())
     }
 

@@ -49,7 +49,8 @@ pub(crate) fn resolve_variables(
 ) -> Result<BTreeMap<String, String>, String> {
     let too_large =
         || format!("the values of spec.substitute exceed {MAX_VARIABLES_BYTES} bytes as JSON. Shorten them");
-    let (mut values, mut bytes) = (BTreeMap::new(), 0);
+    let mut values = BTreeMap::new();
+    let mut bytes = 0;
     for (name, template) in &payload.substitute {
         let mut value = String::new();
         for part in parse_template(template).unwrap_or_default() {

@@ -50,7 +50,8 @@ pub(crate) fn inherit_approvals(run: &mut Run, base: &Run, state: &RolloutState,
         let name = &base.stage_at(*from).name;
         let same_name = run.stages.iter().position(|stage| stage.name == *name);
         let is_empty = base.stage_at(*from).members == 0;
-        moves.extend(same_name.or(run.next_stage().filter(|_| is_empty)).map(|to| (*from, to)));
+        let next = if is_empty { run.next_stage() } else { None };
+        moves.extend(same_name.or(next).map(|to| (*from, to)));
     }
     for (from, to) in moves.iter().copied() {
         let weights = base.pending_approvals(from);

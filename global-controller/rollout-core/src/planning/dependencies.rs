@@ -29,7 +29,10 @@ pub enum DependencyWait {
 
 /// Returns what the spec's revision requires of its dependencies, starting from the record in the header.
 pub(crate) fn prerequisites(state: &RolloutState, rollout: &Rollout, inputs: &Inputs) -> Option<Prerequisites> {
-    let revision = rollout.revision().filter(|_| !rollout.depends_on.is_empty())?;
+    if rollout.depends_on.is_empty() {
+        return None;
+    }
+    let revision = rollout.revision()?;
     let recorded = state.header.prerequisites.as_ref().filter(|recorded| recorded.revision == *revision);
     Some(update_prerequisites(revision, recorded, inputs.now + SETTLE_DELAY, inputs))
 }

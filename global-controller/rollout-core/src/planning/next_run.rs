@@ -127,7 +127,7 @@ pub(crate) fn build_run(
         NextRun::Successor(base) => Payload { revision: base.revision.clone(), content: base.payload.clone() },
     };
     let mut run = Run::new(state.header.runs_started.next(), payload, Arc::clone(&rollout.pipeline), inputs.now);
-    // The annotation was left behind by whoever changed the version.
+    // If the version changed from 1.4 to 1.5 but the commit annotation did not, it still names the commit of 1.4.
     let info = &mut run.payload.info;
     if state
         .run()
@@ -137,7 +137,7 @@ pub(crate) fn build_run(
     }
     run.rules = rollout.failures;
     run.follow_settings(rollout);
-    run.gating.defaults = Some(inputs.gates.defaults(None, rollout.pipeline.needs_source()));
+    run.gating.defaults = Some(inputs.gates.current_defaults());
     run.coverage = Coverage::of(rollout);
     run.previous_namespaces = state.previous_namespaces(inputs);
     if let NextRun::Successor(base) = next {
@@ -145,7 +145,8 @@ pub(crate) fn build_run(
         let is_restart = if base.is_accepted() {
             needs_restart(base, rollout, plan, state, inputs)
         } else {
-            // A successor measures anew, so it must not get past a gate that has failed (rule 32).
+            // A successor discards the measurements. If it continued at the same step, editing the strategy would get a
+            // revision past a gate that has failed (rule 32).
             GateEvaluation::find_failure(base, state, inputs).is_some()
                 || (run.coverage.is_some() && run.followed_strategy() != base.followed_strategy())
         };
@@ -216,7 +217,8 @@ fn keep_passed_stages(base: &Run, run: &mut Run, plan: &[MemberName], state: &Ro
             _ if same.is_some_and(|old| base.stage_at(old).has_passed()) => true,
             _ if !base.is_accepted() => false,
             None => base.has_passed(&spec.name),
-            // A stage that was split has nothing left to update.
+            // If stage prod is split into prod-eu and prod-us after the release, their members already have the
+            // revision, so both new stages count as passed.
             Some(is_complete) => base.is_open(spec) || (is_released && is_complete),
         };
         if has_passed {

@@ -68,7 +68,8 @@ impl RolloutState {
             let is_blocked = self.find_occupant(run, inputs).is_some();
             let mut caught = self.runs_caught_by(run).enumerate();
             let (_, (replaced, _)) = caught.find(|(position, (other, index))| {
-                // The oldest run stays on offer, or an approver would never catch up with the releases.
+                // If v2 awaits approval for a stage and v3 reaches the same stage, v2 can still be approved. Otherwise,
+                // frequent releases would replace each run before its approver could act.
                 let is_on_offer = *position == 0 && *index == run.stage_index && run.admitted.is_empty();
                 // A run can take the stage of one that has lost its payload, which may then get it back.
                 let is_displaced = !run.admitted.is_empty() && other.stage_name() == run.stage_name();

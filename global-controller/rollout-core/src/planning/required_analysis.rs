@@ -5,7 +5,10 @@ use crate::{Inputs, MemberName, MemberRecord, Policies, RequiredAnalysis, Run, V
 impl Policies {
     /// Returns the analyses that a run can require on some member.
     pub(crate) fn analyses_for<'a>(&'a self, run: &'a Run) -> impl Iterator<Item = &'a RequiredAnalysis> {
-        self.0.iter().filter_map(|policy| policy.analysis.as_deref().filter(|_| policy.covers_run(run)))
+        self.0.iter().filter_map(|policy| {
+            let analysis = policy.analysis.as_deref()?;
+            policy.covers_run(run).then_some(analysis)
+        })
     }
 }
 
@@ -37,7 +40,8 @@ impl Inputs {
         member: &MemberName,
         record: Option<&MemberRecord>,
     ) -> Option<Box<Verification>> {
-        let (phase, since) = (VerificationPhase::Assigned, self.now);
+        let phase = VerificationPhase::Assigned;
+        let since = self.now;
         let is_required = !self.required_analyses(run, member, record).is_empty();
         is_required.then(|| Box::new(Verification { run: run.id, revision: run.revision.clone(), phase, since }))
     }

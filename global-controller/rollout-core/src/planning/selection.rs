@@ -82,7 +82,8 @@ fn sort_members(members: &mut [(&MemberName, &MemberInfo)], wave_order: &WaveOrd
     let mut next_index: BTreeMap<(String, i64), usize> = BTreeMap::new();
     let mut sort_keys: BTreeMap<&MemberName, (bool, i64, usize, String)> = BTreeMap::new();
     for (name, info) in members.iter() {
-        let (domain, priority) = (domain(info), priority(info));
+        let domain = domain(info);
+        let priority = priority(info);
         let is_last = remaining.get_mut(&domain).is_some_and(|remaining| {
             *remaining -= 1;
             *remaining == 0

@@ -84,7 +84,7 @@ impl Run {
         for name in plan {
             let record = state.members.get(name);
             let index = inputs.stage_of(self, name, record);
-            // A later revision is never replaced by an earlier one, so such a member is no evidence.
+            // The run for v2 never updates a member that already has v3, so that member is no evidence for v2.
             if !self.stage_at(index).has_succeeded() && self.is_candidate() && state.is_ahead(self, name, inputs) {
                 continue;
             }

@@ -39,7 +39,7 @@ impl Run {
         if self.untested_content(name, state, inputs).is_none() || state.is_ahead(self, name, inputs) {
             return false;
         }
-        // An earlier run leaves the stages that it has ended to the runs behind it.
+        // If v2 has passed staging and v3 has started, v2 does not repeat staging for new content. That is left to v3.
         let has_succeeded = self.stage_at(index).has_succeeded();
         if self.number < state.header.runs_started && (has_succeeded || !self.is_progressing()) {
             return false;
@@ -94,7 +94,8 @@ impl Run {
             .iter()
             .filter(|name| state.members.get(*name).is_none_or(|one| one.failed_in != Some(self.id)));
         let mut covered: BTreeSet<_> = admitted.filter_map(|name| self.retested_content(name, state, inputs)).collect();
-        // Otherwise an override per cluster would bypass the approval of a required strategy (rule 75).
+        // Each distinct content gets a canary. With one override per cluster, every cluster would be a canary and
+        // bypass the approval of a required strategy, so protected members wait for that approval (rule 75).
         let is_approved = self.pending_approvals(self.stage_index).is_empty();
         names
             .filter(|name| !self.admitted.contains(*name) && inputs.is_available(name))

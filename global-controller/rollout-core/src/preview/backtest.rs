@@ -52,7 +52,8 @@ impl GateBacktest {
     /// The members up to `end` count as updated, and the first `max_members` of them are measured.
     pub(crate) fn of(
         run: &Run,
-        (members, end): (&[MemberName], usize),
+        members: &[MemberName],
+        end: usize,
         max_members: usize,
         inputs: &Inputs,
     ) -> Option<Self> {
@@ -99,8 +100,7 @@ impl GateBacktest {
         for member in self.plan.iter() {
             let gate = GateId { run: self.run.number, ..GateId::default() };
             let measured = Measurement::new(Verdict::Pass, "");
-            let mut sample =
-                Sample::with_measurement(None, (gate, &self.run.revision), measured, (&[], Timestamp::EPOCH));
+            let mut sample = Sample::with_measurement(None, gate, &self.run.revision, measured, &[], Timestamp::EPOCH);
             for metric in self.metrics().filter(|metric| metric.built_in.is_some() && metric.rule.is_success_rate()) {
                 let workloads = self.run.workloads_of(metric, self.run.measured_variant(Some(member), &self.inputs));
                 for workload in &workloads {
@@ -216,7 +216,8 @@ impl GateBacktest {
     ) -> BacktestOutcome {
         let state = self.simulated_state(started_at);
         let ends_at = started_at + TimeDelta::from_secs(self.pause_seconds().into());
-        let (mut samples, mut now) = (self.inputs.samples.clone(), started_at);
+        let mut samples = self.inputs.samples.clone();
+        let mut now = started_at;
         loop {
             let due = self.due(&state, &samples, now);
             for request in &due.requests {
@@ -244,7 +245,8 @@ impl GateBacktest {
         let mut run = self.run.clone();
         let clock = Clock::Running { ends_at: started_at + TimeDelta::from_secs(run.pause_seconds().into()) };
         run.phase = if run.is_past_steps() { RunPhase::Soaking(clock) } else { RunPhase::Pausing(clock) };
-        (run.started_at, run.gating.started_at) = (started_at, started_at);
+        run.started_at = started_at;
+        run.gating.started_at = started_at;
         let healthy = MemberRecord { phase: MemberPhase::Healthy { since: started_at }, ..MemberRecord::new(run.id) };
         state.members = run.admitted.iter().map(|name| (name.clone(), healthy.clone())).collect();
         state.plan = Arc::clone(&self.plan);

@@ -47,7 +47,10 @@ impl PlanPreflight {
 
     /// Returns the preflight for a `plan` from [`super::preview`], or `None` if the rollout could not run one.
     pub fn of(plan: &PlanResponse, state: &RolloutState, rollout: &Rollout, inputs: &Inputs) -> Option<Self> {
-        let payload = rollout.payload.as_ref().filter(|_| missing_source(rollout, &inputs.gates).is_none())?;
+        if missing_source(rollout, &inputs.gates).is_some() {
+            return None;
+        }
+        let payload = rollout.payload.as_ref()?;
         let mut run =
             build_run(NextRun::New(payload), rollout, &[], &RolloutState::new(&rollout.name, &rollout.uid), inputs);
         let is_accepted = state.accepted_revision() == Some(&payload.revision);
@@ -172,8 +175,8 @@ impl StagePreflight {
                 .filter(|(key, sample)| key.metric == SERIES && Finding::of(sample.verdict) == Some(finding));
             let mut found: Vec<_> = found.filter_map(|(key, sample)| Some((key.member.as_ref()?, sample))).collect();
             found.sort_by_key(|(name, _)| position(name));
-            let (names, (first, sample)): (Vec<&MemberName>, _) =
-                (found.iter().map(|(name, _)| *name).collect(), found.first()?);
+            let names: Vec<&MemberName> = found.iter().map(|(name, _)| *name).collect();
+            let (first, sample) = found.first()?;
             Some((finding, position(first)?, describe_preflight(&names, sample)))
         };
         [unresolved(), failed(Finding::QueryRejected), failed(Finding::SourceUnreachable)]

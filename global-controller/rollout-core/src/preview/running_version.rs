@@ -46,8 +46,9 @@ impl RunningVersion<'_> {
     }
 
     fn metrics(&self) -> impl Iterator<Item = &Metric> {
-        let gate = self.run.gating.gate.iter().filter(|_| self.run.measures_from(0));
-        gate.flat_map(|gate| &gate.metrics)
+        let gate = if self.run.measures_from(0) { self.run.gating.gate.as_ref() } else { None };
+        gate.into_iter()
+            .flat_map(|gate| &gate.metrics)
             .filter(|metric| matches!(metric.rule, Rule::SuccessRate { .. } | Rule::Values { .. }))
             .filter(|metric| !metric.rule.any_template(Template::selects_revision))
     }

@@ -77,7 +77,10 @@ fn reported_images(workload: &AssignedWorkload, member: &MemberName, inputs: &In
     let assigned = inputs.assignments.get(member)?.workload.as_deref()?;
     let is_same =
         (assigned.kind, &assigned.namespace, &assigned.name) == (workload.kind, &workload.namespace, &workload.name);
-    let observed = inputs.reports.get(member)?.workload.as_ref().filter(|_| is_same)?;
+    if !is_same {
+        return None;
+    }
+    let observed = inputs.reports.get(member)?.workload.as_ref()?;
     let image =
         |name: &String| Some((name.clone(), observed.rewritten.get(name).or(observed.images.get(name))?.clone()));
     Some(MemberContent::Workload(AssignedWorkload {
@@ -88,15 +91,22 @@ fn reported_images(workload: &AssignedWorkload, member: &MemberName, inputs: &In
 
 /// Returns the manifests or fields that the agent has applied, or restored with a rollback.
 fn applied_version(state: &RolloutState, member: &MemberName, inputs: &Inputs) -> Option<ContentVersion> {
-    let (assignment, record) = (inputs.assignments.get(member)?, state.members.get(member)?);
+    let assignment = inputs.assignments.get(member)?;
+    let record = state.members.get(member)?;
     if assignment.intent == Intent::Apply {
         let report = inputs.reports.get(member)?;
         let is_applied = report.applied_hash == assignment.content_hash() && report.outcome != ReportOutcome::Reverted;
-        let manifests = assignment.manifests.as_deref().filter(|_| is_applied)?;
+        if !is_applied {
+            return None;
+        }
+        let manifests = assignment.manifests.as_deref()?;
         return Some(version(&assignment.revision, MemberContent::Manifests(manifests.clone())));
     }
     let is_at_previous = record.updated() == UpdateStatus::No || matches!(record.phase, MemberPhase::RolledBack { .. });
-    let revision = record.content.revision().filter(|_| is_at_previous)?;
+    if !is_at_previous {
+        return None;
+    }
+    let revision = record.content.revision()?;
     // The hash differs if the member's labels or annotations have changed since.
     let content = inputs.content_for(state.history.payloads.get(revision)?, member);
     record.accepted_hashes.contains(&content.hash()).then(|| version(revision, content))

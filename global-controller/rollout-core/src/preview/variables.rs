@@ -12,8 +12,11 @@ const MAX_GROUPS: usize = 100;
 
 /// Groups the members by their values.
 pub(super) fn add_values(payload: &Payload, members: &[MemberName], inputs: &Inputs, plan: &mut PlanResponse) {
+    if payload.substitute.is_empty() {
+        return;
+    }
     let mut omitted = 0;
-    for member in members.iter().filter(|_| !payload.substitute.is_empty()) {
+    for member in members {
         let Ok(values) = resolve_variables(payload, member, inputs.members.get(member)) else { continue };
         if let Some(group) = plan.variables.iter_mut().find(|group| group.values == values) {
             group.members.push(member.to_string());

@@ -274,8 +274,8 @@ fn fails_at(
 
 /// Returns the time at which a member that has been unhealthy since `since` fails (rule 28).
 fn unhealthy_until(since: Timestamp, record: &MemberRecord, rules: &FailureRules) -> Timestamp {
-    let (deadline, grace_period) =
-        (rules.progress_deadline(), TimeDelta::from_secs(rules.unhealthy_grace_period_seconds));
+    let deadline = rules.progress_deadline();
+    let grace_period = TimeDelta::from_secs(rules.unhealthy_grace_period_seconds);
     match record.stability.instability() {
         Instability::Flapping => since,
         Instability::Disrupted => since + deadline,

@@ -280,7 +280,7 @@ impl SavedRun {
         run.failure.clone_from(&self.failure);
         run.gating.policy_failure.clone_from(&self.policy_failure);
         run.gating.measured_since = inputs.now;
-        run.gating.defaults = Some(inputs.gates.defaults(None, run.pipeline.needs_source()));
+        run.gating.defaults = Some(inputs.gates.current_defaults());
         run.gating.gate = run.build_gate(run.stage_index);
         run
     }

@@ -43,7 +43,10 @@ pub(crate) fn adopt_member(
         adopt_as_rollback(&mut adopted, state, inputs.now);
     }
     let record = &mut adopted.record;
-    let Some(run) = run.filter(|_| !record.phase.is_unassigned()) else { return Some(adopted) };
+    if record.phase.is_unassigned() {
+        return Some(adopted);
+    }
+    let Some(run) = run else { return Some(adopted) };
     // A pipeline that was lost does not say which members a stage has.
     if !run.pipeline.hash.is_empty() {
         record.stage = Some(run.stage_at(inputs.stage_of(run, name, None)).name.clone());
@@ -122,6 +125,7 @@ fn recover_restore_point(assignment: &RolloutAssignment) -> Option<RestorePoint>
     }
     Some(point)
 }
+
 fn recover_phase(assignment: &RolloutAssignment, now: Timestamp) -> MemberPhase {
     match assignment.spec.intent {
         Intent::Observe => MemberPhase::Observing,

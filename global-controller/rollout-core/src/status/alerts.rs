@@ -84,7 +84,8 @@ impl AlertKey {
 
 /// Returns the alerts to send for a rollout: those in the committed state, with up-to-date descriptions.
 pub fn alerts(state: &RolloutState, inputs: &Inputs) -> Vec<Alert> {
-    let (raised, now) = (&state.header.alerts.0, inputs.now);
+    let raised = &state.header.alerts.0;
+    let now = inputs.now;
     if raised.iter().all(|raised| is_expired(raised, now)) {
         return Vec::new();
     }
@@ -144,7 +145,8 @@ pub(crate) fn firing_alerts(
     waiting: Option<&WaitingOn>,
     catch_up: Option<&WaitingOn>,
 ) -> BTreeMap<AlertKey, String> {
-    let (state, inputs) = (view.state, view.inputs);
+    let state = view.state;
+    let inputs = view.inputs;
     let name = &state.header.name;
     let mut firing = run_alerts(state, inputs);
     let current_run = state.run().filter(|run| is_desired(run, state, inputs));

@@ -24,7 +24,8 @@ pub fn attribute_change(state: &RolloutState, member: &MemberName, applied: Appl
             attribute_update(state, member, entry)
         }
     };
-    let (time, rollout) = (started_at.to_time(), state.header.name.to_string());
+    let time = started_at.to_time();
+    let rollout = state.header.name.to_string();
     ClusterChange { time, rollout, uid, run, revision, kind, summary, outcome, message, author, notes }
 }
 

@@ -26,7 +26,8 @@ const NO_HEARTBEAT: &str = "No heartbeat received by the current leader yet";
 const MAX_CLUSTER_MESSAGE_CHARS: usize = 512;
 
 pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterStatus> {
-    let (state, inputs) = (view.state(), view.inputs());
+    let state = view.state();
+    let inputs = view.inputs();
     let mut list = ClusterList::default();
     for (name, text) in state.plan.iter().filter_map(|name| Some((name, inputs.mismatch(name)?))) {
         list.add(name, "ClusterMismatch", text);
@@ -219,7 +220,8 @@ fn add_members_behind(view: &StatusView<'_>, list: &mut ClusterList) {
 
 /// Adds the members that took a revision in progress with them when they were relabeled for a later stage.
 fn add_members_ahead(view: &StatusView<'_>, list: &mut ClusterList) {
-    let (state, inputs) = (view.state(), view.inputs());
+    let state = view.state();
+    let inputs = view.inputs();
     for (name, record) in state.members.iter() {
         let Some(run) = state.find_run(record.run).filter(|run| run.is_candidate()) else { continue };
         let index = inputs.stage_of(run, name, None);

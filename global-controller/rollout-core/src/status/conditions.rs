@@ -66,7 +66,8 @@ fn mutable_tag_warning(rollout: &Rollout) -> Option<String> {
 
 fn ready_condition(view: &StatusView<'_>) -> ConditionSummary {
     if let Some(queued) = view.queued_revision() {
-        let (name, queued) = (view.name(), queued.short());
+        let name = view.name();
+        let queued = queued.short();
         let text = format!(
             "Revision {queued} is queued until run {} ends. To start it now, abort that run, or run: kubectl clusterrollout expedite {name} --revision {queued} --reason REASON",
             view.state().header.runs_started
@@ -76,8 +77,9 @@ fn ready_condition(view: &StatusView<'_>) -> ConditionSummary {
     if let Some(waiting) = &view.waiting {
         return waiting_condition("Ready", false, waiting, view);
     }
-    let Some(latest) = view.latest().filter(|_| view.is_done()) else {
-        return condition("Ready", Some(false), "Deleted", "Assignments withdrawn from all clusters");
+    let latest = match view.latest() {
+        Some(latest) if view.is_done() => latest,
+        _ => return condition("Ready", Some(false), "Deleted", "Assignments withdrawn from all clusters"),
     };
     let names = |categories: &[Category]| -> Vec<MemberName> {
         categories.iter().flat_map(|category| latest.members(*category)).cloned().collect()
@@ -166,9 +168,11 @@ fn run_degraded_condition(view: &StatusView<'_>) -> ConditionSummary {
     if let Some(degraded) = degraded_after_success(view.state(), view.inputs()) {
         return waiting_condition("Degraded", true, &degraded, view);
     }
-    let (failed, drifted) = (view.failed_members(), &view.drifted_members);
+    let failed = view.failed_members();
+    let drifted = &view.drifted_members;
     let unhealthy = describe_failing_members(view, run);
-    let (number, revision) = (run.number, run.revision.short());
+    let number = run.number;
+    let revision = run.revision.short();
     match run.phase {
         RunPhase::RollingBack | RunPhase::RolledBack if run.is_reverted() => {
             condition("Degraded", Some(false), "NotDegraded", &format!("Run {number} was reverted and has not failed"))
@@ -270,7 +274,8 @@ fn complete_condition(view: &StatusView<'_>) -> ConditionSummary {
     let pending = view.members_in(MemberPhase::is_pending);
     let partial = format::partial_suffix(&view.partial_members());
     let total = format::clusters(view.state().plan.len() - failed.len() - pending.len());
-    let (number, revision) = (run.number, run.revision.short());
+    let number = run.number;
+    let revision = run.revision.short();
     if !pending.is_empty() {
         let text = format!(
             "Run {number} updated {total} to revision {revision}{partial}; {} pending: {}{}",

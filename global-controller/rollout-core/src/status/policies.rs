@@ -34,7 +34,8 @@ fn describe(policy: &Policy) -> String {
         policy.frozen_by.as_ref().filter(|user| !user.is_empty()).map(|user| format!("freeze by {user}")),
         (!strategies.is_empty()).then(|| format!("requires strategy {}", strategies.join(" or "))),
         policy.analysis.as_ref().map(|analysis| {
-            let (gate, duration) = (&analysis.gate, format::duration(analysis.min_duration_seconds.into()));
+            let gate = &analysis.gate;
+            let duration = format::duration(analysis.min_duration_seconds.into());
             let metrics = gate.metrics.iter().map(|metric| metric.name.as_str());
             let names: Vec<&str> = metrics.chain(gate.alerts.first().map(|_| "alerts")).collect();
             format!("requires analysis for {duration} ({})", format::list_bounded(&names, format::MAX_PROBLEMS))

@@ -46,8 +46,8 @@ pub(super) fn check_analysis(path: &str, analysis: &crds::Analysis, problems: &m
     let success_rate = success_rate.as_ref().map(|rate| check_rate(path, rate, problems));
     let max_drop =
         compare.as_ref().map(|crds::Compare { with: crds::ControlGroup::NotYetUpdated, max_drop }| *max_drop);
-    if let Some((good, total)) =
-        success_rate.as_ref().and_then(|rate| rate.queries.as_ref()).filter(|_| max_drop.is_some())
+    if max_drop.is_some()
+        && let Some((good, total)) = success_rate.as_ref().and_then(|rate| rate.queries.as_ref())
     {
         for (name, query) in [("good", good), ("total", total)] {
             let field = format!("{path}.successRate.{name}");
@@ -93,7 +93,7 @@ pub(super) fn check_ranges(path: &str, analysis: &Analysis, stage: &Stage, probl
         let metric = analysis.metrics.iter().find(|metric| metric.rule.templates() == [query]);
         let longest = metric.map_or(analysis.schedule, |metric| metric.schedule).longest_range(pause);
         if let Some(message) = QueryRanges::of(query).problem(longest, total) {
-            problems.require(false, &format!("{field}{}", format::in_stage(&stage.name)), query.as_str(), &message);
+            problems.add(&format!("{field}{}", format::in_stage(&stage.name)), query.as_str(), &message);
         }
     }
 }
@@ -147,17 +147,12 @@ fn check_metric(
         }
         (None, Some(spec)) => {
             let check = spec.try_into().map_err(|error| {
-                problems.require(
-                    false,
-                    path,
-                    &metric.name,
-                    &format!("{error}; write a literal {{{{ as {{{{\"{{{{\"}}}}"),
-                );
+                problems.add(path, &metric.name, &format!("{error}; write a literal {{{{ as {{{{\"{{{{\"}}}}"));
             });
             check.ok().map(|check| Rule::Check { check })
         }
         _ => {
-            problems.require(false, path, &metric.name, "must set exactly one provider");
+            problems.add(path, &metric.name, "must set exactly one provider");
             None
         }
     }?;
@@ -300,7 +295,7 @@ fn parse<T: FromStr<Err: Display>>(field: &str, text: &str, problems: &mut Probl
     match text.parse() {
         Ok(parsed) => Some(parsed),
         Err(error) => {
-            problems.require(false, field, text, &error.to_string());
+            problems.add(field, text, &error.to_string());
             None
         }
     }

@@ -44,7 +44,7 @@ impl Substitution<'_> {
         if problems.0.len() > count {
             return None;
         }
-        serde_json::from_value(json).map_err(|error| problems.require(false, path, "", &error.to_string())).ok()
+        serde_json::from_value(json).map_err(|error| problems.add(path, "", &error.to_string())).ok()
     }
 
     /// `syntax` is `None` until a field determines it for everything below that field.
@@ -68,25 +68,26 @@ impl Substitution<'_> {
     }
 
     fn replace(&mut self, path: &str, text: &str, syntax: Syntax, problems: &mut Problems) -> String {
-        let (mut replaced, mut rest) = (String::new(), text);
+        let mut replaced = String::new();
+        let mut rest = text;
         while let Some((before, name, after)) = split_reference(rest) {
             replaced.push_str(before);
             let Some(value) = self.passed.get(name).or(self.own.get(name)) else {
-                problems.require(false, path, &["{{args.", name, "}}"].concat(), "must name an entry of args");
+                problems.add(path, &["{{args.", name, "}}"].concat(), "must name an entry of args");
                 break;
             };
             self.inserted_bytes += value.len();
             if self.inserted_bytes > MAX_INSERTED_BYTES {
-                problems.require(false, path, name, "arguments must add at most 32 KiB; use shorter values");
+                problems.add(path, name, "arguments must add at most 32 KiB; use shorter values");
                 break;
             }
             // The author of the template has left the whole field to the rollout.
             let is_whole_field = replaced.trim().is_empty() && after.trim().is_empty();
             if self.passed.contains_key(name)
                 && !is_whole_field
-                && let Some(requirement) = syntax.violation(&replaced, value)
+                && let Err(requirement) = syntax.check_value(&replaced, value)
             {
-                problems.require(false, path, value, &format!("argument {name} {requirement}"));
+                problems.add(path, value, &format!("argument {name} {requirement}"));
             }
             self.used.insert(name.to_owned());
             replaced.push_str(value);
@@ -116,11 +117,11 @@ impl Syntax {
         }
     }
 
-    /// Returns the requirement that `value` violates if it follows the text `before`.
-    fn violation(self, before: &str, value: &str) -> Option<&'static str> {
+    /// Checks that `value` may follow the text `before`. The error is the requirement that it violates.
+    fn check_value(self, before: &str, value: &str) -> Result<(), &'static str> {
         let value = without_placeholders(value);
         let (is_valid, requirement) = match self {
-            Self::Text => return None,
+            Self::Text => return Ok(()),
             Self::Url
                 if before.split_once("://").is_some_and(|(_, host)| !host.contains('/'))
                     && value.find('/') > Some(0) =>
@@ -145,7 +146,7 @@ impl Syntax {
                 "is outside of a string literal, so it must be one number, duration or name",
             ),
         };
-        (!is_valid).then_some(requirement)
+        if is_valid { Ok(()) } else { Err(requirement) }
     }
 }
 
@@ -197,7 +198,8 @@ mod tests {
 
     fn substitute(field: &str, text: &str, value: &str) -> Option<String> {
         let mut substitution = Substitution { passed: [("a", value)].into(), ..Substitution::default() };
-        let (mut json, mut problems) = (serde_json::json!({field: text}), Problems::default());
+        let mut json = serde_json::json!({field: text});
+        let mut problems = Problems::default();
         substitution.visit("", &mut json, None, &mut problems);
         problems.into_result(json[field].as_str().unwrap().to_owned()).ok()
     }

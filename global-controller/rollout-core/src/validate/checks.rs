@@ -40,11 +40,11 @@ fn check_web(field: &str, web: &WebMetric, success_condition: String, problems: 
         None => (ServiceUrl::parse(&example).map(|url| url.namespace.is_none()), WEB_TIMEOUT_SECONDS),
     };
     if let Err(error) = needs_namespace {
-        problems.require(false, &format!("{field}.url"), &url, &error.to_string());
+        problems.add(&format!("{field}.url"), &url, &error.to_string());
     }
     for (index, header) in headers.iter().enumerate() {
         if let Err(error) = header.validate() {
-            problems.require(false, &format!("{field}.headers[{index}]"), &header.key, &error.to_string());
+            problems.add(&format!("{field}.headers[{index}]"), &header.key, &error.to_string());
         }
     }
     let timeout = timeout.map_or(WEB_TIMEOUT_SECONDS, |timeout| timeout.0);

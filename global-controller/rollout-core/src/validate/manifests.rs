@@ -36,7 +36,7 @@ pub(super) fn check_manifest(field: &str, manifest: &Manifest, object: &ObjectRe
     let depth = depth(&manifest.0);
     problems.require(depth <= MAX_DEPTH, field, &format!("{depth} levels"), "must be nested at most 64 levels deep");
     if let Err(error) = manifest.check_secret() {
-        problems.require(false, field, &object.to_string(), &error.to_string());
+        problems.add(field, &object.to_string(), &error.to_string());
     }
     // An excluded hook is only stored. Hooks often have `generateName` instead of a name.
     if manifest.is_excluded_hook() {
@@ -94,7 +94,7 @@ fn check_cluster_specific_fields(field: &str, object: &Value, problems: &mut Pro
         let part = |key: &str| owner.get(key).and_then(Value::as_str).unwrap_or_default();
         let owner = format!("{} {}", part("kind"), part("name"));
         let message = "must not be set: the owner's UID is specific to one cluster, so other clusters would garbage collect the object";
-        problems.require(false, &format!("{field}.metadata.ownerReferences"), &owner, message);
+        problems.add(&format!("{field}.metadata.ownerReferences"), &owner, message);
     }
     check_references(&mut field.to_owned(), object, problems);
     let is_manual = object.pointer("/spec/manualSelector") == Some(&Value::Bool(true));
@@ -129,7 +129,7 @@ fn check_references(field: &mut String, value: &Value, problems: &mut Problems) 
                 let uid = value.get("uid").and_then(Value::as_str);
                 if let Some(uid) = uid.filter(|uid| key.ends_with("Ref") && !uid.is_empty()) {
                     let message = "must not be set: a UID is specific to one cluster; refer to the object by name only";
-                    problems.require(false, &format!("{field}.uid"), uid, message);
+                    problems.add(&format!("{field}.uid"), uid, message);
                 }
                 check_references(field, value, problems);
                 field.truncate(length);

@@ -100,7 +100,8 @@ struct ObjectPass<'a> {
 
 impl ObjectPass<'_> {
     fn check_inline(&mut self, manifests: &[Manifest]) {
-        let (field, count) = (self.limit.field, manifests.len());
+        let field = self.limit.field;
+        let count = manifests.len();
         self.problems.check_count(field, count, 0..=Manifests::MAX_INLINE_OBJECTS, "must have at most 100 objects");
         if self.problems.check_size(self.limit, self.total) && count <= Manifests::MAX_INLINE_OBJECTS {
             for (index, manifest) in manifests.iter().enumerate() {
@@ -118,7 +119,7 @@ impl ObjectPass<'_> {
         for manifest in bundle.manifests() {
             match manifest {
                 Ok(manifest) => self.check_object(&format!("{field}[{}]", display_name(&manifest)), &manifest),
-                Err(error) => return self.problems.require(false, field, &artifact.to_string(), &error.to_string()),
+                Err(error) => return self.problems.add(field, &artifact.to_string(), &error.to_string()),
             }
         }
         self.finish(true);
@@ -195,7 +196,7 @@ impl ObjectPass<'_> {
         // One more than the limit makes the gate ask for a selection.
         let workloads = entries.take(MAX_WORKLOADS + 1).collect::<Result<Vec<_>, _>>().unwrap_or_else(|entry| {
             let field = format!("{field}.metadata.annotations[{WORKLOADS_ANNOTATION}]");
-            self.problems.require(false, &field, entry, "must be KIND/NAMESPACE/NAME, such as Deployment/shop/web");
+            self.problems.add(&field, entry, "must be KIND/NAMESPACE/NAME, such as Deployment/shop/web");
             Vec::new()
         });
         for variant in variants {

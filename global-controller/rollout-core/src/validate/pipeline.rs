@@ -54,7 +54,8 @@ pub(super) fn check_pipeline(
         max_failures: strategy.max_failures,
         analysis: None,
     };
-    let (mut stages, mut names) = (Vec::new(), BTreeSet::from([IMPLICIT_STAGE]));
+    let mut stages = Vec::new();
+    let mut names = BTreeSet::from([IMPLICIT_STAGE]);
     for (index, stage) in substituted.iter().enumerate() {
         let field = format!("{field}[{index}]");
         problems.require(

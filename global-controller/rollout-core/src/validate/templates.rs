@@ -84,21 +84,22 @@ pub fn resolve_policy_analysis(
     };
     let written = crds::Analysis { templates: spec.templates.clone(), args: spec.args.clone(), ..Default::default() };
     let mut analysis = Analysis { templates: Some(BTreeMap::new()), ..Analysis::default() };
-    let (result, field) = (resolver.add_templates(None, &written, &mut analysis), POLICY_LIMIT.field);
+    let result = resolver.add_templates(None, &written, &mut analysis);
+    let field = POLICY_LIMIT.field;
     let mut problems = resolver.problems;
     match result.map_err(|problem| *problem) {
         Ok(()) => {}
         Err(TemplateProblem::Missing { template, .. }) => {
-            problems.require(false, field, &template, "RolloutAnalysisTemplate not found; create it");
+            problems.add(field, &template, "RolloutAnalysisTemplate not found; create it");
         }
         Err(TemplateProblem::ArgumentMissing { template, names, .. }) => {
-            problems.require(false, field, &template, &format!("requires {} in spec.analysis.args", names.join(", ")));
+            problems.add(field, &template, &format!("requires {} in spec.analysis.args", names.join(", ")));
         }
         Err(TemplateProblem::Invalid(problem) | TemplateProblem::Strategy(problem)) => problems.push(problem),
     }
     problems.check_count(field, spec.templates.len(), 1..=MAX_TEMPLATES, "must have 1 to 8 templates");
     for (_, name) in &resolver.references.unused_args {
-        problems.require(false, "spec.analysis.args", name, "is not declared by any template; correct or remove it");
+        problems.add("spec.analysis.args", name, "is not declared by any template; correct or remove it");
     }
     let seconds = spec.min_duration.map_or(DEFAULT_MIN_DURATION_SECONDS, |seconds| seconds.0);
     let seconds = problems.check_number("spec.analysis.minDuration", seconds, 1, crds::MAX_DURATION_SECONDS);
@@ -107,16 +108,11 @@ pub fn resolve_policy_analysis(
         check_policy_template(&path, part, settings, &mut problems);
         problems.0.extend(check_syntax(&path, part).into_iter().take(1));
     }
-    let mut gate = Gate::of_analysis(&analysis, Some(&settings.defaults(None, true))).unwrap_or_default();
+    let mut gate = Gate::of_analysis(&analysis, Some(&settings.current_defaults())).unwrap_or_default();
     for metric in &mut gate.metrics {
         for query in metric.rule.templates() {
             if let Some(message) = QueryRanges::of(query).problem(metric.schedule.longest_range(seconds), seconds) {
-                problems.require(
-                    false,
-                    field,
-                    &metric.name,
-                    &format!("{message} (the pause of a policy is its minDuration)"),
-                );
+                problems.add(field, &metric.name, &format!("{message} (the pause of a policy is its minDuration)"));
             }
         }
         metric.name = format!("policy.{policy}.{}", metric.name);
@@ -135,19 +131,11 @@ fn check_policy_template(path: &str, part: &Analysis, settings: &GateSettings, p
     let message = "must not be set in a policy's template, because the rollout chooses the control group";
     problems.require(part.max_drop.is_none(), path, "compare", message);
     match missing_source_of_part(part, None, settings) {
-        Some(MissingSource::Unknown { name, .. }) => problems.require(
-            false,
-            path,
-            &name,
-            "the source is not configured; add it to prometheus.sources or web.sources",
-        ),
+        Some(MissingSource::Unknown { name, .. }) => {
+            problems.add(path, &name, "the source is not configured; add it to prometheus.sources or web.sources")
+        }
         Some(MissingSource::NotAllowed { address, .. }) => {
-            problems.require(
-                false,
-                path,
-                &address.to_string(),
-                "must have an origin in gates.allowedPrometheusOrigins",
-            );
+            problems.add(path, &address.to_string(), "must have an origin in gates.allowedPrometheusOrigins");
         }
         Some(MissingSource::Template(_) | MissingSource::NotForNamespace { .. }) | None => {}
     }
@@ -163,7 +151,8 @@ impl TemplateReferences {
         inherited: Option<&crds::Analysis>,
         problems: &mut Problems,
     ) -> Option<crds::Analysis> {
-        let (path, args) = (analysis_path(stage), &written.args);
+        let path = analysis_path(stage);
+        let args = &written.args;
         problems.check_count(&format!("{path}.args"), args.len(), 0..=MAX_ARGUMENTS, "must have at most 32 arguments");
         let count = written.templates.len();
         problems.check_count(&format!("{path}.templates"), count, 0..=MAX_TEMPLATES, "must have at most 8 templates");
@@ -189,8 +178,11 @@ impl TemplateReferences {
             let template = analysis.templates.first()?.template_name.clone();
             Some(TemplateProblem::Missing { template, field: analysis_path(*stage) })
         });
-        let warnings = self.describe_unused_args().filter(|_| problem.is_none()).take(MAX_WARNINGS).collect();
-        Resolution { problem, warnings, ..Resolution::default() }
+        if problem.is_some() {
+            return Resolution { problem, ..Resolution::default() };
+        }
+        let warnings = self.describe_unused_args().take(MAX_WARNINGS).collect();
+        Resolution { warnings, ..Resolution::default() }
     }
 
     /// Returns the values of the arguments in an analysis.
@@ -284,7 +276,8 @@ impl Resolver<'_> {
         settings: &crds::Analysis,
         analysis: &mut Analysis,
     ) -> Result<(), Box<TemplateProblem>> {
-        let (path, mut is_source_used) = (analysis_path(stage), analysis.has_queries());
+        let path = analysis_path(stage);
+        let mut is_source_used = analysis.has_queries();
         for crds::TemplateReference { template_name: name } in &settings.templates {
             let missing = || TemplateProblem::Missing { template: name.clone(), field: path.clone() };
             let template = self.templates.get(name).ok_or_else(missing)?;
@@ -335,7 +328,8 @@ impl Resolver<'_> {
         let required = args.iter().filter(|argument| argument.value.is_none()).map(|argument| &argument.name);
         let names: Vec<String> = required.filter(|name| !passed.contains_key(name.as_str())).cloned().collect();
         if !names.is_empty() {
-            let (template, undeclared) = (template.name.clone(), undeclared.into_keys().map(str::to_owned).collect());
+            let template = template.name.clone();
+            let undeclared = undeclared.into_keys().map(str::to_owned).collect();
             return Err(TemplateProblem::ArgumentMissing { template, field, names, undeclared }.into());
         }
         let own = args.iter().filter_map(|argument| Some((argument.name.as_str(), argument.value.as_deref()?)));
@@ -349,10 +343,9 @@ fn parse_template(
     template: &AnalysisTemplate,
     problems: &mut Problems,
 ) -> Option<RolloutAnalysisTemplateSpec> {
-    let json =
-        template.spec.as_ref().map_err(|problem| problems.require(false, path, &problem.value, &problem.message));
+    let json = template.spec.as_ref().map_err(|problem| problems.add(path, &problem.value, &problem.message));
     let spec: RolloutAnalysisTemplateSpec = serde_json::from_str(json.ok()?)
-        .map_err(|error| problems.require(false, path, "", &format!("cannot be parsed: {error}")))
+        .map_err(|error| problems.add(path, "", &format!("cannot be parsed: {error}")))
         .ok()?;
     problems.require(!spec.analysis.contains_key("templates"), path, "templates", "must not reference other templates");
     problems.require(!spec.analysis.contains_key("timerOnly"), path, "timerOnly", "must not be set in a template");
@@ -402,7 +395,8 @@ fn inherit_source(template: &mut crds::Analysis, settings: &crds::Analysis) -> b
         || (template.metrics.is_empty() && template.alerts.is_none());
     let inherits = has_queries && !has_source(template);
     if inherits {
-        (template.from, template.prometheus) = (settings.from, settings.prometheus.clone());
+        template.from = settings.from;
+        template.prometheus = settings.prometheus.clone();
         template.query_language = settings.query_language.or(template.query_language);
     }
     inherits

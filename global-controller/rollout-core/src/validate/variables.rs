@@ -35,7 +35,7 @@ pub(super) fn check_substitute(spec: &ClusterScopeRolloutSpec, problems: &mut Pr
         let field = format!("spec.workload.set[{index}]");
         problems.require(!has_variable(&entry.path, variables), &format!("{field}.path"), &entry.path, NO_VARIABLE);
         if let Some(key) = find_in_keys(&entry.value, variables) {
-            problems.require(false, &format!("{field}.value (map key)"), key, NO_VARIABLE);
+            problems.add(&format!("{field}.value (map key)"), key, NO_VARIABLE);
         }
     }
 }
@@ -52,7 +52,7 @@ pub(super) fn check_manifest_variables(
     }
     let mut check = |path: &str, text: Option<&str>| {
         if let Some(text) = text.filter(|text| has_variable(text, variables)) {
-            problems.require(false, &format!("{field}{path}"), text, NO_VARIABLE);
+            problems.add(&format!("{field}{path}"), text, NO_VARIABLE);
         }
     };
     let annotations = manifest.0.pointer("/metadata/annotations").and_then(Value::as_object);

@@ -72,9 +72,7 @@ fn check_fields(workload: &Workload, problems: &mut Problems) {
     for (index, entry) in set.iter().enumerate() {
         let path = format!("{field}[{index}].path");
         let Some(segments) = entry.segments() else {
-            problems.require(
-                false,
-                &path,
+            problems.add(&path,
                 &entry.path,
                 "must be a path such as spec.template.spec.containers[name=app].image or metadata.annotations[\"example.com/team\"]",
             );

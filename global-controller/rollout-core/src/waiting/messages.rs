@@ -175,11 +175,11 @@ impl WaitingOn {
             Self::MemberUnreachable { members, allowed } => format_members_unreachable(members, *allowed),
             Self::CatchUpHeld { failures, allowed, members, pending, is_latest_run: true } => format!(
                 "{} To retry, run: kubectl clusterrollout retry {rollout} --reason REASON",
-                format_catch_up_held("Catch-up", (*failures, *allowed), members, *pending)
+                format_catch_up_held("Catch-up", *failures, *allowed, members, *pending)
             ),
             Self::CatchUpHeld { failures, allowed, members, pending, is_latest_run: false } => format!(
                 "{} To retry, run: kubectl clusterrollout retry {rollout} --catch-up --reason REASON",
-                format_catch_up_held("Catch-up to the previously accepted revision", (*failures, *allowed), members, *pending)
+                format_catch_up_held("Catch-up to the previously accepted revision", *failures, *allowed, members, *pending)
             ),
             Self::Cordoned { members } => format!(
                 "Step blocked by a cordon on {}: no other cluster can be updated in this step. To continue, set spec.cordoned to false on the MemberCluster.",
@@ -195,7 +195,7 @@ impl WaitingOn {
             }
             Self::Approval { stage, step, steps, members, revision, untested } => {
                 let cause = untested.as_ref().map(|content| format!("No cluster has passed {content}. "));
-                format!("{}{} --revision {}", cause.unwrap_or_default(), format_approval(stage, (*step, *steps), *members, rollout), revision.short())
+                format!("{}{} --revision {}", cause.unwrap_or_default(), format_approval(stage, *step, *steps, *members, rollout), revision.short())
             }
             Self::StageEmpty { stage, policy: Some(policy) } => format!(
                 "Stage {stage} has no clusters, and RolloutPolicy {policy} requires it before the later stages. Select a cluster of this stage that has the workload and that no other rollout has claimed. If the strategy has approvals, that edit requires the verb approve."
@@ -228,7 +228,7 @@ impl WaitingOn {
     }
 }
 
-fn format_approval(stage: &StageName, (step, steps): (usize, usize), members: usize, rollout: &RolloutName) -> String {
+fn format_approval(stage: &StageName, step: usize, steps: usize, members: usize, rollout: &RolloutName) -> String {
     let subject = match (stage.as_str(), step) {
         ("", 0) => "to start the first step".to_owned(),
         ("", _) => format!("of step {step} of {steps}"),
@@ -321,7 +321,8 @@ fn format_deadline(count: usize, failure: &str, until: Option<Timestamp>, auto_r
 
 /// Returns the message for a revision that was rolled back in this run or, if `cause` is empty, in an earlier run.
 fn format_quarantined(payload: &PayloadDescription, cause: &str, rollout: &RolloutName) -> String {
-    let (revision, remedy) = (&payload.revision, format_retry_hint(rollout));
+    let revision = &payload.revision;
+    let remedy = format_retry_hint(rollout);
     match cause {
         "" => format!("Rolled back in an earlier run. Revision {revision} is quarantined. {remedy}"),
         cause => format!("Rolled back: {cause}. Revision {revision} is quarantined. {remedy}"),
@@ -372,7 +373,8 @@ fn format_members_unreachable(members: &ShortList<MemberName>, allowed: usize) -
 /// Returns the message for a catch-up that is on hold after too many failures, without the retry command.
 fn format_catch_up_held(
     subject: &str,
-    (failures, allowed): (usize, usize),
+    failures: usize,
+    allowed: usize,
     members: &ShortList<MemberName>,
     pending: usize,
 ) -> String {
@@ -680,7 +682,8 @@ impl MemberProblem {
 /// Formats the message for members that did not become healthy and are not rolled back automatically.
 fn format_overdue(members: &ShortList<MemberProblem>, deadline_seconds: i64, rollout: &RolloutName) -> String {
     let all_report = |outcome| members.first.iter().all(|member| member.outcome == Some(outcome));
-    let (subject, reports) = (members.subject(), members.format_reports());
+    let subject = members.subject();
+    let reports = members.format_reports();
     if all_report(ReportOutcome::HookFailed) {
         return format!(
             "A hook failed on {subject}: {reports}. Change the payload, abort the run, or run the hooks again: kubectl clusterrollout retry {rollout} --reason REASON"

@@ -12,7 +12,7 @@ fn plan_of(sim: &Simulation) -> PlanResponse {
 
 /// Returns the gate of a rollout that has exactly one.
 fn only_gate(sim: &Simulation) -> GateBacktest {
-    let mut all = gate_backtests(sim.rollout().unwrap(), &sim.inputs(), (1_000, 1_000));
+    let mut all = gate_backtests(sim.rollout().unwrap(), &sim.inputs(), 1_000, 1_000);
     assert_eq!(all.len(), 1);
     all.remove(0).1
 }
@@ -203,7 +203,7 @@ fn back_test_queries_are_independent_of_the_start_time() {
 fn back_test_of_a_large_gate_limits_members_and_stretches_the_interval() {
     let mut sim = Simulation::with_fleet(30, Spec::selecting("[{setWeight: 50, pause: 600}]"));
     sim.gates = configured();
-    let gates = gate_backtests(sim.rollout().unwrap(), &sim.inputs(), (4, 5));
+    let gates = gate_backtests(sim.rollout().unwrap(), &sim.inputs(), 4, 5);
     let (step, pause) = &gates[0];
     assert_eq!(
         (*step, pause.member_counts(), pause.interval_seconds(), pause.original_interval()),

@@ -358,7 +358,7 @@ fn preview_rollout(
         .map_err(|message| (StatusCode::UNPROCESSABLE_ENTITY, message))?
         .effective_at(snapshot.inputs.now);
     let response = preview(&snapshot.state, rollout, &snapshot.inputs);
-    let gates = back_test_seconds.map(|_| gate_backtests(rollout, &snapshot.inputs, (MAX_MEMBERS, MAX_MEASUREMENTS)));
+    let gates = back_test_seconds.map(|_| gate_backtests(rollout, &snapshot.inputs, MAX_MEMBERS, MAX_MEASUREMENTS));
     let preflight = PlanPreflight::of(&response, &snapshot.state, rollout, &snapshot.inputs);
     let transitions = if diff { transitions(&snapshot.state, rollout, &snapshot.inputs) } else { BTreeMap::new() };
     Ok(Preview { response, preflight, transitions, workload, gates: gates.unwrap_or_default() })

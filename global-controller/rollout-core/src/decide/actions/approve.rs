@@ -34,10 +34,8 @@ pub(in crate::decide) fn approve_step(draft: &mut Draft<'_>, id: RunId) -> bool 
     let limit = remaining_capacity(draft).min(MAX_ACTIONS_PER_DECISION);
     let approvals: Vec<&ActionInfo> = draft.inputs.actions.iter().filter(is_applicable).take(limit).collect();
     for action in &approvals {
-        let (run, step) = (
-            action.spec.run,
-            format::capitalize(&format::step(&StageName::from(&action.spec.stage), action.spec.step)),
-        );
+        let run = action.spec.run;
+        let step = format::capitalize(&format::step(&StageName::from(&action.spec.stage), action.spec.step));
         draft.emit_run_event(
             id,
             EventKind::Normal,

@@ -14,7 +14,8 @@ pub(super) fn handle_expedite(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
     check_rollout(draft, action)?;
     let gate = evaluate_gate(&action.spec.revision, &draft.state, draft.inputs);
     check_expedite(&action.spec.revision, gate.as_ref(), &draft.state, draft.inputs)?;
-    let (revision, user) = (&action.spec.revision, format!("{}{}", action.spec.user, format_reason(action)));
+    let revision = &action.spec.revision;
+    let user = format!("{}{}", action.spec.user, format_reason(action));
     let effect = describe_effect(draft);
     draft.emit_event(
         EventKind::Warning,
@@ -30,7 +31,9 @@ pub(super) fn handle_expedite(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
 }
 
 fn describe_effect(draft: &Draft<'_>) -> String {
-    let (inputs, mut policies, mut members) = (draft.inputs, BTreeSet::new(), Vec::new());
+    let inputs = draft.inputs;
+    let mut policies = BTreeSet::new();
+    let mut members = Vec::new();
     if let Some(rollout) = inputs.desired.rollout()
         && let Some(payload) = &rollout.payload
     {
