@@ -67,7 +67,8 @@ pub(crate) struct Caches {
 impl Caches {
     /// Creates empty caches. `hub_member` is the name of the member that represents the hub.
     pub fn new(hub_member: String, settings: Settings, incidents: Incidents) -> Self {
-        let (bus, streams) = (Bus::new(), Arc::new(StreamWakers::default()));
+        let bus = Bus::new();
+        let streams = Arc::new(StreamWakers::default());
         Self {
             hub: Arc::new(SharedHub::new(hub_member.clone(), bus.clone(), Arc::clone(&streams))),
             mirror: Arc::new(SharedMirror::new(hub_member, bus.clone(), Arc::clone(&streams))),

@@ -196,7 +196,9 @@ impl Config {
     pub fn with_listen_address(mut self, address: Option<IpAddr>) -> Self {
         let Listen { agents, dashboard, exposed, operations } = &mut self.listen;
         for listener in [agents, dashboard, operations].into_iter().chain(exposed) {
-            if let Some(address) = address.filter(|_| listener.ip().is_unspecified()) {
+            if let Some(address) = address
+                && listener.ip().is_unspecified()
+            {
                 listener.set_ip(address);
             }
         }
@@ -301,7 +303,8 @@ fn check_replicas(replicas: &[ReplicaConfig], join: bool, has_etcd: bool, proble
     problems.require(is_valid, "store.replicas", || {
         format!("{count} replicas: must be 1, 3 or 5, or at least 2 with join")
     });
-    let (mut ids, mut raft_ids) = (BTreeSet::new(), BTreeSet::new());
+    let mut ids = BTreeSet::new();
+    let mut raft_ids = BTreeSet::new();
     for (index, ReplicaConfig { id, raft_id: number, url }) in replicas.iter().enumerate() {
         let field = |name: &str| format!("store.replicas[{index}].{name}");
         problems.require(!id.is_empty(), &field("id"), || "must not be empty".to_owned());
@@ -317,9 +320,13 @@ fn check_replicas(replicas: &[ReplicaConfig], join: bool, has_etcd: bool, proble
 struct Problems(Vec<ConfigProblem>);
 
 impl Problems {
+    fn add(&mut self, field: &str, message: String) {
+        self.0.push(ConfigProblem { field: field.to_owned(), message });
+    }
+
     fn require(&mut self, condition: bool, field: &str, message: impl FnOnce() -> String) {
         if !condition {
-            self.0.push(ConfigProblem { field: field.to_owned(), message: message() });
+            self.add(field, message());
         }
     }
 

@@ -51,7 +51,8 @@ pub(crate) struct Context {
 
 impl Context {
     pub fn new(
-        (id, hub_member): (String, String),
+        id: String,
+        hub_member: String,
         store: Store,
         settings: Settings,
         secrets: Secrets,
@@ -100,7 +101,8 @@ impl Context {
 
     /// Returns the task that delivers notifications during one term as leader.
     pub fn dispatcher(&self, secrets: Secrets, term_fence: TermFence) -> Dispatcher {
-        let (caches, metrics) = (Arc::clone(&self.caches), Arc::clone(&self.metrics));
+        let caches = Arc::clone(&self.caches);
+        let metrics = Arc::clone(&self.metrics);
         Dispatcher { caches, store: self.store.clone(), metrics, secrets, term_fence }
     }
 

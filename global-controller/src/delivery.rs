@@ -45,7 +45,8 @@ fn has_current_binding(mirror: &Mirror, recipient: &str, assignment: &RolloutAss
 
 /// Returns whether a stored assignment would start an update that a policy blocks, or may block (rule 77).
 fn is_blocked_by_policy(hub: &HubCache, mirror: &Mirror, assignment: &RolloutAssignmentSpec) -> bool {
-    let (name, rollout) = (&assignment.member, &assignment.rollout);
+    let name = &assignment.member;
+    let rollout = &assignment.rollout;
     let Some(stored) = mirror.rollout(&rollout.uid) else { return assignment.intent == crds::Intent::Apply };
     let report =
         mirror.report(name, &rollout.name).and_then(|row| (row.rollout.uid == rollout.uid).then(|| row.value()));

@@ -11,6 +11,7 @@ pub(crate) mod epoch;
 mod events;
 mod hub_marker;
 mod hub_restore;
+mod loop_state;
 mod queue;
 pub(crate) mod reachability;
 mod recovery;
@@ -23,7 +24,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crds::Revision;
-
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use rollout_core::{Command, Decider, Decision, Inputs, MIN_BATCH_SIZE, MemberInfo, MemberMap, Timestamp};
@@ -31,10 +31,9 @@ use store::{Store, TermFence};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::cache::bus::{DirtySet, Subscription};
+use crate::cache::bus::{DirtySet, Notification, Subscription};
 use crate::cache::changes::ChangeTracker;
-use crate::cache::mirror;
-use crate::cache::{Caches, SharedHub, SharedMirror, Snapshot};
+use crate::cache::{Caches, SharedHub, SharedMirror, Snapshot, mirror};
 use crate::common::clock;
 use crate::common::logging::with_causes;
 use crate::common::metrics::Metrics;
@@ -43,10 +42,10 @@ use crate::status::notifications;
 pub(crate) use commit::{ARCHIVE_INTERVAL, RETAINED_DECISIONS};
 pub(crate) use epoch::{HubEpochStore, is_plausible_epoch};
 
-use crate::cache::bus::Notification;
 use commit::{Commit, CommitOutcome, DecisionBasis};
 use events::EventEmitter;
 use hub_restore::MarkerChecks;
+use loop_state::{CheckedMembers, CommittingRollouts, HubFreshness};
 use queue::{Priority, WorkQueue};
 
 /// Retry delay after a failed commit. After a panic or an invariant violation, the rollout waits 100 times as long.
@@ -184,7 +183,10 @@ struct PendingCommit<'a> {
 }
 
 /// A decision, and the result of committing it.
-type FinishedCommit<'a> = (Box<PendingCommit<'a>>, Result<CommitOutcome, commit::Error>);
+struct FinishedCommit<'a> {
+    pending: Box<PendingCommit<'a>>,
+    result: Result<CommitOutcome, commit::Error>,
+}
 
 impl<'a> PendingCommit<'a> {
     async fn run(mut self: Box<Self>) -> FinishedCommit<'a> {
@@ -196,7 +198,7 @@ impl<'a> PendingCommit<'a> {
             // The decision is committed regardless. A later one archives what is left.
             tracing::debug!(uid = self.commit.uid, error = with_causes(&error), "failed to archive decisions");
         }
-        (self, result)
+        FinishedCommit { pending: self, result }
     }
 }
 
@@ -223,11 +225,10 @@ impl<'a> Driver<'a> {
     async fn run(&mut self, changes: &mut Subscription) -> StopReason {
         self.caches.deciding_since.store(clock::now().as_millis(), Ordering::Relaxed);
         let mut commits = FuturesUnordered::new();
-        // The names of the rollouts in `commits`, by UID.
-        let mut committing: BTreeMap<String, String> = BTreeMap::new();
-        let mut bulk_commits = BTreeSet::new();
+        let mut committing = CommittingRollouts::default();
         let mut dirty = DirtySet { everything: true, ..DirtySet::default() };
-        let (mut members, mut checked_at, mut was_fresh) = (MemberMap::new(), Instant::now(), true);
+        let mut members = CheckedMembers::new(MemberMap::new());
+        let mut hub_freshness = HubFreshness::Fresh;
         loop {
             // Each lock is released before the next is taken.
             let is_rewound = self.caches.mirror.read().rewind_evidence.is_some();
@@ -236,40 +237,30 @@ impl<'a> Driver<'a> {
             }
             // No notification announces that the hub became unreachable, so it needs a timer.
             let fresh_until = self.caches.hub.read().fresh_until().filter(|at| *at > Instant::now());
-            dirty.everything |= std::mem::replace(&mut was_fresh, fresh_until.is_some()) != was_fresh;
+            if hub_freshness.update(fresh_until) {
+                dirty.everything = true;
+            }
             self.resync_next().await;
             self.enqueue_affected(&dirty);
-            let next = self.queue.pop(|uid, turn| {
-                let has_room =
-                    commits.len() < MAX_COMMITS && (!turn.is_bulk() || bulk_commits.len() < MAX_BULK_COMMITS);
-                has_room && !committing.contains_key(uid)
-            });
+            let next = self.queue.pop(|uid, turn| committing.can_start(uid, turn));
             let is_missing = next.as_ref().is_some_and(|(uid, _)| self.caches.hub.read().rollout_by_uid(uid).is_none());
-            if dirty.everything
-                || is_missing
-                || self.queue.len() == 0
-                || checked_at.elapsed() > MAX_CHECK_AGE
-                || members != *self.tracker.members()
-            {
-                (members, checked_at) = (self.checked_member_facts().await, Instant::now());
+            if dirty.everything || is_missing || self.queue.len() == 0 || members.is_outdated(self.tracker.members()) {
+                members = CheckedMembers::new(self.checked_member_facts().await);
             }
 
             let mut finished = Vec::new();
             if let Some((uid, turn)) = &next {
                 // A deleted rollout shares the keys of its assignments with a new one of the same name.
                 let name = self.name_of(uid);
-                if committing.values().any(|other| *other == name) {
+                if committing.contains_name(&name) {
                     self.queue.wake_at(uid, Instant::now() + RETRY_DELAY / 10);
-                } else if let Some(pending) = self.prepare_decision(uid, &members).await {
+                } else if let Some(pending) = self.prepare_decision(uid, &members.facts).await {
                     // Any two changes to claims conflict, so the next decision must see this one.
                     if pending.decision.commands.iter().any(Command::changes_claim) {
                         finished.push(pending.run().await);
                     } else {
-                        committing.insert(uid.clone(), name);
+                        committing.insert(uid, name, turn);
                         commits.push(pending.run());
-                        if turn.is_bulk() {
-                            bulk_commits.insert(uid.clone());
-                        }
                     }
                 }
             }
@@ -284,8 +275,7 @@ impl<'a> Driver<'a> {
                 dirty = changes.next(Duration::ZERO, Some(until)), if next.is_none() => dirty,
             };
             for commit in finished {
-                committing.remove(&commit.0.commit.uid);
-                bulk_commits.remove(&commit.0.commit.uid);
+                committing.remove(&commit.pending.commit.uid);
                 // The commit comes back as a mirror change, which queues the rollout again.
                 if matches!(self.finish_commit(commit), ReconcileOutcome::Fenced) {
                     return StopReason::Fenced;
@@ -317,7 +307,8 @@ impl<'a> Driver<'a> {
 
     /// If its turn has come, queues the next rollout for a decision that uses no cached results.
     async fn resync_next(&mut self) {
-        let ((remaining, next_at), now) = (&mut self.resync, Instant::now());
+        let (remaining, next_at) = &mut self.resync;
+        let now = Instant::now();
         if now < *next_at {
             return;
         }
@@ -332,7 +323,8 @@ impl<'a> Driver<'a> {
         let members = self.caches.mirror.read().rollout(&uid).map_or(0, |stored| stored.state.plan.len());
         *next_at = (now + RESYNC_DELAY_PER_MEMBER * to_u32(members)).max(*next_at);
         if let Some(memory) = self.rollouts.get_mut(&uid) {
-            (memory.decider, memory.needs_small_batches) = (Decider::default(), false);
+            memory.decider = Decider::default();
+            memory.needs_small_batches = false;
         }
         self.queue.wake_at(&uid, now);
     }
@@ -378,7 +370,8 @@ impl<'a> Driver<'a> {
             return None;
         }
         self.emitter.catch_up(&self.caches.mirror, self.store, uid).await;
-        let (started, cpu_before) = (std::time::Instant::now(), clock::thread_cpu_time());
+        let started = std::time::Instant::now();
+        let cpu_before = clock::thread_cpu_time();
         let snapshot = self
             .caches
             .catch_panic(uid, || self.caches.snapshot(uid, members))
@@ -393,7 +386,8 @@ impl<'a> Driver<'a> {
         if let Some(at) = decision.wake_at {
             self.queue.wake_at(uid, to_instant(at, basis.now));
         }
-        let (commit, memory) = (self.prepare_commit(uid), self.rollouts.get_mut(uid)?);
+        let commit = self.prepare_commit(uid);
+        let memory = self.rollouts.get_mut(uid)?;
         let cost = clock::thread_cpu_time().saturating_sub(cpu_before);
         self.queue.charge(uid, cost, decision.changed_members.len());
         memory.debounce_until = (!decision.has_more).then(|| Instant::now() + MAX_DEBOUNCE.min(cost * DEBOUNCE_FACTOR));
@@ -409,7 +403,7 @@ impl<'a> Driver<'a> {
             .then(|| Box::new(PendingCommit { commit, basis, decision, archives }))
     }
 
-    fn finish_commit(&mut self, (pending, result): FinishedCommit<'_>) -> ReconcileOutcome {
+    fn finish_commit(&mut self, FinishedCommit { pending, result }: FinishedCommit<'_>) -> ReconcileOutcome {
         let PendingCommit { commit: Commit { uid, .. }, basis, decision, .. } = *pending;
         match result {
             Ok(CommitOutcome::Committed) => {
@@ -433,7 +427,8 @@ impl<'a> Driver<'a> {
 
     fn prepare_commit(&self, uid: &str) -> Commit<'a> {
         let Self { replica_id, caches, store, metrics, term_fence, epoch, .. } = *self;
-        let (uid, allowance) = (uid.to_owned(), self.record_allowance());
+        let uid = uid.to_owned();
+        let allowance = self.record_allowance();
         Commit {
             replica_id,
             hub: &caches.hub,
@@ -498,7 +493,8 @@ impl<'a> Driver<'a> {
         }
         self.rollouts.insert(uid.to_owned(), memory);
         self.caches.incidents.clear_panic(&state.header.name);
-        let (desired_revision, now) = (desired_revision(&inputs), inputs.now);
+        let desired_revision = desired_revision(&inputs);
+        let now = inputs.now;
         Some((
             DecisionBasis { state, header_revision, claims_version, record: None, desired_revision, outbox, now },
             decision,

@@ -25,13 +25,11 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use events::run as events;
 
-use crate::cache::Caches;
-use crate::cache::bus::DirtySet;
-use crate::cache::bus::Notification;
+use crate::cache::bus::{DirtySet, Notification};
 use crate::cache::changes::ChangeTracker;
 use crate::cache::hub::ObjectSize;
 use crate::cache::hub::actions::has_outcome;
-use crate::cache::mirror;
+use crate::cache::{Caches, mirror};
 use crate::common::backoff::Backoff;
 use crate::common::metrics::Metrics;
 use pacing::Pacer;
@@ -151,7 +149,8 @@ impl<'a> Publisher<'a> {
             Some((changes.next(DEBOUNCE, None).await, changes))
         });
         let mut changes = std::pin::pin!(changes);
-        let (mut resync_at, mut is_first) = (Instant::now(), true);
+        let mut resync_at = Instant::now();
+        let mut is_first = true;
         // Catch up first, so that stale state does not overwrite what the previous leader published.
         mirror::catch_up(&self.caches.mirror, store).await;
         loop {
@@ -160,8 +159,8 @@ impl<'a> Publisher<'a> {
             let mut dirty = tokio::select! {
                 Some(dirty) = changes.next() => dirty,
                 () = tokio::time::sleep_until(next) => DirtySet::default(),
-                Some(result) = self.writes.next() => {
-                    self.finish_write(result);
+                Some((object, size, result)) = self.writes.next() => {
+                    self.finish_write(object, size, result);
                     continue;
                 }
             };
@@ -231,7 +230,10 @@ impl<'a> Publisher<'a> {
         self.in_flight.insert(object.clone(), false);
         let needs_finalizer = matches!(&object, ObjectKey::Rollout(uid) if self.caches.hub.read().rollout_by_uid(uid).is_some_and(|rollout| !rollout.has_finalizer()));
         let slots = if needs_finalizer && size == ObjectSize::Small { &self.finalizer_slots } else { &self.slots };
-        let (caches, metrics, client, slots) = (self.caches, self.metrics, self.client.clone(), Arc::clone(slots));
+        let caches = self.caches;
+        let metrics = self.metrics;
+        let client = self.client.clone();
+        let slots = Arc::clone(slots);
         let write = async move {
             let mut started = std::time::Instant::now();
             let write = async {
@@ -260,7 +262,7 @@ impl<'a> Publisher<'a> {
         uid.map(|uid| hub.object_size(uid)).unwrap_or_default()
     }
 
-    fn finish_write(&mut self, (object, size, result): WriteResult) {
+    fn finish_write(&mut self, object: ObjectKey, size: ObjectSize, result: anyhow::Result<bool>) {
         let has_changed = self.in_flight.remove(&object) == Some(true);
         if let Err(error) = result {
             return self.schedule_retry(object, size, &error);

@@ -119,7 +119,7 @@ fn evaluate_pauses(step: usize, gate: &GateBacktest, starts: PauseStarts, result
     };
     for (index, started_at) in starts.times().enumerate() {
         let evaluated = gate.simulate(started_at, |request, previous| {
-            lookup_samples(request, previous, (request.at - started_at, index), results)
+            lookup_samples(request, previous, request.at - started_at, index, results)
         });
         gate_result.pauses += 1;
         let count = match evaluated.verdict {
@@ -133,7 +133,9 @@ fn evaluate_pauses(step: usize, gate: &GateBacktest, starts: PauseStarts, result
         };
         *count += 1;
         if *count <= MAX_EXAMPLES {
-            let (started_at, verdict, message) = (started_at.to_time(), evaluated.verdict, evaluated.detail);
+            let started_at = started_at.to_time();
+            let verdict = evaluated.verdict;
+            let message = evaluated.detail;
             gate_result.examples.push(BackTestExample { started_at, verdict, message });
         }
     }
@@ -143,7 +145,8 @@ fn evaluate_pauses(step: usize, gate: &GateBacktest, starts: PauseStarts, result
 fn lookup_samples(
     request: &MeasurementRequest,
     previous: &Samples,
-    (offset, pause): (TimeDelta, usize),
+    offset: TimeDelta,
+    pause: usize,
     results: &GateResults,
 ) -> Option<(SampleKey, Sample)> {
     match results.get(&(offset, request.key.clone())) {
@@ -166,7 +169,8 @@ fn gate_label(step: usize, gate: &GateBacktest) -> String {
 /// Returns notes on how the back-test of a gate differs from a real run.
 fn gate_notes(step: usize, gate: &GateBacktest, window_seconds: i64) -> Vec<String> {
     let mut notes = Vec::new();
-    let (label, pause) = (gate_label(step, gate), gate.pause_seconds());
+    let label = gate_label(step, gate);
+    let pause = gate.pause_seconds();
     if !gate.skipped_metrics().is_empty() {
         let names = gate.skipped_metrics().join(", ");
         notes.push(format!("{label}: skipped {names}; a back-test covers only the hub's Prometheus sources"));

@@ -120,7 +120,8 @@ impl MemberQueries {
         let is_on_replica =
             |member: &&String| state.replica_by_member.get(*member).is_some_and(|owner| owner == replica);
         let members: Vec<String> = state.unsent.keys().filter(is_on_replica).cloned().collect();
-        let (mut forwarded, mut bytes) = (BTreeMap::new(), 0);
+        let mut forwarded = BTreeMap::new();
+        let mut bytes = 0;
         for member in members {
             if bytes > MAX_FORWARDED_BYTES {
                 break;
@@ -251,7 +252,8 @@ mod tests {
 
     #[tokio::test]
     async fn follower_gets_queries_for_members_it_forwards() {
-        let (leader, follower) = (MemberQueries::default(), MemberQueries::default());
+        let leader = MemberQueries::default();
+        let follower = MemberQueries::default();
         let now = Instant::now();
         let _handles = [start_query(&leader, "m1"), start_query(&leader, "m2"), start_query(&leader, "m3")];
         assert_eq!(leader.take_for_replica("c2", &["m1".to_owned()], now).into_keys().collect::<Vec<_>>(), ["m1"]);

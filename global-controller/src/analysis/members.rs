@@ -29,7 +29,8 @@ impl AgentQueries<'_> {
         let mut results = BTreeMap::new();
         let mut by_member: BTreeMap<&str, Vec<(usize, ProviderQuery)>> = BTreeMap::new();
         // Many series can ask the same of one control member. Each query gets the result of its first copy.
-        let (mut first_copies, mut sources) = (BTreeMap::new(), Vec::new());
+        let mut first_copies = BTreeMap::new();
+        let mut sources = Vec::new();
         for (index, (member, query)) in queries.iter().enumerate() {
             let source = match query.check {
                 Some(_) => index,
@@ -70,7 +71,8 @@ impl AgentQueries<'_> {
     }
 
     async fn run_batch(&self, member: &str, queries: Vec<ProviderQuery>, at: Timestamp) -> Vec<QueryResult> {
-        let (started, count) = (Instant::now(), queries.len());
+        let started = Instant::now();
+        let count = queries.len();
         let results = match self.send(member, queries, at).await {
             Ok(results) if results.len() == count => results,
             Ok(results) => {

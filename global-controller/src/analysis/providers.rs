@@ -38,7 +38,9 @@ pub(crate) async fn run_requests(
     requests: &[MeasurementRequest],
 ) -> Vec<Vec<QueryResult>> {
     let at = requests.first().map_or(Timestamp::EPOCH, |request| request.at);
-    let (mut for_agents, mut for_sources, mut checks) = (Vec::new(), Vec::new(), Vec::new());
+    let mut for_agents = Vec::new();
+    let mut for_sources = Vec::new();
+    let mut checks = Vec::new();
     for query in requests.iter().flat_map(|request| &request.queries) {
         match (&query.target, &query.check) {
             (QueryTarget::Member(member), _) => for_agents.push((member.as_str(), query)),

@@ -22,8 +22,7 @@ use tracing::Instrument as _;
 use super::live_images;
 use super::providers::{Measurer, run_requests};
 use super::samples::{WriteOutcome, sample_ops, write_samples};
-use crate::cache::bus::DirtySet;
-use crate::cache::bus::Notification;
+use crate::cache::bus::{DirtySet, Notification};
 
 use crate::common::clock;
 use crate::status::history;
@@ -190,7 +189,8 @@ async fn measure(
     due_requests: Vec<MeasurementRequest>,
 ) -> (Vec<(SampleKey, Sample)>, Vec<Op>) {
     let previous_samples = measurer.caches.mirror.read().samples(uid);
-    let (mut all_samples, mut requests) = (Vec::new(), Vec::new());
+    let mut all_samples = Vec::new();
+    let mut requests = Vec::new();
     for request in due_requests {
         match &request.range_violation {
             Some(reason) => {

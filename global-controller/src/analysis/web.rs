@@ -91,7 +91,8 @@ impl WebSources {
 
     /// Returns a source as it is configured now.
     fn find_source(&self, name: &str) -> Option<Arc<Source>> {
-        let (mut by_name, settings) = (self.by_name.lock(), self.settings.get());
+        let mut by_name = self.by_name.lock();
+        let settings = self.settings.get();
         by_name.retain(|name, source| settings.web_sources.get(name) == Some(&source.config));
         let config = settings.web_sources.get(name)?;
         let source = by_name.entry(name.to_owned()).or_insert_with(|| {
@@ -231,7 +232,8 @@ mod tests {
             let config =
                 WebSourceConfig { server, methods: vec![WebMethod::Get], max_concurrent: 2, namespaces: [].into() };
             replica.set_settings(Settings { web_sources: [("api".to_owned(), config)].into(), ..Settings::default() });
-            let (source, success_condition) = (Some("api".to_owned()), "statusCode == 200".to_owned());
+            let source = Some("api".to_owned());
+            let success_condition = "statusCode == 200".to_owned();
             let check =
                 WebCheck { source, url: "/".to_owned(), timeout_seconds: 30, success_condition, ..WebCheck::default() };
             let query = WebQuery { rollout: "a", tenant: "a", check: &check };
@@ -254,7 +256,8 @@ mod tests {
             WebSourceConfig { server, methods: vec![WebMethod::Get], max_concurrent: 2, namespaces: [].into() };
         replica.set_settings(Settings { web_sources: [("api".to_owned(), config)].into(), ..Settings::default() });
         let call = async |tenant: &str, url: &str| {
-            let (source, success_condition) = (Some("api".to_owned()), "statusCode == 200".to_owned());
+            let source = Some("api".to_owned());
+            let success_condition = "statusCode == 200".to_owned();
             let check =
                 WebCheck { source, url: url.to_owned(), timeout_seconds: 30, success_condition, ..WebCheck::default() };
             replica.context.web_sources.start(&WebQuery { rollout: url, tenant, check: &check }).await

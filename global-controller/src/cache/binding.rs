@@ -63,10 +63,10 @@ impl<'a> BindingState<'a> {
         }
     }
 
-    /// Returns the explanation and the next step, if the agent must not act.
-    pub fn mismatch(self, member: &str) -> Option<String> {
+    /// Checks that the binding allows the agent to act. The error has the explanation and the next step.
+    pub fn check_may_act(self, member: &str) -> Result<(), String> {
         let may_act = matches!(self, Self::NotReported | Self::Unbound | Self::Bound { .. });
-        (!may_act).then(|| self.condition(member).message)
+        if may_act { Ok(()) } else { Err(self.condition(member).message) }
     }
 
     /// Returns the `Bound` condition.
@@ -146,7 +146,8 @@ pub(crate) fn record_from_hub(
     is_hub_restored: bool,
     now: Timestamp,
 ) -> Option<BindingRecord> {
-    let (name, member_uid) = (object.name_any(), object.uid().unwrap_or_default());
+    let name = object.name_any();
+    let member_uid = object.uid().unwrap_or_default();
     let stored = bindings.record(&name);
     if let Some((mut binding, mode)) = newer_annotation(stored, object, now) {
         let is_exclusive = |other: &&String| {
@@ -174,7 +175,8 @@ pub(crate) fn record_after_sighting(
     let stays_ignored = record.mode == BindingMode::Ignored
         && record.duplicate_of.as_deref().is_some_and(|original| bindings.record(original).is_some());
     if record.binding.cluster_id.is_empty() && !stays_ignored {
-        record.duplicate_of = find_original(bindings, request).filter(|_| record.mode != BindingMode::Distinct);
+        record.duplicate_of =
+            if record.mode == BindingMode::Distinct { None } else { find_original(bindings, request) };
         if record.duplicate_of.is_none() {
             record.binding.cluster_id.clone_from(&request.cluster_id);
             record.mode = if record.mode == BindingMode::Ignored { BindingMode::Exclusive } else { record.mode };

@@ -66,7 +66,8 @@ impl ChangeTracker {
 
     /// Returns the rollouts that match the old or the new version of a changed policy.
     fn affected_by_policies(&self, caches: &Caches, before: &Policies) -> Vec<String> {
-        let (old, new) = (&before.0, &self.policies.0);
+        let old = &before.0;
+        let new = &self.policies.0;
         let added = new.iter().filter(|policy| !old.contains(policy));
         let changed: Policies = old.iter().filter(|policy| !new.contains(policy)).chain(added).cloned().collect();
         let selected = self.members.filtered(|name, info| changed.0.iter().any(|one| one.selects(name, &info.labels)));
@@ -89,10 +90,11 @@ impl ChangeTracker {
 
 /// Calls `visit` with the UID, state and spec of each rollout.
 fn visit_rollouts(caches: &Caches, mut visit: impl FnMut(String, &RolloutState, &DesiredState)) {
-    let (deleted, unstarted) =
-        (DesiredState::Deleted { generation: 0 }, RolloutState::new(&RolloutName::default(), ""));
+    let deleted = DesiredState::Deleted { generation: 0 };
+    let unstarted = RolloutState::new(&RolloutName::default(), "");
     for uid in caches.rollout_uids() {
-        let (hub, mirror) = (caches.hub.read(), caches.mirror.read());
+        let hub = caches.hub.read();
+        let mirror = caches.mirror.read();
         let desired = hub.rollout_by_uid(&uid).map_or(&deleted, |object| object.desired());
         let state = mirror.rollout(&uid).map_or(&unstarted, |stored| &stored.state);
         visit(uid, state, desired);

@@ -18,7 +18,10 @@ impl Caches {
     /// For a rollout that has not started, adds the claims that are reserved for older unstarted rollouts, which are
     /// about to acquire them. If such a rollout is waiting for validation, also returns since when.
     pub fn add_reserved_claims(&self, inputs: Inputs, state: &RolloutState) -> (Inputs, Option<Instant>) {
-        let Some(rollout) = inputs.desired.rollout().filter(|_| state.header.runs_started == RunNumber::NONE) else {
+        if state.header.runs_started != RunNumber::NONE {
+            return (inputs, None);
+        }
+        let Some(rollout) = inputs.desired.rollout() else {
             return (inputs, None);
         };
         let others = self.competing_rollouts(rollout);
@@ -75,6 +78,9 @@ pub(crate) fn held_claims(mirror: &Mirror, uid: &str, rollout: Option<&Rollout>,
 
 /// Returns the previous states that deleted rollouts left on a rollout's targets.
 pub(crate) fn retained_states(mirror: &Mirror, state: &RolloutState, rollout: Option<&Rollout>) -> RetainedStates {
-    let Some(rollout) = rollout.filter(|_| !mirror.retained.is_empty()) else { return RetainedStates::default() };
+    if mirror.retained.is_empty() {
+        return RetainedStates::default();
+    }
+    let Some(rollout) = rollout else { return RetainedStates::default() };
     mirror.retained.for_targets(&[targets(rollout), live_targets(state)].concat())
 }

@@ -83,7 +83,10 @@ fn revocation_cause(record: &EnrollmentRecord, member: MemberOnHub<'_>, is_annot
         return Some(cause);
     }
     // An absent member is not revoked, because a restore may not have created it yet. Its requests are rejected anyway.
-    let object = member.object.filter(|_| !member.is_hub_restored)?;
+    if member.is_hub_restored {
+        return None;
+    }
+    let object = member.object?;
     // A record that was stored without a UID belongs to the current object.
     let is_recreated = !record.member_uid.is_empty() && !is_bound(record, object) && !is_annotated;
     if is_recreated { Some(RevocationCause::Deleted) } else { ineligibility(object) }

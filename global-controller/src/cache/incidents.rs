@@ -60,8 +60,8 @@ pub(crate) enum IncidentCause<'a> {
 
 impl Incidents {
     pub fn new(metrics: &Metrics, events: EventQueue, leadership: watch::Receiver<Leadership>) -> Self {
-        let (unreadable_gauge, panic_counter) =
-            (metrics.hub_objects_unreadable.clone(), metrics.invariant_violations.clone());
+        let unreadable_gauge = metrics.hub_objects_unreadable.clone();
+        let panic_counter = metrics.invariant_violations.clone();
         Self { active: Mutex::default(), unreadable_gauge, panic_counter, events, leadership }
     }
 

@@ -41,7 +41,8 @@ impl Liveness {
 
     /// Records heartbeats that other replicas received, given as (member, age in milliseconds).
     pub fn record_remote_heartbeats(&self, ages: impl IntoIterator<Item = (String, u64)>) {
-        let (mut heartbeats, now) = (self.lock(), Instant::now());
+        let mut heartbeats = self.lock();
+        let now = Instant::now();
         for (name, age_millis) in ages {
             let at = now.checked_sub(Duration::from_millis(age_millis));
             if at.is_some_and(|at| heartbeats.record_heartbeat(&name, at, now)) {

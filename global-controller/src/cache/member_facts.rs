@@ -13,8 +13,7 @@ use tokio::time::Instant;
 use super::Caches;
 use super::hub::annotations::variable_annotations;
 use crate::cache::binding::BindingState;
-use crate::cache::bus::Notification;
-use crate::cache::bus::{Bus, Subscription};
+use crate::cache::bus::{Bus, Notification, Subscription};
 use crate::cache::mirror::StoredMember;
 
 /// Interval of the full resync, regardless of notifications.
@@ -41,12 +40,12 @@ impl FactsCache {
 /// first, because a remote agent that cannot connect does not update the stored problem.
 pub(crate) fn blocking_problem(member: &MemberCluster, stored: Option<&StoredMember>) -> Option<(String, String)> {
     let is_agentless = member.spec.connection.connection_type == ConnectionType::Kubeconfig;
-    let mut conditions = member.status.iter().flat_map(|status| &status.conditions).filter(|_| is_agentless);
+    let mut conditions = member.status.iter().flat_map(|status| &status.conditions);
     match conditions.find(|condition| condition.type_ == CONNECTED_CONDITION && condition.status == "False") {
-        Some(failed) => {
+        Some(failed) if is_agentless => {
             Some((failed.reason.clone(), crds::truncate_middle(&failed.message, MAX_PROBLEM_MESSAGE_CHARS)))
         }
-        None => stored?.problem.as_ref().map(|problem| (format!("{:?}", problem.reason), problem.message.clone())),
+        _ => stored?.problem.as_ref().map(|problem| (format!("{:?}", problem.reason), problem.message.clone())),
     }
 }
 
@@ -57,7 +56,8 @@ impl Caches {
         let mut cache = self.facts.lock();
         // Lock the hub before reading notifications, so that the facts reflect a relist either fully or not at all.
         let hub = self.hub.read();
-        let (dirty, now) = (cache.changes.take_dirty(), Instant::now());
+        let dirty = cache.changes.take_dirty();
+        let now = Instant::now();
         let mut names: BTreeSet<MemberName> = dirty.members.into_iter().map(MemberName::from).collect();
         if dirty.everything || cache.resync_at <= now {
             cache.resync_at = now + RESYNC_INTERVAL;
@@ -66,7 +66,7 @@ impl Caches {
         for name in names {
             let is_ignored =
                 matches!(BindingState::of(&self.mirror.read().bindings, &name), BindingState::Ignored { .. });
-            let facts = hub.member(&name).filter(|_| !is_ignored).map(|member| self.facts_of(member));
+            let facts = if is_ignored { None } else { hub.member(&name).map(|member| self.facts_of(member)) };
             if facts.as_ref() == cache.facts.get(&name) {
                 continue;
             }
@@ -92,7 +92,7 @@ impl Caches {
         let (binding, mismatch) = {
             let bindings = &self.mirror.read().bindings;
             let binding = bindings.record(name).map(|record| record.binding.clone()).unwrap_or_default();
-            (binding, BindingState::of(bindings, name).mismatch(name))
+            (binding, BindingState::of(bindings, name).check_may_act(name).err())
         };
         // A member is ahead if it holds an assignment that the store never issued. Its real assignments are then
         // unknown and its reports are unusable, so treat it as unreachable and defer new assignments.

@@ -302,16 +302,7 @@ impl Mirror {
                 stored.update(uid, |state| plan.write_to(state))
             }
             Some(Key::History { uid }) => self.apply_history(uid, decode_value(key, value).unwrap_or_default()),
-            Some(Key::Payload { uid, revision }) => {
-                if let Some(stored) = self.rollouts.get_mut(uid) {
-                    let (payloads, revision) = (&mut stored.state.history.payloads, Revision(revision.into()));
-                    match value.and_then(|value| decode(key, value)) {
-                        Some(payload) => drop(payloads.insert(revision, payload)),
-                        None => drop(payloads.remove(&revision)),
-                    }
-                }
-                rollout_changed(uid)
-            }
+            Some(Key::Payload { uid, revision }) => self.apply_payload(key, uid, revision, value),
             Some(Key::ArtifactChunk) => self.apply_artifact_chunk(key, value),
             Some(Key::Member { uid, member }) => {
                 if let Some(stored) = self.rollouts.get_mut(uid) {
@@ -384,6 +375,18 @@ impl Mirror {
             // Decisions are read from the store on demand. Keys from a newer release are ignored.
             Some(Key::Decision { .. } | Key::Journal) | None => Vec::new(),
         }
+    }
+
+    fn apply_payload(&mut self, key: &str, uid: &str, revision: &str, value: Option<&[u8]>) -> Vec<Notification> {
+        if let Some(stored) = self.rollouts.get_mut(uid) {
+            let payloads = &mut stored.state.history.payloads;
+            let revision = Revision(revision.into());
+            match value.and_then(|value| decode(key, value)) {
+                Some(payload) => drop(payloads.insert(revision, payload)),
+                None => drop(payloads.remove(&revision)),
+            }
+        }
+        rollout_changed(uid)
     }
 
     fn apply_alert(&mut self, fingerprint: &str, alert: Option<rollout_core::ReceivedAlert>) -> Vec<Notification> {

@@ -94,8 +94,12 @@ pub(crate) fn preview_policies(
 
 /// Returns the policies that have an analysis. Before the templates are listed, all of them would seem to be missing.
 fn current_inputs(caches: &Caches) -> Vec<(String, Inputs)> {
-    let (hub, settings) = (caches.hub.read(), caches.settings.get());
-    let policies = hub.policies.analysis_specs().filter(|_| hub.is_listed()).map(|(name, spec)| {
+    let hub = caches.hub.read();
+    let settings = caches.settings.get();
+    if !hub.is_listed() {
+        return Vec::new();
+    }
+    let policies = hub.policies.analysis_specs().map(|(name, spec)| {
         let found = spec.templates.iter().filter_map(|reference| hub.templates.current.get(&reference.template_name));
         let templates = found.map(|template| (template.name.clone(), Arc::clone(template))).collect();
         (name.clone(), Inputs { spec: Arc::clone(spec), templates, gates: Arc::clone(&settings.gates) })
@@ -109,7 +113,8 @@ async fn resolve(policy: &str, Inputs { spec, templates, gates }: Inputs) -> Res
         resolve_policy_analysis(&name, &spec, &templates, &gates, &|field, part| syntax_problems(field, part, &gates))
     });
     let result = task.await.unwrap_or_else(|error| {
-        let (field, message) = ("spec.analysis".to_owned(), format!("cannot be resolved: {error}"));
+        let field = "spec.analysis".to_owned();
+        let message = format!("cannot be resolved: {error}");
         Err(Box::new(Problem { field, value: String::new(), message, scope: ProblemScope::Field }))
     });
     result.map(Arc::new)

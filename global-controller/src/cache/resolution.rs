@@ -18,8 +18,10 @@ use crate::common::fair_pool::FairPool;
 
 /// Resolves each rollout whose spec or templates have changed, forever.
 pub(crate) async fn run(caches: Arc<Caches>) {
-    let (pool, mut changes) = (FairPool::default(), caches.hub.subscribe());
-    let (mut jobs, mut active_uids) = (FuturesUnordered::new(), BTreeSet::new());
+    let pool = FairPool::default();
+    let mut changes = caches.hub.subscribe();
+    let mut jobs = FuturesUnordered::new();
+    let mut active_uids = BTreeSet::new();
     loop {
         let uids = tokio::select! {
             mut dirty = changes.next(Duration::ZERO, None) => {
@@ -45,7 +47,8 @@ pub(crate) async fn run(caches: Arc<Caches>) {
 
 /// Returns the rollout and its inputs if it needs a resolution. Otherwise forgets what the rollout no longer needs.
 fn find_work(caches: &Caches, uid: &str) -> Option<(Arc<HubRollout>, ResolutionInputs)> {
-    let (hub, gates) = (caches.hub.read(), Arc::clone(&caches.settings.get().gates));
+    let hub = caches.hub.read();
+    let gates = Arc::clone(&caches.settings.get().gates);
     let object = hub.rollout_by_uid(uid).cloned();
     if object.as_ref().is_some_and(|object| object.unvalidated_since().is_some()) {
         return None;
@@ -71,7 +74,8 @@ fn find_work(caches: &Caches, uid: &str) -> Option<(Arc<HubRollout>, ResolutionI
 
 /// Resolves a rollout, caches the result, and returns the UID.
 async fn resolve(caches: &Caches, pool: &FairPool, object: Arc<HubRollout>, inputs: ResolutionInputs) -> String {
-    let (uid, tenant) = (inputs.rollout.uid.clone(), object.tenant());
+    let uid = inputs.rollout.uid.clone();
+    let tenant = object.tenant();
     caches.hub.update(|hub| {
         hub.templates.pending_since.entry(uid.clone()).or_insert_with(Instant::now);
         Vec::new()

@@ -74,7 +74,8 @@ impl Caches {
         let (desired, hub_member) = self.with_hub_member(desired, uid, members);
         let dependencies = object.map(|object| self.dependencies(object, &gates)).unwrap_or_default();
         let replaced = object.is_none() && self.is_replaced(uid);
-        let (mirror, hub_name) = (self.mirror.read(), &self.hub.hub_member_name);
+        let mirror = self.mirror.read();
+        let hub_name = &self.hub.hub_member_name;
         let stored = mirror.rollout(uid).cloned();
         let header_revision = stored.as_ref().map(|stored| stored.header_revision);
         let state = stored.map_or_else(
@@ -173,7 +174,8 @@ impl Caches {
         let mirror = self.mirror.read();
         let rollouts = object.depends_on().iter().filter_map(|name| {
             let dependency = hub.rollout(name).filter(|dependency| !dependency.desired().is_deleted())?;
-            let (uid, desired) = (dependency.metadata.uid.clone()?, dependency.desired_with(gates));
+            let uid = dependency.metadata.uid.clone()?;
+            let desired = dependency.desired_with(gates);
             let revision = desired.rollout().and_then(|rollout| Some(&rollout.payload.as_ref()?.revision));
             let stored = mirror.rollout(&uid);
             let header = stored.map(|stored| &stored.state.header);
@@ -222,7 +224,8 @@ impl Caches {
         if !is_on_hub {
             return (desired, None);
         }
-        let (name, hub) = (MemberName::from(&self.hub.hub_member_name), self.hub.read());
+        let name = MemberName::from(&self.hub.hub_member_name);
+        let hub = self.hub.read();
         let Some(member) = hub.member(&name).cloned() else {
             drop(hub);
             // The hub is not enrolled and no other agent can manage these objects, so treat it as unreachable. If the
@@ -296,7 +299,8 @@ impl Caches {
 
     /// Returns whether a rollout is rolling back, or a user has asked it to.
     pub fn is_rolling_back(&self, uid: &str) -> bool {
-        let (hub, mirror) = (self.hub.read(), self.mirror.read());
+        let hub = self.hub.read();
+        let mirror = self.mirror.read();
         mirror.rollout(uid).is_some_and(|stored| {
             stored.state.rolling_back_run().is_some() || hub.actions().pending(uid).iter().any(starts_rollback)
         })
@@ -322,7 +326,7 @@ fn postpone_for_validation(since: Instant, state: &RolloutState, inputs: &Inputs
     }
     let is_urgent = inputs.actions.iter().any(starts_rollback);
     let wait = if state.rolling_back_run().is_some() { ROLLBACK_VALIDATION_WAIT } else { MAX_VALIDATION_WAIT };
-    upcoming(since + wait).filter(|_| !is_urgent)
+    if is_urgent { None } else { upcoming(since + wait) }
 }
 
 fn starts_rollback(action: &ActionInfo) -> bool {

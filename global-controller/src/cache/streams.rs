@@ -72,7 +72,8 @@ mod tests {
     #[test]
     fn closed_streams_are_evicted_and_open_ones_still_wake() {
         let streams = StreamWakers::default();
-        let (woken, other) = (streams.subscribe("a"), streams.subscribe("b"));
+        let woken = streams.subscribe("a");
+        let other = streams.subscribe("b");
         for number in 0..1_000 {
             drop(streams.subscribe(&format!("gone-{number}")));
         }

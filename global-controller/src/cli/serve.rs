@@ -159,9 +159,15 @@ pub async fn serve(
     let (store, raft_routes) = TokioContext::new(open_future, runtimes.reserved.handle.clone()).await?;
     fault::init(&store);
     let secrets = Secrets::new(kube_client.clone(), &config.hub.namespace);
-    let names = (config.id.clone(), config.hub.member.clone());
-    let context =
-        Context::new(names, store.clone(), config.settings.clone(), secrets.clone(), reporter.events, reporter.metrics);
+    let context = Context::new(
+        config.id.clone(),
+        config.hub.member.clone(),
+        store.clone(),
+        config.settings.clone(),
+        secrets.clone(),
+        reporter.events,
+        reporter.metrics,
+    );
     let context = Arc::new(context);
     let Context { caches, metrics, sources, .. } = context.as_ref();
     metrics.watch_certificate(&certificate.identity);
@@ -210,7 +216,8 @@ pub async fn serve(
     tasks.spawn(until_stopped(crate::cache::policy_analysis::run(Arc::clone(caches)), stop.clone()));
     tasks.spawn(until_stopped(resolution::run(Arc::clone(caches)), stop.clone()));
     tasks.spawn(until_stopped(partition::run(store.leadership(), context.partitioned.clone()), stop.clone()));
-    let (id, skewed) = (context.id.clone(), context.clock_skewed.clone());
+    let id = context.id.clone();
+    let skewed = context.clock_skewed.clone();
     tasks.spawn(clock_skew::run(id, store.clone(), Arc::clone(metrics), skewed, peer_client.clone(), stop.clone()));
     let forwarder = heartbeats::Forwarder::new(&context, peer_client);
     tasks.spawn(forwarder.run(context.id.clone(), store.leadership(), stop.clone()));
@@ -379,10 +386,12 @@ impl Listeners {
         let Routers { agents: routes, dashboard, exposed, operations, reserved } = routers;
         let ListenerRejections { agents, dashboard: dashboard_rejections, operations: operations_rejections } =
             rejections.clone();
-        let (identity, token) = (Arc::clone(identity), stop.clone());
+        let identity = Arc::clone(identity);
+        let token = stop.clone();
         servers.spawn(async move { Ok(mtls::serve_all(self.agents, &identity, routes, agents, token).await?) });
         for (listener, routes) in [(self.dashboard, dashboard)].into_iter().chain(self.exposed.zip(Some(exposed))) {
-            let (rejections, token) = (Arc::clone(&dashboard_rejections), stop.clone());
+            let rejections = Arc::clone(&dashboard_rejections);
+            let token = stop.clone();
             servers.spawn(async move { Ok(mtls::serve_plain(listener, routes, rejections, token).await?) });
         }
         let token = stop.clone();
@@ -427,7 +436,8 @@ fn routes(
             server::agent::problems::ProblemStore::new(context),
         ));
     }
-    let (hub, mirror) = (Arc::clone(&caches.hub), Arc::clone(&caches.mirror));
+    let hub = Arc::clone(&caches.hub);
+    let mirror = Arc::clone(&caches.mirror);
     (server::agent::with_authorization(hub, mirror, Arc::clone(metrics), agents.merge(raft_routes)), unauthenticated)
 }
 

@@ -77,7 +77,8 @@ async fn wait_for_pods_to_exit(kube_client: &Client, namespace: &str) -> Result<
 
 /// Removes the finalizer from all rollouts, including those that do not parse. Returns the number of rollouts changed.
 async fn remove_finalizers(rollouts: &Api<ClusterScopeRollout>) -> Result<usize> {
-    let (mut removed, mut parameters) = (0, ListParams::default().limit(PAGE_SIZE));
+    let mut removed = 0;
+    let mut parameters = ListParams::default().limit(PAGE_SIZE);
     loop {
         let page = rollouts.list_metadata(&parameters).await.context("failed to list rollouts")?;
         for rollout in &page.items {
@@ -94,7 +95,8 @@ async fn remove_finalizer(
     rollouts: &Api<ClusterScopeRollout>,
     rollout: &PartialObjectMeta<ClusterScopeRollout>,
 ) -> Result<bool> {
-    let (name, mut metadata) = (rollout.name_any(), rollout.metadata.clone());
+    let name = rollout.name_any();
+    let mut metadata = rollout.metadata.clone();
     for _ in 0..MAX_ATTEMPTS {
         let Some(patch) = finalizer_removal_patch(&metadata) else { return Ok(false) };
         match rollouts.patch_metadata(&name, &PatchParams::default(), &Patch::Merge(patch)).await {

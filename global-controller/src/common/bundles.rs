@@ -28,6 +28,9 @@ pub(crate) fn put_ops(uid: &str, hash: &str, bundle: &ManifestBundle) -> Vec<Op>
 pub(crate) async fn read(store: &Store, uid: &str, hash: &str) -> Result<Option<ManifestBundle>, ReadError> {
     let items = store.range(&keys::artifact(uid, hash), None, MAX_CHUNKS).await?.items;
     let is_complete = items.first().is_some_and(|item| item.key == first_key(uid, hash));
+    if !is_complete {
+        return Ok(None);
+    }
     let chunks: Vec<Bytes> = items.into_iter().map(|item| item.value).collect();
-    Ok(ManifestBundle::from_bytes(&chunks.concat()).ok().filter(|_| is_complete))
+    Ok(ManifestBundle::from_bytes(&chunks.concat()).ok())
 }

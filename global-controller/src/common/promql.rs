@@ -58,7 +58,8 @@ pub(crate) fn check_syntax(query: &str) -> Result<(), String> {
 /// Replaces each regular expression with a trivial string. The parser would compile and retain all of them without a
 /// memory limit, so each is compiled here separately, with a limit.
 fn without_regexes(query: &str) -> Result<String, String> {
-    let (mut rewritten, mut rest) = (String::with_capacity(query.len()), query);
+    let mut rewritten = String::with_capacity(query.len());
+    let mut rest = query;
     while let Some(at) = rest.find(['#', '"', '\'', '`']) {
         let (code, quoted) = rest.split_at(at);
         rewritten.push_str(code);

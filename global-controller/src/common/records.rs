@@ -319,13 +319,13 @@ pub(crate) struct RewindEvidence {
     pub at: Timestamp,
 }
 
-/// Builds the record of a decision that started from `before`. The tuple holds the ID of the deciding replica and its
-/// leader term.
+/// Builds the record of a decision that started from `before`. `term` is the leader term of the deciding replica.
 pub(crate) fn decision_record(
     before: &RolloutState,
     decision: &Decision,
     at: Timestamp,
-    (replica_id, term): (&str, u64),
+    replica_id: &str,
+    term: u64,
 ) -> DecisionRecord {
     let state = &decision.state;
     let header = &state.header;

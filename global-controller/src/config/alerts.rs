@@ -68,7 +68,8 @@ pub(crate) struct Section {
 
 impl Default for Section {
     fn default() -> Self {
-        let (alertmanagers, labels) = (Vec::new(), BTreeMap::new());
+        let alertmanagers = Vec::new();
+        let labels = BTreeMap::new();
         Self { alertmanagers, external_url: None, labels, resend_seconds: default_resend(), webhook: None }
     }
 }

@@ -91,11 +91,9 @@ pub(super) fn validate(
         (None, Some(section)) => section,
         (tls, _) => {
             let found = if tls.is_some() { "both are set" } else { "neither is set" };
-            problems.require(false, "tls", || {
-                format!(
-                    "{found}: set either tls.dir to use existing certificates, or enrollment to let the controller issue them"
-                )
-            });
+            let hint =
+                "set either tls.dir to use existing certificates, or enrollment to let the controller issue them";
+            problems.add("tls", format!("{found}: {hint}"));
             return Certificates::Files(PathBuf::new());
         }
     };

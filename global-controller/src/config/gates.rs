@@ -106,7 +106,7 @@ fn check_origins(texts: &[String], problems: &mut Problems) -> Vec<Origin> {
 
 fn check_query(name: &str, text: Option<&str>, language: QueryLanguage, problems: &mut Problems) -> Option<Template> {
     let query = parse_field::<Template>(name, text, problems)?;
-    let problem = promql::validate_query(name, &query).filter(|_| language == QueryLanguage::PromQl);
+    let problem = if language == QueryLanguage::PromQl { promql::validate_query(name, &query) } else { None };
     problems.require(problem.is_none(), &format!("gates.successRate.{name}"), || {
         problem.map(|problem| format!("'{}' {}", problem.value, problem.message)).unwrap_or_default()
     });

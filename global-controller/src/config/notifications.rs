@@ -110,7 +110,8 @@ pub(super) fn validate(
     });
     let mut names = BTreeSet::new();
     let checked = receivers.into_iter().enumerate().map(|(index, section)| {
-        let (path, name) = (format!("notifications.receivers[{index}]"), &section.name);
+        let path = format!("notifications.receivers[{index}]");
+        let name = &section.name;
         problems.require(crds::is_dns_label(name) && names.insert(name.clone()), &format!("{path}.name"), || {
             format!("'{name}' must be a unique DNS label, such as shop-team")
         });

@@ -145,7 +145,7 @@ fn check_source(source: SourceSection, path: &str, problems: &mut Problems) -> O
     check_range(u64::from(retries), 0, 5, &format!("{path}.retries"), problems);
     check_range(max_concurrent as u64, 1, 64, &format!("{path}.maxConcurrent"), problems);
     for namespace in namespaces.iter().filter(|namespace| !is_dns_label(namespace)) {
-        problems.require(false, &format!("{path}.namespaces"), || format!("'{namespace}' must be a DNS label"));
+        problems.add(&format!("{path}.namespaces"), format!("'{namespace}' must be a DNS label"));
     }
     Some(SourceConfig {
         name,
@@ -168,7 +168,7 @@ fn check_server(fields: ServerFields, path: &str, problems: &mut Problems) -> (O
     let parsed =
         if prefers_https { Address::parse_preferring_https(&fields.address) } else { Address::parse(&fields.address) };
     let field = format!("{path}.address");
-    let address = parsed.map_err(|error| problems.require(false, &field, || error.to_string())).ok();
+    let address = parsed.map_err(|error| problems.add(&field, error.to_string())).ok();
     problems.require(!(has_credentials && address.as_ref().is_some_and(Address::has_credentials)), &field, || {
         "must not contain a user name or password if the source has other credentials".to_owned()
     });

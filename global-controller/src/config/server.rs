@@ -253,7 +253,7 @@ fn check_oauth2(section: OAuth2Section, path: &str, problems: &mut Problems) -> 
             SecretSource::SecretRef { name, key }
         }
         _ => {
-            problems.require(false, path, || "must have either clientSecretFile or clientSecretRef".to_owned());
+            problems.add(path, "must have either clientSecretFile or clientSecretRef".to_owned());
             return Credentials::None;
         }
     };
@@ -269,7 +269,7 @@ pub(super) fn check_secret_ref(name: &str, key: &str, field: &str, problems: &mu
 fn check_address(address: &str, path: &str, problems: &mut Problems) -> bool {
     let field = format!("{path}.address");
     let Ok(url) = Url::parse(address) else {
-        problems.require(false, &field, || "must be a URL such as https://prometheus.example.com:9090".to_owned());
+        problems.add(&field, "must be a URL such as https://prometheus.example.com:9090".to_owned());
         return false;
     };
     problems.require(matches!(url.scheme(), "http" | "https") && url.has_host(), &field, || {
@@ -308,8 +308,7 @@ pub(super) fn check_credentials(
             Credentials::Secret { name, key }
         }
         _ => {
-            problems
-                .require(false, path, || "must set at most one of bearerTokenFile, basicAuth and secretRef".to_owned());
+            problems.add(path, "must set at most one of bearerTokenFile, basicAuth and secretRef".to_owned());
             Credentials::None
         }
     }
@@ -322,9 +321,10 @@ fn check_basic(section: BasicSection, path: &str, problems: &mut Problems) -> Cr
         (Some(name), None) if !name.is_empty() && !name.contains(':') => Username::Name(name),
         (None, Some(file)) => Username::File(file),
         _ => {
-            problems.require(false, &format!("{path}.basicAuth"), || {
-                "must have either username, without a colon, or usernameFile".to_owned()
-            });
+            problems.add(
+                &format!("{path}.basicAuth"),
+                "must have either username, without a colon, or usernameFile".to_owned(),
+            );
             Username::Name(String::new())
         }
     };

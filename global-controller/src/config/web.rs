@@ -78,7 +78,8 @@ pub(super) fn validate(Section { sources }: Section, problems: &mut Problems) ->
                 .require(is_dns_label(label), &format!("{path}.{field}"), || format!("'{label}' must be a DNS label"));
         }
         problems.require(!by_name.contains_key(&name), &format!("{path}.name"), || format!("'{name}' is used twice"));
-        let (methods, max_concurrent) = (methods.unwrap_or_else(|| vec![WebMethod::Get]), max_concurrent.unwrap_or(8));
+        let methods = methods.unwrap_or_else(|| vec![WebMethod::Get]);
+        let max_concurrent = max_concurrent.unwrap_or(8);
         problems.require(!methods.is_empty(), &format!("{path}.methods"), || "must list GET, POST or both".to_owned());
         check_range(max_concurrent as u64, 1, 64, &format!("{path}.maxConcurrent"), problems);
         let fields = ServerFields { address, tls, bearer_token_file, basic_auth, secret_ref, oauth2, headers };

@@ -6,8 +6,7 @@ use crds::{Fence, Intent, RolloutAssignment};
 
 use super::{has_current_binding, is_blocked_by_policy, manifests};
 use crate::cache::hub::HubCache;
-use crate::cache::mirror::Mirror;
-use crate::cache::mirror::build_assignment;
+use crate::cache::mirror::{Mirror, build_assignment};
 
 /// Maximum number of assignments per write. Without manifests they fit in one TLS record.
 const MAX_BATCH: usize = 16;

@@ -9,10 +9,9 @@ use rollout_core::manifests::render_object;
 use store::{ReadError, Store};
 
 use crate::cache::mirror::Mirror;
-use crate::common::bundles;
 use crate::common::fair_pool::{FairPool, NamedSemaphores};
-use crate::common::keys;
 use crate::common::records::{decode, to_json};
+use crate::common::{bundles, keys};
 
 /// Maximum memory of the cached payloads, in bytes. A wave requests the same payload many times. This holds three of the
 /// largest payloads, or hundreds of typical ones.

@@ -221,7 +221,8 @@ impl<S: Subscriber> Stream<S> {
     /// Returns the next assignments to send, or `None` while the mirror is reloading.
     fn take_assignments(&mut self) -> Option<Vec<RolloutAssignment>> {
         let AssignmentSource { hub, mirror, store } = &self.service.source;
-        let (hub_cache, mirror) = (hub.read(), mirror.read());
+        let hub_cache = hub.read();
+        let mirror = mirror.read();
         mirror.is_consistent().then(|| {
             self.backlog.refill(&mirror, &self.member, &hub.hub_member_name, min_epoch(store, mirror.epoch));
             self.backlog.take_batch(&hub_cache, &mirror, &self.member)

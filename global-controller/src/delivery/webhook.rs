@@ -10,15 +10,13 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
-use super::manifests;
-use super::{AssignmentSource, min_epoch};
+use super::{AssignmentSource, manifests, min_epoch};
 use crate::cache::bus::{DirtySet, Subscription};
 use crate::cache::enrollment::{MemberOnHub, certificates_valid_from, current_record};
 use crate::cache::mirror::build_assignment;
 use crate::common::backoff::Backoff;
-use crate::common::clock;
-use crate::common::fault;
 use crate::common::metrics::Metrics;
+use crate::common::{clock, fault};
 
 /// Maximum number of concurrent requests.
 const MAX_CONCURRENT_POSTS: usize = 64;
@@ -95,7 +93,7 @@ impl Pusher {
     /// Waits for a change, a finished post or the next retry, then starts the posts that are due.
     async fn step(&mut self, changes: &mut Subscription) {
         let next = self.pending.values().filter(|entry| !entry.in_flight).map(|entry| entry.next_attempt_at).min();
-        let next = next.filter(|_| self.posts.len() < MAX_CONCURRENT_POSTS);
+        let next = if self.posts.len() < MAX_CONCURRENT_POSTS { next } else { None };
         tokio::select! {
             dirty = changes.next(Duration::ZERO, next) => self.enqueue(dirty),
             Some(finished) = self.posts.join_next_with_id() => self.handle_finished(finished),
@@ -105,7 +103,8 @@ impl Pusher {
 
     fn enqueue(&mut self, dirty: DirtySet) {
         let keys: Vec<AssignmentKey> = {
-            let (hub, mirror) = (self.source.hub.read(), self.source.mirror.read());
+            let hub = self.source.hub.read();
+            let mirror = self.source.mirror.read();
             let has_webhook =
                 |name: &str| hub.member(name).is_some_and(|object| object.spec.connection.endpoint.is_some());
             let hub_has_webhook = has_webhook(&self.source.hub.hub_member_name);
@@ -137,7 +136,8 @@ impl Pusher {
             if self.posts.len() >= MAX_CONCURRENT_POSTS {
                 return;
             }
-            match self.prepare_post(&key) {
+            let (member, rollout) = &key;
+            match self.prepare_post(member, rollout) {
                 Some((recipient, valid_from, url, assignment)) => {
                     if let Some(pending) = self.pending.get_mut(&key) {
                         pending.in_flight = true;
@@ -157,7 +157,7 @@ impl Pusher {
 
     /// Returns the receiving member, the earliest enrollment time of its valid certificates, its webhook URL and the
     /// assignment, if that agent has a webhook and has not reported on the assignment yet.
-    fn prepare_post(&self, (member, rollout): &AssignmentKey) -> Option<(String, i64, String, RolloutAssignment)> {
+    fn prepare_post(&self, member: &str, rollout: &str) -> Option<(String, i64, String, RolloutAssignment)> {
         let hub = self.source.hub.read();
         let mirror = self.source.mirror.read();
         let epoch = min_epoch(&self.source.store, mirror.epoch);

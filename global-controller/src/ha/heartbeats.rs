@@ -44,7 +44,8 @@ pub(crate) struct Forwarder {
 
 impl Forwarder {
     pub fn new(Context { caches, member_queries, .. }: &Context, http_client: reqwest::Client) -> Self {
-        let (liveness, streams) = (Arc::clone(&caches.liveness), Arc::clone(&caches.streams));
+        let liveness = Arc::clone(&caches.liveness);
+        let streams = Arc::clone(&caches.streams);
         Self { liveness, streams, member_queries: Arc::clone(member_queries), http_client }
     }
 
@@ -56,7 +57,10 @@ impl Forwarder {
                 () = tokio::time::sleep(FORWARD_INTERVAL) => {}
             }
             let leadership = leadership.borrow().clone();
-            let Some(url) = leadership.url.filter(|_| leadership.leader.as_deref() != Some(replica_id.as_str())) else {
+            if leadership.leader.as_deref() == Some(replica_id.as_str()) {
+                continue;
+            }
+            let Some(url) = leadership.url else {
                 continue;
             };
             if let Err(error) = self.forward_heartbeats(&url).await {

@@ -99,7 +99,8 @@ fn spawn_leader_tasks(
     let hub = clients.epoch_store.clone();
     tasks.spawn(Revoker { caches: Arc::clone(caches), store: store.clone(), hub, term_fence }.run(term.clone()));
     tasks.spawn(Binder { caches: Arc::clone(caches), store: store.clone(), term_fence }.run(term.clone()));
-    let (source, changes) = (context.assignment_source(), caches.bus.subscribe(|_| true));
+    let source = context.assignment_source();
+    let changes = caches.bus.subscribe(|_| true);
     tasks.spawn(delivery::webhook::run(
         source,
         changes,

@@ -90,12 +90,14 @@ impl CaSecrets {
     /// this replica uses, and is empty at startup.
     pub(super) async fn sync(&self, role: Role, in_memory: &CaSet, lifetimes: &Lifetimes) -> Result<CaSet> {
         let name = if role == Role::Replica { REPLICA_CA_SECRET } else { MEMBER_CA_SECRET };
-        let (metrics, labels) = (&self.reporter.metrics, SecretLabels { secret: name });
+        let metrics = &self.reporter.metrics;
+        let labels = SecretLabels { secret: name };
         let unusable = metrics.ca_secret_unusable.get_or_create(&labels).clone();
         // Prometheus sees the first increase only if the series starts at 0.
         metrics.ca_secret_restores.get_or_create(&labels).inc_by(0);
         for _ in 0..MAX_ATTEMPTS {
-            let (secret, now) = (self.read(name).await?, SystemTime::now());
+            let secret = self.read(name).await?;
+            let now = SystemTime::now();
             let (mut cas, change) = match parse_secret(secret.as_ref(), now) {
                 _ if secret.as_ref().is_some_and(requests_replacement) => (CaSet::default(), CaChange::Replaced),
                 Ok(mut cas) => {

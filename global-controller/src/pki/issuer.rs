@@ -90,7 +90,8 @@ impl Issuer {
 
     /// Signs a certificate for a member.
     pub fn issue(&self, request: &Csr, member: &Peer) -> Result<IssuedCertificate, CaError> {
-        let (now, state) = (SystemTime::now(), self.ca_state());
+        let now = SystemTime::now();
+        let state = self.ca_state();
         let Some(ca) = state.member_cas.signing_ca(now, &self.config.lifetimes) else {
             // `sync` creates a CA before any request can arrive.
             return Err(CaError::MissingCa);
@@ -104,7 +105,8 @@ impl Issuer {
     }
 
     async fn sync(&self) -> Result<()> {
-        let (now, previous) = (SystemTime::now(), self.ca_state());
+        let now = SystemTime::now();
+        let previous = self.ca_state();
         let lifetimes = &self.config.lifetimes;
         let replica_result = self.secrets.sync(Role::Replica, &previous.replica_cas, lifetimes).await;
         let member_result = self.secrets.sync(Role::Member, &previous.member_cas, lifetimes).await;
@@ -137,7 +139,8 @@ impl Issuer {
         let csr = Csr::parse(&create_csr(&key, &self.subject.name)?)?;
         let ca = replica_cas.signing_ca(now, lifetimes).context("no signing CA is available")?;
         let certificate = ca.sign(&csr, &self.subject, now, lifetimes.certificate)?;
-        let (replica_cas, member_cas) = (replica_cas.trust_bundle(), member_cas.trust_bundle());
+        let replica_cas = replica_cas.trust_bundle();
+        let member_cas = member_cas.trust_bundle();
         let trusted = CaBundles { replicas: replica_cas.as_bytes(), members: member_cas.as_bytes() };
         Ok(Credentials::with_ca_bundles(trusted, certificate.as_bytes(), key.as_bytes())?)
     }

@@ -45,7 +45,8 @@ impl Binder {
 
     async fn follow_members(&self) {
         let Caches { hub, mirror, bus, .. } = self.caches.as_ref();
-        let (mut changes, mut pending) = (bus.subscribe(Notification::affects_members), BTreeSet::new());
+        let mut changes = bus.subscribe(Notification::affects_members);
+        let mut pending = BTreeSet::new();
         mirror::catch_up(mirror, &self.store).await;
         loop {
             let dirty = changes.next(Duration::ZERO, (!pending.is_empty()).then(|| Instant::now() + RETRY_DELAY)).await;
@@ -94,7 +95,8 @@ impl Binder {
 /// Takes members from `remaining` until their operations fill one transaction. A second member with the same cluster ID
 /// waits for the next transaction, which sees the binding of the first.
 fn take_batch(caches: &Caches, remaining: &mut BTreeSet<String>, pass: Pass) -> Result<Vec<Op>> {
-    let (mut batch, mut ids) = (Vec::new(), BTreeSet::new());
+    let mut batch = Vec::new();
+    let mut ids = BTreeSet::new();
     while batch.len() + MEMBER_OPERATIONS <= MAX_OPERATIONS
         && let Some(name) = remaining.pop_first()
     {
@@ -110,17 +112,22 @@ fn take_batch(caches: &Caches, remaining: &mut BTreeSet<String>, pass: Pass) -> 
 
 /// Returns the operations that update one member, and the cluster ID that they write, which may be empty.
 fn member_ops(caches: &Caches, name: &str, pass: Pass) -> Result<(Vec<Op>, String)> {
-    let (hub, mirror, now) = (caches.hub.read(), caches.mirror.read(), clock::now());
-    let (bindings, is_hub_restored) = (&mirror.bindings, mirror.hub_record.restored.is_some());
-    let (stored, sighting, object) = (bindings.record(name), bindings.sighting(name), hub.member(name));
+    let hub = caches.hub.read();
+    let mirror = caches.mirror.read();
+    let now = clock::now();
+    let bindings = &mirror.bindings;
+    let is_hub_restored = mirror.hub_record.restored.is_some();
+    let stored = bindings.record(name);
+    let sighting = bindings.sighting(name);
+    let object = hub.member(name);
     let record = object.and_then(|object| record_from_hub(bindings, object, is_hub_restored, now));
     let is_gone = record.is_none() && (stored.is_some() || (object.is_none() && sighting.is_some()));
     // A restore may not have created the object yet.
     if is_gone && !is_hub_restored {
         return Ok(([keys::binding(name), keys::sighting(name)].map(|key| Op::Delete { key }).into(), String::new()));
     }
-    let record = match object.zip(sighting).filter(|_| pass == Pass::Sightings) {
-        Some((object, sighting)) => {
+    let record = match object.zip(sighting) {
+        Some((object, sighting)) if pass == Pass::Sightings => {
             let first = || BindingRecord {
                 binding: Binding { serial: now.as_millis(), cluster_id: String::new() },
                 member_uid: object.uid().unwrap_or_default(),
@@ -128,7 +135,7 @@ fn member_ops(caches: &Caches, name: &str, pass: Pass) -> Result<(Vec<Op>, Strin
             };
             Some(record_after_sighting(bindings, record.unwrap_or_else(first), sighting))
         }
-        None => record,
+        _ => record,
     };
     let Some(record) = record.filter(|record| Some(record) != stored) else { return Ok(Default::default()) };
     tracing::info!(member = name, binding = %record.binding, duplicate_of = record.duplicate_of, "binding a member");

@@ -9,13 +9,12 @@ use store::{KeyValue, MAX_TXN_BYTES, Op, Precondition, Store, TermFence, TxnOutc
 use tracing::Instrument as _;
 
 use crate::cache::{SharedHub, SharedMirror};
-use crate::common::bundles;
 use crate::common::metrics::Metrics;
 use crate::common::records::{
     ClaimsRecord, HeaderRecord, HubRecord, OutboxRecord, PlanRecord, decision_record, decode, put, put_compressed,
     unchanged,
 };
-use crate::common::{fault, keys};
+use crate::common::{bundles, fault, keys};
 use crate::status::history;
 
 /// Number of decisions retained per rollout.
@@ -111,7 +110,7 @@ impl Commit<'_> {
 
     async fn commit(&self, basis: &mut DecisionBasis, decision: &Decision) -> Result<CommitOutcome, Error> {
         let unused_chunks = self.store_artifact(basis, &decision.state).await?;
-        let record = decision_record(&basis.state, decision, basis.now, (self.replica_id, self.term_fence.0));
+        let record = decision_record(&basis.state, decision, basis.now, self.replica_id, self.term_fence.0);
         let mut operations = self.state_ops(basis, decision)?;
         operations.extend(self.history_ops(basis, &decision.state.history)?);
         operations.extend(history::record_finished_runs(&basis.state, &decision.state)?);
@@ -211,7 +210,8 @@ impl Commit<'_> {
         if !commands.iter().any(Command::changes_claim) {
             return Ok(Vec::new());
         }
-        let (held, key) = (self.mirror.read().claims().held_by(&self.uid), keys::claims(&self.uid));
+        let held = self.mirror.read().claims().held_by(&self.uid);
+        let key = keys::claims(&self.uid);
         let claims = match ClaimsRecord::of(&held.after(commands)) {
             Some(record) => put_compressed(key, &record)?,
             None => Op::Delete { key },

@@ -8,13 +8,21 @@ use crate::reconciler::iteration_test::{driver, leader_replica, reconcile_until_
 use crate::testing::objects::{checkout, config_map, pipeline_state};
 use crate::testing::replica::TestReplica;
 
+/// A decision that is not committed yet.
+struct Prepared {
+    basis: DecisionBasis,
+    decision: Decision,
+}
+
 /// Returns the driver's next decision without committing it.
-fn next_decision(replica: &TestReplica) -> (DecisionBasis, Decision) {
-    driver(replica).decide("u", replica.caches.snapshot("u", &replica.caches.member_facts())).unwrap()
+fn next_decision(replica: &TestReplica) -> Prepared {
+    let (basis, decision) =
+        driver(replica).decide("u", replica.caches.snapshot("u", &replica.caches.member_facts())).unwrap();
+    Prepared { basis, decision }
 }
 
 /// Returns a decision that consists only of the given commands.
-fn decision_with(replica: &TestReplica, commands: Vec<Command>) -> (DecisionBasis, Decision) {
+fn decision_with(replica: &TestReplica, commands: Vec<Command>) -> Prepared {
     let snapshot = replica.caches.snapshot("u", &replica.caches.member_facts());
     let mut state = snapshot.state.clone();
     state.header.decisions += 1;
@@ -28,15 +36,16 @@ fn decision_with(replica: &TestReplica, commands: Vec<Command>) -> (DecisionBasi
         outbox: None,
         now,
     };
-    (before, Decision { state, commands, changed_members: [].into(), has_more: false, wake_at: None })
+    let decision = Decision { state, commands, changed_members: [].into(), has_more: false, wake_at: None };
+    Prepared { basis: before, decision }
 }
 
 fn commit(replica: &TestReplica) -> Commit<'_> {
     driver(replica).prepare_commit("u")
 }
 
-async fn run(replica: &TestReplica, (mut before, decision): (DecisionBasis, Decision)) -> Result<CommitOutcome, Error> {
-    Box::pin(commit(replica).run(&mut before, &decision)).await
+async fn run(replica: &TestReplica, mut prepared: Prepared) -> Result<CommitOutcome, Error> {
+    Box::pin(commit(replica).run(&mut prepared.basis, &prepared.decision)).await
 }
 
 fn record(number: u64) -> DecisionRecord {
@@ -46,7 +55,7 @@ fn record(number: u64) -> DecisionRecord {
 #[tokio::test(flavor = "multi_thread")]
 async fn mirror_shows_decision_when_commit_returns() {
     let replica = leader_replica(&json!({})).await;
-    let (mut before, decision) = next_decision(&replica);
+    let Prepared { basis: mut before, decision } = next_decision(&replica);
     commit(&replica).run(&mut before, &decision).await.unwrap();
     assert!(!decision.state.members.is_empty());
     assert_eq!(replica.caches.mirror.read().rollout("u").unwrap().state, decision.state);
@@ -115,7 +124,7 @@ async fn manifests_edited_during_decision_are_not_stored_under_old_revision() {
     replica.set_rollouts(vec![checkout(&objects("blue"))]);
     assert!(matches!(run(&replica, decision).await, Err(Error::SpecChanged)));
     let decision = next_decision(&replica);
-    let revision = decision.0.desired_revision.clone().unwrap();
+    let revision = decision.basis.desired_revision.clone().unwrap();
     run(&replica, decision).await.unwrap();
     let stored = replica.payloads.get("u", &revision).await.unwrap().unwrap();
     assert_eq!(stored.manifests, [crds::Manifest(config_map("blue"))]);
@@ -130,9 +139,9 @@ async fn old_decisions_are_archived_despite_unreadable_record() {
     for number in [3, 4] {
         replica.put(keys::decision("u", number), &record(number)).await;
     }
-    let (mut decision, newest) = (decision_with(&replica, Vec::new()), RETAINED_DECISIONS + 3);
-    decision.1.state.header.decisions = newest;
-    run(&replica, decision).await.unwrap();
+    let (mut prepared, newest) = (decision_with(&replica, Vec::new()), RETAINED_DECISIONS + 3);
+    prepared.decision.state.header.decisions = newest;
+    run(&replica, prepared).await.unwrap();
     commit(&replica).archive_old_decisions(newest).await.unwrap();
     assert_eq!(replica.keys(keys::DECISIONS).await, [keys::decision("u", 4), keys::decision("u", newest)]);
     Commit { allowance: 1, ..commit(&replica) }.archive_old_decisions(newest).await.unwrap();
@@ -146,11 +155,11 @@ async fn old_decisions_are_archived_despite_unreadable_record() {
 async fn cleanup_waits_for_hub_deletion_and_preserves_history() {
     let replica = leader_replica(&json!({})).await;
     run(&replica, next_decision(&replica)).await.unwrap();
-    let (before, mut last) = decision_with(&replica, Vec::new());
+    let Prepared { basis: before, decision: mut last } = decision_with(&replica, Vec::new());
     last.changed_members = std::mem::take(&mut last.state.members).keys().cloned().collect();
     last.state.header.finalizer_released = true;
     let finished = last.state.clone();
-    run(&replica, (before, last)).await.unwrap();
+    run(&replica, Prepared { basis: before, decision: last }).await.unwrap();
     // More of each than fits in one transaction.
     let decisions = (3..=25).map(|number| put(keys::decision("u", number), &record(number)).unwrap());
     replica.write(decisions.collect()).await;
@@ -210,7 +219,7 @@ async fn rule_81_stored_payload_and_history_keep_the_version_and_the_variants() 
     let patch = json!({"metadata": {"annotations": {crds::VERSION_ANNOTATION: "1.2"}}, "spec": spec});
     let replica = leader_replica(&patch).await;
     let decision = next_decision(&replica);
-    let revision = decision.0.desired_revision.clone().unwrap();
+    let revision = decision.basis.desired_revision.clone().unwrap();
     run(&replica, decision).await.unwrap();
     let stored = replica.payloads.get("u", &revision).await.unwrap().unwrap();
     assert_eq!((stored.payload.info.version.as_str(), stored.payload.variants.len()), ("1.2", 1));
@@ -227,9 +236,9 @@ async fn former_member_is_stored_mirrored_and_deleted() {
     let former: rollout_core::FormerMember = serde_json::from_value(former).unwrap();
     let key = keys::former_member("u", &former.key());
     assert!(key > keys::header("u"), "a starting replica must read the header first");
-    let (basis, mut decision) = decision_with(&replica, Vec::new());
+    let Prepared { basis, mut decision } = decision_with(&replica, Vec::new());
     decision.state.former_members.insert(former.key(), former.clone());
-    run(&replica, (basis, decision)).await.unwrap();
+    run(&replica, Prepared { basis, decision }).await.unwrap();
     assert_eq!(replica.caches.mirror.read().rollout("u").unwrap().state.former_members[&former.key()], former);
     reconcile_until_idle(&replica).await;
     assert!(replica.keys(&key).await.is_empty());

@@ -108,7 +108,8 @@ async fn scan(caches: &Arc<Caches>, store: &Store) -> Result<(CheckExtent, BTree
 }
 
 async fn read_store(store: &Store) -> Result<StoreIndex, ReadError> {
-    let (mut index, mut after) = (StoreIndex::default(), None::<String>);
+    let mut index = StoreIndex::default();
+    let mut after = None::<String>;
     loop {
         let page = store.range("", after.as_deref(), PAGE_SIZE).await?;
         index.revision = page.revision;

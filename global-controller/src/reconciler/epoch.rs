@@ -20,10 +20,9 @@ use store::{Op, Store, TermFence, TxnOutcome};
 use tokio::time::timeout;
 
 use crate::cache::Caches;
-use crate::common::HUB_REQUEST_TIMEOUT;
 use crate::common::metrics::Metrics;
 use crate::common::records::{RecoveryCause, RecoveryRecord, RewindEvidence, decode, put, unchanged};
-use crate::common::{clock, keys};
+use crate::common::{HUB_REQUEST_TIMEOUT, clock, keys};
 
 /// The name of the `ConfigMap`. The chart's Role lists it.
 pub(super) const CONFIG_MAP: &str = "rollout-epoch";

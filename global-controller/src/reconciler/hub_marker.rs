@@ -28,7 +28,8 @@ pub(super) async fn advance_marker(hub: &HubEpochStore) -> Result<HubMarker> {
     let metadata = json!({"name": CONFIG_MAP, "resourceVersion": config_map.metadata.resource_version});
     let data = json!({MARKER_KEY: count.to_string()});
     let patch = Patch::Apply(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}));
-    let (api, parameters) = (config_maps(hub), PatchParams::apply(FIELD_MANAGER).force());
+    let api = config_maps(hub);
+    let parameters = PatchParams::apply(FIELD_MANAGER).force();
     let write = timeout(HUB_REQUEST_TIMEOUT, api.patch(CONFIG_MAP, &parameters, &patch));
     Ok(parse_marker(&write.await.context("request to the hub timed out")??))
 }

@@ -143,9 +143,11 @@ impl Driver<'_> {
         }
         let mut missing = BTreeMap::new();
         for (uid, stored) in mirror.rollout_uids().filter_map(|uid| Some((uid, mirror.rollout(uid)?))) {
-            let (header, object) = (&stored.state.header, hub.rollout_by_uid(uid));
+            let header = &stored.state.header;
+            let object = hub.rollout_by_uid(uid);
             let spec = object.map(|object| object.hash().clone());
-            let (finalizer_removed, accepted) = (hub.was_deleted(uid), mirror.hub_record.accepted);
+            let finalizer_removed = hub.was_deleted(uid);
+            let accepted = mirror.hub_record.accepted;
             let hub_info = HubInfo { spec, finalizer_removed, accepted, ..HubInfo::default() };
             if let Some(evidence) = object.and_then(|object| detect_hub_restore(header, object.desired(), &hub_info)) {
                 return Some(Comparison::Older(evidence));
@@ -176,8 +178,9 @@ impl Driver<'_> {
             mirror.rollout_uids().cloned().collect()
         };
         let (sender, result) = oneshot::channel();
-        let (hub, bus, uid) =
-            (self.epoch_store.clone(), self.caches.bus.clone(), uids.first().cloned().unwrap_or_default());
+        let hub = self.epoch_store.clone();
+        let bus = self.caches.bus.clone();
+        let uid = uids.first().cloned().unwrap_or_default();
         tokio::spawn(async move {
             if sender.send(advance_marker(&hub).await).is_ok() {
                 // Any notification wakes the driver.

@@ -91,7 +91,8 @@ impl ReachabilityMonitor {
     /// Takes members from `unwritten` until their operations fill one transaction, and returns their names and the
     /// operations. Members with an up-to-date record add no operations.
     fn take_batch(&self, unwritten: &mut BTreeSet<String>) -> (Vec<String>, Vec<Op>) {
-        let (mut names, mut batch) = (Vec::new(), Vec::new());
+        let mut names = Vec::new();
+        let mut batch = Vec::new();
         while batch.len() + KEYS_PER_MEMBER <= MAX_OPERATIONS
             && let Some(name) = unwritten.pop_first()
         {
@@ -150,7 +151,8 @@ mod tests {
 
     /// Writes all pending changes and returns the number of operations in each transaction.
     fn write_all(caches: &Caches, members: &[String]) -> Vec<usize> {
-        let (mut unwritten, mut sizes) = (members.iter().cloned().collect::<BTreeSet<_>>(), Vec::new());
+        let mut unwritten = members.iter().cloned().collect::<BTreeSet<_>>();
+        let mut sizes = Vec::new();
         while !unwritten.is_empty() {
             let (_, operations) = ReachabilityMonitor::new(caches).take_batch(&mut unwritten);
             sizes.push(operations.len());
@@ -173,7 +175,8 @@ mod tests {
     #[test]
     fn deleted_member_records_remain_while_heartbeats_arrive() {
         let members = member_names(1);
-        let (caches, member) = (caches(&members), members[0].as_str());
+        let caches = caches(&members);
+        let member = members[0].as_str();
         caches.begin_term();
         caches.liveness.record_local_heartbeat(member);
         write_all(&caches, &members);

@@ -6,8 +6,7 @@ use serde_json::json;
 
 use super::*;
 use crate::common::records::{ReachabilityRecord, RecoveryCause};
-use crate::reconciler::iteration_test::unavailable_hub;
-use crate::reconciler::iteration_test::{driver, leader_replica, reconcile_until_idle};
+use crate::reconciler::iteration_test::{driver, leader_replica, reconcile_until_idle, unavailable_hub};
 use crate::testing::environment::{caches, commit, with_timeout};
 use crate::testing::objects::{EPOCH, MEMBERS, checkout};
 use crate::testing::replica::{DEPOSED_FENCE, TestReplica};

@@ -17,9 +17,8 @@ use super::hub_marker::{advance_marker, read_marker};
 use crate::cache::bus::Notification;
 use crate::cache::enrollment::{MemberOnHub, current_record};
 use crate::cache::{Caches, mirror};
-use crate::common::HUB_REQUEST_TIMEOUT;
 use crate::common::records::{EnrollmentRecord, HubMarker, decode, put, unchanged};
-use crate::common::{clock, keys};
+use crate::common::{HUB_REQUEST_TIMEOUT, clock, keys};
 
 /// Retry delay for a record that could not be updated. Replicas reject the affected certificates in the meantime.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -68,8 +67,10 @@ impl Revoker {
     /// Updates the record of one member. Returns false if the update must be retried.
     async fn sync_member(&self, name: &str) -> Result<bool> {
         {
-            let (hub, mirror) = (self.caches.hub.read(), self.caches.mirror.read());
-            let (stored, member) = (mirror.enrollment(name), MemberOnHub::cached(&hub, &mirror, name));
+            let hub = self.caches.hub.read();
+            let mirror = self.caches.mirror.read();
+            let stored = mirror.enrollment(name);
+            let member = MemberOnHub::cached(&hub, &mirror, name);
             if current_record(stored, member, clock::now()).as_ref() == stored && !stored.is_some_and(needs_marker) {
                 return Ok(true);
             }
@@ -114,7 +115,9 @@ impl Revoker {
         let precondition = unchanged(key.clone(), entry.map(|entry| entry.revision));
         let outcome = self.store.txn(Some(self.term_fence), vec![precondition], vec![put(key, &record)?]).await?;
         let TxnOutcome::Committed { .. } = outcome else { return Ok(false) };
-        if let Some(cause) = record.revoked.filter(|_| stored.is_none_or(|stored| stored.revoked.is_none())) {
+        if let Some(cause) = record.revoked
+            && stored.is_none_or(|stored| stored.revoked.is_none())
+        {
             tracing::warn!(member = name, ?cause, "revoked the certificates of a member");
         }
         Ok(true)

@@ -193,11 +193,12 @@ async fn list_decisions(
     let before = query.before.unwrap_or(u64::MAX);
     let oldest_run_and_number = records.first().map(|record| (record.run, record.number.min(before)));
     records.retain(|record| record.number < before);
-    if let Some((uid, oldest_run_and_number)) = uid.zip(oldest_run_and_number).filter(|_| records.len() < limit) {
+    if let Some(uid) = uid
+        && let Some((run, number)) = oldest_run_and_number
+        && records.len() < limit
+    {
         records.extend(
-            older_decisions(&store, &uid, oldest_run_and_number, limit - records.len())
-                .await
-                .map_err(read_error_response)?,
+            older_decisions(&store, &uid, run, number, limit - records.len()).await.map_err(read_error_response)?,
         );
     }
     // Successive leaders may have different clocks, so the decisions of a single rollout are sorted by number instead

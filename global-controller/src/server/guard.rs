@@ -88,7 +88,8 @@ mod tests {
     #[test]
     fn sidecar_proxy_is_not_a_local_user() {
         let with_host = |host: &str| [(header::HOST, host.parse().unwrap())].into_iter().collect::<HeaderMap>();
-        let (loopback, remote) = ("127.0.0.1:5".parse().unwrap(), "10.0.0.7:5".parse().unwrap());
+        let loopback = "127.0.0.1:5".parse().unwrap();
+        let remote = "10.0.0.7:5".parse().unwrap();
         assert!(is_local(loopback, &with_host("localhost:8080")));
         assert!(!is_local(loopback, &with_host("rollouts.example.com")));
         assert!(!is_local(remote, &with_host("localhost")));

@@ -143,7 +143,8 @@ impl DashboardView {
         feeds.retain(|_, feed| feed.strong_count() > 0);
         feeds.get(&request).and_then(Weak::upgrade).unwrap_or_else(|| {
             let (sender, receiver) = watch::channel(None);
-            let (feed, view) = (Arc::new(receiver), Arc::clone(self));
+            let feed = Arc::new(receiver);
+            let view = Arc::clone(self);
             feeds.insert(request.clone(), Arc::downgrade(&feed));
             // A separate task, because a stream whose client stops reading is not polled and would keep its turn.
             tokio::spawn(async move {
@@ -158,7 +159,8 @@ impl DashboardView {
 
     async fn refresh_feed(&self, sender: &watch::Sender<Option<Frame>>, request: &PageRequest, user: &str) {
         loop {
-            let (previous, request) = (sender.borrow().clone(), request.clone());
+            let previous = sender.borrow().clone();
+            let request = request.clone();
             let priority = if previous.is_some() { Priority::Refresh } else { Priority::FirstView };
             let frame = self.compute(priority, user, move |index| next_frame(index, &request, previous)).await;
             sender.send_replace(Some(frame));
@@ -184,7 +186,8 @@ impl DashboardView {
         // A reloading mirror has no assignments or reports. Watchers see their page age meanwhile.
         self.caches.mirror.wait_until_consistent().await;
         run_blocking(move || {
-            let ((index, budget), started) = (&mut *worker, Instant::now());
+            let (index, budget) = &mut *worker;
+            let started = Instant::now();
             index.apply_changes();
             let result = job(index);
             budget.charge(started, started.elapsed());
@@ -208,13 +211,15 @@ impl DashboardView {
     }
 
     fn heartbeat_ages<'a>(&self, members: &'a [String]) -> BTreeMap<&'a String, u64> {
-        let (now, heartbeats) = (Instant::now(), self.caches.liveness.lock());
+        let now = Instant::now();
+        let heartbeats = self.caches.liveness.lock();
         members.iter().filter_map(|name| Some((name, clock::millis(heartbeats.heartbeat_age(name, now)?)))).collect()
     }
 }
 
 fn next_frame(index: &mut Index, request: &PageRequest, previous: Option<Frame>) -> Frame {
-    let (generation, checked_at) = (index.generation_of(&request.kind), Instant::now());
+    let generation = index.generation_of(&request.kind);
+    let checked_at = Instant::now();
     if let Some(previous) = previous.filter(|previous| previous.generation == generation) {
         return Frame { checked_at, ..previous };
     }

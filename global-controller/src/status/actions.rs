@@ -94,7 +94,8 @@ async fn unknown_rollout_status(
     client: &Client,
     action: &RolloutAction,
 ) -> Result<Option<RolloutActionStatus>> {
-    let (name, target_uid) = (&action.spec.rollout.name, &action.spec.rollout.uid);
+    let name = &action.spec.rollout.name;
+    let target_uid = &action.spec.rollout.uid;
     let current_uid = fetch_rollout_uid(client, name).await?;
     if current_uid.as_ref() == Some(target_uid) || !hub.read().is_fresh(tokio::time::Instant::now()) {
         return Ok(None);
@@ -114,6 +115,7 @@ async fn fetch_rollout_uid(client: &Client, name: &str) -> Result<Option<String>
     struct Object {
         metadata: Metadata,
     }
+
     #[derive(Deserialize)]
     struct Metadata {
         uid: String,
@@ -151,7 +153,8 @@ pub(super) async fn delete_expired(hub: &SharedHub, client: &Client) {
 /// An action counts toward a rollout's limit only if it was applied or matches the rollout. Any tenant can create the
 /// other actions, with any UID, so those must not displace a rollout's records.
 fn all_expired_actions(hub: &HubCache, now: Timestamp) -> Vec<(String, Option<String>)> {
-    let (mut expired, mut unmatched) = (Vec::new(), Vec::new());
+    let mut expired = Vec::new();
+    let mut unmatched = Vec::new();
     for uid in hub.actions().rollout_uids() {
         let rollout = name_and_scopes_on_hub(hub, uid);
         let belongs_to_rollout = |action: &&RolloutAction| {

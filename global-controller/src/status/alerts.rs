@@ -28,10 +28,8 @@ use tokio_util::sync::CancellationToken;
 pub use crate::common::metrics::AlertMetrics;
 pub use receiver::Receiver;
 
-use crate::cache::Caches;
-use crate::cache::bus::DirtySet;
-use crate::cache::bus::Notification;
-use crate::cache::mirror;
+use crate::cache::bus::{DirtySet, Notification};
+use crate::cache::{Caches, mirror};
 use crate::common::fault;
 use crate::common::metrics::Metrics;
 use crate::config::ReceiverConfig;
@@ -135,7 +133,8 @@ impl Notifier {
     fn sync_receivers(&mut self) {
         let settings = self.caches.settings.get();
         let desired = &settings.alerts.alertmanagers;
-        let (alert_metrics, tasks) = (&self.metrics.alerts, &mut self.tasks);
+        let alert_metrics = &self.metrics.alerts;
+        let tasks = &mut self.tasks;
         self.receivers.retain(|(receiver, task)| {
             let keep = desired.contains(receiver) && !task.is_finished();
             if !keep {
@@ -148,7 +147,8 @@ impl Notifier {
             if self.receivers.iter().any(|(running, _)| running == receiver) {
                 continue;
             }
-            let (secrets, batches) = (self.secrets.clone(), self.batch.subscribe());
+            let secrets = self.secrets.clone();
+            let batches = self.batch.subscribe();
             let task = tasks.spawn(Receiver::new(receiver, secrets, alert_metrics.clone()).run(batches));
             self.receivers.push((receiver.clone(), task));
         }

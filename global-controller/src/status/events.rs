@@ -60,7 +60,8 @@ fn build_event(replica_id: &str, QueuedEvent { reference, event, at, position }:
     let RecordedEvent { kind, reason, message, run: _ } = event;
     let end = message.floor_char_boundary(MAX_NOTE_BYTES);
     // The name is the same on every replica, and names sort chronologically.
-    let (object_name, (decision, index)) = (reference.name.as_deref().unwrap_or_default(), position);
+    let object_name = reference.name.as_deref().unwrap_or_default();
+    let (decision, index) = position;
     let name = format!("{object_name}.{:x}.{decision:06x}.{index:02x}", at.as_microsecond());
     Event {
         metadata: ObjectMeta { name: Some(name), namespace: Some(NAMESPACE.to_owned()), ..ObjectMeta::default() },
@@ -78,7 +79,9 @@ fn build_event(replica_id: &str, QueuedEvent { reference, event, at, position }:
 
 async fn create_with_retries(events: &Api<Event>, event: &Event) {
     let parameters = PostParams::default();
-    let (mut rejections, mut backoff, started_at) = (0, Backoff::new(BACKOFF.0, BACKOFF.1), Instant::now());
+    let mut rejections = 0;
+    let mut backoff = Backoff::new(BACKOFF.0, BACKOFF.1);
+    let started_at = Instant::now();
     loop {
         let create = events.create(&parameters, event);
         let (error, is_rejected) = match tokio::time::timeout(HUB_REQUEST_TIMEOUT, create).await {

@@ -61,7 +61,8 @@ pub(super) async fn publish(hub: &SharedHub, mirror: &SharedMirror, client: &Cli
     let mut after = build_status(
         &before,
         &AgentHints::for_member(&object, connected, revocation),
-        (&stored, is_ahead),
+        &stored,
+        is_ahead,
         object.metadata.generation,
     );
     if let Some((reason, message)) = blocking_problem(&object, Some(&stored)) {
@@ -119,10 +120,9 @@ impl AgentHints {
     /// hints.
     fn for_member(member: &MemberCluster, connected: Option<Condition>, revocation: Option<String>) -> Self {
         if member.spec.connection.connection_type == ConnectionType::Agent {
-            let (never_connected_hint, unreachable_hint) = (
-                "install the rollout-member chart in the cluster, or check the agent's log for a rejected enrollment token",
-                "check that it is running and can reach the hub",
-            );
+            let never_connected_hint = "install the rollout-member chart in the cluster, \
+                or check the agent's log for a rejected enrollment token";
+            let unreachable_hint = "check that it is running and can reach the hub";
             return Self {
                 noun: "agent",
                 never_connected_hint: never_connected_hint.to_owned(),
@@ -147,7 +147,8 @@ impl AgentHints {
 fn build_status(
     before: &MemberClusterStatus,
     hints: &AgentHints,
-    (stored, is_ahead): (&StoredMember, bool),
+    stored: &StoredMember,
+    is_ahead: bool,
     generation: Option<i64>,
 ) -> MemberClusterStatus {
     // Upload progress is shown in the rollout statuses instead.
@@ -196,7 +197,7 @@ fn reachable_condition(
     AgentHints { noun, never_connected_hint, unreachable_hint, revocation }: &AgentHints,
 ) -> ConditionSummary {
     let is_reachable = stored.reachability.as_ref().is_some_and(|record| record.reachable);
-    if let Some(text) = revocation.as_ref().filter(|_| !is_reachable) {
+    if !is_reachable && let Some(text) = revocation {
         return condition_summary(REACHABLE, Some(false), "CertificateRevoked", text);
     }
     match &stored.reachability {

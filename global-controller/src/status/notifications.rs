@@ -51,7 +51,11 @@ pub(crate) struct Dispatcher {
 }
 
 /// The result of a request, and the UID of the rollout that it was about.
-type Attempt = (DeliveryId, String, Result<(), SendError>);
+struct Attempt {
+    id: DeliveryId,
+    uid: String,
+    result: Result<(), SendError>,
+}
 
 /// A configured receiver. It has at most one request in flight, which dropping it cancels.
 struct Receiver {
@@ -144,16 +148,17 @@ impl Dispatcher {
             if receiver.request.is_none()
                 && let Some(delivery) = receiver.schedule.take_next(&queue, Instant::now())
             {
-                let (sender, message) =
-                    (Arc::clone(&receiver.sender), wire::render(&delivery, &receiver.sender.config));
-                let (id, uid) = (delivery.id(), delivery.record.uid.clone());
-                receiver.request = Some(async move { (id, uid, sender.send(message).await) }.boxed());
+                let sender = Arc::clone(&receiver.sender);
+                let message = wire::render(&delivery, &receiver.sender.config);
+                let id = delivery.id();
+                let uid = delivery.record.uid.clone();
+                receiver.request = Some(async move { Attempt { id, uid, result: sender.send(message).await } }.boxed());
             }
         }
     }
 
     /// Records the result of a request. Returns the delivery if it is finished.
-    fn record_attempt(&self, receivers: &mut Receivers, (id, uid, result): Attempt) -> Option<DeliveryId> {
+    fn record_attempt(&self, receivers: &mut Receivers, Attempt { id, uid, result }: Attempt) -> Option<DeliveryId> {
         let schedule = &mut receivers.get_mut(&id.receiver)?.schedule;
         self.metrics.notifications.record_post(&id.receiver, result.is_ok());
         if let Err(error) = result {

@@ -50,7 +50,7 @@ impl Pacer {
 
     /// Returns the time of the next turn, if a rollout is waiting.
     pub fn next_turn(&self) -> Option<Instant> {
-        self.next_turn.filter(|_| !self.waiting.is_empty() || !self.resyncing.is_empty())
+        if self.waiting.is_empty() && self.resyncing.is_empty() { None } else { self.next_turn }
     }
 
     /// Removes the rollout that has waited longest, if its turn has come.
@@ -69,7 +69,9 @@ impl Pacer {
 /// Returns a hash of what users, actions and recovery wait for in the status: the spec, the position of the run and its
 /// holds. Returns `None` if the rollout is not on the hub or its finalizer may need a write.
 fn milestone(caches: &Caches, uid: &str) -> Option<u64> {
-    let (hub, mirror, mut hasher) = (caches.hub.read(), caches.mirror.read(), DefaultHasher::new());
+    let hub = caches.hub.read();
+    let mirror = caches.mirror.read();
+    let mut hasher = DefaultHasher::new();
     let object = hub.rollout_by_uid(uid).filter(|object| object.has_finalizer())?;
     (object.metadata.generation, object.unvalidated_since()).hash(&mut hasher);
     hub.templates.resolved.get(uid).map(|(_, desired)| desired.generation()).hash(&mut hasher);

@@ -11,9 +11,8 @@ use super::write::{apply_json_patch, write_status};
 use crate::cache::Caches;
 use crate::cache::hub::{HubRollout, ObjectSize};
 use crate::cache::store_loss::StoreLoss;
-use crate::common::clock;
-use crate::common::fault;
 use crate::common::metrics::RolloutMetrics;
+use crate::common::{clock, fault};
 
 /// Updates the finalizer or status of one rollout. Returns false if it was already up to date.
 pub(super) async fn publish(

@@ -80,10 +80,17 @@ impl TestReplica {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let store = open_leader(dir.path()).await;
         let fence = store.leadership().borrow().fence.unwrap();
-        let names = ("c".to_owned(), "hub".to_owned());
         let (events, queued) = event_queue::channel();
         let metrics = Arc::new(Metrics::new());
-        let context = Arc::new(Context::new(names, store, Settings::default(), Secrets::none(), events, metrics));
+        let context = Arc::new(Context::new(
+            "c".to_owned(),
+            "hub".to_owned(),
+            store,
+            Settings::default(),
+            Secrets::none(),
+            events,
+            metrics,
+        ));
         Self {
             context,
             fence,

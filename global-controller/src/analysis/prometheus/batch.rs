@@ -228,7 +228,8 @@ impl Rewriter {
         }
         let mut member_matchers =
             selector.matchers.matchers.iter_mut().filter(|matcher| matcher.value.contains(MEMBER_MARK));
-        let (member_matcher, duplicate) = (member_matchers.next()?, member_matchers.next());
+        let member_matcher = member_matchers.next()?;
+        let duplicate = member_matchers.next();
         let is_member_matcher = member_matcher.op == MatchOp::Equal
             && member_matcher.value == MEMBER_MARK
             && !member_matcher.name.starts_with("__");
@@ -308,7 +309,8 @@ impl Rewriter {
                 Shape::Series { is_single: other, has_member_label: right_has_label },
             ) => ((left_is_single, has_member_label), (other, right_has_label)),
         };
-        let (is_single, has_member_label) = (left.0 && right.0, left.1);
+        let is_single = left.0 && right.0;
+        let has_member_label = left.1;
         let label = self.member_label.clone()?;
         let matching = modifier.as_ref().and_then(|modifier| modifier.matching.as_ref());
         // Series that are matched only on other labels match with or without the member label.

@@ -101,7 +101,7 @@ fn member_value<'a>(input: &SourceQuery<'a>) -> &'a str {
 
 async fn run_request(sources: &Sources, request: PlannedRequest<'_>) -> Vec<(usize, Vec<QueryOutput>)> {
     let (batch, members) = match request {
-        PlannedRequest::Single(entry) => return vec![run_single(sources, entry).await],
+        PlannedRequest::Single((index, input)) => return vec![run_single(sources, index, input).await],
         PlannedRequest::Batched(batch, members) => (batch, members),
     };
     let Some((_, SourceQuery { source, tenant, times, .. })) = members.first() else { return Vec::new() };
@@ -114,7 +114,8 @@ async fn run_request(sources: &Sources, request: PlannedRequest<'_>) -> Vec<(usi
         )
     };
     if batch_results.iter().any(needs_fallback) {
-        let pending: Vec<_> = members.into_iter().map(|entry| run_single(sources, entry).boxed()).collect();
+        let pending: Vec<_> =
+            members.into_iter().map(|(index, input)| run_single(sources, index, input).boxed()).collect();
         return stream::iter(pending).buffer_unordered(MAX_CONCURRENT_REQUESTS).collect().await;
     }
     let mut results: Vec<Vec<QueryOutput>> = members.iter().map(|_| Vec::with_capacity(batch_results.len())).collect();
@@ -133,7 +134,7 @@ async fn run_request(sources: &Sources, request: PlannedRequest<'_>) -> Vec<(usi
     members.iter().map(|(index, _)| *index).zip(results).collect()
 }
 
-async fn run_single(sources: &Sources, (index, input): IndexedQuery<'_>) -> (usize, Vec<QueryOutput>) {
+async fn run_single(sources: &Sources, index: usize, input: SourceQuery<'_>) -> (usize, Vec<QueryOutput>) {
     let SourceQuery { source, tenant, query, times } = input;
     (index, sources.query_at_times(source, tenant, &query.text, times, request_deadline()).await)
 }

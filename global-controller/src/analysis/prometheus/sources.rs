@@ -32,7 +32,9 @@ pub struct Sources {
 impl Sources {
     /// Creates clients for the configured servers without connecting to them.
     pub fn new(configs: &[SourceConfig], secrets: Secrets, metrics: QueryMetrics) -> Self {
-        let (current, allowed, by_address) = (ArcSwap::default(), ArcSwap::default(), Mutex::default());
+        let current = ArcSwap::default();
+        let allowed = ArcSwap::default();
+        let by_address = Mutex::default();
         let sources = Self { by_name: current, allowed_origins: allowed, by_address, secrets, metrics };
         sources.replace(configs);
         sources
@@ -127,7 +129,8 @@ mod tests {
         let configs = [config("a", "http://a"), config("b", "http://b")];
         let sources = Sources::new(&configs, Secrets::none(), QueryMetrics::default());
         let get = |name: &str| sources.by_name.load().get(name).cloned();
-        let (a, b) = (get("a").unwrap(), get("b").unwrap());
+        let a = get("a").unwrap();
+        let b = get("b").unwrap();
         sources.replace(&[config("a", "http://a"), config("b", "http://other")]);
         assert!(Arc::ptr_eq(&a, &get("a").unwrap()));
         assert!(!Arc::ptr_eq(&b, &get("b").unwrap()));

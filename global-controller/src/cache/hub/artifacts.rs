@@ -94,7 +94,8 @@ struct Load {
 
 impl Load {
     async fn run(self, store: Store, puller: Arc<ArtifactPuller>) {
-        let (tenant, mut backoff) = (self.rollout.tenant(), Backoff::new(BACKOFF.0, BACKOFF.1));
+        let tenant = self.rollout.tenant();
+        let mut backoff = Backoff::new(BACKOFF.0, BACKOFF.1);
         loop {
             let result = match bundles::read(&store, &self.uid, &self.pending.artifact.hash()).await {
                 Ok(Some(bundle)) => Ok(bundle),
@@ -126,7 +127,8 @@ impl Load {
 
     fn check_quota(&self, tenant: &str) -> Result<(), Problem> {
         let size = |rollout: &HubRollout| {
-            rollout.bundle().filter(|_| rollout.tenant() == tenant).map(|(_, bundle)| bundle.as_bytes().len())
+            let (_, bundle) = rollout.bundle()?;
+            if rollout.tenant() == tenant { Some(bundle.as_bytes().len()) } else { None }
         };
         if self.hub.read().rollouts().filter_map(|(_, rollout)| size(rollout)).sum::<usize>() < MAX_TENANT_BYTES {
             return Ok(());

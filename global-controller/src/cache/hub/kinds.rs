@@ -32,6 +32,7 @@ pub(crate) trait CachedKind: Sized + Send + Sync + 'static {
     fn read_unparsed(_item: &RawObject, _cached: Option<&Self>, _source: Source) -> Option<Self> {
         None
     }
+
     /// Parses an object. The error describes why it is unreadable.
     fn read(item: &RawObject) -> Result<Self, Problem>;
     /// Returns the value to cache in place of an unreadable object, or `None` to skip the object.
@@ -76,7 +77,8 @@ impl CachedKind for HubRollout {
     }
 
     fn put(cache: &mut HubCache, object: Self) -> Vec<Notification> {
-        let (name, uid) = (object.name_any(), object.uid().unwrap_or_default());
+        let name = object.name_any();
+        let uid = object.uid().unwrap_or_default();
         let object = Arc::new(object);
         let old = cache.rollouts.insert(name.clone(), Arc::clone(&object));
         cache.rollout_names.insert(uid.clone(), name);

@@ -129,7 +129,8 @@ mod tests {
     async fn only_a_complete_response_has_metadata() {
         let response = response();
         for length in (0..=response.len()).filter(|length| response.is_char_boundary(*length)) {
-            let (mut reader, mut items) = (reader(&response[..length], futures::stream::empty()), Vec::new());
+            let mut reader = reader(&response[..length], futures::stream::empty());
+            let mut items = Vec::new();
             while let Some(item) = reader.next_item().await.unwrap() {
                 items.push(item);
             }

@@ -11,7 +11,8 @@ pub(super) fn read(metadata: &ObjectMeta) -> Provenance {
     // Admission verifies the author only for the generation that the annotation names.
     let current =
         author_generation(metadata.uid.as_deref().unwrap_or_default(), metadata.generation.unwrap_or_default());
-    let user = annotation(AUTHOR_ANNOTATION).filter(|_| annotation(AUTHOR_GENERATION_ANNOTATION) == Some(&current));
+    let is_verified = annotation(AUTHOR_GENERATION_ANNOTATION) == Some(&current);
+    let user = if is_verified { annotation(AUTHOR_ANNOTATION) } else { None };
     Provenance {
         author: user.map(shorten).map(Author::User).unwrap_or_default(),
         change_cause: annotation("kubernetes.io/change-cause").map(shorten),

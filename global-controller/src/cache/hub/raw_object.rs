@@ -220,7 +220,7 @@ pub(crate) fn check_spec_size(spec: &str) -> Option<Problem> {
     let blamed = fields.into_iter().find_map(|(json, limit)| {
         let part = JsonSize::of(json?.get());
         let is_most = part.exceeds(JsonSize { bytes: size.bytes / 2, parsed: size.parsed / 2 });
-        limit.check(part).filter(|_| is_most)
+        if is_most { limit.check(part) } else { None }
     });
     Some(blamed.unwrap_or(problem))
 }

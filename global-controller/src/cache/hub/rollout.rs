@@ -98,11 +98,13 @@ impl HubRollout {
         } else {
             let json = desired.rollout().and_then(|_| to_raw_value(&spec.manifests).ok());
             // Each variant can have its own manifest for an object.
-            let (mut objects, mut seen) = (spec.objects(), BTreeSet::new());
+            let mut objects = spec.objects();
+            let mut seen = BTreeSet::new();
             objects.retain(|object| seen.insert(Target::of_object(object)));
             (json.map_or(SpecContent::Dropped, SpecContent::Manifests), objects)
         };
-        let (hash, declared_scopes) = (parsed_hash(&spec), spec.artifact.as_ref().map(Artifact::scopes));
+        let hash = parsed_hash(&spec);
+        let declared_scopes = spec.artifact.as_ref().map(Artifact::scopes);
         let invalid_promql = invalid_promql(&desired);
         let spec = Arc::new(CachedSpec {
             desired,
@@ -192,7 +194,7 @@ impl HubRollout {
 
     /// Returns an invalid copy. Its artifact stays pending if the problem may be temporary.
     pub fn with_artifact_problem(&self, problem: Problem) -> Self {
-        let pending = self.pending_artifact().filter(|_| problem.scope == ProblemScope::Registry).cloned();
+        let pending = if problem.scope == ProblemScope::Registry { self.pending_artifact().cloned() } else { None };
         let content =
             pending.map_or(SpecContent::Dropped, |pending| SpecContent::PendingArtifact { pending, since: None });
         self.with_content(desired(&self.metadata, || Err(vec![problem])), content)
@@ -248,7 +250,8 @@ impl HubRollout {
     }
 
     fn with_spec(&self, spec: &Arc<CachedSpec>) -> Self {
-        let (object, status) = (self.object.clone(), self.status.clone());
+        let object = self.object.clone();
+        let status = self.status.clone();
         Self {
             object,
             status,
@@ -296,7 +299,10 @@ impl HubRollout {
     pub fn desired_with(&self, settings: &GateSettings) -> &DesiredState {
         analyses_of(self.desired())
             .zip(&self.spec.invalid_promql)
-            .find_map(|((_, analysis), invalid)| invalid.as_ref().filter(|_| settings.is_promql(analysis)))
+            .find_map(|((_, analysis), invalid)| match invalid {
+                Some(invalid) if settings.is_promql(analysis) => Some(invalid),
+                _ => None,
+            })
             .unwrap_or(self.desired())
     }
 
@@ -465,7 +471,8 @@ fn validate_rollout(object: &ClusterScopeRollout, bundle: Option<&ManifestBundle
 
 /// Returns the problem that makes a spec count as invalid until it is validated and resolved.
 pub(crate) fn unvalidated_problem() -> Problem {
-    let (field, message) = ("spec".to_owned(), "is waiting to be validated".to_owned());
+    let field = "spec".to_owned();
+    let message = "is waiting to be validated".to_owned();
     Problem { field, value: String::new(), message, scope: ProblemScope::Field }
 }
 

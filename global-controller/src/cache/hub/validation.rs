@@ -25,7 +25,8 @@ where
 {
     let validator = Validator { hub, incidents, pool: FairPool::default(), validate };
     let mut changes = hub.subscribe();
-    let (mut jobs, mut active_uids) = (FuturesUnordered::new(), BTreeSet::new());
+    let mut jobs = FuturesUnordered::new();
+    let mut active_uids = BTreeSet::new();
     loop {
         let uids = tokio::select! {
             dirty = changes.next(Duration::ZERO, None) => {
@@ -54,7 +55,9 @@ struct Validator<'a, V> {
 impl<V: Fn(&HubRollout) -> HubRollout + Clone + Send + Sync + 'static> Validator<'_, V> {
     /// Validates the newest spec of a rollout and returns the UID.
     async fn validate(&self, uid: String, [size_queue, tenant_queue]: [String; 2]) -> String {
-        let (hub, validate, job_uid) = (Arc::clone(self.hub), self.validate.clone(), uid.clone());
+        let hub = Arc::clone(self.hub);
+        let validate = self.validate.clone();
+        let job_uid = uid.clone();
         let job = move || unvalidated(&hub, &job_uid).map(|rollout| (validate(&rollout), rollout));
         if let Some((validated, rollout)) = self.pool.run(&[&size_queue, &tenant_queue], job).await {
             self.store(&uid, &rollout, &validated);

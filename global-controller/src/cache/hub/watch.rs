@@ -29,10 +29,9 @@ use super::raw_object::{ObjectSize, RawObject};
 use super::{ContactTimes, HubCache, HubRollout, SharedHub, validation};
 use crate::cache::bus::Notification;
 use crate::cache::incidents::{IncidentCause, Incidents};
-use crate::common::HUB_REQUEST_TIMEOUT;
 use crate::common::backoff::Backoff;
 use crate::common::fair_pool::run_blocking;
-use crate::common::{clock, fault};
+use crate::common::{HUB_REQUEST_TIMEOUT, clock, fault};
 
 /// Server-side watch timeout: half of the 30s after which the hub counts as unreachable.
 const WATCH_SECONDS: u32 = 15;
@@ -164,7 +163,9 @@ impl HubWatcher<'_> {
     /// Lists all objects with a quorum read (never resourceVersion 0).
     async fn list<K: CachedKind>(&self, page_size: u32) -> Result<List<K>> {
         let request = Request::new(K::Kind::url_path(&(), None));
-        let (mut objects, mut sizes, mut names) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
+        let mut objects = Vec::new();
+        let mut sizes = BTreeMap::new();
+        let mut names = BTreeSet::new();
         let mut parameters = ListParams::default().limit(page_size);
         loop {
             let body = self.client.request_stream(request.list(&parameters)?);
@@ -174,7 +175,11 @@ impl HubWatcher<'_> {
                 let (item, object) = self.read_object::<K>(json, Source::List).await?;
                 objects.extend(object);
                 names.extend(item.metadata.name);
-                sizes.extend(item.metadata.uid.filter(|_| item.size != ObjectSize::Small).zip(Some(item.size)));
+                if item.size != ObjectSize::Small
+                    && let Some(uid) = item.metadata.uid
+                {
+                    sizes.insert(uid, item.size);
+                }
             }
             let metadata = page.finish()?;
             if let Some(token) = metadata.continue_.filter(|token| !token.is_empty()) {

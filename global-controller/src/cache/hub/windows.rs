@@ -190,7 +190,8 @@ impl Schedule {
     /// there are too many, shortens `known`.
     fn intervals(&self, known: &mut Range<Timestamp>) -> Vec<Range<Timestamp>> {
         let from_start = |start: &Timestamp| *start..*start + self.duration;
-        let (mut daily, mut intervals) = (Vec::new(), Vec::new());
+        let mut daily = Vec::new();
+        let mut intervals = Vec::new();
         merge(&mut daily, self.starts.iter().map(|start| *start..*start + self.duration));
         // Local time differs from UTC by less than a day.
         let days = day_number(known.start - self.duration) - 1..=day_number(known.end) + 1;

@@ -85,10 +85,12 @@ async fn load_mirror(store: &Store) -> Result<InitialLoad, ReadError> {
     loop {
         let page = store.range("", after.as_deref(), PAGE_SIZE).await?;
         if loaded.pages.is_empty() {
-            (loaded.mirror.revision, loaded.events) = (page.revision, Some(store.watch("", page.revision)));
+            loaded.mirror.revision = page.revision;
+            loaded.events = Some(store.watch("", page.revision));
         }
         after = page.items.last().map(|item| keys::skip_history(item.key.clone()));
-        loaded.pages.push((after.clone().filter(|_| page.more), page.revision));
+        let page_end = if page.more { after.clone() } else { None };
+        loaded.pages.push((page_end, page.revision));
         for item in page.items {
             let change = KeyChange { key: item.key, value: Some(item.value) };
             loaded.mirror.apply(&change, item.revision);

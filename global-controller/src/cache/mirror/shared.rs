@@ -91,7 +91,8 @@ impl SharedMirror {
         let mut mirror = self.mirror.write();
         let notifications = change(&mut mirror);
         self.bus.send_all(&notifications);
-        let (revision, recovery) = (mirror.revision, mirror.recovery);
+        let revision = mirror.revision;
+        let recovery = mirror.recovery;
         drop(mirror);
         for notification in &notifications {
             self.streams.wake_affected(notification);

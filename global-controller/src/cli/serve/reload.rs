@@ -31,7 +31,9 @@ pub(crate) async fn run(
             () = stop.cancelled() => return,
             () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
-        let (file, id, store) = (path.clone(), current.id.clone(), current.store_argument.clone());
+        let file = path.clone();
+        let id = current.id.clone();
+        let store = current.store_argument.clone();
         let address = current.listen_address;
         let read = move || Ok(Config::read(&file, Some(&id), store.as_deref())?.with_listen_address(address));
         let read = tokio::task::spawn_blocking(read).await;
@@ -62,7 +64,8 @@ fn apply_config(shared_settings: &SharedSettings, sources: &Sources, before: &Co
         &after.settings;
     if before.settings != after.settings {
         let names: Vec<_> = source_configs.iter().map(|source| source.name.as_str()).collect();
-        let (mode, minimum) = (gates.when_unconfigured, gates.success_rate.minimum);
+        let mode = gates.when_unconfigured;
+        let minimum = gates.success_rate.minimum;
         let alertmanagers = alerts.alertmanagers.len();
         tracing::info!(?mode, %minimum, sources = names.join(","), alertmanagers, "configuration reloaded");
         set_settings(shared_settings, sources, after.settings.clone());

@@ -157,7 +157,10 @@ impl RolloutMetrics {
             let is_same_step = (&old.stage, old.step) == (&new.stage, new.step);
             new.step_started_at = if is_same_step { old.step_started_at } else { Some(now) };
             // Step 0 only waits for an approval.
-            if let Some(since) = old.step_started_at.filter(|_| !is_same_step && old.step > 0) {
+            if let Some(since) = old.step_started_at
+                && !is_same_step
+                && old.step > 0
+            {
                 self.wave_durations.get_or_create(&labels()).observe(seconds_since(since));
             }
         }
@@ -169,28 +172,33 @@ impl RolloutMetrics {
                 self.time_to_last_member.get_or_create(&labels()).observe(seconds_since(started));
             }
         }
-        if let Some(since) =
-            new.step_started_at.filter(|_| new.phase == Some(Phase::Succeeded) && (is_new_run || !old.has_ended))
+        if let Some(since) = new.step_started_at
+            && new.phase == Some(Phase::Succeeded)
+            && (is_new_run || !old.has_ended)
         {
             self.wave_durations.get_or_create(&labels()).observe(seconds_since(since));
         }
-        if let Some(verdict) = new.verdict.filter(|_| is_new_run || old.verdict != new.verdict) {
+        if let Some(verdict) = new.verdict
+            && (is_new_run || old.verdict != new.verdict)
+        {
             self.gate_verdicts
                 .get_or_create(&VerdictLabels { rollout: name.to_owned(), verdict: verdict.as_str() })
                 .inc();
         }
-        new.step_started_at = new.step_started_at.filter(|_| !new.has_ended);
+        if new.has_ended {
+            new.step_started_at = None;
+        }
         new.earlier_runs = old.earlier_runs;
         if is_new_run && !old.has_ended {
             let earlier = EarlierRun {
                 revision: old.revision,
                 position: (old.stage, old.step),
                 step_started_at: old.step_started_at,
-                started_at: old.started_at.filter(|_| !old.has_last_wave_updated),
+                started_at: if old.has_last_wave_updated { None } else { old.started_at },
             };
             new.earlier_runs.insert(old.run, earlier);
         }
-        new.earlier_runs.retain(|number, run| self.record_earlier_run(&labels(), (*number, run), after, now));
+        new.earlier_runs.retain(|number, run| self.record_earlier_run(&labels(), *number, run, after, now));
         statuses.insert(name.to_owned(), new);
     }
 
@@ -198,7 +206,8 @@ impl RolloutMetrics {
     fn record_earlier_run(
         &self,
         labels: &RolloutLabels,
-        (number, run): (i64, &mut EarlierRun),
+        number: i64,
+        run: &mut EarlierRun,
         status: &ClusterScopeRolloutStatus,
         now: Timestamp,
     ) -> bool {
@@ -208,7 +217,9 @@ impl RolloutMetrics {
         }
         let position = current.map(|current| (current.stage.clone(), current.step)).unwrap_or_default();
         if position != run.position {
-            if let Some(since) = run.step_started_at.replace(now).filter(|_| run.position.1 > 0) {
+            if let Some(since) = run.step_started_at.replace(now)
+                && run.position.1 > 0
+            {
                 self.wave_durations.get_or_create(labels).observe(whole_seconds(now - since));
             }
             run.position = position;
@@ -519,7 +530,8 @@ mod tests {
 
     #[test]
     fn waves_of_all_stages_are_counted() {
-        let (metrics, end) = (RolloutMetrics::default(), "2026-01-01T00:01:00Z");
+        let metrics = RolloutMetrics::default();
+        let end = "2026-01-01T00:01:00Z";
         let pending = json!([{"name": "prod", "phase": "Pending", "total": 1}]);
         for (seconds, overrides) in [
             (10, json!({"stage": "staging", "stepSummary": "1/1", "phase": "Verifying", "stages": pending})),

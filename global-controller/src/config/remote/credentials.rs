@@ -216,7 +216,8 @@ mod tests {
     #[tokio::test]
     async fn credential_files_become_sensitive_header() {
         let dir = tempfile::tempdir().unwrap();
-        let (token, password) = (dir.path().join("token"), dir.path().join("password"));
+        let token = dir.path().join("token");
+        let password = dir.path().join("password");
         std::fs::write(&token, "hunter2\n").unwrap();
         std::fs::write(&password, " open sesame\r\n").unwrap();
         let bearer = header(Credentials::BearerFile(token)).await.unwrap().unwrap();

@@ -187,7 +187,8 @@ async fn send(request: RequestBuilder) -> Result<(u16, Value), RequestError> {
         RequestError::Outage(format!("OAuth2 token request failed: {}", with_causes(&error.without_url())))
     };
     let mut response = request.send().await.map_err(outage)?;
-    let (status, mut body) = (response.status().as_u16(), Vec::new());
+    let status = response.status().as_u16();
+    let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(outage)? {
         if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
             return Ok((status, Value::Null));

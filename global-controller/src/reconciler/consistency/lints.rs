@@ -6,8 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use rollout_core::{DesiredState, Inputs, MemberInfo, MemberMap, RolloutState, decide, lint, lint_decision};
 
 use super::Violation;
-use crate::cache::Caches;
-use crate::cache::Snapshot;
+use crate::cache::{Caches, Snapshot};
 
 /// Lints every rollout in the hub cache or the store. Returns the number of rollouts and their violations.
 pub(super) fn lint_all(caches: &Caches) -> (usize, BTreeSet<Violation>) {

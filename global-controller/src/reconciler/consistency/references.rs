@@ -252,7 +252,7 @@ impl StoreIndex {
                 format!("rollout {uid} has no record for this cluster")
             });
             let needs_claim = matches!(intent, Intent::Observe | Intent::Apply);
-            if let Some(target) = target.as_ref().filter(|_| needs_claim) {
+            if needs_claim && let Some(target) = target.as_ref() {
                 let claim = self
                     .claims
                     .get(uid)
@@ -311,7 +311,8 @@ impl StoreIndex {
 
             let holder = self.headers.get(&claim.uid);
             if holder.is_none_or(|header| claim.rollout != header.name) {
-                let (name, uid) = (&claim.rollout, &claim.uid);
+                let name = &claim.rollout;
+                let uid = &claim.uid;
                 let message = format!("orphaned: rollout '{name}' with UID {uid} not found");
                 violations.push(Violation::new(keys::claims(key_uid), message));
             }

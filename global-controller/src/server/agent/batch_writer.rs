@@ -76,7 +76,9 @@ impl BatchWriter {
     /// Returns the next batch and the later writes to its keys, or retires the calling committer.
     fn take_batch(&self) -> Option<(Vec<QueuedWrite>, Vec<QueuedWrite>)> {
         let mut queue = self.queue.lock();
-        let (mut batch, mut duplicates, mut bytes) = (Vec::<QueuedWrite>::new(), Vec::new(), 0);
+        let mut batch = Vec::<QueuedWrite>::new();
+        let mut duplicates = Vec::new();
+        let mut bytes = 0;
         while batch.len() < MAX_BATCH
             && bytes < MAX_TXN_BYTES / 2
             && let Some(queued) = queue.writes.pop_front()

@@ -76,12 +76,13 @@ fn needs_sighting(ingest: &IngestState, request: &BindRequest, role: Role) -> bo
 /// Returns the answer to an agent, or `None` if the leader has yet to decide.
 fn verdict(ingest: &IngestState, request: &BindRequest) -> Option<Result<Binding, ApiError>> {
     let BindRequest { member, cluster_id, .. } = request;
-    let (hub, mirror) = (ingest.hub.read(), ingest.mirror.read());
+    let hub = ingest.hub.read();
+    let mirror = ingest.mirror.read();
     let record = mirror.bindings.record(member)?;
     if hub.member(member).is_some_and(|object| !is_current(Some(record), object, clock::now())) {
         return None;
     }
-    if let Some(text) = BindingState::for_agent(Some(record), Some(cluster_id)).mismatch(member) {
+    if let Err(text) = BindingState::for_agent(Some(record), Some(cluster_id)).check_may_act(member) {
         return Some(Err(ApiError::NotBound(text)));
     }
     // A member without an ID may still turn out to be a duplicate.

@@ -38,10 +38,9 @@ use tokio::time::timeout;
 use super::problems::ProblemStore;
 use crate::cache::SharedHub;
 use crate::cache::enrollment::{MemberOnHub, bind, current_record, ineligibility};
-use crate::common::clock;
-use crate::common::keys;
 use crate::common::logging::with_causes;
 use crate::common::records::{EnrollmentRecord, decode, put, unchanged};
+use crate::common::{clock, keys};
 use crate::pki::Issuer;
 use crate::server::auth::member::require_agent_member;
 use crate::server::auth::review_queue::{Caller, ReviewQueue};
@@ -155,7 +154,7 @@ async fn report_problem(State(service): State<EnrollmentService>, body: Bytes) -
         Err(error) => return Err(error),
     };
     if service.hub_cache.read().member(&member).is_some_and(|object| ineligibility(object).is_none()) {
-        service.problems.record(&member, Some(problem), true).await?;
+        service.problems.record_from_standby(&member, Some(problem)).await?;
     }
     Ok(StatusCode::NO_CONTENT)
 }
@@ -310,7 +309,10 @@ impl EnrollmentService {
             |reason: String| ApiError::Unavailable(format!("failed to review the token on the hub: {reason}"));
         let response = response.map_err(|_| unavailable("request timed out".to_owned()))?;
         let status = response.map_err(|error| unavailable(with_causes(&error)))?.status.unwrap_or_default();
-        Ok(status.user.filter(|_| status.authenticated == Some(true)).unwrap_or_default())
+        if status.authenticated != Some(true) {
+            return Ok(UserInfo::default());
+        }
+        Ok(status.user.unwrap_or_default())
     }
 
     /// Returns the `ServiceAccount` of an enrollment token.

@@ -39,13 +39,17 @@ impl ProblemStore {
         Self { ingest, liveness: Arc::clone(&caches.liveness) }
     }
 
-    /// Stores or clears a member's problem. The problem of a `standby` blocks nothing while another process serves
-    /// the member.
-    pub async fn record(&self, member: &str, problem: Option<AgentProblem>, standby: bool) -> Result<(), ApiError> {
-        let IngestState { mirror, store, .. } = &self.ingest;
-        if standby && self.liveness.reachability(mirror, member) == Reachability::Reachable {
+    /// Like [`Self::record`], but a standby's problem blocks nothing while another process serves the member.
+    pub async fn record_from_standby(&self, member: &str, problem: Option<AgentProblem>) -> Result<(), ApiError> {
+        if self.liveness.reachability(&self.ingest.mirror, member) == Reachability::Reachable {
             return Ok(());
         }
+        self.record(member, problem).await
+    }
+
+    /// Stores or clears a member's problem.
+    pub async fn record(&self, member: &str, problem: Option<AgentProblem>) -> Result<(), ApiError> {
+        let IngestState { mirror, store, .. } = &self.ingest;
         let problem = problem.map(|problem| AgentProblem::new(problem.reason, &problem.message));
         if mirror.read().member(member).and_then(|stored| stored.problem.as_ref()) == problem.as_ref() {
             return Ok(());
@@ -68,8 +72,12 @@ pub(super) async fn post_problem(
     Json(ProblemReport { member, problem, standby, .. }): Json<ProblemReport>,
 ) -> Result<Response, ApiError> {
     authorize(&problems.ingest.hub, &peer, &member)?;
-    let result = problems.record(&member, problem, standby).await.map(|()| StatusCode::NO_CONTENT);
+    let result = if standby {
+        problems.record_from_standby(&member, problem).await
+    } else {
+        problems.record(&member, problem).await
+    };
     // Every node of a member has a standby pod, and their idle connections would use up the member's limit.
     let close = (standby && peer.role == Role::Member).then_some(Extension(CloseConnection));
-    Ok((close, result).into_response())
+    Ok((close, result.map(|()| StatusCode::NO_CONTENT)).into_response())
 }

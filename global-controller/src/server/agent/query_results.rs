@@ -33,14 +33,15 @@ pub(super) async fn accept_results(
     }
     let leadership = store.leadership().borrow().clone();
     if leadership.leader.as_deref() == Some(own_id) {
-        let (member, id) = (results.member.clone(), results.id.clone());
+        let member = results.member.clone();
+        let id = results.id.clone();
         if !member_queries.complete(results) {
             tracing::debug!(member, id, "ignoring results for a query that is not pending");
         }
         return Ok(());
     }
     // Forward only once. Otherwise two replicas that each consider the other the leader would loop.
-    let url = leadership.url.filter(|_| sender_role != Role::Replica);
+    let url = if sender_role == Role::Replica { None } else { leadership.url };
     let url = url.ok_or_else(|| ApiError::Unavailable("this replica is not the leader".to_owned()))?;
     let url = format!("{}/v1/samples", url.trim_end_matches('/'));
     let response = peer_client.post(url).timeout(FORWARD_TIMEOUT).json(&results).send().await;

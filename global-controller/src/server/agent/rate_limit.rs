@@ -71,7 +71,8 @@ mod tests {
 
     #[test]
     fn member_exhausts_only_its_own_budget() {
-        let (budgets, now) = (WriteBudgets::default(), Instant::now());
+        let budgets = WriteBudgets::default();
+        let now = Instant::now();
         let spend = |member: &str, write, now| budgets.spend(member, write, now);
         for _ in 0..6 {
             assert_eq!(spend("a", WriteKind::Register, now), Ok(()));

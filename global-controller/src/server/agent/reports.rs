@@ -18,9 +18,8 @@ use super::batch_writer::{BatchWriter, Write};
 use super::ingest::IngestState;
 use super::store_rewind;
 use crate::cache::{SharedHub, SharedMirror};
-use crate::common::fault;
-use crate::common::keys;
 use crate::common::records::{decode, unchanged};
+use crate::common::{fault, keys};
 use crate::server::agent::rate_limit::WriteKind;
 use crate::server::error::ApiError;
 use crate::status::history::changes;
@@ -149,7 +148,8 @@ pub(crate) fn check_on_behalf_of(
 ) -> Result<(), ApiError> {
     let Some(delegation) = on_behalf_of else { return Ok(()) };
     if sender != hub.hub_member_name {
-        let (hub, member) = (&hub.hub_member_name, &delegation.member);
+        let hub = &hub.hub_member_name;
+        let member = &delegation.member;
         let message = format!("'{sender}' cannot report on behalf of cluster '{member}': only the hub ('{hub}') can");
         return Err(ApiError::Forbidden(message));
     }

@@ -29,9 +29,9 @@ async fn post<T: Serialize>(replica: &TestReplica, member: &str, path: &str, bod
     status
 }
 
-/// Sends a report from `member` for the rollout with this UID. `fence` is (epoch, generation).
-async fn report(replica: &TestReplica, member: &str, uid: &str, fence: (i64, i64)) -> u16 {
-    let fence = Fence { epoch: fence.0, generation: fence.1 };
+/// Sends a report from `member` for the rollout with this UID.
+async fn report(replica: &TestReplica, member: &str, uid: &str, epoch: i64, generation: i64) -> u16 {
+    let fence = Fence { epoch, generation };
     let status = RolloutAssignmentStatus { fence, ..RolloutAssignmentStatus::default() };
     let (member, rollout, rollout_uid) = (member.to_owned(), "r".to_owned(), uid.to_owned());
     let report = Report { member: member.clone(), rollout, rollout_uid, run: 1, on_behalf_of: None, status };
@@ -46,7 +46,7 @@ fn receives_assignments(replica: &TestReplica, member: &str) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn report_without_an_assignment_is_not_evidence_of_a_rewind() {
     let replica = replica_with_members(&["m1"]).await;
-    assert_eq!(report(&replica, "m1", "unknown", (EPOCH + 7, 1)).await, 204);
+    assert_eq!(report(&replica, "m1", "unknown", EPOCH + 7, 1).await, 204);
     assert_eq!((replica.caches.epoch_reported_by_members(EPOCH), receives_assignments(&replica, "m1")), (None, true));
     replica.close().await;
 }
@@ -54,7 +54,7 @@ async fn report_without_an_assignment_is_not_evidence_of_a_rewind() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_41_implausible_epoch_is_rejected_and_counted_per_member() {
     let replica = replica_with_members(&["m1"]).await;
-    assert_eq!(report(&replica, "m1", "u", (i64::MAX, 1)).await, 422);
+    assert_eq!(report(&replica, "m1", "u", i64::MAX, 1).await, 422);
     let implausible_fence = Fence { epoch: i64::MAX, generation: 1 };
     let upload =
         Upload { member: "m1".to_owned(), highest_fence: implausible_fence, assignments: Vec::new(), complete: true };
@@ -69,11 +69,11 @@ async fn rule_41_implausible_epoch_is_rejected_and_counted_per_member() {
 async fn rule_41_one_member_ahead_holds_itself_and_two_hold_all() {
     let replica = replica_with_members(&["m1", "m2", "m3"]).await;
     for generation in [1_000_000, 1_000_001] {
-        assert_eq!(report(&replica, "m1", "u", (EPOCH + 9, generation)).await, 204);
+        assert_eq!(report(&replica, "m1", "u", EPOCH + 9, generation).await, 204);
     }
     assert_eq!(replica.caches.epoch_reported_by_members(EPOCH), None, "repeated reports from one member count once");
     assert_eq!(["m1", "m2", "m3"].map(|member| receives_assignments(&replica, member)), [false, true, true]);
-    report(&replica, "m2", "u", (EPOCH, 1_000_000)).await;
+    report(&replica, "m2", "u", EPOCH, 1_000_000).await;
     assert_eq!(
         replica.caches.epoch_reported_by_members(EPOCH),
         Some(EPOCH),
@@ -88,7 +88,7 @@ async fn rule_41_one_member_ahead_holds_itself_and_two_hold_all() {
 #[tokio::test(flavor = "multi_thread")]
 async fn single_member_fleet_needs_no_confirmation() {
     let replica = replica_with_members(&["m1"]).await;
-    report(&replica, "m1", "u", (EPOCH, 1_000_000)).await;
+    report(&replica, "m1", "u", EPOCH, 1_000_000).await;
     assert_eq!(replica.caches.epoch_reported_by_members(EPOCH), Some(EPOCH));
     replica.close().await;
 }

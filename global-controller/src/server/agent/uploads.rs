@@ -5,8 +5,7 @@ use crds::{AssignedManifests, MAX_NAME_BYTES, RolloutAssignment, Upload};
 use store::{Precondition, Store};
 
 use super::ingest::{IngestState, commit_or_reject};
-use super::reports;
-use super::store_rewind;
+use super::{reports, store_rewind};
 use crate::cache::SharedHub;
 use crate::common::keys;
 use crate::common::records::put;
@@ -53,7 +52,8 @@ pub(crate) async fn store_upload(ingest: &IngestState, upload: Upload) -> Result
     let Some(still_incomplete) = upload_incomplete_condition(store, &member, epoch).await? else { return Ok(()) };
     for assignment in validated {
         let RolloutAssignment { spec, status, .. } = assignment;
-        let (owner, name) = (spec.member.clone(), spec.rollout.name.clone());
+        let owner = spec.member.clone();
+        let name = spec.rollout.name.clone();
         let assignment = RolloutAssignment { status, ..crds::RolloutAssignment::new(&name, spec) };
         check_run_number(hub, &assignment)?;
         ingest.check_rate_limit(&member, WriteKind::Report)?;

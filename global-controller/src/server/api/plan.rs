@@ -160,7 +160,7 @@ async fn build_plan(
         },
     };
     if let Some(preflight) = preflight {
-        let results = run_preflight(planner, &preflight, is_local, (&scopes, user_client), &mut response.leader).await;
+        let results = run_preflight(planner, &preflight, is_local, &scopes, user_client, &mut response.leader).await;
         let samples = results.unwrap_or_else(|reason| {
             response.warnings.push(format!("the queries were not checked: {reason}"));
             Samples::new()
@@ -192,7 +192,8 @@ async fn preview_with_payloads(
     mut request: PlanRequest,
 ) -> Result<Preview, ErrorResponse> {
     let shows_diff = std::mem::replace(&mut request.diff, true);
-    let (spec, uid) = (&request.rollout.spec, request.rollout.uid().unwrap_or_default());
+    let spec = &request.rollout.spec;
+    let uid = request.rollout.uid().unwrap_or_default();
     let bundle = reader.read_artifact(&request.rollout).await?;
     let mut payloads = diff::Payloads::new();
     if let Some(payload) = Payload::from_spec(spec) {
@@ -230,17 +231,20 @@ async fn run_preflight(
     planner: &Planner,
     preflight: &PlanPreflight,
     is_local: bool,
-    (scopes, user_client): (&Scopes, Option<&HubClient>),
+    scopes: &Scopes,
+    user_client: Option<&HubClient>,
     leader: &mut Option<String>,
 ) -> Result<Samples, String> {
-    let (measurer, requests) = (&planner.measurer, preflight.requests(&Samples::new()));
+    let measurer = &planner.measurer;
+    let requests = preflight.requests(&Samples::new());
     if requests.is_empty() {
         return Ok(Samples::new());
     }
     if !is_local {
         return Err("the controller runs them only for a port-forward".to_owned());
     }
-    let (mut sources, mut queries_members) = (BTreeSet::new(), false);
+    let mut sources = BTreeSet::new();
+    let mut queries_members = false;
     for query in requests.iter().flat_map(|request| &request.queries) {
         match &query.target {
             // The dry run of a check sends nothing to its source.
@@ -307,7 +311,8 @@ fn parse_request(json: &str) -> Result<PlanRequest, ErrorResponse> {
 }
 
 fn validate_window(seconds: i64) -> Result<i64, ErrorResponse> {
-    let (min, max) = (BACK_TEST_SECONDS.start(), BACK_TEST_SECONDS.end());
+    let min = BACK_TEST_SECONDS.start();
+    let max = BACK_TEST_SECONDS.end();
     let invalid =
         || (StatusCode::UNPROCESSABLE_ENTITY, format!("backTestSeconds: {seconds}: must be between {min} and {max}"));
     BACK_TEST_SECONDS.contains(&seconds).then_some(seconds).ok_or_else(invalid)
@@ -377,7 +382,8 @@ fn resolve_with(
     // An applied strategy can reference any template.
     inputs.current.clone_from(&caches.hub.read().templates.current);
     inputs.current.extend(strategies.iter().map(|strategy| {
-        let (generation, json) = (strategy.metadata.generation.unwrap_or_default(), serde_json::json!(strategy.spec));
+        let generation = strategy.metadata.generation.unwrap_or_default();
+        let json = serde_json::json!(strategy.spec);
         let strategy = AnalysisTemplate::of_strategy(&strategy.name_any(), generation, &json.to_string());
         (strategy.name.clone(), Arc::new(strategy))
     }));
@@ -386,7 +392,8 @@ fn resolve_with(
 }
 
 fn read_template(template: &RolloutAnalysisTemplate) -> (String, Arc<AnalysisTemplate>) {
-    let (name, generation) = (template.name_any(), template.metadata.generation.unwrap_or_default());
+    let name = template.name_any();
+    let generation = template.metadata.generation.unwrap_or_default();
     let json = serde_json::json!(template.spec).to_string();
     (name.clone(), Arc::new(AnalysisTemplate::new(name, generation, &json)))
 }

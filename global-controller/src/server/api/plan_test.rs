@@ -17,10 +17,16 @@ use crate::testing::replica::TestReplica;
 use crate::testing::requests::{TestRequest, TestResponse, rollout};
 use crate::testing::users::FakeUsers;
 
-/// The socket address and `Host` header of a local client.
-const LOCAL_CLIENT: (&str, &str) = ("127.0.0.1:5", "localhost");
+/// The socket address and `Host` header of a client.
+#[derive(Clone, Copy)]
+struct TestClient {
+    address: &'static str,
+    host: &'static str,
+}
 
-async fn post_plan(replica: &TestReplica, (address, host): (&str, &str), body: &Value) -> TestResponse {
+const LOCAL_CLIENT: TestClient = TestClient { address: "127.0.0.1:5", host: "localhost" };
+
+async fn post_plan(replica: &TestReplica, TestClient { address, host }: TestClient, body: &Value) -> TestResponse {
     let client = ConnectInfo(address.parse::<SocketAddr>().unwrap());
     let planner = route(replica);
     let routes = Router::new().route("/", planner).layer(Extension(client));
@@ -77,11 +83,14 @@ fn plan_is_unavailable_until_the_store_mirror_syncs() {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_local_clients_can_run_a_back_test() {
     let replica = TestReplica::with_records(Vec::new()).await;
-    for client in [("10.0.0.7:5", "localhost"), ("127.0.0.1:5", "rollouts.example.com")] {
+    for client in [
+        TestClient { address: "10.0.0.7:5", host: "localhost" },
+        TestClient { address: "127.0.0.1:5", host: "rollouts.example.com" },
+    ] {
         post_plan(&replica, client, &back_test_request(60)).await.assert_contains(403, "port-forward");
         assert!(post_plan(&replica, client, &json!({"rollout": rollout()})).await.json()["backTest"].is_null());
     }
-    for client in [LOCAL_CLIENT, ("[::ffff:127.0.0.1]:5", "localhost")] {
+    for client in [LOCAL_CLIENT, TestClient { address: "[::ffff:127.0.0.1]:5", host: "localhost" }] {
         assert!(post_plan(&replica, client, &back_test_request(60)).await.json()["backTest"].is_object());
     }
     replica.close().await;

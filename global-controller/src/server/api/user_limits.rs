@@ -76,7 +76,8 @@ mod tests {
 
     #[tokio::test]
     async fn rollout_fetches_are_limited_per_user_and_in_total() {
-        let (limits, started) = (UserLimits::new(), Arc::new(AtomicUsize::new(0)));
+        let limits = UserLimits::new();
+        let started = Arc::new(AtomicUsize::new(0));
         let counter = Arc::clone(&started);
         let never_respond = move || {
             counter.fetch_add(1, Ordering::Relaxed);

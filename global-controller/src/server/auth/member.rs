@@ -115,15 +115,18 @@ pub(crate) struct MemberAuth {
 
 impl MemberAuth {
     pub fn new(Context { caches, member_queries, .. }: &Context) -> Self {
-        let (hub_cache, liveness) = (Arc::clone(&caches.hub), Arc::clone(&caches.liveness));
-        let (mirror, presented) = (Arc::clone(&caches.mirror), Binding::default());
+        let hub_cache = Arc::clone(&caches.hub);
+        let liveness = Arc::clone(&caches.liveness);
+        let mirror = Arc::clone(&caches.mirror);
+        let presented = Binding::default();
         Self { mirror, presented, hub_cache, liveness, member_queries: Arc::clone(member_queries) }
     }
 
     /// Checks that `peer` may act for `member`, and that it presents the member's current binding (rule 53).
     pub fn authorize(&self, peer: &Peer, member: &str) -> Result<(), ApiError> {
         authorize(&self.hub_cache, peer, member)?;
-        let (hub, mirror) = (self.hub_cache.read(), self.mirror.read());
+        let hub = self.hub_cache.read();
+        let mirror = self.mirror.read();
         let stored = mirror.bindings.record(member);
         let is_presented = stored.map_or(self.presented.is_unset(), |stored| {
             stored.binding == self.presented && stored.duplicate_of.is_none()
@@ -198,8 +201,10 @@ mod tests {
             let error = authorize(&caches.hub, &remote_agent, member).unwrap_err().to_string();
             assert!(error.contains(message), "{error}");
         }
-        let (hub_cache, liveness) = (Arc::clone(&caches.hub), Arc::clone(&caches.liveness));
-        let (mirror, presented) = (Arc::clone(&caches.mirror), Binding::default());
+        let hub_cache = Arc::clone(&caches.hub);
+        let liveness = Arc::clone(&caches.liveness);
+        let mirror = Arc::clone(&caches.mirror);
+        let presented = Binding::default();
         let auth = MemberAuth { mirror, presented, hub_cache, liveness, member_queries: Arc::default() };
         let members = ["agentless", "m1"];
         assert!(

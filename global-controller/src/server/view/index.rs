@@ -125,7 +125,8 @@ impl Index {
 
     /// Drops the results that the changes since the last call affect.
     pub fn apply_changes(&mut self) {
-        let (dirty, now) = (self.changes.take_dirty(), Instant::now());
+        let dirty = self.changes.take_dirty();
+        let now = Instant::now();
         if !std::mem::take(&mut self.has_deferred_rows) && dirty == DirtySet::default() && now < self.resync_at {
             return;
         }
@@ -209,18 +210,22 @@ impl Index {
     /// Returns the visible rollouts. After `time_limit`, uses the status on the hub where it is current, and leaves
     /// computing it to a later refresh. A follower may have no summary cached when the first viewer arrives.
     pub fn rollouts(&mut self, visibility: &Visibility, time_limit: Duration) -> Vec<Arc<RolloutView>> {
-        let (started, objects) = (Instant::now(), self.objects(visibility));
+        let started = Instant::now();
+        let objects = self.objects(visibility);
         let is_hub_fresh = self.caches.hub.read().is_fresh(started);
         let views = objects.iter().filter_map(|object| {
             let published =
                 object.status.as_ref().filter(|status| object.metadata.generation == Some(status.observed_generation));
             let is_cached = object.metadata.uid.as_ref().is_some_and(|uid| self.rollouts.contains_key(uid));
-            let Some(status) = published.filter(|_| !is_cached && is_hub_fresh && started.elapsed() >= time_limit)
-            else {
-                return self.view_of(object);
-            };
-            self.has_deferred_rows = true;
-            Some(self.build_view(object, status, &[]))
+            if let Some(status) = published
+                && !is_cached
+                && is_hub_fresh
+                && started.elapsed() >= time_limit
+            {
+                self.has_deferred_rows = true;
+                return Some(self.build_view(object, status, &[]));
+            }
+            self.view_of(object)
         });
         views.collect()
     }
@@ -242,7 +247,8 @@ impl Index {
     }
 
     fn view_of(&mut self, object: &HubRollout) -> Option<Arc<RolloutView>> {
-        let (uid, generation) = (object.metadata.uid.as_ref()?, self.generation);
+        let uid = object.metadata.uid.as_ref()?;
+        let generation = self.generation;
         if let Some(cached) = self.rollouts.get(uid) {
             return Some(Arc::clone(&cached.view));
         }

@@ -6,10 +6,10 @@ use serde_json::{Value, json};
 
 use super::index::{Fleet, Index};
 use super::placement::{Placement, has_member, placements};
-use super::query::{Grouping, PageKind, PageQuery, PageRequest, ROW_LIMITS, Table};
+use super::query::{Grouping, PageKind, PageLimits, PageQuery, PageRequest, ROW_LIMITS, Table};
 
 /// Default and maximum number of rollouts in the matrix. Each one that changed costs a pass over its members.
-const MATRIX_LIMITS: (usize, usize) = (25, 25);
+const MATRIX_LIMITS: PageLimits = PageLimits { default: 25, max: 25 };
 /// Time that a list spends on computing statuses. Short enough for a first view within 1s.
 const STATUS_TIME_LIMIT: Duration = Duration::from_millis(150);
 
@@ -61,8 +61,12 @@ fn matrix(index: &mut Index, PageRequest { query, visibility, .. }: &PageRequest
 
 fn rollout(index: &mut Index, request: &PageRequest, fleet: &Fleet, name: &str) -> Option<Page> {
     let PageRequest { query, visibility, .. } = request;
-    let view = index.rollout(name).filter(|_| visibility.includes(name))?;
-    let (snapshot, grouping) = (index.snapshot(&view.uid), select_grouping(query, fleet, !view.stages.is_empty()));
+    let view = index.rollout(name)?;
+    if !visibility.includes(name) {
+        return None;
+    }
+    let snapshot = index.snapshot(&view.uid);
+    let grouping = select_grouping(query, fleet, !view.stages.is_empty());
     let rows = snapshot.iter().flat_map(placements);
     let rows = rows.filter(|row| query.value.as_ref().is_none_or(|value| value == row.group(&grouping)));
     let table = Table::select(rows, query, ROW_LIMITS);
@@ -84,8 +88,9 @@ fn cluster_list(index: &mut Index, PageRequest { query, visibility, .. }: &PageR
 }
 
 fn cluster(index: &mut Index, request: &PageRequest, fleet: &Fleet, name: &str) -> Option<Page> {
-    let (PageRequest { query, visibility, .. }, members) = (request, index.members.clone());
-    let member = members.get_key_value(name).filter(|_| fleet.includes(name));
+    let PageRequest { query, visibility, .. } = request;
+    let members = index.members.clone();
+    let member = if fleet.includes(name) { members.get_key_value(name) } else { None };
     let cluster = index.clusters(member.into_iter(), visibility).pop()?;
     let snapshots = index.snapshots(visibility);
     let rows = snapshots.iter().filter(|snapshot| has_member(snapshot, name)).filter_map(|snapshot| {
@@ -103,6 +108,7 @@ fn select_grouping(query: &PageQuery, fleet: &Fleet, prefer_stages: bool) -> Gro
     match &query.group {
         Some(Grouping::Stage) => Grouping::Stage,
         Some(Grouping::Label(key)) if fleet.labels.contains(key) => Grouping::Label(key.clone()),
-        _ => fleet.labels.first().filter(|_| !prefer_stages).cloned().map_or(Grouping::Stage, Grouping::Label),
+        _ if prefer_stages => Grouping::Stage,
+        _ => fleet.labels.first().cloned().map_or(Grouping::Stage, Grouping::Label),
     }
 }

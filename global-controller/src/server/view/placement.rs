@@ -151,7 +151,7 @@ impl<'a> Placement<'a> {
 
     pub fn to_json(&self) -> Value {
         let spec = self.snapshot.inputs.assignments.get(self.member);
-        let objects = self.observed().filter(|_| spec.is_some_and(|spec| spec.manifests.is_some()));
+        let objects = if spec.is_some_and(|spec| spec.manifests.is_some()) { self.observed() } else { None };
         json!({
             "name": self.name,
             "state": self.state,
@@ -234,7 +234,7 @@ pub(super) fn group_totals(snapshot: &Snapshot, grouping: &Grouping) -> Vec<Grou
         *states.entry(placement.state).or_default() += 1;
         *versions.entry(placement.version).or_default() += 1;
     }
-    let run = snapshot.state.run().filter(|_| *grouping == Grouping::Stage);
+    let run = if *grouping == Grouping::Stage { snapshot.state.run() } else { None };
     let position = |value: &str| run?.stages.iter().position(|stage| stage.name == value);
     let mut groups: Vec<_> = groups.into_iter().collect();
     groups.sort_by(|(left, _), (right, _)| position(left).cmp(&position(right)).then(natural_order(left, right)));

@@ -9,7 +9,16 @@ use serde_json::{Value, json};
 use crate::server::auth::visibility::Visibility;
 
 /// Default and maximum number of rows of a table.
-pub(super) const ROW_LIMITS: (usize, usize) = (50, 100);
+pub(super) const ROW_LIMITS: PageLimits = PageLimits { default: 50, max: 100 };
+
+/// The number of rows in a page of a table.
+#[derive(Clone, Copy)]
+pub(super) struct PageLimits {
+    /// Applies if the request sets no limit.
+    pub default: usize,
+    pub max: usize,
+}
+
 /// Maximum length of a search in bytes. Every word is compared with every row.
 const MAX_SEARCH_BYTES: usize = 400;
 
@@ -176,8 +185,8 @@ pub(super) struct Table<R> {
 }
 
 impl<R: Row> Table<R> {
-    /// Filters, sorts and pages the rows. `limits` are the default and the maximum page size.
-    pub fn select(rows: impl IntoIterator<Item = R>, query: &PageQuery, limits: (usize, usize)) -> Self {
+    /// Filters, sorts and pages the rows.
+    pub fn select(rows: impl IntoIterator<Item = R>, query: &PageQuery, limits: PageLimits) -> Self {
         let mut rows: Vec<R> = rows.into_iter().filter(|row| query.search.matches(row)).collect();
         let mut states = BTreeMap::new();
         for row in &rows {
@@ -195,7 +204,9 @@ impl<R: Row> Table<R> {
         if query.reverse {
             rows.reverse();
         }
-        let (total, offset, limit) = (rows.len(), query.offset, query.limit.unwrap_or(limits.0).clamp(1, limits.1));
+        let total = rows.len();
+        let offset = query.offset;
+        let limit = query.limit.unwrap_or(limits.default).clamp(1, limits.max);
         Self { rows: rows.into_iter().skip(offset).take(limit).collect(), states, total, offset, limit }
     }
 

@@ -119,7 +119,10 @@ pub(super) struct RejectedRun {
 
 impl RejectedRun {
     fn of(run: &Run) -> Option<Self> {
-        let failure = run.failure.as_ref().filter(|_| run.is_rolled_back())?;
+        if !run.is_rolled_back() {
+            return None;
+        }
+        let failure = run.failure.as_ref()?;
         Some(Self {
             run: run.number,
             revision: run.revision.clone(),
@@ -154,7 +157,7 @@ impl RolloutView {
         let explicit =
             run.map(|run| &run.stage_spec().steps).or_else(|| Some(&rollout?.pipeline.stages.first()?.steps));
         // The spec's payload is not the one that the status describes while it is queued.
-        let running = run.filter(|_| status.queued_revision.is_some()).map(|run| &run.payload);
+        let running = if status.queued_revision.is_some() { run.map(|run| &run.payload) } else { None };
         let payload = running.or_else(|| Some(&rollout?.payload.as_ref()?.content));
         let workload = payload.and_then(Payload::workload).cloned();
         let objects = match payload.and_then(Payload::fields) {

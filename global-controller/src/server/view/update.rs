@@ -63,9 +63,11 @@ mod tests {
     #[test]
     fn events_in_any_order_form_a_valid_gzip_stream() {
         let members: Vec<String> = (0..20_000).map(|n| format!("member-{n}")).collect();
-        let (first, second) = (Update::new("snapshot", &members), Update::new("time", &"now"));
+        let first = Update::new("snapshot", &members);
+        let second = Update::new("time", &"now");
         let order = [&second, &first, &second, &first];
-        let (mut stream, mut expected) = (GZIP_HEADER.to_vec(), Vec::new());
+        let mut stream = GZIP_HEADER.to_vec();
+        let mut expected = Vec::new();
         for update in order {
             stream.extend_from_slice(&update.compressed());
             expected.extend_from_slice(&update.uncompressed());

@@ -40,7 +40,9 @@ impl AlertCache {
         let now = clock::now();
         let has_no_alerts =
             |uid: &String| caches.mirror.read().rollout(uid).map(|stored| stored.state.header.alerts.is_empty());
-        let (mut alerting, mut deleted_uids, mut changed) = (Vec::new(), Vec::new(), false);
+        let mut alerting = Vec::new();
+        let mut deleted_uids = Vec::new();
+        let mut changed = false;
         for uid in uids {
             match has_no_alerts(&uid) {
                 Some(false) => alerting.push(uid),
@@ -130,7 +132,8 @@ mod tests {
 
     fn alert(kind: AlertKind, number: usize, until: Option<Timestamp>) -> Alert {
         let labels = [("alertname".to_owned(), kind.name().to_owned()), ("rollout".to_owned(), format!("r{number}"))];
-        let (summary, description) = (String::new(), String::new());
+        let summary = String::new();
+        let description = String::new();
         Alert { kind, labels: labels.into(), summary, description, since: Timestamp::from_millis(1), until }
     }
 
@@ -160,8 +163,8 @@ mod tests {
 
     #[test]
     fn duplicate_labels_prefer_firing_then_most_recent() {
-        let (firing, resolved) =
-            (alert(AlertKind::Held, 1, None), alert(AlertKind::RolledBack, 1, Some(Timestamp::from_millis(9))));
+        let firing = alert(AlertKind::Held, 1, None);
+        let resolved = alert(AlertKind::RolledBack, 1, Some(Timestamp::from_millis(9)));
         let deleted = vec![
             alert(AlertKind::Held, 1, Some(Timestamp::from_millis(5))),
             alert(AlertKind::RolledBack, 1, Some(Timestamp::from_millis(3))),

@@ -73,7 +73,8 @@ mod tests {
     const RESEND: Duration = Duration::from_secs(30);
 
     fn batch(until: Option<Timestamp>) -> AlertBatch {
-        let (summary, description) = (String::new(), String::new());
+        let summary = String::new();
+        let description = String::new();
         let labels = [("alertname".to_owned(), "a".to_owned())].into();
         let alert =
             Alert { kind: AlertKind::Held, labels, summary, description, since: Timestamp::from_secs(1), until };
@@ -82,7 +83,9 @@ mod tests {
 
     #[test]
     fn firing_alert_is_sent_immediately_and_resent() {
-        let (mut outbox, now, firing) = (Outbox::default(), Instant::now(), batch(None));
+        let mut outbox = Outbox::default();
+        let now = Instant::now();
+        let firing = batch(None);
         let due = outbox.due_alerts(&firing, now, Timestamp::from_secs(2));
         assert_eq!(due.len(), 1);
         outbox.mark_delivered(&due, now);
@@ -97,7 +100,9 @@ mod tests {
 
     #[test]
     fn resolved_alert_is_retried_until_delivered_then_resent_for_a_while() {
-        let (mut outbox, now, resolved) = (Outbox::default(), Instant::now(), batch(Some(Timestamp::from_secs(3))));
+        let mut outbox = Outbox::default();
+        let now = Instant::now();
+        let resolved = batch(Some(Timestamp::from_secs(3)));
         outbox.mark_delivered(&batch(None).alerts.iter().collect::<Vec<_>>(), now);
         let late = Timestamp::from_secs(3) + RESOLVED_RETENTION;
         assert_eq!(outbox.due_alerts(&resolved, now, late).len(), 1, "an undelivered alert stays due indefinitely");
@@ -109,7 +114,8 @@ mod tests {
 
     #[test]
     fn alerts_missing_from_batch_are_dropped() {
-        let (mut outbox, now) = (Outbox::default(), Instant::now());
+        let mut outbox = Outbox::default();
+        let now = Instant::now();
         outbox.mark_delivered(&batch(None).alerts.iter().collect::<Vec<_>>(), now);
         outbox.retain_current(&AlertBatch::default());
         assert_eq!(outbox.due_alerts(&batch(None), now, Timestamp::from_secs(2)).len(), 1);

@@ -79,7 +79,8 @@ pub(crate) fn build_record(
             let AppliedChange { updated_at: version, outcome, summary, message, .. } = entry;
             return ChangeEvent::Updated { id, progress: Progress { version, outcome, summary, message } };
         }
-        let (mirror, deleted) = (mirror.read(), RolloutState::new(&rollout.into(), &entry.uid));
+        let mirror = mirror.read();
+        let deleted = RolloutState::new(&rollout.into(), &entry.uid);
         // The agent chooses the UID, which must not expose the authors of another tenant's rollout.
         let state =
             mirror.rollout(&entry.uid).map(|stored| &stored.state).filter(|state| state.header.name == *rollout);
@@ -109,9 +110,11 @@ pub(crate) async fn list_changes(
     since: Timestamp,
     limit: usize,
 ) -> Result<ClusterChanges, ReadError> {
-    let (name, since) = (partition_name(member), journal_time(since));
-    let (mut pager, mut list, mut scanned) =
-        (JournalPager::new(store, partition(&name), PAGE_SIZE), ListBuilder::default(), 0);
+    let name = partition_name(member);
+    let since = journal_time(since);
+    let mut pager = JournalPager::new(store, partition(&name), PAGE_SIZE);
+    let mut list = ListBuilder::default();
+    let mut scanned = 0;
     'pages: while let Some(page) = pager.next().await? {
         list.add_gaps(&page, since);
         for record in &page.records {

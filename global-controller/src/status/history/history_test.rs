@@ -27,7 +27,7 @@ fn state_after_runs(name: &str, uid: &str, runs: i64) -> RolloutState {
 }
 
 /// Writes the decision that finishes the runs after `from`, up to and including `to`.
-async fn finish_runs(replica: &TestReplica, name: &str, uid: &str, (from, to): (i64, i64)) {
+async fn finish_runs(replica: &TestReplica, name: &str, uid: &str, from: i64, to: i64) {
     replica
         .write(vec![
             record_finished_runs(&state_after_runs(name, uid, from), &state_after_runs(name, uid, to))
@@ -102,7 +102,7 @@ async fn older_decisions_are_paged_across_runs() {
         replica.write(record_decision("u", &record).unwrap()).await;
     }
     for (before, expected) in [(6, &[5, 4][..]), (5, &[4, 3]), (2, &[1]), (1, &[])] {
-        let found = older_decisions(&replica.store, "u", (3, before), 2).await.unwrap();
+        let found = older_decisions(&replica.store, "u", 3, before, 2).await.unwrap();
         assert_eq!(found.iter().map(|record| record.number).collect::<Vec<_>>(), expected);
     }
     replica.close().await;
@@ -111,7 +111,7 @@ async fn older_decisions_are_paged_across_runs() {
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_round_is_retained_long_term_and_survives_downsampling() {
     let (replica, started) = (TestReplica::open().await, (clock::now() - MINUTE).as_millis());
-    finish_runs(&replica, "checkout", "u", (0, 1)).await;
+    finish_runs(&replica, "checkout", "u", 0, 1).await;
     let mut long_term = 0;
     for at in started..started + 400 {
         let metric = MetricRound { failed: u32::from(at == started + 2), ..MetricRound::default() };
@@ -129,9 +129,9 @@ async fn failed_round_is_retained_long_term_and_survives_downsampling() {
 #[tokio::test(flavor = "multi_thread")]
 async fn run_pages_list_each_run_once_newest_first() {
     let replica = TestReplica::open().await;
-    for runs in [(0, 1), (1, 2), (2, 4), (4, 5)] {
-        finish_runs(&replica, "checkout-eu", "other", runs).await;
-        finish_runs(&replica, "checkout", "u", runs).await;
+    for (from, to) in [(0, 1), (1, 2), (2, 4), (4, 5)] {
+        finish_runs(&replica, "checkout-eu", "other", from, to).await;
+        finish_runs(&replica, "checkout", "u", from, to).await;
     }
     replica.put(RUNS_PARTITION.key(journal_time(clock::now()), "checkout_u_x"), &"garbage").await;
     let first = list_runs(&replica.store, |name| name == "checkout", None, 2).await.unwrap();
@@ -145,8 +145,8 @@ async fn run_pages_list_each_run_once_newest_first() {
 #[tokio::test(flavor = "multi_thread")]
 async fn run_details_exclude_other_runs_and_recreated_rollouts() {
     let replica = TestReplica::open().await;
-    finish_runs(&replica, "checkout", "u", (0, 2)).await;
-    finish_runs(&replica, "checkout", "u2", (0, 3)).await;
+    finish_runs(&replica, "checkout", "u", 0, 2).await;
+    finish_runs(&replica, "checkout", "u2", 0, 3).await;
     for (uid, run, number) in [("u", 1, 1), ("u", 2, 2), ("u2", 1, 3)] {
         let record = DecisionRecord { number, run, at: clock::now().as_millis(), ..DecisionRecord::default() };
         // A decision appears in both places if it is archived between the two reads.
@@ -175,7 +175,7 @@ fn only_the_first_round_of_a_minute_or_gate_is_retained_long_term() {
 #[tokio::test(flavor = "multi_thread")]
 async fn many_rounds_are_downsampled_evenly_and_last_round_keeps_member_values() {
     let (replica, started) = (TestReplica::open().await, (clock::now() - MINUTE).as_millis());
-    finish_runs(&replica, "checkout", "u", (0, 1)).await;
+    finish_runs(&replica, "checkout", "u", 0, 1).await;
     let metric = MetricRound { members: [("m1".to_owned(), 0.5)].into(), ..MetricRound::default() };
     let mut operations = Vec::new();
     for at in started..started + 400 {
@@ -203,8 +203,8 @@ async fn rule_57_run_that_is_rolled_back_after_success_is_listed_once() {
     let replica = TestReplica::open().await;
     let rolled_back = Some(RunOutcome::RolledBack);
     for (uid, outcomes) in [("reopened", vec![None, rolled_back]), ("direct", vec![rolled_back])] {
-        finish_runs(&replica, uid, uid, (0, 1)).await;
-        finish_runs(&replica, uid, uid, (1, 2)).await;
+        finish_runs(&replica, uid, uid, 0, 1).await;
+        finish_runs(&replica, uid, uid, 1, 2).await;
         let mut state = state_after_runs(uid, uid, 2);
         for outcome in outcomes {
             let before = state.clone();
@@ -230,7 +230,7 @@ async fn rule_79_decision_is_listed_under_each_run_that_it_concerns() {
     use rollout_core::{Command, Decision, Event, EventKind, RunPhase};
 
     let replica = TestReplica::open().await;
-    finish_runs(&replica, "checkout", "u", (0, 3)).await;
+    finish_runs(&replica, "checkout", "u", 0, 3).await;
     let before = crate::testing::objects::pipeline_state(&vec![serde_json::json!({}); 3]);
     let mut state = before.clone();
     state.runs[0].phase = RunPhase::AwaitingApproval;
@@ -240,7 +240,7 @@ async fn rule_79_decision_is_listed_under_each_run_that_it_concerns() {
         });
     let decision =
         Decision { state, commands: commands.into(), changed_members: [].into(), has_more: false, wake_at: None };
-    let record = records::decision_record(&before, &decision, clock::now(), ("c", 1));
+    let record = records::decision_record(&before, &decision, clock::now(), "c", 1);
     replica.write(record_decision("u", &DecisionRecord { number: 1, ..record.clone() }).unwrap()).await;
     replica.put(crate::common::keys::decision("u", 2), &DecisionRecord { number: 2, ..record }).await;
     for (run, expected) in
@@ -253,6 +253,6 @@ async fn rule_79_decision_is_listed_under_each_run_that_it_concerns() {
             .flat_map(|decision| decision.events.iter().map(|event| format!("{} {}", decision.phase, event.reason)));
         assert_eq!(events.collect::<Vec<_>>(), expected, "run {run}");
     }
-    assert_eq!(older_decisions(&replica.store, "u", (3, 9), 9).await.unwrap().len(), 1);
+    assert_eq!(older_decisions(&replica.store, "u", 3, 9, 9).await.unwrap().len(), 1);
     replica.close().await;
 }

@@ -236,7 +236,8 @@ pub(crate) async fn is_incomplete(store: &Store) -> Result<bool, ReadError> {
 pub(crate) async fn older_decisions(
     store: &Store,
     uid: &str,
-    (run, number): (i64, u64),
+    run: i64,
+    number: u64,
     limit: usize,
 ) -> Result<Vec<DecisionRecord>, ReadError> {
     let mut decisions = Vec::new();
@@ -262,7 +263,8 @@ pub(crate) async fn recent_decisions(
     prefix: &str,
     page_size: usize,
 ) -> Result<Vec<DecisionRecord>, ReadError> {
-    let (mut records, mut after) = (Vec::new(), None::<String>);
+    let mut records = Vec::new();
+    let mut after = None::<String>;
     loop {
         let page = store.range(prefix, after.as_deref(), page_size).await?;
         records.extend(page.items.iter().filter_map(|item| decode::<DecisionRecord>(&item.key, &item.value)));
@@ -306,8 +308,8 @@ async fn read_rounds(store: &Store, uid: &str, run: i64) -> Result<Vec<Measureme
     let partition = rounds_partition(uid, run);
     let mut rounds: BTreeMap<i64, MeasurementRound> = BTreeMap::new();
     for retention in [Retention::Short, Retention::Long] {
-        let (mut pager, mut count) =
-            (JournalPager::new(store, JournalPartition { retention, name: &partition }, ROUND_PAGE_SIZE), 0);
+        let mut pager = JournalPager::new(store, JournalPartition { retention, name: &partition }, ROUND_PAGE_SIZE);
+        let mut count = 0;
         while count < MAX_ROUNDS.0
             && let Some(page) = pager.next().await?
         {

@@ -28,9 +28,9 @@ pub(super) fn render(delivery: &Delivery<'_>, receiver: &NotificationReceiver) -
     let id = format!("msg_{}", crds::short_sha256(&format!("{key}/{index}/{}", record.at.as_millis())));
     // The rollout's page has the waiting reason and the buttons.
     let needs_action = matches!(event, NotificationEvent::ApprovalNeeded | NotificationEvent::OnHold);
-    let url = match run.as_ref().filter(|_| !needs_action) {
-        Some(run) => format!("{}#run={}/{}", receiver.dashboard_url, record.uid, run.number),
-        None => format!("{}#rollout={}", receiver.dashboard_url, record.rollout),
+    let url = match &run {
+        Some(run) if !needs_action => format!("{}#run={}/{}", receiver.dashboard_url, record.uid, run.number),
+        _ => format!("{}#rollout={}", receiver.dashboard_url, record.rollout),
     };
     let (kind, predicate, emoji) = describe_event(*event);
     // The summary is formatted text in a chat, and tenants choose the version.

@@ -94,7 +94,8 @@ impl Documents {
             full.manifests.iter().cloned().map(Ok).chain(bundle.into_iter().flat_map(ManifestBundle::manifests))
         {
             let manifest = manifest?;
-            let (object, json) = (manifest.object(), manifest.0.to_string());
+            let object = manifest.object();
+            let json = manifest.0.to_string();
             let is_patched =
                 documents.overrides.iter().flat_map(|entry| &entry.target).any(|target| target.matches(&object));
             let varies = is_patched || has_variable(&json, &full.payload.substitute);
@@ -203,8 +204,8 @@ impl<'a> Differ<'a> {
         }
         let versions = sides.map(|side| side.zip(side?.objects.get(target).map(Rc::as_ref)));
         let [before, after] = versions;
-        let old = before.map(|version| self.render(version)).transpose()?;
-        let new = after.map(|version| self.render(version)).transpose()?;
+        let old = before.map(|(side, document)| self.render(side, document)).transpose()?;
+        let new = after.map(|(side, document)| self.render(side, document)).transpose()?;
         let object = after.or(before).map(|(_, document)| &document.object);
         let result = object.and_then(|object| compare_manifests(object, old.as_ref(), new.as_ref(), configs));
         let new = new.unwrap_or_default();
@@ -219,7 +220,7 @@ impl<'a> Differ<'a> {
         Ok(result)
     }
 
-    fn render(&mut self, (side, document): (Side<'_, '_>, &Document)) -> Result<Value> {
+    fn render(&mut self, side: Side<'_, '_>, document: &Document) -> Result<Value> {
         self.parsed_bytes += document.json.len();
         ensure!(self.parsed_bytes < MAX_PARSED_BYTES, TOO_LARGE);
         let manifest: Manifest = serde_json::from_str(&document.json)?;

@@ -32,7 +32,7 @@ pub(super) fn find_workload(workload: &crds::Workload) -> Option<ObjectRef> {
 pub(super) async fn add_warning(planner: &Planner, workload: &ObjectRef, is_local: bool, plan: &mut PlanResponse) {
     let leader = planner.measurer.store.leadership().borrow().leader.clone();
     if !is_local || leader.as_ref() != Some(&planner.replica_id) {
-        plan.leader = leader.filter(|_| is_local);
+        plan.leader = if is_local { leader } else { None };
         plan.notes.push(format!("only a port-forward to the leader can check whether Helm manages {workload}"));
         return;
     }
