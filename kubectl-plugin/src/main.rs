@@ -110,7 +110,7 @@ async fn run_on_hub(hub: HubClient, arguments: Arguments) -> Result<ExitCode> {
         Command::Changes(options) => commands::changes::run(&arguments.connection, &options).await?,
         Command::Undo { name, controller, undo } => {
             let address = connect_to_controller(&arguments.connection, &controller).await?;
-            history::undo(&hub, &address.url, &name, &undo).await?;
+            Box::pin(history::undo(&hub, &address.url, &name, &undo)).await?;
         }
         Command::Dashboard { port, controller } => {
             dashboard::run(hub, &arguments.connection, &controller, port).await?;

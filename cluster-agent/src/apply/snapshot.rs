@@ -370,11 +370,11 @@ impl ManifestState {
     pub fn save_snapshot(
         &mut self,
         previous: Option<&str>,
-        current_id: String,
+        current_id: &str,
         current: &[SavedObject],
         has_applied: bool,
     ) {
-        let snapshot_id = previous.unwrap_or(&current_id).to_owned();
+        let snapshot_id = previous.unwrap_or(current_id).to_owned();
         match &mut self.snapshot {
             Some(snapshot) if snapshot.id == snapshot_id => {
                 for saved in current {

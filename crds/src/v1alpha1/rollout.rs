@@ -242,7 +242,7 @@ pub struct RolloutStrategySpec {
     pub canary: Option<Canary>,
     /// The groups of clusters to update, in order, such as staging and then production. A cluster belongs to the first
     /// stage that matches it. Selected clusters that match no stage form an implicit last stage named unmatched. A
-    /// failure in any stage rolls back all stages. Mutually exclusive with canary. 1 to 16 stages, at most 32 KiB as
+    /// run that fails is rolled back in all stages. Mutually exclusive with canary. 1 to 16 stages, at most 32 KiB as
     /// JSON.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(min = 1, max = 16), extend("x-kubernetes-list-type" = "atomic"))]
@@ -339,7 +339,7 @@ pub struct WaveOrder {
 #[serde(rename_all = "camelCase")]
 pub struct Rollback {
     /// Whether rollbacks are automatic. A cluster fails if it misses its progress deadline, or if it is unhealthy for
-    /// 60 seconds after having been healthy. Automatic: a failed cluster is rolled back to its previous state, and
+    /// its grace period after having been healthy. Automatic: a failed cluster is rolled back to its previous state, and
     /// every updated cluster is rolled back when maxFailures is exceeded. Manual: nothing is rolled back, and the run
     /// stays on hold until the clusters are healthy or the payload changes. Defaults to Automatic.
     #[serde(default)]

@@ -146,7 +146,7 @@ impl<'a> Member<'a> {
 
         // A member that joined at v3 would return to having no objects, although v2 is accepted again.
         let is_live = state.live_runs().any(|run| point.state.revision.as_ref() == Some(&run.revision));
-        if point.is_replaced && accepted.is_some() && !is_live {
+        if point.pods_replaced && accepted.is_some() && !is_live {
             let may_delete = state.run().is_some_and(|run| run.payload.manifests().is_some());
             let has_served = state.standing(rejected).is_untrusted() && state.header.revisions.was_accepted(rejected);
             if may_delete && has_served {
@@ -250,11 +250,13 @@ impl<'a> Member<'a> {
 
     /// Returns whether untested content keeps the member from catching up in its stage, which has this index (rule 80).
     fn awaits_steps(&self, run: &Run, index: usize) -> bool {
-        if run.untested_content(self.name, self.state, self.inputs).is_none() {
-            return false;
-        }
+        let Some(content) = run.untested_content(self.name, self.state, self.inputs) else { return false };
+        // If the stage was repeated for this content and has failed, a fallback would only be rolled back again.
+        let has_failed =
+            run.is_rolled_back() && (run.admitted.contains(self.name) || run.contents.planned.contains(&content));
         let is_fallback = self.rejected.is_some_and(|rejected| *rejected != run.revision)
-            && run.pipeline.stage_at(index).approvals().next().is_none();
+            && run.pipeline.stage_at(index).approvals().next().is_none()
+            && !has_failed;
         // Such a member gets no assignment, and the status lists it as deferred.
         let is_deferred = run.stage_at(index).has_succeeded() && !self.inputs.is_available(self.name);
         !is_fallback && !is_deferred

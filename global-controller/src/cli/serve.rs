@@ -233,18 +233,22 @@ pub async fn serve(
         Some(join_error) = wait_for_panic(&mut tasks) => Some(Error::Server(Box::new(join_error))),
     };
     stop.cancel();
-    // A hung task must not keep a partially stopped process alive.
-    if tokio::time::timeout(TASK_SHUTDOWN_TIMEOUT, async { while tasks.join_next().await.is_some() {} }).await.is_err()
-    {
-        tracing::error!("timed out waiting for tasks to stop; aborting them");
-        tasks.abort_all();
-    }
+    join_tasks(&mut tasks).await;
     if tokio::time::timeout(STORE_CLOSE_TIMEOUT, store.close()).await.is_err() {
         tracing::warn!("timed out closing the store; acknowledged writes are on disk");
     }
     serving.cancel();
     while servers.join_next().await.is_some() {}
     failure.map_or(Ok(()), Err)
+}
+
+async fn join_tasks(tasks: &mut JoinSet<()>) {
+    // A hung task must not keep a partially stopped process alive.
+    if tokio::time::timeout(TASK_SHUTDOWN_TIMEOUT, async { while tasks.join_next().await.is_some() {} }).await.is_err()
+    {
+        tracing::error!("timed out waiting for tasks to stop; aborting them");
+        tasks.abort_all();
+    }
 }
 
 /// Serves probes and metrics once this replica has to wait for a lost CA, so that Prometheus can alert on the cause.

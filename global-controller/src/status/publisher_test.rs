@@ -22,8 +22,8 @@ impl Publisher<'_> {
         for object in objects {
             self.start_write(object);
         }
-        while let Some(result) = self.writes.next().await {
-            self.finish_write(result);
+        while let Some((object, size, result)) = self.writes.next().await {
+            self.finish_write(object, size, result);
         }
     }
 }

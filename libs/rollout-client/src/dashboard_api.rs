@@ -134,8 +134,9 @@ async fn post_action(
             "login required. Log in, or open the dashboard with: kubectl clusterrollout dashboard".into(),
         ));
     };
-    let message =
-        perform_action(&hub, body).await.map_err(|error| (StatusCode::UNPROCESSABLE_ENTITY, format!("{error:#}")))?;
+    let message = Box::pin(perform_action(&hub, body))
+        .await
+        .map_err(|error| (StatusCode::UNPROCESSABLE_ENTITY, format!("{error:#}")))?;
     Ok(Json(ActionResponse { message }))
 }
 

@@ -84,7 +84,7 @@ pub(super) fn release_unneeded_claims(draft: &mut Draft<'_>) {
     let is_selected = |member: &MemberName| inputs.members.contains_key(member) && inputs.is_selected(member);
     release_claims(draft, |state, member| !state.members.contains_key(member) && !is_selected(member), |_| true);
     if let Some(needed) = needed_targets(&draft.state, rollout) {
-        release_claims(draft, |state, member| has_converged(state, member), |target| !needed.contains(target));
+        release_claims(draft, has_converged, |target| !needed.contains(target));
     }
 }
 

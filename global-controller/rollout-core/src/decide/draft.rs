@@ -75,6 +75,16 @@ impl<'a> Draft<'a> {
         self.changed_members.len() + self.former_writes / 3 < self.inputs.batch_size
     }
 
+    /// Reserves capacity to forget a member, which takes one more operation than any other change.
+    pub fn reserve_departure(&mut self, member: &MemberName) -> bool {
+        // If 30 members were reserved to record their outage, they cannot all leave in the same transaction.
+        if self.former_writes > 0 && !self.has_capacity() {
+            self.has_more = true;
+            return false;
+        }
+        self.reserve_member(member)
+    }
+
     /// Reserves transaction capacity to change a member. If there is none, sets `has_more` and returns `false`.
     pub fn reserve_member(&mut self, member: &MemberName) -> bool {
         let fits = self.changed_members.contains(member)

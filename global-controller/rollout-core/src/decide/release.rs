@@ -1,7 +1,5 @@
 //! Releases members: withdraws their assignments, which changes no workload, and then forgets their records.
 
-use std::collections::BTreeSet;
-
 use crds::{Intent, ReportOutcome};
 
 use super::build_assignment;
@@ -25,7 +23,7 @@ pub(super) fn forget_rebound_members(draft: &mut Draft<'_>) -> bool {
             continue;
         }
         draft.has_more = true;
-        if !draft.reserve_member(name) {
+        if !draft.reserve_departure(name) {
             break;
         }
         // The current step is repeated, so that its pause and gate cover the new cluster.
@@ -59,7 +57,7 @@ pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &MemberName, snapshot
     match draft.inputs.assignments.get(name) {
         Some(assignment) if assignment.intent == Intent::Withdraw => {
             let Some((_, report)) = draft.inputs.report(name) else { return };
-            if report.outcome != ReportOutcome::Withdrawn || !draft.reserve_member(name) {
+            if report.outcome != ReportOutcome::Withdrawn || !draft.reserve_departure(name) {
                 return;
             }
             if let Some(cause) = &report.cause {
@@ -86,17 +84,17 @@ pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &MemberName, snapshot
                 build_assignment::withdraw(draft, assignment, snapshot == Snapshot::Retain);
             }
         }
-        None => forget_member(draft, name),
+        None if draft.reserve_departure(name) => forget_member(draft, name),
+        None => {}
     }
 }
 
+/// The caller must have reserved the departure.
 fn forget_member(draft: &mut Draft<'_>, name: &MemberName) {
-    if draft.reserve_member(name) {
-        record_departure(draft, name);
-        draft.remove_record(name);
-        draft.discard_tally();
-        draft.push_command(Command::Forget { member: name.clone() });
-    }
+    record_departure(draft, name);
+    draft.remove_record(name);
+    draft.discard_tally();
+    draft.push_command(Command::Forget { member: name.clone() });
 }
 
 /// Remembers the revisions of a member that is forgotten, so that no rollback claims to have removed them.
@@ -131,9 +129,8 @@ pub(super) fn prune_former_members(draft: &mut Draft<'_>) {
         .values()
         .partition(|former| state.header.finalizer_released || former.revisions_at_risk(state).next().is_none());
     if kept.len() > MAX_UNREGISTERED {
-        let found = inputs.members.keys().filter_map(|name| state.find_former_member(name, inputs));
-        let registered: BTreeSet<_> = found.map(|former| (&former.cluster_id, &former.name)).collect();
-        kept.retain(|former| !registered.contains(&(&former.cluster_id, &former.name)));
+        let registered = state.registered_former_members(inputs);
+        kept.retain(|former| !registered.contains(&former.key()));
         kept.sort_by_key(|former| std::cmp::Reverse(former.assigned_at));
         expired.extend(kept.into_iter().skip(MAX_UNREGISTERED));
     }

@@ -81,7 +81,7 @@ pub(crate) fn check_obstacles(view: RunView<'_>) -> Result<(), WaitingOn> {
 }
 
 fn unresolved(members: &ShortList<MemberName>, describe: impl Fn(&MemberName) -> Option<String>) -> WaitingOn {
-    let problem = members.first.first().and_then(|name| describe(name)).unwrap_or_default();
+    let problem = members.first.first().and_then(describe).unwrap_or_default();
     let text = format!("on {}: {problem}", format::named_clusters_of(&members.first, members.len()));
     WaitingOn::Preflight { finding: Finding::PlaceholderUnresolved, text }
 }

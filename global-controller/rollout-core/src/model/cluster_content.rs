@@ -99,11 +99,11 @@ impl ClusterContent {
 pub struct RestorePoint {
     /// What the agent observed before an update.
     pub state: PreviousState,
-    /// Whether the member has an update since that observation that is not final.
+    /// Whether the rollout has changed the member since it last found it in a final state.
     pub updated: UpdateStatus,
-    /// Whether a revision has been healthy on the member since it last ran what was observed.
+    /// Whether an update has become healthy, so that none of the earlier pods are left.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_replaced: bool,
+    pub pods_replaced: bool,
     /// The containers whose images a rollback sets, because updates have assigned them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub containers: CopyOnWrite<BTreeSet<String>>,
@@ -114,7 +114,7 @@ pub struct RestorePoint {
 
 impl RestorePoint {
     pub(crate) fn new(state: PreviousState, updated: UpdateStatus) -> Self {
-        Self { state, updated, is_replaced: false, containers: CopyOnWrite::default(), inherited: None }
+        Self { state, updated, pods_replaced: false, containers: CopyOnWrite::default(), inherited: None }
     }
 }
 

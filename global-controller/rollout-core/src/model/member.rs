@@ -187,12 +187,12 @@ impl MemberRecord {
         self.restore_point.as_ref()?.inherited.as_ref()
     }
 
-    /// Returns whether the member has an update that is not final.
+    /// Returns [`RestorePoint::updated`].
     pub fn updated(&self) -> UpdateStatus {
         self.restore_point.as_ref().map_or(UpdateStatus::No, |point| point.updated)
     }
 
-    /// Records whether the member has an update that is not final. Without a restore point, it has none.
+    /// Sets [`RestorePoint::updated`]. A member without a restore point was never changed.
     pub fn set_updated(&mut self, updated: UpdateStatus) {
         if let Some(point) = &mut self.restore_point {
             point.updated = updated;
@@ -213,7 +213,7 @@ impl MemberRecord {
             self.content = ClusterContent::At { revision: to.clone(), since: now };
         }
         if let Some(point) = &mut self.restore_point {
-            point.is_replaced = true;
+            point.pods_replaced = true;
         }
     }
 
@@ -221,7 +221,7 @@ impl MemberRecord {
     pub(crate) fn return_to_previous(&mut self, now: Timestamp) {
         let Some(point) = &mut self.restore_point else { return };
         self.content = ClusterContent::converged(point.state.revision.clone(), now);
-        point.is_replaced = false;
+        point.pods_replaced = false;
         point.inherited = None;
     }
 

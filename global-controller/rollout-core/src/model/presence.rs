@@ -26,7 +26,7 @@ pub struct FormerMember {
     pub name: MemberName,
     /// The UID of its `kube-system` namespace, or empty if that is unknown.
     pub cluster_id: String,
-    /// What it was left with.
+    /// What it was left with, which counts as unconfirmed because anyone may have changed it since.
     pub content: ClusterContent,
     /// The time of its last update.
     pub assigned_at: Timestamp,
@@ -59,21 +59,29 @@ impl FormerMember {
 
     /// Returns the key of the record. A name alone is not enough, because another cluster can take it.
     pub fn key(&self) -> String {
-        format!("{}{}", key_prefix(&self.cluster_id), self.name)
+        format_key(&self.cluster_id, &self.name)
     }
 
-    /// Returns whether a member is this cluster. Another member with its ID that was bound before the update is a clone.
+    /// Returns whether a member is this cluster, under its old name or a new one.
     pub(crate) fn is_member(&self, name: &MemberName, inputs: &Inputs) -> bool {
-        let Some(binding) = inputs.binding(name) else { return false };
-        let is_renamed =
-            !self.cluster_id.is_empty() && inputs.hub.member.is_none() && binding.serial > self.assigned_at.as_millis();
-        binding.cluster_id == self.cluster_id && (*name == self.name || is_renamed)
+        let Some(binding) = inputs.binding(name).filter(|one| one.cluster_id == self.cluster_id) else { return false };
+        if *name == self.name {
+            return true;
+        }
+        // A clone has the same ID. It exists beside the old member, or was bound before that one was updated.
+        let is_clone = inputs.binding(&self.name).is_some_and(|old| old.cluster_id == self.cluster_id)
+            || binding.serial <= self.assigned_at.as_millis();
+        !self.cluster_id.is_empty() && !is_clone
     }
 
     /// Returns the cluster's revisions that are rejected or can still be.
     pub(crate) fn revisions_at_risk<'a>(&'a self, state: &'a RolloutState) -> impl Iterator<Item = &'a Revision> {
         self.content.revisions().filter(|one| !matches!(state.standing(one), Standing::Submitted | Standing::Replaced))
     }
+}
+
+fn format_key(cluster_id: &str, name: &MemberName) -> String {
+    format!("{}{name}", key_prefix(cluster_id))
 }
 
 /// An agent supplies the ID, so it must not be able to add a segment to a store key.
@@ -96,18 +104,21 @@ impl RolloutState {
             return None;
         }
         let cluster_id = &inputs.binding(name)?.cluster_id;
-        let same_name = self.former_members.get(&format!("{}{name}", key_prefix(cluster_id)));
+        let same_name = self.former_members.get(&format_key(cluster_id, name));
         same_name.into_iter().chain(self.former_members_with_id(cluster_id)).find(|one| one.is_member(name, inputs))
+    }
+
+    /// Returns the keys of the former members whose clusters have a `MemberCluster`.
+    pub(crate) fn registered_former_members(&self, inputs: &Inputs) -> BTreeSet<String> {
+        inputs.members.keys().filter_map(|name| self.find_former_member(name, inputs)).map(FormerMember::key).collect()
     }
 
     /// Returns whether a member with this cluster ID may be one that has left.
     pub(crate) fn has_former_member(&self, name: &MemberName, cluster_id: &str) -> bool {
-        if self.former_members.is_empty() {
-            return false;
-        }
+        let Some(first) = self.former_members.values().next() else { return false };
         // With objects on the hub, every record has the ID of the hub's cluster.
         if self.run().is_some_and(|run| run.payload.is_on_hub()) {
-            return self.former_members.values().any(|former| former.name == *name);
+            return self.former_members.contains_key(&format_key(&first.cluster_id, name));
         }
         self.former_members_with_id(cluster_id).next().is_some()
     }

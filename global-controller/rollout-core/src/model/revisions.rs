@@ -137,7 +137,8 @@ impl Revisions {
         record.was_accepted |= event == RevisionEvent::Accepted;
         let is_newest = match (event, before) {
             (_, Standing::Quarantined(_)) => false,
-            (RevisionEvent::RunStarted | RevisionEvent::Failed, _) => true,
+            (RevisionEvent::Failed, _) => true,
+            (RevisionEvent::RunStarted, _) => before.is_unaccepted(),
             (RevisionEvent::Assigned, _) => !before.is_unaccepted(),
             _ => false,
         };
@@ -227,6 +228,12 @@ impl Revisions {
     /// Returns the revisions that clusters may have from runs that have not succeeded, oldest first.
     pub(crate) fn unaccepted(&self) -> impl Iterator<Item = &Revision> {
         self.0.iter().filter(|record| record.standing.is_unaccepted()).map(|record| &record.revision)
+    }
+
+    /// Returns whether clusters may have an [unaccepted](Self::unaccepted) revision that is later than `revision`.
+    pub(super) fn has_unaccepted_after(&self, revision: &Revision) -> bool {
+        let mut later = self.0.iter().rev().take_while(|record| record.revision != *revision);
+        later.any(|record| record.standing.is_unaccepted())
     }
 
     /// Orders the [unaccepted](Self::unaccepted) revisions. Any other revision has no position.

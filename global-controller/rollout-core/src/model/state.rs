@@ -13,8 +13,9 @@ use super::alerts::Alerts;
 use super::presence::Presence;
 use crate::model::actions::ActionLog;
 use crate::{
-    FormerMember, History, Inputs, Map, MemberMap, MemberName, MemberPhase, MemberRecord, Prerequisites, RevisionEvent,
-    Revisions, RolloutName, Run, RunId, RunNumber, RunPhase, SeenSpec, StageName, Standing, Timestamp, Unlocated,
+    FormerMember, History, Inputs, Map, MemberMap, MemberName, MemberPhase, MemberRecord, Prerequisites, Quarantine,
+    RevisionEvent, Revisions, RolloutName, Run, RunId, RunNumber, RunPhase, SeenSpec, StageName, Standing, Timestamp,
+    Unlocated,
 };
 
 /// The maximum number of superseded runs that are kept. Each has a copy of its payload and its pipeline.
@@ -346,7 +347,7 @@ impl RolloutState {
         // If v3 ran and was rolled back after v2, its errors may still be measured. They must not reject v2.
         latest.has_assigned()
             || latest.id.started_after(run.number.next())
-            || (run.is_finished() && self.header.revisions.unaccepted().next().is_some())
+            || (run.is_finished() && self.header.revisions.has_unaccepted_after(&run.revision))
     }
 
     /// Returns whether such measurements of a stage say nothing about a run, because it has left the stage to later runs.
@@ -407,10 +408,15 @@ impl RolloutState {
             || record.is_unproven()
     }
 
-    /// Returns the oldest rejected revision that a member may have, or else the oldest one that has yet to be accepted.
+    /// Returns the worst untrusted revision that a member may have, and the older one of two that are equally bad.
     fn untrusted_revision<'a>(&self, record: &'a MemberRecord) -> Option<&'a Revision> {
-        let rejected = record.content.revisions().find(|revision| self.standing(revision).is_rejected());
-        rejected.or_else(|| record.content.revisions().find(|revision| self.standing(revision).is_untrusted()))
+        let untrusted = record.content.revisions().filter(|revision| self.standing(revision).is_untrusted());
+        untrusted.min_by_key(|revision| match self.standing(revision) {
+            // If the member leaves, such a revision is reported for longer than one that had been accepted (rule 36).
+            Standing::Rejected | Standing::Quarantined(Quarantine::BeforeSuccess) => 0,
+            Standing::Quarantined(_) => 1,
+            _ => 2,
+        })
     }
 
     /// Returns the revision that matters most among those that a member may have.

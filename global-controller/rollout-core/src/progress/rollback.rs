@@ -109,7 +109,7 @@ pub(crate) fn proves_rollback(
     // Once a member was healthy after an update, every outdated pod runs a rejected revision. An unhealthy previous
     // state may never replace those pods.
     let runs_rejected_pods = report.workload.as_ref().is_some_and(|workload| {
-        (point.is_replaced && workload.outdated_pods)
+        (point.pods_replaced && workload.outdated_pods)
             || workload.retained.as_ref().is_some_and(|retained| retained.runs_rejected_revision && !catches_up)
     });
     as_healthy && !runs_rejected_pods && confirms_applied(assignment, report)

@@ -137,12 +137,17 @@ fn summarize_former_members(state: &RolloutState, inputs: &Inputs) -> (Vec<Forme
     });
     let leaving: Vec<FormerMember> = at_risk.filter_map(|(name, _)| FormerMember::of(name, state, inputs)).collect();
     let mut all: Vec<&FormerMember> = leaving.iter().chain(state.former_members.values()).collect();
+    if all.len() <= MAX_FORMER_MEMBERS {
+        return (all.into_iter().cloned().collect(), 0);
+    }
+    let mut registered = state.registered_former_members(inputs);
+    registered.extend(leaving.iter().map(FormerMember::key));
     // A registered cluster with a revision that has not passed is the likeliest to make a rollback incomplete.
     all.sort_by_cached_key(|former| {
         let is_trusted = !former.content.revisions().any(|revision| state.standing(revision).is_untrusted());
-        (!former.is_member(&former.name, inputs), is_trusted)
+        (!registered.contains(&former.key()), is_trusted)
     });
-    let omitted = all.len().saturating_sub(MAX_FORMER_MEMBERS);
+    let omitted = all.len() - MAX_FORMER_MEMBERS;
     (all.into_iter().take(MAX_FORMER_MEMBERS).cloned().collect(), omitted)
 }
 

@@ -112,7 +112,7 @@ fn recover_restore_point(assignment: &RolloutAssignment) -> Option<RestorePoint>
     if spec.intent == Intent::Apply && content_report(assignment).is_none_or(|report| report.applied_hash.is_none()) {
         point.updated = UpdateStatus::Maybe;
     }
-    point.is_replaced = spec.intent != Intent::Rollback && previous.revision != spec.running_revision;
+    point.pods_replaced = spec.intent != Intent::Rollback && previous.revision != spec.running_revision;
     point.inherited.clone_from(&spec.inherited);
     point.containers = spec.images().keys().cloned().collect();
     point.containers.extend(spec.inherited.iter().flat_map(|inherited| inherited.containers.clone()));

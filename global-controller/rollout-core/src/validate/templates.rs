@@ -132,7 +132,7 @@ fn check_policy_template(path: &str, part: &Analysis, settings: &GateSettings, p
     problems.require(part.max_drop.is_none(), path, "compare", message);
     match missing_source_of_part(part, None, settings) {
         Some(MissingSource::Unknown { name, .. }) => {
-            problems.add(path, &name, "the source is not configured; add it to prometheus.sources or web.sources")
+            problems.add(path, &name, "the source is not configured; add it to prometheus.sources or web.sources");
         }
         Some(MissingSource::NotAllowed { address, .. }) => {
             problems.add(path, &address.to_string(), "must have an origin in gates.allowedPrometheusOrigins");
@@ -396,7 +396,7 @@ fn inherit_source(template: &mut crds::Analysis, settings: &crds::Analysis) -> b
     let inherits = has_queries && !has_source(template);
     if inherits {
         template.from = settings.from;
-        template.prometheus = settings.prometheus.clone();
+        template.prometheus.clone_from(&settings.prometheus);
         template.query_language = settings.query_language.or(template.query_language);
     }
     inherits

@@ -1,6 +1,6 @@
 //! Rules 36 and 42: the record of a cluster that leaves lives as long as its revision can be rejected.
 
-use crds::ActionKind::Rollback;
+use crds::ActionKind::{Retry, Rollback};
 use crds::{Binding, Phase};
 use rollout_core::{FormerMember, WaitingOn};
 
@@ -95,4 +95,41 @@ fn rule_42_every_member_that_is_deselected_before_its_upload_counts() {
     relabel(&mut sim, &leavers, "other");
     sim.apply_action(Rollback, "v3");
     assert_eq!(count_remaining(&sim), 70);
+}
+
+#[test]
+fn rule_36_members_that_are_deleted_during_their_update_fit_in_transactions() {
+    let (mut sim, leavers) = fleet(30);
+    sim.agents.values_mut().for_each(|agent| agent.never_healthy = true);
+    sim.release_image("v4");
+    for name in &leavers {
+        sim.delete_member(name);
+    }
+    sim.settle();
+    assert_eq!(sim.state.former_members.len(), 30);
+}
+
+#[test]
+fn rule_36_retry_does_not_forget_a_deleted_cluster() {
+    let (mut sim, leavers) = fleet(1);
+    relabel(&mut sim, &leavers, "other");
+    let members = sim.members.clone();
+    sim.delete_member("m02");
+    sim.apply_action(Rollback, "v3");
+    sim.apply_action(Retry, "v3");
+    sim.run_to_completion();
+    sim.members = members;
+    sim.apply_action(Rollback, "v3");
+    assert_eq!(count_remaining(&sim), 1);
+}
+
+#[test]
+fn rule_53_clone_does_not_take_the_record_of_its_original() {
+    let (mut sim, leavers) = fleet(1);
+    relabel(&mut sim, &leavers, "other");
+    sim.add_member("clone", "prod");
+    sim.members.get_mut("clone").unwrap().binding = Binding { serial: i64::MAX, cluster_id: "id/m02".to_owned() };
+    sim.run_to_completion();
+    sim.apply_action(Rollback, "v3");
+    assert_eq!(count_remaining(&sim), 1);
 }

@@ -300,3 +300,20 @@ fn rule_57_joiner_of_a_newer_stage_catches_up_unless_it_needs_an_approval() {
         sim.assert_fleet("Quarantined", tags);
     }
 }
+
+#[test]
+fn rule_58_cluster_that_was_deleted_with_an_old_failure_does_not_weaken_the_window() {
+    let mut sim = succeeded(WINDOW);
+    sim.release_image("v4");
+    sim.delete_member("dev1");
+    sim.apply_action(Abort, "v4");
+    sim.join("dev2");
+    sim.release_image("v5");
+    sim.run_for(90);
+    assert_eq!((sim.reason(), sim.state.former_members.len()), ("done", 1));
+    sim.set_stages(&[("dev", "soak: 30"), ("eu", ""), ("us", "")]);
+    sim.release_image("v6");
+    sim.fire_alert("1", &[("alertname", "Leak"), ("rollout", "checkout")], 0);
+    sim.settle();
+    assert_eq!(sim.count_running("v5"), 0);
+}

@@ -45,7 +45,7 @@ fn standing_that_contradicts_the_runs_is_detected() {
 
 #[test]
 fn records_are_bounded_without_evicting_the_accepted_revision() {
-    let mut state = RolloutState::new("checkout", "uid");
+    let mut state = RolloutState::new(&"checkout".into(), "uid");
     for (event, kept) in [(RevisionEvent::Accepted, 11), (RevisionEvent::Assigned, 64), (RevisionEvent::Failed, 64)] {
         let revisions: Vec<_> = (0..100).map(|number| Revision(format!("{event:?}{number}").into())).collect();
         for revision in &revisions {

@@ -59,7 +59,7 @@ fn check_lists(sim: &Simulation) {
     let status = &sim.status;
     let Some(revision) = status.revision.clone() else { return };
     let latest = RolloutActionSpec {
-        rollout: ActionTarget { name: sim.state.header.name.clone(), uid: sim.state.header.uid.clone() },
+        rollout: ActionTarget { name: sim.state.header.name.to_string(), uid: sim.state.header.uid.clone() },
         run: status.run,
         stage: status.stage.clone(),
         step: status.step,

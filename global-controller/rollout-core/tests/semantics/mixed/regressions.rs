@@ -526,3 +526,15 @@ fn shrunk_scenarios_satisfy_the_oracle() {
         Fleet::run(*kind, &[&[CheckDecisions, Log], *events].concat()).check_recovery();
     }
 }
+
+#[test]
+fn rule_80_content_whose_stage_was_aborted_is_no_fallback() {
+    Fleet::run(Variants, &[Release(2), Finish, Release(3), Select("dev1", false), Rollback]).check_recovery();
+}
+
+#[test]
+fn rule_36_member_that_leaves_with_two_rejected_revisions_stays_named() {
+    let mut fleet = Fleet::run(Manifests, &[Release(2), Finish, Release(3), Finish, Release(7), Wait(5), Rollback]);
+    fleet.then(&[Abort, Step, Release(2), Select("dev1", false)]);
+    fleet.check_recovery();
+}
