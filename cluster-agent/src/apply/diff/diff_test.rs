@@ -312,7 +312,7 @@ fn rollback_health(before: Option<&Value>, current: Value) -> Health {
     let saved = SavedObject { fields: before.cloned().map(PackedJson::new), ..missing };
     let mut case = Case::new(&[], &[]);
     case.assignment.spec.intent = Intent::Rollback;
-    case.state.save_snapshot(None, "before".to_owned(), &[saved], false);
+    case.state.save_snapshot(None, "before", &[saved], false);
     if before.is_none() {
         case.state.mark_retained(&object);
     }

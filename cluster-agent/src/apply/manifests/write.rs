@@ -142,7 +142,7 @@ impl Applier {
                 live.as_ref().is_some_and(|live| FieldSet::applied_by(&ctx.manager, &live.value.unpack()).is_some())
             };
             let has_applied_before = !state.inventory.is_empty() || live_objects.0.iter().any(is_owned);
-            state.save_snapshot(ctx.assignment.snapshot_id(), live_hash, &current, has_applied_before);
+            state.save_snapshot(ctx.assignment.snapshot_id(), &live_hash, &current, has_applied_before);
         } else if !state.has_started(&ctx.desired.hash, &ctx.assignment.spec.rollout) {
             state.forget_rejected_config_maps();
         }

@@ -52,7 +52,7 @@ fn rule_13_snapshot_keeps_first_values_and_adds_new_fields() {
     let b = owned_config_map("b", "u2", json!({"x": "ours"}));
     let c = owned_config_map("c", "u3", json!({"x": "1"}));
     let current = [saved("a", Some(&a), &["x", "y", "z"]), saved("b", Some(&b), &["x"]), saved("c", Some(&c), &["x"])];
-    state.save_snapshot(Some("before"), id(&current), &current, true);
+    state.save_snapshot(Some("before"), &id(&current), &current, true);
     let snapshot = state.snapshot("before").unwrap();
     let fields: Vec<Option<Value>> =
         snapshot.objects.iter().map(|saved| saved.fields.as_ref().map(PackedJson::unpack)).collect();
@@ -66,12 +66,12 @@ fn rule_13_lost_snapshot_is_not_rebuilt_from_live_state() {
     let a = owned_config_map("a", "u1", json!({"x": "1"}));
     let current = [saved("a", Some(&a), &["x"])];
     let mut state = ManifestState::default();
-    state.save_snapshot(Some("lost"), id(&current), &current, true);
+    state.save_snapshot(Some("lost"), &id(&current), &current, true);
     assert_eq!(state.snapshot, None);
     // A state that the hub observed is valid, regardless of who wrote it.
     for previous in [Some(id(&current)), None] {
         let mut state = ManifestState::default();
-        state.save_snapshot(previous.as_deref(), id(&current), &current, true);
+        state.save_snapshot(previous.as_deref(), &id(&current), &current, true);
         assert_eq!(state.snapshot(&id(&current)).unwrap().objects, current);
     }
 }
@@ -82,7 +82,7 @@ fn rule_13_snapshot_captures_state_at_first_apply() {
     let current = [saved("a", Some(&a), &["x"])];
     // Either an earlier assignment was rejected before anything was applied, or this run follows a successful one.
     for (mut state, has_applied) in [(ManifestState::default(), false), (with_snapshot(Vec::new()), true)] {
-        state.save_snapshot(Some("observed for another revision"), id(&current), &current, has_applied);
+        state.save_snapshot(Some("observed for another revision"), &id(&current), &current, has_applied);
         assert_eq!(state.snapshot("observed for another revision").unwrap().objects, current);
     }
 }
@@ -160,7 +160,7 @@ fn state_round_trips_through_json() {
 #[test]
 fn rule_20_state_of_earlier_rollout_with_same_name_is_discarded() {
     let mut stale = ManifestState::default();
-    stale.save_snapshot(None, id(&[]), &[], false);
+    stale.save_snapshot(None, &id(&[]), &[], false);
     stale.start_change("desired", &run(1), &[]);
     stale.reset_if_other_rollout("uid-1");
     let after = |uid: &str| {

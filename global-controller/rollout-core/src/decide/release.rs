@@ -50,11 +50,8 @@ pub(super) enum Snapshot {
 /// Advances the removal of a member: writes the withdrawal, then forgets the member once it acknowledges. A member
 /// without an agent is forgotten immediately.
 pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &MemberName, snapshot: Snapshot) {
-    if !draft.inputs.has_agent(name) {
-        forget_member(draft, name);
-        return;
-    }
-    match draft.inputs.assignments.get(name) {
+    let assignment = if draft.inputs.has_agent(name) { draft.inputs.assignments.get(name) } else { None };
+    match assignment {
         Some(assignment) if assignment.intent == Intent::Withdraw => {
             let Some((_, report)) = draft.inputs.report(name) else { return };
             if report.outcome != ReportOutcome::Withdrawn || !draft.reserve_departure(name) {

@@ -86,7 +86,7 @@ mod tests {
                 DesiredHook { target: DesiredObject::from_manifest(&manifest), settings: manifest.hook().unwrap() };
             let mut spec = manifest_assignment().spec;
             let mut state = ManifestState::default();
-            state.save_snapshot(None, "before".to_owned(), &[], false);
+            state.save_snapshot(None, "before", &[], false);
             state.start_change("desired", &spec.rollout, &[]);
             save_hook(&mut state, &hook, &LiveObjects::default());
 

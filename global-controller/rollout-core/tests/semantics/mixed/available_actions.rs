@@ -27,7 +27,7 @@ const RUN_ACTIONS: [ActionKind; 6] = [Approve, Abort, Rollback, Expedite, Retry,
 fn rule_44_exactly_the_listed_actions_apply_in_a_pipeline() {
     use Event::{Finish, LoseStore, Pipeline, Release, SetPlan, Wait};
     let setup = [SetPlan(Plan::ApprovedStages), Pipeline(true), Release(2), Finish];
-    let releases = [Release(3), Wait(70), Release(4), Event::Abort, Wait(70), LoseStore, Wait(70)];
+    let releases = [Release(3), Wait(70), Release(4), LoseStore, Wait(5), Event::Abort, Wait(70)];
     let listed = check_scenario(PayloadKind::Images, &[&setup[..], &releases[..]].concat());
     assert_eq!(listed, BTreeSet::from(RUN_ACTIONS));
 }
