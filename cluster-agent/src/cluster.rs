@@ -24,6 +24,7 @@ pub(crate) mod scale;
 pub mod secrets;
 pub mod watch_scopes;
 pub mod workload;
+mod write_mode;
 
 use std::path::Path;
 use std::time::Duration;

@@ -10,25 +10,11 @@ use kube::{Api, Client};
 use serde_json::{Value, json};
 
 use super::discovery::Kind;
+pub use super::write_mode::WriteMode;
 use crate::cluster::{self, Error, call};
 
 /// The maximum length of an object reference. A group and a name have up to 253 bytes each, a version and a kind 63.
 const MAX_REFERENCE_BYTES: usize = 1_024;
-
-/// Whether the API server stores the result of a write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WriteMode {
-    /// The result is stored.
-    Persist,
-    /// The request passes through validation and admission, but nothing is stored.
-    DryRun,
-}
-
-impl WriteMode {
-    pub(super) fn is_dry_run(self) -> bool {
-        self == Self::DryRun
-    }
-}
 
 /// Options for a server-side apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

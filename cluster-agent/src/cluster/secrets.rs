@@ -8,7 +8,7 @@ use kube::api::{DynamicObject, PostParams};
 use kube::{Api, Client};
 use serde_json::{Value, json};
 
-use crate::cluster::objects::WriteMode;
+use crate::cluster::write_mode::WriteMode;
 use crate::cluster::{self, Error};
 
 /// The result of a request to create a Secret.

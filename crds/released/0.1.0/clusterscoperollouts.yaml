@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+d5223f77
+    rollout.example.com/release: 0.1.0+f1b2b390
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -1153,7 +1153,7 @@ spec:
                     default: Automatic
                     description: |-
                       Whether rollbacks are automatic. A cluster fails if it misses its progress deadline, or if it is unhealthy for
-                      60 seconds after having been healthy. Automatic: a failed cluster is rolled back to its previous state, and
+                      its grace period after having been healthy. Automatic: a failed cluster is rolled back to its previous state, and
                       every updated cluster is rolled back when maxFailures is exceeded. Manual: nothing is rolled back, and the run
                       stays on hold until the clusters are healthy or the payload changes. Defaults to Automatic.
                     enum:
@@ -1364,7 +1364,7 @@ spec:
                     description: |-
                       The groups of clusters to update, in order, such as staging and then production. A cluster belongs to the first
                       stage that matches it. Selected clusters that match no stage form an implicit last stage named unmatched. A
-                      failure in any stage rolls back all stages. Mutually exclusive with canary. 1 to 16 stages, at most 32 KiB as
+                      run that fails is rolled back in all stages. Mutually exclusive with canary. 1 to 16 stages, at most 32 KiB as
                       JSON.
                     items:
                       description: A group of clusters that is updated after the previous stage has succeeded.
@@ -2564,6 +2564,17 @@ spec:
                 - Required
                 nullable: true
                 type: string
+              availableActions:
+                description: |-
+                  The actions that a RolloutAction can apply to the latest run now, even if the run has ended: Approve, Abort,
+                  Rollback, Expedite, Retry, Resume or AcceptHub. Retry refers to the revision of the spec, unless that revision is
+                  queued. Approve and Resume are listed only while the rollout waits for them. RBAC is not considered.
+                items:
+                  maxLength: 64
+                  type: string
+                maxItems: 16
+                type: array
+                x-kubernetes-list-type: atomic
               checkpoint:
                 description: What the controller needs to recover the outcomes of runs after a store loss. The format is internal.
                 maxLength: 65536
@@ -2867,6 +2878,16 @@ spec:
                 items:
                   description: A revision and its description.
                   properties:
+                    availableActions:
+                      description: |-
+                        The actions that a RolloutAction can apply to the revision now, with or without a run in progress: Rollback,
+                        Expedite or Retry.
+                      items:
+                        maxLength: 64
+                        type: string
+                      maxItems: 16
+                      type: array
+                      x-kubernetes-list-type: atomic
                     commit:
                       description: The commit, from the rollout's org.opencontainers.image.revision annotation.
                       maxLength: 64
@@ -2934,6 +2955,16 @@ spec:
                       - Required
                       nullable: true
                       type: string
+                    availableActions:
+                      description: |-
+                        The actions that a RolloutAction can apply to the run now: Approve, Abort, Rollback, Expedite, Retry or Resume.
+                        Approve and Resume are listed only while the rollout waits for them.
+                      items:
+                        maxLength: 64
+                        type: string
+                      maxItems: 16
+                      type: array
+                      x-kubernetes-list-type: atomic
                     passedStages:
                       description: The stages that the run has passed, without those that it skipped. At most 17.
                       items:

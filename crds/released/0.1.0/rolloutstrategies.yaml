@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+ed18034d
+    rollout.example.com/release: 0.1.0+ce204090
   name: rolloutstrategies.rollout.example.com
 spec:
   group: rollout.example.com
@@ -214,7 +214,7 @@ spec:
                 description: |-
                   The groups of clusters to update, in order, such as staging and then production. A cluster belongs to the first
                   stage that matches it. Selected clusters that match no stage form an implicit last stage named unmatched. A
-                  failure in any stage rolls back all stages. Mutually exclusive with canary. 1 to 16 stages, at most 32 KiB as
+                  run that fails is rolled back in all stages. Mutually exclusive with canary. 1 to 16 stages, at most 32 KiB as
                   JSON.
                 items:
                   description: A group of clusters that is updated after the previous stage has succeeded.

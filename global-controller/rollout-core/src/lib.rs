@@ -91,6 +91,7 @@ pub use model::content_progress::{ContentId, ContentProgress};
 pub use model::decision::{Command, Decision, Event, EventKind, MIN_BATCH_SIZE};
 pub use model::dependencies::{Dependencies, DependencyInfo, Prerequisites};
 pub use model::failure_rules::FailureRules;
+pub use model::former_member::FormerMember;
 pub use model::history::{History, MAX_PAST_RUNS, RunHistoryEntry};
 pub use model::hub::{HubInfo, HubMember, HubRestore, MemberInfo, Reachability, SeenSpec, SpecHash};
 pub use model::inputs::{DesiredState, Inputs, Recovery};
@@ -98,7 +99,6 @@ pub use model::manifests;
 pub use model::member::{AssignmentPolicy, MemberPhase, MemberRecord, Outage};
 pub use model::pipeline::{Pipeline, Stage, Step, Weight, WeightError};
 pub use model::policy::{ClosedPeriod, Policies, Policy};
-pub use model::presence::{FormerMember, Unlocated};
 pub use model::problem::{Problem, ProblemScope};
 pub use model::required_analysis::{RequiredAnalysis, Verification, VerificationPhase};
 pub use model::retained::{PayloadKind, RetainedState, RetainedStates};
@@ -114,6 +114,7 @@ pub use model::target::{Target, TargetError};
 pub use model::templates::{
     AnalysisTemplate, AnalysisTemplates, Resolution, TemplateProblem, TemplateReferences, TemplateVersion,
 };
+pub use model::unlocated::Unlocated;
 pub use persistent_map::{Map, MapEntry};
 pub use planning::claims::{Contender, live_targets, reserved_by_older};
 pub use planning::dependencies::DependencyWait;

@@ -96,8 +96,8 @@ fn forget_member(draft: &mut Draft<'_>, name: &MemberName) {
 
 /// Remembers the revisions of a member that is forgotten, so that no rollback claims to have removed them.
 fn record_departure(draft: &mut Draft<'_>, name: &MemberName) {
-    let Some(mut former) = FormerMember::of(name, &draft.state, draft.inputs) else { return };
-    former.content = ClusterContent::unconfirmed(former.revisions_at_risk(&draft.state));
+    let Some(mut former) = draft.state.to_former_member(name, draft.inputs) else { return };
+    former.content = ClusterContent::unconfirmed(former.revisions_at_risk(&draft.state.header.revisions));
     if former.content == ClusterContent::Untouched || draft.state.header.deleting {
         return;
     }
@@ -121,10 +121,9 @@ pub(super) fn prune_former_members(draft: &mut Draft<'_>) {
     if (draft.is_incremental && !draft.needs_replan) || inputs.hub.restored.is_some() {
         return;
     }
-    let (mut expired, mut kept): (Vec<_>, Vec<_>) = state
-        .former_members
-        .values()
-        .partition(|former| state.header.finalizer_released || former.revisions_at_risk(state).next().is_none());
+    let (mut expired, mut kept): (Vec<_>, Vec<_>) = state.former_members.values().partition(|former| {
+        state.header.finalizer_released || former.revisions_at_risk(&state.header.revisions).next().is_none()
+    });
     if kept.len() > MAX_UNREGISTERED {
         let registered = state.registered_former_members(inputs);
         kept.retain(|former| !registered.contains(&former.key()));

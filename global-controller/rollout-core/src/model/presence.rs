@@ -2,10 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crds::Revision;
-use serde::{Deserialize, Serialize};
-
-use crate::{ClusterContent, Inputs, MemberName, MemberRecord, RolloutState, Standing, Timestamp};
+use super::former_member::{format_key, key_prefix};
+use crate::{ClusterContent, FormerMember, Inputs, MemberName, MemberRecord, RolloutState, Run, Timestamp};
 
 /// The record that a rollout has of a cluster.
 #[derive(Clone, Copy, Debug)]
@@ -18,28 +16,40 @@ pub(crate) enum Presence<'a> {
     Unknown,
 }
 
-/// A cluster whose member was deselected, deleted or rebound while it had a revision that can be rejected (rules 36 and 53).
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct FormerMember {
-    /// The name of its `MemberCluster` when it left.
-    pub name: MemberName,
-    /// The UID of its `kube-system` namespace, or empty if that is unknown.
-    pub cluster_id: String,
-    /// What it was left with, which counts as unconfirmed because anyone may have changed it since.
-    pub content: ClusterContent,
-    /// The time of its last update.
-    pub assigned_at: Timestamp,
-}
+impl RolloutState {
+    /// Returns the record of the cluster that a member is bound to.
+    pub(crate) fn presence_of(&self, name: &MemberName, inputs: &Inputs) -> Presence<'_> {
+        match self.members.get(name) {
+            Some(record) => Presence::Managed(record),
+            None => self.find_former_member(name, inputs).map_or(Presence::Unknown, Presence::Left),
+        }
+    }
 
-impl FormerMember {
+    /// Returns whether a member has a later revision than that of a run, and may keep it.
+    pub(crate) fn is_ahead(&self, run: &Run, name: &MemberName, inputs: &Inputs) -> bool {
+        // A candidate that has yet to update a member has no later run ahead of it.
+        let is_unlisted = run.is_candidate() && self.header.revisions.position_of(&run.revision).is_none();
+        if run.number == self.header.runs_started || is_unlisted {
+            return false;
+        }
+        let revision = match self.presence_of(name, inputs) {
+            Presence::Managed(record) if record.run.started_after(run.number) => record.content.revision(),
+            Presence::Left(former) => former.content.revision(),
+            Presence::Managed(_) | Presence::Unknown => None,
+        };
+        revision.is_some_and(|revision| {
+            self.header.revisions.position_of(revision) > self.header.revisions.position_of(&run.revision)
+                && !self.standing(revision).is_rejected()
+        })
+    }
+
     /// Describes a member as if it left now. Returns `None` if it would take no revision with it.
-    pub(crate) fn of(name: &MemberName, state: &RolloutState, inputs: &Inputs) -> Option<Self> {
+    pub(crate) fn to_former_member(&self, name: &MemberName, inputs: &Inputs) -> Option<FormerMember> {
         let binding = inputs.assignments.get(name).map(|spec| &*spec.binding).or(inputs.binding(name))?;
-        let record = state.members.get(name)?;
+        let record = self.members.get(name)?;
         // If the catch-up from v2 to the accepted v3 has failed, the cluster is on its way back to v2.
         let is_returning = record.phase.has_pending_rollback()
-            && !record.content.revisions().any(|revision| state.standing(revision).is_untrusted());
+            && !record.content.revisions().any(|revision| self.standing(revision).is_untrusted());
         let content = if is_returning {
             ClusterContent::unconfirmed(&record.previous()?.revision)
         } else {
@@ -49,53 +59,12 @@ impl FormerMember {
             return None;
         }
         let cluster_id = binding.cluster_id.clone();
-        Some(Self {
+        Some(FormerMember {
             name: name.clone(),
             cluster_id,
             content,
             assigned_at: record.assigned_at.unwrap_or(Timestamp::EPOCH),
         })
-    }
-
-    /// Returns the key of the record. A name alone is not enough, because another cluster can take it.
-    pub fn key(&self) -> String {
-        format_key(&self.cluster_id, &self.name)
-    }
-
-    /// Returns whether a member is this cluster, under its old name or a new one.
-    pub(crate) fn is_member(&self, name: &MemberName, inputs: &Inputs) -> bool {
-        let Some(binding) = inputs.binding(name).filter(|one| one.cluster_id == self.cluster_id) else { return false };
-        if *name == self.name {
-            return true;
-        }
-        // A clone has the same ID. It exists beside the old member, or was bound before that one was updated.
-        let is_clone = inputs.binding(&self.name).is_some_and(|old| old.cluster_id == self.cluster_id)
-            || binding.serial <= self.assigned_at.as_millis();
-        !self.cluster_id.is_empty() && !is_clone
-    }
-
-    /// Returns the cluster's revisions that are rejected or can still be.
-    pub(crate) fn revisions_at_risk<'a>(&'a self, state: &'a RolloutState) -> impl Iterator<Item = &'a Revision> {
-        self.content.revisions().filter(|one| !matches!(state.standing(one), Standing::Submitted | Standing::Replaced))
-    }
-}
-
-fn format_key(cluster_id: &str, name: &MemberName) -> String {
-    format!("{}{name}", key_prefix(cluster_id))
-}
-
-/// An agent supplies the ID, so it must not be able to add a segment to a store key.
-fn key_prefix(cluster_id: &str) -> String {
-    format!("{}_", cluster_id.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-"))
-}
-
-impl RolloutState {
-    /// Returns the record of the cluster that a member is bound to.
-    pub(crate) fn presence_of(&self, name: &MemberName, inputs: &Inputs) -> Presence<'_> {
-        match self.members.get(name) {
-            Some(record) => Presence::Managed(record),
-            None => self.find_former_member(name, inputs).map_or(Presence::Unknown, Presence::Left),
-        }
     }
 
     /// Returns the record with which a member's cluster has left, under this name or another.
@@ -129,52 +98,5 @@ impl RolloutState {
         let prefix = key_prefix(cluster_id);
         let entries = self.former_members.iter_from(&prefix);
         entries.take_while(move |(key, _)| key.starts_with(&prefix)).take(MAX_CLONES).map(|(_, former)| former)
-    }
-}
-
-/// What the members that have not uploaded their assignments since a store loss may run (rule 42).
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Unlocated {
-    /// The revisions that were in the fleet at the time of the loss.
-    pub revisions: Vec<Revision>,
-    /// The members that were deselected before they uploaded. A full list stands for all members.
-    pub deselected: BTreeSet<MemberName>,
-}
-
-impl Unlocated {
-    /// The checkpoint carries these names, in up to 4 KiB.
-    const MAX_DESELECTED: usize = 64;
-
-    /// Returns whether a member that is not selected may have been at the time of the loss.
-    pub(crate) fn was_selected(&self, name: &MemberName) -> bool {
-        self.deselected.len() >= Self::MAX_DESELECTED || self.deselected.contains(name)
-    }
-
-    /// Returns the revisions that a member may have although no record shows it.
-    pub(crate) fn revisions_of(&self, name: &MemberName, inputs: &Inputs) -> &[Revision] {
-        if !inputs.has_uploaded(name) && (inputs.is_selected(name) || self.was_selected(name)) {
-            &self.revisions
-        } else {
-            &[]
-        }
-    }
-
-    /// Remembers members that were deselected before they uploaded.
-    pub(crate) fn add_deselected<'a>(&mut self, names: impl IntoIterator<Item = &'a MemberName>) {
-        for name in names {
-            if self.deselected.len() < Self::MAX_DESELECTED {
-                self.deselected.insert(name.clone());
-            }
-        }
-    }
-
-    /// Forgets the members that have uploaded, and the revisions once all have.
-    pub(crate) fn forget_uploaded(&mut self, inputs: &Inputs) {
-        if self.deselected.len() < Self::MAX_DESELECTED {
-            self.deselected.retain(|name| !inputs.has_uploaded(name));
-        }
-        if self.revisions.is_empty() || inputs.members.keys().all(|name| self.revisions_of(name, inputs).is_empty()) {
-            *self = Self::default();
-        }
     }
 }

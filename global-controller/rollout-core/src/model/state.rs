@@ -10,7 +10,6 @@ use crds::{Reason, Revision};
 use serde::{Deserialize, Serialize};
 
 use super::alerts::Alerts;
-use super::presence::Presence;
 use crate::model::actions::ActionLog;
 use crate::{
     FormerMember, History, Inputs, Map, MemberMap, MemberName, MemberPhase, MemberRecord, Prerequisites, Quarantine,
@@ -167,24 +166,6 @@ impl RolloutState {
     /// Returns the runs that are progressing through their steps, oldest first. Only a pipeline has several (rule 79).
     pub fn active_runs(&self) -> impl DoubleEndedIterator<Item = &Run> + Clone {
         self.runs.iter().filter(|run| run.is_progressing())
-    }
-
-    /// Returns whether a member has a later revision than that of a run, and may keep it.
-    pub(crate) fn is_ahead(&self, run: &Run, name: &MemberName, inputs: &Inputs) -> bool {
-        // A candidate that has yet to update a member has no later run ahead of it.
-        let is_unlisted = run.is_candidate() && self.header.revisions.position_of(&run.revision).is_none();
-        if run.number == self.header.runs_started || is_unlisted {
-            return false;
-        }
-        let revision = match self.presence_of(name, inputs) {
-            Presence::Managed(record) if record.run.started_after(run.number) => record.content.revision(),
-            Presence::Left(former) => former.content.revision(),
-            Presence::Managed(_) | Presence::Unknown => None,
-        };
-        revision.is_some_and(|revision| {
-            self.header.revisions.position_of(revision) > self.header.revisions.position_of(&run.revision)
-                && !self.standing(revision).is_rejected()
-        })
     }
 
     /// Returns whether a member has been healthy with the revision of a run in progress that has passed its stage. A later run

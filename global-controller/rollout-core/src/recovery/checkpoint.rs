@@ -135,7 +135,7 @@ fn summarize_former_members(state: &RolloutState, inputs: &Inputs) -> (Vec<Forme
         !state.header.deleting
             && (has_returned || record.phase == MemberPhase::Withdrawing || !inputs.is_selected(name))
     });
-    let leaving: Vec<FormerMember> = at_risk.filter_map(|(name, _)| FormerMember::of(name, state, inputs)).collect();
+    let leaving: Vec<FormerMember> = at_risk.filter_map(|(name, _)| state.to_former_member(name, inputs)).collect();
     let mut all: Vec<&FormerMember> = leaving.iter().chain(state.former_members.values()).collect();
     if all.len() <= MAX_FORMER_MEMBERS {
         return (all.into_iter().cloned().collect(), 0);
