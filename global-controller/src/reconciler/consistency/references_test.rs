@@ -33,7 +33,7 @@ fn consistent_store() -> Vec<(&'static str, Value)> {
             "rollouts/u/history",
             json!([{"number": 1, "revision": "2821cde69523ab29d4b59de088be65f8", "generation": 1, "startedAt": 1}]),
         ),
-        ("rollouts/u/members/m", json!({"run": 1, "phase": {"name": "applying", "since": 1}, "updated": "Maybe"})),
+        ("rollouts/u/members/m", json!({"run": 1, "phase": {"name": "applying", "since": 1}, "content": "untouched"})),
         ("rollouts/u/payloads/2821cde69523ab29d4b59de088be65f8", payload),
         ("rollouts/u/plan", json!({"members": ["m"], "waveEnd": 1})),
         ("samples/u/success-rate/m", sample),
@@ -110,7 +110,7 @@ fn assignment_and_member_record_require_each_other() {
     assert_eq!(
         violations_without("assignments/m/r"),
         [
-            "rollouts/u/members/m: the cluster is in phase Applying { since: 1 } but has no assignment",
+            "rollouts/u/members/m: the cluster is in phase Applying { since: Timestamp(1) } but has no assignment",
             "reports/m/r: orphaned: no matching assignment",
         ]
     );
