@@ -153,7 +153,7 @@ impl Playground {
         }
         playground.fleet.write_state().await?;
         let Fleet { dir, kubectl, binaries, hub, .. } = &*playground.fleet;
-        dir.write_kubectl(kubectl, &binaries.plugin, hub.kubeconfig())?;
+        dir.write_kubectl(kubectl, assets.path(Tool::Helm), &binaries.plugin, hub.kubeconfig())?;
         playground.tasks.push(tokio::spawn(supervise::run(Arc::downgrade(&playground.fleet))));
         playground.tasks.push(socket::serve(&playground.fleet)?);
         Ok(playground)

@@ -84,13 +84,14 @@ impl PlaygroundDir {
     }
 
     /// Writes a `kubectl` wrapper script with admin access to the hub and the plugin on its `PATH`.
-    pub(super) fn write_kubectl(&self, kubectl: &Path, plugin: &Path, kubeconfig: &Path) -> Result<()> {
-        // The plugin itself invokes kubectl.
+    pub(super) fn write_kubectl(&self, kubectl: &Path, helm: &Path, plugin: &Path, kubeconfig: &Path) -> Result<()> {
+        // The plugin itself invokes kubectl and Helm.
+        let helm_dir = helm.parent().unwrap_or(helm).display();
         let (plugin_dir, kubectl_dir) = (plugin.parent().unwrap_or(plugin), kubectl.parent().unwrap_or(kubectl));
         let (plugin_dir, kubectl_dir) = (plugin_dir.display(), kubectl_dir.display());
         let (kubectl, kubeconfig) = (kubectl.display(), kubeconfig.display());
         let text = format!(
-            "#!/bin/sh\nexport KUBECONFIG='{kubeconfig}' PATH='{plugin_dir}:{kubectl_dir}':\"$PATH\"\nexec '{kubectl}' \"$@\"\n"
+            "#!/bin/sh\nexport KUBECONFIG='{kubeconfig}' PATH='{plugin_dir}:{kubectl_dir}:{helm_dir}':\"$PATH\"\nexec '{kubectl}' \"$@\"\n"
         );
         disk::write_script(&self.path.join("kubectl"), &text)
     }

@@ -19,7 +19,14 @@ pub fn runs_with_action(status: &ClusterScopeRolloutStatus, action: ActionKind) 
 pub fn shared_hold(status: &ClusterScopeRolloutStatus) -> Option<&Reason> {
     let waits = status.waiting_on.iter().chain(status.runs.iter().map(|run| &run.waiting_on));
     let mut reasons = waits.map(|waiting| &waiting.reason);
-    reasons.find(|reason| matches!(reason, Reason::StoreRebuilt | Reason::EarlierRevisionRejected))
+    if let Some(reason) =
+        reasons.find(|reason| matches!(reason, Reason::StoreRebuilt | Reason::EarlierRevisionRejected))
+    {
+        return Some(reason);
+    }
+    // While the rejected revision is rolling back, the held runs name that rollback instead.
+    let resumable = runs_with_action(status, ActionKind::Resume).into_iter();
+    resumable.map(|run| &run.waiting_on.reason).find(|reason| **reason == Reason::Rollback)
 }
 
 /// Returns whether nothing has failed in the latest run, and a retry would only adopt an edited strategy or template.

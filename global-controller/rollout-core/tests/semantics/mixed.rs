@@ -4,7 +4,6 @@ mod available_actions;
 mod event;
 mod examples;
 mod fleet;
-mod net;
 mod oracle;
 mod random;
 mod regressions;

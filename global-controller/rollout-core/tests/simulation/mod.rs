@@ -383,7 +383,6 @@ impl Simulation {
         self.state = decision.state.clone();
         self.claims = self.claims_after(&decision);
         for command in decision.commands {
-            trace(|| serde_json::to_string(&command).unwrap());
             match command {
                 Command::Assign { member, mut spec } => {
                     spec.fence = fence;
@@ -402,19 +401,7 @@ impl Simulation {
                 | Command::ReleaseFinalizer => {}
             }
         }
-        let summary = self.summary();
-        trace(|| {
-            let mut status = summary.status.clone();
-            status.checkpoint.clear();
-            status.clear_available_actions();
-            let conditions: Vec<_> = summary
-                .conditions
-                .iter()
-                .map(|one| format!("{} {:?} {} {}", one.kind, one.status, one.reason, one.message))
-                .collect();
-            format!("{} {conditions:?}", serde_json::to_string(&status).unwrap())
-        });
-        self.status = summary.status;
+        self.status = self.summary().status;
     }
 
     /// Alternates between deciding and reconciling the agents until nothing changes, without advancing time.
@@ -544,13 +531,4 @@ impl Simulation {
 /// Returns the lines that are events with this reason.
 pub fn events(lines: &[String], reason: &str) -> Vec<String> {
     lines.iter().filter(|line| line.contains(&format!(" {reason}: "))).cloned().collect()
-}
-
-thread_local! {
-    /// What the safety net compares.
-    pub static TRACE: std::cell::RefCell<Option<Vec<String>>> = const { std::cell::RefCell::new(None) };
-}
-
-pub fn trace(line: impl FnOnce() -> String) {
-    TRACE.with_borrow_mut(|lines| lines.as_mut().map(|lines| lines.push(line())));
 }

@@ -69,7 +69,6 @@ impl Fleet {
             if self.is_verbose {
                 println!("== {event:?} at {} {}", self.versions(), self.sim.reason());
             }
-            crate::simulation::trace(|| format!("== {event:?} at {}", self.versions()));
             self.apply(*event);
             self.decide();
         }
