@@ -115,7 +115,7 @@ fn check_action(sim: &Simulation, spec: &RolloutActionSpec, listed: &[ActionKind
     let needs_approval = sim.status.runs.iter().any(|run| run.run == spec.run && run.approval.is_some());
     match spec.action {
         Approve if needs_approval || sim.state.header.rebuilt_at.is_some() => {
-            assert_ne!(outcome, ActionOutcome::Applied, "unlisted: {spec:?}")
+            assert_ne!(outcome, ActionOutcome::Applied, "unlisted: {spec:?}");
         }
         Rollback if sim.status.quarantined_revisions.contains(&spec.revision) => {}
         _ => assert_eq!(outcome, ActionOutcome::Rejected, "unlisted: {spec:?}: {handled:?}"),
