@@ -605,7 +605,8 @@ impl Scenario {
         for (member, original) in self.original.iter().filter(|(member, _)| !self.exempt.contains(*member)) {
             let Some(assignment) = self.sim.assignments.get(member.as_str()) else { continue };
             let spec = &assignment.spec;
-            let catching_up = self.sim.state.members[member.as_str()].revision == self.sim.status.accepted_revision;
+            let catching_up = self.sim.state.members[member.as_str()].content.revision()
+                == self.sim.status.accepted_revision.as_ref();
             assert!(
                 !rolled_back || catching_up || spec.intent == Intent::Rollback,
                 "{member} was updated but not rolled back"
