@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::desired::DesiredObject;
 use super::errors::Error;
-use super::policy::{Denied, Policy};
+use super::policy::{Denial, Policy};
 use super::{Applier, SyncContext};
 use crate::cluster::assignment::Assignment;
 use crate::cluster::discovery::Kind;
@@ -127,8 +127,8 @@ impl Applier {
     }
 }
 
-impl From<Denied> for Error {
-    fn from(denied: Denied) -> Self {
+impl From<Denial> for Error {
+    fn from(denied: Denial) -> Self {
         Self::NotAllowed(denied.to_string())
     }
 }

@@ -34,7 +34,7 @@ pub enum Chart {
 /// A refusal by the [`Policy`]. Holds the message for the user.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct Denied(String);
+pub struct Denial(String);
 
 /// Limits what rollouts may change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -59,7 +59,7 @@ pub struct Policy {
 
 impl Policy {
     /// Checks that rollouts may read this workload and change its images.
-    pub fn check_images(&self, target: &AssignedWorkload) -> Result<(), Denied> {
+    pub fn check_images(&self, target: &AssignedWorkload) -> Result<(), Denial> {
         let AssignedWorkload { kind, namespace, name, images: _ } = target;
         let object = ObjectRef {
             api_version: "apps/v1".to_owned(),
@@ -71,7 +71,7 @@ impl Policy {
     }
 
     /// Checks that rollouts may read this `apps/v1` workload or `CronJob` and change its images.
-    pub fn check_images_of(&self, object: &ObjectRef) -> Result<(), Denied> {
+    pub fn check_images_of(&self, object: &ObjectRef) -> Result<(), Denial> {
         let namespace = &object.namespace;
         self.check_reference(object, namespace)?;
         let is_protected = ["", &self.agent_namespace].contains(&namespace.as_str())
@@ -82,11 +82,11 @@ impl Policy {
         let listed = self.image_namespaces.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
         let allowed = if listed.is_empty() { listed } else { format!(" (allowed: {listed})") };
         let value = self.chart_value("workloads.namespaces", "workloadNamespaces");
-        Err(Denied(format!("image changes in namespace '{namespace}' are not allowed{allowed}; add it to {value}")))
+        Err(Denial(format!("image changes in namespace '{namespace}' are not allowed{allowed}; add it to {value}")))
     }
 
     /// Checks the part of the policy that does not depend on API discovery: the object's namespace, group and name.
-    pub fn check_object(&self, object: &ObjectRef) -> Result<(), Denied> {
+    pub fn check_object(&self, object: &ObjectRef) -> Result<(), Denial> {
         let namespace = object.scope_namespace();
         let is_own_crd = (object.group(), object.kind.as_str()) == ("apiextensions.k8s.io", "CustomResourceDefinition")
             && object.name.split_once('.').is_some_and(|(_, group)| group == crds::GROUP);
@@ -95,12 +95,12 @@ impl Policy {
             || is_own_crd
             || (object.is_namespace() && namespace == SYSTEM_NAMESPACE)
         {
-            return Err(Denied(format!(
+            return Err(Denial(format!(
                 "{object}: rollouts may not change the agent's own objects or system namespaces"
             )));
         }
         if (object.group(), object.kind.as_str()) == ("batch", "Job") && object.name.starts_with(JOB_NAME_PREFIX) {
-            return Err(Denied(format!(
+            return Err(Denial(format!(
                 "{object}: the prefix {JOB_NAME_PREFIX} is reserved for analysis Jobs; rename the Job"
             )));
         }
@@ -108,33 +108,33 @@ impl Policy {
     }
 
     /// Checks that an analysis may run this Job, which requires that rollouts can already run code in its namespace.
-    pub fn check_job(&self, job: &ObjectRef) -> Result<(), Denied> {
+    pub fn check_job(&self, job: &ObjectRef) -> Result<(), Denial> {
         if !self.jobs.enabled {
-            return Err(Denied(format!("analysis Jobs are disabled; set {} to true", self.jobs_value("enabled"))));
+            return Err(Denial(format!("analysis Jobs are disabled; set {} to true", self.jobs_value("enabled"))));
         }
         self.check_analysis_namespace(job)
     }
 
     /// Checks that a web check may call this Service. Code that a rollout runs in the namespace could call it too.
-    pub fn check_web(&self, namespace: &str, service: &str) -> Result<(), Denied> {
+    pub fn check_web(&self, namespace: &str, service: &str) -> Result<(), Denial> {
         if !self.allows_web_checks {
             let value = self.chart_value("analysis.web.enabled", "analysis.web.enabled");
-            return Err(Denied(format!("web checks of Services are disabled; set {value} to true")));
+            return Err(Denial(format!("web checks of Services are disabled; set {value} to true")));
         }
         let [api_version, kind, namespace, name] = ["v1", "Service", namespace, service].map(str::to_owned);
         self.check_analysis_namespace(&ObjectRef { api_version, kind, namespace, name })
     }
 
-    fn check_analysis_namespace(&self, object: &ObjectRef) -> Result<(), Denied> {
+    fn check_analysis_namespace(&self, object: &ObjectRef) -> Result<(), Denial> {
         let namespace = &object.namespace;
         if namespace.is_empty() || *namespace == self.agent_namespace {
-            return Err(Denied(format!("an analysis cannot run in namespace '{namespace}'; use another namespace")));
+            return Err(Denial(format!("an analysis cannot run in namespace '{namespace}'; use another namespace")));
         }
         if self.manifests.allows_pods(namespace) {
             return self.check_reference(object, namespace);
         }
         self.check_images_of(object).map_err(|reason| {
-            Denied(format!("an analysis needs a namespace in which rollouts can run an image: {reason}"))
+            Denial(format!("an analysis needs a namespace in which rollouts can run an image: {reason}"))
         })
     }
 
@@ -143,7 +143,7 @@ impl Policy {
     /// # Errors
     ///
     /// Returns the fields that are not allowed, and the chart values that would allow them.
-    pub fn restrict_job_pod(&self, namespace: &str, template: &mut Value) -> Result<(), Denied> {
+    pub fn restrict_job_pod(&self, namespace: &str, template: &mut Value) -> Result<(), Denial> {
         if self.manifests.allows_pods(namespace) || self.jobs.has(JobGrant::Unrestricted, namespace) {
             return Ok(());
         }
@@ -152,7 +152,7 @@ impl Policy {
         };
         let missing: Vec<String> = self.jobs.find_missing(namespace, template).into_iter().map(describe).collect();
         if !missing.is_empty() {
-            return Err(Denied(missing.join("; ")));
+            return Err(Denial(missing.join("; ")));
         }
         // The default account can have permissions that no workload in the namespace has.
         if !self.jobs.has(JobGrant::ServiceAccount, &format!("{namespace}/{}", service_account(template))) {
@@ -162,7 +162,7 @@ impl Policy {
     }
 
     /// Checks that rollouts may read and change this object. `resource` is the plural name of its kind.
-    pub fn check_resource(&self, object: &ObjectRef, resource: &str) -> Result<(), Denied> {
+    pub fn check_resource(&self, object: &ObjectRef, resource: &str) -> Result<(), Denial> {
         if self.manifests.allows_object(object, resource) {
             return Ok(());
         }
@@ -171,7 +171,7 @@ impl Policy {
             "" => self.manifests_value("cluster.rules"),
             namespace => self.manifests_value(&format!("namespaced for namespace '{namespace}'")),
         };
-        Err(Denied(format!(
+        Err(Denial(format!(
             "{object}: rollouts may not manage this kind here; add {resource} of {group} to {value}; {COMMAND_HINT}"
         )))
     }
@@ -190,7 +190,7 @@ impl Policy {
         live: Option<&Value>,
         next: &Value,
         role: Option<&Value>,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), Denial> {
         let object = &target.object;
         if !self.restricts_content(object) {
             return Ok(());
@@ -205,12 +205,12 @@ impl Policy {
             });
             let Some(label) = label else { return Ok(()) };
             let value = self.manifests_value("podSecurityLabels");
-            return Err(Denied(format!(
+            return Err(Denial(format!(
                 "{object}: rollouts may not set or remove the Pod Security label {label}; enable {value} to allow it; {COMMAND_HINT}"
             )));
         }
         let Err(escalation) = rbac::check_grant(object, next, role, &self.manifests) else { return Ok(()) };
-        Err(Denied(format!(
+        Err(Denial(format!(
             "{object}: {escalation}; enable {} to allow it; {COMMAND_HINT}",
             self.escalation_value(object)
         )))
@@ -218,12 +218,12 @@ impl Policy {
 
     /// Checks that [`Self::check_change`] would let a rollback restore `live`, the current content of an object. `role`
     /// is as for that function.
-    pub fn check_restore(&self, object: &ObjectRef, live: &Value, role: Option<&Value>) -> Result<(), Denied> {
+    pub fn check_restore(&self, object: &ObjectRef, live: &Value, role: Option<&Value>) -> Result<(), Denial> {
         if object.group() != rbac::GROUP || self.manifests.allows_escalation(object) {
             return Ok(());
         }
         let Err(escalation) = rbac::check_grant(object, live, role, &self.manifests) else { return Ok(()) };
-        Err(Denied(format!(
+        Err(Denial(format!(
             "{object}: a rollback could not restore the existing object, because {escalation}; change the object by hand first, or enable {}",
             self.escalation_value(object)
         )))
@@ -252,18 +252,18 @@ impl Policy {
     }
 
     /// Checks that the reference is valid and that `namespace` does not belong to the hub.
-    fn check_reference(&self, object: &ObjectRef, namespace: &str) -> Result<(), Denied> {
-        validate_reference(object).map_err(Denied)?;
+    fn check_reference(&self, object: &ObjectRef, namespace: &str) -> Result<(), Denial> {
+        validate_reference(object).map_err(Denial)?;
         self.check_hub_namespace(object, namespace)
     }
 
     /// Rejects the hub's namespaces, which hold the CA keys and the members' credentials. No value opens them.
-    fn check_hub_namespace(&self, object: &ObjectRef, namespace: &str) -> Result<(), Denied> {
+    fn check_hub_namespace(&self, object: &ObjectRef, namespace: &str) -> Result<(), Denial> {
         let is_hub_namespace = FIXED_HUB_NAMESPACES.contains(&namespace) || namespace == self.controller_namespace;
         // An in-cluster agent never shares a namespace with the controller. If the names match, this is not the hub.
         let is_agent_pod_namespace = self.chart == Chart::Member && namespace == self.agent_namespace;
         if is_hub_namespace && !is_agent_pod_namespace && !namespace.is_empty() {
-            return Err(Denied(format!(
+            return Err(Denial(format!(
                 "{object}: namespace '{namespace}' is reserved for the hub's components; use another namespace"
             )));
         }

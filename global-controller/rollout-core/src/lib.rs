@@ -114,7 +114,7 @@ pub use model::target::{Target, TargetError};
 pub use model::templates::{
     AnalysisTemplate, AnalysisTemplates, Resolution, TemplateProblem, TemplateReferences, TemplateVersion,
 };
-pub use model::unlocated::Unlocated;
+pub use model::unlocated::UnlocatedRevisions;
 pub use persistent_map::{Map, MapEntry};
 pub use planning::claims::{Contender, live_targets, reserved_by_older};
 pub use planning::dependencies::DependencyWait;

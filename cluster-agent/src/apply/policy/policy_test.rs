@@ -20,22 +20,22 @@ fn rules(group: &str, resources: &[&str]) -> Value {
     json!([{"apiGroups": [group], "resources": resources}])
 }
 
-fn check_images(policy: &Policy, namespace: &str) -> Result<(), Denied> {
+fn check_images(policy: &Policy, namespace: &str) -> Result<(), Denial> {
     let namespace = namespace.to_owned();
     let name = "web".to_owned();
     policy.check_images(&AssignedWorkload { kind: WorkloadKind::Deployment, namespace, name, images: [].into() })
 }
 
-fn check(policy: &Policy, object: &ObjectRef, resource: &str) -> Result<(), Denied> {
+fn check(policy: &Policy, object: &ObjectRef, resource: &str) -> Result<(), Denial> {
     policy.check_object(object)?;
     policy.check_resource(object, resource)
 }
 
-fn check_config_map(policy: &Policy, namespace: &str) -> Result<(), Denied> {
+fn check_config_map(policy: &Policy, namespace: &str) -> Result<(), Denial> {
     check(policy, &object_ref("v1", "ConfigMap", namespace, "a"), "configmaps")
 }
 
-fn check_create(policy: &Policy, manifest: &Value, role: Option<&Value>) -> Result<(), Denied> {
+fn check_create(policy: &Policy, manifest: &Value, role: Option<&Value>) -> Result<(), Denial> {
     policy.check_change(&DesiredObject::from_manifest(&Manifest(manifest.clone())), None, manifest, role)
 }
 

@@ -14,7 +14,7 @@ use crate::model::actions::ActionLog;
 use crate::{
     FormerMember, History, Inputs, Map, MemberMap, MemberName, MemberPhase, MemberRecord, Prerequisites, Quarantine,
     RevisionEvent, Revisions, RolloutName, Run, RunId, RunNumber, RunPhase, SeenSpec, StageName, Standing, Timestamp,
-    Unlocated,
+    UnlocatedRevisions,
 };
 
 /// The maximum number of superseded runs that are kept. Each has a copy of its payload and its pipeline.
@@ -62,7 +62,7 @@ pub struct Header {
     pub revisions: Revisions,
     /// What members may run whose records were lost with the store.
     #[serde(skip_serializing_if = "crate::gate::sample::is_default")]
-    pub unlocated: Unlocated,
+    pub unlocated: UnlocatedRevisions,
     /// The queued revision, so that it emits only one Event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub queued: Option<Revision>,

@@ -9,14 +9,14 @@ use crate::{Inputs, MemberName};
 
 /// What the members that have not uploaded their assignments since a store loss may run (rule 42).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Unlocated {
+pub struct UnlocatedRevisions {
     /// The revisions that were in the fleet at the time of the loss.
     pub revisions: Vec<Revision>,
     /// The members that were deselected before they uploaded. A full list stands for all members.
     pub deselected: BTreeSet<MemberName>,
 }
 
-impl Unlocated {
+impl UnlocatedRevisions {
     /// The checkpoint carries these names, in up to 4 KiB.
     const MAX_DESELECTED: usize = 64;
 

@@ -38,7 +38,7 @@ pub(crate) struct Checkpoint {
     /// The number of former members that did not fit.
     #[serde(skip_serializing_if = "crate::gate::sample::is_default")]
     pub omitted_members: usize,
-    /// See [`crate::Unlocated::deselected`].
+    /// See [`crate::UnlocatedRevisions::deselected`].
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub unlocated_members: BTreeSet<MemberName>,
     /// The members that have yet to pass the analysis of a policy with the accepted revision.
