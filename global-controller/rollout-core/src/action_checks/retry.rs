@@ -69,6 +69,10 @@ impl<'a> RetrySpec<'a> {
 
 /// Returns the members on which a Job of a required analysis has ended without evidence.
 pub(crate) fn inconclusive_members<'a>(state: &'a RolloutState, inputs: &'a Inputs) -> Vec<VerifiedMember<'a>> {
+    // Every status asks, and evaluating the members is far more work than this.
+    if !state.header.verifying || inputs.samples.values().all(|sample| sample.check.is_none()) {
+        return Vec::new();
+    }
     let mut members = verified_members(state, inputs);
     members.retain(|member| {
         let result = member.evaluate(state, inputs);

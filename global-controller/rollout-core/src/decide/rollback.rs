@@ -85,9 +85,9 @@ pub(super) fn end_rollbacks(draft: &mut Draft<'_>) {
 
 /// Records which unaccepted revisions no cluster has or can return to.
 fn record_removed_revisions(draft: &mut Draft<'_>) {
-    let RolloutState { header, members, former_members, .. } = &draft.state;
+    let RolloutState { header, members, .. } = &draft.state;
     let removed = header.revisions.unaccepted().filter(|revision| {
-        let left_with = former_members.values().flat_map(|former| former.content.revisions());
+        let left_with = draft.state.revisions_on_former_members();
         let restorable = members.values().filter_map(|record| record.previous()?.revision.as_ref());
         left_with.chain(restorable).all(|other| other != *revision)
     });

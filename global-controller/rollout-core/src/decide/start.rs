@@ -13,9 +13,13 @@ use crate::planning::next_run::{build_run, next_run};
 use crate::planning::promotion::MAX_ACTIVE_RUNS;
 use crate::{Cause, Effect, EventKind, Inputs, MemberPhase, RevisionEvent, Rollout, RolloutState, Run, RunId};
 
-/// Returns whether the next decision would start a run.
+/// Returns whether the next decision would start a run or change the queue.
 pub(super) fn is_start_due(state: &RolloutState, inputs: &Inputs) -> bool {
     let Ok(rollout) = may_follow_spec(state, inputs) else { return false };
+    // If a cluster leaves and its stage becomes empty, the run ahead of the queue can no longer finish.
+    if inputs.hub_fresh && state.header.queued.as_ref() != state.queued_revision(inputs) {
+        return true;
+    }
     next_run(state, rollout, inputs).is_some_and(|next| may_start(next, rollout, state, inputs).is_ok())
 }
 

@@ -25,6 +25,11 @@ impl RolloutState {
         }
     }
 
+    /// Returns the revisions that the clusters may have that have left the rollout.
+    pub(crate) fn revisions_on_former_members(&self) -> impl Iterator<Item = &crds::Revision> {
+        self.former_members.values().flat_map(|former| former.content.revisions())
+    }
+
     /// Returns whether a member has a later revision than that of a run, and may keep it.
     pub(crate) fn is_ahead(&self, run: &Run, name: &MemberName, inputs: &Inputs) -> bool {
         // A candidate that has yet to update a member has no later run ahead of it.

@@ -119,8 +119,7 @@ impl Tally {
             stages: BTreeMap::new(),
         };
         tally.index_names();
-        let left_with = state.former_members.values().flat_map(|former| former.content.revisions());
-        let mut unrecorded = left_with.chain(&state.header.unlocated.revisions);
+        let mut unrecorded = state.revisions_on_former_members().chain(&state.header.unlocated.revisions);
         let mut others: BTreeSet<&MemberName> =
             state.members.keys().filter(|name| tally.position(name).is_none()).collect();
         if unrecorded.any(|revision| state.standing(revision).is_rejected()) {

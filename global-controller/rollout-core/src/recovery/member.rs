@@ -44,6 +44,11 @@ pub(crate) fn adopt_member(
     }
     let record = &mut adopted.record;
     if record.phase.is_unassigned() {
+        // After a revert to v2, a member that runs v2 is observed with the previous state v1. If v2 counted as an unfinished
+        // update, the rollback of v3 would restore v1.
+        if is_healthy_with_revision(assignment) && !checkpoint.is_unverified(name) {
+            record.converge(inputs.now);
+        }
         return Some(adopted);
     }
     let Some(run) = run else { return Some(adopted) };
@@ -156,6 +161,18 @@ fn content_report(assignment: &RolloutAssignment) -> Option<&RolloutAssignmentSt
     let has_same_content =
         |report: &&RolloutAssignmentStatus| report.applied_hash.is_some() && report.applied_hash == hash;
     matching_report(assignment).or_else(|| assignment.status.as_ref().filter(has_same_content))
+}
+
+/// Returns whether an observed member is healthy, and already has the content that it is observed for.
+fn is_healthy_with_revision(assignment: &RolloutAssignment) -> bool {
+    let spec = &assignment.spec;
+    if spec.intent != Intent::Observe || spec.running_revision.as_ref() != Some(&spec.revision) {
+        return false;
+    }
+    let Some(report) = content_report(assignment) else { return false };
+    let Some(observed) = &report.workload else { return false };
+    let has_content = if spec.manifests.is_some() { observed.matches_payload } else { spec.may_match(observed) };
+    proves_health(spec, report) || (observed.healthy && has_content)
 }
 
 /// Returns whether the assignment belongs to a run that this store does not know: the run was lost with the store, and

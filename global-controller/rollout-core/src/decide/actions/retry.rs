@@ -68,8 +68,7 @@ fn apply_effect(draft: &mut Draft<'_>, revision: &Revision, effect: RetryEffect)
 fn lift_quarantine(draft: &mut Draft<'_>, revision: &Revision) -> String {
     let state = &mut draft.state;
     // Clusters that have not rolled back must still do so if no run follows.
-    let is_on_former_member =
-        state.former_members.values().flat_map(|one| one.content.revisions()).any(|one| one == revision);
+    let is_on_former_member = state.revisions_on_former_members().any(|one| one == revision);
     if is_on_former_member || state.runs.iter().any(|run| run.revision == *revision && run.phase == RunPhase::Failed) {
         state.record_event(revision, RevisionEvent::Assigned);
     }

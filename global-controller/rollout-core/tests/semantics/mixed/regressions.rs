@@ -538,3 +538,16 @@ fn rule_36_member_that_leaves_with_two_rejected_revisions_stays_named() {
     fleet.then(&[Abort, Step, Release(2), Select("dev1", false)]);
     fleet.check_recovery();
 }
+
+#[test]
+fn rule_42_member_that_is_observed_for_a_confirmation_keeps_its_revision_after_a_store_loss() {
+    let events = [Release(2), Finish, Release(4), Revert, Step, Release(6), LoseStore, Degrade(6)];
+    Fleet::run(Variants, &events).check_recovery();
+}
+
+#[test]
+fn queue_follows_a_stage_that_becomes_empty() {
+    let mut fleet = Fleet::run(Images, &[CheckDecisions, Queue(true), Release(2), Finish, SetPlan(Stages)]);
+    fleet.then(&[Release(4), Release(7), Rollback, Leave("dev1")]);
+    fleet.check_recovery();
+}
