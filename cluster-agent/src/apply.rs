@@ -18,6 +18,7 @@ mod helm_release;
 pub mod images;
 pub mod manifests;
 mod ownership;
+mod pod_canary;
 pub mod policy;
 mod prune;
 pub mod snapshot;

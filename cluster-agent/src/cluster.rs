@@ -19,6 +19,7 @@ pub(crate) mod list;
 pub mod objects;
 pub mod permissions;
 pub(crate) mod pods;
+pub mod replica_sets;
 pub mod request_gate;
 pub(crate) mod scale;
 pub mod secrets;

@@ -14,6 +14,7 @@ pub mod gitops;
 pub mod inspector;
 pub mod live_objects;
 pub mod nodes;
+mod pod_canary;
 pub mod pods;
 pub mod progress;
 pub mod readiness;
@@ -64,7 +65,8 @@ pub fn health(workload: &Workload) -> Health {
         ready: workload.ready,
         available: workload.available,
         healthy,
-        partial: healthy && has_old_pods(workload),
+        partial: healthy && has_old_pods(workload) && workload.canary.is_none(),
+        canaries: workload.canary.iter().cloned().collect(),
         outdated_pods: has_outdated_pods(workload),
         ..WorkloadObservation::default()
     };
@@ -128,6 +130,9 @@ fn message(workload: &Workload, healthy: bool) -> String {
     }
     let required_updated = required_updated(workload);
     let counts = match workload.strategy {
+        _ if let Some(canary) = &workload.canary => {
+            format!("pod canary: {updated} of {} pods updated, {ready} ready", canary.replicas)
+        }
         Strategy::Partition(partition) => {
             let (partial, required_updated) =
                 if has_old_pods(workload) { ("partial, ", required_updated) } else { ("", *desired) };

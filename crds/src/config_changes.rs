@@ -77,7 +77,7 @@ impl ConfigChanges {
 }
 
 /// Returns the fields of a pod spec that can reference a ConfigMap. Those that are unset are null.
-fn list_references(pod: &Value) -> Vec<&Value> {
+pub(crate) fn list_references(pod: &Value) -> Vec<&Value> {
     let mut references = Vec::new();
     for volume in items(&pod["volumes"]) {
         references.push(&volume["configMap"]);

@@ -17,6 +17,7 @@ pub mod config_changes;
 mod crd;
 pub mod deletion;
 pub mod permissions;
+pub mod pod_canary;
 mod protocol;
 mod v1alpha1;
 pub mod yaml;
@@ -64,6 +65,7 @@ pub use v1alpha1::assignment::deadline::{Deadline, DeadlineState, OnDeadline};
 pub use v1alpha1::assignment::drift::OnDrift;
 pub use v1alpha1::assignment::inherited::{DeletedRollout, PreviousStateOrigin};
 pub use v1alpha1::assignment::on_behalf_of::OnBehalfOf;
+pub use v1alpha1::assignment::pod_canary::{CanaryPods, PodCanarySupport, PodGroup, PodLimit};
 pub use v1alpha1::assignment::pod_state::{PodState, RecentCrash};
 pub use v1alpha1::assignment::workload_records::{RestartRate, UpdateProgress, WorkloadBaseline, WorkloadRecords};
 pub use v1alpha1::assignment::{
@@ -107,6 +109,6 @@ pub use v1alpha1::selector::{ClusterSelector, SelectorOperator, SelectorRequirem
 pub use v1alpha1::stage::{IMPLICIT_STAGE, Stage};
 pub use v1alpha1::status::{
     ClusterScopeRolloutStatus, ClusterStatus, Counts, GateMode, GateStatus, Phase, PinnedStrategy, PinnedTemplate,
-    RevisionStatus, RollbackStatus, RunStatus, RunningRevision, StagePhase, StageStatus, Verdict,
+    PodCanaryStatus, RevisionStatus, RollbackStatus, RunStatus, RunningRevision, StagePhase, StageStatus, Verdict,
     WaitingOn as WaitingOnStatus,
 };

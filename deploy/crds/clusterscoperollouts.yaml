@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+f1b2b390
+    rollout.example.com/release: 0.1.0+dc39812e
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -1199,8 +1199,8 @@ spec:
                         type: integer
                       steps:
                         description: |-
-                          The steps, in order. If the last setWeight is less than 100, an implicit final step to 100% follows. setWeight
-                          must not decrease from one step to the next. 1 to 32 steps.
+                          The steps, in order. If the last one sets pods, or a setWeight below 100, an implicit final step to 100% follows.
+                          setWeight must not decrease from one step to the next. 1 to 32 steps.
                         items:
                           description: One step of a rollout.
                           properties:
@@ -1222,6 +1222,16 @@ spec:
                               x-kubernetes-validations:
                               - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
                                 rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                            pods:
+                              description: |-
+                                The number of pods that the step updates in each Deployment and StatefulSet of its clusters, or their percentage of
+                                the replicas, rounded up. The analysis measures only these pods. The next step without pods updates the others.
+                                1 to 100000, or "1%" to "100%". By default, all pods are updated.
+                              maximum: 100000.0
+                              minimum: 1.0
+                              nullable: true
+                              pattern: ^(100|[1-9][0-9]?)%$
+                              x-kubernetes-int-or-string: true
                             setWeight:
                               description: |-
                                 The cumulative percentage of clusters that run the revision after this step. The number of clusters is rounded
@@ -2123,6 +2133,16 @@ spec:
                                 x-kubernetes-validations:
                                 - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
                                   rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                              pods:
+                                description: |-
+                                  The number of pods that the step updates in each Deployment and StatefulSet of its clusters, or their percentage of
+                                  the replicas, rounded up. The analysis measures only these pods. The next step without pods updates the others.
+                                  1 to 100000, or "1%" to "100%". By default, all pods are updated.
+                                maximum: 100000.0
+                                minimum: 1.0
+                                nullable: true
+                                pattern: ^(100|[1-9][0-9]?)%$
+                                x-kubernetes-int-or-string: true
                               setWeight:
                                 description: |-
                                   The cumulative percentage of clusters that run the revision after this step. The number of clusters is rounded
@@ -2691,7 +2711,9 @@ spec:
                     type: integer
                   partial:
                     default: 0
-                    description: The number of healthy clusters that still run pods of an older template because of a StatefulSet partition.
+                    description: |-
+                      The number of healthy clusters that still run pods of an older template because of a pod canary or a StatefulSet
+                      partition.
                     format: int32
                     type: integer
                   rolledBack:
@@ -2830,6 +2852,44 @@ spec:
                 - Failed
                 nullable: true
                 type: string
+              podCanaries:
+                description: |-
+                  The workloads in which a step with pods has updated only some pods, from the time that those pods are healthy. At
+                  most 10 are listed.
+                items:
+                  description: A workload in which only some pods have the revision.
+                  properties:
+                    cluster:
+                      description: The name of the cluster.
+                      maxLength: 63
+                      type: string
+                    replicas:
+                      description: The workload's spec.replicas. The canary pods of a Deployment run in addition to these.
+                      format: int32
+                      type: integer
+                    sharedObjects:
+                      description: |-
+                        The changed objects that the cluster's old pods use too, such as "ConfigMap shop/settings". If set, the old pods are
+                        no control group, and may restart in a rollback.
+                      maxLength: 330
+                      type: string
+                    updated:
+                      description: The number of pods that have the revision.
+                      format: int32
+                      type: integer
+                    workload:
+                      description: The workload, such as "Deployment shop/checkout".
+                      maxLength: 330
+                      type: string
+                  required:
+                  - cluster
+                  - replicas
+                  - updated
+                  - workload
+                  type: object
+                maxItems: 10
+                type: array
+                x-kubernetes-list-type: atomic
               policies:
                 description: The RolloutPolicy objects that match the run on at least one cluster, by name. At most 32 are listed.
                 items:

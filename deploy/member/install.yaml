@@ -486,7 +486,7 @@ spec:
     name: oldAnnotations
   - expression: 'object != null && has(object.metadata.annotations) ? dyn(object.metadata.annotations) : dyn({})'
     name: newAnnotations
-  - expression: 'variables.resource == ''rollout.example.com/rolloutassignments'' ? [''rollout.example.com/spec-hash'', ''rollout.example.com/revision-since''] : variables.resource == ''apiextensions.k8s.io/customresourcedefinitions'' ? [''rollout.example.com/release''] : variables.resource == ''batch/jobs'' ? [''rollout.example.com/failures''] : variables.resource == ''apps/daemonsets'' ? [''deprecated.daemonset.template.generation''] : []'
+  - expression: 'variables.resource == ''rollout.example.com/rolloutassignments'' ? [''rollout.example.com/spec-hash'', ''rollout.example.com/revision-since''] : variables.resource == ''apiextensions.k8s.io/customresourcedefinitions'' ? [''rollout.example.com/release''] : variables.resource == ''batch/jobs'' ? [''rollout.example.com/failures''] : variables.resource in [''apps/deployments'', ''apps/statefulsets''] ? [''rollout.example.com/pod-canary''] : variables.resource == ''apps/daemonsets'' ? [''deprecated.daemonset.template.generation''] : []'
     name: ownAnnotations
   - expression: 'variables.resource == ''/configmaps'' ? [''rollout.example.com/retained-since'', ''rollout.example.com/chunk-of''] : []'
     name: ownLabels
@@ -763,7 +763,7 @@ spec:
     name: oldAnnotations
   - expression: 'object != null && has(object.metadata.annotations) ? dyn(object.metadata.annotations) : dyn({})'
     name: newAnnotations
-  - expression: 'variables.resource == ''rollout.example.com/rolloutassignments'' ? [''rollout.example.com/spec-hash'', ''rollout.example.com/revision-since''] : variables.resource == ''apiextensions.k8s.io/customresourcedefinitions'' ? [''rollout.example.com/release''] : variables.resource == ''batch/jobs'' ? [''rollout.example.com/failures''] : variables.resource == ''apps/daemonsets'' ? [''deprecated.daemonset.template.generation''] : []'
+  - expression: 'variables.resource == ''rollout.example.com/rolloutassignments'' ? [''rollout.example.com/spec-hash'', ''rollout.example.com/revision-since''] : variables.resource == ''apiextensions.k8s.io/customresourcedefinitions'' ? [''rollout.example.com/release''] : variables.resource == ''batch/jobs'' ? [''rollout.example.com/failures''] : variables.resource in [''apps/deployments'', ''apps/statefulsets''] ? [''rollout.example.com/pod-canary''] : variables.resource == ''apps/daemonsets'' ? [''deprecated.daemonset.template.generation''] : []'
     name: ownAnnotations
   - expression: 'variables.resource == ''/configmaps'' ? [''rollout.example.com/retained-since'', ''rollout.example.com/chunk-of''] : []'
     name: ownLabels
@@ -827,7 +827,7 @@ spec:
   - expression: variables.manifestsEnabled || oldObject != null
     message: the agent may not create workloads in namespaces where manifests are not enabled
     reason: Forbidden
-  - expression: variables.skipComparison || ( variables.old.all(key, key in ['template'] || (key in variables.new && variables.old[key] == variables.new[key])) && variables.new.all(key, key in ['template'] || key in variables.old) && variables.oldTemplate.all(key, key in ['spec'] || (key in variables.newTemplate && variables.oldTemplate[key] == variables.newTemplate[key])) && variables.newTemplate.all(key, key in ['spec'] || key in variables.oldTemplate) && variables.oldPod.all(key, key in ['containers', 'initContainers'] || (key in variables.newPod && variables.oldPod[key] == variables.newPod[key])) && variables.newPod.all(key, key in ['containers', 'initContainers'] || key in variables.oldPod))
+  - expression: variables.skipComparison || ( variables.old.all(key, key in variables.changeable || (key in variables.new && variables.old[key] == variables.new[key])) && variables.new.all(key, key in variables.changeable || key in variables.old) && variables.oldTemplate.all(key, key in ['spec'] || (key in variables.newTemplate && variables.oldTemplate[key] == variables.newTemplate[key])) && variables.newTemplate.all(key, key in ['spec'] || key in variables.oldTemplate) && variables.oldPod.all(key, key in ['containers', 'initContainers'] || (key in variables.newPod && variables.oldPod[key] == variables.newPod[key])) && variables.newPod.all(key, key in ['containers', 'initContainers'] || key in variables.oldPod))
     message: the agent may only change container images in this workload; to allow other changes, enable manifests for its kind and namespace in the rollout-member chart
     reason: Forbidden
   - expression: variables.skipComparison || !variables.isCronJob || ( variables.oldSpec.all(key, key in ['jobTemplate'] || (key in variables.newSpec && variables.oldSpec[key] == variables.newSpec[key])) && variables.newSpec.all(key, key in ['jobTemplate'] || key in variables.oldSpec) && variables.oldSpec.jobTemplate.all(key, key in ['spec'] || (key in variables.newSpec.jobTemplate && variables.oldSpec.jobTemplate[key] == variables.newSpec.jobTemplate[key])) && variables.newSpec.jobTemplate.all(key, key in ['spec'] || key in variables.oldSpec.jobTemplate))
@@ -861,7 +861,7 @@ spec:
     name: oldAnnotations
   - expression: 'object != null && has(object.metadata.annotations) ? dyn(object.metadata.annotations) : dyn({})'
     name: newAnnotations
-  - expression: 'variables.resource == ''rollout.example.com/rolloutassignments'' ? [''rollout.example.com/spec-hash'', ''rollout.example.com/revision-since''] : variables.resource == ''apiextensions.k8s.io/customresourcedefinitions'' ? [''rollout.example.com/release''] : variables.resource == ''batch/jobs'' ? [''rollout.example.com/failures''] : variables.resource == ''apps/daemonsets'' ? [''deprecated.daemonset.template.generation''] : []'
+  - expression: 'variables.resource == ''rollout.example.com/rolloutassignments'' ? [''rollout.example.com/spec-hash'', ''rollout.example.com/revision-since''] : variables.resource == ''apiextensions.k8s.io/customresourcedefinitions'' ? [''rollout.example.com/release''] : variables.resource == ''batch/jobs'' ? [''rollout.example.com/failures''] : variables.resource in [''apps/deployments'', ''apps/statefulsets''] ? [''rollout.example.com/pod-canary''] : variables.resource == ''apps/daemonsets'' ? [''deprecated.daemonset.template.generation''] : []'
     name: ownAnnotations
   - expression: 'variables.resource == ''/configmaps'' ? [''rollout.example.com/retained-since'', ''rollout.example.com/chunk-of''] : []'
     name: ownLabels
@@ -887,6 +887,10 @@ spec:
     name: newTemplate
   - expression: variables.manifestsEnabled || oldObject == null
     name: skipComparison
+  - expression: '''rollout.example.com/pod-canary'' in variables.oldAnnotations || variables.old.?minReadySeconds.orValue(0) == 1000000000'
+    name: wasCanary
+  - expression: '!variables.wasCanary && !(''rollout.example.com/pod-canary'' in variables.newAnnotations) ? [''template''] : variables.resource == ''apps/deployments'' && variables.old.strategy.type == variables.new.strategy.type && (variables.wasCanary || variables.new.strategy.?rollingUpdate.?maxUnavailable.orValue(1) == 0) ? [''template'', ''strategy'', ''minReadySeconds'', ''progressDeadlineSeconds''] : variables.resource == ''apps/statefulsets'' && variables.old.updateStrategy.type == variables.new.updateStrategy.type && variables.old.updateStrategy.?rollingUpdate.?maxUnavailable.orValue(1) == variables.new.updateStrategy.?rollingUpdate.?maxUnavailable.orValue(1) ? [''template'', ''updateStrategy''] : [''template'']'
+    name: changeable
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -74,7 +74,7 @@ pub(crate) fn rollback_window_end(status: &ClusterScopeRolloutStatus) -> Option<
     Some(status.rollback.as_ref()?.window_ends_at.as_ref()?.0)
 }
 
-/// Describes the queued revision, who expedited the run, and the rollback window, where they apply.
+/// Describes the queued revision, who expedited the run, the rollback window and the first pod canary, where they apply.
 pub(crate) fn format_notes(
     status: &ClusterScopeRolloutStatus,
     format_time: impl Fn(Timestamp) -> String,
@@ -96,6 +96,7 @@ pub(crate) fn format_notes(
         status.expedited_by.as_ref().map(|author| format!("expedited by {}", sanitize_line(author))),
         outdated.map(|template| format!("template {} has changed since it was pinned", sanitize_line(&template.name))),
         rollback_window_end(status).map(|end| format!("rollback window ends {}", format_time(end))),
+        status.pod_canaries.first().map(|canary| sanitize_line(&canary.to_string())),
     ];
     notes.into_iter().flatten().collect()
 }

@@ -5,7 +5,7 @@ pub(super) mod completed_jobs;
 use std::collections::BTreeMap;
 
 use crds::deletion::{ALLOW_DATA_LOSS_ANNOTATION, Retention, is_helm_release, may_have_dependents, may_own_data};
-use crds::{Intent, ObjectRef, OnDrift, RetainedObjects, WorkloadObservation};
+use crds::{CanaryPods, Intent, ObjectRef, OnDrift, RetainedObjects, WorkloadObservation};
 use field_ownership::{FieldSet, owner_of};
 use serde_json::{Value, json};
 
@@ -443,6 +443,10 @@ impl LiveState for ManifestDiff<'_> {
                         .iter()
                         .any(|(object, live)| live.is_none() && object.is_same(&applied.object) && !object.is_secret())
                 }),
+            canaries: live_objects()
+                .filter_map(|(_, live)| live?.canary.as_deref().cloned())
+                .take(CanaryPods::MAX_WORKLOADS)
+                .collect(),
             unchecked: to_i32(unchecked),
             snapshot: is_observing.then(|| self.live_hash()),
             ..WorkloadObservation::default()

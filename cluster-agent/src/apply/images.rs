@@ -16,11 +16,14 @@ pub(super) use self::patch::field_manager_name;
 use self::plan::{ImageStep, plan_image_step};
 use super::change_log::{WritePurpose, describe_images};
 use super::errors::{Error, Rejection};
+use super::pod_canary::CanaryTarget;
 use super::state_machine::{Assessment, apply_result_label};
 use super::{Applier, SyncResult};
 use crate::cluster;
 use crate::cluster::assignment::Assignment;
+use crate::cluster::discovery::Kind;
 use crate::cluster::gitops::{self, FieldsToSet};
+use crate::cluster::objects::{ApplyOptions, WriteMode};
 use crate::cluster::workload::{self, Workload};
 use crate::health::{health, stuck_pods};
 
@@ -55,6 +58,7 @@ impl Applier {
                     plan::build_assessment(assignment, Some(live), ReportOutcome::ManagedByGitOps, message);
                 return Ok(Some(assessment.into()));
             }
+            Box::pin(self.sync_image_canary(assignment, target, live)).await?;
         }
         match (plan_image_step(assignment, live.as_ref()), live.as_ref()) {
             (ImageStep::Report(mut assessment), live) => {
@@ -63,6 +67,17 @@ impl Applier {
                 {
                     observation.pod_state =
                         Box::pin(classifier.classify_workload(&target.namespace, &target.name, live)).await;
+                }
+                let replaces_pods = live.is_some_and(|live| {
+                    live.has_borrowed_fields || (live.desired > 0 && !live.runs_images(&target.images))
+                });
+                if assessment.outcome == ReportOutcome::Observed
+                    && replaces_pods
+                    && let Some(observed) = &mut assessment.workload
+                {
+                    let support =
+                        Box::pin(self.find_image_support(&target.object(), &Kind::of_workload(target.kind))).await?;
+                    observed.pod_canary_support = Some(support);
                 }
                 let images = plan::desired_images(assignment);
                 Ok(Some(self.recover_stuck_pods(assignment, target, live, images, *assessment).await?.into()))
@@ -73,6 +88,51 @@ impl Applier {
             // Unreachable: the caller handles withdrawals, and the plan never applies to a missing workload.
             (ImageStep::Withdraw | ImageStep::Apply { .. }, _) => Ok(None),
         }
+    }
+
+    /// Runs [`Self::sync_canary`] if the workload has borrowed fields and the desired images.
+    async fn sync_image_canary(
+        &self,
+        assignment: &Assignment,
+        target: &AssignedWorkload,
+        live: &mut Workload,
+    ) -> Result<(), Error> {
+        let is_in_sync = plan::desired_images(assignment).is_some_and(|images| live.runs_images(&images));
+        if !live.has_borrowed_fields
+            || !is_in_sync
+            || !assignment.is_intact
+            || assignment.spec.intent == Intent::Observe
+        {
+            return Ok(());
+        }
+        let manager = &field_manager_name(&assignment.spec.rollout.name);
+        let canary =
+            CanaryTarget { assignment, object: &target.object(), kind: &Kind::of_workload(target.kind), manager };
+        if let Some(mut changed) = self.sync_canary(canary).await?.as_ref().and_then(Workload::from_json) {
+            changed.rewritten = std::mem::take(&mut live.rewritten);
+            *live = self.inspector.inspect_workload(assignment, &target.namespace, &target.name, changed).await?;
+        }
+        Ok(())
+    }
+
+    /// Sets the images, together with the fields of a pod canary.
+    async fn write_images(
+        &self,
+        assignment: &Assignment,
+        target: &AssignedWorkload,
+        live: &Workload,
+        images: &BTreeMap<String, String>,
+    ) -> Result<Workload, cluster::Error> {
+        let manager = &field_manager_name(&assignment.spec.rollout.name);
+        let body = patch::build_apply_body(target, live, images, manager);
+        if assignment.pod_limit().is_none() && !live.has_borrowed_fields {
+            return patch::apply(&self.client, target, &body, &PatchParams::apply(manager).force()).await;
+        }
+        let canary =
+            CanaryTarget { assignment, object: &target.object(), kind: &Kind::of_workload(target.kind), manager };
+        let applied =
+            self.apply_with_canary(canary, body, ApplyOptions { force: true, mode: WriteMode::Persist }).await?;
+        Ok(Workload::from_json(&applied).unwrap_or_else(|| live.clone()))
     }
 
     /// Returns a message for the user if Argo CD or Flux would revert the images.
@@ -214,10 +274,7 @@ impl Applier {
         drifted: bool,
     ) -> Result<Option<SyncResult>, Error> {
         self.check_fence(assignment).await?;
-        let manager = field_manager_name(&assignment.spec.rollout.name);
-        let body = patch::build_apply_body(target, live, images, &manager);
-        let parameters = PatchParams::apply(&manager).force();
-        let change = patch::apply(&self.client, target, &body, &parameters);
+        let change = self.write_images(assignment, target, live, images);
         let mut applied = match self.with_lease(change).await {
             Err(Error::Cluster(error)) => return self.handle_apply_error(assignment, live, error).map(Some),
             result => result?,

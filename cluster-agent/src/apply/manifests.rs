@@ -73,6 +73,9 @@ impl Applier {
             Ok((mut assessment, requeue_at)) => {
                 if let Some(observed) = &mut assessment.workload {
                     ctx.describe_previous_state(observed);
+                    if assessment.outcome == ReportOutcome::Observed {
+                        observed.pod_canary_support = Box::pin(self.find_manifest_support(&ctx)).await?;
+                    }
                     if assessment.outcome == ReportOutcome::Healthy {
                         Box::pin(self.report_leftovers(&ctx, observed)).await;
                     }
@@ -207,6 +210,9 @@ impl Applier {
         {
             return Err(SyncError::Rejected(rejection));
         }
+        if Box::pin(self.sync_canaries(ctx)).await? {
+            self.restart_hook_wait(ctx).await?;
+        }
         // Health checks are the user's code, so they run only after the policy check and the dry run.
         ctx.apply_readiness_overrides().await;
         if let Some(result) = Box::pin(self.run_pre_hooks(ctx)).await? {
@@ -280,7 +286,9 @@ impl Applier {
             self.check_rollback(ctx).await?;
         }
         Box::pin(self.remember_patched(ctx)).await?;
-        let needs_prune = !ctx.desired.is_rollback && !ctx.desired.to_prune.is_empty();
+        // The old pods beside a canary still need the objects of their revision.
+        let needs_prune =
+            !ctx.desired.is_rollback && assignment.pod_limit().is_none() && !ctx.desired.to_prune.is_empty();
         if assessment.outcome == ReportOutcome::Healthy && needs_prune && assignment.spec.on_drift == OnDrift::Repair {
             let prune_error = match self.prune_all(ctx).await {
                 Err(sync_error) if sync_error.is_fatal() => return Err(sync_error),

@@ -175,6 +175,11 @@ impl Assignment {
     /// Returns the time at which the member last became healthy at the current rollout UID and revision, if ever.
     pub fn healthy_at(&self) -> Option<Timestamp> {
         let status = self.status.as_ref().filter(|status| status.fence >= self.revision_since)?;
+        // The promotion of a pod canary is a new update, whose starting pods are no disruption.
+        let had_canary = status.workload.as_ref().is_some_and(|observed| !observed.canaries.is_empty());
+        if had_canary && status.fence != self.spec.fence {
+            return None;
+        }
         status.healthy_at.as_ref().map(|time| time.0)
     }
 
@@ -260,6 +265,12 @@ impl Assignment {
     /// Returns the effective intent, which is `Rollback` while the agent rolls back on its own.
     pub fn effective_intent(&self) -> Intent {
         if self.is_self_reverted() { Intent::Rollback } else { self.spec.intent }
+    }
+
+    /// Returns how many pods of each workload may have the desired template, or `None` for all.
+    pub fn pod_limit(&self) -> Option<crds::IntOrPercent> {
+        let limit = self.spec.pod_limit.as_ref()?;
+        (self.effective_intent() == Intent::Apply).then_some(limit.pods)
     }
 
     /// Returns the sequence number of the next status, which exceeds both the last one and the current Unix time in

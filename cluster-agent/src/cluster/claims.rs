@@ -57,6 +57,21 @@ pub async fn is_deleted(client: &Client, object: &ObjectRef) -> bool {
     found.is_ok_and(|found| found.is_empty())
 }
 
+/// Returns true if a claim exists, and only one pod or node can mount it.
+pub async fn is_exclusive(client: &Client, namespace: &str, name: &str) -> Result<bool, Error> {
+    let api: kube::Api<DynamicObject> = api(client, &claim_resource(), namespace);
+    let parameters = ListParams::default().fields(&format!("metadata.name={name}"));
+    let is_shared = |claim: DynamicObject| {
+        let modes = claim.data["spec"]["accessModes"].as_array()?;
+        Some(modes.iter().any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany"))
+    };
+    match list_mapped("list volume claims", &api, parameters, OnOversized::Fail, is_shared).await {
+        // Every observation asks, so a missing permission must not stop the rollouts without a canary.
+        Err(error) if !error.is_overload() => Ok(true),
+        found => Ok(found?.contains(&false)),
+    }
+}
+
 /// Returns the API resource of volume claims.
 pub fn claim_resource() -> kube::api::ApiResource {
     resource("", "v1", "PersistentVolumeClaim", "persistentvolumeclaims")

@@ -36,6 +36,12 @@ pub struct Kind {
 }
 
 impl Kind {
+    /// Returns a kind of `apps/v1`, which needs no discovery.
+    pub fn of_workload(kind: crds::WorkloadKind) -> Self {
+        let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("apps", "v1", kind.as_str()));
+        Self { resource, is_namespaced: true, has_status: true, replicas: ReplicasPath::default() }
+    }
+
     /// Checks that the object's namespace matches the kind's scope.
     pub fn check_scope(&self, object: &ObjectRef) -> Result<(), String> {
         match (self.is_namespaced, object.namespace.is_empty()) {

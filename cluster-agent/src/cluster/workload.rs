@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crds::{AssignedWorkload, WorkloadKind, WorkloadObservation};
+use crds::{AssignedWorkload, CanaryPods, IntOrPercent, WorkloadKind, WorkloadObservation};
+use field_ownership::pod_canary::{ANNOTATION, BorrowedFields, HELD_MIN_READY_SECONDS};
 use k8s_openapi::api::apps::v1::{DaemonSet, DaemonSetUpdateStrategy, Deployment, DeploymentCondition, StatefulSet};
 use k8s_openapi::api::core::v1::{Container, PodSpec, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ManagedFieldsEntry, ObjectMeta};
@@ -35,6 +36,7 @@ pub enum Strategy {
 }
 
 /// A live workload.
+#[allow(clippy::struct_excessive_bools)] // The flags are independent observations.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Workload {
     /// The workload's kind.
@@ -97,6 +99,12 @@ pub struct Workload {
     pub current_revision: Option<String>,
     /// The Argo CD or Flux object that syncs the workload from Git, if any.
     pub gitops_owner: Option<GitOpsOwner>,
+    /// Whether a pod canary has fields of the workload to give back.
+    pub has_borrowed_fields: bool,
+    /// The limit at which those fields hold the update.
+    pub pod_limit: Option<IntOrPercent>,
+    /// The pods on both sides of the limit. If set, the counts and the selector of a Deployment cover only the new ones.
+    pub canary: Option<CanaryPods>,
     managed_fields: Vec<ManagedFieldsEntry>,
 }
 
@@ -170,6 +178,11 @@ impl Workload {
         owners.max_by_key(|entry| entry.time.clone()).and_then(|entry| entry.manager.as_deref())
     }
 
+    /// Returns true for a Deployment that is judged by its canary pods alone.
+    pub fn is_narrowed(&self) -> bool {
+        self.kind == WorkloadKind::Deployment && self.canary.is_some()
+    }
+
     /// Returns true if so few pods are missing that the pods can be listed on every change.
     pub fn has_few_missing_pods(&self) -> bool {
         (self.desired - self.available).max(self.desired - self.updated) <= MAX_MISSING_PODS_FOR_LISTING
@@ -193,6 +206,7 @@ impl Workload {
     fn from_template(kind: WorkloadKind, metadata: &ObjectMeta, template: &PodTemplateSpec) -> Self {
         let pods = template.spec.as_ref();
         let empty = Vec::new();
+        let borrowed = metadata.annotations.as_ref().and_then(|annotations| annotations.get(ANNOTATION));
         Self {
             kind,
             uid: metadata.uid.clone().unwrap_or_default(),
@@ -225,6 +239,9 @@ impl Workload {
             update_revision: None,
             current_revision: None,
             gitops_owner: GitOpsOwner::from_metadata(metadata),
+            has_borrowed_fields: borrowed.is_some(),
+            pod_limit: borrowed.and_then(|text| BorrowedFields::parse(text)?.pods),
+            canary: None,
             managed_fields: metadata.managed_fields.clone().unwrap_or_default(),
         }
     }
@@ -274,7 +291,9 @@ impl From<&Deployment> for Workload {
             create_failure.map(|item| format_create_failure(item.message.as_deref().unwrap_or_default()));
         let stuck = conditions().find(|item| condition_is(item, "Progressing", "False"));
         let stuck = stuck.map(|item| item.message.clone().unwrap_or_else(|| "ProgressDeadlineExceeded".to_owned()));
+        let common = Self::from_template(WorkloadKind::Deployment, &object.metadata, &spec.template);
         Self {
+            has_borrowed_fields: common.has_borrowed_fields || spec.min_ready_seconds == Some(HELD_MIN_READY_SECONDS),
             observed_generation: status.observed_generation.unwrap_or(0),
             desired: spec.replicas.unwrap_or(1),
             total: status.replicas.unwrap_or(0),
@@ -285,7 +304,7 @@ impl From<&Deployment> for Workload {
             problem: paused.or(create_failure),
             deadline_message: stuck,
             selector: spec.selector.clone(),
-            ..Self::from_template(WorkloadKind::Deployment, &object.metadata, &spec.template)
+            ..common
         }
     }
 }

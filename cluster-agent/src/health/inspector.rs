@@ -18,7 +18,7 @@ use super::pods::list_pods;
 use super::readiness::rules::builtin::class_if_awaiting_consumer;
 use super::readiness::{self, Readiness, integer_at, items_at, string_at};
 use super::suspension::is_suspended;
-use super::{baseline, flux, has_outdated_pods, health, nodes};
+use super::{baseline, flux, has_outdated_pods, health, nodes, pod_canary};
 use crate::cluster::assignment::Assignment;
 use crate::cluster::discovery::Kind;
 use crate::cluster::json_object::JsonObject as _;
@@ -56,7 +56,13 @@ impl Inspector {
         let now_millis = now().0.as_millisecond();
         let mut live = nodes::exclude_unusable(&self.client, namespace, live, now_millis).await?;
         // Boxed because they contain several API calls that few reconciles need.
+        Box::pin(pod_canary::find_canary(&self.client, namespace, name, &mut live)).await?;
         if let Some(set) = PodSet::of_workload(namespace, name, &live) {
+            if live.is_narrowed() {
+                let deadline = assignment.spec.deadline_seconds;
+                live.blocked_reason =
+                    Box::pin(pod_canary::find_lack_of_room(&self.client, &set, &live, deadline)).await?;
+            }
             Box::pin(self.excuse_old_faults(assignment, &set, &mut live)).await?;
         }
         Ok(Box::pin(self.cause_finder.diagnose_workload(namespace, live, now_millis)).await)
@@ -77,6 +83,11 @@ impl Inspector {
         };
         if assignment.records_baselines() {
             before = baseline::record(&before, set.desired(), &pods, now);
+        }
+        // An old pod that could not start does not excuse a canary that never ran.
+        if live.is_narrowed() {
+            before.unavailable = 0;
+            before.nodes.clear();
         }
         baseline::excuse_workload(live, &before, pods, now);
         Ok(())
@@ -127,8 +138,9 @@ impl Inspector {
             footprint.has_unready_object = !readiness.is_ready_or_unchecked() && !may_await_pods;
             footprint.has_unready_non_workload = footprint.has_unready_object && footprint.pod_sets.is_empty();
         }
-        let is_partial = health.is_some_and(|health| health.observation.partial);
-        Ok(LiveObject { is_partial, footprint, ..LiveObject::new(value, readiness) })
+        let mut observed = health.map(|health| health.observation).unwrap_or_default();
+        let canary = observed.canaries.pop().map(Box::new);
+        Ok(LiveObject { is_partial: observed.partial, canary, footprint, ..LiveObject::new(value, readiness) })
     }
 
     /// Checks whether an unready object is legitimately waiting, and otherwise adds the cause. Failed lookups leave the
@@ -230,7 +242,8 @@ pub async fn apply_readiness_overrides(
     let mut runner = CheckRunner::new(rollout);
     let lags: Vec<_> = live_objects.0.iter().map(|(object, _)| check_workload_ref(object, live_objects)).collect();
     for ((object, live), lag) in live_objects.0.iter_mut().zip(lags) {
-        let Some(live) = live else { continue };
+        // A custom health check describes a finished update, so it waits for the promotion of a canary.
+        let Some(live) = live.as_mut().filter(|live| !live.has_borrowed_fields) else { continue };
         if let Some(readiness) = lag {
             live.readiness = readiness;
         } else if let Some(check) = HealthCheckExpr::find(checks, object)

@@ -2,7 +2,8 @@
 
 use std::sync::OnceLock;
 
-use crds::ObjectRef;
+use crds::{CanaryPods, ObjectRef};
+use field_ownership::pod_canary::{has_borrowed_fields, without_canary};
 use serde_json::Value;
 
 use super::footprint::Footprint;
@@ -13,7 +14,7 @@ use crate::common::packed::PackedJson;
 /// A live object and its readiness.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LiveObject {
-    /// The object, including its managed fields.
+    /// The object, including its managed fields, as it would be without a pod canary.
     pub value: PackedJson,
     /// The object's `metadata.uid`.
     pub uid: String,
@@ -23,6 +24,10 @@ pub struct LiveObject {
     pub readiness: Readiness,
     /// True if the object is ready although some pods run an older template.
     pub is_partial: bool,
+    /// True if a pod canary has fields of the object to give back.
+    pub has_borrowed_fields: bool,
+    /// The pods of that canary.
+    pub canary: Option<Box<CanaryPods>>,
     /// What the object deploys.
     pub footprint: Footprint,
     /// The workloads of a `HelmRelease`.
@@ -48,7 +53,9 @@ impl LiveObject {
         Self {
             uid: value["metadata"]["uid"].as_str().unwrap_or_default().to_owned(),
             is_terminating: is_terminating(&value),
-            value: PackedJson::new(value),
+            has_borrowed_fields: has_borrowed_fields(&value),
+            canary: None,
+            value: PackedJson::new(without_canary(value)),
             readiness,
             is_partial: false,
             footprint: Footprint::default(),

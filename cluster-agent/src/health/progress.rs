@@ -26,7 +26,9 @@ pub struct PodCounts {
 impl PodCounts {
     pub(super) fn of_workload(live: &Workload) -> Option<Self> {
         let Workload { desired, total, updated, available, .. } = *live;
-        let template = format!("{} {}", live.uid, live.template_hash);
+        // The counts of a canary must not become the best that its promotion has to beat.
+        let limit = live.pod_limit.map(|limit| format!(" {limit}")).unwrap_or_default();
+        let template = format!("{} {}{limit}", live.uid, live.template_hash);
         (live.observed_generation >= live.generation).then_some(Self { template, desired, total, updated, available })
     }
 

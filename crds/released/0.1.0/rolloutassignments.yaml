@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+fdc704da
+    rollout.example.com/release: 0.1.0+1981ea18
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -415,6 +415,25 @@ spec:
                 - Repair
                 - Report
                 type: string
+              podLimit:
+                description: |-
+                  Limits the update to some pods of each Deployment and StatefulSet. Used only with Apply. By default, all pods are
+                  updated.
+                nullable: true
+                properties:
+                  pods:
+                    description: The number of pods, or their percentage of the workload's replicas, rounded up.
+                    maximum: 100000.0
+                    minimum: 1.0
+                    pattern: ^(100|[1-9][0-9]?)%$
+                    x-kubernetes-int-or-string: true
+                  sharedObjects:
+                    description: The changed objects that the old pods use too, as the agent observed them before the update.
+                    maxLength: 1024
+                    type: string
+                required:
+                - pods
+                type: object
               previous:
                 description: The images or objects that the cluster had before this rollout first updated it. Rollback restores them.
                 nullable: true
@@ -755,6 +774,95 @@ spec:
                     description: The number of pods that have been ready for long enough to be available.
                     format: int32
                     type: integer
+                  canaries:
+                    description: The workloads whose update is held at podLimit. The pod counts of such a Deployment cover only its canary. At most 32.
+                    items:
+                      description: The pods of a workload whose rolling update is held at a limit.
+                      properties:
+                        new:
+                          description: The pods with the revision.
+                          properties:
+                            count:
+                              description: The number of pods.
+                              format: int32
+                              type: integer
+                            ids:
+                              description: |-
+                                What follows the workload's name in the names of the pods: template hashes for a Deployment, and ordinals for a
+                                StatefulSet. At most 256.
+                              items:
+                                maxLength: 16
+                                type: string
+                              maxItems: 256
+                              type: array
+                          required:
+                          - count
+                          - ids
+                          type: object
+                        old:
+                          description: The other pods.
+                          properties:
+                            count:
+                              description: The number of pods.
+                              format: int32
+                              type: integer
+                            ids:
+                              description: |-
+                                What follows the workload's name in the names of the pods: template hashes for a Deployment, and ordinals for a
+                                StatefulSet. At most 256.
+                              items:
+                                maxLength: 16
+                                type: string
+                              maxItems: 256
+                              type: array
+                          required:
+                          - count
+                          - ids
+                          type: object
+                        replicas:
+                          description: The workload's spec.replicas. The canary pods of a Deployment run in addition to these.
+                          format: int32
+                          type: integer
+                        workload:
+                          description: The Deployment or StatefulSet.
+                          properties:
+                            kind:
+                              description: |-
+                                The kind, which determines the names of the pods: Deployment, StatefulSet, DaemonSet, Rollout (Argo), CloneSet
+                                (OpenKruise) or KnativeService.
+                              enum:
+                              - Deployment
+                              - StatefulSet
+                              - DaemonSet
+                              - Rollout
+                              - CloneSet
+                              - KnativeService
+                              type: string
+                            name:
+                              description: The name of the workload.
+                              maxLength: 253
+                              minLength: 1
+                              pattern: ^[-.a-z0-9]+$
+                              type: string
+                            namespace:
+                              description: The namespace of the workload in each cluster.
+                              maxLength: 63
+                              minLength: 1
+                              pattern: ^[-a-z0-9]+$
+                              type: string
+                          required:
+                          - kind
+                          - name
+                          - namespace
+                          type: object
+                      required:
+                      - new
+                      - old
+                      - replicas
+                      - workload
+                      type: object
+                    maxItems: 32
+                    type: array
                   desired:
                     description: The number of desired pods.
                     format: int32
@@ -803,6 +911,20 @@ spec:
                   partial:
                     description: Whether the workload is healthy although the pods below the StatefulSet's partition still use an older template.
                     type: boolean
+                  podCanarySupport:
+                    description: Whether the update could be limited to some pods. Set only for Observe, and only if the update replaces pods.
+                    nullable: true
+                    properties:
+                      obstacle:
+                        description: The object that prevents a pod canary, and why.
+                        maxLength: 1024
+                        nullable: true
+                        type: string
+                      sharedObjects:
+                        description: The objects that the update changes and that the old pods use too, such as "ConfigMap shop/settings".
+                        maxLength: 1024
+                        type: string
+                    type: object
                   podState:
                     description: The state of the pods of a workload that is no longer healthy, from the least to the most severe.
                     enum:

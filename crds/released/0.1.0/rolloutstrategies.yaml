@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+ce204090
+    rollout.example.com/release: 0.1.0+fc0f50f4
   name: rolloutstrategies.rollout.example.com
 spec:
   group: rollout.example.com
@@ -49,8 +49,8 @@ spec:
                     type: integer
                   steps:
                     description: |-
-                      The steps, in order. If the last setWeight is less than 100, an implicit final step to 100% follows. setWeight
-                      must not decrease from one step to the next. 1 to 32 steps.
+                      The steps, in order. If the last one sets pods, or a setWeight below 100, an implicit final step to 100% follows.
+                      setWeight must not decrease from one step to the next. 1 to 32 steps.
                     items:
                       description: One step of a rollout.
                       properties:
@@ -72,6 +72,16 @@ spec:
                           x-kubernetes-validations:
                           - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
                             rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                        pods:
+                          description: |-
+                            The number of pods that the step updates in each Deployment and StatefulSet of its clusters, or their percentage of
+                            the replicas, rounded up. The analysis measures only these pods. The next step without pods updates the others.
+                            1 to 100000, or "1%" to "100%". By default, all pods are updated.
+                          maximum: 100000.0
+                          minimum: 1.0
+                          nullable: true
+                          pattern: ^(100|[1-9][0-9]?)%$
+                          x-kubernetes-int-or-string: true
                         setWeight:
                           description: |-
                             The cumulative percentage of clusters that run the revision after this step. The number of clusters is rounded
@@ -973,6 +983,16 @@ spec:
                             x-kubernetes-validations:
                             - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
                               rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                          pods:
+                            description: |-
+                              The number of pods that the step updates in each Deployment and StatefulSet of its clusters, or their percentage of
+                              the replicas, rounded up. The analysis measures only these pods. The next step without pods updates the others.
+                              1 to 100000, or "1%" to "100%". By default, all pods are updated.
+                            maximum: 100000.0
+                            minimum: 1.0
+                            nullable: true
+                            pattern: ^(100|[1-9][0-9]?)%$
+                            x-kubernetes-int-or-string: true
                           setWeight:
                             description: |-
                               The cumulative percentage of clusters that run the revision after this step. The number of clusters is rounded

@@ -140,6 +140,12 @@ pub struct PlannedStep {
     pub members: usize,
     /// The members that this step updates, in order.
     pub adds: Vec<String>,
+    /// The number or percentage of pods that the step updates in each workload. Unset if it updates all pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pods: Option<crate::IntOrPercent>,
+    /// The members whose pod canary this step extends to more pods, or to all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub promotes: Vec<String>,
     /// The earliest time at which the step can update a member, if updates and approvals take no time. Unset if no policy
     /// has windows, or if no opening is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]

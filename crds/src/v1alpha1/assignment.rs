@@ -8,6 +8,7 @@ pub(crate) mod deadline;
 pub(crate) mod drift;
 pub(crate) mod inherited;
 pub(crate) mod on_behalf_of;
+pub(crate) mod pod_canary;
 pub(crate) mod pod_state;
 pub(crate) mod workload_records;
 
@@ -76,6 +77,10 @@ pub struct RolloutAssignmentSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub expected_hash: Option<String>,
+    /// Limits the update to some pods of each Deployment and StatefulSet. Used only with Apply. By default, all pods are
+    /// updated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_limit: Option<Box<pod_canary::PodLimit>>,
     /// The images or objects that the cluster had before this rollout first updated it. Rollback restores them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<PreviousState>,
@@ -481,6 +486,13 @@ pub struct WorkloadObservation {
     /// Whether the workload is healthy although the pods below the StatefulSet's partition still use an older template.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub partial: bool,
+    /// Whether the update could be limited to some pods. Set only for Observe, and only if the update replaces pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_canary_support: Option<Box<pod_canary::PodCanarySupport>>,
+    /// The workloads whose update is held at podLimit. The pod counts of such a Deployment cover only its canary. At most 32.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = pod_canary::CanaryPods::MAX_WORKLOADS))]
+    pub canaries: Vec<pod_canary::CanaryPods>,
     /// Whether pods of an earlier template still have to be replaced. For manifests and fields, this covers the
     /// Deployments, StatefulSets and DaemonSets among the objects.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

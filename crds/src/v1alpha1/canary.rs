@@ -5,13 +5,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::duration::{Seconds, duration_schema};
+use super::int_or_percent::IntOrPercent;
 
 /// The canary steps and the final soak.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Canary {
-    /// The steps, in order. If the last setWeight is less than 100, an implicit final step to 100% follows. setWeight
-    /// must not decrease from one step to the next. 1 to 32 steps.
+    /// The steps, in order. If the last one sets pods, or a setWeight below 100, an implicit final step to 100% follows.
+    /// setWeight must not decrease from one step to the next. 1 to 32 steps.
     #[schemars(length(min = 1, max = 32), extend("x-kubernetes-list-type" = "atomic"))]
     #[x_kube(validation = Rule::new("self.map(step, step.setWeight).isSorted()").message("setWeight must not decrease from one step to the next").reason(Reason::FieldValueInvalid))]
     pub steps: Vec<Step>,
@@ -24,10 +25,10 @@ pub struct Canary {
 }
 
 impl Canary {
-    /// Returns the implicit final step to 100%, or `None` if the last step already covers all clusters.
+    /// Returns the implicit final step to 100%, or `None` if the last step already covers all clusters and pods.
     pub fn implicit_step(&self) -> Option<Step> {
-        let is_needed = self.steps.last().is_none_or(|step| step.set_weight < 100);
-        is_needed.then_some(Step { set_weight: 100, pause: None, approval: None })
+        let is_needed = self.steps.last().is_none_or(|step| step.set_weight < 100 || step.pods.is_some());
+        is_needed.then_some(Step { set_weight: 100, pods: None, pause: None, approval: None })
     }
 }
 
@@ -39,6 +40,11 @@ pub struct Step {
     /// up, so it is at least one. 1 to 100.
     #[schemars(range(min = 1, max = 100))]
     pub set_weight: i32,
+    /// The number of pods that the step updates in each Deployment and StatefulSet of its clusters, or their percentage of
+    /// the replicas, rounded up. The analysis measures only these pods. The next step without pods updates the others.
+    /// 1 to 100000, or "1%" to "100%". By default, all pods are updated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pods: Option<IntOrPercent>,
     /// The time to wait after all clusters in the step are healthy, as seconds or a string such as 90s, 15m or 24h. At
     /// most 720h. Defaults to 0, so the run continues as soon as they are healthy.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -1,4 +1,4 @@
-//! An absolute number or a percentage of members.
+//! An absolute number or a percentage of members or pods.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -6,12 +6,12 @@ use std::fmt;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// An absolute number (`10`) or a percentage (`"20%"`) of member clusters.
+/// An absolute number (`10`) or a percentage (`"20%"`) of member clusters or pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IntOrPercent {
-    /// An absolute number of clusters.
+    /// An absolute number.
     Count(u32),
-    /// A percentage of the clusters, 0 to 100.
+    /// A percentage, 0 to 100.
     Percent(u8),
 }
 

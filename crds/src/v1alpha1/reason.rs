@@ -103,6 +103,8 @@ reasons! {
     GateInconclusive,
     NoRequestMetrics,
     TrafficDropped,
+    PodCanaryUnsupported,
+    PodCanaryNoTraffic,
     SlowerThanBaseline,
     EarlierStageFailing,
     GateFailed,

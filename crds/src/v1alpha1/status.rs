@@ -1,5 +1,7 @@
 //! The status of a rollout, as written by the controller.
 
+use std::fmt;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, MicroTime, Time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -62,6 +64,11 @@ pub struct ClusterScopeRolloutStatus {
     #[serde(default)]
     #[schemars(length(max = 40))]
     pub healthy_summary: String,
+    /// The workloads in which a step with pods has updated only some pods, from the time that those pods are healthy. At
+    /// most 10 are listed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = PodCanaryStatus::MAX_LISTED), extend("x-kubernetes-list-type" = "atomic"))]
+    pub pod_canaries: Vec<PodCanaryStatus>,
     /// The revision (payload hash) of the current run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Revision>,
@@ -205,6 +212,54 @@ pub struct RunStatus {
     #[schemars(with = "Vec<String>", length(max = 16), inner(length(max = 64)))]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub available_actions: Vec<ActionKind>,
+}
+
+/// A workload in which only some pods have the revision.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct PodCanaryStatus {
+    /// The name of the cluster.
+    #[schemars(length(max = 63))]
+    pub cluster: String,
+    /// The workload, such as "Deployment shop/checkout".
+    #[schemars(length(max = PodCanaryStatus::MAX_TEXT_CHARS))]
+    pub workload: String,
+    /// The number of pods that have the revision.
+    pub updated: i32,
+    /// The workload's spec.replicas. The canary pods of a Deployment run in addition to these.
+    pub replicas: i32,
+    /// The changed objects that the cluster's old pods use too, such as "ConfigMap shop/settings". If set, the old pods are
+    /// no control group, and may restart in a rollback.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[schemars(length(max = PodCanaryStatus::MAX_TEXT_CHARS))]
+    pub shared_objects: String,
+}
+
+impl PodCanaryStatus {
+    /// The maximum number of entries, so that the status does not grow with the fleet.
+    pub const MAX_LISTED: usize = 10;
+    /// The maximum length of a text that an agent supplies. The longest name of a workload fits.
+    pub const MAX_TEXT_CHARS: usize = 330;
+
+    /// Formats the size of the canary: "1 of 10 pods".
+    pub fn format_pods(&self) -> String {
+        format!("{} of {} pods", self.updated, self.replicas)
+    }
+
+    /// Explains what it means that the old pods use these changed objects.
+    pub fn describe_shared_objects(objects: &str) -> String {
+        format!("the old pods use the changed {objects}, so they are no control group and may restart in a rollback")
+    }
+}
+
+impl fmt::Display for PodCanaryStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} updated in {} on cluster {}", self.format_pods(), self.workload, self.cluster)?;
+        if !self.shared_objects.is_empty() {
+            write!(f, "; {}", Self::describe_shared_objects(&self.shared_objects))?;
+        }
+        Ok(())
+    }
 }
 
 /// A revision and its description.
@@ -368,7 +423,8 @@ pub struct Counts {
     /// The number of clusters that are healthy at the revision.
     #[serde(default)]
     pub healthy: i32,
-    /// The number of healthy clusters that still run pods of an older template because of a StatefulSet partition.
+    /// The number of healthy clusters that still run pods of an older template because of a pod canary or a StatefulSet
+    /// partition.
     #[serde(default)]
     pub partial: i32,
     /// The number of reachable clusters that have been assigned the revision and are not currently healthy.

@@ -87,7 +87,8 @@ resources:
     memory: 256Mi
 
 permissions:
-  # What rollouts may change. `images`: only the images of existing workloads; a new image can use its pod's Secrets and
+  # What rollouts may change. `images`: only the images of existing workloads, and the rolling update fields that a pod
+  # canary borrows; a new image can use its pod's Secrets and
   # ServiceAccount. `namespaces`: also the usual kinds of a chart in `permissions.namespaces`, without `bind`,
   # `escalate`, `impersonate`, Pod Security labels or reading Secrets; but pods can mount the Secrets and use the
   # ServiceAccounts of their namespace, and can take over a node unless Pod Security admission prevents it.
@@ -106,7 +107,7 @@ workloads:
   namespaces: []
   # Install an admission policy that restricts the agent to image changes, except in the kinds and namespaces that
   # `manifests` names. This limits the impact of a stolen token. Disable it if a mutating webhook changes other spec
-  # fields on every update.
+  # fields on every update. The policy also allows the rolling update fields that a pod canary borrows.
   imagesOnly: true
 
 admission:

@@ -36,6 +36,7 @@ var (
 	unready       = flag.Bool("unready", false, "fail /ready with HTTP 503")
 	health        = flag.String("health", "ok", "the status that /health reports")
 	note          = flag.String("note", "", "append this text to a file in /state and print the file, instead of serving")
+	target        = flag.String("target", "", "send the requests to this URL instead of this pod, and report them at /outcomes")
 	smokeTest     = flag.String("smoke-test", "", "request this /health URL instead of serving, and exit with 7 unless it is ok")
 )
 
@@ -43,15 +44,19 @@ var (
 	started = time.Now()
 	// Keeps the connections of concurrent requests, because opening one is costly under emulation.
 	client = http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 100}}
+	// A Service balances connections, so each request to --target opens its own.
+	targetClient = http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 	// Global, so that the garbage collector keeps it.
 	allocated []byte
 
-	// Guards random, requestsByCode and durationByCode.
+	// Guards random, requestsByCode, durationByCode and outcomes.
 	mutex  sync.Mutex
 	random = rand.New(rand.NewSource(1))
 	// As in the Prometheus client libraries, a series appears with its first request.
 	requestsByCode = map[int]int{}
 	durationByCode = map[int]time.Duration{}
+	// A character for each finished request to --target: '.' for a success, and 'x' for a failure.
+	outcomes []byte
 )
 
 func main() {
@@ -91,6 +96,7 @@ func main() {
 	}
 	http.HandleFunc("/", serveRequest)
 	http.HandleFunc("/metrics", serveMetrics)
+	http.HandleFunc("/outcomes", serveOutcomes)
 	http.HandleFunc("/health", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintf(w, `{"status": %q}`, *health) })
 	http.HandleFunc("/ready", func(w http.ResponseWriter, _ *http.Request) {
 		if *unready {
@@ -153,10 +159,35 @@ func serveMetrics(w http.ResponseWriter, _ *http.Request) {
 func sendRequests(rate int) {
 	for range time.Tick(time.Second) {
 		for range rate {
-			// Concurrent, so that a slow release gets as many requests. The server counts the failures.
-			go get("http://127.0.0.1:8080/")
+			// Concurrent, so that a slow release gets as many requests.
+			if *target == "" {
+				go get("http://127.0.0.1:8080/")
+			} else {
+				go requestTarget()
+			}
 		}
 	}
+}
+
+func requestTarget() {
+	outcome := byte('x')
+	if response, err := targetClient.Get(*target); err != nil {
+		log.Print(err)
+	} else {
+		response.Body.Close()
+		if response.StatusCode == http.StatusOK {
+			outcome = '.'
+		}
+	}
+	mutex.Lock()
+	defer mutex.Unlock()
+	outcomes = append(outcomes, outcome)
+}
+
+func serveOutcomes(w http.ResponseWriter, _ *http.Request) {
+	mutex.Lock()
+	defer mutex.Unlock()
+	w.Write(outcomes)
 }
 
 func get(url string) ([]byte, error) {

@@ -10,6 +10,11 @@ use crate::playground::samples;
 pub(super) const NAME: &str = "checkout";
 /// The member in the first stage of the pipeline.
 const STAGING_MEMBER: &str = "member-1";
+/// The first step of the scenarios that start with a pod canary.
+const POD_CANARY_STEP: &str = "      - setWeight: 10    # in 10% of the clusters (at least one),
+        pods: 1          # start one new pod beside the old ones
+        pause: 15        # and measure it for 15s
+";
 
 /// A rollout and its expected result.
 #[derive(Clone, Debug)]
@@ -34,8 +39,8 @@ impl Scenario {
         let image = samples::image("checkout", "v2");
         Self {
             explanation: "Scenario 1 of 5: a successful rollout. Update all clusters from checkout:v1 to checkout:v2 \
-                          in canary steps.",
-            manifest: canary_manifest(&image, ""),
+                          in canary steps, starting with one pod.",
+            manifest: canary_manifest(&image, "", POD_CANARY_STEP),
             phase: Phase::Succeeded,
             new_image: image.clone(),
             recording: None,
@@ -54,7 +59,7 @@ impl Scenario {
             explanation: "Scenario 2 of 5: requests succeed, but take 200ms instead of 20ms. The analysis gives \
                           checkout:v3-l200 two minutes to warm up. It stays slow, so the canary cluster is \
                           automatically rolled back to checkout:v2.",
-            manifest: canary_manifest(&image, "") + analysis,
+            manifest: canary_manifest(&image, "", "") + analysis,
             phase: Phase::RolledBack,
             new_image: image,
             ..Self::good()
@@ -66,10 +71,10 @@ impl Scenario {
         let image = samples::image("checkout", "never-ready-3");
         let deadline = "    progressDeadlineSeconds: 15   # roll back if an update makes no progress for 15s\n";
         Self {
-            explanation: "Scenario 3 of 5: pods never become ready. The canary cluster misses its progress deadline \
-                          with checkout:never-ready-3 and is automatically rolled back to checkout:v2. No other \
-                          cluster is updated.",
-            manifest: canary_manifest(&image, deadline),
+            explanation: "Scenario 3 of 5: pods never become ready. The canary pod misses its progress deadline \
+                          with checkout:never-ready-3 and is automatically removed. The pods with checkout:v2 keep \
+                          running, and no other cluster is updated.",
+            manifest: canary_manifest(&image, deadline, POD_CANARY_STEP),
             phase: Phase::RolledBack,
             new_image: image,
             ..Self::good()
@@ -84,7 +89,7 @@ impl Scenario {
             explanation: "Scenario 4 of 5: pods are ready, but 2% of requests fail. Prometheus analysis of \
                           checkout:v3-e20 fails in the first step, and the canary cluster is \
                           automatically rolled back to checkout:v2.",
-            manifest: canary_manifest(&image, ""),
+            manifest: canary_manifest(&image, "", ""),
             phase: Phase::RolledBack,
             new_image: image,
             recording,
@@ -124,15 +129,16 @@ impl Scenario {
     }
 }
 
-/// Returns a rollout with canary steps. `settings` holds extra YAML lines for `rolloutStrategy`.
-fn canary_manifest(image: &str, settings: &str) -> String {
+/// Returns a rollout with canary steps. `settings` holds extra YAML lines for `rolloutStrategy`, and
+/// `first_step` those of an additional step.
+fn canary_manifest(image: &str, settings: &str, first_step: &str) -> String {
     let strategy = format!(
         "  clusterSelector:
     matchLabels: {{env: prod}}
   rolloutStrategy:
 {settings}    canary:
       steps:
-      - setWeight: 10    # update 10% of the clusters (at least one)
+{first_step}      - setWeight: 10    # update all pods in 10% of the clusters (at least one)
         pause: 15        # wait 15s, then require a 99.5% request success rate
       - setWeight: 50    # then continue to 50%
 "

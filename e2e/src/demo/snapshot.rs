@@ -20,6 +20,8 @@ pub(super) struct Row {
     pub(super) member: String,
     /// The member's workload, or `None` if its API server is unreachable.
     pub(super) workload: Option<WorkloadView>,
+    /// The size of the member's pod canary according to the hub, such as "1 of 3 pods".
+    pub(super) pod_canary: Option<String>,
 }
 
 /// What the rollout is waiting on.
@@ -87,7 +89,7 @@ impl Observer {
 
     pub(super) async fn snapshot(&self, elapsed: Duration) -> Snapshot {
         let rows = futures::future::join_all(self.members.iter().map(|(name, client)| self.row(name, client)));
-        let (rollout, rows) = tokio::join!(timeout(READ_TIMEOUT, self.rollouts.get(NAME)), rows);
+        let (rollout, mut rows) = tokio::join!(timeout(READ_TIMEOUT, self.rollouts.get(NAME)), rows);
         let rollout = rollout.ok().and_then(Result::ok);
         let found = rollout.is_some();
         let generation = rollout.as_ref().and_then(|rollout| rollout.metadata.generation);
@@ -96,6 +98,10 @@ impl Observer {
             .and_then(|rollout| rollout.status)
             .filter(|status| Some(status.observed_generation) == generation)
             .unwrap_or_default();
+        for row in &mut rows {
+            let canary = status.pod_canaries.iter().find(|canary| canary.cluster == row.member);
+            row.pod_canary = canary.map(|canary| format!("{} of {} pods", canary.updated, canary.replicas));
+        }
         let phase = status.phase.map_or(if found { "Pending" } else { "Hub unreachable" }, Phase::as_str);
         Snapshot {
             elapsed,
@@ -119,7 +125,7 @@ impl Observer {
     async fn row(&self, name: &str, client: &Client) -> Row {
         let read = read_workload(client, WorkloadKind::Deployment, samples::NAMESPACE, NAME, "app");
         let workload = timeout(READ_TIMEOUT, read).await.ok().and_then(Result::ok);
-        Row { member: name.to_owned(), workload }
+        Row { member: name.to_owned(), workload, pod_canary: None }
     }
 }
 
@@ -161,8 +167,8 @@ pub(super) fn example() -> Snapshot {
         gate: None,
         image: samples::image("checkout", "v2"),
         rows: vec![
-            Row { member: "member-1".to_owned(), workload: Some(view("v2")) },
-            Row { member: "member-2".to_owned(), workload: Some(view("v1")) },
+            Row { member: "member-1".to_owned(), workload: Some(view("v2")), pod_canary: None },
+            Row { member: "member-2".to_owned(), workload: Some(view("v1")), pod_canary: None },
         ],
         is_finished: false,
     }

@@ -52,7 +52,7 @@ pub(super) fn render_members(snapshot: &Snapshot, colors: ColorMode) -> Vec<Stri
         let (state, color) = state_and_color(row, &snapshot.image);
         let image = row.workload.as_ref().map_or("?", |view| short_image(&view.image));
         let ready = row.workload.as_ref().map_or("?".to_owned(), |view| format!("{}/{}", view.ready, view.desired));
-        let state = colors.paint(color, state);
+        let state = colors.paint(color, &state);
         lines.push(format!("  {:width$}  {image:18}  {ready:>5}  {state}", row.member));
     }
     lines
@@ -76,7 +76,7 @@ pub(super) fn render_changes(before: Option<&Snapshot>, now: &Snapshot) -> Vec<S
             (image, state_and_color(row, &now.image).0)
         };
         let (image, state) = describe(row);
-        if old.map(describe) != Some((image.clone(), state)) {
+        if old.map(describe) != Some((image.clone(), state.clone())) {
             lines.push(format!("  {}: {image}, {state}", row.member));
         }
     }
@@ -165,12 +165,12 @@ fn format_countdown(seconds: i64) -> String {
     }
 }
 
-fn state_and_color(row: &Row, desired_image: &str) -> (&'static str, &'static str) {
+fn state_and_color(row: &Row, desired_image: &str) -> (String, &'static str) {
     match &row.workload {
-        None => ("API server unreachable", "31"),
-        Some(view) if view.image != desired_image => ("○ Previous image", "2"),
-        Some(view) if view.is_rolled_out() => ("● Updated", "32"),
-        Some(_) => ("◐ Updating", "33"),
+        None => ("API server unreachable".to_owned(), "31"),
+        Some(view) if view.image != desired_image => ("○ Previous image".to_owned(), "2"),
+        Some(view) if view.is_rolled_out() => ("● Updated".to_owned(), "32"),
+        Some(_) => (row.pod_canary.as_ref().map_or("◐ Updating".to_owned(), |size| format!("◐ Canary: {size}")), "33"),
     }
 }
 

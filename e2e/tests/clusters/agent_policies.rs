@@ -95,6 +95,7 @@ async fn default_values_allow_only_images(cluster: &ControlPlane) {
     for (metadata, expected) in harmful_metadata() {
         token.assert_denied(Patch(&deployments, "checkout", json!({"metadata": metadata})), expected).await;
     }
+    only_a_pod_canary_changes_the_pace_of_an_update(&token).await;
     let lists = |init: &[&str], main: &[&str]| {
         pod_patch(&json!({"initContainers": containers(init, "v2"), "containers": containers(main, "v2")}))
     };
@@ -133,6 +134,36 @@ async fn default_values_allow_only_images(cluster: &ControlPlane) {
         token.assert_denied(Update(&secrets, json!({"metadata": metadata})), expected).await;
     }
     token.assert_denied(Create(CRDS, crd("other.example.com")), "not one of its own objects").await;
+}
+
+async fn only_a_pod_canary_changes_the_pace_of_an_update(token: &StolenToken) {
+    let annotated =
+        |spec: &Value| json!({"metadata": {"annotations": {"rollout.example.com/pod-canary": "{}"}}, "spec": spec});
+    let deployments = apps("shop", "deployments");
+    let strategy = json!({"rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}});
+    let held = json!({"strategy": strategy, "minReadySeconds": 1_000_000_000, "progressDeadlineSeconds": i32::MAX});
+    token.assert_allowed(Patch(&deployments, "checkout", annotated(&held))).await;
+    for patch in [
+        json!({"spec": held}),
+        json!({"spec": {"strategy": strategy}}),
+        json!({"spec": {"minReadySeconds": 30}}),
+        annotated(&json!({"strategy": {"type": "Recreate", "rollingUpdate": null}})),
+        annotated(&json!({"strategy": {"rollingUpdate": {"maxUnavailable": "100%"}}})),
+        annotated(&json!({"strategy": strategy, "replicas": 0})),
+    ] {
+        token.assert_denied(Patch(&deployments, "checkout", patch), IMAGES_ONLY).await;
+    }
+
+    let stateful_sets = apps("shop", "statefulsets");
+    let partitioned = json!({"updateStrategy": {"rollingUpdate": {"partition": 1}}});
+    token.assert_allowed(Patch(&stateful_sets, "ledger", annotated(&partitioned))).await;
+    for patch in [
+        json!({"spec": partitioned}),
+        annotated(&json!({"updateStrategy": {"type": "OnDelete", "rollingUpdate": null}})),
+        annotated(&json!({"replicas": 0})),
+    ] {
+        token.assert_denied(Patch(&stateful_sets, "ledger", patch), IMAGES_ONLY).await;
+    }
 }
 
 async fn namespaced_rule_opens_one_resource_in_one_namespace(cluster: &ControlPlane) {

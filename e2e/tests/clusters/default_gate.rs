@@ -7,14 +7,15 @@ use e2e::harness::wait_for;
 use e2e::playground::{Playground, Rule, samples};
 use serde_json::{Value, json};
 
+use crate::common::pods::Pods;
 use crate::common::{
-    EAST, V2, WEST, apply, assert_contains_all, assert_only_rolled_back, checkout_states, delete_and_withdraw,
+    EAST, V1, V2, WEST, apply, assert_contains_all, assert_only_rolled_back, checkout_states, delete_and_withdraw,
     eventually, kubectl_on, member_kubectl, members_with, shared, status, wait_for_describe, wait_for_image,
     wait_for_phase, wait_for_reason, wait_for_status,
 };
 
 /// Returns the README's rollout with another image. Only the pauses are shorter.
-fn readme_example(image: &str) -> String {
+pub fn readme_example(image: &str) -> String {
     let readme = std::fs::read_to_string(e2e::repository().join("README.md")).unwrap();
     let (example, _) = readme.split_once("```yaml\n").unwrap().1.split_once("```").unwrap();
     let mut rollout: Value = crds::yaml::from_str(example).unwrap();
@@ -22,6 +23,14 @@ fn readme_example(image: &str) -> String {
     for step in rollout["spec"]["rolloutStrategy"]["canary"]["steps"].as_array_mut().unwrap() {
         step["pause"] = json!(15);
     }
+    rollout.to_string()
+}
+
+/// Like [`readme_example`], without the pod canary.
+pub fn whole_cluster_example(image: &str) -> String {
+    let mut rollout: Value = serde_json::from_str(&readme_example(image)).unwrap();
+    let steps = rollout["spec"]["rolloutStrategy"]["canary"]["steps"].as_array_mut().unwrap();
+    steps.retain(|step| step["pods"].is_null());
     rollout.to_string()
 }
 
@@ -51,11 +60,15 @@ fn good_release_reaches_every_member() {
 fn bad_release_is_rolled_back_on_an_agentless_canary() {
     shared::HALF_AGENTLESS.run(async |playground| {
         let before = checkout_states(playground).await;
+        let pods = Pods::of_workload(playground, EAST, "checkout").await;
+        let uids = pods.list_uids().await;
         // The pods of this image are ready, but fail 5% of their requests.
         apply(playground, &readme_example("registry.example.com/checkout:v3-e50")).await;
         let status = wait_for_phase(playground, "checkout", Phase::RolledBack).await;
         assert_eq!(status.gate.unwrap().verdict, Some(Verdict::Fail));
-        assert_only_rolled_back(playground, &before, EAST).await;
+        assert_eq!(members_with(playground, V1).await, [EAST, WEST]);
+        assert_eq!(pods.list_uids().await, uids, "only the canary pod is removed");
+        assert_eq!(checkout_states(playground).await[1], before[1], "the other member is not changed");
     });
 }
 
@@ -65,13 +78,13 @@ fn rule_82_releases_that_refuse_users_or_are_slow_are_rolled_back() {
     shared::HALF_AGENTLESS.run(async |playground| {
         let before = checkout_states(playground).await;
         wait_for_baseline(playground).await;
-        apply(playground, &readme_example("registry.example.com/checkout:v2-c1000")).await;
+        apply(playground, &whole_cluster_example("registry.example.com/checkout:v2-c1000")).await;
         let refused = wait_for_phase(playground, "checkout", Phase::RolledBack).await.gate.unwrap();
         assert_contains_all(&refused.message, &["success-rate failed", "got client errors"]);
         assert_only_rolled_back(playground, &before, EAST).await;
 
         let slow = "registry.example.com/checkout:v3-l200";
-        let mut rollout: Value = serde_json::from_str(&readme_example(slow)).unwrap();
+        let mut rollout: Value = serde_json::from_str(&whole_cluster_example(slow)).unwrap();
         // A warm-up may last ten intervals, and at least two minutes.
         rollout["spec"]["analysis"] = json!({"interval": 5});
         apply(playground, &rollout.to_string()).await;
@@ -111,7 +124,7 @@ async fn missing_metrics_hold_until_resumed(playground: &Playground) {
         member_kubectl(playground, member).apply_unvalidated(&worker).await.unwrap();
         kubectl_on(playground, member, &["-n", "shop", "rollout", "status", "deployment/worker"]).await;
     }
-    apply(playground, &readme_example(V2).replace("checkout", "worker")).await;
+    apply(playground, &whole_cluster_example(V2).replace("checkout", "worker")).await;
     wait_for_reason(playground, "worker", "NoRequestMetrics").await;
     assert_worker_tags(playground, ["v1", "v1"]).await;
 
@@ -134,7 +147,7 @@ async fn assert_worker_tags(playground: &Playground, tags: [&str; 2]) {
 
 async fn dropped_traffic_holds_until_resumed(playground: &Playground) {
     wait_for_baseline(playground).await;
-    let mut rollout: Value = serde_json::from_str(&readme_example(V2)).unwrap();
+    let mut rollout: Value = serde_json::from_str(&whole_cluster_example(V2)).unwrap();
     // The delay excludes the requests between the update and the moment at which the test stops the traffic.
     rollout["spec"]["analysis"] = json!({"interval": 5, "initialDelay": "10s"});
     apply(playground, &rollout.to_string()).await;

@@ -67,13 +67,14 @@ const WITHOUT_PROMETHEUS: [(&str, Check); 16] = [
     ("agentless.yaml", Check::Agentless),
 ];
 
-const WITH_PROMETHEUS: [(&str, Check); 9] = [
+const WITH_PROMETHEUS: [(&str, Check); 10] = [
     ("analysis-template.yaml", Check::Image),
     ("baseline.yaml", Check::Image),
     ("canary.yaml", Check::Image),
     ("control-group.yaml", Check::Image),
     ("latency-gate.yaml", Check::NoData),
     ("metric-analysis.yaml", Check::Image),
+    ("pod-canary.yaml", Check::Image),
     ("progressive-sync.yaml", Check::Stages(["dev", "qa", "prod"], &[("qa", 0, 1)])),
     ("rollback-window.yaml", Check::Window),
     ("stages.yaml", Check::Stages(["staging", "canary", "prod"], &[("canary", 1, 2), ("prod", 0, 2)])),

@@ -70,6 +70,7 @@ mod permissions;
 mod pipeline;
 mod plan_diff;
 mod playground;
+mod pod_canary;
 mod preflight;
 mod presets;
 mod prometheus_faults;

@@ -142,6 +142,7 @@ async fn demo_succeeds_and_leaves_no_processes() {
     assert!(output.status.success(), "{text}");
     assert!(text.contains("checkout finished as expected: Succeeded"), "{text}");
     assert_eq!(text.matches("checkout finished as expected: RolledBack").count(), 3, "{text}");
+    assert!(text.contains("Canary: 1 of 3 pods"), "{text}");
     assert!(text.contains("this may be a warm-up"), "{text}");
     assert!(text.contains("Status: Rolled back: metric mean-duration failed"), "{text}");
     let status =

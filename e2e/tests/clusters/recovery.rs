@@ -110,7 +110,7 @@ async fn resume_continues_and_abort_rolls_back(playground: &Playground) {
 }
 
 /// Stops every controller, deletes its data, and restarts it.
-async fn lose_store(playground: &Playground) {
+pub async fn lose_store(playground: &Playground) {
     controllers::stop_all(playground).await;
     for id in controllers::ids(playground) {
         std::fs::remove_dir_all(store_dir(playground, &id)).unwrap();

@@ -1,7 +1,7 @@
 //! Tests of a release on a real kubelet. The hub is also the only member.
 //!
 //! Run with `make test-real`, which provides the cluster and runs the modules in this order: `installation`, `upgrade`,
-//! `rollouts`, `volumes` and `operations`. See `docs/development/real-node.md`.
+//! `rollouts`, `pod_canary`, `volumes` and `operations`. See `docs/development/real-node.md`.
 
 #![allow(clippy::expect_used, clippy::panic, clippy::unwrap_used, missing_docs)]
 
@@ -11,6 +11,7 @@ mod common;
 mod installation;
 mod operations;
 mod ordinary_workloads;
+mod pod_canary;
 mod rollouts;
 mod upgrade;
 mod verdicts;

@@ -49,7 +49,7 @@ impl Workload {
     }
 
     /// Waits until Prometheus has enough timed requests for a baseline (rule 82).
-    async fn wait_for_baseline(&self) {
+    pub async fn wait_for_baseline(&self) {
         let series = format!(r#"http_request_duration_seconds_count{{service="{}"}}"#, self.name);
         cluster::wait_for_series(&format!("sum(increase({series}[10m])) >= {BASELINE_REQUESTS}")).await;
     }
@@ -96,14 +96,18 @@ impl Workload {
         current_status(&json).unwrap()
     }
 
-    /// Waits until the workload's only pod has the tag and is available.
+    /// Waits until the workload has exactly its replicas, and all have the tag and are available.
     pub async fn wait_until_running(&self, tag: &str) {
+        let get = format!("get -n shop {} {} --ignore-not-found -o=jsonpath={{.spec.replicas}}", self.kind, self.name);
+        let replicas = cluster::wait_for_output(&get, |replicas| !replicas.is_empty()).await;
+        let count: usize = replicas.parse().unwrap();
+        let expected = format!("{},{}", vec![image(tag); count].join(" "), vec!["true"; count].join(" "));
         let fields = "{.items[*].spec.containers[0].image},{.items[*].status.containerStatuses[0].ready}";
         let get = format!("get pods -n shop -l app={} -o=jsonpath={fields}", self.name);
-        cluster::wait_for_output(&get, |output| output == format!("{},true", image(tag))).await;
+        cluster::wait_for_output(&get, |output| output == expected).await;
         // The workload's status lags behind. A rollback waits for health only if the workload was healthy before the run.
         let get = format!("get -n shop {} {} -o=jsonpath={{.status.availableReplicas}}", self.kind, self.name);
-        cluster::wait_for_output(&get, |available| available == "1").await;
+        cluster::wait_for_output(&get, |available| available == replicas).await;
     }
 
     /// Deletes the rollout and the workload, because even idle pods are costly under emulation.

@@ -17,7 +17,7 @@ pub(crate) mod sequential;
 mod serde_text;
 pub(crate) mod success_rate;
 pub(crate) mod template;
-mod wilson;
+pub(crate) mod wilson;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -503,6 +503,11 @@ impl Rule {
             Self::Check { check } => predicate(check.placeholders()),
             _ => self.templates().into_iter().any(predicate),
         }
+    }
+
+    /// Returns whether all queries use `{{pods}}`, so that they can tell a pod canary from the old pods.
+    pub(crate) fn selects_pods(&self) -> bool {
+        !matches!(self, Self::Check { .. }) && self.templates().into_iter().all(Template::selects_pods)
     }
 
     /// Returns whether the rule compares the updated members with the control group.

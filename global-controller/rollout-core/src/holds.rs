@@ -241,7 +241,7 @@ pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
         );
     }
     if run.needs_approval() && run.stage().members > 0 {
-        return Err(WaitingOn::approval(run, view.total().assigned));
+        return Err(WaitingOn::approval(run, view.total().assigned, view.rollout.state));
     }
     Ok(())
 }
@@ -287,7 +287,10 @@ fn check_timer(view: RunView<'_>) -> Result<(), WaitingOn> {
         members::check_updates(view)?;
     }
     let members = view.total().assigned;
-    Err(if run.is_past_steps() { WaitingOn::Soak { until, members } } else { WaitingOn::Pause { until, members } })
+    if run.is_past_steps() {
+        return Err(WaitingOn::Soak { until, members });
+    }
+    Err(WaitingOn::Pause { until, members, canary: run.first_pod_canary(view.rollout.state) })
 }
 
 /// Returns the waiting reason for a gate that has failed or whose timer has expired.

@@ -98,6 +98,7 @@ pub use model::inputs::{DesiredState, Inputs, Recovery};
 pub use model::manifests;
 pub use model::member::{AssignmentPolicy, MemberPhase, MemberRecord, Outage};
 pub use model::pipeline::{Pipeline, Stage, Step, Weight, WeightError};
+pub use model::pod_canary::PodCanary;
 pub use model::policy::{ClosedPeriod, Policies, Policy};
 pub use model::problem::{Problem, ProblemScope};
 pub use model::required_analysis::{RequiredAnalysis, Verification, VerificationPhase};

@@ -223,6 +223,7 @@ fn starts_update(spec: &RolloutAssignmentSpec, inputs: &Inputs) -> bool {
         (existing.intent == spec.intent || is_recall)
             && existing.revision == spec.revision
             && existing.rollout == spec.rollout
+            && existing.pod_limit == spec.pod_limit
     });
     matches!(spec.intent, Intent::Apply | Intent::Observe) && !is_repeated
 }

@@ -20,6 +20,7 @@ pub mod manifests;
 pub(crate) mod member;
 pub(crate) mod pipeline;
 pub(crate) mod placeholders;
+pub(crate) mod pod_canary;
 pub(crate) mod policy;
 pub(crate) mod presence;
 pub(crate) mod problem;

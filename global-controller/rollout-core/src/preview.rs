@@ -1,6 +1,7 @@
 //! Previews a rollout against the current fleet without changing anything.
 
 pub(crate) mod backtest;
+mod pod_canary;
 mod policies;
 mod preflight;
 mod running_version;
@@ -11,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crds::{
-    AssignedManifests, Content, FieldValue, GateMode, IMPLICIT_STAGE, ObjectRef, Override, PlanResponse,
+    AssignedManifests, Content, FieldValue, GateMode, IMPLICIT_STAGE, IntOrPercent, ObjectRef, Override, PlanResponse,
     PlannedContent, PlannedGate, PlannedMetric, PlannedObject, PlannedStep, PlannedVariables,
 };
 
@@ -68,8 +69,11 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
     for wave in &waves {
         offsets.push(plan.min_duration_seconds);
         let step = wave.planned_step(inputs);
-        let gate =
-            if wave.run.pause_seconds() > 0 && !step.adds.is_empty() { wave.run.gating.gate.as_ref() } else { None };
+        let gate = if wave.run.pause_seconds() > 0 && !wave.updated_members().is_empty() {
+            wave.run.gating.gate.as_ref()
+        } else {
+            None
+        };
         let warm_up = gate.into_iter().flat_map(|gate| &gate.metrics).map(|metric| metric.first_measurement_seconds(0));
         let required = wave.required_analyses(inputs).into_values().map(|(analysis, _)| analysis.min_duration_seconds);
         plan.min_duration_seconds +=
@@ -98,6 +102,7 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
         plan.notes.push(format!("the analysis continues for {window} after the run succeeds (rollback.window)"));
     }
     plan.notes.extend(plan_notes(rollout, &members, &waves, inputs));
+    pod_canary::add_findings(&payload.content, &waves, inputs, &mut plan);
     variables::report_missing(&payload.content, &members, inputs, &mut plan);
     plan.notes.extend(unmatched_overrides(payload, &members, inputs));
     plan.warnings.extend(readiness_probe_warning(&members, inputs));
@@ -135,6 +140,9 @@ struct Wave {
     /// The number of those members that are updated before the step. `end` is the number after it.
     start: usize,
     end: usize,
+    /// The number of members just before `start` whose pod canary the step promotes.
+    promoted: usize,
+    pods: Option<IntOrPercent>,
 }
 
 fn plan_waves(
@@ -155,6 +163,8 @@ fn plan_waves(
         let own: Arc<[MemberName]> =
             members.iter().filter(|name| inputs.stage_of(&run, name, None) == index).cloned().collect();
         let steps = if own.is_empty() { 0 } else { stage.steps.len() + usize::from(stage.has_implicit_step()) };
+        let mut fully_updated = 0;
+        let mut previous_pods = None;
         for step in 0..steps {
             run.step = step;
             if step + 1 == steps && stage.soak_seconds > run.pause_seconds() {
@@ -162,7 +172,14 @@ fn plan_waves(
             }
             let start = run.admitted.len();
             let end = start + run.admit(run.step_size(), members, &state, inputs);
-            waves.push(Wave { run: run.clone(), members: Arc::clone(&own), start, end });
+            let pods = stage.steps.get(step).and_then(|step| step.pods);
+            let promoted =
+                if previous_pods.is_some() && pods != previous_pods { start.saturating_sub(fully_updated) } else { 0 };
+            previous_pods = pods;
+            if pods.is_none() {
+                fully_updated = end;
+            }
+            waves.push(Wave { run: run.clone(), members: Arc::clone(&own), start, end, promoted, pods });
         }
     }
     waves
@@ -330,12 +347,17 @@ fn reason_blocking_start(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &
 }
 
 impl Wave {
+    /// Returns the members that the step promotes, followed by those that it adds.
+    fn updated_members(&self) -> &[MemberName] {
+        self.members.get(self.start - self.promoted..self.end).unwrap_or_default()
+    }
+
     fn backtest(&self, max_members: usize, inputs: &Inputs) -> Option<GateBacktest> {
         GateBacktest::of(&self.run, &self.members, self.end, max_members, inputs)
     }
 
     fn planned_step(&self, inputs: &Inputs) -> PlannedStep {
-        let Self { run, members, start, end } = self;
+        let Self { run, members, start, end, promoted, pods } = self;
         let number = run.step_number();
         let explicit_step = run.stage_spec().steps.get(number - usize::from(!run.stage_spec().has_approval_before()));
         PlannedStep {
@@ -344,6 +366,8 @@ impl Wave {
             weight: run.weight().percent(),
             members: *end,
             adds: members.get(*start..*end).unwrap_or_default().iter().map(ToString::to_string).collect(),
+            pods: *pods,
+            promotes: self.updated_members().iter().take(*promoted).map(ToString::to_string).collect(),
             earliest_start: None,
             max_concurrency: run.stage().concurrency_limit(),
             max_failures: run.stage().failure_limit(),
@@ -363,7 +387,11 @@ impl Wave {
         inputs: &'a Inputs,
     ) -> BTreeMap<&'a str, (&'a crate::RequiredAnalysis, Vec<&'a MemberName>)> {
         let mut required = BTreeMap::new();
-        for member in self.members.get(self.start..self.end).unwrap_or_default() {
+        // A pod canary need not pass the analysis, which starts again with the promotion.
+        if self.pods.is_some() {
+            return required;
+        }
+        for member in self.updated_members() {
             for (policy, analysis) in inputs.required_analyses(&self.run, member, None) {
                 required.entry(policy).or_insert((analysis, Vec::new())).1.push(member);
             }
@@ -378,7 +406,7 @@ impl Wave {
             let period = format!("for at least {}, required by policy {policy}", format::duration(seconds.into()));
             let metrics = analysis.gate.metrics.iter().map(|metric| {
                 let gate = Some(crate::GateId { run: self.run.number, step: 0, started_at: Timestamp::EPOCH });
-                let scope = QueryScope { rollout: "", member, window_seconds: seconds.into(), gate };
+                let scope = QueryScope { rollout: "", pods: None, member, window_seconds: seconds.into(), gate };
                 let queries = self.run.render_metric(metric, scope, inputs).unwrap_or_default();
                 PlannedMetric {
                     name: metric.name.clone(),
@@ -494,11 +522,11 @@ fn plan_notes(rollout: &Rollout, members: &[MemberName], waves: &[Wave], inputs:
         if wave.run.pause_seconds() == 0 && wave.required_analyses(inputs).is_empty() {
             notes.push(format!("step {number}{stage} has no {label}: it waits only for health, not for metrics"));
         }
-        if wave.start == wave.end {
+        if wave.start == wave.end && wave.promoted == 0 {
             notes.push(format!("step {number}{stage} adds no clusters"));
         }
     }
-    if waves.iter().find(|wave| wave.end > 0).is_some_and(|first| first.end == members.len()) {
+    if waves.iter().find(|wave| wave.end > 0).is_some_and(|first| first.end == members.len() && first.pods.is_none()) {
         notes.push("the first step updates all clusters at once, so there is no canary".to_owned());
     }
     let has_gate = waves.iter().any(|wave| wave.run.gating.gate.is_some());

@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{
     ClusterScopeRolloutStatus, Counts, GateMode, GateStatus, IMPLICIT_STAGE, Phase, PinnedStrategy, PinnedTemplate,
-    Revision, RevisionStatus, RollbackStatus, RunStatus, RunningRevision, StagePhase, StageStatus, Verdict,
-    micro_time_from_millis,
+    PodCanaryStatus, Revision, RevisionStatus, RollbackStatus, RunStatus, RunningRevision, StagePhase, StageStatus,
+    Verdict, micro_time_from_millis,
 };
 
 use crate::analysis::GateEvaluation;
@@ -71,7 +71,7 @@ pub fn summarize(state: &RolloutState, inputs: &Inputs) -> Summary {
     let gates =
         state.active_runs().filter_map(|run| Some((&run.revision, GateEvaluation::of(run, state, &inputs)?))).collect();
     let view = StatusView {
-        drifted_members: drifted_members(state, &inputs),
+        members: MemberScan::of(state, &inputs),
         actions: AvailableActions::new(rollout_view, waiting.as_ref(), &gates),
         rollout_view,
         waiting,
@@ -84,7 +84,7 @@ pub fn summarize(state: &RolloutState, inputs: &Inputs) -> Summary {
 /// The data from which the status and all conditions are built.
 struct StatusView<'a> {
     rollout_view: RolloutView<'a>,
-    drifted_members: Vec<MemberProblem>,
+    members: MemberScan,
     waiting: Option<WaitingOn>,
     /// The reason the catch-up or an earlier run is on hold, reported in addition to `waiting`.
     catch_up_hold: Option<WaitingOn>,
@@ -93,13 +93,37 @@ struct StatusView<'a> {
     actions: AvailableActions<'a>,
 }
 
-/// Returns the reachable members that report drift, in any phase. Members that are rolling back are excluded because
-/// they are listed as rolling back.
-fn drifted_members(state: &RolloutState, inputs: &Inputs) -> Vec<MemberProblem> {
-    let settled = state.members.iter().filter(|(_, record)| !record.phase.has_pending_rollback());
-    let reachable = settled.filter(|(name, _)| inputs.is_reachable(name));
-    let reports = reachable.filter_map(|(name, _)| Some((name, inputs.report(name)?.1)));
-    reports.filter(|(_, report)| report.is_drifted()).map(|(name, report)| member_problem(name, Some(report))).collect()
+/// What one pass over all members finds.
+#[derive(Default)]
+struct MemberScan {
+    /// The reachable members that report drift, in any phase. Those that are rolling back are listed as such instead.
+    drifted: Vec<MemberProblem>,
+    pod_canaries: Vec<PodCanaryStatus>,
+    /// The number of members that are healthy in the latest run, and keep old pods only because of a pod canary.
+    healthy_canaries: usize,
+}
+
+impl MemberScan {
+    fn of(state: &RolloutState, inputs: &Inputs) -> Self {
+        let mut scan = Self::default();
+        for (name, record) in state.members.iter().filter(|(_, record)| !record.phase.has_pending_rollback()) {
+            if inputs.is_reachable(name)
+                && let Some((_, report)) = inputs.report(name)
+                && report.is_drifted()
+            {
+                scan.drifted.push(member_problem(name, Some(report)));
+            }
+            if let Some(canary) = &record.pod_canary
+                && !canary.workloads.is_empty()
+            {
+                let room = PodCanaryStatus::MAX_LISTED - scan.pod_canaries.len();
+                scan.pod_canaries.extend(canary.to_status(name.as_str()).take(room));
+                let is_healthy = matches!(state.phase_of(name), MemberPhase::Healthy { .. });
+                scan.healthy_canaries += usize::from(is_healthy && !record.partial);
+            }
+        }
+        scan
+    }
 }
 
 impl StatusView<'_> {
@@ -173,6 +197,7 @@ impl StatusView<'_> {
             weight: run.map_or(0, |run| i32::from(run.weight().percent())),
             counts,
             healthy_summary: self.healthy_summary(counts),
+            pod_canaries: self.members.pod_canaries.clone(),
             revision: run.map(|run| run.revision.clone()),
             version: run.map(|run| run.payload.info.version.clone()).unwrap_or_default(),
             available_actions: self.actions.of_rollout(&runs),
@@ -397,7 +422,7 @@ impl StatusView<'_> {
             total: format::status_count(planned.len()),
             assigned: format::status_count(assigned - displaced),
             healthy: format::status_count(assigned - updating - displaced),
-            partial: format::status_count(self.partial_members().len()),
+            partial: format::status_count(self.partial_members().len() + self.members.healthy_canaries),
             updating: format::status_count(updating - deferred_assigned),
             deferred: format::status_count(deferred.len() + displaced),
             rolling_back: format::status_count(rolling_back),

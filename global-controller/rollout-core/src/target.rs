@@ -93,6 +93,9 @@ impl<'a> Member<'a> {
         if let Some(target) = self.continue_rollback(record, update) {
             return target;
         }
+        if self.has_abandoned_canary(record) {
+            return Restore;
+        }
         if let Some(rejected) = self.rejected
             && let Some(target) = self.replace(rejected, record, update)
         {
@@ -120,6 +123,29 @@ impl<'a> Member<'a> {
             }
             (MemberPhase::RollingBack { .. } | MemberPhase::Deferred, _) => Some(MemberTarget::Restore),
             _ => None,
+        }
+    }
+
+    /// Returns whether the member has a pod canary that no step will promote, and that would stall its workloads (rule 89).
+    fn has_abandoned_canary(&self, record: &MemberRecord) -> bool {
+        if record.pod_canary.is_none() {
+            return false;
+        }
+        if self.rejected.is_some() || self.selection != Selection::Planned {
+            return true;
+        }
+        match self.state.live_runs().find(|run| record.content.revision() == Some(&run.revision)) {
+            Some(run) => {
+                let stage = run.stage_at(self.inputs.stage_of(run, self.name, self.record));
+                run.id != record.run || !run.is_progressing() || stage.has_succeeded()
+            }
+            // Suppose v3 is a canary beside the pods of a superseded v2, and v4 arrives. A rollback would take all pods
+            // to v1, so v4 replaces the canary instead.
+            None => {
+                let keeps_old_pods =
+                    record.previous().is_some_and(|one| one.revision.as_ref() == record.content.outgoing());
+                keeps_old_pods || !self.state.active_runs().any(Run::is_candidate)
+            }
         }
     }
 

@@ -9,12 +9,12 @@ mod problems;
 
 use std::collections::BTreeMap;
 
-use crds::{PlanResponse, Reason, Revision, Verdict, WaitingOnStatus};
+use crds::{PlanResponse, PodCanaryStatus, Reason, Revision, Verdict, WaitingOnStatus};
 
 use crate::analysis::GateEvaluation;
 use crate::{
     DependencyWait, Finding, GateHold, Inputs, MemberName, MemberProblem, MissingSource, Opening, PolicyBlock, Problem,
-    RolloutName, Run, RunNumber, ShortList, StageName, TemplateProblem, TimeDelta, Timestamp,
+    RolloutName, RolloutState, Run, RunNumber, ShortList, StageName, TemplateProblem, TimeDelta, Timestamp,
 };
 
 /// The text shown for a member whose agent has not reported on its assignment.
@@ -299,6 +299,8 @@ pub enum WaitingOn {
         until: Timestamp,
         /// The number of members updated so far.
         members: usize,
+        /// The first pod canary of the step.
+        canary: Option<Box<PodCanaryStatus>>,
     },
     /// The pause of a step has ended, and the step needs approval.
     Approval {
@@ -314,6 +316,8 @@ pub enum WaitingOn {
         revision: Revision,
         /// The untested content for which the stage runs again, such as "variant small".
         untested: Option<String>,
+        /// The first pod canary of the step.
+        canary: Option<Box<PodCanaryStatus>>,
     },
     /// The run is in the soak of a stage.
     Soak {
@@ -389,7 +393,7 @@ pub struct PayloadDescription {
 
 impl WaitingOn {
     /// Returns the waiting reason for a step that needs only an approval to continue.
-    pub(crate) fn approval(run: &Run, members: usize) -> Self {
+    pub(crate) fn approval(run: &Run, members: usize, state: &RolloutState) -> Self {
         let step = run.step_number();
         let steps = run.stage_spec().step_count();
         let contents: Vec<String> = run.retested_contents().iter().map(|one| one.describe(&run.payload)).collect();
@@ -401,6 +405,7 @@ impl WaitingOn {
             members,
             revision: run.revision.clone(),
             untested,
+            canary: run.first_pod_canary(state),
         }
     }
 
@@ -482,6 +487,8 @@ impl WaitingOn {
             Self::Preflight { finding: Finding::QueryRejected, .. } => Reason::QueryRejected,
             Self::Preflight { finding: Finding::PlaceholderUnresolved, .. } => Reason::PlaceholderUnresolved,
             Self::Preflight { finding: Finding::NoRequestMetrics, .. } => Reason::NoRequestMetrics,
+            Self::Preflight { finding: Finding::PodCanaryUnsupported, .. } => Reason::PodCanaryUnsupported,
+            Self::GateHold { hold: GateHold::PodCanaryNoTraffic, .. } => Reason::PodCanaryNoTraffic,
             Self::GateHold { hold: GateHold::TrafficDropped, .. } => Reason::TrafficDropped,
             Self::GateHold { hold: GateHold::SlowerThanBaseline, .. } => Reason::SlowerThanBaseline,
             Self::GateHold { hold: GateHold::EarlierStageFailing, .. } => Reason::EarlierStageFailing,

@@ -3,7 +3,7 @@
 mod pipeline;
 
 use anyhow::{Result, anyhow};
-use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Phase, Revision};
+use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Phase, PodCanaryStatus, Revision};
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::api::ListParams;
@@ -19,7 +19,7 @@ use crate::time::format_age;
 /// Number of rollouts per list page.
 const PAGE_SIZE: u32 = 500;
 
-const HEADER: [&str; 14] = [
+const HEADER: [&str; 15] = [
     "NAME",
     "VERSION",
     "PHASE",
@@ -28,6 +28,7 @@ const HEADER: [&str; 14] = [
     "STEP",
     "WEIGHT",
     "HEALTHY",
+    "CANARY",
     "WAITING",
     "QUEUED",
     "ROLLBACK-WINDOW",
@@ -35,7 +36,8 @@ const HEADER: [&str; 14] = [
     "EXPEDITED-BY",
     "MESSAGE",
 ];
-const OPTIONAL_COLUMNS: [&str; 6] = ["VERSION", "STAGE", "QUEUED", "ROLLBACK-WINDOW", "EXPEDITED-BY", "MESSAGE"];
+const OPTIONAL_COLUMNS: [&str; 7] =
+    ["VERSION", "STAGE", "CANARY", "QUEUED", "ROLLBACK-WINDOW", "EXPEDITED-BY", "MESSAGE"];
 
 /// Prints one rollout or all of them.
 pub(crate) async fn run(hub: &HubClient, name: Option<&str>, list_format: ListFormat) -> Result<()> {
@@ -112,7 +114,7 @@ fn format_table(rollouts: &[ClusterScopeRollout], format: ListFormat, now: Times
     align_columns(&lines, &OPTIONAL_COLUMNS)
 }
 
-fn table_row(rollout: &ClusterScopeRollout, format: ListFormat, now: Timestamp) -> [String; 14] {
+fn table_row(rollout: &ClusterScopeRollout, format: ListFormat, now: Timestamp) -> [String; 15] {
     let if_wide = |text: &str| if format == ListFormat::Wide { sanitize_line(text) } else { String::new() };
     let empty_status = ClusterScopeRolloutStatus::default();
     let status = rollout.status.as_ref().unwrap_or(&empty_status);
@@ -130,6 +132,7 @@ fn table_row(rollout: &ClusterScopeRollout, format: ListFormat, now: Timestamp) 
         status.step_summary.clone(),
         format!("{}%", status.weight),
         status.healthy_summary.clone(),
+        status.pod_canaries.first().map(PodCanaryStatus::format_pods).unwrap_or_default(),
         status.waiting_on.as_ref().map_or("-", |waiting| waiting.reason.as_str()).to_owned(),
         status.queued_revision.as_ref().map(version_or_hash).unwrap_or_default(),
         rollback_window_end(status).map_or_else(String::new, |end| format_age(end.as_second() - now.as_second())),
@@ -168,6 +171,19 @@ mod tests {
         let text = format_table(&rollouts, ListFormat::Wide, "2026-01-01T00:02:05Z".parse().unwrap());
         let last_column: Vec<&str> = text.lines().filter_map(|line| line.split_whitespace().last()).collect();
         assert_eq!(last_column, ["MESSAGE", "m", "-"]);
+    }
+
+    #[test]
+    fn rule_89_table_and_details_show_the_pod_canary() {
+        let canary = json!({"cluster": "east", "workload": "Deployment shop/checkout", "updated": 1, "replicas": 10,
+                            "sharedObjects": "ConfigMap shop/settings"});
+        let object =
+            json!({"metadata": {"name": "r"}, "spec": {"rolloutStrategy": {}}, "status": {"podCanaries": [canary]}});
+        let rollout: ClusterScopeRollout = serde_json::from_value(object).unwrap();
+        let details = pipeline::format_pipeline(&rollout, Timestamp::UNIX_EPOCH);
+        assert!(details.contains("1 of 10 pods") && details.contains("ConfigMap shop/settings"), "{details}");
+        let table = format_table(&[rollout], ListFormat::Table, Timestamp::UNIX_EPOCH);
+        assert!(table.contains("CANARY") && table.contains("1 of 10 pods"), "{table}");
     }
 
     #[test]

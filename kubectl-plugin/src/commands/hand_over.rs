@@ -3,6 +3,7 @@
 use anyhow::{Context as _, Result, bail, ensure};
 use crds::{RolloutAssignment, WORKLOAD_MANAGER_PREFIX};
 use field_ownership::handover::{KUBECTL_CLIENT, hand_over};
+use field_ownership::pod_canary::{BorrowedFields, has_borrowed_fields};
 use kube::api::{ApiResource, DeleteParams, DynamicObject, ListParams, ObjectMeta, PartialObjectMeta, PostParams};
 use kube::discovery::{self, verbs};
 use kube::{Api, Client};
@@ -14,8 +15,8 @@ use crate::output::sanitize_line;
 
 /// The number of objects in one response.
 const PAGE_SIZE: u32 = 500;
-/// How often an object is tried whose controller keeps writing its status.
-const MAX_ATTEMPTS: usize = 5;
+/// How often an object is tried whose controller keeps writing its status. A pod canary takes three writes.
+const MAX_ATTEMPTS: usize = 15;
 
 /// A search of all kinds in a cluster. It needs no record of the agent, which may be gone.
 struct Search<'a> {
@@ -118,10 +119,16 @@ impl Search<'_> {
 
 /// Returns true if the object was changed.
 async fn write_handover(api: &Api<DynamicObject>, name: &str, manager: &str) -> Result<bool> {
-    let parameters = PostParams { field_manager: Some(KUBECTL_CLIENT.to_owned()), dry_run: false };
     for _ in 0..MAX_ATTEMPTS {
         let live = serde_json::to_value(with_timeout(api.get_opt(name)).await?)?;
-        let next = hand_over(&live, manager);
+        // Without an agent, nothing else would end a pod canary.
+        let is_borrowed = has_borrowed_fields(&live);
+        let (next, writer) = if is_borrowed {
+            (BorrowedFields::of(&live).unwrap_or_default().next_state(&live, None), manager)
+        } else {
+            (hand_over(&live, manager), KUBECTL_CLIENT)
+        };
+        let parameters = PostParams { field_manager: Some(writer.to_owned()), dry_run: false };
         if next == live {
             return Ok(false);
         }
@@ -132,7 +139,7 @@ async fn write_handover(api: &Api<DynamicObject>, name: &str, manager: &str) -> 
                 response => response.map(|_| true),
             }
         };
-        if with_timeout(write).await? {
+        if with_timeout(write).await? && !is_borrowed {
             return Ok(true);
         }
     }

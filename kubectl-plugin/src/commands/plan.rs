@@ -160,15 +160,18 @@ fn format_steps(plan: &PlanResponse) -> String {
         "STEP",
         "WEIGHT",
         "CLUSTERS",
+        "PODS",
         "CONCURRENCY",
         "MAX-FAILURES",
         "PAUSE",
         "APPROVAL",
         "SERIES",
         "EARLIEST-START",
+        "PROMOTES",
         "ADDS",
     ];
     let mut lines = vec![header.map(str::to_owned)];
+    let all_pods = if plan.steps.iter().any(|step| step.pods.is_some()) { "all" } else { "" };
     for step in &plan.steps {
         let pause = format_duration(step.pause_seconds.into());
         let soak = format_duration(step.soak_seconds.into());
@@ -184,16 +187,18 @@ fn format_steps(plan: &PlanResponse) -> String {
             step.number.to_string(),
             format!("{}%", step.weight),
             format!("{}/{}", step.members, last_step.members),
+            step.pods.map_or_else(|| all_pods.to_owned(), |pods| pods.to_string()),
             step.max_concurrency.to_string(),
             step.max_failures.to_string(),
             wait,
             if step.approval.is_some() { "required" } else { "-" }.to_owned(),
             step.gate.as_ref().map_or("-".to_owned(), |gate| gate.series.to_string()),
             step.earliest_start.as_ref().map(|time| time.0.to_string()).unwrap_or_default(),
+            if step.promotes.is_empty() { String::new() } else { format_names(&step.promotes) },
             if step.number == 0 { "<none> (approvalBefore)".to_owned() } else { format_names(&step.adds) },
         ]);
     }
-    align_columns(&lines, &["STAGE", "EARLIEST-START"])
+    align_columns(&lines, &["STAGE", "PODS", "EARLIEST-START", "PROMOTES"])
 }
 
 /// Formats which clusters get which variant, and which patches or images.

@@ -2,5 +2,9 @@
 
 mod field_set;
 pub mod handover;
+pub mod pod_canary;
 
 pub use field_set::*;
+
+#[cfg(test)]
+mod pod_canary_test;

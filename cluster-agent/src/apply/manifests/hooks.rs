@@ -100,6 +100,11 @@ impl Applier {
             return Ok(objects);
         }
         let Some(mut progress) = ctx.hook_progress().cloned() else { return Ok(objects) };
+        // The hooks wait for the promotion of a pod canary, unless the canary needs them to become ready.
+        let was_healthy = objects.outcome == ReportOutcome::Healthy || ctx.assignment.healthy_at().is_some();
+        if ctx.assignment.pod_limit().is_some() && was_healthy && progress.started.is_empty() {
+            return Ok(objects);
+        }
         let hooks = plan::hooks_of(&ctx.desired, progress.event);
         let deadline_seconds = ctx.assignment.spec.deadline_seconds;
         let now = now().0.as_millisecond();
@@ -119,6 +124,13 @@ impl Applier {
         }
         self.save_progress(ctx, &HookProgress { is_complete: true, ..progress }).await?;
         Ok(objects)
+    }
+
+    /// Gives the pods that follow a canary their full time to become ready before the hooks run.
+    pub(super) async fn restart_hook_wait(&self, ctx: &mut SyncContext<'_>) -> Result<(), SyncError> {
+        let waiting = ctx.hook_progress().filter(|progress| !progress.is_complete && progress.started.is_empty());
+        let Some(progress) = waiting.cloned() else { return Ok(()) };
+        self.save_progress(ctx, &HookProgress { since: now().0.as_millisecond(), ..progress }).await
     }
 
     /// Creates the payload's missing Namespaces and CRDs. Returns a wait reason until they are ready.

@@ -6,6 +6,7 @@ use crds::deletion::is_helm_release;
 use crds::{ObjectRef, OnDrift};
 use field_ownership::FieldSet;
 use field_ownership::handover::helm_release;
+use field_ownership::pod_canary::{has_borrowed_fields, without_canary};
 use serde_json::{Value, json};
 
 use crate::apply::change_log::WritePurpose;
@@ -247,9 +248,11 @@ impl Applier {
         if let Some(wait_reason) = limits::hold_packed(Box::pin(self.delete_if_replaced(ctx, target, &kind))).await? {
             return Ok(Some(wait_reason));
         }
-        let (before, applied) = limits::hold_packed(self.write_with_retry(ctx, target, &kind))
+        let (before, stored) = limits::hold_packed(self.write_with_retry(ctx, target, &kind))
             .await
             .map_err(|error| SyncError::classify(object, error))?;
+        let with_canary = has_borrowed_fields(&stored).then(|| stored.clone());
+        let applied = without_canary(stored);
         let own_fields = FieldSet::applied_by(&ctx.manager, &applied).unwrap_or_default();
         let kept_replicas = ctx.stored.state.replaced_replicas.remove(&object.to_string());
         if !ctx.desired.is_rollback {
@@ -272,9 +275,10 @@ impl Applier {
         let written = LiveObject::new(applied, Readiness::Unchecked);
         let record = inventory_entry(ctx, target, &written, is_new);
         ctx.stored.state.upsert_entry(record);
-        let assessed =
-            limits::hold_responses(self.assess_object(ctx.assignment, object, &kind, written.value.unpack())).await?;
-        let live = LiveObject { readiness: assessed.readiness, is_partial: assessed.is_partial, ..written };
+        let stored = with_canary.unwrap_or_else(|| written.value.unpack());
+        let LiveObject { readiness, is_partial, has_borrowed_fields, canary, .. } =
+            limits::hold_responses(self.assess_object(ctx.assignment, object, &kind, stored)).await?;
+        let live = LiveObject { readiness, is_partial, has_borrowed_fields, canary, ..written };
         ctx.live_objects.insert(object, Some(live));
         Ok(None)
     }
@@ -298,7 +302,7 @@ impl Applier {
             self.check_fence(ctx.assignment).await?;
             match self.with_lease(self.write_object(ctx, target, kind, live.as_ref())).await {
                 Err(error) if error.is_conflict() => {
-                    let latest = objects::read(&self.client, object, kind).await?;
+                    let latest = objects::read(&self.client, object, kind).await?.map(without_canary);
                     if !ctx.is_unchanged(target, live.as_ref(), latest.as_ref()) {
                         return Err(error);
                     }
@@ -320,9 +324,13 @@ impl Applier {
         live: Option<&Value>,
     ) -> Result<Value, cluster::Error> {
         let object = &target.object;
+        let canary = ctx.canary_target(object, kind);
         if let Some(live) = live
             && let Some(patched) = target.patch(live)
         {
+            if let Some(canary) = canary {
+                return Box::pin(self.restore_with_canary(canary, target, live)).await;
+            }
             let changed =
                 objects::patch_object(&self.client, object, kind, live, &patched, &ctx.manager, WriteMode::Persist)
                     .await?;
@@ -335,7 +343,10 @@ impl Applier {
             target.replicas.set(&mut body, replicas);
         }
         let options = ApplyOptions { force: ctx.forces_conflicts(target), mode: WriteMode::Persist };
-        objects::apply(&self.client, object, kind, &body, &ctx.manager, options).await
+        match canary {
+            Some(canary) => Box::pin(self.apply_with_canary(canary, body, options)).await,
+            None => objects::apply(&self.client, object, kind, &body, &ctx.manager, options).await,
+        }
     }
 }
 

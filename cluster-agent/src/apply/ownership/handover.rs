@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 
 use crds::ObjectRef;
 use field_ownership::handover::{KUBECTL_CLIENT, hand_over};
+use field_ownership::pod_canary::has_borrowed_fields;
 
 use crate::apply::errors::Error;
 use crate::apply::images::field_manager_name;
+use crate::apply::pod_canary::CanaryTarget;
 use crate::apply::snapshot::ManifestState;
 use crate::apply::{ATTEMPT_LIMIT, Applier};
 use crate::cluster::assignment::Assignment;
@@ -62,7 +64,14 @@ impl Applier {
     ) -> Result<(), Error> {
         let manager = field_manager_name(&assignment.spec.rollout.name);
         for _ in 1..ATTEMPT_LIMIT {
-            match limits::hold_responses(self.try_hand_over(object, kind, &manager)).await {
+            match limits::hold_responses(self.try_hand_over(CanaryTarget {
+                assignment,
+                object,
+                kind,
+                manager: &manager,
+            }))
+            .await
+            {
                 Err(error) if error.is_conflict() => {}
                 result => return result,
             }
@@ -70,8 +79,17 @@ impl Applier {
         Err(Error::ObjectChanged(object.to_string()))
     }
 
-    async fn try_hand_over(&self, object: &ObjectRef, kind: &Kind, manager: &str) -> Result<(), Error> {
-        let Some(live) = objects::read(&self.client, object, kind).await? else { return Ok(()) };
+    async fn try_hand_over(&self, target: CanaryTarget<'_>) -> Result<(), Error> {
+        let CanaryTarget { object, kind, manager, .. } = target;
+        let Some(mut live) = objects::read(&self.client, object, kind).await? else { return Ok(()) };
+        // The hub rolls a canary back before it withdraws it, so this is one whose promotion never arrived.
+        if has_borrowed_fields(&live) {
+            match Box::pin(self.sync_canary(target)).await {
+                // The canary belongs to the rollout that has replaced this one.
+                Err(Error::Superseded(_)) => return Ok(()),
+                changed => live = changed?.unwrap_or(live),
+            }
+        }
         let next = hand_over(&live, manager);
         let patch = objects::patch_object(&self.client, object, kind, &live, &next, KUBECTL_CLIENT, WriteMode::Persist);
         self.with_lease(patch).await.map(drop)

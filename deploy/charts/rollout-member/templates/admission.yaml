@@ -79,6 +79,7 @@ variables:
     variables.resource == 'rollout.example.com/rolloutassignments' ? ['rollout.example.com/spec-hash', 'rollout.example.com/revision-since']
     : variables.resource == 'apiextensions.k8s.io/customresourcedefinitions' ? ['rollout.example.com/release']
     : variables.resource == 'batch/jobs' ? ['rollout.example.com/failures']
+    : variables.resource in ['apps/deployments', 'apps/statefulsets'] ? ['rollout.example.com/pod-canary']
     : variables.resource == 'apps/daemonsets' ? ['deprecated.daemonset.template.generation'] : []
 # The labels that mark the snapshot of a deleted rollout, and the parts of a large snapshot or payload.
 - name: ownLabels
@@ -272,13 +273,25 @@ spec:
   - {name: oldTemplate, expression: variables.old.template}
   - {name: newTemplate, expression: variables.new.template}
   - {name: skipComparison, expression: "variables.manifestsEnabled || oldObject == null"}
+  # A pod canary borrows the fields that pace a rolling update. `kubectl rollout undo` can remove its annotation.
+  - name: wasCanary
+    expression: "'rollout.example.com/pod-canary' in variables.oldAnnotations || variables.old.?minReadySeconds.orValue(0) == 1000000000"
+  - name: changeable
+    expression: >-
+      !variables.wasCanary && !('rollout.example.com/pod-canary' in variables.newAnnotations) ? ['template']
+      : variables.resource == 'apps/deployments' && variables.old.strategy.type == variables.new.strategy.type
+      && (variables.wasCanary || variables.new.strategy.?rollingUpdate.?maxUnavailable.orValue(1) == 0)
+      ? ['template', 'strategy', 'minReadySeconds', 'progressDeadlineSeconds']
+      : variables.resource == 'apps/statefulsets' && variables.old.updateStrategy.type == variables.new.updateStrategy.type
+      && variables.old.updateStrategy.?rollingUpdate.?maxUnavailable.orValue(1) == variables.new.updateStrategy.?rollingUpdate.?maxUnavailable.orValue(1)
+      ? ['template', 'updateStrategy'] : ['template']
   validations:
   - expression: variables.manifestsEnabled || oldObject != null
     reason: Forbidden
     message: the agent may not create workloads in namespaces where manifests are not enabled
   - expression: >-
       variables.skipComparison || (
-      {{ include "rollout-member.equalExcept" (dict "a" "variables.old" "b" "variables.new" "except" "['template']") }}
+      {{ include "rollout-member.equalExcept" (dict "a" "variables.old" "b" "variables.new" "except" "variables.changeable") }}
       && {{ include "rollout-member.equalExcept" (dict "a" "variables.oldTemplate" "b" "variables.newTemplate" "except" "['spec']") }}
       && {{ include "rollout-member.equalExcept" (dict "a" "variables.oldPod" "b" "variables.newPod" "except" "['containers', 'initContainers']") }})
     reason: Forbidden

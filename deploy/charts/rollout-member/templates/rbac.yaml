@@ -23,7 +23,7 @@
 - apiGroups: [""]
   resources: [pods]
   verbs: [list]
-# Pruning skips objects that pods or pod templates still reference.
+# Pruning skips objects that pods or pod templates still reference. A pod canary is judged by its ReplicaSet.
 - apiGroups: [apps]
   resources: [replicasets, controllerrevisions]
   verbs: [list]

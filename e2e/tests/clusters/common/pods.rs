@@ -1,5 +1,7 @@
 //! Workloads that a test creates in `shop`, and the pods that they really run.
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
 use e2e::playground::Playground;
 use k8s_openapi::api::core::v1::Pod;
@@ -100,6 +102,16 @@ impl Pods {
 
     pub async fn of_workload(playground: &Playground, member: &str, name: &str) -> Self {
         Self::select(playground, member, &format!("app={name}")).await
+    }
+
+    /// Selects the pods in another namespace than `shop`.
+    pub fn in_namespace(self, namespace: &str) -> Self {
+        Self { api: Api::namespaced(self.api.into_client(), namespace), selector: self.selector }
+    }
+
+    /// Returns the UIDs of the pods that are not terminating.
+    pub async fn list_uids(&self) -> BTreeSet<String> {
+        self.list().await.unwrap().into_iter().map(|pod| pod.uid).collect()
     }
 
     /// Lists the pods that are not terminating.

@@ -7,6 +7,7 @@ use crate::common::format;
 use crate::gate::baseline::{BaselinePeriod, DurationMeasurement, Responses, Slowness, TrafficFinding, median};
 use crate::gate::measure::{format_number, format_rate, parse_request_counts};
 use crate::gate::success_rate::BURST_DURATION;
+use crate::gate::wilson;
 use crate::{
     Instrumentation, Measurement, Metric, RateLimits, RateTest, Requests, SeriesHistory, Template, TimeDelta, Timestamp,
 };
@@ -19,6 +20,9 @@ const WIDESPREAD_SLOW_SHARE: f64 = 0.5;
 const SERVED_SECONDS: i64 = 180;
 /// How long after a request Prometheus may first see it.
 const SCRAPE_INTERVAL: TimeDelta = TimeDelta::from_mins(1);
+/// How many times the error rate of the old pods a canary may have from the same cause. Pods are scraped at different
+/// times, so one of them can show more of an outage that has just begun.
+const SHARED_ERROR_FACTOR: f64 = 2.0;
 /// Ends the evidence of a success rate that only the minimum applies to.
 pub(crate) const NO_BASELINE: &str = "; no baseline";
 
@@ -85,6 +89,11 @@ impl MeasurementRequest {
         window: Requests,
         results: &[QueryResult],
     ) -> (Measurement, bool) {
+        if let Some(shared) = self.find_shared_errors(window, limits, results) {
+            // The first errors of an outage may have been counted before the old pods showed it.
+            history.rate = RateTest::default();
+            return (shared, false);
+        }
         let full_window = metric.schedule.rate_window();
         let mut new_time = (self.at - history.counted_at.unwrap_or(Timestamp::EPOCH)).min(self.measured_window(metric));
         if !metric.rule.any_template(Template::has_window) {
@@ -114,6 +123,26 @@ impl MeasurementRequest {
         (measured, is_excused)
     }
 
+    /// Returns an inconclusive measurement if the old pods fail about as many requests as the canary does (rule 90).
+    fn find_shared_errors(&self, canary: Requests, limits: RateLimits, results: &[QueryResult]) -> Option<Measurement> {
+        let results: Vec<_> = self.results_of(QueryRole::Control, results).cloned().collect();
+        let old = parse_request_counts(&results).ok()?;
+        let budget = 1.0 - limits.minimum.ratio();
+        if !canary.exceeds(budget) || !old.exceeds(budget) {
+            return None;
+        }
+        let (_, best_rate) = wilson::interval(canary.total - canary.failed, canary.total);
+        if 1.0 - best_rate > SHARED_ERROR_FACTOR * (1.0 - old.success_rate()) {
+            return None;
+        }
+        Some(Measurement::inconclusive(&format!(
+            "{}, minimum {}; the old pods are at {}, so the revision may not be the cause",
+            format_rate(canary.success_rate()),
+            limits.minimum,
+            format_rate(old.success_rate())
+        )))
+    }
+
     /// Returns the requests in the later half of the `window`, or all of it if they are unknown.
     fn recent_requests(&self, window: Requests, results: &[QueryResult]) -> Requests {
         let results: Vec<_> = self.results_of(QueryRole::Recent, results).cloned().collect();
@@ -139,14 +168,16 @@ impl MeasurementRequest {
         let client_errors = (window.total - window.failed - successful).max(0.0);
         let responses = Responses { seconds, total: window.total, successful, client_errors };
         history.traffic.has_served |= self.context.is_baseline_stale;
-        history.traffic.observe(responses, seconds.min(f64::from(metric.schedule.interval_seconds)), baseline);
+        let pod_share = self.context.pod_share.unwrap_or(1.0);
+        let new_seconds = seconds.min(f64::from(metric.schedule.interval_seconds));
+        history.traffic.observe(responses, new_seconds, baseline, pod_share);
         history.traffic.has_served |=
             history.traffic.finding == TrafficFinding::Usual && self.window_seconds >= SERVED_SECONDS;
         let rate = |per_second: f64| format_number((per_second * 100.0).round() / 100.0);
         let mut comparison = format!(
             "{} successful requests per second, baseline {}",
             rate(successful / seconds),
-            rate(history.traffic.usual_rate)
+            rate(history.traffic.usual_rate * pod_share)
         );
         if client_errors > successful {
             let share = format_rate(client_errors / window.total);
@@ -215,6 +246,8 @@ impl MeasurementRequest {
         let remaining = slowness.tolerated_until(patience) - self.at;
         let doubt = if !measured.is_slow() {
             "it was above that a moment ago"
+        } else if measured.is_shared() && self.context.pod_limit.is_some() {
+            "pods without the revision are slower too"
         } else if measured.is_shared() {
             "clusters without the revision are slower too"
         } else if slowness.is_late && control_slowdown.is_none() {

@@ -1,6 +1,8 @@
 //! Evidence that stops a run without rejecting it, because the revision may not be the cause. `resume` accepts it (rules 82
 //! and 83).
 
+use std::collections::BTreeSet;
+
 use crds::Verdict;
 
 use super::AnalysisRun;
@@ -15,6 +17,8 @@ use crate::{Inputs, MemberName, MemberRecord, RolloutState, Run, Sample, SampleK
 pub enum GateHold {
     /// A workload lost its successful requests or its pods with the update.
     TrafficDropped,
+    /// The canary pods get too few requests for a verdict, or far less than their share (rule 90).
+    PodCanaryNoTraffic,
     /// A workload stays slow, but so do clusters without the revision, or most updated clusters are not slow.
     SlowerThanBaseline,
     /// The analysis or a member of an earlier stage has failed, although a later stage has passed a pause.
@@ -48,9 +52,16 @@ pub(super) fn find_series_hold(
         .iter()
         .filter(|active| active.subject == subject && !run.ignores_failures_in(active.stage))
         .find_map(|active| {
+            // The worker in a chart has no requests on its old pods either, and is not judged.
+            let judged: BTreeSet<_> =
+                active.judged_series(state, inputs).into_iter().map(|series| series.key).collect();
             active.series(state, inputs).iter().filter(|series| !series.is_waived).find_map(|series| {
                 let hold = hold_of(series.latest?)?;
-                let is_in_grace = hold == GateHold::TrafficDropped && inputs.now < active.grace_ends_at();
+                let is_awaited = active.is_expired(inputs.now) && judged.contains(&series.key);
+                if hold == GateHold::PodCanaryNoTraffic && !is_awaited {
+                    return None;
+                }
+                let is_in_grace = hold != GateHold::SlowerThanBaseline && inputs.now < active.grace_ends_at();
                 let hold = if run.has_later_evidence(active.stage) { GateHold::EarlierStageFailing } else { hold };
                 (!is_in_grace).then(|| (hold, series.describe_latest()))
             })
@@ -58,7 +69,11 @@ pub(super) fn find_series_hold(
 }
 
 fn hold_of(sample: &Sample) -> Option<GateHold> {
-    if sample.history.traffic.finding == TrafficFinding::Dropped {
+    let has_dropped = sample.history.traffic.finding == TrafficFinding::Dropped;
+    if sample.history.pod_limit.is_some() && (has_dropped || sample.verdict == Verdict::NoData) {
+        return Some(GateHold::PodCanaryNoTraffic);
+    }
+    if has_dropped {
         return Some(GateHold::TrafficDropped);
     }
     let is_persistent = sample.history.slowness.is_some_and(|slowness| slowness.is_persistent);

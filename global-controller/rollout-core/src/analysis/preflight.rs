@@ -51,6 +51,8 @@ pub enum Finding {
     QueryRejected,
     /// A placeholder has no value.
     PlaceholderUnresolved,
+    /// The step sets `pods`, but a workload cannot be updated in part.
+    PodCanaryUnsupported,
 }
 
 impl Finding {
@@ -134,6 +136,10 @@ impl<'a> Preflight<'a> {
     }
 
     fn is_needed(&self, member: &MemberName) -> bool {
+        // The promotion of a pod canary keeps the baselines from before the canary.
+        if self.state.phase_in(self.run, member).is_assigned() {
+            return false;
+        }
         self.gates(member).next().is_some() || self.metrics(member).next().is_some()
     }
 
@@ -316,6 +322,7 @@ impl<'a> Preflight<'a> {
     {
         QueryScope {
             rollout: self.inputs.desired.rollout().map_or("", |rollout| &rollout.name),
+            pods: None,
             member: (usage == MetricUse::Policy || metric.is_per_member()).then_some(member),
             window_seconds: WINDOW_SECONDS,
             gate: None,

@@ -84,7 +84,7 @@ pub(crate) enum QueryRole {
     Lookback,
     /// Searches for the workload's instrumentation.
     Discovery,
-    /// Returns the slowdown of a cluster without the revision.
+    /// Measures a cluster without the revision, or the old pods beside a canary.
     Control,
     /// Evaluates the denominator of a ratio that was empty.
     Denominator,
@@ -112,6 +112,10 @@ pub(crate) struct SeriesContext {
     pub can_recover: bool,
     /// The share of the members with a baseline on which the workload is slow, if it is on this one. From 0 to 1.
     pub slow_share: f64,
+    /// The limit of the pod canary that is measured.
+    pub pod_limit: Option<crds::IntOrPercent>,
+    /// The share of the workload's pods that are measured, unless all are.
+    pub pod_share: Option<f64>,
 }
 
 /// What the results of a request are used for.
@@ -326,7 +330,8 @@ impl MeasurementRequest {
     }
 
     fn history(&self, before: &Samples) -> SeriesHistory {
-        let stored = before.get(&self.key);
+        let pod_limit = self.context.pod_limit;
+        let stored = before.get(&self.key).filter(|sample| sample.history.pod_limit == pod_limit);
         if let Some(latest) = Sample::if_in_analysis(stored, self.analysis, &self.revision) {
             return latest.history;
         }
@@ -334,7 +339,7 @@ impl MeasurementRequest {
         let same_update = stored
             .filter(|sample| sample.revision == self.revision && sample.gate.run.is_at_or_after(self.context.run));
         let traffic = same_update.map(|sample| sample.history.traffic).unwrap_or_default();
-        SeriesHistory { analysis: self.analysis, traffic, ..SeriesHistory::default() }
+        SeriesHistory { analysis: self.analysis, traffic, pod_limit, ..SeriesHistory::default() }
     }
 
     fn next_sample(&self, before: &Samples, mut history: SeriesHistory, measured: Measurement) -> Sample {

@@ -90,13 +90,15 @@ pub(crate) fn window_of<'a>(state: &'a RolloutState, record: &MemberRecord) -> O
         .filter(|run| run.id == id && run.acceptance.is_some_and(|one| record.assigned_at <= Some(one.at)))
 }
 
-/// Returns whether the current step of a run waits for the analysis of a reachable member.
+/// Returns whether the current step of a run waits for the analysis of a reachable member. A pod canary can fail that
+/// analysis, but need not pass it, because it starts again with the promotion.
 pub(crate) fn holds_step(run: &Run, state: &RolloutState, inputs: &Inputs) -> bool {
     state.header.verifying
         && state.members.iter().any(|(name, record)| {
             record.is_unverified()
                 && record.verification.as_ref().is_some_and(|verification| verification.run == run.id)
                 && !record.phase.is_pending()
+                && record.pod_canary.is_none()
                 && inputs.is_reachable(name)
                 && !run.stage_at(inputs.stage_of(run, name, Some(record))).is_expedited
         })

@@ -3,14 +3,14 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use crds::{Check, CheckOperation, Verdict};
+use crds::{Check, CheckOperation, PodGroup, Verdict};
 
 use super::AnalysisRun;
 use super::cancel::{add_cancellations, awaits_cancellation};
 use super::control_group::{compared_members, unchanged_members};
 use super::request::{DueMeasurements, MeasurementRequest, QueryRole, RequestPurpose, SeriesContext};
 use super::required::verified_members;
-use super::series::Series;
+use super::series::{Series, find_canary};
 use super::{live_images, preflight};
 use crate::gate::baseline::{BASELINE_SECONDS, Discovery};
 use crate::gate::comparison::GroupMember;
@@ -252,11 +252,12 @@ fn build_request(
     let now = inputs.now;
     let seconds_since = |since: Timestamp| now.saturating_since(since).as_secs();
     let window_since = |since: Timestamp| seconds_since(since + metric.schedule.initial_delay());
-    let render = |templates: &[&Template], member: Option<&MemberName>, window_seconds: i64| {
-        let scope = QueryScope { rollout: &state.header.name, member, window_seconds, gate: Some(active.id) };
-        let queries = run.render_series(metric, series.workload.as_ref(), templates, scope, inputs);
-        queries.map_err(|unresolved| unresolved.describe(&member.cloned().unwrap_or_default()))
-    };
+    let render =
+        |templates: &[&Template], member: Option<&MemberName>, pods: Option<&PodGroup>, window_seconds: i64| {
+            let scope = QueryScope { rollout: &state.header.name, member, pods, window_seconds, gate: Some(active.id) };
+            let queries = run.render_series(metric, series.workload.as_ref(), templates, scope, inputs);
+            queries.map_err(|unresolved| unresolved.describe(&member.cloned().unwrap_or_default()))
+        };
     let member = series.key.member.as_ref();
     let mut compared = Vec::new();
     let mut discovery = member.map(|member| series.discovery(member, state, inputs)).unwrap_or_default();
@@ -274,7 +275,9 @@ fn build_request(
         // Cumulative counts must use the same start time in every measurement, so the window is not rounded.
         let of_member = |member: &GroupMember| {
             let own = Some(series.discovery(&member.name, state, inputs)).filter(|own| own.is_confirmed);
-            render(&metric.templates(own.unwrap_or(discovery)), Some(&member.name), window_since(member.since))
+            let canary = find_canary(metric, series.workload.as_ref(), state.members.get(&member.name));
+            let pods = canary.as_ref().map(|canary| &canary.pods.new);
+            render(&metric.templates(own.unwrap_or(discovery)), Some(&member.name), pods, window_since(member.since))
         };
         compared.iter().map(of_member).collect::<Result<Vec<_>, _>>().map(|queries| queries.concat())
     } else {
@@ -287,14 +290,15 @@ fn build_request(
             extra
                 .extend(metric.templates(discovery).into_iter().map(|query| ExtraQuery::own(QueryRole::Recent, query)));
         }
-        render(&metric.templates(discovery), member, window).map(|mut queries| {
+        render(&metric.templates(discovery), member, select_pods(series, None), window).map(|mut queries| {
             for ExtraQuery { role, template, control } in extra {
                 let window = match role {
                     QueryRole::Lookback => SERVING_LOOKBACK_SECONDS,
                     QueryRole::Recent => window.min(limit / 2),
                     _ => window,
                 };
-                for query in render(&[&template], control.or(member), window).unwrap_or_default() {
+                let pods = if control.is_some() { None } else { select_pods(series, Some(role)) };
+                for query in render(&[&template], control.or(member), pods, window).unwrap_or_default() {
                     queries.push(query);
                     extra_roles.push(role);
                 }
@@ -302,16 +306,7 @@ fn build_request(
             queries
         })
     };
-    let context = SeriesContext {
-        run: run.id,
-        discovery,
-        baseline: series.baseline,
-        is_baseline_stale: series.is_baseline_stale(state),
-        may_hold: active.policy.is_none() && !series.is_waived,
-        has_passed: active.has_passed(since, now),
-        can_recover: active.policy.is_none() && active.is_outweighed(),
-        slow_share: slowdown.map_or(1.0, |slowdown| f64::from(slowdown.slow.max(1)) / f64::from(slowdown.timed.max(1))),
-    };
+    let context = SeriesContext { discovery, ..build_context(series, active, slowdown, state, now) };
     MeasurementRequest {
         analysis: active.analysis_id(),
         unresolved: queries.as_ref().err().cloned(),
@@ -327,6 +322,37 @@ fn build_request(
             RequestPurpose::Measure(Box::new(metric.clone())),
             now,
         )
+    }
+}
+
+fn build_context(
+    series: &Series<'_>,
+    active: &AnalysisRun<'_>,
+    slowdown: Option<&Slowdown<'_>>,
+    state: &RolloutState,
+    now: Timestamp,
+) -> SeriesContext {
+    SeriesContext {
+        run: series.run.id,
+        discovery: Discovery::default(),
+        baseline: series.baseline,
+        is_baseline_stale: series.is_baseline_stale(state),
+        may_hold: active.policy.is_none() && !series.is_waived,
+        has_passed: active.has_passed(series.since, now),
+        can_recover: active.policy.is_none() && active.is_outweighed(),
+        slow_share: slowdown.map_or(1.0, |slowdown| f64::from(slowdown.slow.max(1)) / f64::from(slowdown.timed.max(1))),
+        pod_limit: series.canary.as_ref().map(|canary| canary.limit),
+        pod_share: series.canary.as_ref().map(|canary| canary.pods.share()),
+    }
+}
+
+/// Returns the pods that a query selects on the member of a series, or `None` for all.
+fn select_pods<'s>(series: &'s Series<'_>, role: Option<QueryRole>) -> Option<&'s PodGroup> {
+    let pods = &series.canary.as_ref()?.pods;
+    match role {
+        Some(QueryRole::Lookback) => None,
+        Some(QueryRole::Control) => Some(&pods.old),
+        _ => Some(&pods.new),
     }
 }
 
@@ -356,6 +382,7 @@ fn list_extra_queries<'a>(
     let Series { metric, latest, baseline, .. } = *series;
     let own = ExtraQuery::own;
     let instrumentation = metric.instrumentation(discovery);
+    let has_old_pods = series.canary.as_ref().is_some_and(|canary| canary.has_control_group);
     let mut extra = Vec::new();
     match &metric.rule {
         Rule::SuccessRate { .. } => {
@@ -363,6 +390,9 @@ fn list_extra_queries<'a>(
                 && baseline.is_some_and(|baseline| baseline.successful_rate > 0.0)
             {
                 extra.push(own(QueryRole::Successful, &instrumentation.queries(metric.measured_from()).successful));
+            }
+            if has_old_pods {
+                extra.extend(metric.templates(discovery).into_iter().map(|query| own(QueryRole::Control, query)));
             }
             // A workload that serves requests is spared the long query.
             if series.is_optional() && has_had_time && latest.is_none_or(|one| one.history.is_serving != Some(true)) {
@@ -381,9 +411,10 @@ fn list_extra_queries<'a>(
             let is_slow = latest.is_some_and(|latest| latest.history.slowness.is_some());
             if is_slow && let Some((slowdown, instrumentation)) = slowdown.zip(instrumentation) {
                 let query = instrumentation.slowdown_query(metric.measured_from(), BASELINE_SECONDS, slowdown.seconds);
-                for control in &slowdown.controls {
-                    let template = Cow::Owned(query.clone());
-                    extra.push(ExtraQuery { role: QueryRole::Control, template, control: Some(control) });
+                let controls =
+                    if has_old_pods { vec![None] } else { slowdown.controls.iter().copied().map(Some).collect() };
+                for control in controls {
+                    extra.push(ExtraQuery { role: QueryRole::Control, template: Cow::Owned(query.clone()), control });
                 }
             }
         }

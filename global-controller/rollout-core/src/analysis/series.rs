@@ -9,6 +9,7 @@ use super::{AnalysisRun, control_group};
 use crate::common::format;
 use crate::gate::baseline::{BaselinePeriod, COMPARABLE_FOR, Discovery};
 use crate::gate::conventions::shorten_query;
+use crate::model::pod_canary::MeasuredCanary;
 use crate::{
     Inputs, MemberName, MemberPhase, MemberRecord, Metric, RolloutState, Run, Sample, SampleKey, Template, Timestamp,
 };
@@ -42,6 +43,8 @@ pub(crate) struct Series<'a> {
     pub baseline: Option<BaselinePeriod>,
     /// Whether a user has accepted that the member differs from its baseline.
     pub is_waived: bool,
+    /// Set if the series measures only the canary pods of its workload (rule 90).
+    pub canary: Option<MeasuredCanary>,
 }
 
 /// Returns the `metric` of a series' key. Only one of several workloads needs its name in it.
@@ -164,13 +167,13 @@ impl<'a> AnalysisRun<'a> {
                 let first_at =
                     if self.is_outside_pause { self.id.started_at.max(healthy_at) } else { self.id.started_at };
                 let record = member.and_then(|member| state.members.get(member));
-                // A rollout's users cannot waive the analysis of a policy.
-                let waivers = self.run.gating.waivers;
-                let waiver = if metric.rule.max_slowdown().is_some() { waivers.duration } else { waivers.traffic };
-                let is_waived = self.policy.is_none() && record.is_some_and(|record| waiver.covers(record));
+                let is_waived = record.is_some_and(|record| self.waives(metric, record));
                 for workload in workloads.iter().cloned() {
                     let key = self.key(metric, if has_siblings { workload.as_ref() } else { None }, member);
-                    let stored = inputs.samples.get(&key);
+                    let canary = find_canary(metric, workload.as_ref(), record);
+                    let limit = canary.as_ref().map(|canary| canary.limit);
+                    // What one pod has shown is no evidence for the pods that follow it.
+                    let stored = inputs.samples.get(&key).filter(|sample| sample.history.pod_limit == limit);
                     let sample = Sample::if_in_gate(stored, self.id, &self.run.revision);
                     let latest = sample.or(Sample::if_in_analysis(stored, self.analysis_id(), &self.run.revision));
                     let mut series = Series {
@@ -187,6 +190,7 @@ impl<'a> AnalysisRun<'a> {
                         latest,
                         baseline: None,
                         is_waived,
+                        canary,
                     };
                     series.baseline = series.find_baseline(member.unwrap_or(first_member), state, inputs);
                     if series.is_measurable(record, inputs.now) {
@@ -196,6 +200,16 @@ impl<'a> AnalysisRun<'a> {
             }
         }
         all_series
+    }
+
+    /// Returns [`Series::is_waived`]. A rollout's users cannot waive the analysis of a policy.
+    fn waives(&self, metric: &Metric, record: &MemberRecord) -> bool {
+        let waivers = self.run.gating.waivers;
+        match metric.rule.max_slowdown() {
+            _ if self.policy.is_some() => false,
+            Some(_) => waivers.duration.covers(record),
+            None => waivers.covers_traffic(record),
+        }
     }
 
     /// Returns [`Series::is_ambiguous`]. The analysis of a stage is taken to measure only that stage.
@@ -263,6 +277,16 @@ impl<'a> AnalysisRun<'a> {
         };
         state.records_in(self.run).filter_map(healthy_since).collect()
     }
+}
+
+/// Returns the pod canary of a workload on a member, if the queries of the metric can select its pods.
+pub(super) fn find_canary(
+    metric: &Metric,
+    workload: Option<&MeasuredWorkload>,
+    record: Option<&MemberRecord>,
+) -> Option<MeasuredCanary> {
+    let canary = record?.pod_canary.as_ref()?.find(workload?)?;
+    metric.rule.selects_pods().then_some(canary)
 }
 
 /// Formats a workload as "Deployment shop/checkout".

@@ -329,7 +329,11 @@ impl<'a> AnalysisRun<'a> {
             }
         }
         for comparison in all_series.iter().filter(|series| series.metric.rule.is_comparison()) {
-            if all_series.iter().filter(|rate| comparison.compares(rate)).all(Series::is_idle) {
+            if all_series
+                .iter()
+                .filter(|rate| comparison.compares(rate))
+                .all(|rate| rate.is_idle() || rate.is_accepted_without_data())
+            {
                 ignored.insert(comparison.key.clone());
             }
         }
@@ -352,7 +356,7 @@ impl<'a> AnalysisRun<'a> {
             .peekable();
         self.policy.is_none()
             && updated.peek().is_some()
-            && updated.all(|(_, record)| self.run.gating.waivers.traffic.covers(record))
+            && updated.all(|(_, record)| self.run.gating.waivers.covers_traffic(record))
     }
 
     /// Returns whether the gate has a comparison metric, even if there is no control group.
@@ -467,12 +471,14 @@ impl Series<'_> {
         self.latest.is_some_and(|sample| sample.history.has_failed)
     }
 
-    /// Returns whether the series ended without data and that counts as a failure. A control group without traffic is
-    /// not attributed to the revision.
+    /// Returns whether the series ended without data and that counts as a failure. A control group or a pod canary without
+    /// traffic is not attributed to the revision.
     fn fails_without_data(&self, active: &AnalysisRun<'_>, is_expired: bool) -> bool {
         let has_comparison = ComparisonLimits::of(&self.metric.rule).is_some();
-        let fails_on_no_data =
-            self.metric.schedule.on_no_data == OnNoData::Rollback && !has_comparison && !self.is_ambiguous;
+        let fails_on_no_data = self.metric.schedule.on_no_data == OnNoData::Rollback
+            && !has_comparison
+            && !self.is_ambiguous
+            && self.canary.is_none();
         // A source that was down has a gap in its data, which says nothing about the revision.
         let gap = self.metric.schedule.rate_window();
         if self.sample.is_some_and(|sample| sample.at < sample.history.errored_at + gap) {
@@ -503,7 +509,8 @@ impl Series<'_> {
     fn is_accepted_without_data(&self) -> bool {
         self.is_waived
             && self.latest.is_some_and(|latest| {
-                latest.verdict == Verdict::NoData && latest.history.traffic.finding == TrafficFinding::Dropped
+                let has_dropped = latest.history.traffic.finding == TrafficFinding::Dropped;
+                latest.verdict == Verdict::NoData && (has_dropped || self.canary.is_some())
             })
     }
 
@@ -568,7 +575,8 @@ impl Series<'_> {
         let workload = if self.has_siblings { self.workload.as_ref() } else { None };
         let workload = workload.map(|workload| format!(" for {}", format_workload(workload))).unwrap_or_default();
         let period = if self.run.is_finished() { " during the rollback window" } else { "" };
-        format!("{workload}{cluster}{period}")
+        let pods = if self.canary.is_some() { " in the pod canary" } else { "" };
+        format!("{workload}{pods}{cluster}{period}")
     }
 
     /// Formats the latest measurement: "metric latency passed on cluster staging (0.1, expected value < 0.25)".

@@ -224,8 +224,9 @@ fn describe_step(run: &Run, added: usize) -> String {
     let limits = [(stage.failure_limit(), "fail"), (run.unreachable_limit(), "be unreachable")];
     let tolerated: Vec<String> =
         limits.iter().filter(|(limit, _)| *limit > 0).map(|(limit, verb)| format!(", {limit} may {verb}")).collect();
+    let pods = run.step_pods().map(|pods| format!(", {pods} of the pods in each")).unwrap_or_default();
     format!(
-        "Step {} of {} started{}: {}% covers {} of {} ({added} new); at most {} updating at once{}{}",
+        "Step {} of {} started{}: {}% covers {} of {} ({added} new){pods}; at most {} updating at once{}{}",
         run.step_number(),
         run.stage_spec().step_count(),
         format::in_stage(&stage.name),
@@ -257,7 +258,8 @@ fn request_approval(draft: &mut Draft<'_>, id: RunId) {
     let Some(run) = draft.state.find_run_mut(id).filter(|run| run.phase != RunPhase::AwaitingApproval) else { return };
     run.gating.ended_at = run.phase.ends_at().unwrap_or(run.gating.ended_at);
     run.phase = RunPhase::AwaitingApproval;
-    let message = WaitingOn::approval(run, assigned).message(&name);
+    let Some(run) = draft.state.find_run(id) else { return };
+    let message = WaitingOn::approval(run, assigned, &draft.state).message(&name);
     draft.emit_run_event(id, EventKind::Normal, Reason::ApprovalRequired, &message);
 }
 
@@ -268,7 +270,12 @@ fn finish_step(draft: &mut Draft<'_>, id: RunId) {
     if !run.is_past_steps() {
         // A successor can inherit a stage in which every member has failed, which is judged once its first step starts.
         draft.needs_replan |= run.step_number() == 0 && run.stage().failures > 0;
+        let had_pod_limit = run.step_pods().is_some();
         run.step += 1;
+        // The pod canaries are no longer complete.
+        if had_pod_limit {
+            draft.discard_tally();
+        }
         return start_step(draft, id, 1);
     }
     let name = run.stage_name().clone();

@@ -119,6 +119,13 @@ fn assign_apply(draft: &mut Draft<'_>, id: RunId) {
     let inputs = draft.inputs;
     for stage in 0..run.stages.len() {
         for name in draft.run_view(id).map(|view| next_members(view, stage)).unwrap_or_default() {
+            // Of the assigned members, only a pod canary is ready for more.
+            if draft.state.phase_in(&run, &name).is_assigned() {
+                if draft.reserve_member(&name) {
+                    build_assignment::promote(draft, &run, &name);
+                }
+                continue;
+            }
             let reported = current_report(&run, &name, MemberPhase::Observing, inputs);
             let Some(observed) = reported.and_then(|(_, report)| report.workload.as_ref()) else { continue };
             if !draft.reserve_member(&name) {

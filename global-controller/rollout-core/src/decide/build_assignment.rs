@@ -5,7 +5,7 @@
 //! set when the decision is committed.
 
 use crds::{
-    AssignedManifests, AssignedRollout, Fence, Intent, OnBehalfOf, OnDeadline, OnDrift, PreviousState,
+    AssignedManifests, AssignedRollout, Fence, Intent, OnBehalfOf, OnDeadline, OnDrift, PodLimit, PreviousState,
     RolloutAssignmentSpec, WorkloadObservation,
 };
 
@@ -15,8 +15,8 @@ use crate::model::decision::Command;
 use crate::progress::rollback::convert_to_rollback;
 use crate::target::rejected_revision;
 use crate::{
-    AssignmentPolicy, ClusterContent, MemberName, MemberPhase, Outage, Reachability, RestorePoint, RevisionEvent,
-    RolloutState, Run, RunId, UpdateStatus,
+    AssignmentPolicy, ClusterContent, MemberName, MemberPhase, Outage, PodCanary, Reachability, RestorePoint,
+    RevisionEvent, RolloutState, Run, RunId, UpdateStatus,
 };
 
 /// Assigns `Observe`. The state that the agent reports becomes the member's previous state when it is updated, unless the
@@ -153,8 +153,10 @@ pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observe
     let content = run.untested_content(name, &draft.state, draft.inputs);
     let is_fallback = content.is_some() && !run.admitted.contains(name);
     draft.needs_replan |= is_fallback;
+    let pod_limit = run.pod_limit(name, &draft.state, draft.inputs);
     record_update(draft, run, name, observed);
     draft.update_record(run.id, name, |record| {
+        record.pod_canary = pod_limit.clone().map(PodCanary::new);
         record.phase = MemberPhase::Applying { since };
         // If v2 is unverified in a policy's namespace and v3 moves to another namespace, v3 needs no verification. The
         // objects of v2 may remain, so keep the verification of v2.
@@ -173,7 +175,27 @@ pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observe
     let mut spec = build_spec(draft, run, name, Intent::Apply, previous);
     restore_dropped_images(&mut spec, &draft.state);
     spec.expected_hash = Some(observed.content_hash());
+    spec.pod_limit = pod_limit.map(Box::new);
     draft.state.members.get(name).map(|record| record.policy).unwrap_or_default().write_to(&mut spec);
+    push_assignment(draft, spec);
+}
+
+/// Extends a healthy pod canary to the pods of the current step. That is judged like a new update.
+pub(super) fn promote(draft: &mut Draft<'_>, run: &Run, name: &MemberName) {
+    let inputs = draft.inputs;
+    let verification = inputs.new_verification(run, name, draft.state.members.get(name));
+    draft.state.header.verifying |= verification.is_some();
+    let Some((current, record)) = inputs.assignments.get(name).zip(draft.record_mut(name)) else { return };
+    let limit = record.pod_canary.take().zip(run.step_pods()).map(|(canary, pods)| PodLimit { pods, ..canary.limit });
+    record.pod_canary = limit.clone().map(PodCanary::new);
+    record.phase = MemberPhase::Applying { since: inputs.now };
+    record.assigned_at = Some(inputs.now);
+    record.verification = verification.or(record.verification.take());
+    record.policy = run.apply_policy(record);
+    record.outage = Outage::None;
+    record.awaits_pod_deletion = false;
+    let mut spec = RolloutAssignmentSpec { fence: Fence::default(), pod_limit: limit.map(Box::new), ..current.clone() };
+    record.policy.write_to(&mut spec);
     push_assignment(draft, spec);
 }
 
@@ -188,6 +210,7 @@ pub(super) fn roll_back(draft: &mut Draft<'_>, id: RunId, name: &MemberName) {
         record.phase = phase;
         record.set_updated(UpdateStatus::Yes);
         record.verification = None;
+        record.pod_canary = None;
         record.untested_content = None;
         record.policy = AssignmentPolicy::default();
         record.ready_since = None;
@@ -280,6 +303,7 @@ fn accepted_hashes(draft: &Draft<'_>, name: &MemberName) -> Vec<String> {
     let mut hashes = record.accepted_hashes.to_vec();
     if matches!(record.phase, MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. })
         && !record.is_unverified()
+        && record.pod_canary.is_none()
         && draft.state.find_run(record.run).is_none_or(|run| run.untested_update(record).is_none())
         && let Some(current) = draft.inputs.assignments.get(name)
         && (draft.state.accepted_revision() == Some(&current.revision) || draft.state.has_passed_with(record))
@@ -347,6 +371,7 @@ fn build_spec(
         manifests: manifests.map(Into::into),
         on_behalf_of: on_behalf_of.map(Into::into),
         expected_hash: None,
+        pod_limit: None,
         previous,
         inherited: draft.state.members.get(member).and_then(|record| record.inherited().cloned()),
         retain_snapshot: false,

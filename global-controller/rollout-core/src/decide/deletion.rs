@@ -4,7 +4,7 @@
 use crds::{Intent, RolloutAssignmentSpec};
 
 use super::draft::Draft;
-use super::{claims, inherit, release};
+use super::{claims, inherit, release, verify};
 use crate::analysis::required::verified_members;
 use crate::common::format;
 use crate::model::decision::{Command, EventKind};
@@ -24,12 +24,23 @@ pub(super) fn advance_deletion(draft: &mut Draft<'_>) {
     if !draft.state.header.deleting || draft.inputs.hub.restored.is_some() {
         return;
     }
+    remove_pod_canaries(draft);
     let is_waiting =
         draft.state.rolling_back_run().is_some() || !verified_members(&draft.state, draft.inputs).is_empty();
     if !is_waiting && !draft.needs_replan {
         withdraw_all(draft);
     }
     claims::release_claims_after_deletion(draft);
+}
+
+/// Rolls back the pod canaries. A withdrawal would let their untested revision replace all pods (rule 89).
+fn remove_pod_canaries(draft: &mut Draft<'_>) {
+    for (name, record) in draft.state.members.clone().iter() {
+        if record.pod_canary.is_some() && draft.inputs.has_agent(name) {
+            verify::cancel_update(draft, name);
+            draft.needs_replan = true;
+        }
+    }
 }
 
 fn withdraw_all(draft: &mut Draft<'_>) {
@@ -93,6 +104,10 @@ fn deletion_message(draft: &Draft<'_>) -> String {
     }
     if !verified_members(&draft.state, draft.inputs).is_empty() {
         return "Rollout deleted before the analysis of a policy has finished. The updated clusters pass it or roll back first.".to_owned();
+    }
+    if draft.state.members.values().any(|record| record.pod_canary.is_some()) {
+        return "Rollout deleted during a pod canary. Its clusters roll back, and the others are left unchanged."
+            .to_owned();
     }
     let assigned = draft.state.members.keys().filter(|name| draft.state.phase_of(name).is_assigned()).count();
     format!(

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use crds::IntOrPercent;
 
+use crate::progress::category::Category;
 use crate::progress::view::RunView;
 use crate::{Inputs, MemberName};
 
@@ -33,7 +34,9 @@ impl<'a> DomainLimits<'a> {
         for name in rollout.state.plan.iter() {
             let count = domains.count_of(name);
             count.planned += 1;
-            count.updating += usize::from(rollout.state.phase_in(run, name).is_updating());
+            // A pod canary that could not start must not occupy the slot that its own promotion needs.
+            let is_ready = rollout.tally.progress_of(name).is_some_and(|one| one.category == Category::Ready);
+            count.updating += usize::from(rollout.state.phase_in(run, name).is_updating() && !is_ready);
         }
         Some(domains)
     }

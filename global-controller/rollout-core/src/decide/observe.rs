@@ -129,6 +129,9 @@ fn record_after_report(
         next.idle = is_healthy && (workload.desired == 0 || workload.scaled_to_zero);
         next.partial = is_healthy && workload.partial;
     }
+    if is_healthy && let Some(canary) = &mut next.pod_canary {
+        canary.record_pods(report);
+    }
     let awaits_pod_deletion =
         matches!(report.outcome, ReportOutcome::ManualPodDeletion | ReportOutcome::ManagedByGitOps);
     next.awaits_pod_deletion = awaits_pod_deletion && record.phase.is_assigned();

@@ -77,6 +77,7 @@ fn unverified_leavers(
 pub(super) fn must_stay_in_plan(name: &MemberName, state: &RolloutState, inputs: &Inputs) -> bool {
     state.members.get(name).is_some_and(|record| {
         record.is_unverified()
+            && record.pod_canary.is_none()
             && state.live_runs().any(|run| run.phase_of(record).is_assigned())
             && !inputs.is_undeliverable(state, name, record)
     })

@@ -87,7 +87,7 @@ fn next_phase(member: &VerifiedMember<'_>, inputs: &Inputs) -> Option<Verificati
     }
 }
 
-/// Rolls back one member whose update has not arrived, so that it never does. This is not a failure (rule 77).
+/// Rolls back one member whose update has not arrived or is a pod canary. This is not a failure (rules 77 and 89).
 pub(super) fn cancel_update(draft: &mut Draft<'_>, name: &MemberName) {
     let Some(id) = draft.state.members.get(name).map(|record| record.run) else { return };
     if draft.reserve_member(name) {

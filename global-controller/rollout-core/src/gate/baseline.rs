@@ -108,21 +108,22 @@ pub(crate) struct TrafficTest {
 }
 
 impl TrafficTest {
-    /// Adds the latest `window`, whose last `new_seconds` no earlier one has covered.
-    pub fn observe(&mut self, window: Responses, new_seconds: f64, baseline: &BaselinePeriod) {
+    /// Adds the latest `window`, whose last `new_seconds` no earlier one has covered. It has the requests of
+    /// `pod_share` of the pods, which is above 0 and at most 1.
+    pub fn observe(&mut self, window: Responses, new_seconds: f64, baseline: &BaselinePeriod, pod_share: f64) {
         if self.usual_rate <= 0.0 {
             self.usual_rate = baseline.successful_rate;
         }
-        let expected = self.usual_rate * window.seconds;
+        let expected = self.usual_rate * pod_share * window.seconds;
         // A scanner's 404s are also the majority on a drained cluster, but they have not taken the place of the users.
         let is_refusing = window.client_errors > window.total / 2.0
-            && window.client_errors > 1.5 * baseline.client_error_rate * window.seconds
+            && window.client_errors > 1.5 * baseline.client_error_rate * pod_share * window.seconds
             && window.client_errors > COLLAPSED_SHARE / 2.0 * expected;
         let least_share = if is_refusing && !self.has_served { REFUSED_SHARE } else { COLLAPSED_SHARE };
         let has_collapsed = window.successful < least_share * expected;
         if !has_collapsed || (self.has_served && !is_refusing) {
             let share = (new_seconds / FOLLOW_SECONDS).min(0.5);
-            self.usual_rate += (window.successful / window.seconds - self.usual_rate) * share;
+            self.usual_rate += (window.successful / pod_share / window.seconds - self.usual_rate) * share;
             self.collapsed = Responses::default();
             self.finding = TrafficFinding::Usual;
             return;
@@ -133,7 +134,7 @@ impl TrafficTest {
         // Missing scrapes hide successful requests and client errors alike, so they cannot explain this.
         let is_total = window.successful < window.client_errors / 1000.0;
         // At night, a scanner may be the only client.
-        let misses_users = self.usual_rate * self.collapsed.seconds >= SIGNIFICANT_REQUESTS;
+        let misses_users = self.usual_rate * pod_share * self.collapsed.seconds >= SIGNIFICANT_REQUESTS;
         let is_significant = misses_users && self.collapsed.client_errors >= SIGNIFICANT_REQUESTS;
         self.finding = if is_refusing && is_significant && (has_lasted || is_total) {
             TrafficFinding::Refused

@@ -8,7 +8,7 @@ mod table;
 use std::fmt;
 use std::sync::OnceLock;
 
-use crds::{MeasuredFrom, MeasuredWorkload, MetricConvention, QueryResult};
+use crds::{MeasuredFrom, MeasuredWorkload, MetricConvention, PodGroup, QueryResult};
 
 use super::serde_text::as_text;
 use super::template::Template;
@@ -286,6 +286,21 @@ pub fn pod_name_pattern(MeasuredWorkload { kind, name, .. }: &MeasuredWorkload) 
     Some(format!("{}-{ending}", name.replace('.', "[.]")))
 }
 
+/// Like [`pod_name_pattern`], for one group of a pod canary. An agent has reported the group, so its IDs are checked.
+pub(crate) fn pod_group_pattern(workload: &MeasuredWorkload, group: &PodGroup) -> Option<String> {
+    pod_name_pattern(workload)?;
+    let room = MAX_PREFIX_LENGTH.saturating_sub(workload.name.len() + 1);
+    let mut endings = Vec::new();
+    for id in group.ids.iter().take(PodGroup::MAX_IDS) {
+        if id.len() > HASH_LENGTHS[1] || !id.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+            return None;
+        }
+        let prefix = format!("{id}-");
+        endings.push(if workload.kind == "StatefulSet" { id.clone() } else { format!("{prefix:.room$}{SUFFIX}") });
+    }
+    Some(format!("{}-({})", workload.name.replace('.', "[.]"), endings.join("|")))
+}
+
 /// Returns the pattern of the hash and the suffix, if `room` characters are left for the hash and its hyphen.
 fn replica_set_ending(room: usize) -> Option<String> {
     let [shortest, longest] = HASH_LENGTHS;
@@ -305,6 +320,36 @@ mod tests {
     fn built_in_query_is_shortened_to_its_selector() {
         let total = &Instrumentation::most_common(Some(MetricConvention::Istio)).queries(MeasuredFrom::Hub).total;
         assert!(shorten_query(total.as_str()).starts_with("istio_requests_total{"), "{total}");
+    }
+
+    fn group_pattern(kind: &str, name: &str, ids: &[&str]) -> Option<String> {
+        let workload = MeasuredWorkload { kind: kind.into(), namespace: "shop".into(), name: name.into() };
+        pod_group_pattern(&workload, &PodGroup { count: 1, ids: ids.iter().map(ToString::to_string).collect() })
+    }
+
+    #[test]
+    fn rule_90_pod_group_is_selected_by_hashes_or_ordinals() {
+        let expected = format!("a[.]b-(5d4f8-{SUFFIX}|66b7c-{SUFFIX})");
+        assert_eq!(group_pattern("Deployment", "a.b", &["5d4f8", "66b7c"]), Some(expected));
+        assert_eq!(group_pattern("StatefulSet", "db", &["9", "10"]).as_deref(), Some("db-(9|10)"));
+    }
+
+    #[test]
+    fn rule_90_long_name_cuts_the_hash_of_a_pod_group() {
+        for (length, kept) in [(46, Some("5d4f866b7c-")), (47, Some("5d4f866b7c")), (52, Some("5d4f8")), (57, None)] {
+            let name = "a".repeat(length);
+            let expected = kept.map(|kept| format!("{name}-({kept}{SUFFIX})"));
+            assert_eq!(group_pattern("Deployment", &name, &["5d4f866b7c"]), expected);
+        }
+    }
+
+    #[test]
+    fn rule_90_reported_id_cannot_inject_a_query() {
+        for id in [".*", "a|b", "\"} or up{", "a\\", "a\n", "5d4f866b7c4"] {
+            for kind in ["Deployment", "StatefulSet"] {
+                assert_eq!(group_pattern(kind, "shop", &["4", id]), None, "{id}");
+            }
+        }
     }
 
     #[test]

@@ -163,6 +163,9 @@ pub struct SeriesHistory {
     /// Set while the request duration is above its limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) slowness: Option<Slowness>,
+    /// Set if the measurements are those of a pod canary with this limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) pod_limit: Option<crds::IntOrPercent>,
 }
 
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {

@@ -271,6 +271,10 @@ impl Template {
         self.parts.contains(&Part::Window)
     }
 
+    pub(crate) fn selects_pods(&self) -> bool {
+        self.parts.contains(&Part::Pods)
+    }
+
     pub(crate) fn selects_workload(&self) -> bool {
         self.parts.iter().any(|part| matches!(part, Part::Workload | Part::Pods))
     }

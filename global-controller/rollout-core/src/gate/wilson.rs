@@ -8,7 +8,7 @@ const Z: f64 = 1.959_963_984_540_054;
 ///
 /// Unlike the normal approximation, it does not collapse to a point for rates near 1 or small samples. For example, 50
 /// successes out of 50 are consistent with a true rate of 92.9%.
-pub(super) fn interval(good: f64, total: f64) -> (f64, f64) {
+pub(crate) fn interval(good: f64, total: f64) -> (f64, f64) {
     let rate = good / total;
     let z2 = Z * Z;
     let scale = 1.0 + z2 / total;

@@ -75,6 +75,13 @@ pub(crate) fn check_obstacles(view: RunView<'_>) -> Result<(), WaitingOn> {
     })?;
     require_none(view.problems(Category::ManagedByGitOps), |members| WaitingOn::ManagedByGitOps { members })?;
     require_none(view.problems(Category::Rejected), |members| WaitingOn::Rejected { members })?;
+    require_none(view.names(Category::PodCanaryUnsupported), |members| {
+        let obstacle =
+            members.first.first().and_then(|name| run.find_canary_obstacle(name, view.rollout.state, inputs));
+        let obstacle = format::truncate_middle(obstacle.unwrap_or_default(), format::MAX_MESSAGE_CHARS / 2);
+        let text = format!("on {}: {obstacle}", format::named_clusters_of(&members.first, members.len()));
+        WaitingOn::Preflight { finding: Finding::PodCanaryUnsupported, text }
+    })?;
     require_none(view.names(Category::PlaceholderUnresolved), |members| {
         unresolved(&members, |name| run.find_unresolved(name, None, inputs))
     })

@@ -7,8 +7,8 @@ use crds::{CopyOnWrite, OnDeadline, OnDrift, PreviousState, PreviousStateOrigin,
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ClusterContent, ContentId, OnConflict, RestorePoint, RunId, Stability, StageName, Timestamp, UpdateStatus,
-    Verification, VerificationPhase,
+    ClusterContent, ContentId, OnConflict, PodCanary, RestorePoint, RunId, Stability, StageName, Timestamp,
+    UpdateStatus, Verification, VerificationPhase,
 };
 
 /// The persisted state of one member in a rollout.
@@ -26,6 +26,9 @@ pub struct MemberRecord {
     pub stage: Option<StageName>,
     /// What the member runs.
     pub content: ClusterContent,
+    /// Set while the member's update is limited to some pods (rule 89).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_canary: Option<Box<PodCanary>>,
     /// What a rollback would restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_point: Option<RestorePoint>,
@@ -207,8 +210,11 @@ impl MemberRecord {
         }
     }
 
-    /// Records that the member is healthy with the revision that it was assigned.
+    /// Records that the member is healthy with the revision that it was assigned. A pod canary still has both revisions.
     pub(crate) fn converge(&mut self, now: Timestamp) {
+        if self.pod_canary.is_some() {
+            return;
+        }
         if let ClusterContent::Changing { to, .. } = &self.content {
             self.content = ClusterContent::At { revision: to.clone(), since: now };
         }
@@ -228,6 +234,7 @@ impl MemberRecord {
     /// Discards the previous state, so that the next observation becomes the rollback target.
     pub(crate) fn forget_previous(&mut self) {
         self.restore_point = None;
+        self.pod_canary = None;
         self.untested_content = None;
         self.verification.take_if(|verification| verification.phase != VerificationPhase::Passed);
     }

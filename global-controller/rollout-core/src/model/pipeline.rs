@@ -181,13 +181,13 @@ impl Stage {
     pub(crate) fn add_approval_before(&mut self) {
         if !self.has_approval_before() {
             let approval = Some(Approval::Required);
-            self.steps.insert(0, Step { weight: Weight::ZERO, pause_seconds: 0, approval, is_added: true });
+            self.steps.insert(0, Step { weight: Weight::ZERO, pods: None, pause_seconds: 0, approval, is_added: true });
         }
     }
 
     /// Returns whether an implicit final step to 100% follows the explicit steps (rule 10).
     pub(crate) fn has_implicit_step(&self) -> bool {
-        self.steps.last().is_none_or(|step| step.weight < Weight::FULL)
+        self.steps.last().is_none_or(|step| step.weight < Weight::FULL || step.pods.is_some())
     }
 
     /// Returns the number of steps, including any implicit final step but not `approvalBefore`.
@@ -217,6 +217,9 @@ impl Stage {
 pub struct Step {
     /// The cumulative percentage of members.
     pub weight: Weight,
+    /// How much of each workload the step updates. `None` updates all pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pods: Option<IntOrPercent>,
     /// The seconds to wait after all members of the step are healthy. With 0, the run continues immediately.
     pub pause_seconds: u32,
     /// The approval required after the pause. If `None`, the run continues automatically.
@@ -231,8 +234,8 @@ impl Step {
     /// Returns the shortest pause after new members are updated, and the sum of all pauses, in seconds. Returns `None`
     /// if nothing pauses. The soak counts as the shortest pause only if no step pauses.
     pub(crate) fn pause_bounds(steps: &[Self], soak_seconds: u32) -> Option<(u32, u32)> {
-        // A step that repeats a weight adds no members.
-        let waves = steps.chunk_by(|step, next| step.weight == next.weight);
+        // A step that repeats the weight and the pods updates nothing.
+        let waves = steps.chunk_by(|step, next| step.weight == next.weight && step.pods == next.pods);
         let pauses = waves.filter_map(|steps| steps.iter().map(|step| step.pause_seconds).find(|seconds| *seconds > 0));
         let shortest = pauses.min().or((soak_seconds > 0).then_some(soak_seconds))?;
         Some((shortest, steps.iter().map(|step| step.pause_seconds).fold(soak_seconds, u32::saturating_add)))

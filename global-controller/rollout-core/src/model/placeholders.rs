@@ -1,9 +1,11 @@
 //! Resolves the placeholders of a run's queries. A missing value is an error, never an empty string (rule 25).
 
-use crds::{CLUSTER_PLACEHOLDER, Check, CheckOperation, Content, MeasuredWorkload, ObjectRef, Payload, short_sha256};
+use crds::{
+    CLUSTER_PLACEHOLDER, Check, CheckOperation, Content, MeasuredWorkload, ObjectRef, Payload, PodGroup, short_sha256,
+};
 
 use crate::gate::baseline::Discovery;
-use crate::gate::conventions::pod_name_pattern;
+use crate::gate::conventions::{pod_group_pattern, pod_name_pattern};
 use crate::gate::template::{PlaceholderValues, UnresolvedPlaceholder};
 use crate::{GateId, Inputs, MemberName, MemberRecord, Metric, Query, Rule, Run, Template};
 
@@ -17,6 +19,8 @@ pub(crate) struct QueryScope<'a> {
     pub rollout: &'a str,
     /// The member, or `None` for all members.
     pub member: Option<&'a MemberName>,
+    /// The pods of the workload, or `None` for all of them.
+    pub pods: Option<&'a PodGroup>,
     pub window_seconds: i64,
     /// The gate of the measurement, or `None` for a preflight.
     pub gate: Option<GateId>,
@@ -68,10 +72,14 @@ impl Run {
         metric: &Metric,
         measured: Option<&MeasuredWorkload>,
         templates: &[&Template],
-        QueryScope { rollout, member, window_seconds, gate }: QueryScope<'_>,
+        QueryScope { rollout, member, pods, window_seconds, gate }: QueryScope<'_>,
         inputs: &Inputs,
     ) -> Result<Vec<Query>, UnresolvedPlaceholder> {
-        let pods = &measured.and_then(pod_name_pattern).unwrap_or_default();
+        let pods = match measured.zip(pods) {
+            Some((measured, group)) => pod_group_pattern(measured, group),
+            None => measured.and_then(pod_name_pattern),
+        };
+        let pods = &pods.unwrap_or_default();
         let (namespace, workload) = match measured {
             Some(measured) => (measured.namespace.as_str(), measured.name.as_str()),
             None => queried_workload(&self.payload, self.measured_variant(member, inputs)),
@@ -144,7 +152,7 @@ impl Run {
     ) -> Option<String> {
         let required = inputs.required_analyses(self, member, record).into_iter();
         for metric in required.flat_map(|(_, analysis)| &analysis.gate.metrics) {
-            let scope = QueryScope { rollout: "", member: Some(member), window_seconds: 1, gate: None };
+            let scope = QueryScope { rollout: "", pods: None, member: Some(member), window_seconds: 1, gate: None };
             if let Err(unresolved) = self.render_metric(metric, scope, inputs) {
                 return Some(format!("metric {} cannot be measured: {}", metric.name, unresolved.describe(member)));
             }
@@ -160,6 +168,7 @@ impl Run {
         self.gate_of(index)?.metrics.iter().filter(|metric| metric.rule.max_slowdown().is_none()).find_map(|metric| {
             let scope = QueryScope {
                 rollout: "",
+                pods: None,
                 member: (metric.rule.is_comparison() || metric.is_per_member()).then_some(member),
                 window_seconds: 1,
                 gate: None,

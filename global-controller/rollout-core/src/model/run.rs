@@ -166,10 +166,21 @@ pub struct Waivers {
     pub missing_metrics: bool,
     /// The members that may have less traffic than their baseline (rule 82).
     pub traffic: UpdatedBefore,
+    /// The members whose canary pods may have no traffic (rule 90).
+    pub canary_traffic: UpdatedBefore,
     /// The members that may be slower than their baseline (rule 82).
     pub duration: UpdatedBefore,
     /// Whether the run continues although an earlier stage fails (rule 83).
     pub earlier_stages: bool,
+    /// Whether the members that cannot have a pod canary are updated in full (rule 89).
+    pub pod_canary: bool,
+}
+
+impl Waivers {
+    /// Returns whether a member may lack traffic.
+    pub(crate) fn covers_traffic(self, record: &MemberRecord) -> bool {
+        self.traffic.covers(record) || (record.pod_canary.is_some() && self.canary_traffic.covers(record))
+    }
 }
 
 /// The members that were updated before a time. Without a time, there are none.

@@ -123,6 +123,8 @@ impl Inputs {
 fn has_started(spec: &RolloutAssignmentSpec, report: Option<&RolloutAssignmentStatus>, record: &MemberRecord) -> bool {
     match report {
         _ if matches!(record.phase, MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. }) => true,
+        // The agent still holds the pod canary that this assignment promotes.
+        Some(report) if report.fence != spec.fence && has_healthy_canary(report) => false,
         Some(report) if has_applied(spec, report) => true,
         Some(report) if report.fence == spec.fence => !is_obstructed(report),
         // Every `Apply` follows an `Observed` report, so this progress is not that of another update.
@@ -136,6 +138,10 @@ fn has_started(spec: &RolloutAssignmentSpec, report: Option<&RolloutAssignmentSt
 fn is_recalled(record: &MemberRecord) -> bool {
     record.verification.as_ref().is_some_and(|verification| verification.run == record.run)
         && !record.phase.is_assigned()
+}
+
+fn has_healthy_canary(report: &RolloutAssignmentStatus) -> bool {
+    report.workload.as_ref().is_some_and(|observed| observed.healthy && !observed.canaries.is_empty())
 }
 
 fn has_applied(spec: &RolloutAssignmentSpec, report: &RolloutAssignmentStatus) -> bool {

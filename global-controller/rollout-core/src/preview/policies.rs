@@ -35,8 +35,8 @@ pub(super) fn estimate_starts(run: &Run, offsets: &[i64], inputs: &Inputs, plan:
         let reached_at = inputs.now + TimeDelta::from_secs(*offset) + delay;
         // Most members have the same policies.
         let mut openings = BTreeMap::new();
-        let added: Vec<MemberName> = step.adds.iter().map(MemberName::from).collect();
-        for name in added.iter().filter(|name| !inputs.is_cordoned(name)) {
+        let updated: Vec<MemberName> = step.promotes.iter().chain(&step.adds).map(MemberName::from).collect();
+        for name in updated.iter().filter(|name| !inputs.is_cordoned(name)) {
             let policies: Vec<_> = inputs.policies_for(run, name).collect();
             let key: Vec<&String> = policies.iter().map(|policy| &policy.name).collect();
             openings.entry(key).or_insert_with(|| (Opening::of(&policies, reached_at), name));

@@ -55,7 +55,13 @@ impl RunningVersion<'_> {
 
     fn requests_on(&self, member: &MemberName, metric: &Metric) -> Vec<MeasurementRequest> {
         let gate = GateId::default();
-        let scope = QueryScope { rollout: "", member: Some(member), window_seconds: WINDOW_SECONDS, gate: Some(gate) };
+        let scope = QueryScope {
+            rollout: "",
+            pods: None,
+            member: Some(member),
+            window_seconds: WINDOW_SECONDS,
+            gate: Some(gate),
+        };
         let workloads = self.run.workloads_of(metric, self.run.measured_variant(Some(member), self.inputs));
         let requests = workloads.iter().filter_map(|workload| {
             let name = series_name(&metric.rate_name(), if workloads.len() > 1 { workload.as_ref() } else { None });

@@ -18,7 +18,8 @@ const REPORT_GRACE: TimeDelta = TimeDelta::from_secs(15);
 pub(crate) enum Category {
     /// The member is healthy and reachable. Only these members count as evidence for advancing a step.
     Healthy,
-    /// The member is reachable and has been observed, but has not been assigned the revision yet.
+    /// The member is reachable and has been observed, but has not been assigned the revision yet. Or it has a healthy pod
+    /// canary that the step promotes.
     Ready,
     /// The member has no `Observe` assignment yet, or one with outdated values.
     NotRequested,
@@ -28,6 +29,8 @@ pub(crate) enum Category {
     WorkloadMissing,
     /// The member was not assigned the revision, and a placeholder in a query has no value for it.
     PlaceholderUnresolved,
+    /// The member was not assigned the revision, and cannot have the pod canary of its step.
+    PodCanaryUnsupported,
     /// The member's API server rejected the change.
     Rejected,
     /// Argo CD or Flux reverts the workload to the state in Git. No deadline applies.
@@ -53,7 +56,7 @@ pub(crate) enum Category {
     UnreachableAssigned,
     /// The member was not assigned the revision and is unreachable.
     UnreachableUnassigned,
-    /// The member is cordoned and was not assigned the revision. It counts against no budget and blocks no step.
+    /// The member is cordoned, and has at most a pod canary of the revision. It counts against no budget and blocks no step.
     Cordoned,
     /// The member is reachable but was not assigned the revision because its agent is too old.
     AgentTooOld,
@@ -114,7 +117,7 @@ pub(super) fn assess_progress(member: &Member<'_>, target: MemberTarget<'_>) -> 
         stage: inputs.stage_of(run, name, record),
         category,
         is_assigned: phase.is_assigned(),
-        is_updating: phase.is_updating() && !inputs.is_unreachable(name) && !is_idle,
+        is_updating: phase.is_updating() && !inputs.is_unreachable(name) && !is_idle && category != Category::Ready,
         is_unverified: category == Category::Healthy && record.is_some_and(|one| one.is_unverified() && !one.idle),
         needs_observe: is_advancing && category != Category::Paused && needs_observe(member, run, phase),
     };
@@ -163,7 +166,8 @@ fn categorize(member: &Member<'_>, run: &Run) -> (Category, Option<Timestamp>) {
     {
         return (Category::Paused, None);
     }
-    if inputs.hub.policies.is_empty() || matches!(phase, MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. }) {
+    let has_arrived = matches!(phase, MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. });
+    if inputs.hub.policies.is_empty() || (has_arrived && category != Category::Ready) {
         return (category, due);
     }
     let is_next = matches!(category, Category::Ready | Category::NotRequested | Category::Observing)
@@ -192,6 +196,7 @@ fn categorize_unassigned(member: &Member<'_>, run: &Run, phase: MemberPhase) -> 
         Some(ReportOutcome::Rejected) => Category::Rejected,
         Some(ReportOutcome::ManagedByGitOps) => Category::ManagedByGitOps,
         _ if run.find_unresolved(name, record, inputs).is_some() => Category::PlaceholderUnresolved,
+        _ if run.find_canary_obstacle(name, member.state, inputs).is_some() => Category::PodCanaryUnsupported,
         Some(ReportOutcome::Observed) => Category::Ready,
         _ => Category::Observing,
     }
@@ -203,8 +208,9 @@ fn categorize_assigned(
     run: &Run,
     inputs: &Inputs,
 ) -> (Category, Option<Timestamp>) {
+    let promotion = || if inputs.is_cordoned(name) { Category::Cordoned } else { Category::Ready };
     if matches!(record.phase, MemberPhase::Healthy { .. }) {
-        return (Category::Healthy, None);
+        return (if run.promotes(name, record) { promotion() } else { Category::Healthy }, None);
     }
     let outcome = current_report(run, name, record.phase, inputs).map(|(_, report)| report.outcome);
     let fails_at = fails_at(run, record, outcome, inputs.leading_since);
@@ -215,6 +221,8 @@ fn categorize_assigned(
         Some(ReportOutcome::WorkloadMissing) => return (Category::WorkloadMissing, None),
         _ if has_failed && was_healthy => Category::UnhealthyTooLong,
         _ if has_failed => Category::Overdue,
+        // The cluster refuses a canary or has no room for it, and a user has removed `pods` from the step.
+        Some(ReportOutcome::Rejected | ReportOutcome::ManualPodDeletion) if run.promotes(name, record) => promotion(),
         Some(ReportOutcome::Rejected) => Category::Rejected,
         Some(ReportOutcome::ManagedByGitOps) => Category::ManagedByGitOps,
         Some(ReportOutcome::ManualPodDeletion) => Category::AwaitingPodDeletion,

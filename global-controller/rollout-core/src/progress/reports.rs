@@ -35,6 +35,10 @@ pub(crate) fn current_report<'a>(
 /// Returns whether a report proves health at the revision: the agent saw a healthy workload status for the current
 /// generation, with the assigned images.
 pub(crate) fn proves_health(assignment: &RolloutAssignmentSpec, report: &RolloutAssignmentStatus) -> bool {
+    let keeps_old_pods = report.workload.as_ref().is_some_and(|observed| !observed.canaries.is_empty());
+    if keeps_old_pods && assignment.pod_limit.is_none() {
+        return false;
+    }
     report.outcome == ReportOutcome::Healthy && confirms_applied(assignment, report)
 }
 

@@ -72,6 +72,7 @@ pub(super) fn assess_rollback(member: &Member<'_>, target: MemberTarget<'_>) -> 
 /// manifests, it refers to the snapshot that the agent stores.
 pub(crate) fn convert_to_rollback(spec: &mut RolloutAssignmentSpec, point: &RestorePoint) {
     let previous = &point.state;
+    spec.pod_limit = None;
     if let Some(workload) = &mut spec.workload {
         workload.images.clone_from(&previous.images);
         workload.images.retain(|container, _| point.containers.contains(container));

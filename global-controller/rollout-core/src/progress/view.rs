@@ -190,8 +190,13 @@ impl<'a> RunView<'a> {
 
     /// Returns whether a member has a problem that can last for long, and that blocks the updates of a run in progress.
     pub fn has_problems(&self) -> bool {
-        let lasting =
-            [Category::PlaceholderUnresolved, Category::WorkloadMissing, Category::Rejected, Category::ManagedByGitOps];
+        let lasting = [
+            Category::PlaceholderUnresolved,
+            Category::PodCanaryUnsupported,
+            Category::WorkloadMissing,
+            Category::Rejected,
+            Category::ManagedByGitOps,
+        ];
         lasting.into_iter().any(|category| self.count(category) > 0)
             || self.count(Category::UnreachableAssigned) > self.run.unreachable_limit()
     }

@@ -9,8 +9,8 @@ use super::checkpoint::Checkpoint;
 use crate::progress::reports::proves_health;
 use crate::progress::rollback::convert_to_rollback;
 use crate::{
-    AssignmentPolicy, ClusterContent, ContentId, Inputs, MemberName, MemberPhase, MemberRecord, RestorePoint,
-    RolloutState, Run, RunId, RunNumber, Timestamp, UpdateStatus,
+    AssignmentPolicy, ClusterContent, ContentId, Inputs, MemberName, MemberPhase, MemberRecord, PodCanary,
+    RestorePoint, RolloutState, Run, RunId, RunNumber, Timestamp, UpdateStatus,
 };
 
 /// A member as reconstructed from its uploaded assignment.
@@ -100,6 +100,14 @@ fn recover_record(
         record.policy.on_drift = spec.on_drift;
     }
     record.phase = recover_phase(assignment, now);
+    if spec.intent != Intent::Withdraw
+        && let Some(limit) = spec.pod_limit.as_deref()
+    {
+        let canary = record.pod_canary.insert(PodCanary::new(limit.clone()));
+        if let Some(report) = content_report(assignment) {
+            canary.record_pods(report);
+        }
+    }
     recover_content(&mut record, spec, now);
     if spec.intent != Intent::Withdraw && run.is_none() && is_from_unknown_run(assignment, state) {
         // The member gets a new assignment and keeps its previous state in case it must roll back.
@@ -210,6 +218,7 @@ fn adopt_as_rollback(AdoptedMember { record, assignment }: &mut AdoptedMember, s
     record.phase = MemberPhase::RollingBack { since: now };
     record.set_updated(UpdateStatus::Yes);
     record.policy = AssignmentPolicy::default();
+    record.pod_canary = None;
     assignment.intent = Intent::Rollback;
     assignment.expected_hash = None;
     assignment.running_revision = state.least_trusted_revision(record).cloned();

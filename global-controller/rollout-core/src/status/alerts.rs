@@ -169,7 +169,7 @@ pub(crate) fn firing_alerts(
                 step: Some(run.step_number()),
                 ..AlertKey::of(AlertKind::ApprovalWaiting, Some(run))
             };
-            add(key, WaitingOn::approval(run, members).message(name));
+            add(key, WaitingOn::approval(run, members, view.state).message(name));
         }
     }
     if let Some(hold) = catch_up {

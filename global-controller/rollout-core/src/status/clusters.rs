@@ -32,7 +32,7 @@ pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterSt
     for (name, text) in state.plan.iter().filter_map(|name| Some((name, inputs.mismatch(name)?))) {
         list.add(name, "ClusterMismatch", text);
     }
-    for member in &view.drifted_members {
+    for member in &view.members.drifted {
         list.add_problem(member.outcome.map_or("", ReportOutcome::as_str), member);
     }
     add_blocking_problems(view, &mut list);
@@ -258,6 +258,11 @@ fn add_unresolved_members(view: &StatusView<'_>, list: &mut ClusterList) {
             list.add(&name, state, &format!("Not updated: {problem}"));
         }
     }
+    list.add_all(
+        &names_in(view, Category::PodCanaryUnsupported),
+        "PodCanaryUnsupported",
+        "Not updated: the step sets pods, but a workload cannot be updated in part",
+    );
     list.add_all(
         &names_in(view, Category::PlaceholderUnresolved),
         "PlaceholderUnresolved",

@@ -169,7 +169,7 @@ fn run_degraded_condition(view: &StatusView<'_>) -> ConditionSummary {
         return waiting_condition("Degraded", true, &degraded, view);
     }
     let failed = view.failed_members();
-    let drifted = &view.drifted_members;
+    let drifted = &view.members.drifted;
     let unhealthy = describe_failing_members(view, run);
     let number = run.number;
     let revision = run.revision.short();

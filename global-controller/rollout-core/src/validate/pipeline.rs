@@ -133,7 +133,13 @@ fn check_stage(path: &str, spec: &crds::Stage, defaults: &Stage, problems: &mut 
     if spec.approval_before.is_some() {
         steps.insert(
             0,
-            Step { weight: Weight::ZERO, pause_seconds: 0, approval: spec.approval_before, is_added: false },
+            Step {
+                weight: Weight::ZERO,
+                pods: None,
+                pause_seconds: 0,
+                approval: spec.approval_before,
+                is_added: false,
+            },
         );
     }
     let stage = Stage {
@@ -171,9 +177,33 @@ fn check_steps(field: &str, steps: &[crds::Step], problems: &mut Problems) -> Ve
         previous_weight = step.set_weight;
         let pause_seconds =
             problems.check_seconds(&format!("{field}[{index}].pause"), step.pause.unwrap_or_default().0);
-        parsed.extend(weight.map(|weight| Step { weight, pause_seconds, approval: step.approval, is_added: false }));
+        check_pods(&format!("{field}[{index}].pods"), step, steps[..index].last(), problems);
+        parsed.extend(weight.map(|weight| Step {
+            weight,
+            pods: step.pods,
+            pause_seconds,
+            approval: step.approval,
+            is_added: false,
+        }));
     }
     parsed
+}
+
+/// Rejects a limit that could have no effect, because a step never takes pods back.
+fn check_pods(field: &str, step: &crds::Step, previous: Option<&crds::Step>, problems: &mut Problems) {
+    use crds::IntOrPercent::{Count, Percent};
+    let Some(pods) = step.pods else { return };
+    super::check_concurrency(field, pods, problems);
+    let Some(previous) = previous.filter(|previous| previous.set_weight == step.set_weight) else { return };
+    let decreases = match (previous.pods, pods) {
+        (None, _) => true,
+        (Some(Count(before)), Count(count)) => count < before,
+        (Some(Percent(before)), Percent(percent)) => percent < before,
+        (Some(_), _) => false,
+    };
+    let message =
+        "is fewer pods than the previous step updates in the same clusters; swap the steps, or raise setWeight";
+    problems.require(!decreases, field, &pods.to_string(), message);
 }
 
 fn check_soak(field: &str, soak: Option<i64>, steps: &[Step], problems: &mut Problems) -> u32 {

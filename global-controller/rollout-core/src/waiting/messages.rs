@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crds::{Payload, ReportOutcome, Revision, Verdict};
+use crds::{Payload, PodCanaryStatus, ReportOutcome, Revision, Verdict};
 
 use super::policy::format_block;
 use super::{NO_REPORT_YET, PayloadDescription, WaitingOn};
@@ -190,12 +190,12 @@ impl WaitingOn {
             Self::AgentTooOld { members, required_level } => format_agent_too_old(members, *required_level),
             Self::Deferred { members, cordoned, revision } => format_deferred(members, cordoned, revision),
             Self::Observation { members } => format!("Waiting for {} to report the current state", members.format_clusters()),
-            Self::Pause { until, members } => {
-                format!("Step paused until {}: {} healthy", format::time(*until), format::clusters(*members))
+            Self::Pause { until, members, canary } => {
+                format!("Step paused until {}: {}", format::time(*until), format_healthy(*members, canary.as_deref()))
             }
-            Self::Approval { stage, step, steps, members, revision, untested } => {
+            Self::Approval { stage, step, steps, members, revision, untested, canary } => {
                 let cause = untested.as_ref().map(|content| format!("No cluster has passed {content}. "));
-                format!("{}{} --revision {}", cause.unwrap_or_default(), format_approval(stage, *step, *steps, *members, rollout), revision.short())
+                format!("{}{} --revision {}", cause.unwrap_or_default(), format_approval(stage, *step, *steps, *members, canary.as_deref(), rollout), revision.short())
             }
             Self::StageEmpty { stage, policy: Some(policy) } => format!(
                 "Stage {stage} has no clusters, and RolloutPolicy {policy} requires it before the later stages. Select a cluster of this stage that has the workload and that no other rollout has claimed. If the strategy has approvals, that edit requires the verb approve."
@@ -228,7 +228,19 @@ impl WaitingOn {
     }
 }
 
-fn format_approval(stage: &StageName, step: usize, steps: usize, members: usize, rollout: &RolloutName) -> String {
+fn format_healthy(members: usize, canary: Option<&PodCanaryStatus>) -> String {
+    let pods = canary.map(|canary| format!(", with {canary}")).unwrap_or_default();
+    format!("{} healthy{pods}", format::clusters(members))
+}
+
+fn format_approval(
+    stage: &StageName,
+    step: usize,
+    steps: usize,
+    members: usize,
+    canary: Option<&PodCanaryStatus>,
+    rollout: &RolloutName,
+) -> String {
     let subject = match (stage.as_str(), step) {
         ("", 0) => "to start the first step".to_owned(),
         ("", _) => format!("of step {step} of {steps}"),
@@ -236,7 +248,7 @@ fn format_approval(stage: &StageName, step: usize, steps: usize, members: usize,
         _ => format!("of step {step} of {steps} in stage {stage}"),
     };
     let stage_flag = if stage.is_empty() { String::new() } else { format!(" --stage {stage}") };
-    let healthy = if members == 0 { String::new() } else { format!(": {} healthy", format::clusters(members)) };
+    let healthy = if members == 0 { String::new() } else { format!(": {}", format_healthy(members, canary)) };
     format!(
         "Waiting for approval {subject}{healthy}. To approve, run: kubectl clusterrollout approve {rollout}{stage_flag} --step {step}"
     )
@@ -267,6 +279,9 @@ fn format_dependency(wait: &DependencyWait) -> String {
 fn format_gate_hold(hold: crate::GateHold, text: &str, rollout: &RolloutName) -> String {
     let (summary, next_step) = match hold {
         crate::GateHold::TrafficDropped => ("Traffic dropped with the update", "If that is expected"),
+        crate::GateHold::PodCanaryNoTraffic => {
+            ("Too few requests reach the canary pods", "If that is expected, as with long-lived connections")
+        }
         crate::GateHold::SlowerThanBaseline => ("Slower than before the update", "If the revision is not the cause"),
         crate::GateHold::EarlierStageFailing => {
             ("Failing only in an earlier stage", "If the revision is not the cause")
@@ -289,6 +304,9 @@ fn format_preflight(finding: Finding, text: &str, rollout: &RolloutName) -> Stri
         ),
         Finding::QueryRejected => format!(
             "Metric rejected in the preflight {text}. Correct the metric, or the settings of its source or cluster; the run then continues."
+        ),
+        Finding::PodCanaryUnsupported => format!(
+            "Pod canary not possible {text}. Remove pods from the step, or update all pods of such clusters with: kubectl clusterrollout resume {rollout} --reason REASON"
         ),
         Finding::PlaceholderUnresolved => format!("Unresolved placeholder {text}"),
     }

@@ -60,6 +60,7 @@ mod pausing;
 mod payload;
 mod pipeline;
 mod plan;
+mod pod_canary;
 mod policies;
 mod preflight;
 mod preview;

@@ -215,3 +215,26 @@ fn back_test_of_a_large_gate_limits_members_and_stretches_the_interval() {
     assert_eq!(gates.len(), 2, "the soak is a gate too");
     assert!(!pause.selects_revision() && !pause.ignores_alerts());
 }
+
+#[test]
+fn rule_89_plan_shows_pod_canaries_and_their_promotion() {
+    let steps = "[{setWeight: 50, pods: 1, pause: 60}, {setWeight: 50, pause: 60}, {setWeight: 100, pods: 2}]";
+    let plan = plan_of(&Simulation::with_targets(&["m1", "m2"], steps));
+    let pods: Vec<_> = plan.steps.iter().map(|step| step.pods).collect();
+    assert_eq!(pods, [Some(1), None, Some(2), None].map(|count| count.map(crds::IntOrPercent::Count)));
+    let promoted: Vec<String> = plan.steps.iter().map(|step| step.promotes.concat()).collect();
+    assert_eq!(promoted, ["", "m1", "", "m2"]);
+    assert!(!plan.notes.concat().contains("adds no clusters"), "{:?}", plan.notes);
+}
+
+#[test]
+fn rule_89_plan_warns_that_a_daemon_set_cannot_have_a_pod_canary() {
+    for (kind, holds) in [("Deployment", false), ("DaemonSet", true)] {
+        let mut sim = Simulation::with_targets(&["m1"], "[{setWeight: 100, pods: 1}]");
+        let workload = format!("{{kind: {kind}, namespace: shop, name: checkout, images: {{app: 'shop:v2'}}}}");
+        sim.edit(|spec| spec.workload = Some(workload));
+        let plan = plan_of(&sim);
+        assert_eq!(plan.warnings.concat().contains("PodCanaryUnsupported"), holds, "{:?}", plan.warnings);
+        assert!(!plan.notes.concat().contains("there is no canary"), "{:?}", plan.notes);
+    }
+}

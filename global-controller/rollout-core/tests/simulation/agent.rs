@@ -3,14 +3,27 @@
 use std::collections::BTreeMap;
 
 use crds::{
-    Cause, Fence, Intent, OnDeadline, OnDrift, ReportOutcome, RolloutAssignment, RolloutAssignmentSpec,
-    RolloutAssignmentStatus, WorkloadObservation, images_hash, short_sha256,
+    CanaryPods, Cause, Fence, IntOrPercent, Intent, MeasuredWorkload, OnDeadline, OnDrift, PodCanarySupport, PodGroup,
+    ReportOutcome, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus, WorkloadObservation, images_hash,
+    short_sha256,
 };
 use rollout_core::MemberName;
 
 use super::Simulation;
 
 type Images = BTreeMap<String, String>;
+
+/// A Deployment's rolling update that is held at a pod limit.
+#[derive(Clone, Debug)]
+pub struct HeldUpdate {
+    pub limit: IntOrPercent,
+    /// The number of canary pods. They run in addition to the desired number of old pods.
+    pub new_pods: i32,
+    /// The images of the old pods.
+    pub old_images: Option<Images>,
+    /// Hash of the manifests that the old pods were created from.
+    pub old_objects: String,
+}
 
 /// One member's workload and agent state.
 #[derive(Clone, Debug)]
@@ -29,6 +42,10 @@ pub struct Agent {
     pub desired: i32,
     /// Whether a partition keeps old pods of the workload running.
     pub partial: bool,
+    /// The pod canary. While it is set, only the new pods run `live_images` and `objects`.
+    pub held: Option<HeldUpdate>,
+    /// What the agent reports before an update that replaces pods.
+    pub pod_canary_support: PodCanarySupport,
     /// The state of the pods that the agent reports while the workload is unhealthy.
     pub pod_state: Option<crds::PodState>,
     /// The number of recent crashes that the agent reports.
@@ -64,6 +81,8 @@ impl Default for Agent {
             healthy: true,
             desired: 2,
             partial: false,
+            held: None,
+            pod_canary_support: PodCanarySupport::default(),
             pod_state: None,
             recent_crash: None,
             target_namespaces: Vec::new(),
@@ -83,6 +102,17 @@ impl Default for Agent {
 /// Returns the image map with `shop:<tag>` for the container `app`.
 pub fn images(tag: &str) -> Images {
     BTreeMap::from([("app".to_owned(), format!("shop:{tag}"))])
+}
+
+/// Returns the tag of the container `app`, or an empty string.
+pub fn tag_of(images: Option<&Images>) -> &str {
+    images.and_then(|images| images.get("app")?.strip_prefix("shop:")).unwrap_or_default()
+}
+
+/// Returns a group of pods. The image tag or the hash of the manifests stands in for their template hash.
+fn pod_group(count: i32, images: Option<&Images>, objects: &str) -> PodGroup {
+    let id = if objects.is_empty() { tag_of(images) } else { objects };
+    PodGroup { count, ids: vec![format!("{id:.10}")] }
 }
 
 /// Returns the images that an agent sets for an assignment, as `cluster-agent` does.
@@ -136,6 +166,9 @@ impl Simulation {
             agent.left_behind = Some((agent.live_images.clone(), agent.objects.clone()));
             agent.healthy = !matches!(outcome, ReportOutcome::Progressing | ReportOutcome::ManualPodDeletion);
         }
+        if outcome == ReportOutcome::Withdrawn {
+            agent.held = None;
+        }
         let report = agent.build_report(&spec, outcome, message);
         let mut local = RolloutAssignment::new("checkout", spec);
         local.status = Some(report.clone());
@@ -176,7 +209,7 @@ impl Simulation {
             report.fence == spec.fence
                 && report.outcome == outcome
                 && report.workload.as_ref().map(|workload| &*workload.images) == agent.images(&spec).as_ref()
-                && report.workload.as_ref().is_none_or(|workload| workload.desired == agent.desired)
+                && report.workload.as_ref().is_none_or(|workload| workload.desired == agent.reported_pods())
         });
         if !unchanged {
             self.send_report(member, outcome);
@@ -301,8 +334,54 @@ impl Agent {
         if spec.manifests.is_some() { Some(Images::new()) } else { self.live_images.clone() }
     }
 
+    /// Returns true if the assignment would replace existing pods, or an update is already held.
+    fn replaces_pods(&self, spec: &RolloutAssignmentSpec) -> bool {
+        let differs = match &spec.manifests {
+            Some(manifests) => !self.objects.is_empty() && self.objects != manifests.hash,
+            None => self
+                .live_images
+                .as_ref()
+                .is_some_and(|live| spec.images().iter().any(|(container, image)| live.get(container) != Some(image))),
+        };
+        self.held.is_some() || (self.desired > 0 && differs)
+    }
+
+    /// Returns what is held after the agent has written `spec`.
+    fn plan_hold(&self, spec: &RolloutAssignmentSpec, outcome: ReportOutcome) -> Option<HeldUpdate> {
+        let limit = spec.pod_limit.as_ref()?.pods;
+        if spec.intent != Intent::Apply || outcome == ReportOutcome::Reverted || !self.replaces_pods(spec) {
+            return None;
+        }
+        let replicas = usize::try_from(self.desired).unwrap();
+        let new_pods = i32::try_from(limit.resolve_ceil(replicas).min(replicas)).unwrap();
+        Some(match self.held.clone() {
+            // A lower `maxSurge` removes no pod.
+            Some(held) => HeldUpdate { limit, new_pods: new_pods.max(held.new_pods), ..held },
+            None => {
+                HeldUpdate { limit, new_pods, old_images: self.live_images.clone(), old_objects: self.objects.clone() }
+            }
+        })
+    }
+
+    /// Returns the new and the old pods of a held update.
+    pub fn canary(&self) -> Option<CanaryPods> {
+        let held = self.held.as_ref()?;
+        Some(CanaryPods {
+            workload: MeasuredWorkload { kind: "Deployment".into(), namespace: "shop".into(), name: "checkout".into() },
+            replicas: self.desired,
+            new: pod_group(held.new_pods, self.live_images.as_ref(), &self.objects),
+            old: pod_group(self.desired, held.old_images.as_ref(), &held.old_objects),
+        })
+    }
+
+    /// Returns the number of pods that a report covers.
+    fn reported_pods(&self) -> i32 {
+        self.held.as_ref().map_or(self.desired, |held| held.new_pods)
+    }
+
     /// Sets the images or applies the manifests.
     fn apply_payload(&mut self, spec: &RolloutAssignmentSpec, images: Images, outcome: ReportOutcome) {
+        self.held = self.plan_hold(spec, outcome);
         let Some(hash) = spec.content_hash().filter(|_| spec.manifests.is_some()) else {
             return self.set_images(spec.fence, images);
         };
@@ -370,10 +449,13 @@ impl Agent {
             observed_generation: 7,
             images: images.clone().into(),
             rewritten: Images::new(),
-            desired: self.desired,
-            updated: self.desired,
-            ready: self.desired,
-            available: self.desired,
+            desired: self.reported_pods(),
+            updated: self.reported_pods(),
+            ready: self.reported_pods(),
+            available: self.reported_pods(),
+            pod_canary_support: (outcome == ReportOutcome::Observed && self.replaces_pods(spec))
+                .then(|| Box::new(self.pod_canary_support.clone())),
+            canaries: self.canary().into_iter().collect(),
             healthy: self.healthy,
             serving: self.healthy,
             partial: self.healthy && self.partial,

@@ -163,7 +163,13 @@ impl Simulation {
             let passed = sample.verdict == crds::Verdict::Pass && (sample.at >= ends_at || may_be_older);
             // A user has resumed the run although this member lost its traffic or is slow.
             let record = key.member.as_ref().and_then(|member| self.state.members.get(member));
+            let is_canary = key
+                .member
+                .as_ref()
+                .and_then(|member| self.assignments.get(member))
+                .is_some_and(|one| one.spec.pod_limit.is_some());
             let waived_before = match sample.verdict {
+                crds::Verdict::NoData if is_canary => after.gating.waivers.canary_traffic.0,
                 _ if key.metric == rollout_core::MEAN_DURATION => after.gating.waivers.duration.0,
                 crds::Verdict::NoData => after.gating.waivers.traffic.0,
                 _ => None,
@@ -213,11 +219,13 @@ impl Simulation {
             match (&run.phase, state.phase_of(&name.into())) {
                 (RunPhase::Succeeded, MemberPhase::Healthy { .. }) => {
                     assert!(runs_revision || is_relabeled, "the run succeeded, but {name} does not run its revision");
+                    assert!(agent.held.is_none(), "the run succeeded, but {name} has a pod canary");
                 }
                 (RunPhase::RolledBack, MemberPhase::RolledBack { .. }) => {
                     let is_accepted = state.members[name.as_str()].accepted_hashes.contains(&content)
                         || state.accepted_revision() == Some(&run.revision);
                     assert!(!runs_revision || is_accepted, "{name} is rolled back, but runs the rejected revision");
+                    assert!(agent.held.is_none(), "{name} is rolled back, but has a pod canary");
                 }
                 _ => {}
             }
@@ -284,6 +292,7 @@ impl Simulation {
                 current.intent == spec.intent
                     && current.rollout.run == spec.rollout.run
                     && current.revision == spec.revision
+                    && current.pod_limit == spec.pod_limit
             },
         )
     }
@@ -366,7 +375,8 @@ fn check_summary(state: &RolloutState, desired: &DesiredState, summary: &Summary
     assert!(counts.unreachable <= counts.total, "{counts:?}");
     assert!((0..=100).contains(&status.weight), "weight {}", status.weight);
     let step_limit = state.run().map_or(0, |run| {
-        let ends_at_100 = run.stage_spec().steps.last().is_some_and(|step| step.weight.percent() == 100);
+        let ends_at_100 =
+            run.stage_spec().steps.last().is_some_and(|step| step.weight.percent() == 100 && step.pods.is_none());
         run.stage_spec().steps.len() + usize::from(!ends_at_100)
     });
     assert!(usize::try_from(status.step).is_ok_and(|step| step <= step_limit), "step {} of {step_limit}", status.step);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crds::QueryResult;
 use rollout_core::{DefaultRate, Timestamp};
 
+use super::agent::tag_of;
 use super::metrics::configured;
 use super::{Simulation, secs};
 
@@ -52,7 +53,7 @@ impl Load {
     }
 }
 
-/// What a member runs during a tick.
+/// What a member runs during a tick. In a pod canary, the new and the old pods each get their share of their own [`Load`].
 #[derive(Clone, Copy, Debug)]
 pub struct Pods<'a> {
     pub member: &'a str,
@@ -71,7 +72,7 @@ pub struct Service {
     /// The queries that contain this text are rejected.
     pub rejected: Option<&'static str>,
     started_at: Timestamp,
-    /// Each member's totals at the start, and at the end of each tick.
+    /// Each member's totals at the start, and at the end of each tick. The key `MEMBER/TAG` has those of the pods with one tag.
     totals: BTreeMap<String, Vec<Load>>,
     /// Each member's tag, and the elapsed seconds when it got it.
     tags: BTreeMap<String, (String, i64)>,
@@ -88,7 +89,9 @@ impl Service {
             let (_, rest) = text.split_once(prefix)?;
             rest.split(|char: char| !char.is_ascii_digit()).next()?.parse().ok()
         };
-        let read = |seconds, offset: i64| self.increase(member, at - secs(offset), seconds);
+        let group = query.split_once("pod=~\"checkout-(").and_then(|(_, pattern)| pattern.split_once('-'));
+        let key = group.map_or_else(|| member.to_owned(), |(tag, _)| format!("{member}/{tag}"));
+        let read = |seconds, offset: i64| self.increase(&key, at - secs(offset), seconds);
         let mean = |load: Load| load.seconds / load.successful();
         let Some(window) = number_after(query, "}[") else { return Some(QueryResult::Values(Vec::new())) };
         let load = read(window, 0);
@@ -114,12 +117,20 @@ impl Service {
             Some(load.requests)
         };
         // A series appears with its first request.
-        let has_series = self.totals.get(member).and_then(|totals| totals.last()).is_some_and(|all| all.requests > 0.0);
+        let has_series = self.totals.get(&key).and_then(|totals| totals.last()).is_some_and(|all| all.requests > 0.0);
         Some(QueryResult::Values(if has_series { value.into_iter().collect() } else { Vec::new() }))
     }
 
-    fn increase(&self, member: &str, until: Timestamp, seconds: i64) -> Load {
-        let Some(totals) = self.totals.get(member) else { return Load::default() };
+    /// Adds `load` to the tick with this number, which is the latest.
+    fn record(&mut self, key: String, tick: usize, load: Load) {
+        let totals = self.totals.entry(key).or_default();
+        let before = totals.last().copied().unwrap_or_default();
+        totals.resize(tick + 1, before);
+        totals[tick] = before.combine(load, 1.0);
+    }
+
+    fn increase(&self, key: &str, until: Timestamp, seconds: i64) -> Load {
+        let Some(totals) = self.totals.get(key) else { return Load::default() };
         let total_at = |at: Timestamp| {
             let tick = usize::try_from((at - self.started_at).as_secs() / TICK).unwrap_or(0);
             totals[tick.min(totals.len() - 1)]
@@ -173,16 +184,23 @@ impl Simulation {
         let service = self.service.as_mut().expect("the service has started");
         let elapsed = (self.now - service.started_at).as_secs();
         for (member, agent) in &self.agents {
-            let image = agent.live_images.as_ref().and_then(|images| images.get("app"));
-            let tag = image.and_then(|image| image.strip_prefix("shop:")).unwrap_or_default();
+            let tag = tag_of(agent.live_images.as_ref());
             let running = service.tags.entry(member.clone()).or_default();
             if running.0 != tag {
                 *running = (tag.to_owned(), elapsed);
             }
             let pods = Pods { member, tag, age: elapsed - running.1, elapsed };
-            let new = if agent.desired > 0 { load(pods) } else { Load::default() };
-            let totals = service.totals.entry(member.clone()).or_insert_with(|| vec![Load::default()]);
-            totals.push(totals[totals.len() - 1].combine(new, 1.0));
+            let new_share = agent.canary().map_or(1.0, |canary| canary.share());
+            let mut groups = vec![(pods, new_share)];
+            if let Some(held) = &agent.held {
+                groups.push((Pods { tag: tag_of(held.old_images.as_ref()), age: elapsed, ..pods }, 1.0 - new_share));
+            }
+            let tick = service.totals.get(member).map_or(1, Vec::len);
+            for (pods, share) in groups {
+                let new = if agent.desired > 0 { Load::default().combine(load(pods), share) } else { Load::default() };
+                service.record(member.clone(), tick, new);
+                service.record(format!("{member}/{}", pods.tag), tick, new);
+            }
         }
         self.advance(TICK);
     }

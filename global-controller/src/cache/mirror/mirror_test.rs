@@ -39,6 +39,7 @@ fn spec(uid: &str) -> RolloutAssignmentSpec {
         previous: None,
         inherited: None,
         retain_snapshot: false,
+        pod_limit: None,
         running_revision: None,
         deadline_seconds: 600,
         on_deadline: OnDeadline::Hold,

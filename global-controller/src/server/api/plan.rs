@@ -9,7 +9,7 @@ mod stage_diff;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::ops::ControlFlow::{Break, Continue};
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -137,9 +137,7 @@ async fn build_plan(
         }
         let scopes = Scopes::from_spec(&request.rollout.spec);
         // Other requests finish here, so that they never wait in their parsed form.
-        let reads_payloads = request.diff || may_have_config_maps(&request.rollout.spec);
-        let step = if reads_payloads { Continue(request) } else { Break(preview_rollout(&caches, request, None)?) };
-        Ok((step, scopes, seconds))
+        Ok((preview_without_payloads(&caches, request, json.get())?, scopes, seconds))
     };
     let (step, scopes, seconds) = planner.pool.run(&[], parse).await?;
     let Preview { mut response, preflight, mut gates, workload, .. } = match step {
@@ -154,7 +152,8 @@ async fn build_plan(
                 let caches = Arc::clone(&planner.measurer.caches);
                 let preview = move || preview_rollout(&caches, parse_request(unparsed.get())?, None);
                 let mut preview = planner.pool.run(&[], preview).await?;
-                preview.response.warnings.push(format!("the ConfigMaps were not compared: {busy}"));
+                let subject = if has_pod_canary(&preview.response) { "manifests" } else { "ConfigMaps" };
+                preview.response.warnings.push(format!("the {subject} were not compared: {busy}"));
                 preview
             }
         },
@@ -178,6 +177,25 @@ async fn build_plan(
         response.back_test = Some(run_back_test(planner, gates, seconds).await?);
     }
     Ok(response)
+}
+
+/// Previews a rollout, or returns the request if its plan needs the payloads. `json` is the request's text.
+fn preview_without_payloads(
+    caches: &Caches,
+    request: PlanRequest,
+    json: &str,
+) -> Result<ControlFlow<Preview, PlanRequest>, ErrorResponse> {
+    if request.diff || may_have_config_maps(&request.rollout.spec) {
+        return Ok(Continue(request));
+    }
+    let has_manifests = !request.rollout.spec.manifests.is_empty();
+    // Only the preview knows the steps of a referenced strategy.
+    let preview = preview_rollout(caches, request, None)?;
+    Ok(if has_manifests && has_pod_canary(&preview.response) { Continue(parse_request(json)?) } else { Break(preview) })
+}
+
+fn has_pod_canary(plan: &PlanResponse) -> bool {
+    plan.steps.iter().any(|step| step.pods.is_some())
 }
 
 fn may_have_config_maps(spec: &crds::ClusterScopeRolloutSpec) -> bool {
@@ -209,14 +227,18 @@ async fn preview_with_payloads(
     let mut preview = planner.pool.run(&[], move || preview_rollout(&caches, request, bundle.as_ref())).await?;
     let transitions = std::mem::take(&mut preview.transitions);
     let previous = diff::previous_revisions(&transitions);
-    if transitions.is_empty() || (previous.is_empty() && !shows_diff) {
+    if transitions.is_empty() || (previous.is_empty() && !shows_diff && !has_pod_canary(&preview.response)) {
         return Ok(preview);
     }
     match reader.read_revisions(&uid, previous, &mut payloads).await {
         Err(_) if !shows_diff => return Ok(preview),
         result => result?,
     }
-    let diffs = planner.pool.run(&[], move || diff::compute_diffs(transitions, &payloads)).await;
+    let compare = move || {
+        diff::pod_canary::add_findings(&transitions, &payloads, &mut preview.response);
+        (preview, diff::compute_diffs(transitions, &payloads))
+    };
+    let (mut preview, diffs) = planner.pool.run(&[], compare).await;
     let objects = diffs.iter().flat_map(|diff| diff.objects.iter().flatten());
     preview.response.warnings.extend(objects.filter_map(|object| object.warning.clone()).collect::<BTreeSet<_>>());
     if shows_diff {

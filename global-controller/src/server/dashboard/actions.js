@@ -11,6 +11,8 @@ const RESUME_TEXTS = {
   EarlierRevisionRejected: "Resumes the revisions that were submitted before an earlier one was rejected. They may have the same defect.",
   RollbackBlocked: "Continues the run. A rollback will leave behind any changes that cannot be reverted.",
   NoRequestMetrics: "Updates the first clusters although the workload has no request metrics. The gate passes only if this revision adds them.",
+  PodCanaryUnsupported: "Updates all pods of the clusters that cannot have a pod canary.",
+  PodCanaryNoTraffic: "Continues although too few requests reach the canary pods. Errors still fail the run.",
   TrafficDropped: "Accepts that the clusters that are updated so far have less traffic than before. Errors still fail the run.",
   SlowerThanBaseline: "Accepts that the clusters that are updated so far are slower than before. Errors still fail the run.",
   EarlierStageFailing: "Continues the run, and ignores failures that only earlier stages show.",

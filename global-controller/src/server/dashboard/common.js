@@ -72,6 +72,12 @@ export function element(tag, className = "", text = "") {
   return node;
 }
 
+// Describes `pods` of a step, to follow its weight. Empty if the step updates all pods.
+export function podsSuffix(pods) {
+  if (!pods) return "";
+  return `, ${typeof pods === "number" ? plural(pods, "pod") : `${pods} of the pods`}`;
+}
+
 export function group(tag, className, ...children) {
   const node = element(tag, className);
   node.append(...children);

@@ -187,14 +187,15 @@ function placementColumns({ rollout, items }) {
     { title: "State", sort: "state", cell: ({ state }) => stateLabel(state) },
     { title: "Version", sort: "version", cell: versionCell },
     items.some(({ stage }) => stage) && { title: "Stage", className: "labeled", cell: ({ stage }) => stage },
-    { title: "Status", cell: (item) => [sentenceCase(outcomeText(item)), ...details(item)] },
+    { title: "Status", cell: (item) => [sentenceCase(outcomeText(item)), item.podCanary && line(item.podCanary), ...details(item)] },
     rollout && HEARTBEAT,
   ];
 }
 
-function outcomeText({ state, intent, outcome, partial }) {
+function outcomeText({ state, intent, outcome, partial, podCanary }) {
   if (isStale({ state })) return `last known: ${outcome ? OUTCOMES[outcome] ?? outcome.toLowerCase() : "none"}`;
   if (state === "updating" && intent === "Rollback") return "rolling back";
+  if (outcome === "Healthy" && podCanary) return "pod canary";
   if (outcome === "Healthy" && partial) return "partially updated";
   return intent && !outcome ? "no report yet" : OUTCOMES[outcome] ?? "";
 }

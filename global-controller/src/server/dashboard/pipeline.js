@@ -2,7 +2,7 @@
 
 import { runButtons } from "./actions.js";
 import {
-  absoluteTime, changedLink, duration, element, findRevision, group, link, plural, revisionDetails, sentenceCase, setData, thinBar,
+  absoluteTime, changedLink, duration, element, findRevision, group, link, plural, podsSuffix, revisionDetails, sentenceCase, setData, thinBar,
   versionOf, withAttributes, withLocalTimes,
 } from "./common.js";
 import { runLink } from "./run.js";
@@ -67,7 +67,7 @@ function stageBody(rollout, { running, total, phase }, totals) {
 
 function runBox(rollout, run, now) {
   const { waitingOn, hasEntered, step, steps } = run;
-  const position = steps.length > 1 ? `Step ${step} of ${steps.length} (${steps[step - 1]}%)` : "";
+  const position = steps.length > 1 ? `Step ${step} of ${steps.length} (${steps[step - 1]}%${podsSuffix(run.stepPods?.[step])})` : "";
   const name = link(runLink(rollout.uid, run.run), "", versionOf(run));
   const lines = [group("p", "run-title", ...(hasEntered ? ["Rolling out ", name] : ["Next: ", name]))];
   lines.push(group("p", "message", ...(hasEntered ? [position] : revisionDetails(findRevision(rollout, run.revision)))));

@@ -2,7 +2,7 @@
 
 import { UNDO, actionButton, can, fillButtons, hasPipeline, onRunButton } from "./actions.js";
 import {
-  absoluteTime, button, byId, clock, duration, element, findRevision, group, patch, plural, revisionDetails, revisionName, sentenceCase,
+  absoluteTime, button, byId, clock, duration, element, findRevision, group, patch, plural, podsSuffix, revisionDetails, revisionName, sentenceCase,
   setData, setNote, setText, setTooltip, withLocalTimes,
 } from "./common.js";
 import { loadOlderRuns, runListItem } from "./history.js";
@@ -145,9 +145,10 @@ function payloadLines(data) {
 }
 
 function releaseLines(data) {
-  const { queuedRevision, expeditedBy, rollback, strategy, analysisTemplates, policies = [] } = data;
+  const { queuedRevision, expeditedBy, rollback, strategy, analysisTemplates, policies = [], podCanaries = [] } = data;
   const pinned = ({ name, generation, outdated }) => `${name} (generation ${generation}${outdated ? ", outdated" : ""})`;
   const lines = [
+    ...podCanaries.map((canary) => `Pod canary: ${canary}`),
     queuedRevision && `Revision ${revisionName(findRevision(data, queuedRevision))} is queued`,
     expeditedBy && `Expedited by ${expeditedBy}`,
     strategy && `Strategy: ${pinned(strategy)}`,
@@ -193,7 +194,7 @@ function fillSteps(list, data) {
   const items = (data.steps ?? []).map((weight, index) => {
     const number = index + 1;
     const progress = finished || number < data.step ? "done" : number === data.step ? "current" : "next";
-    const item = element("li", "", `${progress === "done" ? "✓ " : ""}${number}${weight ? ` · ${weight}%` : ""}`);
+    const item = element("li", "", `${progress === "done" ? "✓ " : ""}${number}${weight ? ` · ${weight}%${podsSuffix(data.stepPods?.[number])}` : ""}`);
     item.dataset.state = progress;
     if (progress === "current") item.setAttribute("aria-current", "step");
     if (progress === "done") item.append(element("span", "visually-hidden", "done"));

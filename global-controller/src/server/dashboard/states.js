@@ -88,6 +88,8 @@ const WAITING_TITLES = {
   MemberUnreachable: "Cluster unreachable",
   Cordoned: "Clusters cordoned",
   NoRequestMetrics: "No request metrics",
+  PodCanaryUnsupported: "Pod canary not possible",
+  PodCanaryNoTraffic: "Too few requests reach the canary pods",
   TrafficDropped: "Traffic dropped",
   SlowerThanBaseline: "Slower than before",
   EarlierStageFailing: "Earlier stage failing",

@@ -6,7 +6,7 @@ use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{Intent, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation, truncate_middle, version_of_images};
-use rollout_core::{ClusterContent, MemberInfo, MemberName, MemberPhase, RolloutState};
+use rollout_core::{ClusterContent, MemberInfo, MemberName, MemberPhase, PodCanary, RolloutState};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -49,6 +49,7 @@ pub(super) struct Placement<'a> {
     /// The images by container, if no run has reached the member.
     unreached_images: Option<BTreeMap<String, String>>,
     state: DisplayState,
+    canary: Option<&'a PodCanary>,
     version: Option<String>,
     /// The reason that the member cannot receive the revision, if it lacks the value of a variable.
     variable_problem: Option<String>,
@@ -60,8 +61,13 @@ impl<'a> Placement<'a> {
         let (member, info) = snapshot.inputs.members.get_key_value(member)?;
         let report = snapshot.inputs.report(member).map(|(_, report)| report);
         let outcome = report.map(|report| report.outcome);
-        let state =
-            connection_state(info).unwrap_or_else(|| progress_state(current_phase(&snapshot.state, member), outcome));
+        let canary = snapshot.state.members.get(member).and_then(|record| record.pod_canary.as_deref());
+        let state = connection_state(info).unwrap_or_else(|| {
+            match progress_state(current_phase(&snapshot.state, member), outcome) {
+                DisplayState::Updated if canary.is_some() => DisplayState::Updating,
+                state => state,
+            }
+        });
         let run = snapshot.state.run().filter(|run| state == DisplayState::Pending && !run.is_rolled_back());
         let variable_problem = run.and_then(|run| snapshot.inputs.find_variable_problem(&run.payload, member));
         let unreached_images = snapshot.inputs.unreached_images(member);
@@ -73,6 +79,7 @@ impl<'a> Placement<'a> {
             report,
             unreached_images,
             state,
+            canary,
             version: None,
             variable_problem,
         };
@@ -152,7 +159,7 @@ impl<'a> Placement<'a> {
     pub fn to_json(&self) -> Value {
         let spec = self.snapshot.inputs.assignments.get(self.member);
         let objects = if spec.is_some_and(|spec| spec.manifests.is_some()) { self.observed() } else { None };
-        json!({
+        let mut row = json!({
             "name": self.name,
             "state": self.state,
             "stage": self.group(&Grouping::Stage),
@@ -164,7 +171,11 @@ impl<'a> Placement<'a> {
             "partial": self.observed().is_some_and(|observed| observed.partial),
             "message": truncate_middle(self.message(), MAX_MESSAGE_CHARS),
             "problems": self.problems(),
-        })
+        });
+        if let Some(canary) = self.canary.and_then(|canary| canary.to_status(self.member.as_str()).next()) {
+            row["podCanary"] = json!(canary.to_string());
+        }
+        row
     }
 }
 

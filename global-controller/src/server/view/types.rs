@@ -52,6 +52,12 @@ pub(super) struct RolloutView {
     pub step: i32,
     /// Weight of each step of the current stage in percent, including any implicit final step.
     pub steps: Vec<i32>,
+    /// `pods` of the steps that set it, by step number.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub step_pods: BTreeMap<usize, crds::IntOrPercent>,
+    /// A description of each entry of `status.podCanaries`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub pod_canaries: Vec<String>,
     pub weight: i32,
     pub counts: Counts,
     pub healthy_summary: String,
@@ -90,6 +96,8 @@ pub(super) struct RunView {
     first_run: RunNumber,
     /// As in [`RolloutView::steps`].
     steps: Vec<i32>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    step_pods: BTreeMap<usize, crds::IntOrPercent>,
     /// Whether the run has reached a member of its stage. Until then it waits at the entry.
     has_entered: bool,
 }
@@ -100,6 +108,7 @@ impl RunView {
         Self {
             first_run: run.map_or(RunNumber::new(status.run), |run| run.id.first_number()),
             steps: run.map(|run| step_weights(&run.stage_spec().steps)).unwrap_or_default(),
+            step_pods: run.map(|run| step_pods(&run.stage_spec().steps)).unwrap_or_default(),
             has_entered: run.is_some_and(|run| !run.admitted.is_empty()),
             status,
         }
@@ -136,10 +145,15 @@ impl RejectedRun {
 fn step_weights(explicit: &[Step]) -> Vec<i32> {
     let weights = explicit.iter().map(|step| i32::from(step.weight.percent()));
     let mut steps: Vec<i32> = weights.filter(|weight| *weight > 0).collect();
-    if steps.last() != Some(&100) {
+    if steps.last() != Some(&100) || explicit.last().is_some_and(|step| step.pods.is_some()) {
         steps.push(100);
     }
     steps
+}
+
+fn step_pods(explicit: &[Step]) -> BTreeMap<usize, crds::IntOrPercent> {
+    let numbered = explicit.iter().filter(|step| step.weight.percent() > 0).zip(1..);
+    numbered.filter_map(|(step, number)| Some((number, step.pods?))).collect()
 }
 
 impl RolloutView {
@@ -184,6 +198,8 @@ impl RolloutView {
             revisions: status.revisions,
             step: status.step,
             steps: explicit.map(|steps| step_weights(steps)).unwrap_or_default(),
+            step_pods: explicit.map(|steps| step_pods(steps)).unwrap_or_default(),
+            pod_canaries: status.pod_canaries.iter().map(ToString::to_string).collect(),
             weight: status.weight,
             counts: status.counts,
             healthy_summary: status.healthy_summary,

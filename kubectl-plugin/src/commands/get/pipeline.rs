@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use rollout_client::revision::{find_info, format_revision};
 
 use crate::commands::explain::required_steps;
-use crate::output::{align_columns, format_waiting};
+use crate::output::{align_columns, format_waiting, sanitize_line};
 use crate::time::format_duration;
 
 const HEADER: [&str; 7] = ["STAGE", "VERSION", "HEALTHY", "WAITING", "TIME-LEFT", "COMMIT", "SOURCE"];
@@ -47,6 +47,9 @@ pub(super) fn format_pipeline(rollout: &ClusterScopeRollout, now: Timestamp) -> 
         status.waiting_on.as_ref().filter(|one| status.runs.iter().all(|run| run.waiting_on != **one))
     {
         let _ = writeln!(footer, "Waiting: {}", format_waiting(waiting, now));
+    }
+    for canary in &status.pod_canaries {
+        let _ = writeln!(footer, "Pod canary: {}", sanitize_line(&canary.to_string()));
     }
     // The table counts such a cluster under its stage's version or in its former stage.
     for cluster in status.clusters.iter().filter(|cluster| cluster.state == "AheadOfStage") {

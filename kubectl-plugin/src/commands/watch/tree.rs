@@ -2,7 +2,8 @@
 //! attention. No I/O.
 
 use crds::{
-    Approval, Canary, ClusterScopeRollout, ClusterScopeRolloutStatus, Counts, Phase, Seconds, StagePhase, Step,
+    Approval, Canary, ClusterScopeRollout, ClusterScopeRolloutStatus, Counts, IntOrPercent, Phase, Seconds, StagePhase,
+    Step,
 };
 use jiff::Timestamp;
 use kube::ResourceExt as _;
@@ -161,7 +162,13 @@ fn format_steps(canary: &Canary) -> Vec<String> {
     let describe = |step: &Step| {
         let pause = step.pause.filter(|pause| pause.0 > 0).map(|pause| format!(", pause {}", format_age(pause.0)));
         let approval = step.approval.map(|Approval::Required| ", approval required").unwrap_or_default();
-        format!("{}%{}{approval}", step.set_weight, pause.unwrap_or_default())
+        let pods = match step.pods {
+            None => String::new(),
+            Some(IntOrPercent::Count(1)) => ", 1 pod".to_owned(),
+            Some(IntOrPercent::Count(count)) => format!(", {count} pods"),
+            Some(IntOrPercent::Percent(percent)) => format!(", {percent}% of the pods"),
+        };
+        format!("{}%{pods}{}{approval}", step.set_weight, pause.unwrap_or_default())
     };
     let mut steps: Vec<String> = canary.steps.iter().chain(&canary.implicit_step()).map(describe).collect();
     if let (Some(last), Some(soak @ 1..)) = (steps.last_mut(), soak) {
@@ -266,6 +273,15 @@ mod tests {
 └─ ○ 100%, soak 5m";
         assert_eq!(rendered(&status, 100), expected);
         assert!(rendered(&status, 30).lines().all(|line| line.chars().count() <= 30), "{}", rendered(&status, 30));
+    }
+
+    #[test]
+    fn rule_89_steps_show_their_pods() {
+        let canary = json!({"steps": [{"setWeight": 10, "pods": 1}, {"setWeight": 100, "pods": "20%"}]});
+        assert_eq!(
+            format_steps(&serde_json::from_value(canary).unwrap()),
+            ["10%, 1 pod", "100%, 20% of the pods", "100%"]
+        );
     }
 
     #[test]

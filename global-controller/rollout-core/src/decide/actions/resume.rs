@@ -36,6 +36,7 @@ pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> Actio
         ResumeEffect::Waive(id, waiver) => {
             let now = draft.inputs.now;
             let effect = draft.update_run(id, |run, _| apply_waiver(run, waiver, now)).unwrap_or_default();
+            draft.discard_tally();
             (format!("Run {}", action.spec.run), effect.to_owned())
         }
     };
@@ -59,6 +60,14 @@ fn apply_waiver(run: &mut Run, waiver: Waiver, now: Timestamp) -> &'static str {
         Waiver::MissingMetrics => {
             run.gating.waivers.missing_metrics = true;
             "The run continues. Its gate passes only if the revision adds request metrics."
+        }
+        Waiver::PodCanary => {
+            run.gating.waivers.pod_canary = true;
+            "The run continues. It updates all pods of the clusters that cannot have a pod canary."
+        }
+        Waiver::Gate(GateHold::PodCanaryNoTraffic) => {
+            run.gating.waivers.canary_traffic = UpdatedBefore(Some(now));
+            "The current canary pods need no traffic. Their clusters are measured again after the next step."
         }
         Waiver::Gate(GateHold::TrafficDropped) => {
             run.gating.waivers.traffic = UpdatedBefore(Some(now));

@@ -43,6 +43,8 @@ pub enum Event {
     /// The version fails its metrics from now on, wherever it runs.
     Degrade(Version),
     SetPlan(Plan),
+    /// Adds steps with `pods` to every plan, or removes them.
+    Pods(bool),
     /// Adds a Job to `spec.analysis`, or removes it.
     AnalysisJob(bool),
     Queue(bool),
@@ -106,8 +108,9 @@ pub fn scenario() -> impl Strategy<Value = (PayloadKind, Vec<Event>)> {
     ]);
     let settings = proptest::collection::vec(setting(), 0..5);
     let events = proptest::collection::vec(event(), 5..30);
-    (kind, settings, history, events)
-        .prop_map(|(kind, settings, history, events)| (kind, [settings, history, events].concat()))
+    let pods = prop_oneof![3 => Just(vec![Pods(true)]), 7 => Just(Vec::new())];
+    (kind, pods, settings, history, events)
+        .prop_map(|(kind, pods, settings, history, events)| (kind, [pods, settings, history, events].concat()))
 }
 
 fn setting() -> impl Strategy<Value = Event> {
@@ -117,6 +120,7 @@ fn setting() -> impl Strategy<Value = Event> {
     prop_oneof![
         8 => plan.prop_map(SetPlan),
         2 => enabled.prop_map(AnalysisJob),
+        2 => any::<bool>().prop_map(Pods),
         3 => enabled.prop_map(Queue),
         3 => enabled.prop_map(Pipeline),
         4 => enabled.prop_map(RollbackWindow),

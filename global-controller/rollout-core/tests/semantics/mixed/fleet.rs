@@ -7,7 +7,7 @@ use crds::{ActionKind, Binding, CheckOperation, Intent, Phase, QueryResult, Revi
 use rollout_core::{AnalysisTemplate, Policy, QueryTarget, Reachability, Timestamp, resolve_policy_analysis};
 
 use super::event::{CLUSTERS, Event, PayloadKind, Plan, UNREADY, Version, WITH_SIDECAR};
-use super::oracle::{Member, Oracle, Restrictions};
+use super::oracle::{Canary, Member, Oracle, Restrictions};
 use crate::simulation::metrics::{configured, of_thousand, single_value};
 use crate::simulation::policies::{freeze, on_label, policy};
 use crate::simulation::stages::APPROVAL;
@@ -18,13 +18,19 @@ const MAX_ROUNDS: usize = 200;
 /// Longer than any run of the plans here, and shorter than their rollback window.
 const RUN_SECONDS: i64 = 400;
 const APPROVED_STAGES: [(&str, &str); 3] = [("dev", "soak: 30"), ("prod", APPROVAL), ("edge", EDGE)];
+const STEPS: &str = "[{setWeight: 30, pause: 30}]";
+const POD_STEPS: &str = "[{setWeight: 30, pods: 1, pause: 30}, {setWeight: 60, pods: '60%'}]";
 const JOB_ANALYSIS: &str = "{metrics: [{name: smoke, job: {spec: {template: {spec: {containers: [{name: test}]}}}}}]}";
 const VARIANTS: &str = "[{name: prod, clusterSelector: {matchLabels: {env: prod}}}, {name: other}]";
 const EDGE: &str = "optional: true, soak: 30";
+const POD_DEV: &str = "steps: [{setWeight: 100, pods: 1, pause: 30}], soak: 0";
+const POD_EDGE: &str = "optional: true, steps: [{setWeight: 100, pods: 1, pause: 30}], soak: 0";
 
 pub struct Fleet {
     pub sim: Simulation,
     kind: PayloadKind,
+    plan: Plan,
+    has_pod_steps: bool,
     oracle: Oracle,
     restrictions: Restrictions,
     policies: BTreeMap<String, Policy>,
@@ -38,7 +44,7 @@ pub struct Fleet {
 impl Fleet {
     /// Runs events on a new fleet. Panics if the oracle or an invariant of the simulation objects.
     pub fn run(kind: PayloadKind, events: &[Event]) -> Self {
-        let spec = Spec::selecting("[{setWeight: 30, pause: 30}]").with(|spec| {
+        let spec = Spec::selecting(STEPS).with(|spec| {
             spec.selector = Some("{matchLabels: {selected: 'true'}}".to_owned());
             spec.image = None;
             spec.deadline_seconds = Some(60);
@@ -46,6 +52,8 @@ impl Fleet {
         let mut fleet = Self {
             sim: Simulation::new(spec, &[]),
             kind,
+            plan: Plan::Canary,
+            has_pod_steps: false,
             oracle: Oracle::default(),
             restrictions: Restrictions::default(),
             policies: BTreeMap::new(),
@@ -91,6 +99,7 @@ impl Fleet {
         self.then(&[RequireStrategy(false), Abort, Release(UNREADY + 1), Finish, Resume, Finish]);
         let is_updated = self.members().iter().all(|member| member.version == Some(UNREADY + 1));
         assert!(is_updated && self.sim.phase() == Phase::Succeeded, "a fix is blocked: {}", self.sim.message());
+        assert!(self.members().iter().all(|member| member.canary.is_none()), "a pod canary outlasts the fix");
     }
 
     /// Returns the version of each member in the order of their names, with `-` for an absent workload.
@@ -109,11 +118,10 @@ impl Fleet {
             Event::AnalysisJob(exists) => self.sim.edit(|spec| spec.analysis = exists.then(|| JOB_ANALYSIS.to_owned())),
             Event::Queue(queue) => self.sim.edit(|spec| spec.queue = queue),
             Event::Pipeline(pipeline) => {
-                let mode = if pipeline { "Pipeline" } else { "Supersede" };
-                let strategy = format!("onNewRevision: {mode}, {}", strategies::stages(&APPROVED_STAGES));
-                self.sim.apply_strategy("standard", &strategy);
                 self.sim.edit(|spec| spec.pipeline = pipeline);
+                self.write_strategy();
             }
+            Event::Pods(enabled) => self.set_pod_steps(enabled),
             Event::Pause(paused) => self.sim.edit(|spec| spec.paused = paused),
             Event::RollbackWindow(open) => self.sim.edit(|spec| spec.rollback = open.then(|| "{window: 10m}".into())),
             Event::Tolerate(tolerant) => self.sim.edit(|spec| {
@@ -154,7 +162,7 @@ impl Fleet {
             }
             Event::Rename(cluster) => self.rename(cluster),
             Event::Cordon(cluster, cordoned) => self.sim.cordon(&self.names[cluster], cordoned),
-            Event::Disconnect(cluster) => self.sim.set_unreachable(&self.names[cluster]),
+            Event::Disconnect(cluster) => self.disconnect(cluster),
             Event::Reconnect => self.reconnect(),
             Event::LeaderChange => self.change_leader(),
             Event::LoseStore => self.lose_store(),
@@ -196,14 +204,46 @@ impl Fleet {
         let is_unbroken = self.restrictions.needs_approval || self.oracle.versions.is_empty();
         self.restrictions.needs_approval = is_unbroken && matches!(plan, Plan::ApprovedStages | Plan::Shared);
         self.sim.spec.strategy_ref = (plan == Plan::Shared).then(|| "standard".to_owned());
-        match plan {
+        self.plan = plan;
+        self.write_plan();
+    }
+
+    fn set_pod_steps(&mut self, enabled: bool) {
+        self.has_pod_steps = enabled;
+        self.sim.spec.steps = String::from(if enabled { POD_STEPS } else { STEPS });
+        self.write_plan();
+        self.write_strategy();
+    }
+
+    fn write_plan(&mut self) {
+        match self.plan {
             Plan::Canary | Plan::Shared => self.sim.edit(|spec| spec.stages = None),
-            Plan::Stages => self.sim.set_stages(&[("dev", "soak: 30"), ("prod", "soak: 30"), ("edge", EDGE)]),
-            Plan::SlowStages => {
-                let steps = "steps: [{setWeight: 50, pause: 60}]";
-                self.sim.set_stages(&[("dev", "soak: 30"), ("prod", steps), ("edge", EDGE)]);
+            plan => self.sim.set_stages(&self.stages_of(plan)),
+        }
+    }
+
+    fn write_strategy(&mut self) {
+        let mode = if self.sim.spec.pipeline { "Pipeline" } else { "Supersede" };
+        let strategy = format!("onNewRevision: {mode}, {}", strategies::stages(&self.stages_of(Plan::Shared)));
+        self.sim.apply_strategy("standard", &strategy);
+    }
+
+    /// Returns the stages of a plan. In dev and edge, a pod step replaces the soak, so that a run takes about as long.
+    fn stages_of(&self, plan: Plan) -> [(&'static str, &'static str); 3] {
+        let prod = match (plan, self.has_pod_steps) {
+            (Plan::Stages, false) => "soak: 30",
+            (Plan::Stages, true) => "steps: [{setWeight: 100, pods: '10%', pause: 30}], soak: 30",
+            (Plan::SlowStages, false) => "steps: [{setWeight: 50, pause: 60}]",
+            (Plan::SlowStages, true) => {
+                "steps: [{setWeight: 50, pods: 1, pause: 30}, {setWeight: 100, pods: '60%', pause: 30}]"
             }
-            Plan::ApprovedStages => self.sim.set_stages(&APPROVED_STAGES),
+            (_, false) => APPROVAL,
+            (_, true) => "approvalBefore: Required, steps: [{setWeight: 50, pods: '50%', pause: 30}], soak: 0",
+        };
+        if self.has_pod_steps {
+            [("dev", POD_DEV), ("prod", prod), ("edge", POD_EDGE)]
+        } else {
+            [("dev", "soak: 30"), ("prod", prod), ("edge", EDGE)]
         }
     }
 
@@ -255,6 +295,7 @@ impl Fleet {
             return false;
         }
         self.oracle.failing.retain(|(other, _)| other != cluster);
+        self.oracle.cut_off.insert(cluster.to_owned());
         self.sim.delete_member(&name);
 
         true
@@ -275,6 +316,11 @@ impl Fleet {
         self.names.insert(cluster, format!("{old}x"));
         self.sim.agents.insert(format!("{old}x"), agent);
         self.join(cluster);
+    }
+
+    fn disconnect(&mut self, cluster: &str) {
+        self.oracle.cut_off.insert(cluster.to_owned());
+        self.sim.set_unreachable(&self.names[cluster]);
     }
 
     fn reconnect(&mut self) {
@@ -312,6 +358,15 @@ impl Fleet {
             },
             variant: manifests.map_or("", |(_, variant)| variant),
             sidecar: parse_version(&images["proxy"]).filter(|version| *version > 1),
+            canary: agent.held.as_ref().map(|held| Canary {
+                limit: held.limit,
+                old_version: match self.kind {
+                    PayloadKind::Images => held.old_images.as_ref().and_then(|old| parse_version(&old["app"])),
+                    PayloadKind::Manifests | PayloadKind::Variants => {
+                        self.manifests.get(&held.old_objects).map(|(version, _)| *version)
+                    }
+                },
+            }),
             is_selected: info.labels["selected"] == "true",
             stage: info.labels["env"].clone(),
         }
@@ -343,10 +398,24 @@ impl Fleet {
             let undone = assigned.filter(|_| assignment.spec.intent == Intent::Rollback);
             self.sim.agents.get_mut(&name).unwrap().never_healthy = assigned == Some(UNREADY);
             let before = self.member(&name);
-            has_acted |= self.sim.reconcile_agent(&name);
+            if !self.sim.reconcile_agent(&name) {
+                continue;
+            }
+            has_acted = true;
             let member = self.member(&name);
+            if member.canary.is_none() {
+                self.oracle.cut_off.remove(&member.cluster);
+            }
+            if undone.is_none() {
+                self.oracle.check_promotion(&self.sim.status, &before, &member, self.restrictions);
+            }
             if (member.version, member.variant) != (before.version, before.variant) {
-                self.oracle.check_order(&self.sim.status, before.version, &member, undone);
+                // Removing a canary replaces none of the old pods (rule 89).
+                let removes_canary =
+                    undone.is_some() && before.canary.is_some_and(|canary| canary.old_version == member.version);
+                if !removes_canary {
+                    self.oracle.check_order(&self.sim.status, before.version, &member, undone);
+                }
                 self.oracle.check_change(&self.sim.status, before.version, &member, self.restrictions);
             }
         }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crds::{ClusterScopeRolloutStatus, Phase, Revision};
+use crds::{ClusterScopeRolloutStatus, IntOrPercent, Phase, Revision};
 
 use super::event::{UNREADY, Version};
 
@@ -17,8 +17,25 @@ pub struct Member {
     pub sidecar: Option<Version>,
     /// The variant of the manifests. Empty without variants.
     pub variant: &'static str,
+    /// Set while the update is held, so that only the canary pods run `version`.
+    pub canary: Option<Canary>,
     pub is_selected: bool,
     pub stage: String,
+}
+
+/// An update that is held at a pod limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Canary {
+    pub limit: IntOrPercent,
+    /// The version of the old pods.
+    pub old_version: Option<Version>,
+}
+
+impl Member {
+    /// Returns the versions of the new and the old pods.
+    fn running_versions(&self) -> impl Iterator<Item = Version> {
+        self.version.into_iter().chain(self.canary.and_then(|canary| canary.old_version))
+    }
 }
 
 /// What restricts the updates of prod members.
@@ -38,6 +55,8 @@ pub struct Oracle {
     pub degraded: BTreeSet<Version>,
     /// The degraded versions that each cluster got while a policy required an analysis.
     pub failing: BTreeSet<(String, Version)>,
+    /// The clusters that were disconnected or deleted, and have not reported without a pod canary since.
+    pub cut_off: BTreeSet<String>,
     /// The versions that each cluster ran while they were accepted, since its workload was last absent.
     served: BTreeSet<(String, Version)>,
     /// The catch-ups that may not have passed a required analysis. Until then, they are no previous state (rule 76).
@@ -120,7 +139,8 @@ impl Oracle {
                 }
                 _ => continue,
             }
-            for version in member.version.into_iter().chain(member.sidecar) {
+            self.check_canary_after_run(status, member);
+            for version in member.running_versions().chain(member.sidecar) {
                 let was_accepted = version == 1 || self.ever_accepted.contains(&version);
                 let is_in_progress = !status.runs.is_empty() && !self.is_quarantined(status, Some(version));
                 assert!(
@@ -129,10 +149,36 @@ impl Oracle {
                 );
             }
             // A member that was released with it, and is selected again after a success, is only behind.
-            let is_rejected =
-                member.is_selected && !is_named(status, member) && self.is_quarantined(status, member.version);
+            let is_rejected = member.is_selected && !is_named(status, member) && self.runs_quarantined(status, member);
             assert!(!is_rejected, "a member keeps a quarantined revision: {member:?}");
         }
+    }
+
+    /// Checks a member's pod canary while the phase is `Succeeded` or `RolledBack`.
+    fn check_canary_after_run(&self, status: &ClusterScopeRolloutStatus, member: &Member) {
+        let Some(canary) = member.canary else { return };
+        let is_out_of_reach = self.cut_off.contains(&member.cluster) && is_named(status, member);
+        assert!(self.is_in_progress(status, member) || is_out_of_reach, "a pod canary outlasts its run: {member:?}");
+        let has_revision = canary.old_version == self.version_of(status.revision.as_ref());
+        assert!(
+            status.phase != Some(Phase::RolledBack) || !has_revision,
+            "RolledBack, but old pods have the revision: {member:?}"
+        );
+    }
+
+    /// Checks a change that gives the version of a pod canary to more pods.
+    pub fn check_promotion(
+        &self,
+        status: &ClusterScopeRolloutStatus,
+        before: &Member,
+        member: &Member,
+        restrictions: Restrictions,
+    ) {
+        if before.canary.is_none() || before.canary == member.canary || before.version != member.version {
+            return;
+        }
+        assert!(!(restrictions.is_frozen && member.stage == "prod"), "a frozen pod canary was promoted: {member:?}");
+        assert!(!self.is_quarantined(status, member.version), "a quarantined pod canary was promoted: {member:?}");
     }
 
     /// Checks a change that an agent has made.
@@ -227,12 +273,16 @@ impl Oracle {
         let mut waits = status.waiting_on.iter().chain(status.runs.iter().map(|run| &run.waiting_on));
         let is_deciding = waits.any(|waiting| matches!(waiting.reason.as_str(), "Decision" | "Pause" | "Soak"));
         assert!(is_stable && !is_deciding, "the rollout neither ends nor holds");
+        for member in members.iter().filter(|member| member.canary.is_some()) {
+            assert!(member.is_selected, "a deselected member keeps its pod canary: {member:?}");
+            assert!(self.is_in_progress(status, member), "no run will promote a pod canary: {member:?}");
+        }
         let accepted = self.version_of(status.accepted_revision.as_ref());
         let has_ended = status.runs.is_empty()
             && matches!(status.phase, Some(Phase::Succeeded | Phase::RolledBack | Phase::Failed));
         for member in members.iter().filter(|member| member.is_selected && !is_named(status, member)) {
             let is_behind = has_ended && accepted.is_some() && member.version != accepted;
-            let is_bad = self.is_quarantined(status, member.version) || (has_ended && member.version == Some(UNREADY));
+            let is_bad = self.runs_quarantined(status, member) || (has_ended && member.version == Some(UNREADY));
             assert!(!is_behind && !is_bad, "a member has not converged and is not named: {member:?}");
             let has_own_variant = member.variant.is_empty() || (member.variant == "prod") == (member.stage == "prod");
             assert!(
@@ -250,6 +300,14 @@ impl Oracle {
         Some(version) != self.version_of(status.accepted_revision.as_ref())
             && !self.is_quarantined(status, Some(version))
             && self.ever_accepted.contains(&version)
+    }
+
+    fn is_in_progress(&self, status: &ClusterScopeRolloutStatus, member: &Member) -> bool {
+        status.runs.iter().any(|run| self.version_of(Some(&run.revision)) == member.version)
+    }
+
+    fn runs_quarantined(&self, status: &ClusterScopeRolloutStatus, member: &Member) -> bool {
+        member.running_versions().any(|version| self.is_quarantined(status, Some(version)))
     }
 
     fn is_quarantined(&self, status: &ClusterScopeRolloutStatus, version: Option<Version>) -> bool {

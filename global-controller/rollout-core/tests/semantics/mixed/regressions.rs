@@ -547,7 +547,7 @@ fn rule_42_member_that_is_observed_for_a_confirmation_keeps_its_revision_after_a
 
 #[test]
 fn queue_follows_a_stage_that_becomes_empty() {
-    let mut fleet = Fleet::run(Images, &[CheckDecisions, Queue(true), Release(2), Finish, SetPlan(Stages)]);
+    let mut fleet = Fleet::run(Images, &[CheckDecisions, Queue(true), Release(2), Finish, SetPlan(Plan::Stages)]);
     fleet.then(&[Release(4), Release(7), Rollback, Leave("dev1")]);
     fleet.check_recovery();
 }

@@ -1,5 +1,7 @@
 //! Computes `plan --diff`: the changes to each object, with the members grouped by their changes.
 
+pub(super) mod pod_canary;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::rc::Rc;
@@ -39,10 +41,7 @@ pub(super) fn compute_diffs(
     transitions: BTreeMap<Transition, Vec<MemberName>>,
     payloads: &Payloads,
 ) -> Vec<PlannedDiff> {
-    let documents = payloads
-        .iter()
-        .filter_map(|(revision, (full, bundle))| Some((revision, Documents::read(full, bundle.as_ref()).ok()?)))
-        .collect();
+    let documents = read_documents(payloads);
     let mut differ = Differ { documents: &documents, common: BTreeMap::new(), parsed_bytes: 0, output_bytes: 0 };
     let mut groups: BTreeMap<_, Vec<String>> = BTreeMap::new();
     for (transition, members) in transitions {
@@ -60,6 +59,13 @@ pub(super) fn compute_diffs(
         groups.into_iter().map(|((objects, note), members)| PlannedDiff { members, objects, note }).collect();
     diffs.sort_by_key(|diff| std::cmp::Reverse(diff.members.len()));
     diffs
+}
+
+fn read_documents(payloads: &Payloads) -> BTreeMap<&Revision, Documents> {
+    payloads
+        .iter()
+        .filter_map(|(revision, (full, bundle))| Some((revision, Documents::read(full, bundle.as_ref()).ok()?)))
+        .collect()
 }
 
 /// An object, and the number of earlier manifests for it. Hooks of different events can share a name.

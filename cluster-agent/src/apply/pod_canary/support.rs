@@ -1,0 +1,112 @@
+//! Determines before an update whether it could start with a pod canary. The hub knows whether its step asks for one.
+
+use crds::pod_canary::{Obstacle, check_workload, has_other_content, is_used_by, replaces_pods};
+use crds::{CanaryPods, ObjectRef, PodCanarySupport};
+use field_ownership::pod_canary::without_canary;
+use serde_json::Value;
+
+use crate::apply::desired::DesiredObject;
+use crate::apply::errors::Error;
+use crate::apply::{Applier, SyncContext};
+use crate::cluster::assignment::truncate_message;
+use crate::cluster::discovery::Kind;
+use crate::cluster::workload::Workload;
+use crate::cluster::{claims, objects};
+use crate::health::readiness::items_at;
+
+impl Applier {
+    /// Returns the support for a change to the images of a workload.
+    pub(in crate::apply) async fn find_image_support(
+        &self,
+        object: &ObjectRef,
+        kind: &Kind,
+    ) -> Result<Box<PodCanarySupport>, Error> {
+        let live = without_canary(objects::read(&self.client, object, kind).await?.unwrap_or_default());
+        Ok(self.find_obstacle(object, &live).await?.map(|obstacle| refuse(object, &obstacle)).unwrap_or_default())
+    }
+
+    /// Returns the support for a change to manifests or fields, or `None` if it replaces no pod.
+    pub(in crate::apply) async fn find_manifest_support(
+        &self,
+        ctx: &SyncContext<'_>,
+    ) -> Result<Option<Box<PodCanarySupport>>, Error> {
+        let mut workloads = Vec::new();
+        for target in &ctx.desired.objects {
+            let object = &target.object;
+            let is_relevant = target.is_field_patch || object.serves_requests() || object.deploys_other_objects();
+            let Some((old, next)) = is_relevant.then(|| ctx.predict(target)).flatten() else { continue };
+            let is_borrowed = ctx.live_objects.get(object).is_some_and(|live| live.has_borrowed_fields);
+            let obstacle = if target.is_field_patch && old != next {
+                Some(check_workload(object, &next).err().unwrap_or(Obstacle::FieldPatch))
+            } else if target.is_field_patch || !(is_borrowed || replaces_pods(object, &old, &next)) {
+                continue;
+            } else if ctx.dry_runs.replacements.contains(object) {
+                Some(Obstacle::Replacement)
+            } else if workloads.len() == CanaryPods::MAX_WORKLOADS {
+                Some(Obstacle::TooMany)
+            } else {
+                self.find_obstacle(object, &next).await?
+            };
+            if let Some(obstacle) = obstacle {
+                return Ok(Some(refuse(object, &obstacle)));
+            }
+            workloads.push(old);
+        }
+        Ok((!workloads.is_empty()).then(|| ctx.find_shared_objects(&workloads)))
+    }
+
+    async fn find_obstacle(&self, object: &ObjectRef, next: &Value) -> Result<Option<Obstacle>, Error> {
+        if let Err(obstacle) = check_workload(object, next) {
+            return Ok(Some(obstacle));
+        }
+        if Workload::from_json(next).is_some_and(|workload| workload.gitops_owner.is_some()) {
+            return Ok(Some(Obstacle::GitOps));
+        }
+        for volume in items_at(next, "/spec/template/spec/volumes") {
+            if let Some(claim) = volume["persistentVolumeClaim"]["claimName"].as_str()
+                && object.kind == "Deployment"
+                && claims::is_exclusive(&self.client, &object.namespace, claim).await?
+            {
+                return Ok(Some(Obstacle::Volume(claim.to_owned())));
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl SyncContext<'_> {
+    /// Returns an object before and after the change, if it exists.
+    fn predict(&self, target: &DesiredObject) -> Option<(Value, Value)> {
+        let old = self.live_objects.value(&target.object)?;
+        let next = match self.dry_runs.predicted.get(&target.object) {
+            Some(predicted) => predicted.unpack(),
+            None if self.diff().is_object_in_sync(target) => old.clone(),
+            None => target.next_content(&old),
+        };
+        Some((old, next))
+    }
+
+    /// Finds the changed objects that the old pods of `workloads` use.
+    fn find_shared_objects(&self, workloads: &[Value]) -> Box<PodCanarySupport> {
+        let mut shared = Vec::new();
+        // The other groups have nothing that pods use, but they have the largest objects.
+        for target in self.desired.objects.iter().filter(|one| matches!(one.object.group(), "" | "networking.k8s.io")) {
+            let Some((old, next)) = self.predict(target) else { continue };
+            let users: Vec<&Value> = workloads.iter().filter(|workload| is_used_by(&old, workload)).collect();
+            if target.object.kind == "Service" && users.iter().any(|workload| !is_used_by(&next, workload)) {
+                return refuse(&target.object, &Obstacle::Selector);
+            }
+            if !users.is_empty() && has_other_content(&old, &next) {
+                shared.push(target.object.to_string());
+            }
+        }
+        Box::new(PodCanarySupport { obstacle: None, shared_objects: truncate_message(&shared.join(", ")) })
+    }
+}
+
+fn refuse(object: &ObjectRef, obstacle: &Obstacle) -> Box<PodCanarySupport> {
+    Box::new(PodCanarySupport {
+        obstacle: Some(truncate_message(&format!("{object} {obstacle}"))),
+        ..Default::default()
+    })
+}

@@ -1,0 +1,18 @@
+apiVersion: rollout.example.com/v1alpha1
+kind: ClusterScopeRollout
+metadata:
+  name: checkout
+spec:
+  clusterSelector:
+    matchLabels: {env: prod}
+  workload:
+    kind: Deployment
+    namespace: shop
+    name: checkout
+    images: {app: "registry.example.com/checkout:v2"}
+  rolloutStrategy:
+    canary:
+      steps:
+      - {setWeight: 10, pods: 1, pause: 300}  # one pod in each cluster of the first wave
+      - {setWeight: 10, pause: 300}           # then all their pods
+      - {setWeight: 50, pause: 300}

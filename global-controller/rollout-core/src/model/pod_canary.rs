@@ -1,0 +1,58 @@
+//! An update that is limited to some pods of each workload (rule 89).
+
+use crds::{CanaryPods, IntOrPercent, MeasuredWorkload, PodCanaryStatus, PodLimit, truncate_middle};
+use serde::{Deserialize, Serialize};
+
+/// A member's update that is held at a limit.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PodCanary {
+    /// The limit in the member's assignment.
+    pub limit: PodLimit,
+    /// The workloads that kept old pods when the member was last healthy. The others are updated in full.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub workloads: Vec<CanaryPods>,
+}
+
+impl PodCanary {
+    /// Creates a canary on which the agent has not reported.
+    pub(crate) fn new(limit: PodLimit) -> Box<Self> {
+        Box::new(Self { limit, workloads: Vec::new() })
+    }
+
+    /// Takes the pods from a report that proves the member's health.
+    pub(crate) fn record_pods(&mut self, report: &crds::RolloutAssignmentStatus) {
+        let reported = report.workload.iter().flat_map(|observed| &observed.canaries);
+        self.workloads = reported.take(CanaryPods::MAX_WORKLOADS).cloned().collect();
+    }
+
+    /// Returns the status of each workload that keeps old pods.
+    pub fn to_status(&self, cluster: &str) -> impl Iterator<Item = PodCanaryStatus> {
+        self.workloads.iter().map(move |pods| {
+            let MeasuredWorkload { kind, namespace, name } = &pods.workload;
+            PodCanaryStatus {
+                cluster: cluster.to_owned(),
+                workload: truncate_middle(&format!("{kind} {namespace}/{name}"), PodCanaryStatus::MAX_TEXT_CHARS),
+                updated: pods.new.count,
+                replicas: pods.replicas,
+                shared_objects: truncate_middle(&self.limit.shared_objects, PodCanaryStatus::MAX_TEXT_CHARS),
+            }
+        })
+    }
+
+    /// Returns what a gate measures of a workload, unless all its pods are updated.
+    pub(crate) fn find(&self, workload: &MeasuredWorkload) -> Option<MeasuredCanary> {
+        let pods = self.workloads.iter().find(|pods| pods.workload == *workload)?.clone();
+        let has_control_group = pods.old.count > 0 && self.limit.shared_objects.is_empty();
+        Some(MeasuredCanary { pods, limit: self.limit.pods, has_control_group })
+    }
+}
+
+/// The canary of one workload, as a gate sees it.
+#[derive(Clone, Debug)]
+pub(crate) struct MeasuredCanary {
+    pub pods: CanaryPods,
+    pub limit: IntOrPercent,
+    /// Whether there are old pods, and they use nothing that the revision has changed.
+    pub has_control_group: bool,
+}

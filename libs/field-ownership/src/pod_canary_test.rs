@@ -1,0 +1,111 @@
+//! Tests for borrowing the fields of a rolling update and giving them back.
+
+use crds::IntOrPercent::{self, Count, Percent};
+use serde_json::{Value, json};
+
+use crate::pod_canary::{
+    BorrowedFields, HELD_MIN_READY_SECONDS, apply_own_values, has_borrowed_fields, without_canary,
+};
+
+const MANAGER: &str = "rollout.example.com:checkout";
+
+/// Returns `managedFields` in which one manager owns `minReadySeconds`.
+fn owned_by(manager: &str) -> Value {
+    json!([{
+        "manager": manager, "operation": "Apply", "apiVersion": "apps/v1", "fieldsType": "FieldsV1",
+        "fieldsV1": {"f:spec": {"f:minReadySeconds": {}}},
+    }])
+}
+
+fn deployment() -> Value {
+    json!({
+        "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"managedFields": owned_by("helm")},
+        "spec": {
+            "replicas": 10, "minReadySeconds": 5, "progressDeadlineSeconds": 600,
+            "strategy": {"rollingUpdate": {"maxSurge": "25%", "maxUnavailable": "25%"}},
+        },
+    })
+}
+
+/// Writes the next state. Like the API server, it makes the writer the owner of a changed `minReadySeconds`.
+fn write(live: &Value, pods: Option<IntOrPercent>) -> Value {
+    let mut next = BorrowedFields::of(live).unwrap_or_default().next_state(live, pods);
+    if next["spec"]["minReadySeconds"] != live["spec"]["minReadySeconds"] {
+        next["metadata"]["managedFields"] = owned_by(MANAGER);
+    }
+    next
+}
+
+fn held() -> Value {
+    write(&deployment(), Some(Count(1)))
+}
+
+#[test]
+fn rule_89_deployment_is_held_with_a_surge() {
+    let expected = json!({
+        "replicas": 10, "minReadySeconds": HELD_MIN_READY_SECONDS, "progressDeadlineSeconds": i32::MAX,
+        "strategy": {"rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}},
+    });
+    assert_eq!(held()["spec"], expected);
+    assert_eq!(write(&held(), Some(Count(1))), held());
+}
+
+#[test]
+fn rule_89_first_write_restores_the_values_and_the_second_their_owners() {
+    let restored = write(&held(), None);
+    assert_eq!(restored["spec"], deployment()["spec"]);
+    assert!(has_borrowed_fields(&restored));
+    assert_eq!(write(&restored, None), deployment());
+    assert!(!has_borrowed_fields(&deployment()));
+}
+
+#[test]
+fn rule_89_wider_limit_keeps_the_originals() {
+    let wider = write(&held(), Some(Percent(50)));
+    assert_eq!(wider["spec"]["strategy"]["rollingUpdate"]["maxSurge"], "50%");
+    assert_eq!(without_canary(wider), deployment());
+}
+
+#[test]
+fn rule_89_field_that_someone_changed_keeps_its_value_and_owner() {
+    let mut live = held();
+    live["spec"]["minReadySeconds"] = 30.into();
+    live["metadata"]["managedFields"] = owned_by("kubectl");
+    let own = without_canary(live);
+    assert_eq!(own["spec"]["minReadySeconds"], 30);
+    assert_eq!(own["metadata"]["managedFields"], owned_by("kubectl"));
+    assert_eq!(own["spec"]["strategy"], deployment()["spec"]["strategy"]);
+}
+
+#[test]
+fn rule_89_values_of_the_payload_become_the_originals() {
+    let mut live = deployment();
+    apply_own_values(&mut live, &json!({"spec": {"minReadySeconds": 20}}), MANAGER);
+    assert_eq!(without_canary(write(&live, Some(Count(1))))["spec"]["minReadySeconds"], 20);
+}
+
+#[test]
+fn rule_89_lost_annotation_does_not_stall_a_deployment() {
+    let mut live = held();
+    live["metadata"]["annotations"] = json!({});
+    let own = without_canary(live);
+    assert!(own["spec"]["minReadySeconds"].is_null() && own["spec"]["progressDeadlineSeconds"].is_null());
+}
+
+#[test]
+fn rule_89_partition_is_never_lowered() {
+    for (own, pods, expected) in [(0, Count(1), 9), (0, Percent(25), 7), (0, Count(20), 0), (8, Count(5), 8)] {
+        let spec = json!({"replicas": 10, "updateStrategy": {"rollingUpdate": {"partition": own}}});
+        let live = write(&json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "spec": spec}), Some(pods));
+        assert_eq!(live["spec"]["updateStrategy"]["rollingUpdate"]["partition"], expected);
+        assert_eq!(without_canary(live)["spec"], spec);
+    }
+}
+
+#[test]
+fn rule_89_oversized_annotation_and_unknown_field_are_ignored() {
+    let annotation = r#"{"pods": 1, "fields": {"partition": {"original": 0, "borrowed": 9, "owners": []}}}"#;
+    assert!(BorrowedFields::parse(annotation).is_some());
+    assert_eq!(BorrowedFields::parse(&annotation.replace("partition", "replicas")), None);
+    assert_eq!(BorrowedFields::parse(&format!("{annotation:9000}")), None);
+}
