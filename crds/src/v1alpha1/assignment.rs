@@ -77,8 +77,8 @@ pub struct RolloutAssignmentSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub expected_hash: Option<String>,
-    /// Limits the update to some pods of each Deployment and StatefulSet. Used only with Apply. By default, all pods are
-    /// updated.
+    /// Limits the update to some pods of each Deployment and StatefulSet. By default, Apply updates all pods. With
+    /// Rollback, this only records that a canary is removed although the cluster has not failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_limit: Option<Box<pod_canary::PodLimit>>,
     /// The images or objects that the cluster had before this rollout first updated it. Rollback restores them.

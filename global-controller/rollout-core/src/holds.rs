@@ -215,6 +215,7 @@ pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
     }
     check_timer(view)?;
     members::check_updates(view)?;
+    members::check_canary_removals(view.rollout)?;
     members::check_evidence(view)?;
     // The step's pause may start while the analysis of a policy is running, but the step cannot end before the
     // analysis.

@@ -151,7 +151,7 @@ impl StatusView<'_> {
 
     /// Returns the planned members that failed in the latest run and were assigned a rollback.
     fn failed_members(&self) -> Vec<&MemberName> {
-        self.members_in(MemberPhase::is_rollback_assigned)
+        self.state().run().map(|run| self.state().failed_members(run)).unwrap_or_default()
     }
 
     /// Returns the planned members that are healthy at the revision but still run pods of an older template.

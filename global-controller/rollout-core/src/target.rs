@@ -137,7 +137,8 @@ impl<'a> Member<'a> {
         match self.state.live_runs().find(|run| record.content.revision() == Some(&run.revision)) {
             Some(run) => {
                 let stage = run.stage_at(self.inputs.stage_of(run, self.name, self.record));
-                run.id != record.run || !run.is_progressing() || stage.has_succeeded()
+                let is_passed_over = self.inputs.is_cordoned(self.name) && run.promotes(self.name, record);
+                run.id != record.run || !run.is_progressing() || stage.has_succeeded() || is_passed_over
             }
             // Suppose v3 is a canary beside the pods of a superseded v2, and v4 arrives. A rollback would take all pods
             // to v1, so v4 replaces the canary instead.

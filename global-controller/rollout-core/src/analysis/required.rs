@@ -147,6 +147,7 @@ impl VerifiedMember<'_> {
         let Some((assignment, report)) = inputs.report(self.name) else { return Health::Unknown };
         let Some((workload, run)) = report.workload.as_ref().zip(self.run) else { return Health::Unknown };
         match assignment.intent {
+            _ if self.record.has_other_pod_limit(assignment) => Health::Unknown,
             Intent::Apply if !proves_health(assignment, report) => Health::Unhealthy,
             Intent::Apply if workload.desired == 0 || workload.scaled_to_zero => Health::Idle,
             Intent::Apply => Health::Serving,

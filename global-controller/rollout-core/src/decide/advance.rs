@@ -8,12 +8,12 @@ use super::draft::Draft;
 use super::{actions, gate, window};
 use crate::analysis::GateEvaluation;
 use crate::common::format;
+use crate::holds::members::check_canary_removals;
 use crate::holds::{may_advance, may_end_phase, may_enter_stage, may_follow_spec};
 use crate::progress::category::Category;
 use crate::progress::view::RunView;
 use crate::{
-    Acceptance, Effect, EventKind, MemberName, MemberPhase, RevisionEvent, Rollout, Run, RunId, RunNumber, RunPhase,
-    WaitingOn,
+    Acceptance, Effect, EventKind, MemberName, RevisionEvent, Rollout, Run, RunId, RunNumber, RunPhase, WaitingOn,
 };
 
 /// Each iteration ends a phase or a run, so the number of steps bounds the loops.
@@ -54,6 +54,9 @@ fn try_advance(draft: &mut Draft<'_>, id: RunId) -> bool {
     let Ok(rollout) = may_advance(view) else { return false };
     // The members that the stage was repeated for have left, or have their old labels again.
     if view.run.stage().is_repeated && view.run.stage().untested == 0 {
+        if check_canary_removals(view.rollout).is_err() {
+            return false;
+        }
         draft.update_run(id, |run, _| run.leave_stage());
         draft.needs_replan = true;
         if !start_next_stage(draft, id) {
@@ -337,7 +340,7 @@ fn describe_success(view: RunView<'_>) -> (Reason, String) {
     unreachable.retain(|name| rollout.inputs.is_unreachable(name));
     let details = [
         format::partial_suffix(&state.partial_members(run)),
-        format::tolerated_suffix(&state.members_in(run, MemberPhase::is_rollback_assigned)),
+        format::tolerated_suffix(&state.failed_members(run)),
         format::deferred_suffix(&unreachable, &cordoned),
         format::skipped_suffix(&state.skipped_members()),
     ]

@@ -206,11 +206,12 @@ pub(super) fn roll_back(draft: &mut Draft<'_>, id: RunId, name: &MemberName) {
     let phase =
         if draft.inputs.is_unreachable(name) { MemberPhase::Deferred } else { MemberPhase::RollingBack { since } };
     let is_reachability_unknown = draft.inputs.reachability(name) == Reachability::Unknown;
+    let mut canary = None;
     draft.update_record(id, name, |record| {
         record.phase = phase;
         record.set_updated(UpdateStatus::Yes);
         record.verification = None;
-        record.pod_canary = None;
+        canary = record.pod_canary.take();
         record.untested_content = None;
         record.policy = AssignmentPolicy::default();
         record.ready_since = None;
@@ -227,6 +228,10 @@ pub(super) fn roll_back(draft: &mut Draft<'_>, id: RunId, name: &MemberName) {
         spec.revision = record.content.revision().cloned().unwrap_or(spec.revision);
     }
     convert_to_rollback(&mut spec, point);
+    // After a store loss, the removal of an abandoned canary must not count as a failure of its member.
+    if record.failed_in != Some(id) {
+        spec.pod_limit = canary.map(|canary| Box::new(canary.limit));
+    }
     push_assignment(draft, spec);
 }
 

@@ -98,7 +98,7 @@ fn end_reason(state: &RolloutState, run: &Run) -> String {
         }
         RunPhase::Succeeded => {
             let on_revision = state.members_in(run, MemberPhase::is_assigned).len();
-            let tolerated = format::tolerated_suffix(&state.members_in(run, MemberPhase::is_rollback_assigned));
+            let tolerated = format::tolerated_suffix(&state.failed_members(run));
             let skipped = format::skipped_suffix(&state.skipped_members());
             let partial = format::partial_suffix(&state.partial_members(run));
             let pending = match state.members_in(run, MemberPhase::is_pending).len() {

@@ -65,8 +65,8 @@ pub(super) fn fail_member(draft: &mut Draft<'_>, id: RunId, problem: &MemberProb
     let message =
         format!("Cluster {name} {failure_text} ({}). Rolling it back to its previous state.", problem.format_report());
     draft.emit_run_event(id, EventKind::Warning, "FailedMember", &message);
-    build_assignment::roll_back(draft, id, name);
     draft.update_record(id, name, |record| record.failed_in = Some(id));
+    build_assignment::roll_back(draft, id, name);
     let Some(index) =
         draft.state.find_run(id).map(|run| draft.inputs.stage_of(run, name, draft.state.members.get(name)))
     else {

@@ -40,6 +40,7 @@ fn record_report(draft: &mut Draft<'_>, name: &MemberName) -> bool {
     }
     let before = record.phase;
     let has_drifted = next.drifted && !record.drifted;
+    let growth = describe_canary_growth(name, record, &next);
     let was_retained = !inputs.is_selected(name) && plan::must_stay_in_plan(name, &draft.state, inputs);
     if !draft.reserve_member(name) {
         return false;
@@ -49,6 +50,9 @@ fn record_report(draft: &mut Draft<'_>, name: &MemberName) -> bool {
         if has_drifted {
             emit_drift_event(draft, name, report);
         }
+    }
+    if let Some(message) = growth {
+        draft.emit_event(EventKind::Warning, "PodCanaryGrew", &message);
     }
     draft.set_record(name, next);
     draft.needs_replan |= was_retained;
@@ -68,6 +72,7 @@ fn observe_member(name: &MemberName, record: &MemberRecord, state: &RolloutState
         }
     } else if let Some(run) = run
         && let Some((assignment, report)) = current_report(run, name, record.phase, inputs)
+        && !record.has_other_pod_limit(assignment)
     {
         // Time toward `minReadySeconds` counts only while the member is reachable and can still fail in the run.
         let min_ready = run.rules.min_ready();
@@ -269,6 +274,20 @@ fn emit_phase_event(
         }
         _ => {}
     }
+}
+
+/// Describes a pod canary that has just exceeded its limit. A rolling update never takes new pods back.
+fn describe_canary_growth(name: &MemberName, before: &MemberRecord, after: &MemberRecord) -> Option<String> {
+    if before.pod_canary.as_ref()?.find_oversized().is_some() {
+        return None;
+    }
+    let canary = after.pod_canary.as_ref()?;
+    let pods = canary.find_oversized()?;
+    let workload = format::truncate_middle(&pods.workload.name, format::MAX_PROBLEM_CHARS);
+    Some(format!(
+        "Pod canary of {workload} on cluster {name} has {} new pods beside {} old ones, but pods is {}. Scaling or an edit of the workload can cause that. All new pods are measured; to remove them, abort the run.",
+        pods.new.count, pods.old.count, canary.limit.pods
+    ))
 }
 
 fn emit_drift_event(draft: &mut Draft<'_>, name: &MemberName, report: &RolloutAssignmentStatus) {

@@ -9,7 +9,8 @@ use crate::gate::conventions::shorten_query;
 use crate::model::stability::Instability;
 use crate::planning::claims::ClaimAvailability;
 use crate::progress::category::{Category, describe_unhealthy, progress_deadline};
-use crate::progress::reports::member_problem;
+use crate::progress::reports::{member_problem, rollback_problems};
+use crate::progress::rollback::RollbackCategory;
 use crate::progress::view::{RolloutView, RunView};
 use crate::{
     GateHold, Inputs, MemberName, MemberPhase, MemberProblem, Rollout, ShortList, Timestamp, WaitingOn, select_members,
@@ -162,6 +163,19 @@ pub(crate) fn check_updates(view: RunView<'_>) -> Result<(), WaitingOn> {
     check_policies(view, Category::PolicyHeld)?;
     check_policies(view, Category::WindowClosed)?;
     require_none(view.names(Category::Ready), |_| WaitingOn::Decision)
+}
+
+/// Checks that no reachable member is still removing a pod canary, even one that the run no longer covers (rule 89).
+pub(crate) fn check_canary_removals(view: RolloutView<'_>) -> Result<(), WaitingOn> {
+    let has_canary = |name: &&MemberName| view.inputs.assignments.get(*name).is_some_and(|one| one.pod_limit.is_some());
+    let rolling_back = view.rollbacks(&[
+        RollbackCategory::Unassigned,
+        RollbackCategory::RollingBack,
+        RollbackCategory::AwaitingHeartbeat,
+    ]);
+    let ShortList { first, total } = rolling_back.map(|(_, name)| name).filter(has_canary).collect();
+    let members = ShortList { first: rollback_problems(first, view.inputs), total };
+    require_none(members, |members| WaitingOn::MemberRollback { members })
 }
 
 /// Checks that each of the members matches a variant of the payload (rule 80).

@@ -180,6 +180,12 @@ impl MemberRecord {
         self.verification.as_ref().is_some_and(|verification| verification.phase != VerificationPhase::Passed)
     }
 
+    /// Returns whether an assignment is that of a pod canary that has just been promoted. Its report no longer counts.
+    pub(crate) fn has_other_pod_limit(&self, assignment: &RolloutAssignmentSpec) -> bool {
+        self.phase.is_assigned()
+            && assignment.pod_limit.as_deref() != self.pod_canary.as_ref().map(|canary| &canary.limit)
+    }
+
     /// Returns the state that a rollback restores.
     pub fn previous(&self) -> Option<&PreviousState> {
         self.restore_point.as_ref().map(|point| &point.state)

@@ -40,6 +40,12 @@ impl PodCanary {
         })
     }
 
+    /// Returns a workload that has more new pods than the limit allows.
+    pub(crate) fn find_oversized(&self) -> Option<&CanaryPods> {
+        let count = |pods: i32| usize::try_from(pods).unwrap_or(0);
+        self.workloads.iter().find(|pods| count(pods.new.count) > self.limit.pods.resolve_ceil(count(pods.replicas)))
+    }
+
     /// Returns what a gate measures of a workload, unless all its pods are updated.
     pub(crate) fn find(&self, workload: &MeasuredWorkload) -> Option<MeasuredCanary> {
         let pods = self.workloads.iter().find(|pods| pods.workload == *workload)?.clone();

@@ -298,6 +298,15 @@ impl RolloutState {
         self.plan.iter().filter(|name| predicate(self.phase_in(run, name))).collect()
     }
 
+    /// Returns the planned members that roll back in a run because it or they failed. The removal of a pod canary is no failure.
+    pub(crate) fn failed_members(&self, run: &Run) -> Vec<&MemberName> {
+        let mut members = self.members_in(run, MemberPhase::is_rollback_assigned);
+        if !run.is_rolled_back() {
+            members.retain(|name| self.members.get(*name).is_some_and(|record| record.failed_in == Some(run.id)));
+        }
+        members
+    }
+
     /// Returns the planned members that are healthy in a run but still run pods of an older template.
     pub(crate) fn partial_members(&self, run: &Run) -> Vec<&MemberName> {
         let mut healthy = self.members_in(run, |phase| matches!(phase, MemberPhase::Healthy { .. }));

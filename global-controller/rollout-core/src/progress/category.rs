@@ -56,7 +56,7 @@ pub(crate) enum Category {
     UnreachableAssigned,
     /// The member was not assigned the revision and is unreachable.
     UnreachableUnassigned,
-    /// The member is cordoned, and has at most a pod canary of the revision. It counts against no budget and blocks no step.
+    /// The member is cordoned and was not assigned the revision. It counts against no budget and blocks no step.
     Cordoned,
     /// The member is reachable but was not assigned the revision because its agent is too old.
     AgentTooOld,
@@ -208,9 +208,8 @@ fn categorize_assigned(
     run: &Run,
     inputs: &Inputs,
 ) -> (Category, Option<Timestamp>) {
-    let promotion = || if inputs.is_cordoned(name) { Category::Cordoned } else { Category::Ready };
     if matches!(record.phase, MemberPhase::Healthy { .. }) {
-        return (if run.promotes(name, record) { promotion() } else { Category::Healthy }, None);
+        return (if run.promotes(name, record) { Category::Ready } else { Category::Healthy }, None);
     }
     let outcome = current_report(run, name, record.phase, inputs).map(|(_, report)| report.outcome);
     let fails_at = fails_at(run, record, outcome, inputs.leading_since);
@@ -222,7 +221,9 @@ fn categorize_assigned(
         _ if has_failed && was_healthy => Category::UnhealthyTooLong,
         _ if has_failed => Category::Overdue,
         // The cluster refuses a canary or has no room for it, and a user has removed `pods` from the step.
-        Some(ReportOutcome::Rejected | ReportOutcome::ManualPodDeletion) if run.promotes(name, record) => promotion(),
+        Some(ReportOutcome::Rejected | ReportOutcome::ManualPodDeletion) if run.promotes(name, record) => {
+            Category::Ready
+        }
         Some(ReportOutcome::Rejected) => Category::Rejected,
         Some(ReportOutcome::ManagedByGitOps) => Category::ManagedByGitOps,
         Some(ReportOutcome::ManualPodDeletion) => Category::AwaitingPodDeletion,

@@ -57,8 +57,8 @@ pub(crate) fn adopt_member(
         record.stage = Some(run.stage_at(inputs.stage_of(run, name, None)).name.clone());
     }
     if record.phase.is_rollback_assigned() {
-        // Only a failed member rolls back from a revision that is not rejected.
-        if !run.is_rolled_back() {
+        // Only a failed member or an abandoned pod canary rolls back from a revision that is not rejected.
+        if !run.is_rolled_back() && adopted.assignment.pod_limit.is_none() {
             record.failed_in = Some(run.id);
         }
         return Some(adopted);
@@ -100,7 +100,7 @@ fn recover_record(
         record.policy.on_drift = spec.on_drift;
     }
     record.phase = recover_phase(assignment, now);
-    if spec.intent != Intent::Withdraw
+    if matches!(spec.intent, Intent::Apply | Intent::Observe)
         && let Some(limit) = spec.pod_limit.as_deref()
     {
         let canary = record.pod_canary.insert(PodCanary::new(limit.clone()));

@@ -370,3 +370,14 @@ fn rule_90_canary_without_traffic_holds_and_resume_waives_only_the_canary() {
         assert_pods(&sim, reason, pods);
     }
 }
+
+#[test]
+fn rule_89_canary_that_outgrows_its_limit_is_reported_once() {
+    let mut sim = started(STEPS);
+    for (count, expected) in [(2, true), (3, false)] {
+        let report = sim.reports.get_mut("m01").unwrap();
+        report.workload.as_mut().unwrap().canaries[0].new.count = count;
+        assert_eq!(sim.decide().iter().any(|line| line.contains("PodCanaryGrew")), expected);
+        assert_eq!(sim.status.pod_canaries[0].updated, count);
+    }
+}

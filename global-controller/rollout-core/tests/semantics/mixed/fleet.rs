@@ -296,6 +296,7 @@ impl Fleet {
         }
         self.oracle.failing.retain(|(other, _)| other != cluster);
         self.oracle.cut_off.insert(cluster.to_owned());
+        self.oracle.unregistered.insert(cluster.to_owned());
         self.sim.delete_member(&name);
 
         true
@@ -395,6 +396,7 @@ impl Fleet {
         for name in self.sim.member_names() {
             let Some(assignment) = self.sim.assignments.get(name.as_str()) else { continue };
             let assigned = self.oracle.version_of(Some(&assignment.spec.revision));
+            let is_update = assignment.spec.intent == Intent::Apply;
             let undone = assigned.filter(|_| assignment.spec.intent == Intent::Rollback);
             self.sim.agents.get_mut(&name).unwrap().never_healthy = assigned == Some(UNREADY);
             let before = self.member(&name);
@@ -405,6 +407,9 @@ impl Fleet {
             let member = self.member(&name);
             if member.canary.is_none() {
                 self.oracle.cut_off.remove(&member.cluster);
+            }
+            if is_update {
+                self.oracle.unregistered.remove(&member.cluster);
             }
             if undone.is_none() {
                 self.oracle.check_promotion(&self.sim.status, &before, &member, self.restrictions);

@@ -57,6 +57,8 @@ pub struct Oracle {
     pub failing: BTreeSet<(String, Version)>,
     /// The clusters that were disconnected or deleted, and have not reported without a pod canary since.
     pub cut_off: BTreeSet<String>,
+    /// The clusters whose member was deleted, until their next update. They keep their last known state, even a pod canary.
+    pub unregistered: BTreeSet<String>,
     /// The versions that each cluster ran while they were accepted, since its workload was last absent.
     served: BTreeSet<(String, Version)>,
     /// The catch-ups that may not have passed a required analysis. Until then, they are no previous state (rule 76).
@@ -273,7 +275,9 @@ impl Oracle {
         let mut waits = status.waiting_on.iter().chain(status.runs.iter().map(|run| &run.waiting_on));
         let is_deciding = waits.any(|waiting| matches!(waiting.reason.as_str(), "Decision" | "Pause" | "Soak"));
         assert!(is_stable && !is_deciding, "the rollout neither ends nor holds");
-        for member in members.iter().filter(|member| member.canary.is_some()) {
+        for member in
+            members.iter().filter(|member| member.canary.is_some() && !self.unregistered.contains(&member.cluster))
+        {
             assert!(member.is_selected, "a deselected member keeps its pod canary: {member:?}");
             assert!(self.is_in_progress(status, member), "no run will promote a pod canary: {member:?}");
         }

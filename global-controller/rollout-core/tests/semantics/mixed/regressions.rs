@@ -551,3 +551,11 @@ fn queue_follows_a_stage_that_becomes_empty() {
     fleet.then(&[Release(4), Release(7), Rollback, Leave("dev1")]);
     fleet.check_recovery();
 }
+
+#[test]
+fn rule_89_run_ends_only_once_its_abandoned_canaries_are_removed() {
+    Fleet::run(Images, &[Pods(true), Release(3), Wait(5), Cordon("dev1", true)]).check_recovery();
+    let mut fleet = Fleet::run(Images, &[Pods(true), SetPlan(Plan::SlowStages), Release(3), Wait(35), Wait(35)]);
+    fleet.then(&[Join("edge1"), Wait(70), Select("edge1", false)]);
+    fleet.check_recovery();
+}

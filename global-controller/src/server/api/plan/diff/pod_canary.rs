@@ -87,7 +87,7 @@ impl Findings {
             } else if !users.is_empty() {
                 self.warnings.insert(shared);
             } else if before.is_none() && workloads.iter().any(|workload| is_used_by(&next, workload)) {
-                self.warnings.insert(format!("if {object} exists and changes, {shared}"));
+                self.warnings.insert(format!("unless the object is new or unchanged, {shared}"));
             }
         }
         Ok(())
