@@ -77,7 +77,7 @@ impl Applier {
                 {
                     let support =
                         Box::pin(self.find_image_support(&target.object(), &Kind::of_workload(target.kind))).await?;
-                    observed.pod_canary_support = Some(support);
+                    observed.pod_canary_support = Some(Box::new(support));
                 }
                 let images = plan::desired_images(assignment);
                 Ok(Some(self.recover_stuck_pods(assignment, target, live, images, *assessment).await?.into()))

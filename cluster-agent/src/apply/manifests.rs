@@ -74,7 +74,7 @@ impl Applier {
                 if let Some(observed) = &mut assessment.workload {
                     ctx.describe_previous_state(observed);
                     if assessment.outcome == ReportOutcome::Observed {
-                        observed.pod_canary_support = Box::pin(self.find_manifest_support(&ctx)).await?;
+                        observed.pod_canary_support = Box::pin(self.find_manifest_support(&ctx)).await?.map(Box::new);
                     }
                     if assessment.outcome == ReportOutcome::Healthy {
                         Box::pin(self.report_leftovers(&ctx, observed)).await;

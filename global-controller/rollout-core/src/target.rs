@@ -134,20 +134,16 @@ impl<'a> Member<'a> {
         if self.rejected.is_some() || self.selection != Selection::Planned {
             return true;
         }
-        match self.state.live_runs().find(|run| record.content.revision() == Some(&run.revision)) {
-            Some(run) => {
-                let stage = run.stage_at(self.inputs.stage_of(run, self.name, self.record));
-                let is_passed_over = self.inputs.is_cordoned(self.name) && run.promotes(self.name, record);
-                run.id != record.run || !run.is_progressing() || stage.has_succeeded() || is_passed_over
-            }
+        let Some(run) = self.state.live_runs().find(|run| record.content.revision() == Some(&run.revision)) else {
             // Suppose v3 is a canary beside the pods of a superseded v2, and v4 arrives. A rollback would take all pods
             // to v1, so v4 replaces the canary instead.
-            None => {
-                let keeps_old_pods =
-                    record.previous().is_some_and(|one| one.revision.as_ref() == record.content.outgoing());
-                keeps_old_pods || !self.state.active_runs().any(Run::is_candidate)
-            }
-        }
+            let keeps_old_pods =
+                record.previous().is_some_and(|one| one.revision.as_ref() == record.content.outgoing());
+            return keeps_old_pods || !self.state.active_runs().any(Run::is_candidate);
+        };
+        let stage = run.stage_at(self.inputs.stage_of(run, self.name, self.record));
+        let is_passed_over = self.inputs.is_cordoned(self.name) && run.promotes(self.name, record);
+        run.id != record.run || !run.is_progressing() || stage.has_succeeded() || is_passed_over
     }
 
     /// Returns what replaces a rejected revision, or `None` if nothing can.

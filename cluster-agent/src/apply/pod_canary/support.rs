@@ -20,7 +20,7 @@ impl Applier {
         &self,
         object: &ObjectRef,
         kind: &Kind,
-    ) -> Result<Box<PodCanarySupport>, Error> {
+    ) -> Result<PodCanarySupport, Error> {
         let live = without_canary(objects::read(&self.client, object, kind).await?.unwrap_or_default());
         Ok(self.find_obstacle(object, &live).await?.map(|obstacle| refuse(object, &obstacle)).unwrap_or_default())
     }
@@ -29,7 +29,7 @@ impl Applier {
     pub(in crate::apply) async fn find_manifest_support(
         &self,
         ctx: &SyncContext<'_>,
-    ) -> Result<Option<Box<PodCanarySupport>>, Error> {
+    ) -> Result<Option<PodCanarySupport>, Error> {
         let mut workloads = Vec::new();
         for target in &ctx.desired.objects {
             let object = &target.object;
@@ -87,7 +87,7 @@ impl SyncContext<'_> {
     }
 
     /// Finds the changed objects that the old pods of `workloads` use.
-    fn find_shared_objects(&self, workloads: &[Value]) -> Box<PodCanarySupport> {
+    fn find_shared_objects(&self, workloads: &[Value]) -> PodCanarySupport {
         let mut shared = Vec::new();
         // The other groups have nothing that pods use, but they have the largest objects.
         for target in self.desired.objects.iter().filter(|one| matches!(one.object.group(), "" | "networking.k8s.io")) {
@@ -100,13 +100,10 @@ impl SyncContext<'_> {
                 shared.push(target.object.to_string());
             }
         }
-        Box::new(PodCanarySupport { obstacle: None, shared_objects: truncate_message(&shared.join(", ")) })
+        PodCanarySupport { obstacle: None, shared_objects: truncate_message(&shared.join(", ")) }
     }
 }
 
-fn refuse(object: &ObjectRef, obstacle: &Obstacle) -> Box<PodCanarySupport> {
-    Box::new(PodCanarySupport {
-        obstacle: Some(truncate_message(&format!("{object} {obstacle}"))),
-        ..Default::default()
-    })
+fn refuse(object: &ObjectRef, obstacle: &Obstacle) -> PodCanarySupport {
+    PodCanarySupport { obstacle: Some(truncate_message(&format!("{object} {obstacle}"))), ..Default::default() }
 }

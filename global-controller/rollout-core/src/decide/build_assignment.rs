@@ -156,7 +156,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observe
     let pod_limit = run.pod_limit(name, &draft.state, draft.inputs);
     record_update(draft, run, name, observed);
     draft.update_record(run.id, name, |record| {
-        record.pod_canary = pod_limit.clone().map(PodCanary::new);
+        record.pod_canary = pod_limit.clone().map(PodCanary::new).map(Box::new);
         record.phase = MemberPhase::Applying { since };
         // If v2 is unverified in a policy's namespace and v3 moves to another namespace, v3 needs no verification. The
         // objects of v2 may remain, so keep the verification of v2.
@@ -187,7 +187,7 @@ pub(super) fn promote(draft: &mut Draft<'_>, run: &Run, name: &MemberName) {
     draft.state.header.verifying |= verification.is_some();
     let Some((current, record)) = inputs.assignments.get(name).zip(draft.record_mut(name)) else { return };
     let limit = record.pod_canary.take().zip(run.step_pods()).map(|(canary, pods)| PodLimit { pods, ..canary.limit });
-    record.pod_canary = limit.clone().map(PodCanary::new);
+    record.pod_canary = limit.clone().map(PodCanary::new).map(Box::new);
     record.phase = MemberPhase::Applying { since: inputs.now };
     record.assigned_at = Some(inputs.now);
     record.verification = verification.or(record.verification.take());

@@ -16,8 +16,8 @@ pub struct PodCanary {
 
 impl PodCanary {
     /// Creates a canary on which the agent has not reported.
-    pub(crate) fn new(limit: PodLimit) -> Box<Self> {
-        Box::new(Self { limit, workloads: Vec::new() })
+    pub(crate) fn new(limit: PodLimit) -> Self {
+        Self { limit, workloads: Vec::new() }
     }
 
     /// Takes the pods from a report that proves the member's health.

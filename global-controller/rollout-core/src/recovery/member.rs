@@ -103,7 +103,7 @@ fn recover_record(
     if matches!(spec.intent, Intent::Apply | Intent::Observe)
         && let Some(limit) = spec.pod_limit.as_deref()
     {
-        let canary = record.pod_canary.insert(PodCanary::new(limit.clone()));
+        let canary = record.pod_canary.insert(PodCanary::new(limit.clone()).into());
         if let Some(report) = content_report(assignment) {
             canary.record_pods(report);
         }

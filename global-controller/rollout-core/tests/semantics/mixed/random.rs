@@ -24,9 +24,6 @@ fn fresh_scenarios_satisfy_the_oracle() {
     let mut count = 0;
     while Instant::now() < end || count < min_count {
         let (kind, events) = scenario().new_tree(&mut runner).unwrap().current();
-        if std::env::var("ONLY").is_ok() && !events.contains(&Event::Pods(true)) {
-            continue;
-        } // TEMP
         count += 1;
         let Some(failure) = find_failure(kind, &events) else { continue };
         let seen = failures.entry(headline(&failure)).or_default();
