@@ -47,7 +47,12 @@ impl Run {
             return None;
         }
         let (_, report) = current_report(self, name, MemberPhase::Observing, inputs)?;
-        Some((pods, report.workload.as_ref()?.pod_canary_support.as_deref()?))
+        let observed = report.workload.as_ref()?;
+        // A cluster that was registered again during a canary has no record of its old pods, so nothing could remove another one.
+        if !observed.canaries.is_empty() && record.updated() == UpdateStatus::No {
+            return None;
+        }
+        Some((pods, observed.pod_canary_support.as_deref()?))
     }
 
     /// Returns whether the current step updates more pods of a member than its canary has.

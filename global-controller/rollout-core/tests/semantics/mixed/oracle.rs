@@ -159,8 +159,10 @@ impl Oracle {
     /// Checks a member's pod canary while the phase is `Succeeded` or `RolledBack`.
     fn check_canary_after_run(&self, status: &ClusterScopeRolloutStatus, member: &Member) {
         let Some(canary) = member.canary else { return };
-        let is_out_of_reach = self.cut_off.contains(&member.cluster) && is_named(status, member);
-        assert!(self.is_in_progress(status, member) || is_out_of_reach, "a pod canary outlasts its run: {member:?}");
+        let is_out_of_reach = self.unregistered.contains(&member.cluster)
+            || (self.cut_off.contains(&member.cluster) && is_named(status, member));
+        // An earlier run of a pipeline may still promote the canary, or wait for its removal.
+        assert!(!status.runs.is_empty() || is_out_of_reach, "a pod canary outlasts its run: {member:?}");
         let has_revision = canary.old_version == self.version_of(status.revision.as_ref());
         assert!(
             status.phase != Some(Phase::RolledBack) || !has_revision,

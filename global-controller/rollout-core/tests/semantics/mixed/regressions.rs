@@ -559,3 +559,10 @@ fn rule_89_run_ends_only_once_its_abandoned_canaries_are_removed() {
     fleet.then(&[Join("edge1"), Wait(70), Select("edge1", false)]);
     fleet.check_recovery();
 }
+
+#[test]
+fn rule_89_cluster_that_is_registered_again_does_not_roll_back_to_its_canary() {
+    let mut fleet = Fleet::run(Images, &[SetPlan(Plan::SlowStages), Pods(true), Pipeline(true), Release(2), Finish]);
+    fleet.then(&[Release(3), Wait(35), Release(4), Wait(5), Degrade(3), Rename("dev1")]);
+    fleet.check_recovery();
+}
