@@ -1,6 +1,8 @@
 //! Searches fresh random scenarios for failures.
 
 use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use proptest::strategy::{Strategy, ValueTree};
@@ -19,24 +21,38 @@ fn fresh_scenarios_satisfy_the_oracle() {
     let seconds = std::env::var("SCENARIO_SECONDS").map_or(300, |text| text.parse().unwrap());
     let min_count: usize = std::env::var("SCENARIOS").map_or(0, |text| text.parse().unwrap());
     let end = Instant::now() + Duration::from_secs(seconds);
-    let mut runner = TestRunner::default();
-    let mut failures = BTreeMap::<String, usize>::new();
-    let mut count = 0;
-    while Instant::now() < end || count < min_count {
-        let (kind, events) = scenario().new_tree(&mut runner).unwrap().current();
-        count += 1;
-        let Some(failure) = find_failure(kind, &events) else { continue };
-        let seen = failures.entry(headline(&failure)).or_default();
-        *seen += 1;
-        if *seen <= EXAMPLES {
-            let events = shrink(kind, events, &headline(&failure));
-            let failure =
-                find_failure(kind, &[&[Event::Log], &events[..]].concat()).unwrap_or_default().replace('\n', " ");
-            println!("FAILED ({kind:?}, &{events:?}), // {failure:.300}");
+    let count = AtomicUsize::new(0);
+    let failures = Mutex::new(BTreeMap::new());
+    std::thread::scope(|scope| {
+        for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
+            scope.spawn(|| {
+                let mut runner = TestRunner::default();
+                while Instant::now() < end || count.load(Ordering::Relaxed) < min_count {
+                    if count.fetch_add(1, Ordering::Relaxed) % 1000 == 999 {
+                        println!("{count:?} scenarios started");
+                    }
+                    check_fresh_scenario(&mut runner, &failures);
+                }
+            });
         }
-    }
-    println!("{count} scenarios");
+    });
+    println!("{count:?} scenarios");
+    let failures = failures.into_inner().unwrap();
     assert!(failures.is_empty(), "failures by kind: {failures:?}");
+}
+
+fn check_fresh_scenario(runner: &mut TestRunner, failures: &Mutex<BTreeMap<String, usize>>) {
+    let (kind, events) = scenario().new_tree(runner).unwrap().current();
+    let Some(failure) = find_failure(kind, &events) else { return };
+    // The lock also keeps the logs of two failures apart.
+    let mut failures = failures.lock().unwrap();
+    let seen = failures.entry(headline(&failure)).or_default();
+    *seen += 1;
+    if *seen <= EXAMPLES {
+        let events = shrink(kind, events, &headline(&failure));
+        let failure = find_failure(kind, &[&[Event::Log], &events[..]].concat()).unwrap_or_default().replace('\n', " ");
+        println!("FAILED ({kind:?}, &{events:?}), // {failure:.300}");
+    }
 }
 
 fn find_failure(kind: PayloadKind, events: &[Event]) -> Option<String> {
