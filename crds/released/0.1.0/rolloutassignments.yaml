@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+1981ea18
+    rollout.example.com/release: 0.1.0+e7e3345e
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -417,8 +417,8 @@ spec:
                 type: string
               podLimit:
                 description: |-
-                  Limits the update to some pods of each Deployment and StatefulSet. Used only with Apply. By default, all pods are
-                  updated.
+                  Limits the update to some pods of each Deployment and StatefulSet. By default, Apply updates all pods. With
+                  Rollback, this only records that a canary is removed although the cluster has not failed.
                 nullable: true
                 properties:
                   pods:
