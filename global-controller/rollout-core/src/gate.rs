@@ -505,7 +505,7 @@ impl Rule {
         }
     }
 
-    /// Returns whether all queries use `{{pods}}`, so that they can tell a pod canary from the old pods.
+    /// Returns whether all queries use `{{pods}}`, so that they can distinguish a pod canary from the old pods.
     pub(crate) fn selects_pods(&self) -> bool {
         !matches!(self, Self::Check { .. }) && self.templates().into_iter().all(Template::selects_pods)
     }
