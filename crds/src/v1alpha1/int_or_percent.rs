@@ -34,6 +34,17 @@ impl IntOrPercent {
     }
 }
 
+/// A count and a percentage have no order.
+impl PartialOrd for IntOrPercent {
+    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+        match (self, other) {
+            (Self::Count(one), Self::Count(other)) => Some(one.cmp(other)),
+            (Self::Percent(one), Self::Percent(other)) => Some(one.cmp(other)),
+            _ => None,
+        }
+    }
+}
+
 /// The error returned for a string that is not a valid percentage.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("\"{0}\" is not an integer or a percentage from \"0%\" to \"100%\"")]

@@ -17,6 +17,8 @@ use crate::cluster::objects::WriteMode;
 use crate::cluster::{limits, objects};
 use crate::common::logging::with_causes;
 
+const FOREIGN_CANARY: &str = "it has a pod canary that this assignment did not start; run kubectl rollout undo on it, or a handover will update all pods";
+
 impl Applier {
     /// Hands over all objects of a withdrawn assignment. Returns a message if the cluster refuses that for some of them,
     /// which must not block the deletion of the rollout.
@@ -80,10 +82,16 @@ impl Applier {
     }
 
     async fn try_hand_over(&self, target: CanaryTarget<'_>) -> Result<(), Error> {
-        let CanaryTarget { object, kind, manager, .. } = target;
+        let CanaryTarget { assignment, object, kind, manager } = target;
         let Some(mut live) = objects::read(&self.client, object, kind).await? else { return Ok(()) };
-        // The hub rolls a canary back before it withdraws it, so this is one whose promotion never arrived.
         if has_borrowed_fields(&live) {
+            // Suppose the member was deleted during a canary of v2, and registered again. Giving the fields back would take all
+            // pods to v2, which may be rejected by now.
+            let has_written = assignment.status.iter().any(|status| !status.change_log.entries.is_empty());
+            if assignment.spec.previous.is_none() && !has_written {
+                return Err(Error::NotAllowed(FOREIGN_CANARY.to_owned()));
+            }
+            // The hub rolls a canary back before it withdraws it, so this is one whose promotion never arrived.
             match Box::pin(self.sync_canary(target)).await {
                 // The canary belongs to the rollout that has replaced this one.
                 Err(Error::Superseded(_)) => return Ok(()),

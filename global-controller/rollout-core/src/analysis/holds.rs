@@ -1,6 +1,7 @@
 //! Evidence that stops a run without rejecting it, because the revision may not be the cause. `resume` accepts it (rules 82
 //! and 83).
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use crds::Verdict;
@@ -53,12 +54,13 @@ pub(super) fn find_series_hold(
         .filter(|active| active.subject == subject && !run.ignores_failures_in(active.stage))
         .find_map(|active| {
             // The worker in a chart has no requests on its old pods either, and is not judged.
-            let judged: BTreeSet<_> =
-                active.judged_series(state, inputs).into_iter().map(|series| series.key).collect();
+            let judged: LazyCell<BTreeSet<_>, _> =
+                LazyCell::new(|| active.judged_series(state, inputs).into_iter().map(|series| series.key).collect());
             active.series(state, inputs).iter().filter(|series| !series.is_waived).find_map(|series| {
                 let hold = hold_of(series.latest?)?;
-                let is_awaited = active.is_expired(inputs.now) && judged.contains(&series.key);
-                if hold == GateHold::PodCanaryNoTraffic && !is_awaited {
+                if hold == GateHold::PodCanaryNoTraffic
+                    && !(active.is_expired(inputs.now) && judged.contains(&series.key))
+                {
                     return None;
                 }
                 let is_in_grace = hold != GateHold::SlowerThanBaseline && inputs.now < active.grace_ends_at();

@@ -11,7 +11,7 @@ use crds::{
 
 use super::draft::Draft;
 use crate::model::content::MemberContent;
-use crate::model::decision::Command;
+use crate::model::decision::{Command, EventKind};
 use crate::progress::rollback::convert_to_rollback;
 use crate::target::rejected_revision;
 use crate::{
@@ -153,7 +153,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observe
     let content = run.untested_content(name, &draft.state, draft.inputs);
     let is_fallback = content.is_some() && !run.admitted.contains(name);
     draft.needs_replan |= is_fallback;
-    let pod_limit = run.pod_limit(name, &draft.state, draft.inputs);
+    let pod_limit = choose_pod_limit(draft, run, name);
     record_update(draft, run, name, observed);
     draft.update_record(run.id, name, |record| {
         record.pod_canary = pod_limit.clone().map(PodCanary::new).map(Box::new);
@@ -178,6 +178,18 @@ pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observe
     spec.pod_limit = pod_limit.map(Box::new);
     draft.state.members.get(name).map(|record| record.policy).unwrap_or_default().write_to(&mut spec);
     push_assignment(draft, spec);
+}
+
+/// Returns the pod limit of an update. Emits an Event if the step has one that cannot apply.
+fn choose_pod_limit(draft: &mut Draft<'_>, run: &Run, name: &MemberName) -> Option<PodLimit> {
+    match run.plan_pod_canary(name, &draft.state, draft.inputs)? {
+        Ok(limit) => Some(limit),
+        Err(reason) => {
+            let message = format!("Updating all pods of cluster {name}: {reason}");
+            draft.emit_run_event(run.id, EventKind::Warning, "PodCanarySkipped", &message);
+            None
+        }
+    }
 }
 
 /// Extends a healthy pod canary to the pods of the current step. That is judged like a new update.

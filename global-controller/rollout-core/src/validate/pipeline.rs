@@ -191,16 +191,10 @@ fn check_steps(field: &str, steps: &[crds::Step], problems: &mut Problems) -> Ve
 
 /// Rejects a limit that could have no effect, because a step never takes pods back.
 fn check_pods(field: &str, step: &crds::Step, previous: Option<&crds::Step>, problems: &mut Problems) {
-    use crds::IntOrPercent::{Count, Percent};
     let Some(pods) = step.pods else { return };
     super::check_concurrency(field, pods, problems);
     let Some(previous) = previous.filter(|previous| previous.set_weight == step.set_weight) else { return };
-    let decreases = match (previous.pods, pods) {
-        (None, _) => true,
-        (Some(Count(before)), Count(count)) => count < before,
-        (Some(Percent(before)), Percent(percent)) => percent < before,
-        (Some(_), _) => false,
-    };
+    let decreases = previous.pods.is_none_or(|before| pods < before);
     let message =
         "is fewer pods than the previous step updates in the same clusters; swap the steps, or raise setWeight";
     problems.require(!decreases, field, &pods.to_string(), message);

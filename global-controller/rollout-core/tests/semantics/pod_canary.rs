@@ -78,6 +78,26 @@ fn rule_89_updated_cluster_is_never_narrowed() {
 }
 
 #[test]
+fn rule_89_wider_step_with_fewer_pods_keeps_the_larger_canary() {
+    let mut sim = started("[{setWeight: 50, pods: 3, pause: 60}, {setWeight: 100, pods: 1, pause: 60}]");
+    let limit = sim.assignments["m01"].spec.pod_limit.clone();
+    sim.run_for(60);
+    assert_pods(&sim, "Pause", "v1+3*v2 v1+1*v2");
+    assert_eq!(sim.assignments["m01"].spec.pod_limit, limit);
+    assert_completes(&mut sim, "v2 v2");
+}
+
+#[test]
+fn rule_89_skipped_canary_is_reported() {
+    let mut sim = rollout(STEPS);
+    sim.agents.get_mut("m01").unwrap().held = started(STEPS).agents["m01"].held.clone();
+    sim.decide();
+    sim.reconcile_agents();
+    let lines = sim.decide();
+    assert!(lines.iter().any(|line| line.contains("PodCanarySkipped")), "{lines:#?}");
+}
+
+#[test]
 fn rule_89_promotion_respects_max_concurrency() {
     let mut sim = rollout(ALL_CLUSTERS);
     sim.edit(|spec| spec.max_concurrency = Some("1".to_owned()));

@@ -23,6 +23,8 @@ pub struct HeldUpdate {
     pub old_images: Option<Images>,
     /// Hash of the manifests that the old pods were created from.
     pub old_objects: String,
+    /// Whether the member that applied it has been deleted.
+    pub is_orphaned: bool,
 }
 
 /// One member's workload and agent state.
@@ -167,7 +169,7 @@ impl Simulation {
             agent.healthy = !matches!(outcome, ReportOutcome::Progressing | ReportOutcome::ManualPodDeletion);
         }
         if outcome == ReportOutcome::Withdrawn {
-            agent.held = None;
+            agent.held.take_if(|held| spec.previous.is_some() || !held.is_orphaned);
         }
         let report = agent.build_report(&spec, outcome, message);
         let mut local = RolloutAssignment::new("checkout", spec);
@@ -356,10 +358,14 @@ impl Agent {
         let new_pods = i32::try_from(limit.resolve_ceil(replicas).min(replicas)).unwrap();
         Some(match self.held.clone() {
             // A lower `maxSurge` removes no pod.
-            Some(held) => HeldUpdate { limit, new_pods: new_pods.max(held.new_pods), ..held },
-            None => {
-                HeldUpdate { limit, new_pods, old_images: self.live_images.clone(), old_objects: self.objects.clone() }
-            }
+            Some(held) => HeldUpdate { limit, new_pods: new_pods.max(held.new_pods), is_orphaned: false, ..held },
+            None => HeldUpdate {
+                limit,
+                new_pods,
+                old_images: self.live_images.clone(),
+                old_objects: self.objects.clone(),
+                is_orphaned: false,
+            },
         })
     }
 

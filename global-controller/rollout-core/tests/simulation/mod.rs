@@ -249,6 +249,9 @@ impl Simulation {
     }
 
     pub fn delete_member(&mut self, member: &str) {
+        if let Some(held) = self.agents.get_mut(member).and_then(|agent| agent.held.as_mut()) {
+            held.is_orphaned = true;
+        }
         self.members.remove(member);
     }
 

@@ -419,7 +419,7 @@ impl Fleet {
                 let removes_canary =
                     undone.is_some() && before.canary.is_some_and(|canary| canary.old_version == member.version);
                 if !removes_canary {
-                    self.oracle.check_order(&self.sim.status, before.version, &member, undone);
+                    self.oracle.check_order(&self.sim.status, &before, &member, undone);
                 }
                 self.oracle.check_change(&self.sim.status, before.version, &member, self.restrictions);
             }

@@ -233,10 +233,15 @@ impl Oracle {
     pub fn check_order(
         &self,
         status: &ClusterScopeRolloutStatus,
-        before: Option<Version>,
+        before: &Member,
         member: &Member,
         undone: Option<Version>,
     ) {
+        // Beside a canary of v4, most pods run the rejected v3. They fall back to v2, which takes the canary with them.
+        if before.canary.is_some_and(|canary| self.is_quarantined(status, canary.old_version)) {
+            return;
+        }
+        let before = before.version;
         // A rollback restores the previous state even if the rejected revision never arrived (rule 79).
         let is_rejected =
             undone.is_some() && status.runs.iter().all(|run| self.version_of(Some(&run.revision)) != undone);

@@ -566,3 +566,17 @@ fn rule_89_cluster_that_is_registered_again_does_not_roll_back_to_its_canary() {
     fleet.then(&[Release(3), Wait(35), Release(4), Wait(5), Degrade(3), Rename("dev1")]);
     fleet.check_recovery();
 }
+
+#[test]
+fn rule_89_withdrawal_does_not_promote_the_canary_of_a_deleted_member() {
+    let mut fleet = Fleet::run(Images, &[Pods(true), Release(2), Finish, Release(3), Wait(5), RollbackVersion(4)]);
+    fleet.then(&[Rename("dev1"), Select("dev1", false)]);
+    fleet.check_recovery();
+}
+
+#[test]
+fn rule_89_rejected_pods_beside_the_canary_of_a_deleted_member_fall_back() {
+    let mut fleet = Fleet::run(Images, &[Pods(true), RollbackWindow(true), Release(2), Finish, Release(3), Finish]);
+    fleet.then(&[Join("edge1"), Release(4), Wait(5), Rename("dev1"), Degrade(3)]);
+    fleet.check_recovery();
+}
