@@ -1,6 +1,7 @@
 //! Runs the hub's queries in the member, each through its provider, and sends the results to the hub.
 
 mod job;
+mod payload;
 pub mod prometheus;
 mod web;
 
@@ -8,14 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use analysis_provider::{NamedSemaphores, Provider as _, run_calls};
-use crds::{
-    AssignedWorkload, Check, CheckSpec, MemberQuery, MemberQueryResponse, ObjectRef, ProviderQuery, QueryResult,
-    Verdict, WorkloadKind,
-};
-use field_ownership::handover::helm_release;
+use crds::{AssignedWorkload, Check, CheckSpec, MemberQuery, MemberQueryResponse, ProviderQuery, QueryResult, Verdict};
 use futures::FutureExt as _;
-use kube::api::DynamicObject;
-use kube::{Api, Client};
+use kube::Client;
 use prometheus_query::with_causes;
 use serde_json::json;
 use tokio::sync::Semaphore;
@@ -23,8 +19,7 @@ use tracing::Instrument as _;
 
 use crate::apply::Applier;
 use crate::apply::policy::Policy;
-use crate::cluster::gitops::GitOpsOwner;
-use crate::cluster::{self, limits, workload};
+use crate::cluster::{limits, workload};
 use crate::common::metrics::Metrics;
 use crate::hub::HubClient;
 use job::{JobProvider, JobQuery};
@@ -147,7 +142,9 @@ impl QueryRunner {
             (ProviderQuery::Metric(_), None) => QueryResult::Failed("the agent has no --prometheus-url".to_owned()),
             (ProviderQuery::Check(check), _) => limits::hold_responses(self.run_check(check, timeout)).await,
             (ProviderQuery::Images(target), _) => limits::hold_responses(self.read_images(target)).await,
-            (ProviderQuery::HelmRelease(object), _) => limits::hold_responses(self.read_helm_release(object)).await,
+            (ProviderQuery::Payload(query), _) => {
+                limits::hold_responses(payload::check_payload(&self.client, &self.policy, query)).await
+            }
         }
     }
 
@@ -157,27 +154,6 @@ impl QueryRunner {
         }
         match workload::read(&self.client, target).await {
             Ok(live) => QueryResult::Finished(Verdict::Pass, json!(live.map(|live| live.images())).to_string()),
-            Err(error) => QueryResult::Unavailable(with_causes(&error)),
-        }
-    }
-
-    async fn read_helm_release(&self, object: &ObjectRef) -> QueryResult {
-        let is_workload = object.group() == "apps" && WorkloadKind::from_name(&object.kind).is_some();
-        if !is_workload && !object.is_cron_job() {
-            return QueryResult::Failed(format!("{object} is not a workload"));
-        }
-        if let Err(denied) = self.policy.check_images_of(object) {
-            return QueryResult::Failed(denied.to_string());
-        }
-        let plural = format!("{}s", object.kind.to_lowercase());
-        let resource = cluster::resource(object.group(), "v1", &object.kind, &plural);
-        let api: Api<DynamicObject> = cluster::api(&self.client, &resource, &object.namespace);
-        match cluster::call("read the workload", api.get_opt(&object.name)).await {
-            Ok(live) => {
-                let live = json!(live.filter(|live| GitOpsOwner::from_metadata(&live.metadata).is_none()));
-                let release = helm_release(&live).map(|(namespace, name)| format!("{namespace}/{name}"));
-                QueryResult::Finished(Verdict::Pass, release.unwrap_or_default())
-            }
             Err(error) => QueryResult::Unavailable(with_causes(&error)),
         }
     }

@@ -194,6 +194,8 @@ struct SyncContext<'a> {
     config: ConfigRestarts,
     /// True if this sync has seen a hook succeed, which is progress.
     has_finished_hook: bool,
+    /// The failed pod of the hook that this sync checked last.
+    hook_evidence: Option<Box<crds::PodEvidence>>,
     /// The assignment with the result of the rollback dry run, if one ran.
     rollback_checked: Option<Box<Assignment>>,
 }

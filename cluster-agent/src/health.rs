@@ -8,6 +8,7 @@ pub mod causes;
 pub mod crashes;
 mod custom_checks;
 pub mod disruption;
+pub mod evidence;
 pub(crate) mod flux;
 pub mod footprint;
 pub mod gitops;
@@ -131,7 +132,7 @@ fn message(workload: &Workload, healthy: bool) -> String {
     let required_updated = required_updated(workload);
     let counts = match workload.strategy {
         _ if let Some(canary) = &workload.canary => {
-            format!("pod canary: {updated} of {} pods updated, {ready} ready", canary.replicas)
+            format!("pod canary: {updated} new + {} old pods, {ready} ready", canary.old.count)
         }
         Strategy::Partition(partition) => {
             let (partial, required_updated) =

@@ -4,5 +4,6 @@ pub(crate) mod changes;
 pub(crate) mod diff;
 pub(crate) mod health;
 pub(crate) mod history;
+pub(crate) mod images;
 pub(crate) mod plan;
 pub(crate) mod runs;

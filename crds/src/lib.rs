@@ -26,6 +26,7 @@ pub use api::changes::*;
 pub use api::diff::{ObjectChange, ObjectDiff, PlannedDiff};
 pub use api::health::{CertificateValidity, ControllerHealth, SourceData, SourceHealth};
 pub use api::history::{RolloutHistory, RunOutcome, RunSummary};
+pub use api::images::{ClusterNames, ImageMatches, ImageSearch, ImageUsage, WorkloadTotals};
 pub use api::plan::{
     BackTest, BackTestExample, BackTestedGate, PlanRequest, PlanResponse, PlannedContent, PlannedGate, PlannedMetric,
     PlannedObject, PlannedStep, PlannedVariables,
@@ -46,7 +47,9 @@ pub use protocol::binding::*;
 pub use protocol::bundle_request::BundleRequest;
 pub use protocol::check::*;
 pub use protocol::enrollment::*;
-pub use protocol::member_query::{MemberQuery, MemberQueryResponse, ProviderQuery, QueryResult};
+pub use protocol::member_query::{
+    Diagnosis, MemberQuery, MemberQueryResponse, PayloadFinding, PayloadQuery, ProviderQuery, QueryResult,
+};
 pub use protocol::problem::*;
 pub use protocol::report::{
     AgentInfo, AssignmentEvent, Heartbeat, Heartbeats, Leader, RegisterRequest, Report, Reports, Upload,
@@ -63,11 +66,13 @@ pub use v1alpha1::analysis_template::{RolloutAnalysisTemplate, RolloutAnalysisTe
 pub use v1alpha1::assignment::change_log::{AppliedChange, ChangeKind, ChangeLog, ChangeOutcome};
 pub use v1alpha1::assignment::deadline::{Deadline, DeadlineState, OnDeadline};
 pub use v1alpha1::assignment::drift::OnDrift;
+pub use v1alpha1::assignment::evidence::PodEvidence;
 pub use v1alpha1::assignment::inherited::{DeletedRollout, PreviousStateOrigin};
 pub use v1alpha1::assignment::on_behalf_of::OnBehalfOf;
 pub use v1alpha1::assignment::pod_canary::{CanaryPods, PodCanarySupport, PodGroup, PodLimit};
 pub use v1alpha1::assignment::pod_state::{PodState, RecentCrash};
 pub use v1alpha1::assignment::workload_records::{RestartRate, UpdateProgress, WorkloadBaseline, WorkloadRecords};
+pub use v1alpha1::assignment::workload_summary::WorkloadSummary;
 pub use v1alpha1::assignment::{
     AssignedRollout, AssignedWorkload, Cause, Fence, Intent, PreviousState, ReportOutcome, RetainedObjects,
     RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus, WorkloadObservation,
@@ -108,7 +113,7 @@ pub use v1alpha1::scopes::{KINDS_RESOURCE, NAMESPACES_RESOURCE, Scopes};
 pub use v1alpha1::selector::{ClusterSelector, SelectorOperator, SelectorRequirement};
 pub use v1alpha1::stage::{IMPLICIT_STAGE, Stage};
 pub use v1alpha1::status::{
-    ClusterScopeRolloutStatus, ClusterStatus, Counts, GateMode, GateStatus, Phase, PinnedStrategy, PinnedTemplate,
-    PodCanaryStatus, RevisionStatus, RollbackStatus, RunStatus, RunningRevision, StagePhase, StageStatus, Verdict,
-    WaitingOn as WaitingOnStatus,
+    ClusterScopeRolloutStatus, ClusterStatus, Counts, GateMode, GateStatus, NextStep, Phase, PinnedStrategy,
+    PinnedTemplate, PodCanaryStatus, RevisionStatus, RollbackStatus, RunStatus, RunningRevision, StagePhase,
+    StageStatus, Verdict, WaitingOn as WaitingOnStatus,
 };

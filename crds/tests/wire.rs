@@ -123,7 +123,7 @@ fn as_str_matches_serialized_values() {
         ReportOutcome::Accepted,
         ReportOutcome::Observed,
         ReportOutcome::Progressing,
-        ReportOutcome::ManualPodDeletion,
+        ReportOutcome::UpdateBlocked,
         ReportOutcome::Healthy,
         ReportOutcome::PreviousChanged,
         ReportOutcome::WorkloadMissing,

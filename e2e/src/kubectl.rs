@@ -102,7 +102,7 @@ impl Kubectl {
         command.args(arguments).env("PATH", &self.search_path).env("KUBECACHEDIR", &self.cache_dir);
         // The process is short-lived, so garbage collection is wasted work.
         command.env("GOGC", "off").env("GOMEMLIMIT", "300MiB");
-        command.env_remove("KUBECONFIG").kill_on_drop(true);
+        command.env_remove("KUBECONFIG").env_remove("COLUMNS").kill_on_drop(true);
         command
     }
 

@@ -127,7 +127,8 @@ async fn cluster_with_exec_credentials_can_be_enrolled_later(playground: &Playgr
     let payload =
         "workload: {kind: StatefulSet, namespace: shop, name: ledger, images: {app: 'registry.example.com/ledger:v2'}}";
     apply(playground, &rollout_of("ledger", &format!("targetClusters: [{EAST}]"), payload, STRATEGY)).await;
-    let message = wait_for_reason(playground, "ledger", "MemberUnreachable").await.waiting_on.unwrap().message;
+    let message =
+        wait_for_reason(playground, "ledger", "MemberUnreachable").await.waiting_on.unwrap().message_with_steps();
     assert_contains_all(&message, &[EAST, "kubectl clusterrollout enroll"]);
     let kubeconfig = playground.member(EAST).unwrap().kubeconfig().to_str().unwrap();
     playground.plugin().ok(&["enroll", EAST, "--agentless", "--member-kubeconfig", kubeconfig]).await.unwrap();
@@ -207,7 +208,8 @@ fn revision_rollout(tag: &str) -> String {
 
 async fn revision_rolls_out_once_application_set_ignores_it(playground: &Playground) {
     apply(playground, &revision_rollout("v2")).await;
-    let message = wait_for_reason(playground, "revision", "ManagedByGitOps").await.waiting_on.unwrap().message;
+    let message =
+        wait_for_reason(playground, "revision", "ManagedByGitOps").await.waiting_on.unwrap().message_with_steps();
     assert!(message.contains("Argo CD ApplicationSet argocd/checkout"), "{message}");
     assert_eq!(members_with(playground, V1).await, MEMBERS, "no member is updated");
     let snippet = message.split("To ignore the field, set spec.").nth(1).unwrap().split("}]").next().unwrap();
@@ -224,7 +226,8 @@ async fn revision_rolls_out_once_application_set_ignores_it(playground: &Playgro
 
 async fn image_is_reverted_until_argo_cd_ignores_it(playground: &Playground) {
     apply(playground, &rollout("image", &targets(), V3, STRATEGY)).await;
-    let message = wait_for_reason(playground, "image", "ManagedByGitOps").await.waiting_on.unwrap().message;
+    let message =
+        wait_for_reason(playground, "image", "ManagedByGitOps").await.waiting_on.unwrap().message_with_steps();
     assert_eq!(
         members_with(playground, V3).await,
         Vec::<String>::new(),

@@ -153,7 +153,7 @@ async fn rollout_waits_until_flux_ignores_image(playground: &Playground) {
     apply(playground, &rollout("checkout", &targets(), V3, STRATEGY)).await;
     let status = wait_for_reason(playground, "checkout", "ManagedByGitOps").await;
     assert_eq!(members_with(playground, V2).await, MEMBERS, "no member is updated");
-    let message = status.waiting_on.unwrap().message;
+    let message = status.waiting_on.unwrap().message_with_steps();
     let snippet = message.split("spec.ignore: ").nth(1).unwrap().split(" (Flux").next().unwrap();
     for member in MEMBERS {
         let kubectl = playground.member(member).unwrap().kubectl();
@@ -437,8 +437,7 @@ impl BlockedApp<'_> {
     async fn wait_for_hold(&self, text: &str) {
         let status = wait_for_status(self.playground, &self.name, &format!("to hold with '{text}'"), |status| {
             let waiting = status.waiting_on.as_ref();
-            waiting
-                .is_some_and(|waiting| waiting.reason.as_str() == "ManualPodDeletion" && waiting.message.contains(text))
+            waiting.is_some_and(|waiting| waiting.reason.as_str() == "UpdateBlocked" && waiting.message.contains(text))
         })
         .await;
         assert!(status.quarantined_revisions.is_empty(), "{status:#?}");

@@ -82,7 +82,7 @@ async fn metricsql_gates_pass_and_fail() {
         status.waiting_on.as_ref().is_some_and(|waiting| waiting.message.contains("invalid query"))
     };
     let held = wait_for_status(&playground, "typo", "to report the rejected query", is_rejected).await;
-    assert_contains_all(&held.waiting_on.unwrap().message, &["histogram_shar"]);
+    assert_contains_all(&held.waiting_on.unwrap().queries.concat(), &["histogram_shar"]);
     assert_eq!(held.counts.healthy, 0);
     stop_fleet(playground).await;
     server.stop().await;

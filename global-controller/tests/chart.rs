@@ -22,6 +22,7 @@ prometheus:
   - {name: central, address: "https://prometheus.example.com", secretRef: {name: token, key: token}}
   - name: second
     address: http://prometheus:9090/base
+    externalUrl: https://metrics.example.com
     bearerTokenFile: /etc/global-controller/prometheus/token
     headers: {X-Scope-OrgID: shop}
     timeoutSeconds: 5
@@ -121,6 +122,7 @@ async fn source_alertmanager_and_gate_values_reach_the_controller_config() {
     assert_eq!(rate.minimum.to_string(), "99.5%");
     let names: Vec<_> = settings.sources.iter().map(|source| source.name.as_str()).collect();
     assert_eq!(names, ["central", "second"]);
+    assert_eq!(settings.sources[1].external_url.as_deref(), Some("https://metrics.example.com/"));
     assert_eq!(settings.sources[0].credentials, Credentials::Secret { name: "token".into(), key: "token".into() });
     assert_eq!(readable_secrets(&objects), [&CA_SECRETS[..], &["token", "alert-token", "webhook-token"]].concat());
     for dir in ["prometheus", "alerts"] {

@@ -100,6 +100,7 @@ fn parse_end(text: &str) -> Result<jiff::Timestamp, &'static str> {
 #[derive(Debug, Args)]
 pub(crate) struct HandOverArguments {
     /// Names of the rollouts. Defaults to all
+    #[arg(value_parser = parse_rollout_name)]
     pub rollouts: Vec<String>,
     /// The kubeconfig context of the member
     #[arg(long, value_name = "CONTEXT", required_unless_present = "member_kubeconfig")]
@@ -134,24 +135,21 @@ pub(crate) enum Command {
   # List all rollouts
   kubectl clusterrollout get
 
-  # Show the version in each stage of the rollout checkout, and the revisions that wait
+  # Show the workloads of the rollout checkout, the version in each stage, and the revisions that wait
   kubectl clusterrollout get checkout
 
   # List all rollouts with what each is waiting for
-  kubectl clusterrollout get -o wide")]
-    Get {
-        /// Name of the rollout. If omitted, all rollouts are listed
-        #[arg(add = ArgValueCandidates::new(rollout_names))]
-        name: Option<String>,
-        #[arg(short, long, value_enum, default_value_t)]
-        output: ListFormat,
-    },
+  kubectl clusterrollout get -o wide
+
+  # Find the rollouts that have an image, and the clusters that run it
+  kubectl clusterrollout get --image envoy:v1.31")]
+    Get(GetArguments),
     /// Watch the status of one or many rollouts (Ctrl-C to stop)
     ///
     /// On a terminal, shows a live tree of the stages and steps. Otherwise, prints one line per status change.
     Watch {
         /// Name of the rollout. If omitted, all rollouts are watched
-        #[arg(add = ArgValueCandidates::new(rollout_names))]
+        #[arg(add = ArgValueCandidates::new(rollout_names), value_parser = parse_rollout_name)]
         name: Option<String>,
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,
@@ -175,7 +173,7 @@ pub(crate) enum Command {
     #[command(group(ArgGroup::new("input").required(true).args(["name", "filename", "kustomize"])))]
     Wait {
         /// Name of the rollout
-        #[arg(add = ArgValueCandidates::new(rollout_names), conflicts_with_all = APPLY_FLAGS)]
+        #[arg(add = ArgValueCandidates::new(rollout_names), value_parser = parse_rollout_name, conflicts_with_all = APPLY_FLAGS)]
         name: Option<String>,
         #[command(flatten)]
         files: Files,
@@ -192,8 +190,9 @@ pub(crate) enum Command {
     },
     /// Print a rollout for a Helm chart, a Kustomize overlay or a directory of manifests
     ///
-    /// Runs helm or kubectl from your PATH, and does not connect to the hub. The rollout has no pauses, so it checks the
-    /// health of the objects and needs no metrics. It records its source in an annotation, except for the values of --set.
+    /// Runs helm or kubectl from your PATH, and does not connect to the hub. Without --steps or --soak, the rollout
+    /// checks only the health of the objects and needs no metrics.
+    /// It records its source in an annotation, except for the values of --set.
     #[command(after_help = "Examples:
   # Roll out an overlay to the production clusters
   kubectl clusterrollout render checkout -k overlays/prod -l env=prod | kubectl apply -f -
@@ -201,6 +200,9 @@ pub(crate) enum Command {
   # Publish a large chart as an OCI artifact, and print a rollout that updates staging before production
   kubectl clusterrollout render kyverno --chart kyverno/kyverno -n kyverno --stages env=staging,prod \\
     --push oci://registry.example.com/platform/kyverno
+
+  # Update one pod, then 10%, 50% and all of the clusters, and check the success rate for 10 minutes each time
+  kubectl clusterrollout render checkout -k overlays/prod -l env=prod --steps 10:pods=1,10,50 --soak 10m
 
   # Use other values in production than on all other clusters
   kubectl clusterrollout render checkout --chart ./chart -n shop --stages env=staging,prod \\
@@ -217,8 +219,8 @@ pub(crate) enum Command {
     Render(Box<RenderArguments>),
     /// Preview a rollout without applying it, and optionally back-test its gates
     ///
-    /// Exits with 1 if a rollout is invalid or needs an edit before it can start. Approvals, deployment windows, freezes,
-    /// outages and a quarantine do not change the exit code.
+    /// Exits with 1 if a rollout is invalid, or would hold until an edit, a retry, a resume or a permission for an agent.
+    /// Approvals, deployment windows, freezes, outages and spec.paused do not change the exit code.
     #[command(after_help = "Examples:
   # Show the steps and gates of the rollout in rollout.yaml
   kubectl clusterrollout plan -f rollout.yaml
@@ -265,8 +267,11 @@ pub(crate) enum Command {
     /// Explain what a rollout is waiting for and suggest next steps
     Explain {
         /// Name of the rollout
-        #[arg(add = ArgValueCandidates::new(rollout_names))]
+        #[arg(add = ArgValueCandidates::new(rollout_names), value_parser = parse_rollout_name)]
         name: String,
+        /// Also print the Prometheus queries and the reports of further clusters
+        #[arg(short, long)]
+        verbose: bool,
     },
     /// View the run history of a rollout
     #[command(after_help = "Examples:
@@ -277,11 +282,14 @@ pub(crate) enum Command {
   kubectl clusterrollout history checkout --run=3")]
     History {
         /// Name of the rollout. With --all or --run, the rollout may have been deleted
-        #[arg(add = ArgValueCandidates::new(rollout_names))]
+        #[arg(add = ArgValueCandidates::new(rollout_names), value_parser = parse_rollout_name)]
         name: String,
         /// Show the details of the run with this number, including its events and measurements
         #[arg(long, value_name = "NUMBER", conflicts_with = "all")]
         run: Option<i64>,
+        /// With --run, also print the queries of failed metrics
+        #[arg(long, requires = "run")]
+        verbose: bool,
         /// List all retained runs, not only those that `undo` can restore
         #[arg(long)]
         all: bool,
@@ -314,7 +322,7 @@ Examples:
   kubectl clusterrollout undo checkout --to-revision=ccaf0e5"))]
     Undo {
         /// Name of the rollout
-        #[arg(add = ArgValueCandidates::new(rollout_names))]
+        #[arg(add = ArgValueCandidates::new(rollout_names), value_parser = parse_rollout_name)]
         name: String,
         #[command(flatten)]
         controller: ControllerOptions,
@@ -386,7 +394,7 @@ Examples:
   # Enroll the context eu as prod-eu, and let rollouts install charts in two namespaces
   kubectl clusterrollout enroll --contexts prod-eu=eu --permissions namespaces --namespaces shop,pay
 
-  # Print the manifests instead of applying them to the cluster
+  # Create the MemberCluster on the hub, and print the manifests to apply in the cluster
   kubectl clusterrollout enroll prod-eu")]
     Enroll(EnrollArguments),
     /// Port-forward to the dashboard (Ctrl-C to stop)
@@ -406,7 +414,7 @@ Examples:
   kubectl clusterrollout approve checkout --stage=prod --step=0 --revision=ccaf0e5")]
     Approve {
         /// Name of the rollout
-        #[arg(add = ArgValueCandidates::new(rollout_names))]
+        #[arg(add = ArgValueCandidates::new(rollout_names), value_parser = parse_rollout_name)]
         name: String,
         /// Only approve if the rollout is at this stage
         #[arg(long)]
@@ -429,9 +437,8 @@ Examples:
   # Abort the current run of the rollout checkout
   kubectl clusterrollout abort checkout --reason=INC-1234"))]
     Abort {
-        /// Name of the rollout
-        #[arg(add = ArgValueCandidates::new(rollout_names))]
-        name: String,
+        #[command(flatten)]
+        selection: Selection,
         /// The revision of the run: its version, or at least 7 characters of its hash. Required while an earlier run is in
         /// progress
         #[arg(long)]
@@ -449,12 +456,14 @@ Examples:
   # Roll back the revision in the spec of the rollout checkout
   kubectl clusterrollout rollback checkout --reason=INC-1234
 
+  # Roll back all rollouts of a team, after a confirmation
+  kubectl clusterrollout rollback -l team=shop --reason=INC-1234
+
   # Roll back the accepted revision while a later one is in progress
   kubectl clusterrollout rollback checkout --revision=ccaf0e5 --reason=INC-1234"))]
     Rollback {
-        /// Name of the rollout
-        #[arg(add = ArgValueCandidates::new(rollout_names))]
-        name: String,
+        #[command(flatten)]
+        selection: Selection,
         /// The revision to reject: its version, or at least 7 characters of its hash. Defaults to the revision in the spec.
         /// Required if that revision is queued or has not started, or if several are in progress
         #[arg(long)]
@@ -475,7 +484,7 @@ Examples:
   kubectl clusterrollout expedite checkout --revision=ccaf0e5 --reason=INC-1234")]
     Expedite {
         /// Name of the rollout
-        #[arg(add = ArgValueCandidates::new(rollout_names))]
+        #[arg(add = ArgValueCandidates::new(rollout_names), value_parser = parse_rollout_name)]
         name: String,
         /// The revision of the spec or of a run in progress: its version, or at least 7 characters of its hash
         #[arg(long)]
@@ -489,7 +498,7 @@ Examples:
   kubectl clusterrollout retry checkout --reason=INC-1234")]
     Retry {
         /// Name of the rollout
-        #[arg(add = ArgValueCandidates::new(rollout_names))]
+        #[arg(add = ArgValueCandidates::new(rollout_names), value_parser = parse_rollout_name)]
         name: String,
         /// Retry the clusters that failed to catch up to the accepted revision, instead of the revision in the spec
         #[arg(long)]
@@ -523,19 +532,22 @@ Examples:
   # End the freezes that were created with this selector
   kubectl clusterrollout unfreeze -l env=prod")]
     Unfreeze(UnfreezeArguments),
-    /// Pause a rollout.
+    /// Pause one or many rollouts.
     ///
     /// Sets spec.paused to true. No new cluster updates are started, and the timer of the current step's pause stops.
     Pause {
-        /// Name of the rollout
-        #[arg(add = ArgValueCandidates::new(rollout_names))]
-        name: String,
+        #[command(flatten)]
+        selection: Selection,
+        /// Pause all rollouts
+        #[arg(long, group = "rollouts")]
+        all: bool,
     },
     /// Accept a hub that was restored from an older backup.
     ///
     /// Releases all rollouts that are on hold because of the restore.
     AcceptHub {
         /// Name of any rollout on the hub
+        #[arg(add = ArgValueCandidates::new(rollout_names), value_parser = parse_rollout_name)]
         name: String,
         #[command(flatten)]
         options: RequiredReason,
@@ -557,9 +569,8 @@ Examples:
     /// Without --reason, sets spec.paused to false. With --reason, resumes a rollout that is on hold after store loss,
     /// or because an earlier revision was rejected. These holds end for all runs at once.
     Resume {
-        /// Name of the rollout
-        #[arg(add = ArgValueCandidates::new(rollout_names))]
-        name: String,
+        #[command(flatten)]
+        selection: Selection,
         /// Reason for resuming a rollout that is on hold (1 to 1024 characters)
         #[arg(long)]
         reason: Option<String>,
@@ -571,6 +582,68 @@ Examples:
         #[command(flatten)]
         wait: WaitOptions,
     },
+}
+
+/// The rollouts that a command acts on.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("rollouts").required(true).args(["names", "selector"])))]
+pub(crate) struct Selection {
+    /// Names of the rollouts
+    #[arg(add = ArgValueCandidates::new(rollout_names), value_parser = parse_rollout_name, value_name = "NAME")]
+    pub names: Vec<String>,
+    /// Select rollouts by label, such as team=shop
+    #[arg(short = 'l', long, value_parser = parse_selector)]
+    pub selector: Option<ClusterSelector>,
+    /// Do not ask before acting on several rollouts. Required without a terminal
+    #[arg(short, long)]
+    pub yes: bool,
+}
+
+/// Parses NAME or RESOURCE/NAME, where the resource may have a version and a group, as in kubectl.
+fn parse_rollout_name(text: &str) -> Result<String, &'static str> {
+    let (resource, name) = text.split_once('/').unwrap_or(("csro", text));
+    let (kind, group) = resource.split_once('.').unwrap_or((resource, crds::GROUP));
+    let is_rollout = matches!(kind.to_lowercase().as_str(), "csro" | "clusterscoperollout" | "clusterscoperollouts");
+    if !is_rollout || group.trim_start_matches("v1alpha1.") != crds::GROUP || name.is_empty() || name.contains('/') {
+        return Err("must be NAME or csro/NAME");
+    }
+    Ok(name.to_owned())
+}
+
+/// Makes a subcommand accept and ignore `-n`, as kubectl does for cluster-scoped kinds.
+pub(crate) fn ignore_namespace(command: clap::Command) -> clap::Command {
+    // A user would expect the flag to narrow these commands, which ask for no confirmation.
+    let is_misleading = matches!(command.get_name(), "unfreeze" | "hand-over" | "enroll" | "can-i");
+    if is_misleading || command.get_arguments().any(|argument| argument.get_short() == Some('n')) {
+        return command;
+    }
+    command.arg(clap::Arg::new("ignored_namespace").short('n').long("namespace").global(true).hide(true))
+}
+
+/// Arguments of `get`.
+#[derive(Debug, Args)]
+pub(crate) struct GetArguments {
+    /// Names of the rollouts. If omitted, all rollouts are listed
+    #[arg(add = ArgValueCandidates::new(rollout_names), value_parser = parse_rollout_name, value_name = "NAME")]
+    pub names: Vec<String>,
+    /// Select rollouts by label, such as team=shop
+    #[arg(short = 'l', long, conflicts_with = "names")]
+    pub selector: Option<String>,
+    /// List the images that contain this text, and the clusters that run them
+    #[arg(long, value_name = "TEXT", value_parser = parse_image_text)]
+    pub image: Option<String>,
+    #[arg(short, long, value_enum, default_value_t)]
+    pub output: ListFormat,
+    #[command(flatten)]
+    pub controller: ControllerOptions,
+}
+
+/// Rejects a pattern such as `envoy*`, which would silently match nothing.
+fn parse_image_text(text: &str) -> Result<String, &'static str> {
+    if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-/:@".contains(&byte)) {
+        return Err("must be part of an image reference, without wildcards");
+    }
+    Ok(text.to_owned())
 }
 
 /// The subcommands of `set`.
@@ -590,7 +663,7 @@ pub(crate) enum SetCommand {
   kubectl clusterrollout set image checkout '*=registry.example.com/checkout:v2'")]
     Image {
         /// Name of the rollout
-        #[arg(add = ArgValueCandidates::new(rollout_names))]
+        #[arg(add = ArgValueCandidates::new(rollout_names), value_parser = parse_rollout_name)]
         name: String,
         /// A container in spec.workload.images, or * for all of them, and its new image
         #[arg(required = true, value_name = "CONTAINER=IMAGE", value_parser = parse_image)]
@@ -608,7 +681,7 @@ fn parse_image(text: &str) -> Result<(String, String), &'static str> {
 #[command(group(ArgGroup::new("input").required(true).args(["name", "filename", "kustomize"])))]
 pub(crate) struct PlanArguments {
     /// Name of an existing rollout, such as one that was created paused
-    #[arg(add = ArgValueCandidates::new(rollout_names), conflicts_with_all = APPLY_FLAGS)]
+    #[arg(add = ArgValueCandidates::new(rollout_names), value_parser = parse_rollout_name, conflicts_with_all = APPLY_FLAGS)]
     pub name: Option<String>,
     #[command(flatten)]
     pub files: Files,
@@ -618,6 +691,9 @@ pub(crate) struct PlanArguments {
     /// Show what would change on each group of clusters. Requires the deploy verb on the payload's namespaces
     #[arg(long)]
     pub diff: bool,
+    /// Also print the queries of each gate
+    #[arg(short, long)]
+    pub verbose: bool,
     #[command(flatten)]
     pub controller: ControllerOptions,
     #[arg(short, long, value_enum, default_value_t)]
@@ -706,7 +782,7 @@ pub(crate) struct CanIArguments {
     #[arg(long = "kind", value_name = "KIND.GROUP")]
     pub kinds: Vec<String>,
     /// Check all namespaces and kinds that this rollout changes
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_parser = parse_rollout_name)]
     pub rollout: Option<String>,
 }
 
@@ -796,7 +872,8 @@ pub(crate) struct EnrollArguments {
     /// Name of the cluster on the hub. Must be a DNS label
     #[arg(value_parser = parse_dns_label, required_unless_present = "contexts")]
     pub name: Option<String>,
-    /// Kubeconfig context of the cluster NAME. If omitted, the manifests are printed instead of applied
+    /// Kubeconfig context of the cluster NAME. If omitted, the MemberCluster and its token are still created on the hub,
+    /// and the manifests for the cluster are printed
     #[arg(long, value_name = "CONTEXT")]
     pub member_context: Option<String>,
     /// Comma-separated kubeconfig contexts to enroll. A member's name defaults to its context, or to the cluster name in
@@ -883,9 +960,16 @@ pub(crate) struct TargetOptions {
     #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = parse_dns_label, conflicts_with_all = ["selector", "stages"])]
     pub clusters: Vec<String>,
     /// Select the clusters that have one of these label values, with one stage per value, such as env=staging,prod.
-    /// Without stages, the rollout updates 10%, 50% and then all of the clusters
+    /// Without stages or steps, the rollout updates 10%, 50% and then all of the clusters
     #[arg(long, value_name = "KEY=VALUES", value_parser = parse_label)]
     pub stages: Option<(String, String)>,
+    /// Comma-separated steps of the rollout or of each stage, such as 10:pods=1,10,50:15m. WEIGHT is a percentage of the
+    /// clusters. The default gate checks request metrics in each PAUSE, which defaults to --soak, or else to 5m
+    #[arg(long, value_name = "WEIGHT[:PAUSE][:pods=N]", value_delimiter = ',', conflicts_with = "strategy")]
+    pub steps: Vec<String>,
+    /// How long the default gate checks request metrics at the end of the rollout or of each stage, such as 10m
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "strategy")]
+    pub soak: Option<Duration>,
     /// Comma-separated stages that wait for a manual approval
     #[arg(long, value_name = "STAGES", value_delimiter = ',')]
     pub approval_before: Vec<String>,
@@ -1136,6 +1220,31 @@ mod tests {
     }
 
     #[test]
+    fn selection_is_never_all_rollouts_by_accident() {
+        let is_valid = |line: &str| parse(&format!("kubectl-clusterrollout {line}")).is_ok();
+        for line in ["pause a b", "pause --all", "resume -l a=b", "abort a b -y --reason r"] {
+            assert!(is_valid(line), "{line}");
+        }
+        for line in ["pause", "pause -y", "pause --selector=", "pause a --all", "pause a -l b", "resume --all"] {
+            assert!(!is_valid(line), "{line}");
+        }
+    }
+
+    #[test]
+    fn resource_prefix_and_namespace_are_accepted_as_in_kubectl() {
+        for text in ["a.b", "csro/a.b", "ClusterScopeRollout/a.b", "clusterscoperollouts.rollout.example.com/a.b"] {
+            assert_eq!(parse_rollout_name(text).unwrap(), "a.b");
+        }
+        for text in ["", "csro/", "deployment/a", "csro.other.io/a", "csro/a/status"] {
+            assert!(parse_rollout_name(text).is_err(), "{text}");
+        }
+        let command = <Arguments as clap::CommandFactory>::command().mut_subcommands(ignore_namespace);
+        let is_valid = |line: &str| command.clone().try_get_matches_from(line.split(' ')).is_ok();
+        assert!(is_valid("cr history a -n shop") && is_valid("cr set image a b=c --namespace shop"));
+        assert!(!is_valid("cr unfreeze --all -n shop"));
+    }
+
+    #[test]
     fn rule_44_disruptive_actions_require_a_reason() {
         for verb in ["abort", "retry", "rollback", "expedite --revision ccaf0e5"] {
             let error = parse(&format!("kubectl-clusterrollout {verb} checkout")).unwrap_err().to_string();
@@ -1246,7 +1355,7 @@ mod tests {
         let arguments = parse("kubectl-clusterrollout get -o json --context prod --as alice --as-group sre").unwrap();
         assert_eq!(arguments.connection.context.as_deref(), Some("prod"));
         assert_eq!(arguments.connection.as_groups, ["sre"]);
-        assert!(matches!(arguments.command, Command::Get { name: None, output: ListFormat::Json }));
+        assert!(matches!(arguments.command, Command::Get(GetArguments { output: ListFormat::Json, .. })));
     }
 
     #[test]

@@ -55,6 +55,25 @@ pub(crate) async fn list_changes(
     send(controller_url, http::Request::get(path).body(Vec::new())?, TIMEOUT).await
 }
 
+/// Finds the images that contain `text`. The characters of an image reference need no URL escaping.
+pub(crate) async fn search_images(controller_url: &str, text: &str) -> Result<crds::ImageSearch> {
+    send(controller_url, http::Request::get(format!("/api/v1/images?search={text}")).body(Vec::new())?, TIMEOUT).await
+}
+
+/// The part of a rollout's page that lists its workloads.
+#[derive(serde::Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct RolloutPage {
+    pub workloads: Vec<crds::WorkloadTotals>,
+    pub workloads_truncated: bool,
+}
+
+/// Fetches the workloads of a rollout.
+pub(crate) async fn get_workloads(controller_url: &str, name: &str) -> Result<RolloutPage> {
+    send(controller_url, http::Request::get(format!("/api/v1/rollouts/{name}?limit=1")).body(Vec::new())?, TIMEOUT)
+        .await
+}
+
 /// Fetches the details of one run.
 pub(crate) async fn get_run(controller_url: &str, uid: &str, run: i64) -> Result<RunDetails> {
     let request = Request::new(format!("/api/v1/runs/{uid}")).get(&run.to_string(), &GetParams::default())?;

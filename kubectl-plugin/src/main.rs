@@ -22,16 +22,19 @@ use clap::{CommandFactory as _, FromArgMatches as _};
 use jiff::Timestamp;
 
 use arguments::{Arguments, Command, SetCommand};
-use commands::{action, can_i, complete, dashboard, enroll, explain, get, history, plan, rebind, runs, wait, watch};
+use commands::{
+    action, bulk, can_i, complete, dashboard, enroll, explain, get, history, plan, rebind, runs, wait, watch,
+};
 use port_forward::connect_to_controller;
 use rollout_client::action::ActionRequest;
-use rollout_client::{HubClient, UnauthenticatedError, pause};
+use rollout_client::{HubClient, UnauthenticatedError};
 
 #[tokio::main]
 async fn main() -> ExitCode {
     // If the shell requested completion, this prints the candidates and exits.
     clap_complete::CompleteEnv::with_factory(Arguments::command).complete();
-    let matches = help::group_subcommands(Arguments::command()).get_matches();
+    let command = Arguments::command().mut_subcommands(arguments::ignore_namespace);
+    let matches = help::group_subcommands(command).get_matches();
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     // The kube client uses the process-wide crypto provider, and several may be compiled in.
     let _ = rustls::crypto::ring::default_provider().install_default();
@@ -82,7 +85,7 @@ async fn run(arguments: Arguments) -> Result<ExitCode> {
 
 async fn run_on_hub(hub: HubClient, arguments: Arguments) -> Result<ExitCode> {
     match arguments.command {
-        Command::Get { name, output } => get::run(&hub, name.as_deref(), output).await?,
+        Command::Get(options) => get::run(&hub, &arguments.connection, &options).await?,
         Command::Watch { name, output } => watch::run(&hub, name.as_deref(), output).await?,
         Command::Wait { name: None, files, stage, timeout, .. } => {
             return wait::run_for_files(&hub, &arguments.connection, &files, stage.as_deref(), timeout).await;
@@ -96,13 +99,20 @@ async fn run_on_hub(hub: HubClient, arguments: Arguments) -> Result<ExitCode> {
         Command::Check { controller, output } => {
             return commands::check::run(&hub, &arguments.connection, &controller, output).await;
         }
-        Command::Explain { name } => {
-            output::print_sanitized(&explain::format_explanation(&hub.rollout(&name).await?, Timestamp::now()));
+        Command::Explain { name, verbose } => {
+            let verbosity = if verbose { explain::Verbosity::Verbose } else { explain::Verbosity::Brief };
+            output::print_sanitized(&explain::format_explanation(
+                &hub.rollout(&name).await?,
+                verbosity,
+                Timestamp::now(),
+            ));
         }
-        Command::History { name, run, all, controller, output } => {
+        Command::History { name, run, verbose, all, controller, output } => {
             let address = connect_to_controller(&arguments.connection, &controller).await?;
             match run {
-                Some(run) => runs::print_run(&address.url, &name, run, output).await?,
+                Some(run) => {
+                    runs::print_run(&address.url, &name, run, runs::RunOutput { format: output, verbose }).await?
+                }
                 None if all => runs::print_all(&address.url, &name, output).await?,
                 None => history::print_history(&address.url, &name, output).await?,
             }
@@ -124,17 +134,17 @@ async fn run_on_hub(hub: HubClient, arguments: Arguments) -> Result<ExitCode> {
             let request = ActionRequest::Approve { stage: stage.as_deref(), step, revision: revision.as_deref() };
             return action::run(&hub, &name, request, &options.reason, options.wait).await;
         }
-        Command::Rollback { name, revision, uninstall, options } => {
+        Command::Rollback { selection, revision, uninstall, options } => {
             let request = ActionRequest::Rollback { revision: revision.as_deref(), uninstall };
-            return action::run(&hub, &name, request, &options.reason, options.wait).await;
+            return bulk::act(&hub, &selection, request, &options.reason, options.wait).await;
         }
         Command::Expedite { name, revision, options } => {
             let request = ActionRequest::Expedite { revision: &revision };
             return action::run(&hub, &name, request, &options.reason, options.wait).await;
         }
-        Command::Abort { name, revision, options } => {
+        Command::Abort { selection, revision, options } => {
             let request = ActionRequest::Abort { revision: revision.as_deref() };
-            return action::run(&hub, &name, request, &options.reason, options.wait).await;
+            return bulk::act(&hub, &selection, request, &options.reason, options.wait).await;
         }
         Command::Retry { name, catch_up, revision, options } => {
             let request = ActionRequest::Retry { catch_up, revision: revision.as_deref() };
@@ -143,10 +153,10 @@ async fn run_on_hub(hub: HubClient, arguments: Arguments) -> Result<ExitCode> {
         Command::AcceptHub { name, options } => {
             return action::run(&hub, &name, ActionRequest::AcceptHub, &options.reason, options.wait).await;
         }
-        Command::Pause { name } => println!("{}", pause::set_paused(&hub, &name, true).await?),
-        Command::Resume { name, reason: Some(reason), revision, wait } => {
+        Command::Pause { selection, .. } => return bulk::run(&hub, &selection, bulk::Operation::Pause).await,
+        Command::Resume { selection, reason: Some(reason), revision, wait } => {
             let request = ActionRequest::Resume { revision: revision.as_deref() };
-            return action::run(&hub, &name, request, &reason, wait).await;
+            return bulk::act(&hub, &selection, request, &reason, wait).await;
         }
         Command::Completion
         | Command::Version { .. }
@@ -154,7 +164,7 @@ async fn run_on_hub(hub: HubClient, arguments: Arguments) -> Result<ExitCode> {
         | Command::HandOver(_)
         | Command::Permissions(_)
         | Command::Render(_) => {}
-        Command::Resume { name, reason: None, .. } => println!("{}", pause::resume(&hub, &name).await?),
+        Command::Resume { selection, .. } => return bulk::run(&hub, &selection, bulk::Operation::Unpause).await,
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -1,5 +1,7 @@
 //! Prints objects as tables, JSON or YAML.
 
+mod table;
+
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
@@ -11,6 +13,7 @@ use serde::Serialize;
 
 use crate::arguments::Format;
 use crate::time::format_relative;
+pub(crate) use table::{align_columns, wrap};
 
 /// Maximum number of names in a list.
 const MAX_NAMES: usize = 5;
@@ -27,7 +30,10 @@ pub(crate) fn print<T: Serialize + ?Sized>(value: &T, format: Format) -> Result<
 }
 
 /// Formats what a rollout is waiting on, for example "Pause (ends in 9m58s): …".
-pub(crate) fn format_waiting(WaitingOnStatus { reason, message, until }: &WaitingOnStatus, now: Timestamp) -> String {
+pub(crate) fn format_waiting(
+    WaitingOnStatus { reason, message, until, .. }: &WaitingOnStatus,
+    now: Timestamp,
+) -> String {
     match until.as_ref().filter(|until| until.0.as_second() > now.as_second()) {
         Some(until) => format!("{reason} (ends {}): {message}", format_relative(until.0, now)),
         None => format!("{reason}: {message}"),
@@ -101,15 +107,15 @@ pub(crate) fn format_notes(
     notes.into_iter().flatten().collect()
 }
 
-/// Formats the progress of a stage, for example "prod: Pending, 0/4 healthy, approval required". After a rollback,
-/// no cluster has the revision, so the health is omitted. An earlier revision that the stage runs comes last.
+/// Formats the progress of a stage, for example "prod: Pending, 0/4 healthy, approval required". If the stage
+/// runs an earlier revision instead, only the health at that revision is shown.
 pub(crate) fn format_stage(stage: &StageStatus, status: &ClusterScopeRolloutStatus) -> String {
     let StageStatus { name, phase, total, healthy, failed, pending_approvals, running } = stage;
     let failed = if *failed == 0 { String::new() } else { format!(", {failed} failed") };
     let approval = if pending_approvals.is_empty() { "" } else { ", approval required" };
-    let health =
-        if status.phase == Some(Phase::RolledBack) { String::new() } else { format!(", {healthy}/{total} healthy") };
     let earlier = running.as_ref().filter(|running| Some(&running.revision) != status.revision.as_ref());
+    let lacks_revision = status.phase == Some(Phase::RolledBack) || (earlier.is_some() && *healthy == 0);
+    let health = if lacks_revision { String::new() } else { format!(", {healthy}/{total} healthy") };
     let earlier = earlier
         .map(|one| format!("; runs {}, {}/{total} healthy", one.revision.with_version(&one.version), one.healthy));
     format!("{name}: {}{health}{failed}{approval}{}", phase.as_str(), earlier.unwrap_or_default())
@@ -149,37 +155,21 @@ pub(crate) fn print_sanitized(lines: &str) {
     print!("{}", sanitize_lines(lines));
 }
 
-fn sanitize_lines(lines: &str) -> String {
+pub(crate) fn sanitize_lines(lines: &str) -> String {
     lines.split('\n').map(sanitize_line).collect::<Vec<_>>().join("\n")
-}
-
-/// Formats a header and rows as a table, padding each column to its widest cell.
-///
-/// A column whose header is in `optional` is omitted if it has no values. Otherwise, its empty cells are shown as "-".
-pub(crate) fn align_columns<const COLUMNS: usize>(lines: &[[String; COLUMNS]], optional: &[&str]) -> String {
-    let Some((header, rows)) = lines.split_first() else { return String::new() };
-    let is_optional = |column: usize| optional.contains(&header[column].as_str());
-    let columns: Vec<usize> =
-        (0..COLUMNS).filter(|&column| !is_optional(column) || rows.iter().any(|row| !row[column].is_empty())).collect();
-    let widths: [usize; COLUMNS] = std::array::from_fn(|column| {
-        lines.iter().filter_map(|line| line.get(column)).map(|cell| cell.chars().count()).max().unwrap_or(0)
-    });
-    let mut text = String::new();
-    for line in lines {
-        let pad = |&column: &usize| {
-            let cell = if line[column].is_empty() && is_optional(column) { "-" } else { line[column].as_str() };
-            format!("{cell:<width$}", width = widths[column])
-        };
-        let cells: Vec<String> = columns.iter().map(pad).collect();
-        text.push_str(cells.join("   ").trim_end());
-        text.push('\n');
-    }
-    text
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn stage_that_runs_an_earlier_revision_has_one_health() {
+        let running = serde_json::json!({"revision": "b", "version": "v2", "healthy": 2});
+        let stage = serde_json::json!({"name": "prod", "phase": "Succeeded", "total": 2, "running": running});
+        let text = format_stage(&serde_json::from_value(stage).unwrap(), &ClusterScopeRolloutStatus::default());
+        assert_eq!(text, "prod: Succeeded; runs v2 (b), 2/2 healthy");
+    }
 
     #[test]
     fn waiting_reason_shows_the_remaining_time() {

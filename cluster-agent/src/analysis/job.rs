@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use analysis_provider::Provider;
-use crds::{Check, Intent, JobCheck, ObjectRef, QueryResult, Verdict};
+use crds::{Check, Diagnosis, Intent, JobCheck, ObjectRef, QueryResult, Verdict};
 use kube::Client;
 use serde_json::Value;
 
@@ -28,11 +28,9 @@ use crate::cluster::scale::ReplicasPath;
 use crate::cluster::{self, objects, pods};
 use crate::common::clock::now;
 use crate::common::logging::with_causes;
-use crate::health::causes::{CauseFinder, PodOwner};
+use crate::health::causes::{CauseFinder, PodFinding, PodOwner};
+use crate::health::evidence::FailedPod;
 use crate::health::readiness::string_at;
-
-/// The length at which the hub shortens the evidence of a check, in characters.
-const MAX_DETAIL_CHARS: usize = 400;
 
 /// One call for a Job.
 pub(super) struct JobQuery<'a> {
@@ -184,7 +182,6 @@ impl JobProvider {
         })
         .await?;
         let running = QueryResult::Running(object.to_string());
-        let cannot_start = |cause: &str| QueryResult::Unavailable(format!("cannot start: {cause}"));
         let blocked = |cause: &str| inconclusive(&format!("has no result: {}", verdict::describe_blocked(cause)));
         Ok(match verdict::assess(&live, &pods, now().0) {
             JobState::Running => running,
@@ -198,17 +195,22 @@ impl JobProvider {
                 }
                 result => result.map(|()| running)?,
             },
-            JobState::Suspended => cannot_start(&format!("{object} is suspended")),
-            JobState::Starting => self.find_cause(&owner).await.map_or(running, |cause| cannot_start(&cause)),
-            JobState::Failed(container) => {
+            JobState::Suspended => self.diagnose(None, format!("cannot start: {object} is suspended"), None).await,
+            JobState::Starting => match self.find_cause(&owner).await {
+                Some(cause) => self.diagnose(None, format!("cannot start: {}", cause.text), cause.pod.as_deref()).await,
+                None => running,
+            },
+            JobState::Failed(failed) => {
                 self.keep_failed_job(query, &live, &pods).await;
-                QueryResult::Finished(Verdict::Fail, self.describe_failure(&owner.namespace, &container).await)
+                self.describe_failure(&owner.namespace, &failed, &pods).await
             }
             JobState::TimedOut(seconds) => {
-                let cause = self.find_cause(&owner).await.map(|cause| format!(": {cause}")).unwrap_or_default();
-                inconclusive(&format!("exceeded its deadline of {seconds}s{cause}"))
+                self.describe_timeout(&owner, format!("{object} exceeded its deadline of {seconds}s")).await
             }
-            JobState::Interrupted(cause) => inconclusive(&format!("has no result: {cause}")),
+            JobState::Interrupted(cause) => {
+                let pod = pods.iter().find_map(|pod| pod.failed.as_deref());
+                self.diagnose(Some(Verdict::Inconclusive), format!("{object} has no result: {cause}"), pod).await
+            }
         })
     }
 
@@ -221,15 +223,30 @@ impl JobProvider {
         Ok(QueryResult::DONE)
     }
 
-    async fn find_cause(&self, owner: &PodOwner) -> Option<String> {
-        self.cause_finder.diagnose_pods(owner).await.filter(|finding| finding.is_certain).map(|finding| finding.text)
+    async fn find_cause(&self, owner: &PodOwner) -> Option<PodFinding> {
+        self.cause_finder.diagnose_pods(owner).await.filter(|finding| finding.is_certain)
     }
 
-    async fn describe_failure(&self, namespace: &str, failed: &FailedContainer) -> String {
+    /// If the deadline has deleted the pods, the hub adds the last known cause.
+    async fn describe_timeout(&self, owner: &PodOwner, text: String) -> QueryResult {
+        let Some(cause) = self.find_cause(owner).await else {
+            return QueryResult::Finished(Verdict::Inconclusive, text);
+        };
+        self.diagnose(Some(Verdict::Inconclusive), format!("{text}: {}", cause.text), cause.pod.as_deref()).await
+    }
+
+    async fn describe_failure(&self, namespace: &str, failed: &FailedContainer, pods: &[JobPod]) -> QueryResult {
         let FailedContainer { pod, container, exit_code } = failed;
+        let Some(live) = pods.iter().find(|live| live.name == *pod) else {
+            return QueryResult::Finished(Verdict::Fail, format!("exit code {exit_code}"));
+        };
+        // A rollback keeps a failed Job and its pods.
         let text = format!("exit code {exit_code}{}kubectl logs -n {namespace} {pod} -c {container}", crds::LOG_HINT);
-        let log = self.cause_finder.read_container_log(namespace, pod, container).await;
-        format!("{text}{}", crds::truncate_middle(&log, MAX_DETAIL_CHARS.saturating_sub(text.len())))
+        self.diagnose(Some(Verdict::Fail), text, live.failed.as_deref()).await
+    }
+
+    async fn diagnose(&self, verdict: Option<Verdict>, message: String, pod: Option<&FailedPod>) -> QueryResult {
+        QueryResult::Diagnosed(Diagnosis { verdict, message, evidence: self.cause_finder.collect_evidence(pod).await })
     }
 }
 

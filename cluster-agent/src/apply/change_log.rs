@@ -3,19 +3,24 @@
 use std::collections::BTreeMap;
 
 use crds::{
-    AppliedChange, ChangeKind, ChangeLog, ChangeOutcome, DeadlineState, Intent, ReportOutcome, RolloutAssignmentStatus,
-    WorkloadObservation, truncate_middle,
+    AppliedChange, ChangeKind, ChangeLog, ChangeOutcome, DeadlineState, Intent, ObjectRef, ReportOutcome,
+    RolloutAssignmentStatus, WorkloadKind, WorkloadObservation, truncate_middle,
 };
 use parking_lot::Mutex;
 
 use crate::cluster::assignment::{Assignment, Target};
 use crate::common::clock::now;
 
+/// Maximum number of objects that the summary of one write names.
+const MAX_NAMED_OBJECTS: usize = 5;
+
 /// The purpose of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WritePurpose {
     /// Carries out the assignment.
     Apply,
+    /// Like `Apply`, for objects that include workloads. They lead the summary, even if hooks or CRDs came first.
+    ApplyWorkloads,
     /// Deletes an object, which can happen after the cluster has become healthy.
     Prune,
     /// Reverts drift.
@@ -83,10 +88,30 @@ fn log_write(log: &mut ChangeLog, assignment: &Assignment, purpose: WritePurpose
     match (purpose, current_entry(log, assignment)) {
         (WritePurpose::Repair, _) => log.push(&assignment.spec, ChangeKind::DriftRepair, summary, now),
         (_, Some(entry)) if purpose == WritePurpose::Prune || entry.outcome == ChangeOutcome::Progressing => {
-            entry.summary = truncate_middle(&format!("{}, {summary}", entry.summary), AppliedChange::MAX_CHARS);
+            let mut parts = [entry.summary.as_str(), summary];
+            if purpose == WritePurpose::ApplyWorkloads {
+                parts.reverse();
+            }
+            entry.summary = truncate_middle(&parts.join(", "), AppliedChange::MAX_CHARS);
             entry.updated_at = version;
         }
         _ => log.push(&assignment.spec, kind, summary, now),
+    }
+}
+
+/// Returns whether an object is a `Deployment`, `StatefulSet` or `DaemonSet`.
+pub fn is_workload(object: &ObjectRef) -> bool {
+    WorkloadKind::from_name(&object.kind).is_some()
+}
+
+/// Names the first few objects, workloads first, and counts the others.
+pub fn describe_objects(objects: &[ObjectRef]) -> String {
+    let mut sorted = objects.to_vec();
+    sorted.sort_by_key(|object| !is_workload(object));
+    let names: Vec<String> = sorted.iter().take(MAX_NAMED_OBJECTS).map(ToString::to_string).collect();
+    match objects.len() - names.len() {
+        0 => names.join(", "),
+        more => format!("{} and {more} more", names.join(", ")),
     }
 }
 
@@ -128,7 +153,7 @@ pub fn next_log(assignment: &Assignment, status: &RolloutAssignmentStatus, now: 
         };
         let needs_cause = outcome == ChangeOutcome::Failed || entry.kind == ChangeKind::AgentRollback;
         if needs_cause && entry.message.is_empty() && !cause.is_empty() {
-            entry.message = truncate_middle(cause, AppliedChange::MAX_CHARS);
+            entry.message = truncate_middle(&crds::strip_log_hints(cause), AppliedChange::MAX_CHARS);
             entry.updated_at = version;
         }
         if outcome != entry.outcome {
@@ -176,6 +201,24 @@ mod tests {
             workload: Some(WorkloadObservation { images, ..WorkloadObservation::default() }),
             ..RolloutAssignmentStatus::default()
         }
+    }
+
+    #[test]
+    fn rule_78_summary_starts_with_the_workloads() {
+        let object = |kind: &str| ObjectRef {
+            api_version: "v1".into(),
+            kind: kind.into(),
+            namespace: "shop".into(),
+            name: "a".into(),
+        };
+        let mut objects = vec![object("ConfigMap"); 30];
+        objects.push(object("Deployment"));
+        let assignment = read_accepted(&assignment(5));
+        let mut log = ChangeLog::default();
+        log_write(&mut log, &assignment, WritePurpose::Apply, "hook", 1);
+        log_write(&mut log, &assignment, WritePurpose::ApplyWorkloads, &describe_objects(&objects), 2);
+        let summary = &log.entries[0].summary;
+        assert!(summary.starts_with("Deployment shop/a, ") && summary.ends_with(" and 26 more, hook"), "{summary}");
     }
 
     #[test]

@@ -5,7 +5,7 @@ pub(super) mod completed_jobs;
 use std::collections::BTreeMap;
 
 use crds::deletion::{ALLOW_DATA_LOSS_ANNOTATION, Retention, is_helm_release, may_have_dependents, may_own_data};
-use crds::{CanaryPods, Intent, ObjectRef, OnDrift, RetainedObjects, WorkloadObservation};
+use crds::{CanaryPods, Intent, ObjectRef, OnDrift, RetainedObjects, WorkloadObservation, WorkloadSummary};
 use field_ownership::{FieldSet, owner_of};
 use serde_json::{Value, json};
 
@@ -52,6 +52,14 @@ impl ManifestDiff<'_> {
                 self.live_objects.get(&target.object),
             )
             || self.job_failure(target).is_some()
+    }
+
+    /// Returns an observation that only lists the workloads.
+    fn observe_workloads(&self) -> WorkloadObservation {
+        let objects = self.objects_and_workloads().into_iter();
+        let mut workloads: Vec<_> = objects.filter_map(|(object, live)| live.summarize_workload(object)).collect();
+        let omitted = workloads.split_off(WorkloadSummary::count_fitting(&workloads));
+        WorkloadObservation { workloads, workloads_truncated: !omitted.is_empty(), ..WorkloadObservation::default() }
     }
 
     /// Returns the desired objects that exist, and the workloads of the Helm releases among them.
@@ -449,7 +457,7 @@ impl LiveState for ManifestDiff<'_> {
                 .collect(),
             unchecked: to_i32(unchecked),
             snapshot: is_observing.then(|| self.live_hash()),
-            ..WorkloadObservation::default()
+            ..self.observe_workloads()
         };
         Health {
             observation,

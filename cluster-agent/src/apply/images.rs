@@ -211,7 +211,7 @@ impl Applier {
         let healthy = assessment.workload.as_ref().is_some_and(|workload| workload.healthy);
         let is_waiting = matches!(
             assessment.outcome,
-            ReportOutcome::Progressing | ReportOutcome::ManualPodDeletion | ReportOutcome::Reverted
+            ReportOutcome::Progressing | ReportOutcome::UpdateBlocked | ReportOutcome::Reverted
         ) && !healthy;
         let Some(live) = live.filter(|live| is_waiting && stuck_pods::may_have_stuck_pods(assignment, live)) else {
             return Ok(assessment);

@@ -6,7 +6,7 @@ mod config_restarts;
 mod hooks;
 mod inherit;
 mod leftovers;
-mod permissions;
+pub(crate) mod permissions;
 mod read;
 mod recreated;
 mod replace;
@@ -165,6 +165,7 @@ impl Applier {
             dry_runs: DryRunResults::default(),
             config: ConfigRestarts::default(),
             has_finished_hook: false,
+            hook_evidence: None,
             rollback_checked: None,
         })
     }

@@ -2,7 +2,7 @@
 //!
 //! Decides the next step from the assignment's spec, its last reported status, and the live state.
 
-use crds::{Intent, OnDrift, ReportOutcome, WorkloadObservation, WorkloadRecords};
+use crds::{Intent, OnDrift, PodEvidence, ReportOutcome, WorkloadObservation, WorkloadRecords};
 
 use crate::cluster::assignment::Assignment;
 use crate::health::Health;
@@ -21,6 +21,8 @@ pub struct Assessment {
     pub message: String,
     /// One-sentence reason the member is unhealthy, if known. Otherwise only `message` applies.
     pub cause: Option<String>,
+    /// The pod behind the cause. `None` leaves the stored evidence unchanged.
+    pub evidence: Option<Box<PodEvidence>>,
     /// Identifiers of completed Jobs, as stored in the status. `None` leaves the stored list unchanged.
     pub completed_jobs: Option<Vec<String>>,
     /// The observed workload, or `None` if it does not exist.
@@ -169,6 +171,7 @@ pub fn build_assessment(
         outcome,
         message,
         cause: None,
+        evidence: None,
         completed_jobs: None,
         workload,
         applied_hash,
@@ -184,7 +187,7 @@ fn assess_in_sync(assignment: &Assignment, health: &Health, hash: String) -> Ass
     let outcome = match health.is_healthy() {
         _ if assignment.is_self_reverted() => ReportOutcome::Reverted,
         true => ReportOutcome::Healthy,
-        false if health.awaits_pod_deletion => ReportOutcome::ManualPodDeletion,
+        false if health.awaits_pod_deletion => ReportOutcome::UpdateBlocked,
         false => ReportOutcome::Progressing,
     };
     let message =
@@ -212,7 +215,9 @@ fn rollback_message(assignment: &Assignment, health: &Health) -> String {
     let cause = assignment.status.as_ref().and_then(|status| status.cause.as_ref());
     let reason = match cause {
         Some(cause) if cause.partially_applied => cause.message.clone(),
-        Some(cause) => format!("no progress for {}s ({})", assignment.spec.deadline_seconds, cause.message),
+        Some(cause) => {
+            format!("no progress for {}s ({})", assignment.spec.deadline_seconds, crds::strip_log_hints(&cause.message))
+        }
         None => format!("no progress for {}s", assignment.spec.deadline_seconds),
     };
     format!("{reason}; rolled back automatically; health after the rollback: {}", health.message)

@@ -196,6 +196,11 @@ impl Assignment {
         Self { rollback_rejection: rejection, ..self.clone() }
     }
 
+    /// Returns the failed pod that was reported for the current fence, if any.
+    pub fn reported_evidence(&self) -> Option<&crds::PodEvidence> {
+        self.status.as_ref().filter(|status| status.fence == self.spec.fence)?.cause.as_ref()?.evidence.as_deref()
+    }
+
     /// Returns the outcome that was reported for the current fence, if any.
     pub fn reported_outcome(&self) -> Option<ReportOutcome> {
         self.status.as_ref().filter(|status| status.fence == self.spec.fence).map(|status| status.outcome)

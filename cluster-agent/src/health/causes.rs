@@ -2,7 +2,10 @@
 //!
 //! Diagnosis is best effort: a failed lookup is skipped and never fails the reconcile.
 
-use crds::LOG_HINT;
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use crds::{LOG_HINT, PodEvidence};
 use k8s_openapi::api::core::v1::{
     ContainerState, ContainerStateTerminated, ContainerStatus, Event, PersistentVolumeClaim, Pod,
 };
@@ -12,7 +15,9 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::{ListParams, LogParams};
 use kube::{Api, Client, ResourceExt as _};
 use serde::Serialize;
+use tokio::time::timeout;
 
+use super::evidence::{FailedPod, container_statuses};
 use super::health;
 use crate::cluster::pods::{self, format_create_failure};
 use crate::cluster::workload::Workload;
@@ -24,10 +29,10 @@ const TEMPLATE_LABELS: [&str; 3] = ["pod-template-hash", "controller-revision-ha
 const MAX_EVENTS: u32 = 100;
 /// Maximum message length, in characters. The kubelet and admission plugins can be verbose.
 const MAX_CHARS: usize = 400;
-/// Maximum number of log characters in a message. The tail is kept.
-const MAX_LOG_CHARS: usize = 200;
-/// Maximum number of log bytes to read.
-const MAX_LOG_BYTES: i64 = 4096;
+/// Maximum number of log bytes to read. The kubelet cuts off the end, so this allows for long lines.
+const MAX_LOG_BYTES: i64 = 64 * 1024;
+/// The deadline of each request for evidence. An unreachable kubelet must not withhold a verdict.
+const EVIDENCE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum length of the runtime's explanation of a failed start, which ends with the cause.
 const MAX_START_ERROR_CHARS: usize = 150;
 /// The start of the error that the kubelet sends with status 200, in place of a log that it has deleted.
@@ -42,7 +47,7 @@ const JOB_FAILURE_REASONS: [&str; 5] =
 pub struct CauseFinder {
     /// Client for the member's API server.
     pub client: Client,
-    /// Number of log lines of a failed container to include in messages. 0 disables this, because logs can contain data
+    /// Number of log lines of a failed container to keep as evidence. 0 disables this, because logs can contain data
     /// that not every hub user should see.
     pub log_lines: u8,
 }
@@ -63,17 +68,8 @@ pub struct PodOwner {
 struct PodProblem {
     certainty: Certainty,
     pod: String,
-    uid: String,
     text: String,
-    log: Option<LogSource>,
-}
-
-/// Identifies the log that explains why a container terminated.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-struct LogSource {
-    container: String,
-    /// True if the container has restarted since.
-    previous: bool,
+    failed: Box<FailedPod>,
 }
 
 /// How much the pod's own status reveals about a problem, most specific first.
@@ -93,7 +89,6 @@ pub struct PodFault {
     certainty: Certainty,
     /// A verb phrase that follows "pod" or the pod's name.
     pub text: String,
-    log: Option<LogSource>,
 }
 
 /// The pod fields that are relevant to diagnosis.
@@ -128,6 +123,8 @@ pub struct PodFinding {
     pub text: String,
     /// True if the text names a fault and does not merely say that a pod is starting.
     pub is_certain: bool,
+    /// The pod that the text is about.
+    pub pod: Option<Box<FailedPod>>,
 }
 
 impl CauseFinder {
@@ -153,19 +150,21 @@ impl CauseFinder {
     /// Returns the reason the owner's pods are not ready, if one can be found.
     pub async fn diagnose_pods(&self, owner: &PodOwner) -> Option<PodFinding> {
         let certain_finding =
-            |text: &str| Some(PodFinding { text: crds::shorten_message(text, MAX_CHARS), is_certain: true });
+            |text: &str, pod| Some(PodFinding { text: crds::shorten_message(text, MAX_CHARS), is_certain: true, pod });
         let summarize = |pod: &Pod| Some(PodSummary::from_pod(pod));
         let pods = pods::list_mapped(&self.client, &owner.namespace, &owner.selector, summarize).await.ok()?;
         let newest_pod_time = pods.iter().filter_map(|pod| pod.created).max();
         let primary = primary_problem(pods);
         if let Some(problem) = primary.as_ref().filter(|problem| problem.certainty != Certainty::Unknown) {
-            let log = self.read_log_tail(&owner.namespace, &problem.pod, problem.log.as_ref()).await;
             let claim = if problem.text.contains("PersistentVolumeClaim") {
                 self.describe_unbound_pvc(&owner.namespace, problem).await
             } else {
                 None
             };
-            return certain_finding(&format!("{}{log}{}", problem.text, claim.unwrap_or_default()));
+            return certain_finding(
+                &format!("{}{}", problem.text, claim.unwrap_or_default()),
+                Some(problem.failed.clone()),
+            );
         }
         // A `FailedCreate` Event is the only trace of a pod that could not be created.
         let failed_creates = self.list_warnings(&owner.namespace, &owner.uid).await;
@@ -173,14 +172,14 @@ impl CauseFinder {
         let failed_creates =
             failed_creates.filter(|event| event_time(event) >= newest_pod_time).max_by_key(|event| event_time(event));
         if let Some(message) = failed_creates.and_then(|event| event.message.as_deref()) {
-            return certain_finding(&format_create_failure(message));
+            return certain_finding(&format_create_failure(message), None);
         }
-        let PodProblem { pod, uid, text, .. } = primary?;
-        let pod_warnings = self.list_warnings(&owner.namespace, &uid).await;
+        let PodProblem { pod, text, failed, .. } = primary?;
+        let pod_warnings = self.list_warnings(&owner.namespace, &failed.uid).await;
         let Some(event) = pod_warnings.iter().max_by_key(|event| event_time(event)) else {
-            return Some(PodFinding { text, is_certain: false });
+            return Some(PodFinding { text, is_certain: false, pod: Some(failed) });
         };
-        certain_finding(&format!("pod '{pod}': {}", format_event(event)))
+        certain_finding(&format!("pod '{pod}': {}", format_event(event)), Some(failed))
     }
 
     /// Returns a message suffix that names the pod's first unbound PVC and its storage class.
@@ -241,34 +240,32 @@ impl CauseFinder {
         Ok(None)
     }
 
-    /// Returns the tail of a failed container's log as a message suffix. Empty if log lines are disabled or the log
-    /// cannot be read.
-    pub async fn read_container_log(&self, namespace: &str, pod: &str, container: &str) -> String {
-        self.read_log_tail(namespace, pod, Some(&LogSource { container: container.to_owned(), previous: false })).await
+    /// Reads the warning Events and, if enabled, the log of a failed pod. Leaves out what the agent cannot read.
+    pub async fn collect_evidence(&self, pod: Option<&FailedPod>) -> Option<Box<PodEvidence>> {
+        let pod = pod?;
+        let warnings = Box::pin(timeout(EVIDENCE_TIMEOUT, self.list_warnings(&pod.evidence.namespace, &pod.uid)));
+        let mut warnings = warnings.await.unwrap_or_default();
+        warnings.sort_by_key(|event| Reverse(event_time(event)));
+        let events: Vec<String> = warnings.iter().map(format_event).collect();
+        let mut log = None;
+        if self.log_lines > 0 && pod.evidence.exit_code.is_some() {
+            log = Some(Box::pin(timeout(EVIDENCE_TIMEOUT, self.read_log_tail(pod))).await.unwrap_or_default());
+        }
+        pod.to_evidence(&events, log)
     }
 
-    async fn read_log_tail(&self, namespace: &str, pod: &str, log: Option<&LogSource>) -> String {
-        if self.log_lines == 0 {
-            return String::new();
-        }
-        let Some(LogSource { container, previous }) = log else {
-            return String::new();
-        };
+    async fn read_log_tail(&self, pod: &FailedPod) -> Vec<String> {
         let parameters = LogParams {
-            container: Some(container.clone()),
-            previous: *previous,
+            container: pod.evidence.container.clone(),
+            previous: pod.has_restarted,
             tail_lines: Some(self.log_lines.into()),
             limit_bytes: Some(MAX_LOG_BYTES),
             ..LogParams::default()
         };
-        let api: Api<Pod> = Api::namespaced(self.client.clone(), namespace);
-        let log = call("read a container log", api.logs(pod, &parameters)).await.unwrap_or_default();
-        let lines: Vec<&str> =
-            log.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with(MISSING_LOG)).collect();
-        let text = lines.join(" / ");
-        let skipped = text.chars().count().saturating_sub(MAX_LOG_CHARS);
-        let tail: String = text.chars().skip(skipped).collect();
-        if tail.is_empty() { tail } else { format!("; last log lines: {tail}") }
+        let api: Api<Pod> = Api::namespaced(self.client.clone(), &pod.evidence.namespace);
+        let log = call("read a container log", api.logs(&pod.evidence.pod, &parameters)).await.unwrap_or_default();
+        let lines = log.lines().filter(|line| !line.trim().is_empty() && !line.starts_with(MISSING_LOG));
+        lines.take(self.log_lines.into()).map(str::to_owned).collect()
     }
 
     /// Returns the warning Events for an object, or an empty list if they cannot be read.
@@ -336,10 +333,17 @@ pub(super) fn phase(pod: &Pod) -> &str {
 
 /// Returns the pod's fault, if any, labeled with the pod's name.
 fn pod_problem(pod: &Pod) -> Option<PodProblem> {
-    let PodFault { certainty, text, log } = pod_fault(pod)?;
+    let PodFault { certainty, text } = pod_fault(pod)?;
     let name = pod.name_any();
     let text = format!("pod '{name}' {text}");
-    Some(PodProblem { certainty, pod: name, uid: pod.uid().unwrap_or_default(), text, log })
+    let container = container_statuses(pod).find(|container| container_fault(container, "", "").is_some());
+    let failed = FailedPod::new(pod, container.map(|container| container.name.as_str()));
+    Some(PodProblem { certainty, pod: name, text, failed })
+}
+
+/// Describes a pod that is not ready. Returns `None` if it is ready, has succeeded, or is terminating.
+pub fn describe_unready_pod(pod: &Pod) -> Option<Box<FailedPod>> {
+    pod_problem(pod).map(|problem| problem.failed)
 }
 
 /// Returns the reason a pod is not ready, or `None` if it is ready, has succeeded, or is terminating.
@@ -349,31 +353,29 @@ pub fn pod_fault(pod: &Pod) -> Option<PodFault> {
     if pods::is_terminating(pod) || pods::ready_condition(pod).is_some() || phase == "Succeeded" {
         return None;
     }
-    let fault_without_log = |certainty, text: String| Some(PodFault { certainty, text, log: None });
+    let fault = |certainty, text: String| Some(PodFault { certainty, text });
     // The kubelet's reason for terminating the pod is more informative than the container states.
     if phase == "Failed"
         && let Some(reason) = status.reason.as_deref()
     {
         let message = status.message.as_deref().map_or_else(String::new, |message| format!(": {message}"));
-        return fault_without_log(Certainty::Container, format!("failed: {reason}{message}"));
+        return fault(Certainty::Container, format!("failed: {reason}{message}"));
     }
     let name = pod.name_any();
     let namespace = pod.namespace().unwrap_or_default();
-    let mut containers =
-        status.init_container_statuses.iter().flatten().chain(status.container_statuses.iter().flatten());
-    if let Some((text, log)) = containers.find_map(|item| container_fault(item, &namespace, &name)) {
-        return Some(PodFault { certainty: Certainty::Container, text, log });
+    if let Some(text) = container_statuses(pod).find_map(|item| container_fault(item, &namespace, &name)) {
+        return fault(Certainty::Container, text);
     }
     let unscheduled =
         status.conditions.iter().flatten().find(|item| item.type_ == "PodScheduled" && item.status == "False");
     if let Some(unscheduled) = unscheduled {
         let message = unscheduled.message.as_deref().or(unscheduled.reason.as_deref()).unwrap_or_default();
-        return fault_without_log(Certainty::Node, format!("cannot be scheduled: {message}"));
+        return fault(Certainty::Node, format!("cannot be scheduled: {message}"));
     }
     match phase {
-        "Failed" => fault_without_log(Certainty::Container, "failed".to_owned()),
-        "Running" => fault_without_log(Certainty::Unknown, "is running but not ready".to_owned()),
-        _ => fault_without_log(Certainty::Unknown, "has not started yet".to_owned()),
+        "Failed" => fault(Certainty::Container, "failed".to_owned()),
+        "Running" => fault(Certainty::Unknown, "is running but not ready".to_owned()),
+        _ => fault(Certainty::Unknown, "has not started yet".to_owned()),
     }
 }
 
@@ -394,18 +396,14 @@ pub(super) fn format_exit(
     }
 }
 
-/// Describes a container that cannot start or terminated with an error, and identifies the relevant log.
-fn container_fault(container: &ContainerStatus, namespace: &str, pod: &str) -> Option<(String, Option<LogSource>)> {
+/// Describes a container that cannot start or terminated with an error.
+fn container_fault(container: &ContainerStatus, namespace: &str, pod: &str) -> Option<String> {
     let state = container.state.clone().unwrap_or_default();
     let last_termination = container.last_state.as_ref().and_then(|state| state.terminated.as_ref());
     let name = &container.name;
-    let current_log = LogSource { container: name.clone(), previous: false };
-    let previous_log = LogSource { container: name.clone(), previous: true };
-    let describe_exit = |termination: &ContainerStateTerminated, prefix: &str, log: LogSource| {
-        let flag = if log.previous { " --previous" } else { "" };
+    let describe_exit = |termination: &ContainerStateTerminated, prefix: &str, flag: &str| {
         let command = format!("kubectl logs -n {namespace} {pod} -c {name}{flag}");
-        let text = format!("{prefix} with {}{LOG_HINT}{command}", format_exit(termination));
-        Some((text, Some(log)))
+        Some(format!("{prefix} with {}{LOG_HINT}{command}", format_exit(termination)))
     };
     let crash_loop = format!("has container '{name}' in CrashLoopBackOff, last terminated");
     match state {
@@ -414,21 +412,21 @@ fn container_fault(container: &ContainerStatus, namespace: &str, pod: &str) -> O
             match (reason.as_str(), last_termination) {
                 ("" | "ContainerCreating" | "PodInitializing", None) => None,
                 ("" | "ContainerCreating" | "PodInitializing" | "CrashLoopBackOff", Some(last_termination)) => {
-                    describe_exit(last_termination, &crash_loop, previous_log)
+                    describe_exit(last_termination, &crash_loop, " --previous")
                 }
                 _ => {
                     let message = waiting.message.map_or_else(String::new, |message| format!(": {message}"));
-                    Some((format!("has container '{name}' waiting: {reason}{message}"), None))
+                    Some(format!("has container '{name}' waiting: {reason}{message}"))
                 }
             }
         }
         ContainerState { terminated: Some(terminated), .. } if terminated.exit_code != 0 => {
-            describe_exit(&terminated, &format!("has container '{name}' terminated"), current_log)
+            describe_exit(&terminated, &format!("has container '{name}' terminated"), "")
         }
         // A crash-looping container is reported as running between crashes.
         ContainerState { running: Some(_), .. } if !container.ready => last_termination
             .filter(|last_termination| last_termination.exit_code != 0)
-            .and_then(|last_termination| describe_exit(last_termination, &crash_loop, previous_log)),
+            .and_then(|last_termination| describe_exit(last_termination, &crash_loop, " --previous")),
         _ => None,
     }
 }

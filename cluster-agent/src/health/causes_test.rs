@@ -80,9 +80,8 @@ fn most_specific_problem_sorts_first() {
     let problem = |certainty, pod: &str| PodProblem {
         certainty,
         pod: pod.into(),
-        uid: String::new(),
         text: String::new(),
-        log: None,
+        failed: FailedPod::new(&Pod::default(), None),
     };
     let all = [problem(Certainty::Unknown, "a"), problem(Certainty::Node, "b"), problem(Certainty::Container, "c")];
     assert_eq!(all.iter().min().unwrap().pod, "c");
@@ -187,10 +186,14 @@ fn api_server() -> Client {
             let has_expected_query =
                 ["container=app", "previous=true", "tailLines=3"].iter().all(|part| query.contains(part));
             if has_expected_query { "reading config\n\nfatal: DB_HOST is not set\n".to_owned() } else { query }
+        } else if request.uri().path().ends_with("/events") {
+            let event = json!({"metadata": {}, "involvedObject": {}, "reason": "BackOff", "message": "restarting"});
+            json!({"metadata": {}, "items": [event]}).to_string()
         } else {
             let container = json!({
                 "name": "app", "image": "a", "imageID": "", "ready": false, "restartCount": 3,
-                "state": {"waiting": {"reason": "CrashLoopBackOff"}}, "lastState": {"terminated": {"exitCode": 1}},
+                "state": {"waiting": {"reason": "CrashLoopBackOff"}},
+                "lastState": {"terminated": {"exitCode": 1, "message": "private"}},
             });
             let status = json!({"phase": "Running", "containerStatuses": [container]});
             let pod = json!({"metadata": {"name": "web-x", "namespace": "shop"}, "status": status});
@@ -204,8 +207,33 @@ fn api_server() -> Client {
 #[tokio::test]
 async fn log_tail_is_included_only_when_enabled() {
     let owner = PodOwner { namespace: "shop".into(), uid: "d1".into(), selector: LabelSelector::default() };
-    for (log_lines, end) in [(0, " --previous"), (3, "; last log lines: reading config / fatal: DB_HOST is not set")] {
-        let found = CauseFinder { client: api_server(), log_lines }.diagnose_pods(&owner).await.unwrap();
-        assert!(found.is_certain && found.text.ends_with(end), "{}", found.text);
+    let lines = ["reading config", "fatal: DB_HOST is not set"].map(str::to_owned).to_vec();
+    for (log_lines, expected) in [(0, None), (3, Some(lines))] {
+        let finder = CauseFinder { client: api_server(), log_lines };
+        let found = finder.diagnose_pods(&owner).await.unwrap();
+        assert!(found.is_certain && found.text.ends_with(" --previous"), "{}", found.text);
+        let evidence = finder.collect_evidence(found.pod.as_deref()).await.unwrap();
+        assert_eq!(evidence.events, ["BackOff: restarting"]);
+        assert_eq!(evidence.termination_message.is_some(), expected.is_some());
+        assert_eq!((evidence.exit_code, evidence.log_lines), (Some(1), expected));
     }
+}
+
+const EXITED: &str = "{phase: Failed, containerStatuses: [{name: app, image: a, imageID: '', ready: false, \
+                      restartCount: 0, state: {terminated: {exitCode: 3}}}]}";
+
+#[tokio::test]
+async fn exit_code_is_kept_without_permission_for_events_and_logs() {
+    let client = crate::testing::fake_api_server::fake_api_server(|_| (403, "forbidden".into()));
+    let failed = describe_unready_pod(&pod(EXITED));
+    let evidence = CauseFinder { client, log_lines: 3 }.collect_evidence(failed.as_deref()).await.unwrap();
+    assert_eq!((evidence.exit_code, evidence.events.len(), evidence.log_lines), (Some(3), 0, Some(Vec::new())));
+}
+
+#[test]
+fn evidence_is_bounded_and_keeps_the_last_log_line() {
+    let lines: Vec<String> = (0..10).map(|index| format!("{}\u{1b}{index}", "語".repeat(999))).collect();
+    let evidence = describe_unready_pod(&pod(EXITED)).unwrap().to_evidence(&lines, Some(lines.clone())).unwrap();
+    assert!(evidence.is_within_limit());
+    assert!(evidence.log_lines.unwrap().last().unwrap().ends_with("語 9"));
 }

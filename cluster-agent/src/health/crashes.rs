@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{PodState, RecentCrash};
 
+use super::evidence::FailedPod;
 use super::pods::{PodFacts, Restarts};
 use crate::cluster::assignment::truncate_message;
 
@@ -126,10 +127,24 @@ impl Crashes {
         Container { seen: seen.clone(), crashes, was_ready: was_ready || seen.is_ready, is_chronic, is_routine: false }
     }
 
+    fn find_worst(&self, now: i64) -> Option<&Container> {
+        let suspects = self.containers.values().filter(|container| container.is_suspect(now) && !container.is_routine);
+        suspects.max_by_key(|container| (container.is_looping(), container.crashes))
+    }
+
+    /// Returns the pod of the worst crash, or else an unready pod. Pods of the update with a faulty container come first.
+    pub fn find_failed_pod(&self, workloads: &[Vec<PodFacts>], now: i64) -> Option<Box<FailedPod>> {
+        if let Some(worst) = self.find_worst(now) {
+            return Some(worst.seen.pod.clone());
+        }
+        let unready = workloads.iter().flatten().filter_map(|pod| Some((pod.created_at, pod.unready.as_ref()?)));
+        let best = unready.max_by_key(|(at, pod)| (*at >= self.applied_at, pod.evidence.container.is_some(), *at));
+        best.map(|(_, pod)| pod.clone())
+    }
+
     /// Describes the worst crash that may still repeat, or else why one could go unnoticed.
     pub fn describe_recent(&self, now: i64) -> Option<RecentCrash> {
-        let suspects = self.containers.values().filter(|container| container.is_suspect(now) && !container.is_routine);
-        let Some(worst) = suspects.max_by_key(|container| (container.is_looping(), container.crashes)) else {
+        let Some(worst) = self.find_worst(now) else {
             return self.list_error.clone().map(|message| RecentCrash { count: 0, message });
         };
         Some(RecentCrash { count: worst.crashes, message: truncate_message(&worst.seen.description) })

@@ -12,6 +12,7 @@ use kube::core::Selector;
 use serde::Deserialize as _;
 use serde_json::Value;
 
+use super::evidence::FailedPod;
 use super::gitops::{PendingSync, Visibility, is_for_other_cluster, managed_objects, to_workload};
 use super::progress::PodCounts;
 use super::readiness::{is_status_stale, items_at, string_at};
@@ -48,6 +49,8 @@ pub struct Footprint {
     pub has_unready_object: bool,
     /// Whether such an object has no pods.
     pub has_unready_non_workload: bool,
+    /// The pod that explains why a Job, a Pod or a custom resource is not ready.
+    pub failed_pod: Option<Box<FailedPod>>,
 }
 
 /// The pods of one workload.
@@ -201,6 +204,7 @@ impl Footprint {
         self.argo_rollouts.extend_from_slice(&other.argo_rollouts);
         self.argo_rollouts.truncate(MAX_MANAGED_WORKLOADS);
         self.namespaces.extend(other.namespaces.iter().take(MAX_NAMESPACES + 1).cloned());
+        self.failed_pod = self.failed_pod.take().or_else(|| other.failed_pod.clone());
         self.lacks_readiness_probe |= other.lacks_readiness_probe;
         self.has_unready_object |= other.has_unready_object;
         self.has_unready_non_workload |= other.has_unready_non_workload;

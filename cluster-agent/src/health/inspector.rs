@@ -4,12 +4,13 @@
 use cel_health::Health as CelHealth;
 use crds::{HealthCheckExpr, Intent, ObjectRef};
 use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::storage::v1::StorageClass;
 use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Client};
 use serde_json::Value;
 
-use super::causes::{CauseFinder, PodOwner};
+use super::causes::{CauseFinder, PodOwner, describe_unready_pod};
 use super::custom_checks::CheckRunner;
 use super::footprint::{Footprint, PodSet, pod_selector};
 use super::gitops::{PendingSync, SyncState};
@@ -40,7 +41,7 @@ pub struct Inspector {
 }
 
 impl Inspector {
-    /// Creates an inspector whose messages include up to `log_lines` log lines of a failed container.
+    /// Creates an inspector whose evidence includes up to `log_lines` log lines of a failed container.
     pub fn new(client: Client, log_lines: u8) -> Self {
         Self { cause_finder: CauseFinder { client: client.clone(), log_lines }, client }
     }
@@ -131,7 +132,7 @@ impl Inspector {
             may_await_pods = flux::consumers_await_pods(&value, &consumers);
         }
         if !readiness.is_ready_or_unchecked() {
-            readiness = self.diagnose_object(&value, readiness).await;
+            readiness = self.diagnose_object(&value, readiness, &mut footprint).await;
             let sync = PendingSync::of(&value, flux::Artifact::Attempted, &[]);
             may_await_pods |= sync.as_ref().is_some_and(|sync| sync.state != SyncState::Other);
             footprint.pending_syncs.extend(sync);
@@ -145,7 +146,7 @@ impl Inspector {
 
     /// Checks whether an unready object is legitimately waiting, and otherwise adds the cause. Failed lookups leave the
     /// readiness unchanged.
-    async fn diagnose_object(&self, object: &Value, readiness: Readiness) -> Readiness {
+    async fn diagnose_object(&self, object: &Value, readiness: Readiness, footprint: &mut Footprint) -> Readiness {
         if let Some(class) = class_if_awaiting_consumer(object) {
             let classes: Api<StorageClass> = Api::all(self.client.clone());
             let found = call("read a storage class", classes.get_opt(class)).await;
@@ -153,7 +154,11 @@ impl Inspector {
                 return readiness;
             }
         }
-        match self.find_cause(object).await {
+        if object.is::<Pod>() {
+            footprint.failed_pod =
+                serde_json::from_value(object.clone()).ok().and_then(|pod: Pod| describe_unready_pod(&pod));
+        }
+        match self.find_cause(object, footprint).await {
             Some(cause) => readiness.with_cause(&cause),
             None => readiness,
         }
@@ -161,7 +166,7 @@ impl Inspector {
 
     /// Returns the reason an object is not ready, from its pods or Events. `apps/v1` workloads were already diagnosed
     /// with their health.
-    async fn find_cause(&self, object: &Value) -> Option<String> {
+    async fn find_cause(&self, object: &Value, footprint: &mut Footprint) -> Option<String> {
         let [namespace, uid] = ["/metadata/namespace", "/metadata/uid"].map(|path| string_at(object, path));
         // The Events of a `HelmRelease` repeat its conditions, followed by Helm's debug log.
         if Workload::from_json(object).is_some() || uid.is_empty() || object.kind() == "HelmRelease" {
@@ -176,6 +181,7 @@ impl Inspector {
         {
             let owner = PodOwner { namespace: namespace.to_owned(), uid: uid.to_owned(), selector };
             if let Some(found) = self.cause_finder.diagnose_pods(&owner).await {
+                footprint.failed_pod = found.pod;
                 return Some(found.text);
             }
         }

@@ -2,12 +2,12 @@
 
 use std::sync::OnceLock;
 
-use crds::{CanaryPods, ObjectRef};
+use crds::{CanaryPods, ObjectRef, WorkloadSummary};
 use field_ownership::pod_canary::{has_borrowed_fields, without_canary};
 use serde_json::Value;
 
 use super::footprint::Footprint;
-use super::readiness::Readiness;
+use super::readiness::{Readiness, items_at, string_at};
 use crate::cluster::objects::is_terminating;
 use crate::common::packed::PackedJson;
 
@@ -63,6 +63,30 @@ impl LiveObject {
             comparison: OnceLock::new(),
         }
     }
+
+    /// Returns the images, pods and health of a workload, or `None` for another object.
+    pub fn summarize_workload(&self, object: &ObjectRef) -> Option<WorkloadSummary> {
+        if object.deploys_other_objects() || !(object.serves_requests() || object.group() == "batch") {
+            return None;
+        }
+        let value = self.value.unpack();
+        let pod_spec = object.pod_spec_path().split('.').fold(&value, |parent, key| &parent[key]);
+        let mut images = Vec::new();
+        for container in items_at(pod_spec, "/containers").chain(items_at(pod_spec, "/initContainers")) {
+            let image = string_at(container, "/image").to_owned();
+            if !images.contains(&image) {
+                images.push(image);
+            }
+        }
+        let count = |path: &str| i32::try_from(value.pointer(path)?.as_i64()?).ok();
+        Some(WorkloadSummary {
+            name: object.to_string(),
+            images,
+            ready: count("/status/readyReplicas").or(count("/status/numberReady")).unwrap_or(0),
+            desired: count("/spec/replicas").or(count("/status/desiredNumberScheduled")).unwrap_or(0),
+            healthy: (self.readiness != Readiness::Unchecked).then_some(self.readiness == Readiness::Ready),
+        })
+    }
 }
 
 /// The objects that were read, by reference. `None` means that the object does not exist.
@@ -92,5 +116,29 @@ impl LiveObjects {
             Some((_, existing)) => *existing = live,
             None => self.0.push((object.clone(), live)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn workloads_are_summarized_with_their_init_containers() {
+        let pod =
+            json!({"initContainers": [{"image": "init:1"}, {"image": "app:2"}], "containers": [{"image": "app:2"}]});
+        let spec = json!({"replicas": 3, "template": {"spec": pod}});
+        let summarize = |api_version: &str, kind: &str, spec: &Value| {
+            let object = ObjectRef { api_version: api_version.into(), kind: kind.into(), ..ObjectRef::default() };
+            let value = json!({"metadata": {}, "spec": spec, "status": {"readyReplicas": 2}});
+            LiveObject::new(value, Readiness::InProgress(String::new())).summarize_workload(&object)
+        };
+        let deployment = summarize("apps/v1", "Deployment", &spec).unwrap();
+        assert_eq!((deployment.ready, deployment.desired, deployment.healthy), (2, 3, Some(false)));
+        let cron_job = summarize("batch/v1", "CronJob", &json!({"jobTemplate": {"spec": spec}})).unwrap();
+        assert_eq!(cron_job.images, ["app:2", "init:1"]);
+        assert_eq!(summarize("v1", "ConfigMap", &spec), None);
     }
 }

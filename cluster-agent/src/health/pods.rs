@@ -10,7 +10,8 @@ use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 use serde::Serialize;
 
-use super::causes::{format_exit, phase, restarts_always};
+use super::causes::{describe_unready_pod, format_exit, phase, restarts_always};
+use super::evidence::FailedPod;
 use super::footprint::{ARGO_ROLLOUT_SELECTOR, Footprint, PodSet};
 use super::nodes;
 use super::progress::PodCounts;
@@ -82,6 +83,7 @@ pub struct PodFacts {
     pub(super) node: Option<String>,
     /// The containers that have terminated at least once.
     pub(super) containers: Vec<Restarts>,
+    pub(super) unready: Option<Box<FailedPod>>,
 }
 
 /// A container that has terminated at least once.
@@ -112,6 +114,7 @@ pub(super) struct Restarts {
     /// Whether nothing shows if the container restarts by design.
     pub(super) is_inconclusive: bool,
     pub(super) description: String,
+    pub(super) pod: Box<FailedPod>,
 }
 
 impl PodFacts {
@@ -134,6 +137,7 @@ impl PodFacts {
             availability,
             node: pods::node_name(pod),
             containers: restarts,
+            unready: describe_unready_pod(pod),
         }
     }
 }
@@ -179,6 +183,7 @@ impl Restarts {
             was_lost,
             running_since,
             is_ready: container.ready,
+            pod: FailedPod::new(pod, Some(name.as_str())),
             description: format!(
                 "pod '{pod_name}' has container '{name}' with restart count {}, last terminated with {exit_text}{LOG_HINT}kubectl logs -n {} {pod_name} -c {name} --previous",
                 container.restart_count,

@@ -64,10 +64,10 @@ pub struct PlanResponse {
     /// The reason that the rollout would not start. Unset if it would start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_on: Option<WaitingOnStatus>,
-    /// The first problem that keeps the rollout from starting until it or another object is edited. It can differ from
-    /// `waiting_on`, which may also be a wait that ends without an edit.
+    /// The first problem that needs an edit, a retry, a resume or a permission. It can differ from `waiting_on`, which
+    /// may also be a wait that ends by itself, and it can concern a cluster of a later step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub needs_edit: Option<WaitingOnStatus>,
+    pub needs_action: Option<WaitingOnStatus>,
     /// The steps of the rollout, including any implicit final step.
     pub steps: Vec<PlannedStep>,
     /// The minimum duration of the rollout in seconds, which is the sum of all pauses and the soak.

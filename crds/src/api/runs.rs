@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde::{Deserialize, Serialize};
 
-use crate::{RunSummary, Verdict};
+use crate::{PodEvidence, RunSummary, Verdict};
 
 /// One recorded decision: its time, the replica that made it, and the resulting assignments and events.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,7 +23,7 @@ pub struct DecisionRecord {
     pub term: u64,
     /// The name of the rollout.
     pub rollout: String,
-    /// The number of the latest run, which the next four fields describe.
+    /// The number of the latest run, which the next five fields describe.
     pub run: i64,
     /// The name of the stage. Empty for a rollout without stages.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -31,6 +31,9 @@ pub struct DecisionRecord {
     /// The step after the decision, starting at 1. It is 0 before the first run and during a stage's `approvalBefore`.
     #[serde(default)]
     pub step: i64,
+    /// `pods` of the step, if it is a pod canary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pods: Option<crate::IntOrPercent>,
     /// The phase within the step after the decision, such as "Pausing". Empty before the first run.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub phase: String,
@@ -53,8 +56,8 @@ impl DecisionRecord {
         let mut record = Self { run: number, earlier_runs: Vec::new(), ..self.clone() };
         if number != self.run {
             let earlier = self.earlier_runs.iter().find(|earlier| earlier.run == number)?;
-            let EarlierRun { run: _, stage, step, phase, hold_reason } = earlier.clone();
-            record = Self { stage, step, phase, hold_reason, ..record };
+            let EarlierRun { run: _, stage, step, pods, phase, hold_reason } = earlier.clone();
+            record = Self { stage, step, pods, phase, hold_reason, ..record };
         }
         record.events.retain(|event| event.run.unwrap_or(self.run) == number);
         Some(record)
@@ -71,6 +74,9 @@ pub struct EarlierRun {
     pub stage: String,
     /// The step.
     pub step: i64,
+    /// `pods` of the step.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pods: Option<crate::IntOrPercent>,
     /// The phase within the step. Empty if the run is no longer kept.
     pub phase: String,
     /// "Paused", or empty.
@@ -78,7 +84,7 @@ pub struct EarlierRun {
 }
 
 /// An event that a decision emitted.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RecordedEvent {
     /// "Normal" or "Warning".
@@ -90,6 +96,9 @@ pub struct RecordedEvent {
     /// The run that the event is about. Unset for the latest run, or the rollout as a whole.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<i64>,
+    /// The failed pod of each cluster that this event rolled back, by cluster name. At most 5 per decision.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub evidence: BTreeMap<String, PodEvidence>,
 }
 
 /// A run and the rollout that it belongs to.
@@ -217,6 +226,9 @@ pub struct MetricRound {
     /// The results of a Job or web check, which has no values. At most 10, with failures first and passes last.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub checks: Vec<CheckResult>,
+    /// The queries of the first series that failed. At most two, truncated.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub queries: Vec<String>,
 }
 
 /// The unit of a built-in metric.
@@ -238,4 +250,7 @@ pub struct CheckResult {
     pub verdict: Verdict,
     /// The evidence, at most 400 characters.
     pub detail: String,
+    /// The pod of a Job that failed or could not start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub evidence: Option<Box<PodEvidence>>,
 }

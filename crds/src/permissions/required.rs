@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::rbac;
 use super::rules::ManifestRules;
@@ -51,6 +51,21 @@ impl RequiredPermissions {
             _ => {}
         }
         self.add_reference(object);
+    }
+
+    /// Reduces a manifest to what [`Self::add`] reads.
+    pub fn outline(manifest: Manifest) -> Manifest {
+        let object = manifest.object();
+        if object.group() == rbac::GROUP || object.is_namespace() {
+            return manifest;
+        }
+        let Manifest(content) = manifest;
+        let metadata = json!({"namespace": object.namespace, "name": object.name});
+        let mut outline = json!({"apiVersion": object.api_version, "kind": object.kind, "metadata": metadata});
+        if object.kind == "CustomResourceDefinition" {
+            outline["spec"] = json!({"group": content["spec"]["group"], "names": content["spec"]["names"]});
+        }
+        Manifest(outline)
     }
 
     /// Returns one object for each namespace and kind, with its resource name if a CRD in the payload defines it.

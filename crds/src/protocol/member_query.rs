@@ -32,9 +32,41 @@ pub enum ProviderQuery {
     Check(Box<Check>),
     /// Reads a workload. The result is `Finished` with its images by container as JSON, which is `null` if it does not exist.
     Images(Box<crate::AssignedWorkload>),
-    /// Reads a workload or `CronJob`. The result is `Finished` with `NAMESPACE/NAME` of the release if the Helm CLI manages
-    /// it, and with an empty text otherwise.
-    HelmRelease(Box<crate::ObjectRef>),
+    /// Checks a payload for `plan`, and changes nothing. The result is `Finished` with a [`PayloadFinding`] as JSON.
+    Payload(Box<PayloadQuery>),
+}
+
+/// What a planned rollout would change in a member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum PayloadQuery {
+    /// Only the images of a workload or `CronJob`.
+    Images(crate::ObjectRef),
+    /// Fields of any object.
+    Fields(crate::ObjectRef),
+    /// Manifests, each as the JSON of its [`crate::permissions::RequiredPermissions::outline`].
+    Manifests(Vec<String>),
+}
+
+/// An agent's answer to a [`PayloadQuery`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum PayloadFinding {
+    /// The agent may apply the manifests.
+    Allowed,
+    /// The agent would reject the payload with this message.
+    Denied(String),
+    /// Like `Denied`, unless the live roles or namespaces make the permission unnecessary.
+    MaybeDenied(String),
+    /// The object does not exist.
+    Missing,
+    /// The object exists.
+    Found {
+        /// The containers whose images the payload can set.
+        containers: Vec<String>,
+        /// `NAMESPACE/NAME` of the release, if the Helm CLI manages the object.
+        release: Option<String>,
+    },
 }
 
 /// The body of `POST /v1/samples`. The response is 204, even if the leader is no longer waiting for the results.
@@ -49,7 +81,7 @@ pub struct MemberQueryResponse {
     pub results: Vec<QueryResult>,
 }
 
-/// The result of one call to a provider. Only `Values` and `Finished` are evidence (rule 27).
+/// The result of one call to a provider. Only values and verdicts are evidence (rule 27).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", tag = "kind", content = "is")]
 pub enum QueryResult {
@@ -59,10 +91,23 @@ pub enum QueryResult {
     Running(String),
     /// A check has ended with this verdict and evidence, or a dry run or cancellation is done.
     Finished(Verdict, String),
+    /// The pod of a check has failed or cannot start.
+    Diagnosed(Diagnosis),
     /// The query or the configuration is wrong, for this reason.
     Failed(String),
     /// Like `Failed`, but the cause is an outage, so the same call can succeed later.
     Unavailable(String),
+}
+
+/// Why the pod of a check has failed or cannot start.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Diagnosis {
+    /// The final verdict. Unset while the pod can still start.
+    pub verdict: Option<Verdict>,
+    /// The human-readable cause.
+    pub message: String,
+    /// The pod, if there is one.
+    pub evidence: Option<Box<crate::PodEvidence>>,
 }
 
 impl QueryResult {
@@ -74,7 +119,7 @@ impl QueryResult {
         match self {
             Self::Values(values) => Ok(values),
             Self::Failed(reason) | Self::Unavailable(reason) => Err(reason),
-            Self::Running(_) | Self::Finished(..) => Err("the provider returned no values"),
+            Self::Running(_) | Self::Finished(..) | Self::Diagnosed(_) => Err("the provider returned no values"),
         }
     }
 

@@ -6,11 +6,13 @@
 pub(crate) mod change_log;
 pub(crate) mod deadline;
 pub(crate) mod drift;
+pub(crate) mod evidence;
 pub(crate) mod inherited;
 pub(crate) mod on_behalf_of;
 pub(crate) mod pod_canary;
 pub(crate) mod pod_state;
 pub(crate) mod workload_records;
+pub(crate) mod workload_summary;
 
 use std::collections::BTreeMap;
 
@@ -349,6 +351,9 @@ pub struct Cause {
     /// Whether part of the change was applied before the rest was rejected.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub partially_applied: bool,
+    /// The pod that failed last. It remains after the pod is deleted, until the cluster is healthy or has a new assignment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub evidence: Option<Box<evidence::PodEvidence>>,
 }
 
 /// The result of reconciling an assignment.
@@ -365,7 +370,7 @@ pub enum ReportOutcome {
     /// Either the update strategy is OnDelete and the old pods must be deleted, or a pod on a failed node uses up a
     /// DaemonSet's maxUnavailable, or pods cannot start as before the update, or the update has paused until a user
     /// promotes it. The message gives the specific cause. The deadline is suspended.
-    ManualPodDeletion,
+    UpdateBlocked,
     /// The images are applied and the workload is healthy.
     Healthy,
     /// Nothing was applied because the workload no longer has the images that were observed.
@@ -402,7 +407,7 @@ impl ReportOutcome {
             Self::Accepted => "Accepted",
             Self::Observed => "Observed",
             Self::Progressing => "Progressing",
-            Self::ManualPodDeletion => "ManualPodDeletion",
+            Self::UpdateBlocked => "UpdateBlocked",
             Self::Healthy => "Healthy",
             Self::PreviousChanged => "PreviousChanged",
             Self::WorkloadMissing => "WorkloadMissing",
@@ -493,6 +498,13 @@ pub struct WorkloadObservation {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = pod_canary::CanaryPods::MAX_WORKLOADS))]
     pub canaries: Vec<pod_canary::CanaryPods>,
+    /// The workloads among the objects, including those of a HelmRelease. Set only for manifests and fields. At most 4 KiB.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 128))]
+    pub workloads: Vec<workload_summary::WorkloadSummary>,
+    /// Whether some workloads did not fit in that list.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub workloads_truncated: bool,
     /// Whether pods of an earlier template still have to be replaced. For manifests and fields, this covers the
     /// Deployments, StatefulSets and DaemonSets among the objects.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

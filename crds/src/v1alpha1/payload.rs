@@ -5,6 +5,7 @@ pub(crate) mod bundle;
 pub(crate) mod fields;
 pub(crate) mod health_check;
 pub(crate) mod hook;
+mod image_list;
 pub(crate) mod images;
 pub(crate) mod manifest;
 pub(crate) mod overrides;
@@ -209,7 +210,14 @@ impl Revision {
                 text
             }
             // The hash covers the digest of an artifact.
-            Content::Manifests(Manifests { objects: _, omitted: _, declared_workloads: _, hash, artifact: _ }) => {
+            Content::Manifests(Manifests {
+                objects: _,
+                omitted: _,
+                declared_workloads: _,
+                images: _,
+                hash,
+                artifact: _,
+            }) => {
                 format!("manifests\n{hash}\n")
             }
             // `location` is excluded because the placeholder in the name already distinguishes objects on the hub.

@@ -81,7 +81,7 @@ reasons! {
     WorkloadMissing,
     Rejected,
     ManagedByGitOps,
-    ManualPodDeletion,
+    UpdateBlocked,
     RollbackBlocked,
     AgentTooOld,
     ClusterMismatch,

@@ -76,6 +76,11 @@ pub struct ClusterScopeRolloutStatus {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schemars(length(max = 64))]
     pub version: String,
+    /// The version for display, or the short revision if there is none. After a rollback, it leads with the version that
+    /// most clusters run, such as "v1 (v2 rolled back)".
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[schemars(length(max = 160))]
+    pub version_summary: String,
     /// The runs in progress, oldest first. With onNewRevision: Pipeline there can be up to 8, and the other fields
     /// describe the latest run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -226,6 +231,9 @@ pub struct PodCanaryStatus {
     pub workload: String,
     /// The number of pods that have the revision.
     pub updated: i32,
+    /// The number of pods that do not have the revision.
+    #[serde(default)]
+    pub old: i32,
     /// The workload's spec.replicas. The canary pods of a Deployment run in addition to these.
     pub replicas: i32,
     /// The changed objects that the cluster's old pods use too, such as "ConfigMap shop/settings". If set, the old pods are
@@ -241,9 +249,9 @@ impl PodCanaryStatus {
     /// The maximum length of a text that an agent supplies. The longest name of a workload fits.
     pub const MAX_TEXT_CHARS: usize = 330;
 
-    /// Formats the size of the canary: "1 of 10 pods".
+    /// Formats the size of the canary: "1 new + 10 old pods".
     pub fn format_pods(&self) -> String {
-        format!("{} of {} pods", self.updated, self.replicas)
+        format!("{} new + {} old pods", self.updated, self.old)
     }
 
     /// Explains what it means that the old pods use these changed objects.
@@ -254,7 +262,7 @@ impl PodCanaryStatus {
 
 impl fmt::Display for PodCanaryStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} updated in {} on cluster {}", self.format_pods(), self.workload, self.cluster)?;
+        write!(f, "{} in {} on cluster {}", self.format_pods(), self.workload, self.cluster)?;
         if !self.shared_objects.is_empty() {
             write!(f, "; {}", Self::describe_shared_objects(&self.shared_objects))?;
         }
@@ -463,12 +471,61 @@ pub struct WaitingOn {
     /// A machine-readable reason in CamelCase, for example Pause, MemberHealth, TargetMissing or NoPayload.
     #[schemars(with = "String", length(max = 64))]
     pub reason: Reason,
-    /// A human-readable message with details and the next step.
+    /// What happened and where, in one or two sentences.
     #[schemars(length(max = 1024))]
     pub message: String,
     /// The time at which the wait ends automatically, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Time>,
+    /// What a user can do to end the wait, the most likely remedy first. Every hold has at least one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 8), extend("x-kubernetes-list-type" = "atomic"))]
+    pub next_steps: Vec<NextStep>,
+    /// The Prometheus queries behind the message. Each is truncated to 2048 characters.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 2), inner(length(max = 2048)), extend("x-kubernetes-list-type" = "atomic"))]
+    pub queries: Vec<String>,
+    /// What the message leaves out, such as the reports of further clusters.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 8), inner(length(max = 1024)), extend("x-kubernetes-list-type" = "atomic"))]
+    pub details: Vec<String>,
+}
+
+impl WaitingOn {
+    /// The maximum number of next steps, and of details.
+    pub const MAX_LISTED: usize = 8;
+
+    /// Returns a waiting reason that has only a message.
+    pub fn new(reason: Reason, message: String) -> Self {
+        Self { reason, message, until: None, next_steps: Vec::new(), queries: Vec::new(), details: Vec::new() }
+    }
+
+    /// Returns the message followed by the next steps, for output that has only one line.
+    pub fn message_with_steps(&self) -> String {
+        let append = |text: String, step| format!("{}. {step}", text.trim_end_matches('.'));
+        self.next_steps.iter().fold(self.message.clone(), append)
+    }
+}
+
+/// Something that a user can do to end a wait.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NextStep {
+    /// What to do, without a final period.
+    #[schemars(length(max = 1024))]
+    pub description: String,
+    /// The command that does it, if any. Words in capitals, such as REASON, are placeholders.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024))]
+    pub command: Option<String>,
+}
+
+impl std::fmt::Display for NextStep {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match &self.command {
+            Some(command) => write!(f, "{}: {command}", self.description),
+            None => write!(f, "{}.", self.description),
+        }
+    }
 }
 
 /// The state of the analysis gate and its latest measurements.

@@ -87,8 +87,10 @@ prometheus:
   # URL of a Prometheus that has the metrics of all members, for example `http://prometheus.monitoring:9090`. It becomes
   # the first source, named `default`, which the default gate queries. For credentials, use `sources` instead.
   url: ""
+  # URL at which browsers reach the Prometheus in `url`, for the dashboard's links to queries. Every dashboard user can see it.
+  externalUrl: ""
   # Prometheus servers for metric analysis. Each has a `name` and an `address`, and optionally `tls`, `bearerTokenFile`,
-  # `basicAuth`, `secretRef`, `oauth2`, `headers`, `timeoutSeconds`, `retries`, `maxConcurrent`, `namespaces` and
+  # `basicAuth`, `secretRef`, `oauth2`, `headers`, `timeoutSeconds`, `retries`, `maxConcurrent`, `namespaces`, `externalUrl` and
   # `queryLanguage` (`PromQL`, `MetricsQL` or `Other`). Reloaded without a restart.
   sources: []
   # Secret to mount at `/etc/global-controller/prometheus`, for credential and certificate files.

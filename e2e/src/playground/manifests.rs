@@ -127,7 +127,7 @@ impl Manifests<'_> {
         values["registries"] = json!([{"url": fleet.registry.url(), "plainHttp": true}]);
         values["store"] = json!({"cluster": "playground", "etcd": {"endpoints": options.etcd_endpoints}});
         if let Some(address) = self.prometheus_url() {
-            values["prometheus"] = json!({"sources": [{"name": SOURCE, "address": address}]});
+            values["prometheus"] = json!({"sources": [{"name": SOURCE, "address": address, "externalUrl": address}]});
         } else {
             values["gates"] = json!({"whenUnconfigured": GateMode::TimerOnly});
         }

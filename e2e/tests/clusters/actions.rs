@@ -233,7 +233,7 @@ async fn authorized_user_approves(playground: &Playground) {
     assert_fails(&other, &["cannot approve step 2: run 4 is at step 1"]);
     let other = playground.plugin().run(&["--as", "alice", "approve", ROLLOUT, "--revision", "0000000"]).await.unwrap();
     assert_fails(&other, &["cannot approve revision 0000000: rollout checkout is at v2 ("]);
-    let message = wait_for_reason(playground, ROLLOUT, "Approval").await.waiting_on.unwrap().message;
+    let message = wait_for_reason(playground, ROLLOUT, "Approval").await.waiting_on.unwrap().message_with_steps();
     let (_, suggested) = message.rsplit_once("kubectl clusterrollout ").unwrap();
     assert!(suggested.starts_with("approve checkout --step 1 --revision "), "{message}");
     let arguments: Vec<_> = ["--as", "alice"].into_iter().chain(suggested.split(' ')).collect();

@@ -103,7 +103,7 @@ async fn new_payload_waits_for_rollback(playground: &Playground) {
     apply(playground, &manifest(V3, strategy)).await;
     let waiting = wait_for_reason(playground, ROLLOUT, "Rollback").await;
     assert_eq!((waiting.phase, waiting.run), (Some(Phase::RollingBack), 4));
-    wait_for_describe(playground, ROLLOUT, &["The new revision starts after the rollback"]).await;
+    wait_for_describe(playground, ROLLOUT, &["the new revision starts after the rollback"]).await;
     assert!(members_with(playground, V3).await.is_empty());
     playground.start_part("member-1/controller-manager").await.unwrap();
     let done = wait_for_phase(playground, ROLLOUT, Phase::Succeeded).await;

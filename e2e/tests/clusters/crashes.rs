@@ -16,5 +16,7 @@ fn rule_28_crashing_releases_roll_back_before_the_progress_deadline() {
             assert_contains_all(&status.waiting_on.unwrap().message, &["crashing repeatedly", "exit code 2"]);
             assert_eq!(members_with(playground, &image).await, [""; 0]);
         }
+        let history = playground.plugin().ok(&["history", "checkout", "--run", "1"]).await.unwrap();
+        assert_contains_all(&history, &["container app, exit code 2", "failures.logLines"]);
     });
 }

@@ -69,8 +69,9 @@ async fn dashboard_updates_live_and_shows_killed_agent_as_unreachable() {
     browser.save_screenshot("freeze").await;
 
     assert_eq!(browser.run("return window.loadedOnce === true;").await.unwrap(), json!(true), "the page was reloaded");
+    search_leads_to_workloads_and_releases(&browser).await;
     url_keeps_the_view(&browser).await;
-    confirm_action(&browser, "Rollback", "the demo's buttons work").await;
+    assert!(confirm_action(&browser, "Rollback", "the demo's buttons work").await.contains("revert the change"));
     let grid = "return document.querySelector('#groups canvas').ariaLabel.endsWith('1 rolled back');";
     browser.wait_until("the rollback in the grid", grid).await;
     playground.plugin().ok(&["unfreeze", "--all"]).await.unwrap();
@@ -81,6 +82,17 @@ async fn dashboard_updates_live_and_shows_killed_agent_as_unreachable() {
     browser.wait_until("the connection-lost banner", "return !document.getElementById('stale-banner').hidden;").await;
     tokio::time::timeout(Duration::from_secs(10), browser.page.clone().close()).await.unwrap().unwrap();
     stop_fleet(playground).await;
+}
+
+async fn search_leads_to_workloads_and_releases(browser: &Browser) {
+    browser.run(&format!("location.hash = '#search={V2}';")).await.unwrap();
+    let found = "return document.querySelector('.matches')?.textContent.includes('Runs on prod-') === true;";
+    browser.wait_until("the clusters that run the image", found).await;
+    click(browser, "tr[data-rollout] a").await;
+    let workload = format!("card.querySelector('.workload')?.textContent.includes('{V2}') === true");
+    browser.wait_until("the workload", &card_script(&workload)).await;
+    let release = "card.querySelector('.release')?.innerText.includes('Succeeded, accepted') === true";
+    browser.wait_until("the release", &card_script(release)).await;
 }
 
 /// Searches, follows links through every page, and returns to the search with the back button.
@@ -200,6 +212,12 @@ async fn stage_is_shown_and_run_rolls_back_after_success(browser: &Browser) {
     assert!(confirm_action(browser, "Rollback", "memory leak").await.starts_with("Rolls back revision"));
     let rolled_back = format!("card.dataset.phase === 'RolledBack' && {row}.dataset.image !== '{V2}'");
     browser.wait_until("the rollback after success", &card_script(&rolled_back)).await;
+    browser.wait_until("the link to the evidence", &card_script("card.querySelector('.evidence-link') !== null")).await;
+    click(browser, ".next-steps summary").await;
+    // Each redraw removes attributes that the page did not set.
+    browser.run("document.querySelector('.next-steps').dataset.old = 'true';").await.unwrap();
+    let is_open = card_script("card.querySelector('.next-steps:not([data-old]) [open] .copy') !== null");
+    browser.wait_until("a command that stays expanded after a redraw", &is_open).await;
 }
 
 /// Clicks an action button, confirms the dialog, and returns the dialog's text.

@@ -129,7 +129,7 @@ async fn gitops_revert_is_not_contested(playground: &Playground) {
     wait_for_applied_hash(playground, CANARY, V4).await;
     reconcile_as_flux(playground, CANARY, V3).await;
     let status = wait_for_reason(playground, "checkout", "ManagedByGitOps").await;
-    let message = status.waiting_on.unwrap().message;
+    let message = status.waiting_on.unwrap().message_with_steps();
     assert!(message.contains(CANARY) && message.contains("Flux Kustomization shop/shop"), "{message}");
     assert_eq!((status.phase, status.counts.failed), (Some(Phase::Holding), 0));
     assert_eq!(members_with(playground, V3).await, [CANARY, WEST], "the agent does not fight Flux");

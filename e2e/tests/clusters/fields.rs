@@ -246,7 +246,7 @@ async fn rollout_continues_once_flux_ignores_field(playground: &Playground) {
             .unwrap();
     }
     apply(playground, &revision("v3")).await;
-    let message = wait_for_reason(playground, "git", "ManagedByGitOps").await.waiting_on.unwrap().message;
+    let message = wait_for_reason(playground, "git", "ManagedByGitOps").await.waiting_on.unwrap().message_with_steps();
     assert!(message.contains("\"/spec/source/targetRevision\""), "{message}");
     assert_eq!(revisions(playground).await, ["v2", "v2"], "no member is updated");
     let snippet = message.split("spec.ignore: ").nth(1).unwrap().split(" (Flux").next().unwrap();
@@ -283,7 +283,7 @@ async fn images_roll_out_and_back(playground: &Playground, kind: Kind) {
         |change: &str| rollout(name, &format!("{target}, namespace: shop, name: {name}, {change}"), &check);
 
     apply(playground, &with_change("images: {typo: 'app:v2'}")).await;
-    let message = wait_for_reason(playground, name, "WorkloadMissing").await.waiting_on.unwrap().message;
+    let message = wait_for_reason(playground, name, "WorkloadMissing").await.waiting_on.unwrap().message_with_steps();
     assert!(message.contains("its containers are proxy, app, setup"), "{message}");
     apply(playground, &with_change("images: {app: 'app:v2', setup: 'setup:v2'}")).await;
     wait_for_phase(playground, name, Phase::Succeeded).await;
@@ -293,7 +293,7 @@ async fn images_roll_out_and_back(playground: &Playground, kind: Kind) {
     assert_eq!(json!(specs(playground, kind, name).await).to_string(), expected);
     if kind == CRON_JOBS {
         apply(playground, &with_change("set: [{path: spec.suspend, value: true}]")).await;
-        let message = wait_for_reason(playground, name, "Rejected").await.waiting_on.unwrap().message;
+        let message = wait_for_reason(playground, name, "Rejected").await.waiting_on.unwrap().message_with_steps();
         assert!(message.contains("add cronjobs of batch to manifests.namespaced"), "{message}");
     }
 }

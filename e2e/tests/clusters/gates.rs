@@ -46,14 +46,15 @@ async fn invalid_analysis_is_reported_before_any_update(playground: &Playground)
     let before = checkout_states(playground).await;
     let broken = "{metrics: [{name: lag, query: 'sum(lag{cluster=\"{{cluster}}\"}', condition: value < 1}]}";
     apply(playground, &checkout(V2, broken)).await;
-    let invalid = wait_for_reason(playground, "checkout", "Invalid").await.waiting_on.unwrap().message;
+    let invalid = wait_for_reason(playground, "checkout", "Invalid").await.waiting_on.unwrap().message_with_steps();
     assert!(invalid.contains("spec.analysis.metrics[0].query") && invalid.contains("must be PromQL"), "{invalid}");
     apply(playground, &checkout(V2, "{prometheus: {source: elsewhere}}")).await;
     let source_missing = wait_for_reason(playground, "checkout", "SourceMissing").await;
     assert_eq!(source_missing.phase, Some(Phase::Pending));
-    assert!(source_missing.waiting_on.unwrap().message.contains("the configured sources are central."));
+    assert!(source_missing.waiting_on.unwrap().message_with_steps().contains("the configured sources are central."));
     apply(playground, &checkout(V2, "{prometheus: {address: 'http://127.0.0.1:9090/base'}}")).await;
-    let waiting = wait_for_reason(playground, "checkout", "SourceNotAllowed").await.waiting_on.unwrap().message;
+    let waiting =
+        wait_for_reason(playground, "checkout", "SourceNotAllowed").await.waiting_on.unwrap().message_with_steps();
     assert!(waiting.contains("Add http://127.0.0.1:9090 to gates.allowedPrometheusOrigins"), "{waiting}");
     // The API server rejects everything that the schema can express.
     let out_of_range = "{interval: 1, successRate: {minimum: 101%}}";
@@ -198,7 +199,7 @@ async fn plan_shows_steps_and_back_test(playground: &Playground, started: Instan
     let file = playground.dir().join("planned.yaml");
     let write = |yaml: &str| std::fs::write(&file, yaml).unwrap();
     let plan = async |extra: &[&str]| {
-        let arguments = ["plan", "-f", file.to_str().unwrap(), "--controller", &url];
+        let arguments = ["plan", "--verbose", "-f", file.to_str().unwrap(), "--controller", &url];
         plugin.run(&[&arguments[..], extra].concat()).await.unwrap()
     };
     write(&checkout(&image("v7"), "{interval: 5}"));

@@ -159,13 +159,13 @@ async fn dead_node_holds_without_failing(playground: &Playground) {
     kubectl_on(playground, CANARY, &["delete", "-n", "shop", &pod, "--wait=false"]).await;
     apply(playground, &image_rollout("edge", 10, ("DaemonSet", "shop", "edge"))).await;
     let report = wait_for_cause(playground, "edge", &["node 'node-2'", "maxUnavailable"]).await;
-    assert_eq!(report.outcome, ReportOutcome::ManualPodDeletion);
+    assert_eq!(report.outcome, ReportOutcome::UpdateBlocked);
     assert_eq!(report.deadline.map(|deadline| deadline.state), Some(DeadlineState::Suspended));
-    wait_for_reason(playground, "edge", "ManualPodDeletion").await;
+    wait_for_reason(playground, "edge", "UpdateBlocked").await;
     // Wait past the progress deadline.
     tokio::time::sleep(std::time::Duration::from_secs(12)).await;
     let held = status(playground, "edge").await.unwrap();
-    assert_eq!((held.counts.failed, held.waiting_on.unwrap().reason.as_str()), (0, "ManualPodDeletion"));
+    assert_eq!((held.counts.failed, held.waiting_on.unwrap().reason.as_str()), (0, "UpdateBlocked"));
     kubectl_on(playground, CANARY, &["patch", "-n", "shop", &pod, "--type=merge", "-p", &finalizer("null")]).await;
     wait_for_phase(playground, "edge", Phase::Succeeded).await;
 }

@@ -134,6 +134,8 @@ async fn check_pages(playground: &Playground, dir: &std::path::Path, theme: Them
         let is_rendered = "return document.getElementById('run').dataset.outcome === 'RolledBack'
             && document.querySelectorAll('figure[data-metric=\"success-rate\"] canvas').length > 0
             && document.querySelector('#run-timeline [data-phase=RollingBack]') !== null
+            && document.querySelector('#run-evidence a')?.href.includes('g0.end_input=') === true
+            && [...document.querySelectorAll('#run-timeline li')].every((item) => item.scrollWidth <= item.clientWidth + 1)
             && document.querySelector('#run-events [data-reason=RollbackStarted]') !== null;";
         browser.wait_until("the run", is_rendered).await;
         browser.run("document.querySelectorAll('details').forEach((details) => (details.open = true));").await.unwrap();

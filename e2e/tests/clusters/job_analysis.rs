@@ -71,10 +71,9 @@ impl<'a> Scenario<'a> {
     async fn wait_for_hold(&self, reason: &str, evidence: &str) {
         wait_for_status(self.playground, self.name, &format!("to wait for {reason}: {evidence}"), |status| {
             assert_ne!(status.phase, Some(Phase::RolledBack), "{status:#?}");
-            status
-                .waiting_on
-                .as_ref()
-                .is_some_and(|waiting| waiting.reason.as_str() == reason && waiting.message.contains(evidence))
+            status.waiting_on.as_ref().is_some_and(|waiting| {
+                waiting.reason.as_str() == reason && waiting.message_with_steps().contains(evidence)
+            })
         })
         .await;
     }
@@ -153,7 +152,7 @@ impl<'a> Scenario<'a> {
 }
 
 async fn plan(playground: &Playground, manifest: &str) -> String {
-    let output = playground.plugin().run_with_input(&["plan", "-f", "-"], manifest).await.unwrap();
+    let output = playground.plugin().run_with_input(&["plan", "--verbose", "-f", "-"], manifest).await.unwrap();
     assert_eq!(output.success, !output.stdout.contains("would not start: QueryRejected"), "{output:?}");
     output.stdout
 }
@@ -237,6 +236,11 @@ async fn failure_rolls_back(playground: &Playground) -> Scenario<'_> {
     let pod = scenario.run(&["get", "pods", "-l=job-name", "-o=jsonpath={.items[0].metadata.name}"]).await;
     let evidence = ["metric smoke failed", "exit code 1", &format!("kubectl logs -n job-fails {pod} -c test")];
     assert_contains_all(&format!("{status:?}"), &evidence);
+    eventually("the history to keep the pod", || async {
+        let text = playground.plugin().ok(&["history", scenario.name, "--run", "1"]).await?;
+        Ok(if text.contains(&format!("Pod job-fails/{pod}")) { Ok(()) } else { Err(text) })
+    })
+    .await;
     assert_contains_all(&playground.plugin().ok(&["history", scenario.name]).await.unwrap(), &evidence);
     scenario
 }

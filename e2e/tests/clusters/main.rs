@@ -60,6 +60,7 @@ mod manifests;
 mod metrics;
 mod monitoring;
 mod notifications;
+mod on_call;
 mod on_delete;
 mod on_hub;
 mod operations;

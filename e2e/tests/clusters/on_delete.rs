@@ -44,23 +44,19 @@ async fn waits_past_deadline_for_manual_pod_deletion(playground: &Playground) {
     let before = pods(playground).await;
     assert!(before.values().all(|pod| pod.image == V1), "{before:?}");
     apply(playground, &ledger_rollout(V2)).await;
-    let waiting = wait_for_reason(playground, "ledger", "ManualPodDeletion").await;
+    let waiting = wait_for_reason(playground, "ledger", "UpdateBlocked").await;
     let message = waiting.waiting_on.unwrap().message;
-    assert!(
-        message.contains("cluster prod-us-east: ManualPodDeletion: 0 of 3 pods updated, 3 available;"),
-        "{message}"
-    );
+    assert!(message.contains("cluster prod-us-east: UpdateBlocked: 0 of 3 pods updated, 3 available;"), "{message}");
     assert_eq!(waiting.phase, Some(Phase::Holding));
     let states: Vec<&str> = waiting.clusters.iter().map(|cluster| cluster.state.as_str()).collect();
-    assert_eq!(states, ["ManualPodDeletion"]);
-    assert_eq!(reported_outcome(playground).await, "ManualPodDeletion Suspended");
-    wait_for_describe(playground, "ledger", &["ManualPodDeletion", "the remaining pods must be deleted manually"])
-        .await;
+    assert_eq!(states, ["UpdateBlocked"]);
+    assert_eq!(reported_outcome(playground).await, "UpdateBlocked Suspended");
+    wait_for_describe(playground, "ledger", &["UpdateBlocked", "the remaining pods must be deleted manually"]).await;
 
     // Sleep past the deadline on purpose, to show that it is suspended.
     tokio::time::sleep(DEADLINE * 3 / 2).await;
     let still = status(playground, "ledger").await.unwrap();
-    assert_eq!(still.waiting_on.unwrap().reason.as_str(), "ManualPodDeletion");
+    assert_eq!(still.waiting_on.unwrap().reason.as_str(), "UpdateBlocked");
     assert_eq!((still.run, still.counts.failed, still.counts.updating), (1, 0, 1));
     assert_eq!(pods(playground).await, before, "the agent must not delete pods");
 
@@ -71,7 +67,7 @@ async fn waits_past_deadline_for_manual_pod_deletion(playground: &Playground) {
         wait_for_ledger(playground, &format!("{updated} new pods"), is_updated).await;
         if updated < 3 {
             // The deadline restarts only once the agent has observed the progress.
-            wait_for_outcome(playground, "ManualPodDeletion Suspended").await;
+            wait_for_outcome(playground, "UpdateBlocked Suspended").await;
         }
     }
     let done = wait_for_phase(playground, "ledger", Phase::Succeeded).await;
@@ -81,7 +77,7 @@ async fn waits_past_deadline_for_manual_pod_deletion(playground: &Playground) {
 async fn rollback_deletes_only_the_never_ready_pod(playground: &Playground) {
     let before = pods(playground).await;
     apply(playground, &ledger_rollout(BAD)).await;
-    wait_for_reason(playground, "ledger", "ManualPodDeletion").await;
+    wait_for_reason(playground, "ledger", "UpdateBlocked").await;
     delete_pod(playground, "ledger-1").await;
     let rolled_back = wait_for_phase(playground, "ledger", Phase::RolledBack).await;
     assert_eq!((rolled_back.run, rolled_back.counts.failed, rolled_back.counts.rolled_back), (2, 1, 1));

@@ -162,7 +162,7 @@ async fn missing_hub_member_is_reported(playground: &Playground) {
     let member = kubectl.ok(&["get", "mc", "hub", "-o", "json"]).await.unwrap();
     kubectl.ok(&["delete", "mc", "hub"]).await.unwrap();
     let status = wait_for_reason(playground, "everywhere", "Invalid").await;
-    let message = status.waiting_on.unwrap().message;
+    let message = status.waiting_on.unwrap().message_with_steps();
     assert!(message.contains("kubectl clusterrollout enroll hub"), "{message}");
     let mut member: Value = serde_json::from_str(&member).unwrap();
     member["metadata"] = json!({"name": "hub"});

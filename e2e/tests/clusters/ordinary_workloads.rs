@@ -132,7 +132,7 @@ async fn bad_daemon_set_is_rolled_back(playground: &Playground) {
 async fn blocked_daemon_set_holds(playground: &Playground) {
     let app = App::daemon_set_with_pending_pod(playground, "pending-held", 7103, 1).await;
     app.roll_out("v2", ALL_AT_ONCE).await;
-    let held = wait_for_reason(playground, app.name, "ManualPodDeletion").await;
+    let held = wait_for_reason(playground, app.name, "UpdateBlocked").await;
     assert_eq!((held.phase, held.counts.failed, held.quarantined_revisions.len()), (Some(Phase::Holding), 0, 0));
     assert_contains_all(&held.waiting_on.unwrap().message, &["fault from before the release"]);
     app.wait_for_agent_deadline(DeadlineState::Suspended).await;
@@ -162,7 +162,7 @@ async fn held_stateful_set_can_be_aborted(playground: &Playground) {
     let app = App::create(playground, WorkloadKind::StatefulSet, name, object, 3).await;
     app.pods.wait_for(1, "unschedulable", PodView::is_unschedulable).await;
     app.roll_out("v2", ALL_AT_ONCE).await;
-    wait_for_reason(playground, name, "ManualPodDeletion").await;
+    wait_for_reason(playground, name, "UpdateBlocked").await;
     playground.plugin().ok(&["abort", name, "--reason=test"]).await.unwrap();
     app.expect_outcome(Phase::RolledBack, "v1", 3).await;
 }
@@ -224,7 +224,7 @@ async fn recycling_worker_succeeds(playground: &Playground) {
 async fn new_worker_holds_until_it_is_annotated(playground: &Playground) {
     let name = "worker-new";
     install_worker(playground, name, "v1", json!({})).await.set_restarts(5, RECYCLING).await;
-    let status = wait_for_reason(playground, name, "ManualPodDeletion").await;
+    let status = wait_for_reason(playground, name, "UpdateBlocked").await;
     assert!(status.quarantined_revisions.is_empty(), "{status:#?}");
     assert_contains_all(&status.waiting_on.unwrap().message, &[CLEAN_EXITS_ANNOTATION]);
 

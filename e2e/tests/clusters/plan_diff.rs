@@ -21,11 +21,10 @@ fn manifest(color: &str, other: &str) -> String {
 async fn plan(playground: &Playground, manifest: &str, format: &str) -> String {
     let (file, url) = (playground.dir().join("plan-diff.yaml"), controllers::dashboard_url(playground));
     std::fs::write(&file, manifest).unwrap();
-    playground
-        .plugin()
-        .ok(&["plan", "--diff", "-f", file.to_str().unwrap(), "-o", format, "--controller", &url])
-        .await
-        .unwrap()
+    let arguments = ["plan", "--diff", "-f", file.to_str().unwrap(), "-o", format, "--controller", &url];
+    let output = playground.plugin().run(&arguments).await.unwrap();
+    assert_eq!(output.success, !output.stdout.contains("would not start"), "{output:?}");
+    output.stdout
 }
 
 #[test]
@@ -33,6 +32,12 @@ fn diff_groups_members_and_follows_a_rollback() {
     shared::TWO.run(async |playground| {
         let (red, blue) = (manifest("red", "diff-a"), manifest("blue", "diff-b"));
         assert_contains_all(&plan(playground, &red, "table").await, &["no record", "ConfigMap shop/diff (added)"]);
+        let denied = red.replace(
+            "ConfigMap, metadata: {namespace: shop, name: diff-a",
+            "LimitRange, metadata: {namespace: shop, name: diff-a",
+        );
+        let expected = ["would not start: Rejected", "limitranges (namespace shop)", "clusterrollout permissions"];
+        assert_contains_all(&plan(playground, &denied, "table").await, &expected);
         apply(playground, &red).await;
         wait_for_run(playground, ROLLOUT, 1, Phase::Succeeded).await;
         assert_contains_all(&plan(playground, &red, "table").await, &[&format!("{EAST}, {WEST}: no changes")]);
@@ -48,6 +53,8 @@ fn diff_groups_members_and_follows_a_rollback() {
         wait_for_run(playground, ROLLOUT, 2, Phase::Succeeded).await;
         playground.plugin().ok(&["rollback", ROLLOUT, "--reason", "test"]).await.unwrap();
         wait_for_run(playground, ROLLOUT, 2, Phase::RolledBack).await;
-        assert_contains_all(&plan(playground, &blue, "table").await, &changes);
+        let quarantined = plan(playground, &blue, "table").await;
+        assert_contains_all(&quarantined, &changes);
+        assert_contains_all(&quarantined, &["would not start: Quarantined"]);
     });
 }

@@ -149,7 +149,7 @@ async fn demo_succeeds_and_leaves_no_processes() {
         text.lines().find(|line| line.contains("Status: Rolled back: metric success-rate failed")).expect(&text);
     assert!(status.contains("%, minimum 99.5%, ") && status.contains(" requests). Revision "), "{text}");
     assert!(text.contains("checkout awaits approval as expected"), "{text}");
-    assert!(text.contains("Next: Approve v4 ("), "{text}");
+    assert!(text.contains("To approve, run: kubectl clusterrollout approve checkout"), "{text}");
     assert!(text.contains("All processes stopped"), "{text}");
 }
 

@@ -37,7 +37,7 @@ fn rule_89_canary_is_promoted_or_removed_and_fields_return_to_their_owners() {
 
 async fn deployment_is_promoted(playground: &Playground, member: &'static str) {
     let case = Case::start_canary(playground, member, "pods-promoted").await;
-    wait_for_status(playground, &case.name, "to show 1 of 10 pods", |status| {
+    wait_for_status(playground, &case.name, "to show the pod canary", |status| {
         matches!(&status.pod_canaries[..], [canary] if canary.cluster == member && canary.updated == 1 && canary.replicas == 10)
     })
     .await;

@@ -18,7 +18,7 @@ fn targets(from: &str, query: &str) -> String {
 
 /// Asserts that `plan` and then the run report `reason` and the `evidence`, and that no member is updated.
 async fn assert_holds(playground: &Playground, name: &str, manifest: &str, reason: &str, evidence: &[&str]) {
-    let planned = playground.plugin().run_with_input(&["plan", "-f", "-"], manifest).await.unwrap();
+    let planned = playground.plugin().run_with_input(&["plan", "--verbose", "-f", "-"], manifest).await.unwrap();
     // Only an outage ends without an edit.
     assert_eq!(planned.success, reason == "SourceUnreachable", "{planned:?}");
     assert_contains_all(&planned.stdout, &[&[format!("would not start: {reason}").as_str()], evidence].concat());
@@ -59,7 +59,7 @@ async fn rejected_member_query_holds(playground: &Playground) {
         .await;
     apply(playground, &manifest("sum(misspelled_total) or vector(0)")).await;
     let status = wait_for_status(playground, "ledger", "to update a member", |status| status.counts.assigned > 0).await;
-    assert_contains_all(&status.gate.unwrap().warnings.concat(), &["found no series", "sum(misspelled_total)"]);
+    assert_contains_all(&status.gate.unwrap().warnings.concat(), &["found no series", "metric errors"]);
 }
 
 #[test]

@@ -215,9 +215,9 @@ async fn further_kinds_survive_enrollment_and_match_the_chart(fleet: &InstalledF
     std::fs::write(fleet.dir().join("rollouts/chart.yaml"), &rollout).unwrap();
     fleet.hub.kubectl().apply_server_side(&rollout).await.unwrap();
     eventually("explain to name the fix", || async {
-        let text = fleet.plugin.ok(&["explain", "chart"]).await?;
+        let text = fleet.plugin.ok(&["explain", "chart"]).await?.split_whitespace().collect::<Vec<_>>().join(" ");
         let has_fix = text.contains("lacks permissions: limitranges (namespace web);")
-            && text.contains("permissions -f - --apply --contexts prod-us-");
+            && text.contains("permissions -f FILE --apply --contexts CONTEXT");
         Ok(if has_fix { Ok(()) } else { Err(text) })
     })
     .await;

@@ -91,7 +91,7 @@ async fn loss_during_run(playground: &Playground) {
     lose_store(playground).await;
     let held = wait_for_reason(playground, "checkout", "StoreRebuilt").await;
     wait_for_status(playground, "checkout", "to hold", |status| status.phase == Some(Phase::Holding)).await;
-    wait_for_describe(playground, "checkout", &["StoreRebuilt", "Resume, abort or retry the run to continue"]).await;
+    wait_for_describe(playground, "checkout", &["StoreRebuilt", "kubectl clusterrollout resume checkout"]).await;
     assert_eq!((held.run, held.counts.healthy), (4, 1));
     assert_eq!(checkout_states(playground).await, states, "no member is changed");
     assert_only_ran(watches, |member| if member == CANARY { V4 } else { V3 });

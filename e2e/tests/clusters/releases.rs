@@ -190,6 +190,12 @@ async fn images_are_restored(playground: &Playground) {
     assert_eq!(roll_back(playground, name).await.accepted_revision, Some(good));
     assert_eq!(tags(playground, name).await, ["v3", "v3"]);
     assert_wait_exits(playground, &[name, "--revision", bad.short()], 1).await;
+
+    // An unrelated edit does not bring the image back.
+    let edit = "overrides: [{clusterSelector: {matchLabels: {region: none}}, images: {app: other}}]";
+    apply(playground, &rollout_of(name, SELECTOR, &format!("{}\n  {edit}", image_payload(name, "v4")), AT_ONCE)).await;
+    wait_for_reason(playground, name, "EarlierRevisionRejected").await;
+    assert_eq!(tags(playground, name).await, ["v3", "v3"]);
 }
 
 async fn fields_are_restored(playground: &Playground) {

@@ -39,7 +39,13 @@ async fn bad_image_is_rolled_back(playground: &Playground) {
 
 async fn same_payload_stays_quarantined(playground: &Playground) {
     let again = wait_for_reason(playground, "checkout", "Quarantined").await;
-    assert!(again.waiting_on.unwrap().message.contains("is quarantined. To retry, run: kubectl clusterrollout retry"));
+    assert!(
+        again
+            .waiting_on
+            .unwrap()
+            .message_with_steps()
+            .contains("is quarantined. To retry, run: kubectl clusterrollout retry")
+    );
     apply(playground, &checkout(V3, 1)).await;
     let done = wait_for_phase(playground, "checkout", Phase::Succeeded).await;
     assert_eq!((done.run, done.counts.healthy, done.counts.failed), (2, 3, 0));

@@ -16,6 +16,8 @@ fn set_image_starts_a_run_that_status_follows() {
         let manifest = rollout("checkout", &format!("targetClusters: [{EAST}]"), V1, STRATEGY);
         let typo = plugin.run_with_input(&["plan", "-f", "-"], &manifest.replace(EAST, "typo")).await.unwrap();
         assert_fails(&typo, &["checkout cannot start: TargetMissing"]);
+        let typo = plugin.run_with_input(&["plan", "-f", "-"], &manifest.replace("app:", "web:")).await.unwrap();
+        assert_fails(&typo, &["cannot start: WorkloadMissing", "no container 'web'; its containers are app"]);
         assert_wait_exits(playground, &["no-such-rollout"], 2).await;
         apply(playground, &manifest).await;
         let stale = [format!("{VERSION_ANNOTATION}=old"), format!("{COMMIT_ANNOTATION}=0a1b2c3")];
@@ -31,10 +33,17 @@ fn set_image_starts_a_run_that_status_follows() {
         let followed = plugin.ok(&["status", "checkout", "--revision", revision, "--timeout=2m"]).await.unwrap();
         assert_contains_all(&followed, &[&format!("revision v2 ({revision}) succeeded")]);
         wait_for_image(playground, EAST, V2).await;
+        let found = plugin.ok(&["get", "--image", V2]).await.unwrap();
+        assert_contains_all(&found, &["checkout", V2, &format!("1 ({EAST})")]);
         let revisions = status(playground, "checkout").await.unwrap().revisions;
         assert_eq!(revisions.iter().find(|one| one.revision.short() == revision).unwrap().info.commit, "");
         let repeated = plugin.ok(&["set", "image", "checkout", &format!("app={V2}")]).await.unwrap();
         assert_contains_all(&repeated, &["unchanged", revision]);
+
+        assert_fails(&plugin.run(&["pause", "--all"]).await.unwrap(), &["checkout", "--yes"]);
+        let partial = plugin.run(&["pause", "absent", "csro/checkout", "-n", "shop", "--yes"]).await.unwrap();
+        assert_fails(&partial, &["1 of 2 rollouts: absent"]);
+        assert_eq!(hub.ok(&["get", "csro", "checkout", "-o=jsonpath={.spec.paused}"]).await.unwrap(), "true");
 
         let version = env!("CARGO_PKG_VERSION");
         let expected = format!("Client Version: {version}\nController Version: {version}");

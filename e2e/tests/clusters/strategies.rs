@@ -109,7 +109,8 @@ async fn plan_reads_the_file(playground: &Playground, strategy: &str, rollout: &
     let analysis = "analysis: {args: [{name: service, value: checkout}]}";
     std::fs::write(&file, format!("{strategy}---\n{rollout}  {analysis}\n")).unwrap();
     let plan = eventually("the controller to know the template", || async {
-        let output = playground.plugin().run(&["plan", "-f", file.to_str().unwrap(), "--controller", &url]).await?;
+        let output =
+            playground.plugin().run(&["plan", "--verbose", "-f", file.to_str().unwrap(), "--controller", &url]).await?;
         Ok(if output.success && output.stdout.contains("smoke.orders") {
             Ok(output.stdout)
         } else {

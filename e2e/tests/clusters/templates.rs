@@ -79,8 +79,11 @@ async fn plan_uses_templates_from_the_file(playground: &Playground) {
         [(rollout, &["TemplateMissing"]), (with_template, &["slo.errors", "value < 7", "vector(1)", "argument evry"])];
     for (manifests, expected) in cases {
         std::fs::write(&file, manifests).unwrap();
-        let plan =
-            playground.plugin().run(&["plan", "-f", file.to_str().unwrap(), "--controller", &url]).await.unwrap();
+        let plan = playground
+            .plugin()
+            .run(&["plan", "--verbose", "-f", file.to_str().unwrap(), "--controller", &url])
+            .await
+            .unwrap();
         assert_eq!(plan.success, expected != ["TemplateMissing"], "{plan:?}");
         assert_contains_all(&plan.stdout, expected);
     }

@@ -332,8 +332,11 @@ async fn agent_token_cannot_call_system_namespaces(playground: &Playground) {
 async fn preflight_rejects_targets_and_sends_nothing(playground: &Playground, server: &Server) {
     create_deployment(playground, EAST, "held").await;
     let plan = async |checks: &[(Value, &str)]| {
-        let output =
-            playground.plugin().run_with_input(&["plan", "-f", "-"], &manifest("held", EAST, checks)).await.unwrap();
+        let output = playground
+            .plugin()
+            .run_with_input(&["plan", "--verbose", "-f", "-"], &manifest("held", EAST, checks))
+            .await
+            .unwrap();
         output.stdout + &output.stderr
     };
     let mut checks = ["http://checkout/health?dry", "/health?dry", "http://not-yet"].map(|url| (request(url), IS_OK));

@@ -17,7 +17,7 @@ async fn installation_survives_restarts_and_scaling_and_uninstalls_cleanly() {
     replace_agent_with_member_chart().await;
     let workload = Workload::create("Deployment", "operated", 10).await;
     run_and_port_forward_survive_a_restart(&workload).await;
-    status_shows_the_container_log(&workload).await;
+    history_keeps_the_container_log(&workload).await;
     let backup = "kubectl -n rollout-system exec global-controller-0 -- global-controller store backup --to - > backup";
     shell().run(&format!("{backup}; test -s backup")).await;
     replicas_find_each_other_and_replace_the_leader().await;
@@ -53,12 +53,16 @@ async fn run_and_port_forward_survive_a_restart(workload: &Workload) {
     assert_contains_all(&history, &["PauseStarted", "GatePassed"]);
 }
 
-async fn status_shows_the_container_log(workload: &Workload) {
+async fn history_keeps_the_container_log(workload: &Workload) {
     push_release("logged", "--exit-code=3").await;
     workload.roll_out("logged", "{canary: {steps: [{setWeight: 100}]}}", None).await;
-    workload.wait_for_status(|status| format!("{status:?}").contains("DATABASE_URL is not set")).await;
+    workload.wait_for_status(|status| format!("{status:?}").contains("exit code 3")).await;
+    let get = "get rolloutassignment operated -o=jsonpath={.status.cause.evidence.logLines}";
+    wait_for_output(get, |lines| lines.contains("DATABASE_URL is not set")).await;
     shell().run("kubectl clusterrollout abort operated --reason crashing").await;
     workload.expect_outcome(Phase::RolledBack, "v2").await;
+    let history = shell().run("kubectl clusterrollout history operated --run 2").await;
+    assert_contains_all(&history, &["exit code 3", "DATABASE_URL is not set"]);
 }
 
 async fn replicas_find_each_other_and_replace_the_leader() {

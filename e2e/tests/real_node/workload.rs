@@ -83,7 +83,7 @@ impl Workload {
                 status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason.as_str() == reason)
             })
             .await;
-        status.waiting_on.unwrap().message
+        status.waiting_on.unwrap().message_with_steps()
     }
 
     /// Waits until the status reflects the current generation and satisfies the predicate.

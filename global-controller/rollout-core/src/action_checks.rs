@@ -95,7 +95,7 @@ pub(crate) fn check_approve(run: &Run, requested_stage: &StageName, requested_st
         )));
     }
     Err(Rejection(format!(
-        "{} of run {number} does not set approval: Required, so it continues automatically",
+        "{} of run {number} does not set approval: Required, so there is nothing to approve. To see what it waits for, use the explain command.",
         format::capitalize(&step)
     )))
 }

@@ -84,7 +84,7 @@ pub(crate) fn may_start(
             cause: run.map(crate::Run::describe_failure).unwrap_or_default(),
         });
     }
-    check_rejections(RunId::MAX, next.revision(), state)?;
+    check_rejections(RunId::MAX, next.revision(), next.payload(), state)?;
     let mut selection = select_members(rollout, &inputs.members);
     let is_new = matches!(next, NextRun::New(_));
     if is_new && !selection.missing.is_empty() {
@@ -136,7 +136,7 @@ pub(crate) fn may_observe(view: RunView<'_>) -> Result<&Rollout, WaitingOn> {
     let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
     let rollout = may_follow_spec(state, inputs)?;
     if run.is_progressing() {
-        check_rejections(if run.is_accepted() { RunId::MAX } else { run.id }, &run.revision, state)?;
+        check_rejections(if run.is_accepted() { RunId::MAX } else { run.id }, &run.revision, &run.payload, state)?;
         let is_replaced = next_run(state, rollout, inputs).is_some_and(|next| match next {
             NextRun::New(_) => !rollout.is_pipelined(run) || state.is_lost(run),
             NextRun::Successor(base) => base.id <= run.id,
@@ -248,8 +248,13 @@ pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
 }
 
 /// Holds the revision of the run `id` during the rollback of an earlier one, and afterward if it was submitted before that
-/// rejection (rules 31 and 57).
-fn check_rejections(id: RunId, revision: &crds::Revision, state: &RolloutState) -> Result<(), WaitingOn> {
+/// rejection or has a rolled-back image (rules 31 and 57).
+fn check_rejections(
+    id: RunId,
+    revision: &crds::Revision,
+    payload: &crds::Payload,
+    state: &RolloutState,
+) -> Result<(), WaitingOn> {
     if let Some(run) = state.rollback_before(id) {
         let cause = run.describe_failure();
         return Err(WaitingOn::Rollback {
@@ -261,9 +266,11 @@ fn check_rejections(id: RunId, revision: &crds::Revision, state: &RolloutState) 
         });
     }
     match state.header.revisions.held_by(revision) {
-        Some(rejected) => {
-            Err(WaitingOn::EarlierRevisionRejected { revision: revision.clone(), rejected: rejected.clone() })
-        }
+        Some(rejected) => Err(WaitingOn::EarlierRevisionRejected {
+            revision: revision.clone(),
+            rejected: rejected.clone(),
+            image: state.find_rolled_back_image(payload),
+        }),
         None => Ok(()),
     }
 }

@@ -27,6 +27,7 @@ pub(crate) mod problem;
 pub(crate) mod required_analysis;
 pub(crate) mod retained;
 pub(crate) mod revisions;
+pub(crate) mod rolled_back_images;
 pub(crate) mod rollout;
 pub(crate) mod run;
 pub(crate) mod size;

@@ -19,7 +19,7 @@ use crds::{
 use crate::analysis::missing_source;
 use crate::analysis::warnings::readiness_probe_warning;
 use crate::common::format;
-use crate::holds::may_start;
+use crate::holds::{may_follow_spec, may_start};
 use crate::model::content::MemberContent;
 use crate::model::manifests::patch_for;
 use crate::model::placeholders::QueryScope;
@@ -337,9 +337,17 @@ fn unlabeled_for_overrides(payload: &Payload, members: &[MemberName], inputs: &I
 /// Returns the reason the rollout could not start, as the status would show it.
 fn reason_blocking_start(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) -> Option<WaitingOn> {
     let Some(payload) = &rollout.payload else { return Some(WaitingOn::NoPayload) };
-    let inputs = &Inputs { hub_fresh: true, ..with_rollout(inputs, rollout) };
+    // The planned spec does not come from the hub's watch, so it is no evidence of a restore.
+    let planned = Inputs { hub_fresh: false, ..with_rollout(inputs, rollout) };
+    if let Err(hold @ (WaitingOn::HubRestored { .. } | WaitingOn::StoreRebuilt { .. })) =
+        may_follow_spec(state, &planned)
+    {
+        return Some(hold);
+    }
+    let inputs = &Inputs { hub_fresh: true, ..planned };
     // A plan shows what remains after a rollback, and after the wait for dependencies that are applied at the same time.
     let mut settled = state.clone();
+    settled.hold_for_rolled_back_image(payload);
     settled.runs.retain(|run| run.phase != crate::RunPhase::RollingBack);
     settled.header.prerequisites =
         prerequisites(state, rollout, inputs).map(|one| Prerequisites { not_before: Timestamp::EPOCH, ..one });

@@ -71,9 +71,10 @@ pub(crate) fn adopt_state(stored: &RolloutState, recovery: &Recovery, inputs: &I
     state.header.settled_run = state.header.settled_run.max(RunNumber::new(status.settled_run.min(status.run)));
     state.header.strategy_has_approvals |= status.strategy_has_approvals;
     if is_status_newer(stored, status) {
-        let Checkpoint { runs, revisions, unlocated_members, .. } = Checkpoint::decode(status);
+        let Checkpoint { runs, revisions, rolled_back_images, unlocated_members, .. } = Checkpoint::decode(status);
         state.header.runs_started = RunNumber::new(status.run);
         state.header.revisions = revisions;
+        state.header.rolled_back_images = rolled_back_images;
         state.header.unlocated.add_deselected(&unlocated_members);
         state.runs = runs.iter().filter_map(|saved| restore_run(saved, stored, recovery, inputs)).collect();
     }
@@ -215,7 +216,10 @@ fn find_payload(
     let mut payload = known.cloned().or_else(|| recovery.assignments.values().map(payload_of).next())?;
     match &mut payload.content {
         Content::Images(workload) => workload.images.clear(),
-        Content::Manifests(manifests) => manifests.hash.clear(),
+        Content::Manifests(manifests) => {
+            manifests.hash.clear();
+            manifests.images.clear();
+        }
         Content::Fields(fields) => fields.set.clear(),
     }
     payload.overrides.clear();
@@ -249,6 +253,7 @@ fn payload_of(assignment: &RolloutAssignment) -> crds::Payload {
             objects: Vec::new().into(),
             omitted: [].into(),
             declared_workloads: [].into(),
+            images: crds::CopyOnWrite::default(),
             hash: String::new(),
             artifact: None,
         });

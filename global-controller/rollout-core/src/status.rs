@@ -8,13 +8,14 @@ mod conditions;
 pub(crate) mod notifications;
 pub(crate) mod policies;
 pub(crate) mod reason;
+mod version;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{
     ClusterScopeRolloutStatus, Counts, GateMode, GateStatus, IMPLICIT_STAGE, Phase, PinnedStrategy, PinnedTemplate,
     PodCanaryStatus, Revision, RevisionStatus, RollbackStatus, RunStatus, RunningRevision, StagePhase, StageStatus,
-    Verdict, micro_time_from_millis,
+    Verdict, WaitingOnStatus, micro_time_from_millis,
 };
 
 use crate::analysis::GateEvaluation;
@@ -29,11 +30,13 @@ use crate::progress::rollback::RollbackCategory;
 use crate::progress::tally::Tally;
 use crate::progress::view::{RolloutView, RunView};
 use crate::recovery::checkpoint::Checkpoint;
+use crate::waiting::CommandTarget;
 use crate::{
     Cause, Inputs, MemberName, MemberPhase, MemberProblem, QueryEvidence, RolloutName, RolloutState, Run, RunPhase,
     StageName, StageProgress, Timestamp, WaitingOn, select_members, strategy_key,
 };
 use actions::AvailableActions;
+use version::summarize_version;
 
 /// The longest version that fits in `healthySummary`.
 const MAX_SUMMARY_VERSION_CHARS: usize = 24;
@@ -200,6 +203,7 @@ impl StatusView<'_> {
             pod_canaries: self.members.pod_canaries.clone(),
             revision: run.map(|run| run.revision.clone()),
             version: run.map(|run| run.payload.info.version.clone()).unwrap_or_default(),
+            version_summary: run.map(|run| summarize_version(run, self.state(), self.inputs())).unwrap_or_default(),
             available_actions: self.actions.of_rollout(&runs),
             runs,
             revisions: self.revisions(),
@@ -207,7 +211,7 @@ impl StatusView<'_> {
             quarantined_revisions: self.state().header.revisions.quarantined().cloned().collect(),
             settled_run: self.state().header.settled_run.get(),
             checkpoint: Checkpoint::encode(self.state(), self.inputs()),
-            waiting_on: self.waiting.as_ref().map(|waiting| waiting.status(self.name(), self.inputs())),
+            waiting_on: self.waiting.as_ref().map(|waiting| self.waiting_with_queries(waiting, self.current_run())),
             gate: self.gate_status(),
             started_at: run.map(|run| run.started_at.to_time()),
             finished_at: run.and_then(|run| run.finished_at).map(Timestamp::to_time),
@@ -219,6 +223,36 @@ impl StatusView<'_> {
         self.state().queued_revision(self.inputs())
     }
 
+    /// Describes a wait, and suggests only the actions that `run` allows.
+    fn waiting_status(&self, waiting: &WaitingOn, run: Option<&Run>) -> WaitingOnStatus {
+        let state = self.state();
+        let Some(run) = run.or(state.run()) else { return waiting.status(self.name(), self.inputs()) };
+        let has_earlier_runs = state.active_runs().any(|run| run.number < state.header.runs_started);
+        let revision = has_earlier_runs.then_some(&run.revision);
+        let actions = self.actions.of_run(run, Some(waiting));
+        waiting.status_for(CommandTarget { rollout: self.name(), revision, actions: &actions }, self.inputs())
+    }
+
+    /// Adds the queries of the gate that causes the wait to [`Self::waiting_status`].
+    fn waiting_with_queries(&self, waiting: &WaitingOn, run: Option<&Run>) -> WaitingOnStatus {
+        let queries = match (waiting, run.and_then(Run::cause)) {
+            (WaitingOn::Gate { verdict: Some(_), .. } | WaitingOn::ControlGroupDegraded { .. }, _) => {
+                run.and_then(|run| self.gates.get(&run.revision)).map(|gate| gate.evidence.queries.clone())
+            }
+            (WaitingOn::PolicyAnalysis { verdict: Some(_), .. } | WaitingOn::DegradedAfterSuccess { .. }, _) => {
+                self.gate_status().map(|gate| gate.queries)
+            }
+            (
+                WaitingOn::Rollback { .. } | WaitingOn::Quarantined { .. } | WaitingOn::StageFailed { .. },
+                Some(Cause::Analysis(evidence)),
+            ) => Some(evidence.queries.clone()),
+            _ => None,
+        };
+        let mut status = self.waiting_status(waiting, run);
+        status.queries.extend(queries.unwrap_or_default());
+        status
+    }
+
     fn run_status(&self, run: &Run) -> RunStatus {
         let view = self.rollout_view.of(run);
         // A run that is about to be replaced waits for whatever holds its replacement.
@@ -228,12 +262,7 @@ impl StatusView<'_> {
             Some(waiting) if is_shared => waiting.clone(),
             _ => reason::run_reason(view),
         };
-        let mut waiting_on = waiting.status(self.name(), self.inputs());
-        if waiting.is_hold() && run.number < self.state().header.runs_started {
-            let hint = format!("To act on this run, add --revision {}.", run.revision.short());
-            waiting_on.message =
-                format::truncate_middle(&format!("{} {hint}", waiting_on.message), format::MAX_MESSAGE_CHARS);
-        }
+        let waiting_on = self.waiting_with_queries(&waiting, Some(run));
         let passed = run.stages.iter().filter(|stage| stage.has_succeeded());
         RunStatus {
             passed_stages: passed.map(|stage| stage.name.to_string()).collect(),

@@ -86,6 +86,7 @@ pub fn validate_with_artifact(
         if let Content::Manifests(manifests) = &mut payload.content {
             manifests.objects = summary.objects.into();
             manifests.omitted = summary.omitted;
+            manifests.images = summary.images.into();
             if !summary.has_undeclared_workloads {
                 manifests.declared_workloads = summary.declared_workloads;
             }

@@ -4,18 +4,24 @@
 //! the only place that formats it.
 
 mod messages;
+#[cfg(test)]
+mod messages_test;
 mod policy;
 mod problems;
+mod steps;
 
 use std::collections::BTreeMap;
 
 use crds::{PlanResponse, PodCanaryStatus, Reason, Revision, Verdict, WaitingOnStatus};
 
 use crate::analysis::GateEvaluation;
+use crate::common::format;
 use crate::{
-    DependencyWait, Finding, GateHold, Inputs, MemberName, MemberProblem, MissingSource, Opening, PolicyBlock, Problem,
-    RolloutName, RolloutState, Run, RunNumber, ShortList, StageName, TemplateProblem, TimeDelta, Timestamp,
+    DependencyWait, Diagnosis, Finding, GateHold, Inputs, MemberName, MemberProblem, MissingSource, Opening,
+    PolicyBlock, Problem, RolloutName, RolloutState, Run, RunNumber, ShortList, StageName, TemplateProblem, TimeDelta,
+    Timestamp,
 };
+pub(crate) use steps::CommandTarget;
 
 /// The text shown for a member whose agent has not reported on its assignment.
 pub(crate) const NO_REPORT_YET: &str = "assignment sent, no report yet";
@@ -110,12 +116,14 @@ pub enum WaitingOn {
         /// The cause of the rejection. Empty if it is no longer known.
         cause: String,
     },
-    /// A revision was submitted before an earlier one was rejected, so it waits for a user.
+    /// A revision was submitted before an earlier one was rejected, or has a rolled-back image, so it waits for a user.
     EarlierRevisionRejected {
         /// The revision that waits.
         revision: Revision,
         /// The rejected revision.
         rejected: Revision,
+        /// An image of the waiting revision that a user has rolled back.
+        image: Option<crate::RolledBackImage>,
     },
     /// A further run of the accepted revision has failed. The revision stays on the members that already had it.
     StageFailed {
@@ -279,8 +287,8 @@ pub enum WaitingOn {
         /// The names of the members.
         members: ShortList<MemberName>,
     },
-    /// Old pods must be deleted manually because the workload's update strategy is `OnDelete`.
-    ManualPodDeletion {
+    /// A user must unblock the update, for example by deleting old pods (`OnDelete`) or making room for a pod canary.
+    UpdateBlocked {
         /// The members and their latest reports.
         members: ShortList<MemberProblem>,
     },
@@ -352,7 +360,7 @@ pub enum WaitingOn {
         /// What the preflight found.
         finding: Finding,
         /// The members and the evidence.
-        text: String,
+        diagnosis: Diagnosis,
     },
     /// Updated members have yet to pass the analysis of a policy, or one has failed it while catching up.
     PolicyAnalysis {
@@ -397,7 +405,7 @@ impl WaitingOn {
         let step = run.step_number();
         let steps = run.stage_spec().step_count();
         let contents: Vec<String> = run.retested_contents().iter().map(|one| one.describe(&run.payload)).collect();
-        let untested = (!contents.is_empty()).then(|| crate::common::format::list(&contents));
+        let untested = (!contents.is_empty()).then(|| format::list(&contents));
         Self::Approval {
             stage: run.stage_name().clone(),
             step,
@@ -461,7 +469,7 @@ impl WaitingOn {
             Self::AgentTooOld { .. } => Reason::AgentTooOld,
             Self::Deferred { .. } => Reason::Deferred,
             Self::Observation { .. } => Reason::Observation,
-            Self::ManualPodDeletion { .. } => Reason::ManualPodDeletion,
+            Self::UpdateBlocked { .. } => Reason::UpdateBlocked,
             Self::MemberHealth { .. } => Reason::MemberHealth,
             Self::Pause { .. } => Reason::Pause,
             Self::Approval { .. } => Reason::Approval,
@@ -503,15 +511,31 @@ impl WaitingOn {
 
     /// Returns the waiting reason in the form used by the status and by plans.
     pub(crate) fn status(&self, rollout: &RolloutName, inputs: &Inputs) -> WaitingOnStatus {
-        let until = self.until().map(Timestamp::to_time);
-        WaitingOnStatus { reason: self.reason(), message: self.message_with_problem(rollout, inputs), until }
+        self.status_for(CommandTarget::of(rollout), inputs)
+    }
+
+    /// Returns [`Self::status`] with the commands that apply to one run.
+    pub(crate) fn status_for(&self, target: CommandTarget<'_>, inputs: &Inputs) -> WaitingOnStatus {
+        WaitingOnStatus {
+            reason: self.reason(),
+            message: self.message_with_problem(target.rollout, inputs),
+            until: self.until().map(Timestamp::to_time),
+            next_steps: steps::next_steps(self, target),
+            queries: if let Self::Preflight { diagnosis, .. } = self { diagnosis.queries.clone() } else { Vec::new() },
+            details: self.details(),
+        }
+    }
+
+    /// Returns the message followed by the next steps, for Events and alerts, which have no other fields.
+    pub(crate) fn message_with_steps(&self, rollout: &RolloutName, inputs: &Inputs) -> String {
+        format::truncate_middle(&self.status(rollout, inputs).message_with_steps(), format::MAX_MESSAGE_CHARS)
     }
 
     /// Adds a reason why a planned rollout would not start. Any but the first also becomes a warning.
     pub(crate) fn block_start(&self, plan: &mut PlanResponse, inputs: &Inputs) {
         let status = self.status(&RolloutName::from(&plan.name), inputs);
-        if self.needs_edit() {
-            plan.needs_edit.get_or_insert_with(|| status.clone());
+        if self.needs_action() {
+            plan.needs_action.get_or_insert_with(|| status.clone());
         }
         if plan.waiting_on.is_none() {
             plan.waiting_on = Some(status);
@@ -522,25 +546,17 @@ impl WaitingOn {
 
     /// Warns that a planned rollout would go on hold.
     pub(crate) fn warn_of_hold(&self, plan: &mut PlanResponse, inputs: &Inputs) {
-        let WaitingOnStatus { reason, message, .. } = self.status(&RolloutName::from(&plan.name), inputs);
-        plan.warnings.push(format!("a run would hold: {reason}: {message}"));
+        let message = self.message_with_steps(&RolloutName::from(&plan.name), inputs);
+        plan.warnings.push(format!("a run would hold: {}: {message}", self.reason()));
     }
 
-    /// Returns whether a rollout that waits to start needs an edit, as opposed to time, an action or the end of an outage.
-    fn needs_edit(&self) -> bool {
+    /// Returns whether a rollout that waits to start needs a user, as opposed to time or the end of an outage.
+    fn needs_action(&self) -> bool {
         match self {
-            Self::NoPayload
-            | Self::TargetMissing { .. }
-            | Self::VariantMissing { .. }
-            | Self::NoMembersSelected
-            | Self::StageEmpty { .. }
-            | Self::Conflicted { .. }
-            | Self::SourceMissing { .. }
+            Self::NoPayload | Self::NoMembersSelected | Self::Dependency(DependencyWait::Cycle(_)) => true,
             // A missing dependency may be applied together with the rollout.
-            | Self::Dependency(DependencyWait::Cycle(_))
-            | Self::Preflight { finding: Finding::QueryRejected | Finding::PlaceholderUnresolved, .. } => true,
-            Self::Policy { block, .. } => block.is_hold(),
-            _ => false,
+            Self::Dependency(_) | Self::Preflight { finding: Finding::SourceUnreachable, .. } => false,
+            _ => self.is_hold(),
         }
     }
 
@@ -578,7 +594,7 @@ impl WaitingOn {
             | Self::Rejected { .. }
             | Self::ManagedByGitOps { .. }
             | Self::RollbackBlocked { .. }
-            | Self::ManualPodDeletion { .. }
+            | Self::UpdateBlocked { .. }
             | Self::MemberUnreachable { .. }
             | Self::Cordoned { .. }
             | Self::ClusterMismatch { .. }

@@ -112,8 +112,12 @@ impl Incidents {
                 uid: Some(uid.to_owned()),
                 ..ObjectReference::default()
             };
-            let event =
-                RecordedEvent { kind: "Warning".to_owned(), reason: EVENT_REASON.to_owned(), message, run: None };
+            let event = RecordedEvent {
+                kind: "Warning".to_owned(),
+                reason: EVENT_REASON.to_owned(),
+                message,
+                ..RecordedEvent::default()
+            };
             self.events.push_event(reference, event);
         }
     }
@@ -205,7 +209,7 @@ impl Caches {
             condition("Degraded", true),
             condition("Complete", false),
         ];
-        let waiting_on = Some(WaitingOnStatus { reason: Reason::Invalid, message: message.clone(), until: None });
+        let waiting_on = Some(WaitingOnStatus::new(Reason::Invalid, message.clone()));
         let mut status = ClusterScopeRolloutStatus { waiting_on, ..previous_status };
         status.clear_available_actions();
         Summary { status, conditions }

@@ -88,6 +88,7 @@ impl PlanRecord {
             {
                 manifests.objects = Vec::new().into();
                 manifests.omitted.clear();
+                manifests.images = crds::CopyOnWrite::default();
                 self.without_objects.insert(run.id);
             }
         }
@@ -334,7 +335,8 @@ pub(crate) fn decision_record(
     let mut earlier: BTreeSet<RunNumber> =
         moved.chain(events.iter().filter_map(|event| event.run.map(RunNumber::new))).collect();
     earlier.remove(&header.runs_started);
-    let EarlierRun { stage, step, phase, .. } = position(state, state.run().map_or(RunNumber::NONE, |run| run.number));
+    let EarlierRun { stage, step, pods, phase, .. } =
+        position(state, state.run().map_or(RunNumber::NONE, |run| run.number));
     DecisionRecord {
         number: header.decisions,
         at: at.as_millis(),
@@ -344,6 +346,7 @@ pub(crate) fn decision_record(
         run: header.runs_started.get(),
         stage,
         step,
+        pods,
         phase,
         hold_reason: if header.paused {
             Reason::Paused.to_string()
@@ -364,6 +367,7 @@ fn position(state: &RolloutState, number: RunNumber) -> EarlierRun {
         run: number.get(),
         stage: run.stage_name().to_string(),
         step: i64::try_from(run.step_number()).unwrap_or_default(),
+        pods: run.step_pods(),
         phase: run.phase.as_str().to_owned(),
         hold_reason: if state.header.paused && run.is_progressing() {
             Reason::Paused.to_string()
@@ -390,6 +394,7 @@ pub(crate) fn recorded_event(event: &Event) -> RecordedEvent {
         reason: event.reason.to_string(),
         message: event.message.clone(),
         run: event.run.map(RunNumber::get),
+        evidence: event.evidence.clone(),
     }
 }
 

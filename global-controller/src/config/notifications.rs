@@ -122,7 +122,7 @@ pub(super) fn validate(
 }
 
 /// Returns an HTTP URL without its fragment and with a trailing slash, which the dashboard's relative URLs need.
-fn normalize_url(text: &str) -> Option<String> {
+pub(super) fn normalize_url(text: &str) -> Option<String> {
     let mut url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"))?;
     url.set_fragment(None);
     url.path_segments_mut().ok()?.pop_if_empty().push("");

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use crds::{MAX_NAME_BYTES, QueryLanguage, is_dns_label};
 use prometheus_query::Address;
+use reqwest::Url;
 use serde::Deserialize;
 
 use super::Problems;
+use super::notifications::normalize_url;
 use super::server::{
     BasicSection, Credentials, Headers, OAuth2Section, SecretSection, Server, ServerFields, ServerTls, TlsSection,
     check_range,
@@ -23,6 +25,8 @@ pub struct SourceConfig {
     pub name: String,
     /// The base URL of the query API.
     pub address: Address,
+    /// The URL of the web UI, ending with a slash. Every dashboard user can see it.
+    pub external_url: Option<String>,
     /// The language of the queries, unless a rollout declares another.
     pub query_language: QueryLanguage,
     /// TLS settings for https.
@@ -47,6 +51,7 @@ impl SourceConfig {
         Self {
             name: name.to_owned(),
             address,
+            external_url: None,
             query_language: QueryLanguage::default(),
             tls: ServerTls::default(),
             credentials: Credentials::None,
@@ -71,6 +76,7 @@ pub(crate) struct Section {
 struct SourceSection {
     name: String,
     address: String,
+    external_url: Option<String>,
     #[serde(default)]
     query_language: QueryLanguage,
     tls: Option<TlsSection>,
@@ -124,6 +130,7 @@ fn check_source(source: SourceSection, path: &str, problems: &mut Problems) -> O
     let SourceSection {
         name,
         address,
+        external_url,
         query_language,
         tls,
         bearer_token_file,
@@ -147,9 +154,12 @@ fn check_source(source: SourceSection, path: &str, problems: &mut Problems) -> O
     for namespace in namespaces.iter().filter(|namespace| !is_dns_label(namespace)) {
         problems.add(&format!("{path}.namespaces"), format!("'{namespace}' must be a DNS label"));
     }
+    let external_url =
+        external_url.filter(|url| !url.is_empty()).and_then(|url| check_external_url(&url, path, problems));
     Some(SourceConfig {
         name,
         address: address?,
+        external_url,
         query_language,
         tls,
         credentials,
@@ -159,6 +169,16 @@ fn check_source(source: SourceSection, path: &str, problems: &mut Problems) -> O
         max_concurrent,
         namespaces,
     })
+}
+
+/// Validates a URL that browsers receive. A query string is refused because it may hold a token.
+fn check_external_url(text: &str, path: &str, problems: &mut Problems) -> Option<String> {
+    let is_public = |url: Url| url.username().is_empty() && url.password().is_none() && url.query().is_none();
+    let url = normalize_url(text).filter(|url| Url::parse(url).is_ok_and(is_public));
+    problems.require(url.is_some(), &format!("{path}.externalUrl"), || {
+        "must be an http or https URL without credentials or a query string".to_owned()
+    });
+    url
 }
 
 /// Validates the connection settings. The address may have more forms than that of other servers.
@@ -195,6 +215,7 @@ mod tests {
         let expected = SourceConfig {
             name: "central".into(),
             address: Address::parse("http://prometheus:9090/base").unwrap(),
+            external_url: None,
             query_language: QueryLanguage::PromQl,
             tls: ServerTls::default(),
             credentials: Credentials::None,
@@ -205,6 +226,16 @@ mod tests {
             namespaces: BTreeSet::new(),
         };
         assert_eq!(sources, [expected]);
+    }
+
+    #[test]
+    fn external_url_is_http_and_has_no_credentials() {
+        let with = |url: &str| parse(&format!("{{sources: [{{name: a, address: a, externalUrl: '{url}'}}]}}"));
+        assert_eq!(with("https://b/base").0[0].external_url.as_deref(), Some("https://b/base/"));
+        for url in ["javascript:hunter2", "https://:hunter2@b", "https://hunter2@b", "https://b?key=hunter2", "b"] {
+            let (_, problems) = with(url);
+            assert!(problems.contains("sources[0].externalUrl") && !problems.contains("hunter2"), "{url}: {problems}");
+        }
     }
 
     #[test]

@@ -224,7 +224,12 @@ impl CaSecrets {
             }
         };
         tracing::warn!(secret = name, reason, "{message}");
-        let event = RecordedEvent { kind: "Warning".to_owned(), reason: reason.to_owned(), message, run: None };
+        let event = RecordedEvent {
+            kind: "Warning".to_owned(),
+            reason: reason.to_owned(),
+            message,
+            ..RecordedEvent::default()
+        };
         self.reporter.events.push_event(secret.object_ref(&()), event);
     }
 }

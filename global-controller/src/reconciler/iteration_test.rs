@@ -159,8 +159,7 @@ async fn missing_events_wait_for_queue_capacity() {
     reconcile_until_idle(&replica).await;
     let events = replica.take_events();
     while replica.events.is_half_empty() {
-        let event =
-            RecordedEvent { kind: String::new(), reason: "Other".to_owned(), message: String::new(), run: None };
+        let event = RecordedEvent { reason: "Other".to_owned(), ..RecordedEvent::default() };
         replica.events.push_event(ObjectReference::default(), event);
     }
     let mut next = driver(&replica);

@@ -108,6 +108,7 @@ pub(crate) fn router(
         .route("/api/v1/clusters", get(pages::list_clusters))
         .route("/api/v1/clusters/{cluster}", get(pages::get_cluster))
         .route("/api/v1/clusters/{cluster}/changes", get(changes::list_changes))
+        .route("/api/v1/images", get(pages::search_images))
         .route("/api/v1/matrix", get(pages::get_matrix))
         .route("/api/v1/decisions", get(list_decisions))
         .route("/api/v1/runs", get(runs::list_runs))

@@ -4,6 +4,7 @@
 //! and a time budget.
 
 mod freezes;
+mod images;
 mod index;
 mod pages;
 mod placement;
@@ -199,11 +200,15 @@ impl DashboardView {
     /// Returns the values that change constantly. They are kept out of pages, so that a heartbeat changes no page.
     fn time_event(&self, frame: Option<&Frame>) -> Update {
         let policies = self.caches.hub.read().policies.current().clone();
+        let settings = self.caches.settings.get();
+        let prometheus_urls: BTreeMap<_, _> =
+            settings.sources.iter().filter_map(|source| Some((&source.name, source.external_url.as_ref()?))).collect();
         let data = json!({
             "freezes": freezes::active_freezes(&policies, clock::now()),
             "now": clock::now(),
             "fleet": self.fleet,
             "leader": self.leader(),
+            "prometheusUrls": prometheus_urls,
             "pageAgeMillis": frame.map(|frame| clock::millis(frame.checked_at.elapsed())),
             "heartbeatAgeMillis": frame.map(|frame| self.heartbeat_ages(&frame.members)),
         });

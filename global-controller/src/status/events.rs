@@ -57,7 +57,7 @@ pub(crate) async fn run(
 }
 
 fn build_event(replica_id: &str, QueuedEvent { reference, event, at, position }: QueuedEvent) -> Event {
-    let RecordedEvent { kind, reason, message, run: _ } = event;
+    let RecordedEvent { kind, reason, message, .. } = event;
     let end = message.floor_char_boundary(MAX_NOTE_BYTES);
     // The name is the same on every replica, and names sort chronologically.
     let object_name = reference.name.as_deref().unwrap_or_default();

@@ -17,7 +17,7 @@ fn queued(messages: &[&str]) -> mpsc::Receiver<QueuedEvent> {
         kind: "Normal".to_owned(),
         reason: "StepStarted".to_owned(),
         message: (*message).to_owned(),
-        run: None,
+        ..RecordedEvent::default()
     });
     let rollout = ObjectReference { name: Some("checkout".to_owned()), ..ObjectReference::default() };
     queue.push_decision_events(&rollout, crds::DecisionRecord { events: events.collect(), ..Default::default() });

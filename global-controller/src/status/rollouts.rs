@@ -81,13 +81,13 @@ fn is_ahead_of_store(
 }
 
 fn waiting_for_recovery() -> WaitingOnStatus {
-    WaitingOnStatus {
-        reason: Reason::StoreRebuilt,
-        message:
-            "The controller's store was lost or rewound; rollout on hold until clusters have uploaded their assignments"
-                .to_owned(),
-        until: None,
-    }
+    let message =
+        "The controller's store was lost or rewound; rollout on hold until clusters have uploaded their assignments";
+    let step = crds::NextStep {
+        description: "If this persists, look for unreachable clusters".to_owned(),
+        command: Some("kubectl get memberclusters".to_owned()),
+    };
+    WaitingOnStatus { next_steps: vec![step], ..WaitingOnStatus::new(Reason::StoreRebuilt, message.to_owned()) }
 }
 
 /// Removes the controller's finalizer if the rollout has it, and adds it otherwise.

@@ -14,6 +14,7 @@ pub fn config(address: &str) -> SourceConfig {
     SourceConfig {
         name: "central".to_owned(),
         address: prometheus_query::Address::parse(address).unwrap(),
+        external_url: None,
         query_language: crds::QueryLanguage::PromQl,
         tls: ServerTls::default(),
         credentials: Credentials::None,

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
-use crds::{ActionOutcome, RolloutAction};
+use crds::{ActionKind, ActionOutcome, RolloutAction};
 use rollout_client::HubClient;
 use rollout_client::action::{ActionRequest, create_action, format_outcome, outcome, wait_for_outcome};
 
@@ -24,7 +24,17 @@ pub(crate) async fn run(
 ) -> Result<ExitCode> {
     let (created_action, version) = create_action(hub, name, request, None, reason).await?;
     let latest_action = wait_for_outcome(hub, created_action, Duration::from_secs(wait.wait_seconds)).await?;
-    print_outcome(&latest_action, &version, wait.output)
+    let code = print_outcome(&latest_action, &version, wait.output)?;
+    remind_to_revert(&[latest_action]);
+    Ok(code)
+}
+
+/// Prints a reminder if one of the actions takes a revision back.
+pub(super) fn remind_to_revert(actions: &[RolloutAction]) {
+    let mut accepted = actions.iter().filter(|action| outcome(action).0 != ActionOutcome::Rejected);
+    if accepted.any(|action| matches!(action.spec.action, ActionKind::Abort | ActionKind::Rollback)) {
+        eprintln!("Next: Revert the change in the rollout's file or in Git. A rollback does not edit the spec.");
+    }
 }
 
 fn print_outcome(action: &RolloutAction, version: &str, format: Format) -> Result<ExitCode> {

@@ -34,8 +34,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &ChangesArguments) -
 
 fn print_table<const COLUMNS: usize>(header: [&str; COLUMNS], rows: impl Iterator<Item = [String; COLUMNS]>) {
     let mut lines = vec![header.map(str::to_owned)];
-    // A line break in a cell could forge a row.
-    lines.extend(rows.map(|row| row.map(|cell| output::sanitize_line(&cell))));
+    lines.extend(rows);
     print!("{}", output::align_columns(&lines, &["NOTES"]));
 }
 

@@ -34,7 +34,7 @@ use self::installation::Installation;
 use self::preset::Permissions;
 use self::takeover::NameHolder;
 use self::targets::Target;
-use crate::arguments::{Connection, EnrollArguments};
+use crate::arguments::{Connection, EnrollArguments, Preset};
 use crate::discovery::controller_namespace;
 use crate::kubectl::{KUBECTL_NOT_FOUND, check_output, kubectl, run_with_input};
 
@@ -212,6 +212,9 @@ impl Enrollment<'_> {
         let namespace = &plan.installation.namespace;
         let address = &join_info.address;
         let manifests = self.register(name, plan, join_info).await?;
+        if self.arguments.permissions == Some(Preset::Images) {
+            warn_of_manifest_rollouts(name, access).await;
+        }
         // Old grants go first, because the new admission policies no longer restrict them.
         if self.permissions.is_some() {
             revoke_other_grants(access, &plan.objects).await?;
@@ -237,6 +240,22 @@ impl Enrollment<'_> {
             println!("{name}: agent applied; connecting to {address}");
         }
         Ok(())
+    }
+}
+
+/// Names the rollouts in a cluster that apply manifests or fields.
+async fn warn_of_manifest_rollouts(name: &str, member_access: &Connection) {
+    let resource = format!("rolloutassignments.{}", crds::GROUP);
+    let get = ["get", &resource, "--output=jsonpath={.items[?(@.spec.manifests)].spec.rollout.name}"];
+    // A new cluster does not serve the resource yet.
+    let output = run_in_member(member_access, &get).await.unwrap_or_default();
+    let rollouts = crate::output::sanitize_line(String::from_utf8_lossy(&output).trim());
+    if !rollouts.is_empty() {
+        eprintln!(
+            "Warning: {name}: these rollouts may need more than the preset images, also to roll back: {rollouts}\n\
+            To grant it, run: kubectl get csro {rollouts} -o yaml | kubectl clusterrollout permissions -f - --apply --contexts {}",
+            member_access.context.as_deref().unwrap_or("CONTEXT")
+        );
     }
 }
 

@@ -1,94 +1,169 @@
 //! `explain`: describes what a rollout is waiting for and suggests next steps. No I/O.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use crds::{ActionKind, ClusterScopeRollout, ClusterScopeRolloutStatus, Phase, Reason};
+use crds::{ActionKind, ClusterScopeRollout, ClusterScopeRolloutStatus, NextStep, Phase, Reason, WaitingOnStatus};
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 use rollout_client::revision::{find_info, format_revision};
 use rollout_client::rollback;
 use rollout_client::run::{
-    format_command, format_step, has_earlier_runs, is_retry_optional, runs_to_retry, runs_with_action, shared_hold,
+    format_command, format_step, has_earlier_runs, is_retry_optional, runs_to_retry, runs_with_action,
 };
 
 use crate::output::{
     format_health, format_notes, format_stage, format_title, format_waiting, format_waiting_run, other_runs,
+    sanitize_line,
 };
 use crate::time::format_relative;
 
 /// Maximum number of clusters listed.
 const MAX_LISTED_CLUSTERS: usize = 10;
 
-/// What a user can do, and the command that does it.
-type NextStep = (String, String);
+/// The width of the output, and of the titles in it.
+const WIDTH: usize = 120;
+const TITLE_WIDTH: usize = 10;
+
+/// Whether to print queries and details.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Verbosity {
+    Brief,
+    Verbose,
+}
+
+/// Lines that have a title and a value.
+struct Lines(String);
+
+impl Lines {
+    /// Writes one line of any length, so that it can be copied.
+    fn write(&mut self, title: &str, value: &str) {
+        // Writing to a `String` cannot fail.
+        let _ = writeln!(self.0, "{title:<TITLE_WIDTH$} {}", sanitize_line(value));
+    }
+
+    /// Wraps prose at spaces. A command, which an agent's report may quote, stays on one line.
+    fn wrap(&mut self, mut title: &str, mut value: &str) {
+        while let Some((limit, _)) = value.char_indices().nth(WIDTH - TITLE_WIDTH - 1) {
+            let end = if value.starts_with("kubectl ") {
+                value.find(". ").map(|period| period + 1)
+            } else {
+                value[..limit].find(" kubectl ").or(value[..limit].rfind(' ')).or(value.find(' '))
+            };
+            let Some(end) = end else { break };
+            self.write(title, &value[..end]);
+            title = "";
+            value = &value[end + 1..];
+        }
+        self.write(title, value);
+    }
+}
 
 /// Returns the multi-line explanation.
-pub(crate) fn format_explanation(rollout: &ClusterScopeRollout, now: Timestamp) -> String {
+pub(crate) fn format_explanation(rollout: &ClusterScopeRollout, verbosity: Verbosity, now: Timestamp) -> String {
     let name = rollout.name_any();
     let empty_status = ClusterScopeRolloutStatus::default();
     let status = rollout.status.as_ref().unwrap_or(&empty_status);
-    let mut text = format!("{}: {}\n", format_title(&name, status), format_summary(status));
-    let mut write_line = |title: &str, value: &str| {
-        // Writing to a `String` cannot fail.
-        let _ = writeln!(text, "{title:<10} {value}");
-    };
+    let mut lines = Lines(format!("{}: {}\n", format_title(&name, status), format_summary(status)));
     if Some(status.observed_generation) != rollout.metadata.generation {
-        write_line("Note:", "the controller has not observed the latest spec change yet");
+        lines.wrap("Note:", "the controller has not observed the latest spec change yet");
     }
     if rollout.metadata.deletion_timestamp.is_some() {
-        write_line("Note:", "the rollout is being deleted; a rollback or the analysis of a policy finishes first");
+        lines.wrap("Note:", "the rollout is being deleted; a rollback or the analysis of a policy finishes first");
     }
     match &status.waiting_on {
-        Some(waiting) => write_line("Waiting:", &format_waiting(waiting, now)),
-        None if status.phase == Some(Phase::Succeeded) => write_line("Waiting:", "<none> (the rollout is complete)"),
+        Some(waiting) => lines.wrap("Waiting:", &format_waiting(waiting, now)),
+        None if status.phase == Some(Phase::Succeeded) => lines.wrap("Waiting:", "<none> (the rollout is complete)"),
         None => {}
     }
     if let Some(info) = status.revision.as_ref().and_then(|revision| find_info(status, revision)) {
         for (title, value) in [("Commit:", &info.commit), ("Source:", &info.source)] {
             if !value.is_empty() {
-                write_line(title, value);
+                lines.wrap(title, value);
             }
         }
     }
     for run in other_runs(status) {
-        write_line("Run:", &format_waiting_run(run, now));
+        lines.wrap("Run:", &format_waiting_run(run, now));
     }
     for note in format_notes(status, |time| format_relative(time, now)) {
-        write_line("Note:", &note);
+        lines.wrap("Note:", &note);
     }
     for policy in &status.policies {
-        write_line("Policy:", &format!("{}: {}", policy.name, crate::output::sanitize_line(&policy.requirements)));
+        lines.wrap("Policy:", &format!("{}: {}", policy.name, policy.requirements));
     }
     for stage in &status.stages {
-        write_line("Stage:", &format_stage(stage, status));
+        lines.wrap("Stage:", &format_stage(stage, status));
     }
-    if let Some(gate) = &status.gate {
-        write_line("Gate:", &gate.message);
-        for warning in &gate.warnings {
-            write_line("Warning:", warning);
-        }
-    }
-    for member in status.clusters.iter().take(MAX_LISTED_CLUSTERS) {
-        write_line("Cluster:", &format!("{}: {}: {}", member.name, member.state, member.message));
-    }
-    let unlisted_count = status.clusters.len().saturating_sub(MAX_LISTED_CLUSTERS);
-    if unlisted_count > 0 {
-        write_line("", &format!("and {unlisted_count} more (see kubectl describe csro {name})"));
-    }
+    write_evidence(&mut lines, &name, status);
     if !status.available_actions.is_empty() {
         let names: Vec<&str> = status.available_actions.iter().copied().map(ActionKind::as_str).collect();
-        write_line("Actions:", &names.join(", "));
+        lines.wrap("Actions:", &names.join(", "));
     }
-    let fixes = required_steps(rollout, status).into_iter().chain(permissions_step(&name, status));
-    for (description, command) in fixes.chain(optional_steps(rollout, status)) {
-        write_line("Next:", &format!("{description}: {command}"));
+    let mut steps = required_steps(status);
+    for step in optional_steps(rollout, status) {
+        if steps.iter().all(|listed| listed.command != step.command) {
+            steps.push(step);
+        }
     }
+    for step in steps {
+        lines.wrap("Next:", &step.to_string());
+    }
+    write_details(&mut lines, status, verbosity);
     if status.run > 0
         && let Some(uid) = rollout.metadata.uid.as_ref()
     {
-        write_line("Trace:", &crds::trace_id(uid, status.run));
+        lines.wrap("Trace:", &crds::trace_id(uid, status.run));
     }
-    text
+    lines.0
+}
+
+fn all_waits(status: &ClusterScopeRolloutStatus) -> impl Iterator<Item = &WaitingOnStatus> {
+    status.waiting_on.iter().chain(other_runs(status).map(|run| &run.waiting_on))
+}
+
+/// Writes the gate and the clusters, without the texts that are already shown.
+fn write_evidence(lines: &mut Lines, name: &str, status: &ClusterScopeRolloutStatus) {
+    let mut shown = all_waits(status).map(WaitingOnStatus::message_with_steps).collect::<String>().to_lowercase();
+    let mut is_new = |text: &str| {
+        let text = text.trim_end_matches('.').to_lowercase();
+        let is_repeated = shown.contains(&text);
+        shown.push_str(&text);
+        !is_repeated
+    };
+    if let Some(gate) = &status.gate {
+        if is_new(&gate.message) {
+            lines.wrap("Gate:", &gate.message);
+        }
+        for warning in &gate.warnings {
+            lines.wrap("Warning:", warning);
+        }
+    }
+    for member in status.clusters.iter().take(MAX_LISTED_CLUSTERS) {
+        let message = if is_new(&member.message) { format!(": {}", member.message) } else { String::new() };
+        lines.wrap("Cluster:", &format!("{}: {}{message}", member.name, member.state));
+    }
+    let unlisted_count = status.clusters.len().saturating_sub(MAX_LISTED_CLUSTERS);
+    if unlisted_count > 0 {
+        lines.write("", &format!("and {unlisted_count} more (see kubectl describe csro {name})"));
+    }
+}
+
+fn write_details(lines: &mut Lines, status: &ClusterScopeRolloutStatus, verbosity: Verbosity) {
+    let mut queries: BTreeSet<&String> = all_waits(status).flat_map(|waiting| &waiting.queries).collect();
+    queries.extend(status.gate.iter().flat_map(|gate| &gate.queries));
+    let details: BTreeSet<&String> = all_waits(status).flat_map(|waiting| &waiting.details).collect();
+    if verbosity == Verbosity::Verbose {
+        for detail in details {
+            lines.wrap("Detail:", detail);
+        }
+        for query in queries {
+            lines.write("Query:", query);
+        }
+    } else if !queries.is_empty() || !details.is_empty() {
+        let subject = if queries.is_empty() { "details" } else { "queries" };
+        lines.write("More:", &format!("add --verbose to show the {subject}"));
+    }
 }
 
 fn format_summary(status: &ClusterScopeRolloutStatus) -> String {
@@ -115,82 +190,57 @@ fn is_waiting_on(status: &ClusterScopeRolloutStatus, reason: &Reason) -> bool {
     status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == *reason)
 }
 
-/// Returns the actions that the rollout or one of its runs is waiting for.
-pub(super) fn required_steps(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutStatus) -> Vec<NextStep> {
-    let name = rollout.name_any();
-    if status.available_actions.contains(&ActionKind::AcceptHub) {
-        return vec![(
-            "Accept the restored hub".into(),
-            format!("kubectl clusterrollout accept-hub {name} --reason REASON"),
-        )];
-    }
+/// Returns the controller's next steps for the rollout and its runs. In a pipeline, each names its run's version.
+pub(super) fn required_steps(status: &ClusterScopeRolloutStatus) -> Vec<NextStep> {
     let mut steps = Vec::new();
-    for run in runs_with_action(status, ActionKind::Approve) {
-        let description = format!("Approve {}", run.revision.with_version(&run.version));
-        steps.push((description, format_command(&name, ActionKind::Approve, run)));
-    }
-    steps.extend(resume_steps(&name, status));
-    steps.extend(retry_steps(&name, status));
-    if is_waiting_on(status, &Reason::VariantMissing) {
-        let command = "kubectl get memberclusters --show-labels";
-        steps.push(("Compare the labels with spec.variants".into(), command.into()));
-    }
-    if rollout.spec.paused {
-        steps.push(("Resume the rollout".into(), format!("kubectl clusterrollout resume {name}")));
+    let mut seen = BTreeSet::new();
+    for waiting in all_waits(status) {
+        let prefix = match status.runs.iter().find(|run| run.waiting_on == *waiting) {
+            Some(run) if has_earlier_runs(status) => format!("{}: ", run.revision.with_version(&run.version)),
+            _ => String::new(),
+        };
+        for step in waiting.next_steps.iter().filter(|step| seen.insert(step.to_string())) {
+            let description = sanitize_line(&format!("{prefix}{}", step.description));
+            steps.push(NextStep { description, command: step.command.clone() });
+        }
     }
     steps
 }
 
-fn resume_steps(name: &str, status: &ClusterScopeRolloutStatus) -> Vec<NextStep> {
-    let hold = shared_hold(status);
-    if hold.is_none() && has_earlier_runs(status) {
-        let steps = runs_with_action(status, ActionKind::Resume).into_iter().map(|run| {
-            let description = format!("Accept this and continue {}", run.revision.with_version(&run.version));
-            (description, format_command(name, ActionKind::Resume, run))
-        });
-        return steps.collect();
-    }
-    if !status.available_actions.contains(&ActionKind::Resume) {
-        return Vec::new();
-    }
-    let description = match hold {
-        Some(Reason::StoreRebuilt) => "Resume from the current step",
-        None if status.phase == Some(Phase::Holding) => "Accept this and continue",
-        // While the rejected revision is still rolling back, no waiting reason names this hold.
-        _ => "Resume if the held revisions are not affected",
-    };
-    vec![(description.into(), format!("kubectl clusterrollout resume {name} --reason REASON"))]
+fn command_step(description: String, command: String) -> NextStep {
+    NextStep { description, command: Some(command) }
 }
 
-fn retry_steps(name: &str, status: &ClusterScopeRolloutStatus) -> Vec<NextStep> {
-    let runs = runs_to_retry(status);
+/// Returns the commands that retry or abort the runs in progress.
+fn run_steps(name: &str, status: &ClusterScopeRolloutStatus) -> Vec<NextStep> {
     let mut steps = Vec::new();
-    for run in &runs {
-        let description = format!("Retry {} after fixing the cause", run.revision.with_version(&run.version));
-        steps.push((description, format_command(name, ActionKind::Retry, run)));
-    }
-    let is_listed = runs.iter().any(|run| run.run == status.run);
-    if is_listed || is_retry_optional(status) || !status.available_actions.contains(&ActionKind::Retry) {
+    if has_earlier_runs(status) {
+        for run in runs_to_retry(status) {
+            let description = format!("Retry {} after fixing the cause", run.revision.with_version(&run.version));
+            steps.push(command_step(description, format_command(name, ActionKind::Retry, run)));
+        }
+        for run in runs_with_action(status, ActionKind::Abort) {
+            let description = format!("Abort {} and roll back its clusters", run.revision.with_version(&run.version));
+            steps.push(command_step(description, format_command(name, ActionKind::Abort, run)));
+        }
         return steps;
     }
-    let description = match status.waiting_on.as_ref().map(|waiting| &waiting.reason) {
-        // A retry is possible but bad advice: it rolls out a revision that some clusters could not roll back from.
-        Some(Reason::RollbackIncomplete) => return steps,
-        Some(Reason::StoreRebuilt) => "Restart from the first step",
-        _ => "Retry after fixing the cause",
-    };
-    steps.push((description.into(), format!("kubectl clusterrollout retry {name} --reason REASON")));
+    // A retry after an incomplete rollback would roll out a revision that some clusters could not roll back from.
+    let is_retry_useful = !is_retry_optional(status) && !is_waiting_on(status, &Reason::RollbackIncomplete);
+    if is_retry_useful && status.available_actions.contains(&ActionKind::Retry) {
+        let command = format!("kubectl clusterrollout retry {name} --reason REASON");
+        steps.push(command_step("Retry after fixing the cause".into(), command));
+    }
+    if status.available_actions.contains(&ActionKind::Abort) {
+        let nothing_updated = status.counts.assigned == 0 && status.counts.rolled_back == 0;
+        let description = if nothing_updated && !is_waiting_on(status, &Reason::HubRestored) {
+            "Abort (no cluster has been updated yet)"
+        } else {
+            "Abort and roll back all clusters"
+        };
+        steps.push(command_step(description.into(), format!("kubectl clusterrollout abort {name} --reason REASON")));
+    }
     steps
-}
-
-/// Returns the command for clusters that rejected the change. The status does not say whether permissions are the cause.
-fn permissions_step(name: &str, status: &ClusterScopeRolloutStatus) -> Option<NextStep> {
-    let rejected = status.clusters.iter().filter(|member| member.state == "Rejected");
-    let contexts = rejected.map(|member| member.name.as_str()).collect::<Vec<_>>().join(",");
-    let command = format!(
-        "kubectl get csro {name} -o yaml | kubectl clusterrollout permissions -f - --apply --contexts {contexts}"
-    );
-    (!contexts.is_empty()).then(|| ("If the agent lacks permissions, grant them in these contexts".into(), command))
 }
 
 /// Returns the other actions that the user can take now.
@@ -200,50 +250,43 @@ fn optional_steps(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutSta
         status.phase,
         Some(Phase::Progressing | Phase::Verifying | Phase::Paused | Phase::Holding) if status.run > 0
     );
-    let mut steps = Vec::new();
-    if has_earlier_runs(status) {
-        for run in runs_with_action(status, ActionKind::Abort) {
-            let description = format!("Abort {} and roll back its clusters", run.revision.with_version(&run.version));
-            steps.push((description, format_command(&name, ActionKind::Abort, run)));
-        }
-    } else if status.available_actions.contains(&ActionKind::Abort) {
-        let nothing_updated = status.counts.assigned == 0 && status.counts.rolled_back == 0;
-        let description = if nothing_updated && !is_waiting_on(status, &Reason::HubRestored) {
-            "Abort (no cluster has been updated yet)"
-        } else {
-            "Abort and roll back all clusters"
-        };
-        steps.push((description.into(), format!("kubectl clusterrollout abort {name} --reason REASON")));
-    }
+    let mut steps = run_steps(&name, status);
     if is_waiting_on(status, &Reason::HubRestored) {
         return steps;
     }
-    if !rollout.spec.paused && (in_progress || has_earlier_runs(status)) {
-        steps.insert(0, ("Pause the rollout".into(), format!("kubectl clusterrollout pause {name}")));
+    if rollout.spec.paused {
+        steps.insert(0, command_step("Resume the rollout".into(), format!("kubectl clusterrollout resume {name}")));
+    } else if in_progress || has_earlier_runs(status) {
+        steps.insert(0, command_step("Pause the rollout".into(), format!("kubectl clusterrollout pause {name}")));
     }
     if status.available_actions.contains(&ActionKind::Retry) && is_retry_optional(status) {
         let command = format!("kubectl clusterrollout retry {name} --reason REASON");
-        steps.push(("Continue with the current strategy and analysis templates".into(), command));
+        steps.push(command_step("Continue with the current strategy and analysis templates".into(), command));
     }
     let expeditable = runs_with_action(status, ActionKind::Expedite);
     for run in expeditable.into_iter().filter(|run| run.waiting_on.reason == Reason::StageBusy) {
         let description =
             format!("Let {} overtake, and skip its pauses and soaks", run.revision.with_version(&run.version));
-        steps.push((description, format_command(&name, ActionKind::Expedite, run)));
+        steps.push(command_step(description, format_command(&name, ActionKind::Expedite, run)));
     }
     if let Some(queued) = &status.queued_revision
         && status.actions_of(queued).contains(&ActionKind::Expedite)
     {
         let revision = queued.short();
         let command = format!("kubectl clusterrollout expedite {name} --revision {revision} --reason REASON");
-        steps.push(("Skip the queue, pauses and soaks".into(), command));
+        steps.push(command_step("Skip the queue, pauses and soaks".into(), command));
     }
     if let Some(accepted) = &status.rollback
         && status.actions_of(&accepted.revision).contains(&ActionKind::Rollback)
     {
+        let effect = if rollback::is_first_installation(rollout, &accepted.revision) {
+            "Delete what this first installation created on all clusters"
+        } else {
+            "Roll back"
+        };
         let description =
-            format!("Roll back if the accepted revision {} is faulty", format_revision(status, &accepted.revision));
-        steps.push((description, rollback::format_command(rollout, &accepted.revision)));
+            format!("{effect} if the accepted revision {} is faulty", format_revision(status, &accepted.revision));
+        steps.push(command_step(description, rollback::format_command(rollout, &accepted.revision)));
     }
     steps
 }
@@ -271,17 +314,16 @@ mod tests {
                 json!([{"run": 2, "revision": "b", "version": "v2", "step": 1, "waitingOn": waiting}]);
             object["status"]["runs"][0]["availableActions"] = json!(actions);
         }
-        format_explanation(&serde_json::from_value(object).unwrap(), Timestamp::UNIX_EPOCH)
+        format_explanation(&serde_json::from_value(object).unwrap(), Verbosity::Brief, Timestamp::UNIX_EPOCH)
     }
 
     #[test]
-    fn step_awaiting_approval_suggests_approve_pause_and_abort() {
+    fn step_awaiting_approval_also_suggests_pause_and_abort() {
         assert_eq!(
             explain("Holding", "Approval", &["Approve", "Abort"]),
             "checkout: Holding, run 2, step 1/2 (10%), 1 of 4 clusters healthy\n\
              Waiting:   Approval: details\n\
              Actions:   Approve, Abort\n\
-             Next:      Approve v2 (b): kubectl clusterrollout approve checkout --step 1 --revision b\n\
              Next:      Pause the rollout: kubectl clusterrollout pause checkout\n\
              Next:      Abort and roll back all clusters: kubectl clusterrollout abort checkout --reason REASON\n"
         );
@@ -315,9 +357,26 @@ mod tests {
     }
 
     #[test]
-    fn holds_after_a_rejection_suggest_the_action_that_releases_them() {
-        assert!(explain("Holding", "EarlierRevisionRejected", &["Resume"]).contains("resume checkout --reason REASON"));
-        assert!(explain("Failed", "StageFailed", &["Retry"]).contains("retry checkout --reason REASON"));
+    fn evidence_and_commands_appear_once_and_queries_on_request() {
+        let evidence =
+            "metric success-rate has no data: no requests to Deployment backend/cart found on cluster prod-eu";
+        let abort = "kubectl clusterrollout abort r --reason REASON";
+        let status = json!({
+            "phase": "Holding", "run": 1, "availableActions": ["Abort"],
+            "waitingOn": {"reason": "GateNoData", "message": format!("Gate has no data after the pause: {evidence}."),
+                          "queries": ["sum(up)"], "nextSteps": [{"description": "word ".repeat(18), "command": abort}]},
+            "gate": {"message": evidence, "queries": ["sum(up)"]},
+            "clusters": [{"name": "prod-eu", "state": "Rejected", "message": evidence}],
+        });
+        let object = json!({"metadata": {"name": "r"}, "spec": {"rolloutStrategy": {}}, "status": status});
+        let rollout = serde_json::from_value(object).unwrap();
+        let brief = format_explanation(&rollout, Verbosity::Brief, Timestamp::UNIX_EPOCH);
+        for (text, count) in [("success-rate", 1), (abort, 1), ("--verbose", 1), ("sum(up)", 0), ("permissions", 0)] {
+            assert_eq!(brief.matches(text).count(), count, "{text} in {brief}");
+        }
+        assert!(brief.lines().all(|line| line.len() <= WIDTH), "{brief}");
+        let verbose = format_explanation(&rollout, Verbosity::Verbose, Timestamp::UNIX_EPOCH);
+        assert_eq!(verbose.matches("sum(up)").count(), 1, "{verbose}");
     }
 
     #[test]
@@ -330,7 +389,7 @@ mod tests {
     #[test]
     fn failed_gate_in_manual_mode_suggests_retry_and_abort() {
         let text = explain("Holding", "GateFailed", &["Abort", "Retry"]);
-        for command in ["retry checkout --revision b --reason REASON", "abort checkout --reason REASON"] {
+        for command in ["retry checkout --reason REASON", "abort checkout --reason REASON"] {
             assert!(text.contains(command), "no {command} in {text}");
         }
     }
@@ -359,13 +418,13 @@ mod tests {
             "revisions": [{"revision": "a", "availableActions": ["Rollback"]}, {"revision": "c", "availableActions": ["Expedite"]}],
         });
         let object = json!({"metadata": {"name": "r"}, "spec": {"rolloutStrategy": {}}, "status": status});
-        let text = format_explanation(&serde_json::from_value(object).unwrap(), Timestamp::UNIX_EPOCH);
+        let text =
+            format_explanation(&serde_json::from_value(object).unwrap(), Verbosity::Brief, Timestamp::UNIX_EPOCH);
         for expected in [
             "stage prod, step 0/1",
             "revision c is queued behind b",
             "expedited by alice",
             "rollback window ends in 5m",
-            "approve r --stage prod --step 0 --revision b",
             "expedite r --revision c",
             "rollback r --revision a",
         ] {
@@ -385,14 +444,13 @@ mod tests {
             "revisions": [{"revision": "r2", "commit": "0a1b"}], "waitingOn": {"reason": "VariantMissing", "message": ""},
         });
         let object = json!({"metadata": {"name": "r"}, "spec": {"rolloutStrategy": {}}, "status": status});
-        let text = format_explanation(&serde_json::from_value(object).unwrap(), Timestamp::UNIX_EPOCH);
+        let text =
+            format_explanation(&serde_json::from_value(object).unwrap(), Verbosity::Brief, Timestamp::UNIX_EPOCH);
         for expected in [
             "r v2 (r2): Pending",
             "Commit:    0a1b",
             "v1 (r1), run 1, stage prod, step 1: Approval: m",
             "v2 (r2), run 2, stage prod, step 1: StageBusy: m",
-            "approve r --stage prod --step 1 --revision r1",
-            "--show-labels",
             "abort r --revision r1",
             "expedite r --revision r2",
         ] {

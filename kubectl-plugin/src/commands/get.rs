@@ -1,6 +1,9 @@
-//! `get`: lists rollouts, or shows one with its pipeline.
+//! `get`: lists rollouts, finds an image in them, or shows one with its workloads and pipeline.
 
+mod images;
 mod pipeline;
+
+use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Phase, PodCanaryStatus, Revision};
@@ -12,12 +15,16 @@ use rollout_client::revision::version_in_status;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use crate::arguments::{Format, ListFormat};
+use crate::arguments::{Connection, ControllerOptions, Format, GetArguments, ListFormat};
+use crate::controller::{get_workloads, search_images};
 use crate::output::{align_columns, print, print_sanitized, rollback_window_end, sanitize_line};
+use crate::port_forward::connect_to_controller;
 use crate::time::format_age;
 
 /// Number of rollouts per list page.
 const PAGE_SIZE: u32 = 500;
+/// Time to wait for the workloads. The rest of the output needs no controller.
+const WORKLOADS_TIMEOUT: Duration = Duration::from_secs(5);
 
 const HEADER: [&str; 15] = [
     "NAME",
@@ -39,42 +46,109 @@ const HEADER: [&str; 15] = [
 const OPTIONAL_COLUMNS: [&str; 7] =
     ["VERSION", "STAGE", "CANARY", "QUEUED", "ROLLBACK-WINDOW", "EXPEDITED-BY", "MESSAGE"];
 
-/// Prints one rollout or all of them.
-pub(crate) async fn run(hub: &HubClient, name: Option<&str>, list_format: ListFormat) -> Result<()> {
-    let rollouts = match name {
-        Some(name) => vec![hub.rollout(name).await?],
-        None => list_rollouts(hub).await?,
+/// Prints the selected rollouts. A rollout that cannot be read fails the command after the others are printed.
+pub(crate) async fn run(hub: &HubClient, connection: &Connection, options: &GetArguments) -> Result<()> {
+    if let Some(text) = &options.image {
+        return find_image(hub, connection, options, text).await;
+    }
+    if options.names.is_empty() {
+        return print_rollouts(&list_rollouts(hub, options.selector.as_deref()).await?, connection, options).await;
+    }
+    let mut rollouts = Vec::new();
+    let mut failure = None;
+    for name in &options.names {
+        match hub.rollout(name).await {
+            Ok(rollout) => rollouts.push(rollout),
+            Err(error) if failure.is_none() => failure = Some(error),
+            Err(error) => eprintln!("error: {error:#}"),
+        }
+    }
+    if !rollouts.is_empty() {
+        print_rollouts(&rollouts, connection, options).await?;
+    }
+    failure.map_or(Ok(()), Err)
+}
+
+async fn find_image(hub: &HubClient, connection: &Connection, options: &GetArguments, text: &str) -> Result<()> {
+    let address = connect_to_controller(connection, &options.controller).await?;
+    let mut search = search_images(&address.url, text).await?;
+    if let Some(selector) = &options.selector {
+        let names = list_rollouts(hub, Some(selector)).await?.iter().map(ClusterScopeRollout::name_any).collect();
+        search = images::select_rollouts(&search, names);
+    } else if !options.names.is_empty() {
+        search = images::select_rollouts(&search, options.names.clone());
+    }
+    match options.output {
+        ListFormat::Table | ListFormat::Wide => print_sanitized(&images::format_matches(&search)),
+        ListFormat::Name => images::affected_rollouts(&search).for_each(|name| print_name(name)),
+        ListFormat::Json => print(&search, Format::Json)?,
+        ListFormat::Yaml => print(&search, Format::Yaml)?,
+    }
+    for gap in images::list_gaps(&search) {
+        eprintln!("Warning: {gap}");
+    }
+    Ok(())
+}
+
+fn print_name(name: &str) {
+    println!("clusterscoperollout.{}/{name}", crds::GROUP);
+}
+
+async fn print_workloads(connection: &Connection, controller: &ControllerOptions, name: &str) {
+    let request = Box::pin(async {
+        let address = connect_to_controller(connection, controller).await?;
+        get_workloads(&address.url, name).await
+    });
+    let Ok(Ok(page)) = tokio::time::timeout(WORKLOADS_TIMEOUT, request).await else {
+        eprintln!(
+            "Warning: the controller did not list the workloads. For the cause: kubectl clusterrollout history {name}"
+        );
+        return;
     };
-    let format = match list_format {
+    print_sanitized(&images::format_workloads(&page.workloads));
+    if page.workloads_truncated {
+        eprintln!("Warning: only the first workloads are listed");
+    }
+}
+
+async fn print_rollouts(
+    rollouts: &[ClusterScopeRollout],
+    connection: &Connection,
+    options: &GetArguments,
+) -> Result<()> {
+    let single = if options.names.len() == 1 { rollouts.first() } else { None };
+    let format = match options.output {
         ListFormat::Table | ListFormat::Wide if rollouts.is_empty() => {
             println!("No resources found");
             return Ok(());
         }
         ListFormat::Table | ListFormat::Wide => {
-            print_sanitized(&format_table(&rollouts, list_format, Timestamp::now()));
-            if let (Some(_), [rollout]) = (name, rollouts.as_slice()) {
+            print_sanitized(&format_table(rollouts, options.output, Timestamp::now()));
+            if let Some(rollout) = single {
+                print_workloads(connection, &options.controller, &rollout.name_any()).await;
                 print_sanitized(&pipeline::format_pipeline(rollout, Timestamp::now()));
             }
             return Ok(());
         }
         ListFormat::Name => {
-            for rollout in &rollouts {
-                println!("clusterscoperollout.{}/{}", crds::GROUP, rollout.name_any());
+            for rollout in rollouts {
+                print_name(&rollout.name_any());
             }
             return Ok(());
         }
         ListFormat::Json => Format::Json,
         ListFormat::Yaml => Format::Yaml,
     };
-    match (name, rollouts.as_slice()) {
-        (Some(_), [rollout]) => print(rollout, format),
-        (_, rollouts) => print(rollouts, format),
+    match single {
+        Some(rollout) => print(rollout, format),
+        None => print(rollouts, format),
     }
 }
 
-async fn list_rollouts(hub: &HubClient) -> Result<Vec<ClusterScopeRollout>> {
+async fn list_rollouts(hub: &HubClient, selector: Option<&str>) -> Result<Vec<ClusterScopeRollout>> {
     let mut rollouts = Vec::new();
     let mut parameters = ListParams::default().limit(PAGE_SIZE);
+    parameters.label_selector = selector.map(str::to_owned);
     loop {
         let page = hub.list_page(&parameters).await?;
         for object in page.items {
@@ -125,7 +199,7 @@ fn table_row(rollout: &ClusterScopeRollout, format: ListFormat, now: Timestamp) 
     };
     [
         rollout.name_any(),
-        status.revision.as_ref().map(version_or_hash).unwrap_or_default(),
+        status.version_summary.clone(),
         status.phase.map_or("-", Phase::as_str).to_owned(),
         status.run.to_string(),
         status.stage.clone(),
@@ -175,15 +249,15 @@ mod tests {
 
     #[test]
     fn rule_89_table_and_details_show_the_pod_canary() {
-        let canary = json!({"cluster": "east", "workload": "Deployment shop/checkout", "updated": 1, "replicas": 10,
+        let canary = json!({"cluster": "east", "workload": "Deployment shop/checkout", "updated": 1, "old": 10, "replicas": 10,
                             "sharedObjects": "ConfigMap shop/settings"});
         let object =
             json!({"metadata": {"name": "r"}, "spec": {"rolloutStrategy": {}}, "status": {"podCanaries": [canary]}});
         let rollout: ClusterScopeRollout = serde_json::from_value(object).unwrap();
         let details = pipeline::format_pipeline(&rollout, Timestamp::UNIX_EPOCH);
-        assert!(details.contains("1 of 10 pods") && details.contains("ConfigMap shop/settings"), "{details}");
+        assert!(details.contains("1 new + 10 old pods") && details.contains("ConfigMap shop/settings"), "{details}");
         let table = format_table(&[rollout], ListFormat::Table, Timestamp::UNIX_EPOCH);
-        assert!(table.contains("CANARY") && table.contains("1 of 10 pods"), "{table}");
+        assert!(table.contains("CANARY") && table.contains("1 new + 10 old pods"), "{table}");
     }
 
     #[test]
@@ -204,7 +278,7 @@ mod tests {
         let rollouts = [
             rollout(json!({"stage": "prod", "queuedRevision": "ccaf0e5123", "expeditedBy": "alice"})),
             rollout(
-                json!({"revision": "a", "revisions": [{"revision": "a", "version": "v1"}], "rollback": {"revision": "a", "windowEndsAt": "1970-01-01T03:00:00Z"}}),
+                json!({"revision": "a", "versionSummary": "v1", "rollback": {"revision": "a", "windowEndsAt": "1970-01-01T03:00:00Z"}}),
             ),
         ];
         let text = format_table(&rollouts, ListFormat::Wide, Timestamp::UNIX_EPOCH);

@@ -53,6 +53,9 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Pl
             Err(error) => errors.push(format!("{name}: {error:#}")),
         }
     }
+    if arguments.output == Format::Table && !arguments.verbose {
+        plans.iter_mut().for_each(remove_queries);
+    }
     match (arguments.output, plans.as_slice()) {
         (_, []) => {}
         (Format::Table, plans) => {
@@ -62,12 +65,22 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Pl
         (format, plans) => output::print(plans, format)?,
     }
     for plan in &plans {
-        if let Some(crds::WaitingOnStatus { reason, message, .. }) = &plan.needs_edit {
-            errors.push(output::sanitize_line(&format!("{} cannot start: {reason}: {message}", plan.name)));
+        if let Some(crds::WaitingOnStatus { reason, message, .. }) = &plan.needs_action {
+            let verb = if plan.waiting_on.is_some() { "start" } else { "finish" };
+            errors.push(output::sanitize_line(&format!("{} cannot {verb}: {reason}: {message}", plan.name)));
         }
     }
     ensure!(errors.is_empty(), errors.join("\n"));
     Ok(())
+}
+
+fn remove_queries(plan: &mut PlanResponse) {
+    let gates = plan.steps.iter_mut().filter_map(|step| step.gate.as_mut());
+    let queries = gates.flat_map(|gate| &mut gate.metrics).map(|metric| &mut metric.queries);
+    let queries = queries.chain(plan.waiting_on.iter_mut().map(|waiting| &mut waiting.queries));
+    if queries.flat_map(std::mem::take).count() > 0 {
+        plan.notes.push("--verbose shows the queries".to_owned());
+    }
 }
 
 /// Repeats the request on the leader, if the plan asks for that. On failure, the first plan says what it lacks.
@@ -102,6 +115,8 @@ fn format_plan(plan: &PlanResponse) -> String {
     // Writing to a `String` cannot fail.
     if let Some(waiting) = &plan.waiting_on {
         let _ = writeln!(text, "Warning: the rollout would not start: {}: {}", waiting.reason, waiting.message);
+        text.extend(waiting.details.iter().chain(&waiting.queries).map(|line| format!("  {line}\n")));
+        text.extend(waiting.next_steps.iter().map(|step| format!("Next: {step}\n")));
     }
     for warning in &plan.warnings {
         let _ = writeln!(text, "Warning: {warning}");
@@ -130,6 +145,11 @@ fn format_plan(plan: &PlanResponse) -> String {
             text.push_str(&format_gate(step, gate));
             printed_gates.push((step.stage.as_str(), gate));
         }
+    }
+    if plan.steps.iter().any(|step| step.pods.is_some() && step.gate.is_some()) {
+        text.push_str(
+            "  In a step with pods, the gate selects only the canary's pods. The queries of a plan match all pods.\n",
+        );
     }
     for note in &plan.notes {
         let _ = writeln!(text, "\nNote: {note}");
@@ -323,7 +343,7 @@ mod tests {
             json!({"number": number, "weight": members * 50, "members": members, "adds": adds, "maxConcurrency": 1,
                    "maxFailures": 0, "maxUnreachable": 0, "pauseSeconds": pause, "soakSeconds": soak, "gate": gate(members)})
         };
-        let plan: PlanResponse = serde_json::from_value(json!({
+        let mut plan: PlanResponse = serde_json::from_value(json!({
             "name": "checkout", "revision": "ccaf0e5123456789", "members": 2, "minDurationSeconds": 600,
             "waitingOn": {"reason": "Conflicted", "message": "details"},
             "steps": [step(1, 1, &["m1"]), step(2, 2, &["m2"])],
@@ -356,6 +376,9 @@ mod tests {
              \x20 step 1, 5d ago (2026-01-02T03:04:05Z): Fail: success-rate on m1: 99%\n\
              Note: and that\n"
         );
+        remove_queries(&mut plan);
+        let text = format_plan(&plan);
+        assert!(text.contains("--verbose") && !text.contains("good{"), "{text}");
     }
 
     #[test]

@@ -4,15 +4,29 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use anyhow::{Result, anyhow};
-use crds::{HistoryGaps, RolloutHistory, RunDetails, RunList, RunOutcome, RunRecord, Verdict};
+use crds::{
+    HistoryGaps, MetricRound, PodEvidence, RolloutHistory, RunDetails, RunList, RunOutcome, RunRecord, Verdict,
+};
 use jiff::Timestamp;
 
 use crate::arguments::Format;
+use crate::output::wrap;
 use crate::time::{format_age, format_duration, format_relative};
 use crate::{controller, output};
 
 /// The maximum number of results that are listed for a Job or web check.
 const MAX_CHECKS: usize = 10;
+
+/// The indentation of the lines below an event or a check.
+const INDENT: &str = "          ";
+
+/// How to print one run.
+#[derive(Clone, Copy)]
+pub(crate) struct RunOutput {
+    pub format: Format,
+    /// Whether to print the queries of failed metrics.
+    pub verbose: bool,
+}
 
 /// Column headers of the run table.
 const HEADER: [&str; 9] =
@@ -56,11 +70,12 @@ fn runs_in_progress(history: &RolloutHistory) -> impl Iterator<Item = RunRecord>
 }
 
 /// Prints one run with its events and a summary of its gate measurements.
-pub(crate) async fn print_run(controller_url: &str, name: &str, number: i64, format: Format) -> Result<()> {
+pub(crate) async fn print_run(controller_url: &str, name: &str, number: i64, options: RunOutput) -> Result<()> {
+    let format = options.format;
     let uid = find_rollout_uid(controller_url, name, number).await?;
     let details = controller::get_run(controller_url, &uid, number).await?;
     match format {
-        Format::Table => output::print_sanitized(&format_details(&details, Timestamp::now())),
+        Format::Table => output::print_sanitized(&format_details(&details, options, Timestamp::now())),
         Format::Json | Format::Yaml => output::print(&details, format)?,
     }
     Ok(())
@@ -119,7 +134,7 @@ fn format_gaps(gaps: &HistoryGaps, now: Timestamp) -> String {
     text
 }
 
-fn format_details(details: &RunDetails, now: Timestamp) -> String {
+fn format_details(details: &RunDetails, options: RunOutput, now: Timestamp) -> String {
     let RunDetails { record: RunRecord { rollout, run, payload, .. }, decisions, rounds, gaps, trace_id } = details;
     let outcome = run.outcome.map_or("InProgress", RunOutcome::as_str);
     // Print the exact time too, so that the user can correlate the run with logs. Events are shown as offsets from it.
@@ -130,26 +145,23 @@ fn format_details(details: &RunDetails, now: Timestamp) -> String {
         run.run,
         format_relative(started, now)
     );
-    // Writing to a `String` cannot fail.
-    let mut write_line = |content: &str| {
-        let _ = writeln!(text, "{content}");
-    };
     for item in payload {
-        write_line(&format!("  {item}"));
+        text += &wrap("  ", item);
     }
     if !run.reason.is_empty() {
-        write_line(&format!("  {}", output::sanitize_line(&run.reason)));
+        text += &wrap("  ", &run.reason);
     }
     if let Some(author) = &run.expedited_by {
-        write_line(&format!("  Expedited by {}", output::sanitize_line(author)));
+        text += &wrap("  Expedited by ", author);
     }
     if !trace_id.is_empty() {
-        write_line(&format!("  Trace: {trace_id}"));
+        text += &wrap("  Trace: ", trace_id);
     }
     for decision in decisions {
         let offset = format_duration((decision.at / 1_000 - started.as_second()).max(0));
         for event in &decision.events {
-            write_line(&format!("+{offset:<7}  {:<18}  {}", event.reason, output::sanitize_line(&event.message)));
+            text += &wrap(&format!("+{offset:<7}  {:<18}  ", event.reason), &event.message);
+            text.extend(event.evidence.iter().map(|(cluster, evidence)| format_evidence(cluster, evidence)));
         }
     }
     // Stages can define different metrics with the same name.
@@ -159,30 +171,63 @@ fn format_details(details: &RunDetails, now: Timestamp) -> String {
         let stage_rounds = rounds.iter().filter(|round| round.stage == *stage);
         let measurements: Vec<_> = stage_rounds.filter_map(|round| round.metrics.get(metric)).collect();
         let suffix = if stage.is_empty() { String::new() } else { format!(" (stage {stage})") };
-        let failed_rounds = measurements.iter().filter(|round| round.failed > 0).count();
-        let min_value = measurements.iter().filter_map(|round| Some(round.spread?[0])).fold(f64::INFINITY, f64::min);
-        let max_value =
-            measurements.iter().filter_map(|round| Some(round.spread?[2])).fold(f64::NEG_INFINITY, f64::max);
-        let range =
-            if min_value <= max_value { format!(", range {min_value:.4} to {max_value:.4}") } else { String::new() };
-        let baseline = measurements.iter().rev().find_map(|round| round.baseline);
-        let baseline = baseline.map(|value| format!(", baseline {value:.4}")).unwrap_or_default();
-        write_line(&format!(
-            "Metric {metric}{suffix}: {} rounds, {failed_rounds} failed{range}{baseline}",
-            measurements.len()
-        ));
-        // Failures, and the latest other result of each member.
-        let checks = measurements.iter().flat_map(|round| &round.checks);
-        let latest: BTreeMap<_, _> =
-            checks.map(|check| ((check.verdict != Verdict::Fail, &check.member), check)).collect();
-        let mut checks: Vec<_> = latest.into_values().collect();
-        checks.sort_by_key(|check| check.verdict == Verdict::Pass);
-        for check in checks.iter().take(MAX_CHECKS) {
-            let cluster = check.member.as_ref().map(|member| format!(" on cluster {member}")).unwrap_or_default();
-            write_line(&format!("  {}{cluster}: {}", check.verdict.as_str(), output::sanitize_line(&check.detail)));
-        }
+        text += &format_metric(&format!("{metric}{suffix}"), &measurements, options);
     }
     text + &format_gaps(gaps, now)
+}
+
+fn format_metric(name: &str, measurements: &[&MetricRound], options: RunOutput) -> String {
+    let failed_rounds = measurements.iter().filter(|round| round.failed > 0).count();
+    let min_value = measurements.iter().filter_map(|round| Some(round.spread?[0])).fold(f64::INFINITY, f64::min);
+    let max_value = measurements.iter().filter_map(|round| Some(round.spread?[2])).fold(f64::NEG_INFINITY, f64::max);
+    let range =
+        if min_value <= max_value { format!(", range {min_value:.4} to {max_value:.4}") } else { String::new() };
+    let baseline = measurements.iter().rev().find_map(|round| round.baseline);
+    let baseline = baseline.map(|value| format!(", baseline {value:.4}")).unwrap_or_default();
+    let mut text = format!("Metric {name}: {} rounds, {failed_rounds} failed{range}{baseline}\n", measurements.len());
+    match measurements.iter().rfind(|round| !round.queries.is_empty()) {
+        // Queries are not wrapped, so that they can be copied.
+        Some(round) if options.verbose => {
+            text.extend(round.queries.iter().map(|query| format!("  Query: {}\n", output::sanitize_line(query))));
+        }
+        Some(_) => text += "  To print the queries that failed, add --verbose.\n",
+        None => {}
+    }
+    // Failures, and the latest other result of each member.
+    let checks = measurements.iter().flat_map(|round| &round.checks);
+    let latest: BTreeMap<_, _> = checks.map(|check| ((check.verdict != Verdict::Fail, &check.member), check)).collect();
+    let mut checks: Vec<_> = latest.into_values().collect();
+    checks.sort_by_key(|check| check.verdict == Verdict::Pass);
+    for check in checks.iter().take(MAX_CHECKS) {
+        let cluster = check.member.as_ref().map(|member| format!(" on cluster {member}")).unwrap_or_default();
+        text += &wrap("  ", &format!("{}{cluster}: {}", check.verdict.as_str(), check.detail));
+        if let Some((member, evidence)) = check.member.as_ref().zip(check.evidence.as_ref()) {
+            text += &format_evidence(member, evidence);
+        }
+    }
+    text
+}
+
+fn format_evidence(cluster: &str, evidence: &PodEvidence) -> String {
+    let PodEvidence { namespace, pod, container, exit_code, reason, events, log_lines, termination_message } = evidence;
+    let mut summary = vec![format!("Pod {namespace}/{pod} on cluster {cluster}")];
+    summary.extend(container.as_ref().map(|name| format!("container {name}")));
+    summary.extend(exit_code.map(|code| format!("exit code {code}")));
+    summary.extend(reason.clone());
+    let field = |label: &str, value: &str| wrap(&format!("{INDENT}  {label}: "), value);
+    let mut text = wrap(INDENT, &summary.join(", "));
+    text.extend(events.iter().map(|event| field("Event", event)));
+    text.extend(termination_message.iter().map(|message| field("Termination message", message)));
+    match log_lines.as_deref() {
+        None if exit_code.is_none() => {}
+        None => {
+            text +=
+                &field("Logs not kept", "set failures.logLines in the member chart (agentless: remoteAgents.logLines)")
+        }
+        Some([]) => text += &field("No logs", "the log was empty, or the agent could not read pods/log"),
+        Some(lines) => text.extend(lines.iter().map(|line| field("Log", line))),
+    }
+    text
 }
 
 #[cfg(test)]
@@ -190,6 +235,23 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn evidence_has_the_log_or_names_its_setting() {
+        let mut evidence = PodEvidence { exit_code: Some(2), ..PodEvidence::default() };
+        assert!(format_evidence("east", &evidence).contains("failures.logLines"));
+        evidence.log_lines = Some(vec!["no\ndatabase".to_owned()]);
+        assert!(format_evidence("east", &evidence).ends_with("exit code 2\n            Log: no database\n"));
+    }
+
+    #[test]
+    fn failed_query_is_printed_on_request() {
+        let round = MetricRound { queries: vec!["sum(up)".to_owned()], ..MetricRound::default() };
+        for verbose in [false, true] {
+            let text = format_metric("errors", &[&round], RunOutput { format: Format::Table, verbose });
+            assert_eq!(text.contains("sum(up)"), verbose);
+        }
+    }
 
     #[test]
     fn run_details_are_printed_in_chronological_order() {
@@ -210,7 +272,11 @@ mod tests {
         }))
         .unwrap();
         assert_eq!(
-            format_details(&details, "2026-01-01T00:05:00Z".parse().unwrap()),
+            format_details(
+                &details,
+                RunOutput { format: Format::Table, verbose: false },
+                "2026-01-01T00:05:00Z".parse().unwrap()
+            ),
             "checkout v2 (7a), run 2: RolledBack, started 5m ago (2026-01-01T00:00:00Z)\n  app=shop:v2\n  too bad\n\
              +65s      RunStarted          two lines\n\
              +2m10s    RolledBack          two lines\n\

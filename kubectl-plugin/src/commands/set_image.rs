@@ -26,7 +26,10 @@ pub(crate) async fn run(hub: &HubClient, name: &str, requested: Vec<(String, Str
     }
     let mut updated = rollout.clone();
     if let Some(workload) = &mut updated.spec.workload {
-        workload.images.extend(images.clone());
+        for (container, image) in &images {
+            let current = workload.images.insert(container.clone(), image.clone());
+            reject_bare_tag(image, &current.unwrap_or_default())?;
+        }
     }
     if updated.spec == rollout.spec {
         println!("clusterscoperollout/{name} unchanged");
@@ -46,6 +49,18 @@ pub(crate) async fn run(hub: &HubClient, name: &str, requested: Vec<(String, Str
     } else {
         println!("To wait for it, run: kubectl clusterrollout wait {name} --revision {}", revision.short());
     }
+    Ok(())
+}
+
+/// Rejects an image such as `v3`, which a node would pull from Docker Hub as `library/v3:latest`.
+fn reject_bare_tag(image: &str, current: &str) -> Result<()> {
+    let name = current.split('@').next().unwrap_or_default();
+    let repository = name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(before, _)| before);
+    let is_tag = image.chars().all(|character| character.is_ascii_alphanumeric() || "._-".contains(character));
+    ensure!(
+        !is_tag || image == repository,
+        "\"{image}\" looks like a tag. Give the whole image, such as {repository}:{image}. For an image of that name, use {image}:latest"
+    );
     Ok(())
 }
 
@@ -112,6 +127,16 @@ mod tests {
         ] {
             let error = resolve(spec, json!({"*": "2"})).unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn bare_tag_is_refused_with_the_whole_image() {
+        for current in ["host:5000/app", "host:5000/app:v2", "host:5000/app:v2@sha256:00"] {
+            assert!(reject_bare_tag("v3", current).unwrap_err().to_string().contains(" host:5000/app:v3."));
+        }
+        for image in ["nginx", "redis:7", "shop/app", "${IMAGE}"] {
+            assert!(reject_bare_tag(image, "nginx:1").is_ok(), "{image}");
         }
     }
 }

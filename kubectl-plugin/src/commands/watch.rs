@@ -156,7 +156,8 @@ fn format_status(rollout: &ClusterScopeRollout) -> String {
     }
     // A relative time would make every line differ from the previous one.
     parts.extend(output::format_notes(&status, |time| format!("at {time}")));
-    let message = status.waiting_on.as_ref().map(|waiting| format!(": {}", waiting.message)).unwrap_or_default();
+    let message =
+        status.waiting_on.as_ref().map(|waiting| format!(": {}", waiting.message_with_steps())).unwrap_or_default();
     let mut runs = vec![format!("{}: {}{message}", output::format_title(&name, &status), parts.join(", "))];
     runs.extend(output::other_runs(&status).map(|run| format!("{}: {}", format_run(run), run.waiting_on.reason)));
     output::sanitize_line(&runs.join(" | "))

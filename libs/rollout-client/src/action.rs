@@ -15,6 +15,10 @@ use crate::revision::{format_revision, resolve, resolve_reviewed, spec_revision,
 use crate::run::{self, format_step, subcommand};
 use crate::{FIELD_MANAGER, HubClient, rollback, with_timeout};
 
+/// How often, and at which interval, `expedite` checks whether the status describes the spec: 10 seconds in total.
+const STATUS_POLLS: u32 = 40;
+const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(250);
+
 /// An action that a user requests on a run. A revision is a version, or a full or abbreviated hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ActionRequest<'a> {
@@ -152,7 +156,7 @@ impl ActionRequest<'_> {
     }
 
     /// Builds the action, without its user and reason. `seen_run` is the run that the user was looking at.
-    fn to_spec(self, rollout: &ClusterScopeRollout, seen_run: Option<i64>) -> Result<RolloutActionSpec> {
+    pub fn to_spec(self, rollout: &ClusterScopeRollout, seen_run: Option<i64>) -> Result<RolloutActionSpec> {
         let name = rollout.name_any();
         let status = rollout.status.clone().unwrap_or_default();
         let needs_run = !matches!(self, Self::AcceptHub | Self::Expedite { .. });
@@ -229,16 +233,34 @@ pub async fn create_action(
     seen_run: Option<i64>,
     reason: &str,
 ) -> Result<(RolloutAction, String)> {
-    let rollout = hub.rollout_for_action(name).await?;
-    let mut spec = request.to_spec(&rollout, seen_run)?;
+    let mut rollout = hub.rollout_for_action(name).await?;
+    // Only the status has the version of a revision that was just applied.
+    for _ in 0..STATUS_POLLS {
+        if request.kind() != ActionKind::Expedite || is_observed(&rollout) {
+            break;
+        }
+        tokio::time::sleep(STATUS_POLL_INTERVAL).await;
+        rollout = hub.rollout_for_action(name).await?;
+    }
+    let spec = request.to_spec(&rollout, seen_run)?;
+    let version = version_in_status(&rollout.status.unwrap_or_default(), &spec.revision).to_owned();
+    Ok((submit_action(hub, spec, reason).await?, version))
+}
+
+/// Returns whether the status describes the current spec.
+pub fn is_observed(rollout: &ClusterScopeRollout) -> bool {
+    rollout.status.as_ref().map(|status| status.observed_generation) >= rollout.metadata.generation
+}
+
+/// Creates a `RolloutAction` as the user, from the result of [`ActionRequest::to_spec`].
+pub async fn submit_action(hub: &HubClient, mut spec: RolloutActionSpec, reason: &str) -> Result<RolloutAction> {
     spec.user = hub.username().await?;
     reason.clone_into(&mut spec.reason);
-    let version = version_in_status(&rollout.status.unwrap_or_default(), &spec.revision).to_owned();
     let mut object = RolloutAction::new("", spec);
     object.metadata.name = None;
-    object.metadata.generate_name = Some(format!("{name}-{}-", subcommand(request.kind())));
+    object.metadata.generate_name = Some(format!("{}-{}-", object.spec.rollout.name, subcommand(object.spec.action)));
     let parameters = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
-    Ok((with_timeout(hub.actions().create(&parameters, &object)).await?, version))
+    with_timeout(hub.actions().create(&parameters, &object)).await
 }
 
 /// Waits up to `timeout` for the action's outcome, and returns the latest state of the action.

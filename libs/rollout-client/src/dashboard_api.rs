@@ -22,7 +22,7 @@ use crate::{HubClient, pause, undo};
 pub const CSRF_HEADER: &str = "x-rollout-page";
 /// The RBAC verbs that dashboard actions require in the rollout's [`Scopes`]: the namespaces and cluster-scoped kinds
 /// that it changes.
-const VERBS: [&str; 5] = ["deploy", "approve", "abort", "retry", "resume"];
+const VERBS: [&str; 6] = ["deploy", "approve", "abort", "expedite", "retry", "resume"];
 /// How long to wait for an action's outcome before reporting it as pending.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum body size. An undo request includes a payload of up to one megabyte.
@@ -44,6 +44,7 @@ enum Button {
     Approve,
     Abort,
     Rollback,
+    Expedite,
     Retry,
     Resume,
     Pause,
@@ -63,7 +64,7 @@ struct ActionBody {
     /// repeat in each stage.
     #[serde(default)]
     stage: Option<String>,
-    /// The revision that the user was looking at. A rollback requires it, and a retry goes by the run alone.
+    /// The revision that the user was looking at. Rollback and Expedite require it, and a retry goes by the run alone.
     #[serde(default)]
     revision: Option<String>,
     /// Whether the dialog warned that the rollback deletes a first installation.
@@ -159,6 +160,7 @@ async fn perform_action(hub: &HubClient, body: ActionBody) -> Result<String> {
         Button::Rollback => {
             ActionRequest::Rollback { revision: Some(revision.context("rollback requires a revision")?), uninstall }
         }
+        Button::Expedite => ActionRequest::Expedite { revision: revision.context("expedite requires a revision")? },
         Button::Abort => ActionRequest::Abort { revision },
         // On the latest run, a retry is for the revision of the spec, which may not have started.
         Button::Retry => ActionRequest::Retry { catch_up: false, revision: None },

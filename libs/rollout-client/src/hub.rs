@@ -89,7 +89,7 @@ impl HubClient {
 
     /// Fetches the named rollout to act on its run. If the rollout is too large to parse or unreadable, the result has
     /// only its name, UID and status, and a spec with the same scopes.
-    pub(crate) async fn rollout_for_action(&self, name: &str) -> Result<ClusterScopeRollout> {
+    pub async fn rollout_for_action(&self, name: &str) -> Result<ClusterScopeRollout> {
         let json = self.rollout_json(name).await?;
         let fits = crds::parsed_size(json.as_bytes()) <= MAX_PARSED_BYTES;
         if fits && let Ok(rollout) = serde_json::from_str(&json) {

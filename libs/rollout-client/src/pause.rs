@@ -1,7 +1,7 @@
 //! Pauses and resumes a rollout through `spec.paused`.
 
 use anyhow::{Result, bail};
-use crds::{ActionKind, Reason};
+use crds::{ActionKind, ClusterScopeRollout, Reason};
 use kube::ResourceExt as _;
 use serde_json::json;
 
@@ -10,7 +10,13 @@ use crate::{HubClient, with_timeout};
 
 /// Resumes a paused rollout. Fails during a hold that only an action with a reason releases.
 pub async fn resume(hub: &HubClient, name: &str) -> Result<String> {
-    let rollout = hub.rollout(name).await?;
+    check_not_held(&hub.rollout(name).await?)?;
+    set_paused(hub, name, false).await
+}
+
+/// Fails if resuming the rollout requires an action with a reason.
+pub fn check_not_held(rollout: &ClusterScopeRollout) -> Result<()> {
+    let name = rollout.name_any();
     let waiting = rollout.status.as_ref().and_then(|status| status.waiting_on.as_ref());
     if let Some(hold @ (Reason::StoreRebuilt | Reason::EarlierRevisionRejected)) =
         waiting.map(|waiting| &waiting.reason)
@@ -24,7 +30,7 @@ pub async fn resume(hub: &HubClient, name: &str) -> Result<String> {
         let hold = &run.waiting_on.reason;
         bail!("a run of rollout {name} is on hold ({hold}); resuming it requires --reason");
     }
-    set_paused(hub, name, false).await
+    Ok(())
 }
 
 /// Sets `spec.paused` and returns a message that describes the result, even if nothing changed.

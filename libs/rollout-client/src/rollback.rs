@@ -66,7 +66,7 @@ fn format_choices(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutSta
 
 /// Returns whether a revision of manifests has succeeded without a predecessor. The spec shows the kind of payload,
 /// because a rollout cannot switch between a workload and manifests.
-fn is_first_installation(rollout: &ClusterScopeRollout, revision: &Revision) -> bool {
+pub fn is_first_installation(rollout: &ClusterScopeRollout, revision: &Revision) -> bool {
     let accepted = rollout.status.as_ref().and_then(|status| status.rollback.as_ref());
     rollout.spec.workload.is_none()
         && accepted.is_some_and(|accepted| accepted.revision == *revision && accepted.previous_revision.is_none())

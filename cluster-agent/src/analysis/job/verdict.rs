@@ -16,6 +16,8 @@ use serde_json::Value;
 
 use super::manifest::DEFAULT_DEADLINE_SECONDS;
 use crate::cluster::pods;
+use crate::health::causes::describe_unready_pod;
+use crate::health::evidence::FailedPod;
 use crate::health::readiness::{integer_at, items_at, string_at};
 
 /// How long after its deadline a Job may remain unfinished, which allows for clock skew. Kubernetes does not enforce the
@@ -57,12 +59,25 @@ pub(super) struct JobPod {
     pub state: PodState,
     /// True if only an injected sidecar keeps the pod running.
     pub is_lingering: bool,
+    /// Set if the pod has failed or was interrupted.
+    pub failed: Option<Box<FailedPod>>,
 }
 
 impl JobPod {
     pub fn of(pod: &Pod, job: &Value) -> Self {
         let state = PodState::of(pod, job);
-        Self { name: pod.name_any(), uid: pod.uid().unwrap_or_default(), state, is_lingering: is_lingering(pod, job) }
+        let failed = match &state {
+            PodState::Failed(failed) => Some(FailedPod::new(pod, Some(failed.container.as_str()))),
+            PodState::Interrupted(_) => describe_unready_pod(pod),
+            _ => None,
+        };
+        Self {
+            name: pod.name_any(),
+            uid: pod.uid().unwrap_or_default(),
+            state,
+            failed,
+            is_lingering: is_lingering(pod, job),
+        }
     }
 
     pub fn is_working(&self) -> bool {
@@ -121,6 +136,10 @@ impl PodState {
                 exit_code: exit.exit_code,
             }),
             Some((container, _, true)) => Self::Interrupted(format!("sidecar '{}' failed", container.name)),
+            // This message is the container's own, and can hold its log.
+            Some((_, exit, false)) if exit.reason.as_deref() == Some("OOMKilled") => {
+                interrupted(exit.reason.as_ref(), None)
+            }
             Some((_, exit, false)) => interrupted(exit.reason.as_ref(), exit.message.as_ref()),
             None => Self::Interrupted("its pod failed without an exit code".to_owned()),
         }

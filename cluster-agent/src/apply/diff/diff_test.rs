@@ -181,7 +181,7 @@ fn outcome_follows_object_readiness() {
     let message = "0 of 1 objects ready; ConfigMap shop/a: 1 of 3 pods updated";
     assert_eq!((assessment.outcome, assessment.message.as_str()), (ReportOutcome::Progressing, message));
     case.live_objects.0[0].1.as_mut().unwrap().readiness = Readiness::Held("old pods are left".to_owned());
-    assert_eq!(case.assessment().outcome, ReportOutcome::ManualPodDeletion);
+    assert_eq!(case.assessment().outcome, ReportOutcome::UpdateBlocked);
 }
 
 #[test]

@@ -381,9 +381,9 @@ fn rule_18_on_delete_waits_for_manual_deletion_without_deadline() {
     let starting = ("availableReplicas: 3", "availableReplicas: 2");
     let ledger =
         |image, more: &[(&str, &str)]| workload(STATEFUL_SET, &[&[on_delete, ("ledger:v1", image)], more].concat());
-    let mut assignment = assignment_with_deadline(DeadlineState::Suspended, ReportOutcome::ManualPodDeletion);
+    let mut assignment = assignment_with_deadline(DeadlineState::Suspended, ReportOutcome::UpdateBlocked);
     for (more, expected) in [
-        (&[old][..], ReportOutcome::ManualPodDeletion),
+        (&[old][..], ReportOutcome::UpdateBlocked),
         (&[old, starting], ReportOutcome::Progressing),
         (&[], ReportOutcome::Healthy),
     ] {
@@ -399,7 +399,7 @@ fn rule_18_on_delete_waits_for_manual_deletion_without_deadline() {
     let ImageStep::Report(assessment) = plan_image_step(&assignment, Some(&ledger("shop:v2", &[old]))) else {
         panic!()
     };
-    assert_eq!((assessment.outcome, assessment.starts_rollback), (ReportOutcome::ManualPodDeletion, false));
+    assert_eq!((assessment.outcome, assessment.starts_rollback), (ReportOutcome::UpdateBlocked, false));
     let ImageStep::Report(assessment) = plan_image_step(&assignment, Some(&ledger("shop:v2", &[old, starting]))) else {
         panic!()
     };

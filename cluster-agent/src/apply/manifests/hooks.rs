@@ -265,6 +265,7 @@ impl SyncContext<'_> {
     fn assess_hooks(&self, message: String) -> Assessment {
         let workload = WorkloadObservation { healthy: false, ..self.diff().health().observation };
         let mut assessment = state_machine::assess_error(self.assignment, workload, message);
+        assessment.evidence.clone_from(&self.hook_evidence);
         if self.hook_progress().is_some_and(|progress| progress.failure.is_some()) {
             assessment.outcome = ReportOutcome::HookFailed;
         } else {

@@ -1,13 +1,17 @@
 //! Finds all permissions that a change lacks, so that one update of the chart's values is enough (rule 65).
 
-use crds::Intent;
 use crds::permissions::{ManifestRules, RequiredPermissions};
+use crds::{Intent, PayloadFinding};
+use kube::Client;
 
 use crate::apply::Applier;
 use crate::apply::desired::substituted_manifests;
 use crate::apply::errors::{Error, Rejection};
+use crate::apply::policy::Policy;
 use crate::apply::snapshot::ManifestState;
 use crate::cluster::assignment::Assignment;
+use crate::cluster::discovery::DiscoveryCache;
+use crate::cluster::permissions::PermissionCache;
 
 impl Applier {
     /// Checks a change that has not started. This only improves the message: each request is checked again.
@@ -30,18 +34,35 @@ impl Applier {
             }
             required.add(&manifest);
         }
+        let Self { client, policy, kinds, permissions, .. } = self;
+        let finding = PermissionCheck { client, policy, kinds, permissions }.compare(&required).await?;
+        Ok(if let PayloadFinding::Denied(message) = finding { Some(Rejection::Invalid(message)) } else { None })
+    }
+}
+
+/// The agent's permissions, for a run or a plan.
+pub(crate) struct PermissionCheck<'a> {
+    pub client: &'a Client,
+    pub policy: &'a Policy,
+    pub kinds: &'a DiscoveryCache,
+    pub permissions: &'a PermissionCache,
+}
+
+impl PermissionCheck<'_> {
+    /// Compares what a payload requires with the policy and the member's RBAC.
+    pub async fn compare(&self, required: &RequiredPermissions) -> Result<PayloadFinding, Error> {
         let granted = &self.policy.manifests;
         let mut missing = ManifestRules::default();
         let mut extended = granted.clone();
         for (object, defined) in required.kinds() {
             // The read of the object reports a discovery error, an unknown kind and a wrong scope.
-            let kind = self.kinds.find(&self.client, object).await.ok().flatten();
+            let kind = self.kinds.find(self.client, object).await.ok().flatten();
             let served = kind.filter(|kind| kind.check_scope(object).is_ok()).map(|kind| kind.resource.plural);
             let Some(resource) = served.as_deref().or(defined) else { continue };
             let namespace = object.namespace.as_str();
             let group = object.group();
             if !granted.allows_object(object, resource)
-                || !self.permissions.may_create(&self.client, object, resource).await?
+                || !self.permissions.may_create(self.client, object, resource).await?
             {
                 missing.add(namespace, group, resource);
                 extended.add(namespace, group, resource);
@@ -54,7 +75,12 @@ impl Applier {
             missing.add_escalation(object);
         }
         // If only one of the two options is missing, the dry run names the label or the permission.
-        let is_reported = lacks_resources || (missing.pod_security_labels && !escalating.is_empty());
-        Ok(is_reported.then(|| Rejection::Invalid(self.policy.describe_missing(&missing))))
+        Ok(if lacks_resources || (missing.pod_security_labels && !escalating.is_empty()) {
+            PayloadFinding::Denied(self.policy.describe_missing(&missing))
+        } else if missing == ManifestRules::default() {
+            PayloadFinding::Allowed
+        } else {
+            PayloadFinding::MaybeDenied(self.policy.describe_missing(&missing))
+        })
     }
 }

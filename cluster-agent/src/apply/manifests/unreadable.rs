@@ -102,6 +102,7 @@ mod tests {
             unreadable_objects: unreadable,
             dry_runs: DryRunResults::default(),
             has_finished_hook: false,
+            hook_evidence: None,
             rollback_checked: None,
             config: crate::apply::snapshot::ConfigRestarts::default(),
         }

@@ -9,7 +9,7 @@ use field_ownership::handover::helm_release;
 use field_ownership::pod_canary::{has_borrowed_fields, without_canary};
 use serde_json::{Value, json};
 
-use crate::apply::change_log::WritePurpose;
+use crate::apply::change_log::{WritePurpose, describe_objects, is_workload};
 use crate::apply::desired::{DesiredObject, order};
 use crate::apply::diff::completed_jobs::is_job;
 use crate::apply::dry_run::staged;
@@ -189,7 +189,7 @@ impl Applier {
             }
             let result = self.apply_and_record(ctx, &target).await;
             has_stale_config |= target.object.is_config_map() && !matches!(result, Ok(None));
-            written.extend(matches!(result, Ok(None)).then(|| target.object.to_string()));
+            written.extend(matches!(result, Ok(None)).then(|| target.object.clone()));
             fatal = errors.record(result);
             if fatal.is_err() || (!continue_on_error && !errors.is_empty()) {
                 break;
@@ -216,10 +216,11 @@ impl Applier {
     }
 
     /// Adds the written objects to the change log, with the values of a field patch.
-    fn log_objects(&self, ctx: &SyncContext<'_>, written: &[String]) {
+    fn log_objects(&self, ctx: &SyncContext<'_>, written: &[ObjectRef]) {
         let drifted = ctx.assignment.applied_hash() == Some(&ctx.desired.hash);
-        let purpose = if drifted { WritePurpose::Repair } else { WritePurpose::Apply };
-        let mut summary = written.join(", ");
+        let apply = if written.iter().any(is_workload) { WritePurpose::ApplyWorkloads } else { WritePurpose::Apply };
+        let purpose = if drifted { WritePurpose::Repair } else { apply };
+        let mut summary = describe_objects(written);
         if !ctx.desired.is_rollback
             && let Some(fields) = ctx.assignment.fields()
         {

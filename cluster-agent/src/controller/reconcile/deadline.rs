@@ -35,7 +35,7 @@ pub fn next_deadline(
             _,
             ReportOutcome::WorkloadMissing
             | ReportOutcome::PreviousChanged
-            | ReportOutcome::ManualPodDeletion
+            | ReportOutcome::UpdateBlocked
             | ReportOutcome::Contended
             | ReportOutcome::ManagedByGitOps,
         ) => without_expiry(DeadlineState::Suspended),
@@ -171,11 +171,11 @@ mod tests {
             (Running, ReportOutcome::Contended, false, Suspended),
             (Suspended, ReportOutcome::Contended, false, Suspended),
             (Suspended, ReportOutcome::Progressing, false, Running),
-            (Running, ReportOutcome::ManualPodDeletion, false, Suspended),
-            (Suspended, ReportOutcome::ManualPodDeletion, false, Suspended),
+            (Running, ReportOutcome::UpdateBlocked, false, Suspended),
+            (Suspended, ReportOutcome::UpdateBlocked, false, Suspended),
             (Suspended, ReportOutcome::Healthy, false, Met),
-            (Met, ReportOutcome::ManualPodDeletion, false, Met),
-            (Exceeded, ReportOutcome::ManualPodDeletion, false, Exceeded),
+            (Met, ReportOutcome::UpdateBlocked, false, Met),
+            (Exceeded, ReportOutcome::UpdateBlocked, false, Exceeded),
             (Met, ReportOutcome::Progressing, false, Met),
             (Met, ReportOutcome::WorkloadMissing, false, Met),
             (Exceeded, ReportOutcome::Reverted, false, Exceeded),

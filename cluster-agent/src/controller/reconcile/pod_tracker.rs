@@ -19,6 +19,7 @@ use crate::common::clock::now;
 use crate::common::logging::with_causes;
 use crate::health::baseline::{self, ExcusedPods};
 use crate::health::crashes::Crashes;
+use crate::health::evidence::FailedPod;
 use crate::health::footprint::{Footprint, PodSet};
 use crate::health::gitops::Visibility;
 use crate::health::pods::{has_new_outdated_pods, has_rejected_pods, list_pods, read_pod_sets};
@@ -42,6 +43,7 @@ struct TrackedRun {
     run: i64,
     intent: Intent,
     crashes: Crashes,
+    failed_pod: Option<Box<FailedPod>>,
     /// The restarts that do not count against the revision.
     excused: Option<String>,
     holds: Holds,
@@ -68,6 +70,7 @@ impl PodTracker {
             run: rollout.run,
             intent,
             crashes,
+            failed_pod: None,
             excused: None,
             holds: Holds::new(assignment, Instant::now()),
             next_list_at: Instant::now(),
@@ -107,13 +110,11 @@ impl PodTracker {
             }
             (Intent::Apply, ReportOutcome::Progressing | ReportOutcome::Healthy) => {
                 tracked.add_crashes(applier, assignment, footprint, assessment).await;
+                tracked.add_evidence(applier, footprint, assessment).await;
                 tracked.add_excused(footprint, assessment);
                 tracked.holds.assess_update(assignment, footprint, &tracked.crashes, assessment, Instant::now());
             }
-            (
-                Intent::Rollback,
-                ReportOutcome::Progressing | ReportOutcome::ManualPodDeletion | ReportOutcome::Healthy,
-            ) => {
+            (Intent::Rollback, ReportOutcome::Progressing | ReportOutcome::UpdateBlocked | ReportOutcome::Healthy) => {
                 let may_be_excused = assignment.baselines().iter().any(WorkloadBaseline::has_faults)
                     || footprint.has_managed_workloads();
                 if may_be_excused
@@ -286,10 +287,19 @@ impl TrackedRun {
         {
             observed.healthy = false;
             assessment.outcome = ReportOutcome::Progressing;
-            // A diagnosis can include log lines.
-            if assessment.cause.is_none() || applier.inspector.cause_finder.log_lines == 0 {
-                assessment.message.clone_from(&crash.message);
-                assessment.cause = Some(crash.message);
+            assessment.message.clone_from(&crash.message);
+            assessment.cause = Some(crash.message);
+        }
+    }
+
+    /// Adds the evidence of a failed pod, unless a hook has supplied its own.
+    async fn add_evidence(&self, applier: &Applier, footprint: &Footprint, assessment: &mut Assessment) {
+        if assessment.cause.is_none() {
+            return;
+        }
+        for pod in [&footprint.failed_pod, &self.failed_pod] {
+            if assessment.evidence.is_none() {
+                assessment.evidence = applier.inspector.cause_finder.collect_evidence(pod.as_deref()).await;
             }
         }
     }
@@ -332,6 +342,7 @@ impl TrackedRun {
             workloads.push(pods);
         }
         self.crashes.observe(&workloads, assignment.healthy_at().is_some(), now);
+        self.failed_pod = self.crashes.find_failed_pod(&workloads, now);
         self.holds.record(findings, footprint, Instant::now());
         Ok(())
     }

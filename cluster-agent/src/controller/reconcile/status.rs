@@ -19,6 +19,7 @@ pub fn next_status(assignment: &Assignment, assessment: Assessment, now: Time) -
         outcome,
         message,
         cause: cause_message,
+        evidence: _,
         completed_jobs,
         workload,
         applied_hash,
@@ -103,7 +104,8 @@ fn next_cause(assignment: &Assignment, assessment: &Assessment, now: &Time) -> O
     let message = truncate_for_outcome(assessment.outcome, text, MAX_CAUSE_CHARS);
     let since = previous.filter(|previous| previous.message == message).map(|previous| previous.since);
     let partially_applied = assessment.failure == Some(Failure::PartiallyApplied);
-    Some(Cause { message, since: since.unwrap_or_else(|| now.clone()), partially_applied })
+    let evidence = assessment.evidence.clone().or_else(|| assignment.reported_evidence().cloned().map(Box::new));
+    Some(Cause { message, since: since.unwrap_or_else(|| now.clone()), partially_applied, evidence })
 }
 
 #[cfg(test)]
@@ -168,6 +170,18 @@ mod tests {
         assert_eq!(reverted.cause, first.cause);
         assignment.spec.fence.generation += 1;
         assert_eq!(report(&mut assignment, assessment(ReportOutcome::Healthy, "3 of 3"), 200).cause, None);
+    }
+
+    #[test]
+    fn evidence_outlives_its_pod_but_not_its_assignment() {
+        let mut assignment = read_accepted(&assignment(5));
+        let failing =
+            Assessment { evidence: Some(Box::default()), ..assessment(ReportOutcome::Progressing, "pulling") };
+        assignment.status = next_status(&assignment, failing, time_from_millis(0));
+        let next = assessment(ReportOutcome::HookFailed, "deadline exceeded");
+        assert!(next_cause(&assignment, &next, &time_from_millis(1)).unwrap().evidence.is_some());
+        assignment.spec.fence.generation += 1;
+        assert!(next_cause(&assignment, &next, &time_from_millis(1)).unwrap().evidence.is_none());
     }
 
     #[test]

@@ -104,6 +104,9 @@ pub struct Manifests {
     /// workloads have the annotation.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub declared_workloads: BTreeMap<String, Vec<crate::MeasuredWorkload>>,
+    /// The [images](Manifest::images) of the `objects`, as written and with each override. Set by the hub's validation.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub images: CopyOnWrite<BTreeSet<String>>,
     /// The hash of the canonical JSON of all manifests, including excluded hooks, or [`Artifact::hash`].
     pub hash: String,
     /// The artifact that the manifests were read from. `None` for inline manifests.
@@ -125,6 +128,7 @@ impl Manifests {
             objects: Vec::new().into(),
             omitted: BTreeMap::new(),
             declared_workloads: BTreeMap::new(),
+            images: CopyOnWrite::default(),
             hash: artifact.hash(),
             artifact: Some(artifact.clone().into()),
         }
@@ -139,6 +143,7 @@ impl Manifests {
             objects: delivered.map(Manifest::object).collect(),
             omitted: BTreeMap::new(),
             declared_workloads: BTreeMap::new(),
+            images: CopyOnWrite::default(),
             hash: short_sha256(&text),
             artifact: None,
         }

@@ -86,13 +86,20 @@ data:
     prometheus:
       sources:
         {{- $sources := .Values.prometheus.sources }}
+        {{- if and .Values.prometheus.externalUrl (not .Values.prometheus.url) }}
+        {{- fail "prometheus.externalUrl requires prometheus.url; set externalUrl in an entry of prometheus.sources instead" }}
+        {{- end }}
         {{- with .Values.prometheus.url }}
         {{- range $sources }}
         {{- if eq .name "default" }}
         {{- fail "prometheus.url defines the source named default; remove it, or rename that entry of prometheus.sources" }}
         {{- end }}
         {{- end }}
-        {{- $sources = prepend $sources (dict "name" "default" "address" .) }}
+        {{- $source := dict "name" "default" "address" . }}
+        {{- with $.Values.prometheus.externalUrl }}
+        {{- $source = set $source "externalUrl" . }}
+        {{- end }}
+        {{- $sources = prepend $sources $source }}
         {{- end }}
         {{- toYaml $sources | nindent 8 }}
     web:

@@ -50,6 +50,7 @@ pub(super) async fn incomplete_rollback_is_reported_until_it_completes(playgroun
     assert_contains_all(&message, &["(app=registry.example.com/app:never-ready-2) may still be running"]);
     let explained = playground.plugin().ok(&["explain", "stuck"]).await.unwrap();
     assert!(!explained.contains("kubectl clusterrollout retry"), "{explained}");
+    assert_contains_all(&explained, &["Next:      Fix the cause"]);
     let webhook = ["delete", "validatingwebhookconfiguration", "stuck-left-behind"];
     kubectl_on(playground, CANARY, &webhook).await;
     wait_for_canary_image(playground, "registry.example.com/app:v1").await;

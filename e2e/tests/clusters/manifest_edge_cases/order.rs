@@ -74,7 +74,8 @@ pub async fn volume_expansion_waits_for_user(playground: &Playground) {
     }
     wait_for_phase(playground, "enlarged", Phase::Succeeded).await;
     apply(playground, &first.replace("5Gi", "6Gi")).await;
-    let message = wait_for_reason(playground, "enlarged", "RollbackBlocked").await.waiting_on.unwrap().message;
+    let message =
+        wait_for_reason(playground, "enlarged", "RollbackBlocked").await.waiting_on.unwrap().message_with_steps();
     assert!(
         message.contains("PersistentVolumeClaim enlarged/data") && message.contains("can not be less"),
         "{message}"

@@ -131,7 +131,7 @@ async fn full_quota_holds(playground: &Playground) {
     case.release("v2", ONE_POD).await;
     eventually("the agent to report the lack of room", || async {
         let report = assignment(playground, EAST, &case.name).await?.status.unwrap_or_default();
-        Ok(if report.outcome == ReportOutcome::ManualPodDeletion { Ok(()) } else { Err(format!("{report:?}")) })
+        Ok(if report.outcome == ReportOutcome::UpdateBlocked { Ok(()) } else { Err(format!("{report:?}")) })
     })
     .await;
     assert_eq!(case.pods().await.list_uids().await, case.uids);

@@ -110,6 +110,7 @@ fn dashboard_routes(rollout: &Value) -> Vec<Route<4>> {
             "/api/v1/decisions",
             "/api/v1/health",
             "/api/v1/sources",
+            "/api/v1/images",
             "/api/v1/matrix",
             "/api/v1/runs",
             "/api/v1/runs/{uid}/{run}",

@@ -58,14 +58,9 @@ pub fn build_round(completed: &[CompletedMeasurement<'_>]) -> Option<Measurement
         };
         *count += 1;
         if metric.rule.check().is_some() {
-            let checks = &mut metric_round.checks;
-            checks.push(CheckResult {
-                member: key.member.as_ref().map(ToString::to_string),
-                verdict: sample.verdict,
-                detail: sample.detail.clone(),
-            });
-            checks.sort_by_key(|check| (check.verdict != Verdict::Fail, check.verdict == Verdict::Pass));
-            checks.truncate(MAX_CHECKS);
+            add_check(&mut metric_round.checks, key, sample);
+        } else if sample.verdict == Verdict::Fail && metric_round.queries.is_empty() {
+            metric_round.queries.clone_from(&sample.queries);
         }
         let Some((value, control)) = chart_values(item, sample) else { continue };
         metric_round.control = control;
@@ -104,6 +99,17 @@ pub fn build_round(completed: &[CompletedMeasurement<'_>]) -> Option<Measurement
         }
     }
     Some(round)
+}
+
+fn add_check(checks: &mut Vec<CheckResult>, key: &SampleKey, sample: &Sample) {
+    checks.push(CheckResult {
+        member: key.member.as_ref().map(ToString::to_string),
+        verdict: sample.verdict,
+        detail: sample.detail.clone(),
+        evidence: sample.check.as_ref().and_then(|check| check.diagnosis.as_ref()?.evidence.clone()),
+    });
+    checks.sort_by_key(|check| (check.verdict != Verdict::Fail, check.verdict == Verdict::Pass));
+    checks.truncate(MAX_CHECKS);
 }
 
 /// Returns a metric round that has thresholds but no values yet.

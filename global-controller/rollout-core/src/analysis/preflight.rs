@@ -144,7 +144,7 @@ impl<'a> Preflight<'a> {
     }
 
     /// Returns a message if a placeholder has no value for a member of the control group.
-    pub fn find_unresolved_control(&self) -> Option<String> {
+    pub fn find_unresolved_control(&self) -> Option<crate::Diagnosis> {
         self.gate?.metrics.iter().find(|metric| metric.rule.is_comparison())?;
         let control =
             control_group_candidates(self.run, self.state, self.inputs).filter(|name| self.inputs.is_reachable(name));

@@ -166,7 +166,7 @@ impl PreflightMetric {
             QueryResult::Values(_) | QueryResult::Failed(_) if self.role.is_some() => None,
             QueryResult::Failed(reason) => Some((Verdict::Fail, format!("{name}: {reason}"))),
             QueryResult::Unavailable(reason) => Some((Verdict::Inconclusive, format!("{name}: {reason}"))),
-            QueryResult::Running(_) | QueryResult::Finished(..) => None,
+            QueryResult::Running(_) | QueryResult::Finished(..) | QueryResult::Diagnosed(_) => None,
             QueryResult::Values(values) if values.is_empty() => Some((Verdict::NoData, name.clone())),
             QueryResult::Values(values) => {
                 // Every measurement would be inconclusive, and a bad revision would stay on the member.
@@ -291,9 +291,13 @@ impl MeasurementRequest {
             return self.next_sample(before, history, measured).with_undecided();
         }
         let Some(limits) = ComparisonLimits::of(&metric.rule) else {
-            let check = if metric.rule.runs_once() { self.check_progress(results) } else { None };
+            let mut check = if metric.rule.runs_once() { self.check_progress(results) } else { None };
             let own = results.get(..results.len().saturating_sub(self.extra_roles.len())).unwrap_or_default();
             let mut measured = metric.rule.measure(own);
+            if let Some(check) = &mut check {
+                let previous = Sample::if_in_gate(before.get(&self.key), self.gate, &self.revision);
+                check.record_diagnosis(previous, own, &mut measured);
+            }
             let has_denominator =
                 self.results_of(QueryRole::Denominator, results).any(|one| one.first_number().is_some());
             if has_denominator && own == [QueryResult::Values(Vec::new())] {
@@ -389,7 +393,11 @@ impl MeasurementRequest {
     fn check_progress(&self, results: &[QueryResult]) -> Option<Box<CheckProgress>> {
         let check = self.queries.first()?.check.as_deref()?;
         let handle = Check { spec: check.spec.to_handle(), ..check.clone() };
-        Some(Box::new(CheckProgress { handle, phase: CheckPhase::after(check.operation, results.first()) }))
+        Some(Box::new(CheckProgress {
+            handle,
+            phase: CheckPhase::after(check.operation, results.first()),
+            diagnosis: None,
+        }))
     }
 
     /// Forgets a canceled check, unless an outage prevented the cancellation.

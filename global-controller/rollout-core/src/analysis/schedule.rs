@@ -256,7 +256,7 @@ fn build_request(
         |templates: &[&Template], member: Option<&MemberName>, pods: Option<&PodGroup>, window_seconds: i64| {
             let scope = QueryScope { rollout: &state.header.name, member, pods, window_seconds, gate: Some(active.id) };
             let queries = run.render_series(metric, series.workload.as_ref(), templates, scope, inputs);
-            queries.map_err(|unresolved| unresolved.describe(&member.cloned().unwrap_or_default()))
+            queries.map_err(|unresolved| unresolved.describe(&member.cloned().unwrap_or_default()).text)
         };
     let member = series.key.member.as_ref();
     let mut compared = Vec::new();

@@ -8,14 +8,10 @@ use super::baselines::{find_baseline, find_preflight};
 use super::{AnalysisRun, control_group};
 use crate::common::format;
 use crate::gate::baseline::{BaselinePeriod, COMPARABLE_FOR, Discovery};
-use crate::gate::conventions::shorten_query;
 use crate::model::pod_canary::MeasuredCanary;
 use crate::{
     Inputs, MemberName, MemberPhase, MemberRecord, Metric, RolloutState, Run, Sample, SampleKey, Template, Timestamp,
 };
-
-/// The maximum length of a query quoted in a message. `status.gate` has the full query.
-const MAX_QUERY_CHARS: usize = 400;
 
 /// One series of an active gate.
 #[derive(Debug)]
@@ -121,14 +117,10 @@ impl Series<'_> {
     }
 
     /// Formats the message for a query that finds no requests to a healthy workload.
-    pub(super) fn describe_no_requests(&self, query: &str) -> String {
+    pub(super) fn describe_no_requests(&self) -> String {
         let location = self.key.member.as_ref().map(|member| format!(" on cluster {member}")).unwrap_or_default();
         let workload = self.workload.as_ref().map_or_else(|| format::workload(&self.run.payload), format_workload);
-        let query = format::truncate_middle(shorten_query(query), MAX_QUERY_CHARS);
-        let remedy = if self.is_optional() { ", or list the others in successRate.workloads" } else { "" };
-        format!(
-            "no requests to {workload} found{location} (query: {query}). Check that Prometheus scrapes the workload with these labels{remedy}"
-        )
+        format!("no requests to {workload} found{location}")
     }
 }
 

@@ -584,10 +584,8 @@ impl Series<'_> {
         let name = &self.metric.name;
         let location = self.format_location();
         let Some(sample) = self.sample else { return format!("metric {name} has not been measured{location} yet") };
-        if sample.total_is_empty
-            && let Some(query) = sample.queries.last()
-        {
-            return format!("metric {name} has no data: {}", self.describe_no_requests(query));
+        if sample.total_is_empty && !sample.queries.is_empty() {
+            return format!("metric {name} has no data: {}", self.describe_no_requests());
         }
         let outcome = match sample.verdict {
             _ if self.is_running() => "is running",

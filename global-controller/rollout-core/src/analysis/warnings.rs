@@ -6,18 +6,15 @@ use crds::Verdict;
 
 use super::preflight::SERIES;
 use crate::common::format;
-use crate::{Gate, Inputs, MemberName, QueryRanges, Run, Sample, Samples, Step};
+use crate::{Diagnosis, Gate, Inputs, MemberName, QueryRanges, Run, Sample, Samples, Step};
 
 /// The maximum number of warnings, as set by the status schema.
 const MAX_WARNINGS: usize = 8;
-/// The maximum length of a quoted query, which leaves room for the rest of a message.
-const MAX_QUERY_CHARS: usize = 400;
 
-/// Describes the result of a preflight on these members, quoting the query of the first.
-pub(crate) fn describe_preflight(members: &[&MemberName], sample: &Sample) -> String {
-    let quote = |query: &String| format!(" (query: {})", format::truncate_middle(query, MAX_QUERY_CHARS));
-    let query = sample.queries.first().map(quote).unwrap_or_default();
-    format!("on {}: {}{query}", format::named_clusters(members), sample.detail)
+/// Describes the result of a preflight on these members, with the queries of the first.
+pub(crate) fn describe_preflight(members: &[&MemberName], sample: &Sample) -> Diagnosis {
+    let text = format!("on {}: {}", format::named_clusters(members), sample.detail);
+    Diagnosis { text, queries: sample.queries.clone(), remedy: None }
 }
 
 /// Returns a warning if a default query cannot pass in time (rule 25). A rollout's own query would be invalid instead.
@@ -49,8 +46,8 @@ pub(crate) fn gate_warnings(run: &Run, samples: &Samples, inputs: &Inputs) -> Ve
     }
     warnings.extend(empty.values().map(|(members, sample)| {
         format!(
-            "The preflight found no series {}. Unless the revision adds them, the gate has no data. Check the metric name and the labels.",
-            describe_preflight(members, sample)
+            "The preflight found no series {}. Unless the revision adds them, the gate has no data: check the metric name and the labels in the query (plan --verbose shows it).",
+            describe_preflight(members, sample).text
         )
     }));
     warnings.iter().take(MAX_WARNINGS).map(|text| format::truncate_middle(text, format::MAX_MESSAGE_CHARS)).collect()

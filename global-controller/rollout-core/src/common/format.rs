@@ -8,7 +8,7 @@ use crds::{Content, Counts, FieldsPayload, Payload};
 use crate::{MemberName, StageName, Timestamp};
 
 /// The maximum number of names in a message. Ten names of 63 characters fit within the limit of 1024 characters.
-const MAX_NAMES: usize = 10;
+pub(crate) const MAX_NAMES: usize = 10;
 /// The maximum number of members in a message that also quotes their agents' reports.
 pub(crate) const MAX_PROBLEMS: usize = 4;
 /// The maximum number of conflicting rollouts in a message, each listed with up to four members of 63 characters.

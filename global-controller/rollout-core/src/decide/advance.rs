@@ -262,7 +262,7 @@ fn request_approval(draft: &mut Draft<'_>, id: RunId) {
     run.gating.ended_at = run.phase.ends_at().unwrap_or(run.gating.ended_at);
     run.phase = RunPhase::AwaitingApproval;
     let Some(run) = draft.state.find_run(id) else { return };
-    let message = WaitingOn::approval(run, assigned, &draft.state).message(&name);
+    let message = WaitingOn::approval(run, assigned, &draft.state).message_with_steps(&name, draft.inputs);
     draft.emit_run_event(id, EventKind::Normal, Reason::ApprovalRequired, &message);
 }
 

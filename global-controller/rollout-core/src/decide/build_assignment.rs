@@ -214,6 +214,7 @@ pub(super) fn promote(draft: &mut Draft<'_>, run: &Run, name: &MemberName) {
 /// Assigns a rollback to the member's previous state, regardless of what it runs now. An unreachable member receives
 /// the assignment when it reconnects.
 pub(super) fn roll_back(draft: &mut Draft<'_>, id: RunId, name: &MemberName) {
+    draft.keep_evidence(id, name);
     let since = draft.inputs.now;
     let phase =
         if draft.inputs.is_unreachable(name) { MemberPhase::Deferred } else { MemberPhase::RollingBack { since } };

@@ -64,7 +64,7 @@ fn emit_conflict_event(draft: &mut Draft<'_>, contested: &BTreeMap<RolloutName, 
     new_conflicts.retain(|holder, _| !already_reported.contains(holder));
     if !new_conflicts.is_empty() {
         let waiting_reason = WaitingOn::Conflicted { holders: new_conflicts };
-        let message = waiting_reason.message(&draft.state.header.name);
+        let message = waiting_reason.message_with_steps(&draft.state.header.name, draft.inputs);
         draft.emit_event(EventKind::Warning, waiting_reason.reason(), &message);
     }
 }

@@ -1,7 +1,7 @@
 //! The [`Draft`] is a decision under construction: the next state, the commands so far, and the remaining capacity of the
 //! store transaction. It keeps the [`Tally`] in sync with the member records.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crds::Reason;
 
@@ -10,6 +10,9 @@ use crate::model::decision::{Command, Event, EventKind};
 use crate::progress::tally::{Group, Tally};
 use crate::progress::view::{RolloutView, RunView};
 use crate::{ClusterContent, FormerMember, Inputs, MemberName, MemberRecord, RolloutState, Run, RunId};
+
+/// The maximum number of failed pods in the record of a decision. A bad revision fails alike on most members.
+const MAX_EVIDENCE: usize = 5;
 
 /// A decision under construction.
 pub(super) struct Draft<'a> {
@@ -98,8 +101,13 @@ impl<'a> Draft<'a> {
     }
 
     pub fn emit_event(&mut self, kind: EventKind, reason: impl Into<Reason>, message: &str) {
-        let event =
-            Event { kind, reason: reason.into(), message: truncate_middle(message, MAX_MESSAGE_CHARS), run: None };
+        let event = Event {
+            kind,
+            reason: reason.into(),
+            message: truncate_middle(message, MAX_MESSAGE_CHARS),
+            run: None,
+            evidence: BTreeMap::new(),
+        };
         self.commands.push(Command::EmitEvent { event });
     }
 
@@ -112,8 +120,31 @@ impl<'a> Draft<'a> {
             _ => String::new(),
         };
         let message = truncate_middle(&(prefix + message), MAX_MESSAGE_CHARS);
-        let event = Event { kind, reason: reason.into(), message, run: run.map(|run| run.number) };
+        let event =
+            Event { kind, reason: reason.into(), message, run: run.map(|run| run.number), evidence: BTreeMap::new() };
         self.commands.push(Command::EmitEvent { event });
+    }
+
+    /// Adds a member's failed pod to the run's latest Event, before a rollback deletes the pod and replaces the report.
+    pub fn keep_evidence(&mut self, id: RunId, name: &MemberName) {
+        let Some((_, report)) = self.inputs.report(name) else { return };
+        let Some(evidence) = report.cause.as_ref().and_then(|cause| cause.evidence.as_deref()) else { return };
+        let number = self.state.find_run(id).map(|run| run.number);
+        let latest_number = self.state.run().map(|run| run.number);
+        let mut count = 0;
+        let mut latest = None;
+        for command in &mut self.commands {
+            let Command::EmitEvent { event } = command else { continue };
+            count += event.evidence.len();
+            if event.run.or(latest_number) == number {
+                latest = Some(event);
+            }
+        }
+        if let Some(event) = latest
+            && count < MAX_EVIDENCE
+        {
+            event.evidence.insert(name.to_string(), evidence.clone());
+        }
     }
 
     /// Returns the IDs of the runs in progress, oldest first.

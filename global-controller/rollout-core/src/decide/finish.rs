@@ -78,7 +78,7 @@ fn report_hold(
 ) -> Option<Reason> {
     let hold = hold?;
     if last_reason != Some(&hold.reason()) {
-        let message = hold.message_with_problem(&draft.state.header.name, draft.inputs);
+        let message = hold.message_with_steps(&draft.state.header.name, draft.inputs);
         match run {
             Some(id) => draft.emit_run_event(id, EventKind::Warning, hold.reason(), &message),
             None => draft.emit_event(EventKind::Warning, hold.reason(), &message),

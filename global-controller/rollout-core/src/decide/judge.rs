@@ -62,8 +62,10 @@ pub(super) fn fail_member(draft: &mut Draft<'_>, id: RunId, problem: &MemberProb
     if !draft.reserve_member(name) {
         return;
     }
-    let message =
-        format!("Cluster {name} {failure_text} ({}). Rolling it back to its previous state.", problem.format_report());
+    let message = format!(
+        "Cluster {name} {failure_text} ({}). Rolling it back to its previous state.",
+        crds::strip_log_hints(&problem.format_report())
+    );
     draft.emit_run_event(id, EventKind::Warning, "FailedMember", &message);
     draft.update_record(id, name, |record| record.failed_in = Some(id));
     build_assignment::roll_back(draft, id, name);

@@ -137,8 +137,7 @@ fn record_after_report(
     if is_healthy && let Some(canary) = &mut next.pod_canary {
         canary.record_pods(report);
     }
-    let awaits_pod_deletion =
-        matches!(report.outcome, ReportOutcome::ManualPodDeletion | ReportOutcome::ManagedByGitOps);
+    let awaits_pod_deletion = matches!(report.outcome, ReportOutcome::UpdateBlocked | ReportOutcome::ManagedByGitOps);
     next.awaits_pod_deletion = awaits_pod_deletion && record.phase.is_assigned();
     if record.awaits_pod_deletion && !next.awaits_pod_deletion {
         next.phase = record.phase.restarted_at(now);
@@ -167,7 +166,7 @@ fn record_after_report(
         (
             MemberPhase::Applying { .. },
             ReportOutcome::Progressing
-            | ReportOutcome::ManualPodDeletion
+            | ReportOutcome::UpdateBlocked
             | ReportOutcome::Healthy
             | ReportOutcome::HookFailed
             | ReportOutcome::Reverted,

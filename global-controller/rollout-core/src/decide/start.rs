@@ -32,6 +32,12 @@ pub(super) fn start_next_run(draft: &mut Draft<'_>) {
         return;
     }
     reject_if_reverted(draft, rollout);
+    // A queued revision is not held yet. Otherwise, resuming the run ahead of it would allow its images unnoticed.
+    if let Some(payload) = &rollout.payload
+        && draft.state.run_ahead_of_queue(inputs).is_none()
+    {
+        draft.state.hold_for_rolled_back_image(payload);
+    }
     track_spec_revision(draft, rollout);
     let Some(next) = next_run(&draft.state, rollout, inputs) else { return };
     let Ok(plan) = may_start(next, rollout, &draft.state, inputs) else { return };

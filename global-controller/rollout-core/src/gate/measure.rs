@@ -53,6 +53,9 @@ impl Rule {
             },
             (Self::Values { condition, .. }, [result]) => measure_values(result, condition),
             (Self::Check { .. }, [QueryResult::Finished(verdict, detail)]) => Measurement::of_check(*verdict, detail),
+            (Self::Check { .. }, [QueryResult::Diagnosed(found)]) => {
+                Measurement::of_check(found.verdict.unwrap_or(Verdict::Inconclusive), &found.message)
+            }
             (
                 Self::Check { .. },
                 [QueryResult::Running(text) | QueryResult::Failed(text) | QueryResult::Unavailable(text)],

@@ -199,6 +199,37 @@ pub struct CheckProgress {
     /// The latest call, with only the settings that polling and canceling need.
     pub(crate) handle: Check,
     pub(crate) phase: CheckPhase,
+    /// The last known problem of the check's pod.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) diagnosis: Option<crds::Diagnosis>,
+}
+
+impl CheckProgress {
+    /// Stores the diagnosis in `results`, or keeps the last one unless the check has recovered. A Job deletes its pods
+    /// at its deadline, so the final result no longer says why they did not start.
+    pub(crate) fn record_diagnosis(
+        &mut self,
+        before: Option<&Sample>,
+        results: &[QueryResult],
+        measured: &mut Measurement,
+    ) {
+        let last = before.and_then(|sample| sample.check.as_ref()?.diagnosis.clone());
+        self.diagnosis = match results.first() {
+            Some(QueryResult::Diagnosed(found)) => Some(crds::Diagnosis {
+                verdict: found.verdict,
+                message: measured.detail.clone(),
+                evidence: found.evidence.clone().filter(|evidence| evidence.is_within_limit()),
+            }),
+            Some(QueryResult::Running(_) | QueryResult::Finished(Verdict::Pass | Verdict::Fail, _)) => None,
+            Some(QueryResult::Finished(verdict, text)) => {
+                if let Some(last) = &last {
+                    *measured = Measurement::of_check(*verdict, &format!("{text}; last known cause: {}", last.message));
+                }
+                last
+            }
+            _ => last,
+        };
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -216,7 +247,9 @@ impl CheckPhase {
     /// Returns the phase after a call. A check that has started never returns to `Starting`.
     pub(crate) fn after(operation: crds::CheckOperation, result: Option<&QueryResult>) -> Self {
         match result {
-            Some(QueryResult::Finished(..)) => Self::Finished,
+            Some(QueryResult::Finished(..) | QueryResult::Diagnosed(crds::Diagnosis { verdict: Some(_), .. })) => {
+                Self::Finished
+            }
             Some(QueryResult::Running(_)) => Self::Running,
             _ if operation == crds::CheckOperation::Start => Self::Starting,
             _ => Self::Stalled,

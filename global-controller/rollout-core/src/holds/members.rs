@@ -5,7 +5,6 @@ use crds::{RollbackMode, Verdict};
 use crate::analysis::warnings::describe_preflight;
 use crate::analysis::{Finding, Preflight};
 use crate::common::format;
-use crate::gate::conventions::shorten_query;
 use crate::model::stability::Instability;
 use crate::planning::claims::ClaimAvailability;
 use crate::progress::category::{Category, describe_unhealthy, progress_deadline};
@@ -13,7 +12,8 @@ use crate::progress::reports::{member_problem, rollback_problems};
 use crate::progress::rollback::RollbackCategory;
 use crate::progress::view::{RolloutView, RunView};
 use crate::{
-    GateHold, Inputs, MemberName, MemberPhase, MemberProblem, Rollout, ShortList, Timestamp, WaitingOn, select_members,
+    Diagnosis, GateHold, Inputs, MemberName, MemberPhase, MemberProblem, Rollout, ShortList, Timestamp, WaitingOn,
+    select_members,
 };
 
 /// Fails with `reason` if the list has any member.
@@ -80,18 +80,18 @@ pub(crate) fn check_obstacles(view: RunView<'_>) -> Result<(), WaitingOn> {
         let obstacle =
             members.first.first().and_then(|name| run.find_canary_obstacle(name, view.rollout.state, inputs));
         let obstacle = format::truncate_middle(obstacle.unwrap_or_default(), format::MAX_MESSAGE_CHARS / 2);
-        let text = format!("on {}: {obstacle}", format::named_clusters_of(&members.first, members.len()));
-        WaitingOn::Preflight { finding: Finding::PodCanaryUnsupported, text }
+        let text = format!("on {}: {obstacle}", members.format_clusters());
+        WaitingOn::Preflight { finding: Finding::PodCanaryUnsupported, diagnosis: Diagnosis::new(text) }
     })?;
     require_none(view.names(Category::PlaceholderUnresolved), |members| {
         unresolved(&members, |name| run.find_unresolved(name, None, inputs))
     })
 }
 
-fn unresolved(members: &ShortList<MemberName>, describe: impl Fn(&MemberName) -> Option<String>) -> WaitingOn {
+fn unresolved(members: &ShortList<MemberName>, describe: impl Fn(&MemberName) -> Option<Diagnosis>) -> WaitingOn {
     let problem = members.first.first().and_then(describe).unwrap_or_default();
-    let text = format!("on {}: {problem}", format::named_clusters_of(&members.first, members.len()));
-    WaitingOn::Preflight { finding: Finding::PlaceholderUnresolved, text }
+    let diagnosis = problem.with_context(&format!("on {}", members.format_clusters()));
+    WaitingOn::Preflight { finding: Finding::PlaceholderUnresolved, diagnosis }
 }
 
 /// Checks the preflight of the members that could otherwise be updated now (rule 26).
@@ -100,23 +100,20 @@ pub(crate) fn check_preflights(view: RunView<'_>) -> Result<(), WaitingOn> {
     let stages = (0..view.run.stages.len()).filter(|index| view.can_update(*index));
     for preflight in stages.filter_map(|index| Preflight::of(view.run, index, state, inputs)) {
         if let Some(problem) = preflight.find_unresolved_control() {
-            let text = format!("in the control group: {problem}");
-            return Err(WaitingOn::Preflight { finding: Finding::PlaceholderUnresolved, text });
+            let diagnosis = problem.with_context("in the control group");
+            return Err(WaitingOn::Preflight { finding: Finding::PlaceholderUnresolved, diagnosis });
         }
         if let Some((finding, member, sample)) = preflight.worst_finding(view) {
-            let text = match sample {
+            let diagnosis = match sample {
                 Some(sample) if finding == Finding::NoRequestMetrics => {
-                    let query = sample.queries.first().map_or("", |query| shorten_query(query));
                     let workload = format::workload(&view.run.payload);
-                    let query = format::truncate_middle(query, 300);
-                    format!(
-                        "for {workload} on cluster {member} or any other selected cluster (tried, among others: {query})"
-                    )
+                    let text = format!("for {workload} on cluster {member} or any other selected cluster");
+                    Diagnosis { text, queries: sample.queries.clone(), remedy: None }
                 }
                 Some(sample) if finding != Finding::Pending => describe_preflight(&[member], sample),
-                _ => format!("on cluster {member}"),
+                _ => Diagnosis::new(format!("on cluster {member}")),
             };
-            return Err(WaitingOn::Preflight { finding, text });
+            return Err(WaitingOn::Preflight { finding, diagnosis });
         }
     }
     Ok(())
@@ -143,7 +140,7 @@ pub(crate) fn check_updates(view: RunView<'_>) -> Result<(), WaitingOn> {
         awaiting =
             members.filter(|one| matches!(state.phase_in(run, &one.name), MemberPhase::Applying { .. })).collect();
     }
-    require_none(awaiting, |members| WaitingOn::ManualPodDeletion { members })?;
+    require_none(awaiting, |members| WaitingOn::UpdateBlocked { members })?;
     if view.count(Category::Ready) > 0 && !(0..run.stages.len()).any(|index| view.can_update(index)) {
         require_none(view.problems(Category::Unhealthy), |members| no_longer_healthy(view, members))?;
     }

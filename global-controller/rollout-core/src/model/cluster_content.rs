@@ -72,7 +72,7 @@ impl ClusterContent {
     }
 
     /// Returns the revisions that the cluster may have, the older one first.
-    pub(crate) fn revisions(&self) -> impl Iterator<Item = &Revision> {
+    pub fn revisions(&self) -> impl Iterator<Item = &Revision> {
         self.outgoing().into_iter().chain(self.revision())
     }
 

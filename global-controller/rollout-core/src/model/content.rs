@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crds::{AssignedFields, AssignedManifests, AssignedWorkload, Content, Intent, Payload, Substitution, images_hash};
 
 use super::variables::resolve_variables;
-use crate::{Inputs, MemberName, Run};
+use crate::{Diagnosis, Inputs, MemberName, Run};
 
 /// The maximum length of an image reference, in bytes.
 const MAX_IMAGE_BYTES: usize = 512;
@@ -82,7 +82,7 @@ pub(crate) fn is_valid_image(image: &str) -> bool {
 fn check_image(image: &str) -> Result<(), String> {
     is_valid_image(image).then_some(()).ok_or_else(|| {
         let image = crds::truncate_middle(image, 100);
-        format!("image {image:?} must have 1 to 512 characters and no spaces. Correct the values of its variables")
+        format!("image {image:?} must have 1 to 512 characters and no spaces")
     })
 }
 
@@ -93,12 +93,15 @@ impl Inputs {
     }
 
     /// Returns the content that a member would be assigned now. The error describes a missing or unusable value.
-    pub(crate) fn resolve_content(&self, payload: &Payload, member: &MemberName) -> Result<MemberContent, String> {
+    pub(crate) fn resolve_content(&self, payload: &Payload, member: &MemberName) -> Result<MemberContent, Diagnosis> {
         if self.variant_of(payload, member).is_none() {
-            return Err("the cluster matches no variant. Label it, or add a variant to spec.variants".to_owned());
+            return Err(Diagnosis::new("the cluster matches no variant")
+                .with_remedy("Label it, or add a variant to spec.variants", None));
         }
         let variables = resolve_variables(payload, member, self.members.get(member))?;
-        MemberContent::unresolved(payload, member, self.labels_of(member)).with_variables(variables)
+        MemberContent::unresolved(payload, member, self.labels_of(member))
+            .with_variables(variables)
+            .map_err(|text| Diagnosis::new(text).with_remedy("Correct the values of its variables", None))
     }
 
     /// Like [`Self::resolve_content`], but leaves the variables in place after an error, because a rollback needs no
@@ -109,7 +112,7 @@ impl Inputs {
     }
 
     /// Returns the problem and the next step if a member has no variant, or no usable value for a variable.
-    pub fn find_variable_problem(&self, payload: &Payload, member: &MemberName) -> Option<String> {
+    pub fn find_variable_problem(&self, payload: &Payload, member: &MemberName) -> Option<Diagnosis> {
         if payload.substitute.is_empty() && payload.variants.is_empty() {
             None
         } else {

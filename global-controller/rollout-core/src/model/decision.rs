@@ -1,6 +1,6 @@
 //! The output of a decision: the next state, the commands that produce it, and Events.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crds::{Fence, Reason, RolloutAssignmentSpec};
@@ -121,6 +121,9 @@ pub struct Event {
     /// The number of the run that the Event is about. `None` stands for the latest run, or the rollout as a whole.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub run: Option<RunNumber>,
+    /// The failed pods of the members that roll back, by member. Only the history has them, because they can hold logs.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub evidence: BTreeMap<String, crds::PodEvidence>,
 }
 
 /// The type of an Event, which indicates whether it needs attention.

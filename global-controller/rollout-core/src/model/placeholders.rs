@@ -7,7 +7,7 @@ use crds::{
 use crate::gate::baseline::Discovery;
 use crate::gate::conventions::{pod_group_pattern, pod_name_pattern};
 use crate::gate::template::{PlaceholderValues, UnresolvedPlaceholder};
-use crate::{GateId, Inputs, MemberName, MemberRecord, Metric, Query, Rule, Run, Template};
+use crate::{Diagnosis, GateId, Inputs, MemberName, MemberRecord, Metric, Query, Rule, Run, Template};
 
 /// The maximum number of workloads that a success rate measures. Each has a series on every member.
 pub(crate) const MAX_WORKLOADS: usize = 32;
@@ -149,12 +149,14 @@ impl Run {
         member: &MemberName,
         record: Option<&MemberRecord>,
         inputs: &Inputs,
-    ) -> Option<String> {
+    ) -> Option<Diagnosis> {
         let required = inputs.required_analyses(self, member, record).into_iter();
         for metric in required.flat_map(|(_, analysis)| &analysis.gate.metrics) {
             let scope = QueryScope { rollout: "", pods: None, member: Some(member), window_seconds: 1, gate: None };
             if let Err(unresolved) = self.render_metric(metric, scope, inputs) {
-                return Some(format!("metric {} cannot be measured: {}", metric.name, unresolved.describe(member)));
+                return Some(
+                    unresolved.describe(member).with_context(&format!("metric {} cannot be measured", metric.name)),
+                );
             }
         }
         let index = inputs.stage_of(self, member, record);
@@ -174,34 +176,33 @@ impl Run {
                 gate: None,
             };
             let unresolved = self.render_metric(metric, scope, inputs).err()?;
-            Some(format!("metric {} cannot be measured: {}", metric.name, unresolved.describe(member)))
+            Some(unresolved.describe(member).with_context(&format!("metric {} cannot be measured", metric.name)))
         })
     }
 }
 
 impl UnresolvedPlaceholder {
-    /// Describes what is missing on `member`, followed by the next step.
-    pub(crate) fn describe(&self, member: &MemberName) -> String {
+    /// Describes what is missing on `member`, and how to supply it.
+    pub(crate) fn describe(&self, member: &MemberName) -> Diagnosis {
         match self {
-            Self::Label(key) => format!(
-                "cluster {member} has no value for label {key}. Correct the query, or run: kubectl label --overwrite membercluster {member} {key}=VALUE"
+            Self::Label(key) => Diagnosis::new(format!("cluster {member} has no value for label {key}")).with_remedy(
+                "Correct the query, or run",
+                Some(format!("kubectl label --overwrite membercluster {member} {key}=VALUE")),
             ),
-            Self::ForeignNamespace(namespace) => format!(
-                "the payload has no object in namespace {namespace}. A Job or web check can only use a namespace of the payload"
-            ),
-            Self::DeniedSource(source) => format!(
-                "web source \"{source}\" is not allowed for the namespaces of the payload. Extend its namespaces in the controller configuration"
-            ),
-            Self::Namespace => {
-                "{{namespace}} needs a payload with exactly one namespace. Write the namespace in the analysis"
-                    .to_owned()
+            Self::ForeignNamespace(name) => Diagnosis::new(format!("the payload has no object in namespace {name}"))
+                .with_remedy("A Job or web check can only use a namespace of the payload", None),
+            Self::DeniedSource(source) => {
+                Diagnosis::new(format!("web source \"{source}\" is not allowed for the namespaces of the payload"))
+                    .with_remedy("Extend its namespaces in the controller configuration", None)
             }
-            Self::Pods => format!(
-                "the pods to measure cannot be derived from the payload. List up to {MAX_WORKLOADS} workloads in spec.analysis.successRate.workloads (names over 56 characters need good and total), or set spec.analysis.timerOnly: true"
+            Self::Namespace => Diagnosis::new("{{namespace}} needs a payload with exactly one namespace")
+                .with_remedy("Write the namespace in the analysis", None),
+            Self::Pods => Diagnosis::new("the pods to measure cannot be derived from the payload").with_remedy(
+                &format!("List up to {MAX_WORKLOADS} workloads in spec.analysis.successRate.workloads (names over 56 characters need good and total), or set spec.analysis.timerOnly: true"),
+                None,
             ),
-            Self::Workload => {
-                "{{workload}} needs a payload with exactly one workload. Write the name in the analysis".to_owned()
-            }
+            Self::Workload => Diagnosis::new("{{workload}} needs a payload with exactly one workload")
+                .with_remedy("Write the name in the analysis", None),
         }
     }
 }

@@ -34,6 +34,7 @@ impl PodCanary {
                 cluster: cluster.to_owned(),
                 workload: truncate_middle(&format!("{kind} {namespace}/{name}"), PodCanaryStatus::MAX_TEXT_CHARS),
                 updated: pods.new.count,
+                old: pods.old.count,
                 replicas: pods.replicas,
                 shared_objects: truncate_middle(&self.limit.shared_objects, PodCanaryStatus::MAX_TEXT_CHARS),
             }

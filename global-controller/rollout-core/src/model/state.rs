@@ -60,6 +60,9 @@ pub struct Header {
     pub strategy_has_approvals: bool,
     /// The standing of each revision.
     pub revisions: Revisions,
+    /// The images that users have rolled back (rule 57).
+    #[serde(skip_serializing_if = "crate::gate::sample::is_default")]
+    pub rolled_back_images: crate::RolledBackImages,
     /// What members may run whose records were lost with the store.
     #[serde(skip_serializing_if = "crate::gate::sample::is_default")]
     pub unlocated: UnlocatedRevisions,

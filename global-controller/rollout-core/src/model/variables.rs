@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crds::{MAX_VARIABLES_BYTES, MEMBER_LABEL, Payload};
 
-use crate::{JsonSize, MemberInfo, MemberName};
+use crate::{Diagnosis, JsonSize, MemberInfo, MemberName};
 
 /// A part of a variable's template.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,16 +46,19 @@ pub(crate) fn resolve_variables(
     payload: &Payload,
     member: &MemberName,
     info: Option<&MemberInfo>,
-) -> Result<BTreeMap<String, String>, String> {
-    let too_large =
-        || format!("the values of spec.substitute exceed {MAX_VARIABLES_BYTES} bytes as JSON. Shorten them");
+) -> Result<BTreeMap<String, String>, Diagnosis> {
+    let too_large = || {
+        Diagnosis::new(format!("the values of spec.substitute exceed {MAX_VARIABLES_BYTES} bytes as JSON"))
+            .with_remedy("Shorten them", None)
+    };
     let mut values = BTreeMap::new();
     let mut bytes = 0;
     for (name, template) in &payload.substitute {
         let mut value = String::new();
         for part in parse_template(template).unwrap_or_default() {
-            let text =
-                part.resolve(member, info).map_err(|problem| format!("variable {name} has no value: {problem}"))?;
+            let text = part
+                .resolve(member, info)
+                .map_err(|problem| problem.with_context(&format!("variable {name} has no value")))?;
             bytes += text.len();
             if bytes > MAX_VARIABLES_BYTES {
                 return Err(too_large());
@@ -68,21 +71,21 @@ pub(crate) fn resolve_variables(
 }
 
 impl<'a> Part<'a> {
-    fn resolve(self, member: &'a MemberName, info: Option<&'a MemberInfo>) -> Result<&'a str, String> {
+    fn resolve(self, member: &'a MemberName, info: Option<&'a MemberInfo>) -> Result<&'a str, Diagnosis> {
         let find = |values: Option<&'a BTreeMap<String, String>>, key: &str| {
             values?.get(key).map(String::as_str).filter(|value| !value.is_empty())
         };
-        let next_step = |verb: &str, key: &str| {
-            format!("Correct spec.substitute, or run: kubectl {verb} --overwrite membercluster {member} {key}=VALUE")
+        let missing = |text: String, verb: &str, key: &str| {
+            let command = format!("kubectl {verb} --overwrite membercluster {member} {key}=VALUE");
+            Diagnosis::new(text).with_remedy("Correct spec.substitute, or run", Some(command))
         };
         match self {
             Self::Text(text) => Ok(text),
             Self::Cluster => Ok(member),
             Self::Label(key) => find(info.map(|info| &info.labels), key)
-                .ok_or_else(|| format!("label {key} is missing or empty. {}", next_step("label", key))),
-            Self::Annotation(key) => find(info.map(|info| &info.annotations), key).ok_or_else(|| {
-                format!("annotation {key} is missing, empty or too large. {}", next_step("annotate", key))
-            }),
+                .ok_or_else(|| missing(format!("label {key} is missing or empty"), "label", key)),
+            Self::Annotation(key) => find(info.map(|info| &info.annotations), key)
+                .ok_or_else(|| missing(format!("annotation {key} is missing, empty or too large"), "annotate", key)),
         }
     }
 }

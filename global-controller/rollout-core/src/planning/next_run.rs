@@ -24,6 +24,13 @@ pub(crate) enum NextRun<'a> {
 }
 
 impl NextRun<'_> {
+    pub fn payload(&self) -> &crds::Payload {
+        match self {
+            Self::New(payload) => &payload.content,
+            Self::Successor(run) => &run.payload,
+        }
+    }
+
     pub fn revision(&self) -> &Revision {
         match self {
             Self::New(payload) => &payload.revision,

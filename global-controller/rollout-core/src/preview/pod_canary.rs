@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::Wave;
 use crate::common::format;
-use crate::{Finding, Inputs, Rule, WaitingOn};
+use crate::{Diagnosis, Finding, Inputs, Rule, WaitingOn};
 
 /// Warns of a payload that cannot have a pod canary, or else of the metrics that cannot measure one.
 pub(super) fn add_findings(payload: &Payload, waves: &[Wave], inputs: &Inputs, plan: &mut PlanResponse) {
@@ -17,7 +17,9 @@ pub(super) fn add_findings(payload: &Payload, waves: &[Wave], inputs: &Inputs, p
     let Some(first) = canaries.first() else { return };
     if let Some(obstacle) = find_obstacle(payload) {
         let text = format!("on {}: {obstacle}", format::named_clusters(first.updated_members()));
-        WaitingOn::Preflight { finding: Finding::PodCanaryUnsupported, text }.warn_of_hold(plan, inputs);
+        let hold = WaitingOn::Preflight { finding: Finding::PodCanaryUnsupported, diagnosis: Diagnosis::new(text) };
+        hold.warn_of_hold(plan, inputs);
+        plan.needs_action.get_or_insert_with(|| hold.status(&crate::RolloutName::from(&plan.name), inputs));
         return;
     }
     let metrics = canaries.iter().filter_map(|wave| wave.run.gating.gate.as_ref()).flat_map(|gate| &gate.metrics);

@@ -12,8 +12,8 @@ use crate::analysis::{Finding, MAX_COMPARED, Preflight, missing_source};
 use crate::common::format;
 use crate::planning::next_run::{NextRun, build_run};
 use crate::{
-    Baseline, Inputs, Instrumentation, MeasurementRequest, MemberName, Rollout, RolloutName, RolloutState, Run,
-    Samples, WaitingOn,
+    Baseline, Diagnosis, Inputs, Instrumentation, MeasurementRequest, MemberName, Rollout, RolloutName, RolloutState,
+    Run, Samples, WaitingOn,
 };
 
 /// The maximum number of members that a plan queries. They fit in one batched query.
@@ -134,10 +134,10 @@ impl StagePreflight {
     fn report(&self, samples: &Samples, plan: &mut PlanResponse) {
         let has_comparison =
             self.run.gating.gate.iter().flat_map(|gate| &gate.metrics).any(|one| one.rule.is_comparison());
-        for (finding, position, text) in self.findings(samples) {
+        for (finding, position, diagnosis) in self.findings(samples) {
             let is_compared = has_comparison && finding == Finding::PlaceholderUnresolved && self.first_step > 0;
             let holds_start = position < self.first_step + if is_compared { MAX_COMPARED } else { 0 };
-            let waiting = WaitingOn::Preflight { finding, text };
+            let waiting = WaitingOn::Preflight { finding, diagnosis };
             if holds_start {
                 waiting.block_start(plan, &self.inputs);
             } else {
@@ -147,7 +147,8 @@ impl StagePreflight {
         let mut preflights = samples.iter().filter(|(key, _)| key.metric == SERIES).peekable();
         if preflights.peek().is_some() && preflights.all(|(_, sample)| sample.total_is_empty) {
             let text = format!("for {}, unless it is not running yet", format::workload(&self.run.payload));
-            WaitingOn::Preflight { finding: Finding::NoRequestMetrics, text }.warn_of_hold(plan, &self.inputs);
+            WaitingOn::Preflight { finding: Finding::NoRequestMetrics, diagnosis: Diagnosis::new(text) }
+                .warn_of_hold(plan, &self.inputs);
         }
         plan.warnings.extend(gate_warnings(&self.run, samples, &self.inputs));
         plan.warnings.extend(self.running_version().warnings(samples));
@@ -161,13 +162,13 @@ impl StagePreflight {
     }
 
     /// Returns each kind of finding, with the position of its first member and its description.
-    fn findings(&self, samples: &Samples) -> Vec<(Finding, usize, String)> {
+    fn findings(&self, samples: &Samples) -> Vec<(Finding, usize, Diagnosis)> {
         let position = |member: &MemberName| self.members.iter().position(|name| name == member);
         let unresolved = || {
             let problem = |name: &&MemberName| self.run.find_unresolved(name, None, &self.inputs);
             let names: Vec<&MemberName> = self.members.iter().filter(|name| problem(name).is_some()).collect();
-            let text = format!("on {}: {}", format::named_clusters(&names), problem(names.first()?)?);
-            Some((Finding::PlaceholderUnresolved, position(names.first()?)?, text))
+            let diagnosis = problem(names.first()?)?.with_context(&format!("on {}", format::named_clusters(&names)));
+            Some((Finding::PlaceholderUnresolved, position(names.first()?)?, diagnosis))
         };
         let failed = |finding: Finding| {
             let found = samples

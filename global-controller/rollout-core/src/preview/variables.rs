@@ -36,8 +36,8 @@ pub(super) fn report_missing(payload: &Payload, members: &[MemberName], inputs: 
     let problem = |name: &&MemberName| inputs.find_variable_problem(payload, name);
     let names: Vec<&MemberName> = members.iter().filter(|name| problem(name).is_some()).collect();
     let Some((first, problem)) = names.first().and_then(|name| Some((*name, problem(name)?))) else { return };
-    let text = format!("on {}: {problem}", format::named_clusters(&names));
-    let waiting = WaitingOn::Preflight { finding: Finding::PlaceholderUnresolved, text };
+    let diagnosis = problem.with_context(&format!("on {}", format::named_clusters(&names)));
+    let waiting = WaitingOn::Preflight { finding: Finding::PlaceholderUnresolved, diagnosis };
     let first_step = plan.steps.iter().find(|step| !step.adds.is_empty());
     if first_step.is_some_and(|step| step.adds.iter().any(|added| first == added)) {
         waiting.block_start(plan, inputs);

@@ -221,12 +221,10 @@ fn categorize_assigned(
         _ if has_failed && was_healthy => Category::UnhealthyTooLong,
         _ if has_failed => Category::Overdue,
         // The cluster refuses a canary or has no room for it, and a user has removed `pods` from the step.
-        Some(ReportOutcome::Rejected | ReportOutcome::ManualPodDeletion) if run.promotes(name, record) => {
-            Category::Ready
-        }
+        Some(ReportOutcome::Rejected | ReportOutcome::UpdateBlocked) if run.promotes(name, record) => Category::Ready,
         Some(ReportOutcome::Rejected) => Category::Rejected,
         Some(ReportOutcome::ManagedByGitOps) => Category::ManagedByGitOps,
-        Some(ReportOutcome::ManualPodDeletion) => Category::AwaitingPodDeletion,
+        Some(ReportOutcome::UpdateBlocked) => Category::AwaitingPodDeletion,
         _ if was_healthy && record.ready_since.is_none() => Category::Unhealthy,
         _ => Category::Applying,
     };
@@ -264,7 +262,7 @@ fn fails_at(
         MemberPhase::Applying { since } | MemberPhase::Unhealthy { since } if record.stability.is_crash_looping => {
             since
         }
-        _ if matches!(outcome, Some(ReportOutcome::ManualPodDeletion | ReportOutcome::ManagedByGitOps)) => return None,
+        _ if matches!(outcome, Some(ReportOutcome::UpdateBlocked | ReportOutcome::ManagedByGitOps)) => return None,
         // The report that ends the wait for manual pod deletion has not been recorded yet.
         _ if record.awaits_pod_deletion && outcome.is_some() => return None,
         MemberPhase::Applying { since } => {

@@ -90,7 +90,7 @@ impl Run {
     }
 
     /// Returns `pods` of the current step.
-    pub(crate) fn step_pods(&self) -> Option<IntOrPercent> {
+    pub fn step_pods(&self) -> Option<IntOrPercent> {
         if self.is_progressing() { self.current_step()?.pods } else { None }
     }
 }

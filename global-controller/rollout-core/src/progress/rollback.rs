@@ -98,9 +98,7 @@ pub(crate) fn proves_rollback(
     let as_healthy = match report.outcome {
         ReportOutcome::Healthy => true,
         // An error is also reported as `Progressing`.
-        ReportOutcome::Progressing | ReportOutcome::ManualPodDeletion => {
-            !previous.healthy && report.applied_hash.is_some()
-        }
+        ReportOutcome::Progressing | ReportOutcome::UpdateBlocked => !previous.healthy && report.applied_hash.is_some(),
         // The workload that a deleted rollout had updated no longer exists.
         ReportOutcome::WorkloadMissing => return record.inherited().is_some() && report.workload.is_none(),
         _ => false,

@@ -32,6 +32,8 @@ pub(crate) struct Checkpoint {
     /// The runs, oldest first.
     pub runs: Vec<SavedRun>,
     pub revisions: Revisions,
+    #[serde(skip_serializing_if = "crate::gate::sample::is_default")]
+    pub rolled_back_images: crate::RolledBackImages,
     /// Includes the members that are about to leave or have just returned.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub former_members: Vec<FormerMember>,
@@ -102,6 +104,7 @@ impl Checkpoint {
         let mut checkpoint = Self {
             runs: state.runs.iter().map(SavedRun::of).collect(),
             revisions: header.revisions.clone(),
+            rolled_back_images: header.rolled_back_images.clone(),
             former_members,
             omitted_members,
             unlocated_members: header.unlocated.deselected.clone(),

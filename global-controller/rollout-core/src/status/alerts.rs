@@ -114,7 +114,7 @@ pub fn alerts(state: &RolloutState, inputs: &Inputs) -> Vec<Alert> {
 
 /// Appends the `explain` command to an alert's text. A long text is shortened in the middle so that the command is
 /// never cut.
-fn format_description(text: &str, rollout: &RolloutName) -> String {
+pub(super) fn format_description(text: &str, rollout: &RolloutName) -> String {
     let hint = format!(". For details, run: kubectl clusterrollout explain {rollout}");
     let max_chars = format::MAX_MESSAGE_CHARS.saturating_sub(hint.chars().count());
     format!("{}{hint}", format::truncate_middle(text.trim_end_matches('.'), max_chars))
@@ -157,7 +157,7 @@ pub(crate) fn firing_alerts(
     let current = current_run.map(|run| (run, waiting));
     for (run, waiting) in earlier.iter().map(|(run, reason)| (*run, Some(reason))).chain(current) {
         if let Some(unreachable) = unreachable_members(view, run, waiting) {
-            add(AlertKey::of(AlertKind::MembersUnreachable, Some(run)), unreachable.message_with_problem(name, inputs));
+            add(AlertKey::of(AlertKind::MembersUnreachable, Some(run)), unreachable.message_with_steps(name, inputs));
         }
         // Fire for as long as the step awaits approval, not only while the latest measurements pass, because measurements
         // fluctuate.
@@ -169,24 +169,24 @@ pub(crate) fn firing_alerts(
                 step: Some(run.step_number()),
                 ..AlertKey::of(AlertKind::ApprovalWaiting, Some(run))
             };
-            add(key, WaitingOn::approval(run, members, view.state).message(name));
+            add(key, WaitingOn::approval(run, members, view.state).message_with_steps(name, inputs));
         }
     }
     if let Some(hold) = catch_up {
         let key = AlertKey { reason: Some(hold.reason()), ..AlertKey::of(AlertKind::Held, state.accepted_run()) };
-        add(key, hold.message(name));
+        add(key, hold.message_with_steps(name, inputs));
     }
     if let Some(degraded) = degraded_after_success(state, inputs) {
-        add(AlertKey::of(AlertKind::GateFailed, state.successful_run()), degraded.message(name));
+        add(AlertKey::of(AlertKind::GateFailed, state.successful_run()), degraded.message_with_steps(name, inputs));
     }
     if let Some(incomplete) = incomplete_rollback(view).filter(WaitingOn::is_hold) {
         let run = state.runs.iter().rfind(|run| run.is_rolled_back());
-        add(AlertKey::of(AlertKind::RollbackIncomplete, run), incomplete.message(name));
+        add(AlertKey::of(AlertKind::RollbackIncomplete, run), incomplete.message_with_steps(name, inputs));
     }
     let current = waiting.map(|waiting| (current_run, waiting));
     for (run, waiting) in earlier.iter().map(|(run, reason)| (Some(*run), reason)).chain(current) {
         if let Some(key) = hold_alert(run, waiting) {
-            add(key, waiting.message(name));
+            add(key, waiting.message_with_steps(name, inputs));
         }
     }
     if matches!(waiting, Some(WaitingOn::RollbackIncomplete { .. })) {

@@ -72,7 +72,7 @@ pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterSt
         "Agent too old for this revision. Upgrade the agent.",
     );
     for (member_state, category) in
-        [("ManualPodDeletion", Category::AwaitingPodDeletion), ("Progressing", Category::Applying)]
+        [("UpdateBlocked", Category::AwaitingPodDeletion), ("Progressing", Category::Applying)]
     {
         live_runs(view).for_each(|run| list.add_problems(member_state, &run.problems(category)));
     }
@@ -255,7 +255,7 @@ fn add_unresolved_members(view: &StatusView<'_>, list: &mut ClusterList) {
             let problem = view.inputs().find_variable_problem(&run.run.payload, &name).unwrap_or_default();
             let has_variant = view.inputs().variant_of(&run.run.payload, &name).is_some();
             let state = if has_variant { "PlaceholderUnresolved" } else { "VariantMissing" };
-            list.add(&name, state, &format!("Not updated: {problem}"));
+            list.add(&name, state, &format!("Not updated: {}", problem.text_with_remedy()));
         }
     }
     list.add_all(

@@ -105,7 +105,7 @@ fn ready_condition(view: &StatusView<'_>) -> ConditionSummary {
     }
     let awaiting = latest.problems(Category::AwaitingPodDeletion);
     if !awaiting.is_empty() {
-        let waiting = &WaitingOn::ManualPodDeletion { members: awaiting };
+        let waiting = &WaitingOn::UpdateBlocked { members: awaiting };
         return waiting_condition("Ready", false, waiting, view);
     }
     let partial = format::partial_suffix(&view.partial_members());
@@ -149,7 +149,7 @@ fn degraded_condition(view: &StatusView<'_>) -> ConditionSummary {
             condition.kind,
             condition.status,
             &condition.reason,
-            &format!("{}. {}", condition.message, hold.message(view.name())),
+            &format!("{}. {}", condition.message, hold.message_with_steps(view.name(), view.inputs())),
         ),
         None => condition,
     }
@@ -314,7 +314,9 @@ fn aborted_suffix(run: &Run) -> String {
 }
 
 fn waiting_condition(kind: &'static str, status: bool, waiting: &WaitingOn, view: &StatusView<'_>) -> ConditionSummary {
-    condition(kind, Some(status), waiting.reason().as_str(), &waiting.message_with_problem(view.name(), view.inputs()))
+    let waiting = view.waiting_status(waiting, view.current_run());
+    // Helm, Flux and Argo CD show only a condition, so it includes the next steps.
+    condition(kind, Some(status), waiting.reason.as_str(), &waiting.message_with_steps())
 }
 
 fn condition(kind: &'static str, status: Option<bool>, reason: &str, message: &str) -> ConditionSummary {

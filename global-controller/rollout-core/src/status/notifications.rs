@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use crds::{Reason, Revision};
 use serde::{Deserialize, Serialize};
 
+use super::alerts::format_description;
 use crate::common::format;
 use crate::{
     AlertKind, Cause, Command, Decision, Event, Failure, PayloadDescription, RaisedAlert, RolloutState, Run, RunNumber,
@@ -130,7 +131,12 @@ fn report_progress(before: Option<&Run>, run: &Run, decision: &Decision) -> Vec<
         };
         let failed = |event, reason: &str| {
             let message = format!("{}. Cause: {}", message.trim_end_matches('.'), run.describe_failure());
-            RolloutNotification::new(event, reason, &message, Some(run))
+            RolloutNotification::new(
+                event,
+                reason,
+                &format_description(&message, &decision.state.header.name),
+                Some(run),
+            )
         };
         Some(match reason {
             Reason::RunStarted => progressed(NotificationEvent::Started, None),
@@ -189,7 +195,10 @@ fn report_hold(RaisedAlert { key, .. }: &RaisedAlert, decision: &Decision) -> Op
         _ => return None,
     };
     let event = events(decision).rfind(|event| event.reason == reason && !CONFIDENTIAL_HOLDS.contains(&reason));
-    let hint = format!("On hold: {reason}. For details, run: kubectl clusterrollout explain {}", state.header.name);
-    let message = event.map_or(&hint, |event| &event.message);
-    Some(RolloutNotification::new(NotificationEvent::OnHold, reason.as_str(), message, run))
+    let mut message = event.map_or_else(|| format!("On hold: {reason}"), |event| event.message.clone());
+    // The explain command needs the rollout object.
+    if reason != Reason::RolloutMissing {
+        message = format_description(&message, &state.header.name);
+    }
+    Some(RolloutNotification::new(NotificationEvent::OnHold, reason.as_str(), &message, run))
 }

@@ -26,7 +26,7 @@ const ARTIFACT_LIMIT: FieldLimit<'static> = FieldLimit {
 
 /// The limit on the references to an artifact's objects. A decision's transaction of 1 MiB can hold five copies.
 const REFERENCES_LIMIT: FieldLimit<'static> = FieldLimit {
-    field: "spec.artifact (kinds and names of the objects)",
+    field: "spec.artifact (kinds, names and images of the objects)",
     size: JsonSize { bytes: 160 * 1024, parsed: usize::MAX },
     ..ARTIFACT_LIMIT
 };
@@ -35,6 +35,13 @@ const REFERENCES_LIMIT: FieldLimit<'static> = FieldLimit {
 const DECLARED_LIMIT: FieldLimit<'static> = FieldLimit {
     field: WORKLOADS_ANNOTATION,
     size: JsonSize { bytes: 32 * 1024, parsed: usize::MAX },
+    ..ARTIFACT_LIMIT
+};
+
+/// The limit on the distinct images, which are stored beside the references. A partial list would hide images from a search.
+const IMAGES_LIMIT: FieldLimit<'static> = FieldLimit {
+    field: "spec (images of the objects)",
+    size: JsonSize { bytes: 64 * 1024, parsed: usize::MAX },
     ..ARTIFACT_LIMIT
 };
 
@@ -48,6 +55,7 @@ pub(super) struct ObjectSummary {
     /// The workloads that Flux or Argo CD deploys for each variant, as far as the manifests declare them.
     pub declared_workloads: BTreeMap<String, Vec<MeasuredWorkload>>,
     pub has_undeclared_workloads: bool,
+    pub images: BTreeSet<String>,
     pub hooks: HookSummary,
     /// The image tag of the first container of the first workload.
     pub version: Option<String>,
@@ -123,7 +131,8 @@ impl ObjectPass<'_> {
             }
         }
         self.finish(true);
-        self.problems.check_size(REFERENCES_LIMIT, JsonSize::of_value(&(&self.summary.objects, &self.summary.omitted)));
+        let ObjectSummary { objects, omitted, images, .. } = &self.summary;
+        self.problems.check_size(REFERENCES_LIMIT, JsonSize::of_value(&(objects, omitted, images)));
         self.check_scopes(artifact);
     }
 
@@ -160,6 +169,7 @@ impl ObjectPass<'_> {
         check_manifest(field, manifest, &object, self.problems);
         self.check_patches(manifest, &object);
         self.summary.hooks.add(manifest);
+        self.add_images(manifest);
         let variants = variants_of(field, manifest, self.variants, self.problems);
         if manifest.is_excluded_hook() {
             return;
@@ -184,6 +194,13 @@ impl ObjectPass<'_> {
         self.problems.require(!is_repeated, field, &object.to_string(), "must not be listed more than once");
         for variant in variants {
             listed.entry(variant).or_default().extend(events.iter().copied());
+        }
+    }
+
+    fn add_images(&mut self, manifest: &Manifest) {
+        // An image takes at least four bytes as JSON, so a longer list already exceeds the limit.
+        if !manifest.is_excluded_hook() && self.summary.images.len() <= IMAGES_LIMIT.size.bytes / 4 {
+            self.summary.images.extend(manifest.images());
         }
     }
 
@@ -220,6 +237,7 @@ impl ObjectPass<'_> {
                 Ok(patched) => {
                     check_manifest_variables(&field, &patched, self.variables, self.problems);
                     check_manifest(&field, &patched, object, self.problems);
+                    self.add_images(&patched);
                     let largest = largest.get_or_insert_with(|| JsonSize::of_value(manifest));
                     let size = JsonSize::of_value(&patched).max(*largest);
                     self.total = self.total.with_growth(std::mem::replace(largest, size), size);
@@ -235,6 +253,7 @@ impl ObjectPass<'_> {
     }
 
     fn finish(&mut self, needs_objects: bool) {
+        self.problems.check_size(IMAGES_LIMIT, JsonSize::of_value(&self.summary.images));
         self.problems.check_size(DECLARED_LIMIT, JsonSize::of_value(&self.summary.declared_workloads));
         for variant in variant_names(self.variants) {
             let has_object = self.targets.values().any(|listed| listed.get(variant).is_some_and(BTreeSet::is_empty));

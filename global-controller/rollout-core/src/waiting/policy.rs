@@ -46,15 +46,15 @@ pub(super) fn format_block(
     description: &str,
     opening: Opening,
 ) -> String {
-    let clusters = format::named_clusters_of(&members.first, members.len());
+    let clusters = members.format_clusters();
     match block {
         PolicyBlock::Unreadable(policy) => format!(
-            "Cannot update {clusters}, because RolloutPolicy {} cannot be read: {}. Ask a hub administrator to correct the policy.",
+            "Cannot update {clusters}, because RolloutPolicy {} cannot be read: {}.",
             policy.name,
             policy.problem.as_ref().map(ToString::to_string).unwrap_or_default()
         ),
         PolicyBlock::Strategy(policy) => format!(
-            "Cannot update {clusters}: RolloutPolicy {} requires a run that follows an allowed strategy from its beginning ({}). Set spec.strategyRef to one of them. If it is set, the clusters wait for the next run.",
+            "Cannot update {clusters}: RolloutPolicy {} requires a run that follows an allowed strategy from its beginning ({}).",
             policy.name,
             format::list(&policy.allowed_strategies)
         ),

@@ -207,7 +207,7 @@ fn event(count: usize) -> impl Strategy<Value = Event> {
         ReportOutcome::Accepted,
         ReportOutcome::Observed,
         ReportOutcome::Progressing,
-        ReportOutcome::ManualPodDeletion,
+        ReportOutcome::UpdateBlocked,
         ReportOutcome::Healthy,
         ReportOutcome::PreviousChanged,
         ReportOutcome::WorkloadMissing,
@@ -501,7 +501,7 @@ impl Scenario {
         let applied = sim.assignments[member].spec.intent == Intent::Apply
             && matches!(
                 sim.reports[member].outcome,
-                ReportOutcome::Healthy | ReportOutcome::Progressing | ReportOutcome::ManualPodDeletion
+                ReportOutcome::Healthy | ReportOutcome::Progressing | ReportOutcome::UpdateBlocked
             );
         if let (true, Some(before)) = (applied, before) {
             self.original.entry(member.to_owned()).or_insert(before);

@@ -72,7 +72,7 @@ fn rule_42_run_in_progress_holds_for_a_user_and_updates_no_member() {
     let mut sim = mid_run();
     let lines = sim.lose_and_adopt();
     assert_eq!((sim.phase(), sim.reason()), (Phase::Holding, "StoreRebuilt"), "{lines:?}");
-    assert!(sim.message().contains("Resume, abort or retry"), "{}", sim.message());
+    assert!(sim.message().contains("To resume, run"), "{}", sim.message());
     sim.advance(100_000);
     assert_eq!(sim.settle(), Vec::<String>::new());
     assert_eq!(sim.running_images(), ["shop:v2", "shop:v1"]);

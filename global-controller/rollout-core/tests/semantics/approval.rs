@@ -146,7 +146,7 @@ fn rule_09_approval_of_past_or_ungated_step_is_rejected() {
     sim.decide();
     assert_eq!(
         sim.outcome_of(&early),
-        "Rejected: Step 1 of run 1 does not set approval: Required, so it continues automatically"
+        "Rejected: Step 1 of run 1 does not set approval: Required, so there is nothing to approve. To see what it waits for, use the explain command."
     );
     sim.advance(60);
     sim.settle();

@@ -40,7 +40,7 @@ fn rule_37_unreachable_member_counts_against_max_unreachable_instead_of_concurre
     assert_eq!(
         sim.decide(),
         [
-            "Warning MemberUnreachable: Cannot reach 2 clusters (m01, m02); maxUnreachable allows 1. The rollout is on hold until the connection recovers. Check the agent's logs and its connection to the hub. If a cluster has no agent, run kubectl clusterrollout enroll --contexts CONTEXT"
+            "Warning MemberUnreachable: Cannot reach 2 clusters (m01, m02); maxUnreachable allows 1. Check the agent's logs and its connection to the hub. If a cluster has no agent, run: kubectl clusterrollout enroll --contexts CONTEXT"
         ],
         "exceeding the budget holds the run without a rollback"
     );

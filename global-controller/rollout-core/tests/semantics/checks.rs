@@ -276,3 +276,21 @@ fn rule_67_added_job_needs_the_approvals_and_windows_of_a_new_run() {
     sim.set_policies([]);
     assert!(calls(&mut sim, 30).iter().any(|call| call.operation == Start));
 }
+
+#[test]
+fn rule_67_last_known_cause_outlives_the_deadline_unless_the_job_recovered() {
+    let stalled = crds::Diagnosis { verdict: None, message: "ImagePullBackOff".to_owned(), evidence: None };
+    for (between, is_kept) in
+        [(QueryResult::Unavailable("no response".to_owned()), true), (QueryResult::Running(String::new()), false)]
+    {
+        let mut sim = with_job("");
+        calls(&mut sim, 5);
+        respond(&mut sim, &["m2"], &finished(Verdict::Pass));
+        for result in [QueryResult::Diagnosed(stalled.clone()), between, finished(Verdict::Inconclusive)] {
+            respond(&mut sim, &["m1"], &result);
+            calls(&mut sim, 60);
+        }
+        assert_eq!(sim.reason(), "GateInconclusive");
+        assert_eq!(sim.message().contains("ImagePullBackOff"), is_kept, "{}", sim.message());
+    }
+}

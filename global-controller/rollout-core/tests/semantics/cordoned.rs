@@ -52,7 +52,7 @@ fn rule_37_unreachable_and_cordoned_members_are_reported_separately() {
     let succeeded = lines.iter().find(|line| line.contains("Succeeded")).unwrap();
     assert!(succeeded.ends_with("; 1 deferred (unreachable): m3; 1 deferred (cordoned): m4"), "{succeeded}");
     let message = sim.message();
-    assert!(message.contains("m3: unreachable. Revision 2821cde is applied to each cluster when it is reachable again. Update deferred on cluster m4: cordoned"), "{message}");
+    assert!(message.contains("m3: unreachable; and on cluster m4: cordoned"), "{message}");
 }
 
 #[test]

@@ -464,7 +464,7 @@ fn rule_22_gitops_managed_workload_holds_the_run_before_any_update() {
     }
     assert_eq!(sim.decide_commands(), [""; 0]);
     assert_eq!((sim.phase(), sim.reason()), (Phase::Holding, "ManagedByGitOps"));
-    assert!(sim.summary().status.waiting_on.unwrap().message.contains(GITOPS_MESSAGE));
+    assert!(sim.summary().status.waiting_on.unwrap().message_with_steps().contains(GITOPS_MESSAGE));
     // The hold has no timeout.
     sim.advance(86_400);
     assert_eq!((sim.decide_commands(), sim.reason()), (vec![], "ManagedByGitOps"));
@@ -499,7 +499,7 @@ fn rule_22_retry_reassigns_member_reverted_by_gitops() {
     sim.observe_and_assign(&["m1", "m2"]);
     sim.send_report_with_message("m1", ReportOutcome::ManagedByGitOps, GITOPS_MESSAGE);
     sim.decide();
-    let message = sim.summary().status.waiting_on.unwrap().message;
+    let message = sim.summary().status.waiting_on.unwrap().message_with_steps();
     assert!(message.contains("kubectl clusterrollout retry checkout --reason REASON"), "{message}");
     let fence = sim.assignments["m1"].spec.fence;
     sim.submit_action(ActionKind::Retry);

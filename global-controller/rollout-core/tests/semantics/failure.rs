@@ -277,3 +277,13 @@ fn rule_32_manual_mode_holds_without_rolling_back() {
     sim.edit(|spec| spec.rollback = None);
     assert_eq!(sim.decide_commands(), ["Rollback m01: run 1 v1, previous v1"], "the mode applies immediately");
 }
+
+#[test]
+fn rule_81_version_leads_with_the_image_from_before_the_first_run() {
+    let mut sim = fleet(4, "0");
+    assert_eq!(sim.summary().status.version_summary, "v2");
+    sim.advance(30);
+    sim.decide();
+    sim.settle();
+    assert_eq!(sim.summary().status.version_summary, "v1 (v2 rolled back)");
+}

@@ -75,6 +75,7 @@ mod restored_hub;
 mod revert;
 mod rollback;
 mod rollback_completion;
+mod rolled_back_images;
 mod stages;
 mod standings;
 mod status;

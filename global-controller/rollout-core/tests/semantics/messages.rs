@@ -124,3 +124,42 @@ fn finished_run_shows_no_pending_gate() {
     sim.settle();
     assert_eq!(sim.summary().status.gate, None);
 }
+
+#[test]
+fn failure_and_abort_keep_the_failed_pod_instead_of_a_log_command() {
+    let message = format!("exit code 2{}kubectl logs web-x", crds::LOG_HINT);
+    let evidence = crds::PodEvidence { exit_code: Some(2), ..crds::PodEvidence::default() };
+    for is_aborted in [false, true] {
+        let mut sim = reporting(ReportOutcome::Progressing, &message);
+        let mut report = sim.reports.get("m1").unwrap().clone();
+        report.cause = Some(crds::Cause {
+            message: message.clone(),
+            since: crds::time_from_millis(0),
+            partially_applied: false,
+            evidence: Some(Box::new(evidence.clone())),
+        });
+        sim.reports.insert("m1".into(), report);
+        if is_aborted {
+            sim.submit_action_with(ActionKind::Abort, |spec| spec.reason = "crashes".to_owned());
+        } else {
+            sim.advance(45);
+        }
+        let decision = sim.propose();
+        let mut kept = Vec::new();
+        for command in &decision.commands {
+            let rollout_core::Command::EmitEvent { event } = command else { continue };
+            assert!(!event.message.contains("kubectl logs"), "{}", event.message);
+            kept.extend(event.evidence.get("m1"));
+        }
+        assert_eq!(kept, [&evidence]);
+    }
+}
+
+#[test]
+fn expedited_run_no_longer_offers_expedite() {
+    let mut sim = reporting(ReportOutcome::Progressing, QUOTA);
+    assert!(sim.summary().status.available_actions.contains(&ActionKind::Expedite));
+    sim.submit_action(ActionKind::Expedite);
+    sim.decide();
+    assert!(!sim.summary().status.available_actions.contains(&ActionKind::Expedite));
+}

@@ -141,12 +141,7 @@ fn rule_27_no_data_holds_the_run_and_emits_one_event() {
     let mut lines = sim.run_for(60);
     lines.extend(sim.run_for(100));
     let [held] = events(&lines, "GateNoData").try_into().unwrap();
-    assert!(
-        held.contains(
-            "no requests to Deployment shop/checkout found on cluster m2 (query: total{cluster=\"m2\"}[60s]). Check that Prometheus scrapes"
-        ),
-        "{held}"
-    );
+    assert!(held.contains("no requests to Deployment shop/checkout found on cluster m2"), "{held}");
     assert_eq!(sim.phase(), Phase::Holding);
     let gate = sim.summary().status.gate.unwrap();
     assert_eq!((gate.mode, gate.verdict), (None, Some(Verdict::NoData)));

@@ -5,7 +5,7 @@ use rollout_core::{ConditionSummary, Reachability};
 
 use crate::simulation::{Simulation, Spec, millis, secs};
 
-const AWAITS_DELETION: ReportOutcome = ReportOutcome::ManualPodDeletion;
+const AWAITS_DELETION: ReportOutcome = ReportOutcome::UpdateBlocked;
 const OLD_PODS: &str = "0 of 3 pods updated, 3 available; OnDelete: the remaining pods must be deleted manually";
 const POD_STARTING: &str = "1 of 3 pods updated, 2 available; OnDelete: the remaining pods must be deleted manually";
 
@@ -31,7 +31,7 @@ fn awaiting_deletion() -> Simulation {
         sim.send_report(member, ReportOutcome::Healthy);
         sim.decide();
     }
-    assert_eq!(sim.reason(), "ManualPodDeletion");
+    assert_eq!(sim.reason(), "UpdateBlocked");
     sim
 }
 
@@ -42,16 +42,16 @@ fn rule_18_member_awaiting_pod_deletion_has_no_deadline_and_stays_updating() {
     sim.send_report("m2", ReportOutcome::Progressing);
     sim.decide();
     assert_eq!(sim.reason(), "MemberHealth", "m2 progresses without a user");
-    assert_eq!(sim.state_of("m1"), format!("ManualPodDeletion: {OLD_PODS}"));
+    assert_eq!(sim.state_of("m1"), format!("UpdateBlocked: {OLD_PODS}"));
     sim.send_report("m2", ReportOutcome::Healthy);
     assert_eq!(sim.decide_commands(), ["Apply m3: run 1 v2 over v1, previous v1"], "m1 occupies exactly one slot");
     sim.send_reports(&["m3"], ReportOutcome::Healthy);
     sim.decide();
     sim.send_reports(&["m4"], ReportOutcome::Healthy);
     let message = format!(
-        "Update blocked on cluster m1: ManualPodDeletion: {OLD_PODS}. The progress deadline is suspended. To continue, resolve the reported cause."
+        "Update blocked on cluster m1: UpdateBlocked: {OLD_PODS}. The progress deadline is suspended. To continue, resolve the reported cause."
     );
-    assert_eq!(sim.decide(), [format!("Warning ManualPodDeletion: {message}")]);
+    assert_eq!(sim.decide(), [format!("Warning UpdateBlocked: {message}")]);
     assert_eq!((sim.phase(), sim.message()), (Phase::Holding, message));
     assert_eq!(sim.wake_at, None);
     let counts = sim.summary().status.counts;
@@ -156,12 +156,12 @@ fn rule_18_healthy_member_awaiting_pod_deletion_blocks_the_step_without_failing(
     let lines = sim.decide();
     assert_eq!(
         lines[0],
-        format!("Warning MemberUnhealthy: Cluster m1 is no longer healthy (ManualPodDeletion: {OLD_PODS})")
+        format!("Warning MemberUnhealthy: Cluster m1 is no longer healthy (UpdateBlocked: {OLD_PODS})")
     );
-    assert_eq!((sim.reason(), lines.len()), ("ManualPodDeletion", 2), "the hold is reported immediately: {lines:?}");
+    assert_eq!((sim.reason(), lines.len()), ("UpdateBlocked", 2), "the hold is reported immediately: {lines:?}");
     sim.advance(3_600);
     assert_eq!(sim.decide(), [""; 0]);
-    assert_eq!(sim.reason(), "ManualPodDeletion", "the step waits for the member");
+    assert_eq!(sim.reason(), "UpdateBlocked", "the step waits for the member");
     sim.send_report_with_message("m1", ReportOutcome::Progressing, POD_STARTING);
     sim.decide();
     sim.advance(59);
@@ -180,7 +180,7 @@ fn rule_18_ready_condition_names_members_awaiting_pod_deletion_after_success() {
     assert_eq!((sim.phase(), sim.reason()), (Phase::Succeeded, "done"));
     let ConditionSummary { status, message, .. } = sim.condition("Ready");
     assert_eq!(status, Some(false));
-    assert!(message.contains(&format!("cluster m1: ManualPodDeletion: {OLD_PODS}")), "{message}");
+    assert!(message.contains(&format!("cluster m1: UpdateBlocked: {OLD_PODS}")), "{message}");
     sim.advance(86_400);
     assert_eq!(sim.decide(), [""; 0]);
 }
@@ -197,7 +197,7 @@ fn rule_35_new_member_awaiting_pod_deletion_blocks_the_next_catch_up() {
     sim.decide();
     sim.advance(86_400);
     assert_eq!(sim.decide_commands(), [""; 0]);
-    assert_eq!((sim.phase(), sim.reason()), (Phase::Succeeded, "ManualPodDeletion"));
+    assert_eq!((sim.phase(), sim.reason()), (Phase::Succeeded, "UpdateBlocked"));
     sim.send_report("m02", ReportOutcome::Healthy);
     sim.run_to_completion();
     assert_eq!((sim.applied_members().len(), sim.reason()), (3, "done"));
@@ -218,7 +218,7 @@ fn rule_35_updated_member_awaiting_pod_deletion_does_not_block_catch_up() {
     sim.decide();
     assert_eq!(sim.reason(), "done");
     assert!(
-        sim.condition("Ready").message.contains(&format!("cluster m01: ManualPodDeletion: {OLD_PODS}")),
+        sim.condition("Ready").message.contains(&format!("cluster m01: UpdateBlocked: {OLD_PODS}")),
         "{}",
         sim.condition("Ready").message
     );
@@ -235,7 +235,7 @@ fn rule_30_rollback_awaiting_pod_deletion_has_a_deadline_and_reports_the_remedy(
     sim.send_report_with_message("m1", AWAITS_DELETION, OLD_PODS);
     sim.decide();
     assert_eq!(sim.phase(), Phase::RollingBack);
-    assert_eq!(sim.state_of("m1"), format!("RollingBack: ManualPodDeletion: {OLD_PODS}"));
+    assert_eq!(sim.state_of("m1"), format!("RollingBack: UpdateBlocked: {OLD_PODS}"));
     assert_eq!(sim.wake_at, Some(sim.now + secs(30)));
     sim.advance(30);
     let lines = sim.decide();
@@ -251,7 +251,7 @@ fn rule_30_rollback_awaiting_pod_deletion_has_a_deadline_and_reports_the_remedy(
         "{message}"
     );
     assert_eq!(sim.condition("Ready").message, message);
-    assert_eq!(sim.state_of("m1"), format!("Failed: ManualPodDeletion: {OLD_PODS}"));
+    assert_eq!(sim.state_of("m1"), format!("Failed: UpdateBlocked: {OLD_PODS}"));
     sim.send_report("m1", ReportOutcome::Healthy);
     sim.decide();
     assert_eq!(sim.summary().status.counts.rolled_back, 2, "a late rollback is still recorded");

@@ -12,7 +12,10 @@ fn rule_11_pausing_preserves_the_remaining_time() {
     sim.advance(100);
     sim.edit(|spec| spec.paused = true);
     assert_eq!(sim.decide(), ["Normal Paused: Rollout paused. No more clusters are updated until it is resumed."]);
-    assert_eq!(sim.message(), "Paused with 3m20s of the step's pause remaining. To resume, set spec.paused to false.");
+    assert_eq!(
+        sim.message(),
+        "Paused with 3m20s of the step's pause remaining. To resume, run: kubectl clusterrollout resume checkout"
+    );
     assert_eq!(sim.wake_at, None);
     sim.advance(86_400);
     assert_eq!(sim.decide(), [""; 0]);

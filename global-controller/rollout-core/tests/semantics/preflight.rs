@@ -49,7 +49,7 @@ fn rule_25_missing_or_empty_label_holds_the_step_until_it_is_set() {
     for from in ["Hub", "Member"] {
         let mut sim = fleet(&analysis(from, BY_LABEL), &["m1", "m3"]);
         sim.set_label("m4", "name", "");
-        let planned = plan(&sim, &QueryResult::Values(vec![0.0])).waiting_on.unwrap().message;
+        let planned = plan(&sim, &QueryResult::Values(vec![0.0])).waiting_on.unwrap().message_with_steps();
         assert!(planned.contains("2 clusters (m2, m4)"), "{planned}");
         assert_state(&mut sim, 10, "PlaceholderUnresolved", 0);
         assert!(sim.message().ends_with("kubectl label --overwrite membercluster m2 name=VALUE"), "{}", sim.message());

@@ -66,7 +66,7 @@ fn plan_reports_start_blockers_with_the_status_message() {
     let plan = plan_of(&sim);
     sim.decide();
     assert_eq!(reason(&plan), Some("Conflicted"));
-    assert_eq!(plan.waiting_on.unwrap().message, sim.message());
+    assert_eq!(plan.waiting_on.unwrap().message_with_steps(), sim.message());
 
     let mut sim = Simulation::with_targets(&["m1"], "[{setWeight: 50}]");
     sim.edit(|spec| spec.targets.push("unknown".to_owned()));
@@ -76,6 +76,7 @@ fn plan_reports_start_blockers_with_the_status_message() {
     sim.edit(|spec| spec.image = Some("bad5".to_owned()));
     sim.run_to_completion();
     assert_eq!(reason(&plan_of(&sim)), Some("Quarantined"), "a retry is needed");
+    assert!(plan_of(&sim).needs_action.is_some());
     sim.edit(|spec| spec.image = None);
     let plan = plan_of(&sim);
     assert_eq!((reason(&plan), plan.steps.len(), &plan.revision), (Some("NoPayload"), 0, &None));

@@ -22,7 +22,7 @@ fn rule_37_unreachable_assigned_member_blocks_further_updates() {
     assert_eq!(
         sim.decide(),
         [
-            "Warning MemberUnreachable: Cannot reach cluster m01. The rollout is on hold until the connection recovers. Check the agent's logs and its connection to the hub. If a cluster has no agent, run kubectl clusterrollout enroll --contexts CONTEXT"
+            "Warning MemberUnreachable: Cannot reach cluster m01. Check the agent's logs and its connection to the hub. If a cluster has no agent, run: kubectl clusterrollout enroll --contexts CONTEXT"
         ]
     );
     sim.send_report("m02", ReportOutcome::Healthy);
@@ -148,7 +148,7 @@ fn rule_38_error_of_a_blocked_member_is_in_the_waiting_message() {
         sim.decide();
         let message = sim.message();
         assert_eq!(sim.reason(), reason);
-        assert!(message.contains("Cluster m01 is blocked: Unauthorized") && message.ends_with("(401)"), "{message}");
+        assert!(message.contains("Cluster m01 is blocked: Unauthorized") && message.contains("(401)"), "{message}");
         assert!(sim.clusters().iter().any(|line| line.starts_with("m01") && line.contains("Blocked: Unauthorized")));
     }
 }

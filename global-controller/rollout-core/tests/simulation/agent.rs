@@ -132,7 +132,7 @@ fn desired_images(spec: &RolloutAssignmentSpec) -> Images {
 /// Returns the images that the agent has set when it reports `outcome`.
 fn images_after(spec: &RolloutAssignmentSpec, outcome: ReportOutcome) -> Option<Images> {
     match outcome {
-        ReportOutcome::Progressing | ReportOutcome::ManualPodDeletion | ReportOutcome::Healthy => {
+        ReportOutcome::Progressing | ReportOutcome::UpdateBlocked | ReportOutcome::Healthy => {
             Some(desired_images(spec))
         }
         ReportOutcome::Reverted => {
@@ -154,7 +154,7 @@ fn is_bad(images: &Images) -> bool {
 
 impl Simulation {
     /// Reports `outcome` for the member's committed assignment, regardless of its intent. `Progressing`,
-    /// `ManualPodDeletion` and `Healthy` also set the assigned images.
+    /// `UpdateBlocked` and `Healthy` also set the assigned images.
     pub fn send_report(&mut self, member: &str, outcome: ReportOutcome) {
         self.send_report_with_message(member, outcome, "");
     }
@@ -166,7 +166,7 @@ impl Simulation {
         if let Some(images) = images_after(&spec, outcome) {
             agent.apply_payload(&spec, images, outcome);
             agent.left_behind = Some((agent.live_images.clone(), agent.objects.clone()));
-            agent.healthy = !matches!(outcome, ReportOutcome::Progressing | ReportOutcome::ManualPodDeletion);
+            agent.healthy = !matches!(outcome, ReportOutcome::Progressing | ReportOutcome::UpdateBlocked);
         }
         if outcome == ReportOutcome::Withdrawn {
             agent.held.take_if(|held| spec.previous.is_some() || !held.is_orphaned);
@@ -487,6 +487,7 @@ impl Agent {
                 message,
                 since: crds::time_from_millis(0),
                 partially_applied: false,
+                evidence: None,
             }),
             ..RolloutAssignmentStatus::default()
         }

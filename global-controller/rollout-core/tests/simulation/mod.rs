@@ -471,7 +471,7 @@ impl Simulation {
     }
 
     pub fn message(&self) -> String {
-        self.summary().status.waiting_on.map(|waiting| waiting.message).unwrap_or_default()
+        self.summary().status.waiting_on.map(|waiting| waiting.message_with_steps()).unwrap_or_default()
     }
 
     pub fn summary(&self) -> Summary {

@@ -54,6 +54,11 @@ impl Sources {
         self.allowed_origins.store(Arc::new(origins.to_vec()));
     }
 
+    /// Returns the address of a configured server, without credentials.
+    pub fn address(&self, name: &str) -> Option<String> {
+        self.by_name.load().get(name).map(|source| source.config().address.to_string())
+    }
+
     /// Returns the server at an address, if its origin is currently allowed.
     fn source_for_address(&self, address: &str) -> Result<Arc<Source>, QueryFailure> {
         let parsed = address.parse::<Address>();

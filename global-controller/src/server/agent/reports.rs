@@ -176,6 +176,11 @@ pub(crate) fn status_within_limits(status: &RolloutAssignmentStatus) -> bool {
     status.message.chars().count() <= MAX_MESSAGE_CHARS
         && status.rollback_rejection.as_ref().is_none_or(|rejection| rejection.chars().count() <= MAX_MESSAGE_CHARS)
         && status.cause.as_ref().is_none_or(|cause| cause.message.chars().count() <= MAX_CAUSE_CHARS)
+        && status
+            .cause
+            .as_ref()
+            .and_then(|cause| cause.evidence.as_deref())
+            .is_none_or(crds::PodEvidence::is_within_limit)
         && status.change_log.entries.len() <= ChangeLog::MAX_ENTRIES
         && status.change_log.entries.iter().all(change_within_limits)
         && status.workload_records.is_none()
@@ -184,7 +189,9 @@ pub(crate) fn status_within_limits(status: &RolloutAssignmentStatus) -> bool {
         && status.applied_hash.as_ref().is_none_or(|hash| hash.len() <= MAX_HASH_BYTES)
         && status.workload.as_ref().is_none_or(|workload| {
             let snapshot_fits = workload.snapshot.as_ref().is_none_or(|name| name.len() <= MAX_HASH_BYTES);
-            let images_fit = images_within_limits(&workload.images) && images_within_limits(&workload.rewritten);
+            let images_fit = images_within_limits(&workload.images)
+                && images_within_limits(&workload.rewritten)
+                && crds::WorkloadSummary::count_fitting(&workload.workloads) == workload.workloads.len();
             let crash = workload.recent_crash.iter().map(|crash| &crash.message);
             let retained = workload.retained.iter().map(|retained| &retained.message);
             let mut messages = crash.chain(retained).chain(&workload.excused).chain(&workload.untested_config);

@@ -140,7 +140,10 @@ impl Inspector {
                     values
                         .extend(series.into_iter().map(|(mut labels, _)| labels.remove("cluster").unwrap_or_default()));
                 }
-                Some(QueryOutput::Failed(failure)) => return SourceData::Failed(failure.to_string()),
+                Some(QueryOutput::Failed(failure)) => {
+                    let address = self.sources.address(source).unwrap_or_default();
+                    return SourceData::Failed(format!("{failure} (address: {address})"));
+                }
                 Some(QueryOutput::Scalar(_)) | None => {
                     return SourceData::Failed(format!("{query} returned no vector"));
                 }

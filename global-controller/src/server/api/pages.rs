@@ -51,6 +51,10 @@ pub(super) async fn get_rollout(
     serve(streams, PageKind::Rollout(name), parts).await
 }
 
+pub(super) async fn search_images(State(streams): State<EventStreams>, parts: Parts) -> Response {
+    serve(streams, PageKind::Images, parts).await
+}
+
 pub(super) async fn get_matrix(State(streams): State<EventStreams>, parts: Parts) -> Response {
     serve(streams, PageKind::Matrix, parts).await
 }

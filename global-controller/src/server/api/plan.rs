@@ -1,8 +1,8 @@
 //! `POST /api/v1/plan`: previews a rollout, runs its preflight and optionally back-tests its gates. The rollout need not exist on the hub,
 //! and nothing is modified.
 
+mod agents;
 mod diff;
-mod helm;
 mod payloads;
 mod planner;
 mod stage_diff;
@@ -33,6 +33,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::time::timeout;
 
+use self::agents::AgentCheck;
 use self::payloads::PayloadReader;
 use self::planner::Planner;
 use crate::analysis::backtest::{self, MAX_MEASUREMENTS, MAX_MEMBERS};
@@ -76,8 +77,7 @@ struct Preview {
     gates: Vec<(usize, GateBacktest)>,
     /// The members by their change, if a diff was requested.
     transitions: BTreeMap<Transition, Vec<MemberName>>,
-    /// The existing object on the members that the rollout changes, unless it has manifests.
-    workload: Option<crds::ObjectRef>,
+    agent_check: Option<AgentCheck>,
 }
 
 /// The path to the spec in a [`PlanRequest`].
@@ -140,7 +140,7 @@ async fn build_plan(
         Ok((preview_without_payloads(&caches, request, json.get())?, scopes, seconds))
     };
     let (step, scopes, seconds) = planner.pool.run(&[], parse).await?;
-    let Preview { mut response, preflight, mut gates, workload, .. } = match step {
+    let Preview { mut response, preflight, mut gates, agent_check, .. } = match step {
         Break(preview) => preview,
         Continue(request) => match planner.reserve_payload_read() {
             Ok(_permit) => {
@@ -167,8 +167,8 @@ async fn build_plan(
         preflight.report(&samples, &mut response);
         gates = gates.into_iter().map(|(step, gate)| (step, gate.with_preflights(&samples))).collect();
     }
-    if let Some(workload) = workload {
-        helm::add_warning(planner, &workload, is_local, &mut response).await;
+    if let Some(check) = agent_check {
+        check.run(planner, &planner.reader(user_client, is_local), &scopes, &mut response).await;
     }
     if let Some(seconds) = seconds {
         for source in gates.iter().flat_map(|(_, gate)| gate.sources()).collect::<BTreeSet<_>>() {
@@ -361,7 +361,7 @@ fn preview_rollout(
     }
     let mut members = caches.member_facts();
     members.extend(extra_members.iter().map(|member| (member.name_any().into(), caches.facts_of(member))));
-    let workload = object.spec.workload.as_ref().and_then(helm::find_workload);
+    let agent_check = AgentCheck::new(&object.spec, bundle);
     let uid = object.metadata.uid.clone().unwrap_or_default();
     let object = resolve_with(caches, HubRollout::validate(object, bundle), &templates, &strategies);
     let rollout = match object.desired_with(&caches.settings.get().gates) {
@@ -388,7 +388,7 @@ fn preview_rollout(
     let gates = back_test_seconds.map(|_| gate_backtests(rollout, &snapshot.inputs, MAX_MEMBERS, MAX_MEASUREMENTS));
     let preflight = PlanPreflight::of(&response, &snapshot.state, rollout, &snapshot.inputs);
     let transitions = if diff { transitions(&snapshot.state, rollout, &snapshot.inputs) } else { BTreeMap::new() };
-    Ok(Preview { response, preflight, transitions, workload, gates: gates.unwrap_or_default() })
+    Ok(Preview { response, preflight, transitions, agent_check, gates: gates.unwrap_or_default() })
 }
 
 /// Resolves a rollout as for a new run, as if the `applied` templates and the `strategies` were on the hub.

@@ -234,3 +234,16 @@ async fn rule_79_diff_of_a_run_covers_its_stage_and_hides_variables_without_depl
         replica.close().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn agents_are_not_asked_about_another_tenants_workload() {
+    let replica = TestReplica::with_records(Vec::new()).await;
+    let (_, config) = FakeUsers::serve(&[("ada", "deploy namespaces shop"), ("eve", "deploy namespaces pay")]).await;
+    for (user, is_refused) in [("ada", false), ("eve", true)] {
+        let hub = hub_client_with_token(&config, user).unwrap();
+        let body = serde_json::from_value(json!({"rollout": rollout()})).unwrap();
+        let plan = build_plan(&Planner::new(&replica), true, Some(&hub), body).await.unwrap();
+        assert_eq!(plan.warnings.concat().contains("deploy verb"), is_refused, "{plan:?}");
+    }
+    replica.close().await;
+}

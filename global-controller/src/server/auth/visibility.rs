@@ -7,7 +7,7 @@ use anyhow::Result;
 use rollout_client::HubClient;
 
 /// Routes under `/api/v1/` that filter their response by visibility. All others require access to every rollout.
-const FILTERED_ROUTES: [&str; 5] = ["rollouts", "clusters", "matrix", "runs", "actions"];
+const FILTERED_ROUTES: [&str; 6] = ["rollouts", "images", "clusters", "matrix", "runs", "actions"];
 
 /// The set of rollouts that a user may see.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -53,7 +53,7 @@ mod tests {
     #[test]
     fn unfiltered_routes_require_full_visibility() {
         let visibility = Visibility::Only(Arc::new(["mine".to_owned()].into()));
-        for path in ["rollouts", "rollouts/mine/history", "rollouts/mine/payloads/7a", "runs/u/1", "matrix"] {
+        for path in ["rollouts", "rollouts/mine/history", "rollouts/mine/payloads/7a", "runs/u/1", "matrix", "images"] {
             assert!(visibility.allows_path(&format!("/api/v1/{path}")), "{path}");
         }
         for path in ["rollouts/theirs/history", "rollouts/%6dine/history", "decisions", "plan", "new"] {

@@ -4,11 +4,12 @@ import { button, byId, element, findRevision, revisionName, setData, setText, ve
 import { showReview } from "./review.js";
 
 const FINISHED = new Set(["Succeeded", "RolledBack", "Failed"]);
+const REVERT_REMINDER = "The spec is not changed, so also revert the change in your file or Git repository.";
 
 // The description of the Resume action in the dialog, by waiting reason.
 const RESUME_TEXTS = {
   StoreRebuilt: "Resumes the run that was recovered after the controller's store was lost.",
-  EarlierRevisionRejected: "Resumes the revisions that were submitted before an earlier one was rejected. They may have the same defect.",
+  EarlierRevisionRejected: "Resumes the revisions that may have the same defect as a rejected one. Their rolled-back images are allowed again.",
   RollbackBlocked: "Continues the run. A rollback will leave behind any changes that cannot be reverted.",
   NoRequestMetrics: "Updates the first clusters although the workload has no request metrics. The gate passes only if this revision adds them.",
   PodCanaryUnsupported: "Updates all pods of the clusters that cannot have a pod canary.",
@@ -31,10 +32,13 @@ const offers = (subject, action) => subject?.availableActions?.includes(action) 
 export const hasPipeline = ({ stages, runs }) => stages.length > 0 || runs.length > 1;
 const isInPipeline = (data) => hasPipeline(data) && data.runs.some(({ run }) => run === data.run);
 const nameOf = (data, revision = data.revision) => revisionName(findRevision(data, revision));
+// Returns the revision that can be expedited before its run has started, if any.
+const expeditable = ({ revisions, runs }) => revisions.find((one) => offers(one, "Expedite") && !runs.some(({ revision }) => revision === one.revision));
+const expediteText = (name) => `Takes revision ${name} past the queue, pauses and soaks, and skips analysis Jobs. Health checks and approvals still apply, and a failed metric still rolls back.`;
 
 // `button` is the value sent to the API, `verb` is the RBAC verb required, and `when` selects the states that offer the action.
 // `text` is the description in the dialog. `label` and `text` can be functions of the rollout. `whenInRun`
-// selects the runs in progress that offer the action.
+// selects the runs in progress that offer the action. `subject` returns the fields of the request that name the revision, if it is not that of a run.
 const ACTIONS = [
   { button: "Approve", verb: "approve", label: "Approve", text: approvalText,
     whenInRun: (run) => offers(run, "Approve") },
@@ -44,10 +48,17 @@ const ACTIONS = [
     when: ({ paused, phase, runs }) => !paused && (runs.length > 0 || !FINISHED.has(phase)) },
   { button: "Continue", verb: "deploy", label: "Resume", text: "Resumes the paused rollout.", when: (data) => data.paused && !offers(data, "Resume") },
   { button: "Abort", verb: "abort", label: "Abort", needsReason: true,
-    text: (data) => `Aborts the run of revision ${nameOf(data)}. Every cluster that runs it is rolled back to its previous state.`,
+    text: (data) => `Aborts the run of revision ${nameOf(data)}. Every cluster that runs it is rolled back to its previous state. ${REVERT_REMINDER}`,
     whenInRun: (run) => offers(run, "Abort") },
   { button: "Rollback", verb: "abort", label: (data) => `Roll back ${versionOf(findRevision(data, data.rollback.revision))}`, needsReason: true, text: rollbackText,
+    subject: ({ rollback }) => ({ revision: rollback.revision, uninstall: !rollback.previousRevision }),
     when: (data) => Boolean(data.rollback) && offers(findRevision(data, data.rollback.revision), "Rollback") },
+  { button: "Expedite", verb: "expedite", label: "Expedite", needsReason: true, text: (data) => expediteText(nameOf(data)),
+    whenInRun: (run) => offers(run, "Expedite") },
+  { button: "Expedite", verb: "expedite", label: (data) => `Expedite ${versionOf(expeditable(data))}`, needsReason: true,
+    text: (data) => expediteText(revisionName(expeditable(data))),
+    subject: (data) => ({ revision: expeditable(data).revision }),
+    when: (data) => Boolean(expeditable(data)) },
   { button: "Retry", verb: "retry", label: "Retry", needsReason: true, text: retryText,
     whenInRun: (run) => offers(run, "Retry"),
     when: (data) => offers(data, "Retry") && !(isInPipeline(data) && offers(latestRun(data), "Retry")) },
@@ -77,7 +88,7 @@ function rollbackText(data) {
     latest !== revision && `This is the accepted revision, not that of the latest run, ${nameOf(data, latest)}.`,
     previousRevision ? `Revision ${nameOf(data, previousRevision)} is accepted again.` : "Every cluster returns to its state before this rollout.",
     !previousRevision && !workload && "This is the first installation: any objects that it created are deleted from all clusters.",
-    "The spec is not changed.",
+    REVERT_REMINDER,
   ];
   return sentences.filter(Boolean).join(" ");
 }
@@ -169,7 +180,7 @@ function confirmAction(action, target) {
   const applies = target ? action.whenInRun(data) : action.when?.(data) ?? !action.whenInRun;
   if (!applies) return;
   const { name, run = 0, stage = "", step = 0 } = data;
-  const subject = action.button === "Rollback" ? { revision: data.rollback.revision, uninstall: !data.rollback.previousRevision } : { revision: target?.revision };
+  const subject = action.subject?.(data) ?? { revision: target?.revision };
   const label = resolveText(action.label, data);
   const dialog = byId("action-dialog");
   setText(byId("action-title"), `${label}: ${name}${target ? ` ${versionOf(target)}` : ""}`);

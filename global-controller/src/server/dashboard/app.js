@@ -5,7 +5,7 @@ import { drawChanges } from "./changes.js";
 import { absoluteTime, byId, changedLink, currentView, duration, element, group, patch, plural, refreshRelativeTimes, setData, setNote, setText, setTooltip } from "./common.js";
 import { drawHistory } from "./history.js";
 import { drawPage } from "./pages.js";
-import { showRun } from "./run.js";
+import { drawEvidence, showRun } from "./run.js";
 import { checkConnection, stream, watch } from "./stream.js";
 
 const SEARCH_DELAY_MILLIS = 150;
@@ -63,6 +63,7 @@ function draw() {
   drawHeader(data?.fleet);
   drawFreezes(error?.status < 500 ? null : stream.time?.freezes);
   drawPage(route.page, route.page === "run" ? null : data);
+  if (route.page === "run") drawEvidence();
   drawChanges(data?.cluster?.name);
   setData(document.body, { connection: stream.connection, page: data ? route.page : "" });
   if (page && route.page !== "run") setData(document.body, { ready: true });
@@ -72,10 +73,8 @@ function drawHeader(members) {
   const { time, connection, checkedAt } = stream;
   const age = checkedAt === null ? 0 : Date.now() - checkedAt;
   const isLost = connection === "lost";
-  if (time) {
-    setText(byId("fleet"), time.fleet);
-    setText(byId("leader"), time.leader.id ? `${time.leader.id}, term ${time.leader.term}` : "none (rollouts are on hold)");
-  }
+  if (time) setText(byId("fleet"), time.fleet);
+  byId("controller-banner").toggleAttribute("hidden", isLost || !time || Boolean(time.leader.id));
   if (members) setText(byId("members-summary"), membersText(members));
   const isDelayed = age > DELAYED_AFTER_MILLIS;
   setText(byId("connection"), { connecting: "Connecting", live: isDelayed ? "Delayed" : "Live", lost: "Connection lost" }[connection]);

@@ -116,7 +116,7 @@ function draw(panel) {
   const data = [[span[0], ...points.map((point) => point.at), span[1]].map((at) => at / 1000)];
   const add = (label, values, options) => {
     if (values.every((entry) => entry === null)) return;
-    series.push({ label, value: (_, number) => formatValue(number, unit), points: { show: points.length < 40 }, ...options });
+    series.push({ label, class: `series-${label.replace(" ", "-")}`, value: (_, number) => formatValue(number, unit), points: { show: points.length < 40 }, ...options });
     data.push(values);
   };
   const [accent, muted, bad] = [color("accent"), color("muted"), color("bad")];
@@ -132,7 +132,7 @@ function draw(panel) {
   add("failed", column(worst), { stroke: bad, paths: () => null, points: { show: true, size: 10, fill: bad } });
   add("control group", column(({ control }) => control), { stroke: muted, width: 2, dash: [8, 4] });
   add("minimum", threshold(({ atLeast }) => atLeast), { stroke: bad, width: 1.5, dash: [3, 3], points: { show: false } });
-  add("maximum", threshold(({ atMost }) => atMost), { stroke: bad, width: 1.5, dash: [3, 3], points: { show: false } });
+  add("maximum", threshold(({ atMost }) => atMost), { stroke: bad, width: 1.5, dash: [8, 4], points: { show: false } });
   const isLongRun = span[1] - span[0] > LONG_RUN_MILLIS;
   const formatTick = (seconds) => (isLongRun ? absoluteTime(seconds * 1000).slice(0, -3) : timeOfDay(seconds * 1000));
   const axis = { stroke: muted, grid: { stroke: color("line"), width: 1 }, ticks: { stroke: color("line") } };
@@ -141,6 +141,8 @@ function draw(panel) {
     height: HEIGHT,
     series,
     bands,
+    // style.css draws a different marker for each series.
+    legend: { markers: { width: 0 } },
     scales: { y: { range: paddedRange } },
     axes: [
       { ...axis, values: (_, ticks) => ticks.map(formatTick), space: isLongRun ? 130 : 70 },
@@ -175,7 +177,7 @@ function markSteps(chart, steps, stroke) {
     // Stack overlapping labels from the bottom up, because healthy values are usually near the top.
     line = x < freeFrom ? (line + 1) % 4 : 0;
     freeFrom = x + context.measureText(label).width + 8;
-    context.fillText(label, x + 4, box.top + box.height - (20 + 14 * line) * devicePixelRatio);
+    context.fillText(label, Math.min(x + 4, box.left + box.width - context.measureText(label).width), box.top + box.height - (20 + 14 * line) * devicePixelRatio);
   }
   context.restore();
 }

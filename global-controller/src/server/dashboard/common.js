@@ -57,6 +57,9 @@ export function plural(count, word) {
   return `${count} ${word}${count === 1 ? "" : "s"}`;
 }
 
+// Formats a number of clusters and the first of their names: "a, b, c and 197 more".
+export const clusterNames = ({ count, names }) => names.join(", ") + (count > names.length ? ` and ${count - names.length} more` : "");
+
 // Turns an API value into a label: "MemberHealth" -> "Member health".
 export function sentenceCase(word) {
   const text = word.replace(/([a-z0-9])([A-Z])/g, (_, left, right) => `${left} ${right.toLowerCase()}`);

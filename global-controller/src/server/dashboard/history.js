@@ -1,7 +1,7 @@
 // The paginated run history, of one rollout or of all rollouts including deleted ones.
 
-import { byId, button, element, group, relativeTime, sentenceCase, setNote, versionOf } from "./common.js";
-import { describeGaps, runLink } from "./run.js";
+import { byId, button, element, group, link, relativeTime, sentenceCase, setNote, versionOf, withAttributes } from "./common.js";
+import { OUTCOME_TONES, describeGaps, runLink } from "./run.js";
 
 async function fetchPage(rollout, before) {
   const query = new URLSearchParams({ limit: "50", ...(rollout && { rollout }), ...(before && { before }) });
@@ -10,16 +10,15 @@ async function fetchPage(rollout, before) {
   return response.json();
 }
 
-// Creates a list item with a link to the run, a summary of its payload, and its outcome.
+// Creates an entry of the release timeline. `run.mark` is the state of the run's revision, such as "quarantined".
 export function runListItem(run, summary, rollout = "") {
-  const link = element("a", "", `${rollout} ${versionOf(run)}, run ${run.run}`.trim());
-  link.href = runLink(run.uid, run.run);
-  const item = group("li", "", link, `${summary && ` · ${summary}`} · ${sentenceCase(run.outcome ?? "InProgress")}`);
-  if (run.finishedAt) item.append(" ", relativeTime(Date.parse(run.finishedAt)));
-  if (run.reason) item.append(`: ${run.reason}`);
-  if (run.strategy) item.append(` (strategy ${run.strategy})`);
-  if (run.expeditedBy) item.append(` (expedited by ${run.expeditedBy})`);
-  return item;
+  const notes = [summary, run.reason, run.strategy && `Strategy ${run.strategy}`, run.expeditedBy && `Expedited by ${run.expeditedBy}`];
+  return group("li", `release tone-${OUTCOME_TONES[run.outcome] ?? "busy"}`,
+    link(runLink(run.uid, run.run), "name", `${rollout} ${versionOf(run)}`.trim()),
+    element("p", "", [sentenceCase(run.outcome ?? "InProgress"), run.mark].filter(Boolean).join(", ")),
+    group("p", "message", `Run ${run.run} · `, relativeTime(Date.parse(run.finishedAt ?? run.startedAt))),
+    ...notes.filter(Boolean).map((text) => withAttributes(element("p", "message clamp", text), { title: text })),
+  );
 }
 
 // Replaces `placeholder` with a page of runs, followed by a button for the next page if there is one. Skips the runs in

@@ -1,9 +1,10 @@
 // The tables of all pages. The controller searches, sorts and pages them, so every control is a link.
 
 import {
-  byId, changedLink, currentView, duration, element, group, link, patch, plural, relativeTime, sentenceCase, setData, setText, thinBar,
+  byId, changedLink, clusterNames, currentView, duration, element, group, link, patch, plural, relativeTime, sentenceCase, setData, setText, thinBar,
   versionOf, viewLink, withAttributes, withLocalTimes,
 } from "./common.js";
+import { fold } from "./details.js";
 import { drawFleet } from "./fleet.js";
 import { drawCard } from "./rollout.js";
 import { OUTCOMES, STATES, describeStates, groupName, phaseBadge, stateLabel, statesIn, versionsIn, waitingTitle } from "./states.js";
@@ -35,6 +36,7 @@ export function drawPage(name, data) {
   byId("table").className = name === "matrix" ? "matrix" : "list";
   if (data.group) fillGroupings(byId(name === "matrix" ? "columns" : "group-by"), data);
   drawFilters(data);
+  patch(byId("unknown-images"), ...(data.unknownImages?.total ? [unknownImages(data.unknownImages)] : []));
   drawTable(page, data);
   drawPager(page, data);
   if (data.groups?.length) drawFleet(data);
@@ -68,7 +70,7 @@ function drawTable({ columns: columnsOf, noun }, data) {
       const node = group(index === 0 ? "th" : "td", className, ...[cell(item)].flat().filter(Boolean));
       return withAttributes(node, index === 0 ? { scope: "row" } : { "data-label": title });
     }));
-    setData(row, { [noun === "cluster" ? "member" : "rollout"]: item.name, stale: isStale(item), ...(item.images && { image: item.images }) });
+    setData(row, { [noun === "cluster" ? "member" : "rollout"]: item.name, stale: isStale(item), ...(columnsOf === placementColumns && { image: item.images }) });
     return row;
   });
   byId("table-region").hidden = rows.length === 0;
@@ -109,11 +111,26 @@ function heartbeatText({ name }) {
 
 // ---- Rollouts
 
-function rolloutColumns() {
+// Without this warning, an empty result would read as "not affected".
+function unknownImages({ total, items }) {
+  const lines = items.map(({ name, reason }) => group("p", "muted", link(viewLink({ rollout: name }), "", name), `: ${reason}`));
+  if (total > items.length) lines.push(element("p", "muted", `and ${total - items.length} more`));
+  return fold("unknown images", `▲ ${plural(total, "rollout")} may run images that this search cannot find`, lines);
+}
+
+function imagesCell({ images = [] }) {
+  return images.flatMap(({ image, inSpec, running, possible }) => {
+    const places = [running.count && `Runs on ${clusterNames(running)}`, possible.count && `May run on ${clusterNames(possible)}`].filter(Boolean);
+    return [line(image, "image"), line(`${places.join(". ") || "No cluster reports it"}.${inSpec ? " In the spec." : ""}`)];
+  });
+}
+
+function rolloutColumns({ items }) {
   return [
     { title: "Rollout", sort: "name", cell: ({ name, subject }) => [nameLink("rollout", name), shortLine(subject)] },
     { title: "Phase", sort: "state", cell: phaseBadge },
     { title: "Version", sort: "version", cell: ({ version }) => line(version, "image") },
+    items.some(({ images }) => images?.length) && { title: "Matching images", className: "matches", cell: imagesCell },
     { title: "Progress", sort: "progress", cell: progressCell },
     { title: "Status", cell: statusCell },
     { title: "Started", sort: "started", className: "nowrap labeled", cell: ({ startedAt }) => startedAt && relativeTime(Date.parse(startedAt) - Math.round(stream.serverOffset / 1000) * 1000) },

@@ -5,6 +5,7 @@ import {
   absoluteTime, changedLink, duration, element, findRevision, group, link, plural, podsSuffix, revisionDetails, sentenceCase, setData, thinBar,
   versionOf, withAttributes, withLocalTimes,
 } from "./common.js";
+import { waitingDetails } from "./details.js";
 import { runLink } from "./run.js";
 import { STATES, describeStates, versionsIn, waitingTitle } from "./states.js";
 
@@ -74,7 +75,7 @@ function runBox(rollout, run, now) {
   lines.push(element("p", "", waitingTitle(waitingOn)));
   const until = Date.parse(waitingOn.until ?? "");
   if (until > now) lines.push(withAttributes(element("p", "time-left", `${timeLeft(until - now)} left`), { title: absoluteTime(until) }));
-  if (!SELF_EXPLANATORY.has(waitingOn.reason)) lines.push(element("p", "message", withLocalTimes(waitingOn.message)));
+  if (!SELF_EXPLANATORY.has(waitingOn.reason)) lines.push(element("p", "message", withLocalTimes(waitingOn.message)), ...waitingDetails(`run ${run.run}`, waitingOn, rollout.gate));
   const box = group("div", hasEntered ? "run" : "run entry", ...lines, group("p", "buttons", ...runButtons(rollout, run)));
   setData(box, { run: run.run, reason: waitingOn.reason });
   return box;
@@ -89,5 +90,7 @@ function timeLeft(millis) {
 function rejectedBox(rollout, { run, revision, phase, cause }) {
   const name = link(runLink(rollout.uid, run), "", versionOf(findRevision(rollout, revision)));
   const title = group("p", "run-title tone-bad", `${sentenceCase(phase)}: `, name);
-  return group("div", "run rejected", title, element("p", "message", cause));
+  // The rollout's own waiting reason gives the cause of its quarantined revision.
+  const isShown = run === rollout.run && rollout.waitingOn?.reason === "Quarantined";
+  return group("div", "run rejected", title, element("p", "message", isShown ? "" : cause));
 }

@@ -2,17 +2,21 @@
 
 import { UNDO, actionButton, can, fillButtons, hasPipeline, onRunButton } from "./actions.js";
 import {
-  absoluteTime, button, byId, clock, duration, element, findRevision, group, patch, plural, podsSuffix, revisionDetails, revisionName, sentenceCase,
-  setData, setNote, setText, setTooltip, withLocalTimes,
+  absoluteTime, button, byId, clock, clusterNames, duration, element, findRevision, group, link, patch, plural, podsSuffix, revisionDetails,
+  revisionName, sentenceCase, setData, setNote, setText, setTooltip, withLocalTimes,
 } from "./common.js";
+import { fold, queryFold, waitingDetails } from "./details.js";
 import { loadOlderRuns, runListItem } from "./history.js";
 import { stageItems } from "./pipeline.js";
 import { runLink } from "./run.js";
 import { phaseBadge, waitingTitle } from "./states.js";
 
-// Maximum number of payload objects listed on a rollout card.
-const MAX_OBJECTS = 10;
-const MAX_OBJECTS_BELOW_PIPELINE = 3;
+// The workloads beyond this number are collapsed.
+const MAX_WORKLOADS = 8;
+const GATE_REASONS = new Set(["GateFailed", "GateInconclusive", "GateNoData", "GateUnconfigured"]);
+// By the `healthy` field of a workload.
+const HEALTH = { false: { rank: 0, tone: "bad", text: "▲ Not healthy" }, true: { rank: 2, tone: "good", text: "✓ Healthy" } };
+const healthOf = ({ healthy }) => HEALTH[healthy] ?? { rank: 1, tone: "neutral", text: "◌ Health unknown" };
 
 let card = null;
 
@@ -26,8 +30,12 @@ export function drawCard(page, serverOffset) {
   if (card.data !== data) {
     card.data = data;
     fillCard(card, data);
+    patch(card.workloads, ...workloadLines(page));
   }
+  fillStatus(card, data);
   fillButtons(card.buttons, data);
+  const historyKey = [data.run, data.phase, data.runs.length, data.acceptedRevision, Boolean(can("deploy"))].join();
+  if (card.runs.dataset.shown !== historyKey) loadHistory(data, card.runs, historyKey);
   card.stages.hidden = !hasPipeline(data);
   patch(card.stages, ...(hasPipeline(data) ? stageItems(page, Date.now() + serverOffset) : []));
   fillCountdown(card, data, serverOffset);
@@ -61,38 +69,42 @@ function newCard(name) {
   const steps = element("ol", "steps");
   steps.setAttribute("aria-label", "Steps");
   const waiting = element("div", "waiting");
-  const parts = { title: element("p", "waiting-title"), message: element("p", "waiting-message"), remaining: element("span"), remainingNote: element("small") };
+  const parts = { title: element("p", "waiting-title"), message: element("p", "waiting-message"), extras: element("div", "waiting-extras"), remaining: element("span"), remainingNote: element("small") };
   const countdown = element("p", "countdown");
   countdown.append(parts.remaining, parts.remainingNote);
-  waiting.append(parts.title, parts.message, countdown);
-  const gate = element("p", "muted");
+  waiting.append(parts.title, parts.message, countdown, parts.extras);
+  const gate = element("div");
   const times = element("span");
   const degraded = element("p", "tone-bad");
   const detail = element("a");
   const buttons = element("p", "buttons");
   buttons.hidden = true;
-  const history = element("details", "history");
+  const workloads = element("div", "workloads");
   const runs = element("ol", "runs");
-  history.append(element("summary", "", "History"), runs);
-  history.addEventListener("toggle", () => history.open && loadHistory(name, runs));
+  const history = group("div", "history", element("h3", "", "Releases"), runs);
   const columns = group("div", "card-columns", group("div", "", payload, bar, counts, steps), group("div", "", waiting, degraded, gate, buttons));
-  root.append(group("div", "card-head", heading, phase), stages, columns, history, group("p", "card-foot", times, detail));
+  root.append(group("div", "card-head", heading, phase), stages, columns, workloads, history, group("p", "card-foot", times, detail));
   root.dataset.rollout = name;
-  return { buttons, history, runs, root, phase, payload, bar, segments, counts, stages, steps, waiting, countdown, ...parts, gate, times, detail, degraded };
+  return { buttons, workloads, runs, root, phase, payload, bar, segments, counts, stages, steps, waiting, countdown, ...parts, gate, times, detail, degraded };
 }
 
-async function loadHistory(name, list) {
+// `key` identifies the state of the rollout, so that a late response cannot replace a newer one.
+async function loadHistory(rollout, list, key) {
+  const { name } = rollout;
+  list.dataset.shown = key;
   try {
     const response = await fetch(`api/v1/rollouts/${encodeURIComponent(name)}/history`);
     if (!response.ok) throw new Error(`HTTP ${response.status}`);
-    const { runs, payloads } = await response.json();
-    const rollout = card.data;
+    const { runs, payloads, acceptedRevision, quarantinedRevisions } = await response.json();
+    if (list.dataset.shown !== key) return;
     const items = runs.reverse().map((run) => {
       const payload = payloads[run.revision];
-      const summary = imageList(payload?.images).join(", ") || objectCount(payload);
-      const item = runListItem({ ...run, uid: rollout.uid }, summary);
+      const summary = Object.values(payload?.images ?? {}).join(", ") || objectCount(payload);
+      const isAccepted = run.revision === acceptedRevision && run.outcome === "Succeeded";
+      const mark = quarantinedRevisions.includes(run.revision) ? "quarantined" : isAccepted && "accepted";
+      const item = runListItem({ ...run, uid: rollout.uid, mark }, summary);
       if (can("deploy") && payload && ![rollout, ...rollout.runs].some(({ revision }) => revision === run.revision)) {
-        item.append(" ", actionButton({ ...UNDO, revision: run.revision, text: `${UNDO.text} ${revisionName(run)}.` }));
+        item.append(actionButton({ ...UNDO, revision: run.revision, text: `${UNDO.text} ${revisionName(run)}.` }));
       }
       return item;
     });
@@ -100,14 +112,11 @@ async function loadHistory(name, list) {
     const older = group("li", "", button("Older runs", () => loadOlderRuns(older, name, shown)));
     list.replaceChildren(...items, older);
   } catch (error) {
-    list.replaceChildren(element("li", "muted", `Failed to load the history: ${error.message}`));
+    list.replaceChildren(group("li", "muted", `Failed to load the history: ${error.message} `, button("Try again", () => delete list.dataset.shown)));
   }
 }
 
 function fillCard(card, data) {
-  const historyKey = `${data.run} ${data.phase} ${data.runs.length}`;
-  if (card.history.open && card.history.dataset.shown !== historyKey) loadHistory(data.name, card.runs);
-  card.history.dataset.shown = historyKey;
   const counts = data.counts ?? {};
   setData(card.root, { phase: data.phase ?? "", healthy: counts.healthy ?? 0, total: counts.total ?? 0, step: data.step ?? 0 });
   card.detail.hidden = !data.run;
@@ -117,31 +126,60 @@ function fillCard(card, data) {
   patch(card.payload, ...payloadLines(data), ...releaseLines(data));
   fillBar(card, counts, data);
   fillSteps(card.steps, data);
-  const waiting = data.waitingOn;
-  card.waiting.hidden = !waiting || (hasPipeline(data) && data.runs.some((run) => run.waitingOn.message === waiting.message));
+}
+
+// Shows each message once: in the pipeline if it belongs to a run there, or else beside the payload.
+function fillStatus(card, data) {
+  const { waitingOn: waiting, gate, runs } = data;
+  card.waiting.hidden = !waiting || (hasPipeline(data) && runs.some((run) => run.waitingOn.message === waiting.message));
   setText(card.title, waitingTitle(waiting));
   setNote(card.degraded, waiting && data.phase !== "Progressing" ? "" : data.degraded ?? "");
   setText(card.message, withLocalTimes(waiting?.message ?? ""));
-  card.gate.hidden = !data.gate;
-  setText(card.gate, data.gate ? [`Gate: ${data.gate.message || sentenceCase(data.gate.mode)}`, ...(data.gate.warnings ?? [])].join(" · Warning: ") : "");
+  const rejected = data.rejectedRuns.at(-1);
+  const evidence = rejected ? [link(runLink(data.uid, rejected.run), "evidence-link", `Cause and evidence of run ${rejected.run}`)] : [];
+  patch(card.extras, ...(card.waiting.hidden ? [] : [...evidence, ...waitingDetails("rollout", waiting, gate)]));
+  const lines = gate ? gateLines(gate, waiting) : [];
+  card.gate.hidden = lines.length === 0;
+  patch(card.gate, ...lines);
 }
 
+function gateLines({ message, mode, queries = [], measuredAt, warnings = [] }, waiting) {
+  const isInWaitingReason = waiting?.queries || GATE_REASONS.has(waiting?.reason);
+  const verdict = isInWaitingReason ? [] : [element("p", "muted", `Gate: ${message || sentenceCase(mode ?? "")}`), queryFold("gate", queries, measuredAt)];
+  return [...verdict, fold("warnings", `▲ ${plural(warnings.length, "gate warning")}`, warnings.map((text) => element("p", "muted", text)))].filter(Boolean);
+}
+
+// `data.version` leads with the running version after a rollback.
 function payloadLines(data) {
   const info = data.revision && findRevision(data, data.revision);
-  const version = [hasPipeline(data) ? "Latest: " : "", element("b", "", info?.version), info?.version ? " · " : ""];
-  const lines = info ? [group("p", "", ...version, group("span", "muted", ...revisionDetails(info)))] : [];
-  if (data.objects?.length) {
-    const limit = hasPipeline(data) ? MAX_OBJECTS_BELOW_PIPELINE : MAX_OBJECTS;
-    for (const object of data.objects.slice(0, limit)) lines.push(element("p", "image", object));
-    const more = data.objects.length - limit;
-    if (more > 0) lines.push(element("p", "muted", `and ${more} more`));
-    return lines;
-  }
-  if (!data.workload) return [element("p", "muted", "no workload specified")];
-  const { kind, namespace, name } = data.workload;
-  lines.push(element("p", "muted", `${kind} ${namespace}/${name}`));
-  for (const image of imageList(data.workload.images)) lines.push(element("p", "image", image));
-  return lines;
+  const lines = info ? [group("p", "", element("b", "", data.version)), group("p", "muted", "Latest run: ", ...revisionDetails(info))] : [];
+  if (!data.workload) return data.objects.length > 0 ? lines : [element("p", "muted", "no workload specified")];
+  const { kind, namespace, name, images } = data.workload;
+  return [...lines, element("p", "muted", `Requested for ${kind} ${namespace}/${name}:`), ...imageList(images).map((image) => element("p", "image", image))];
+}
+
+// Lists what the clusters run, unhealthy workloads first, and then the payload's other objects.
+function workloadLines({ rollout, workloads, workloadsTruncated }) {
+  const rows = workloads.toSorted((left, right) => healthOf(left).rank - healthOf(right).rank).map(workloadRow);
+  const others = rollout.objects.filter((object) => !workloads.some(({ name }) => name === object)).map((object) => element("p", "image", object));
+  return [
+    rows.length > 0 && element("h3", "", "Workloads"),
+    ...rows.slice(0, MAX_WORKLOADS),
+    fold("workloads", `${rows.length - MAX_WORKLOADS} more`, rows.slice(MAX_WORKLOADS)),
+    workloadsTruncated && element("p", "muted", "There are too many workloads to list them all."),
+    others.length === 1 ? others[0] : fold("objects", plural(others.length, rows.length > 0 ? "other object" : "object"), others),
+  ].filter(Boolean);
+}
+
+function workloadRow(workload) {
+  const { name, images, ready, desired, clusters } = workload;
+  const { tone, text } = healthOf(workload);
+  return group("div", "workload",
+    element("b", "", name),
+    group("div", "", ...images.map((image) => element("p", "image", image))),
+    group("p", "", element("span", `state tone-${tone}`, text), desired > 0 ? ` · ${ready} of ${plural(desired, "pod")} ready` : ""),
+    element("p", "message", clusterNames(clusters)),
+  );
 }
 
 function releaseLines(data) {

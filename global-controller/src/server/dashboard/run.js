@@ -3,12 +3,16 @@
 
 import { drawCharts, redraw } from "./chart.js";
 import {
-  absoluteTime, byId, duration, element, group, plural, relativeTime, revisionDetails, sentenceCase, setNote, setText,
+  absoluteTime, byId, duration, element, group, patch, plural, podsSuffix, relativeTime, revisionDetails, sentenceCase, setNote, setText,
   timeElement, versionOf, viewLink,
 } from "./common.js";
+import { fold, queryFold, snippet } from "./details.js";
+import { waitingTitle } from "./states.js";
 
 // Poll interval while the run is in progress or in its rollback window.
 const POLL_MILLIS = 5_000;
+// Maximum number of failed pods shown.
+const MAX_PODS = 20;
 
 const PHASES = {
   Updating: { tone: "busy", text: "updating" },
@@ -19,7 +23,7 @@ const PHASES = {
 };
 // Hold reasons that are not errors.
 const PLANNED_HOLDS = { Paused: { tone: "busy", text: "paused by a user" }, Approval: PHASES.AwaitingApproval };
-const OUTCOME_TONES = { Succeeded: "good", RolledBack: "bad", Failed: "bad", Aborted: "bad", Superseded: "neutral", Reverted: "neutral", Abandoned: "neutral" };
+export const OUTCOME_TONES = { Succeeded: "good", RolledBack: "bad", Failed: "bad", Aborted: "bad", Superseded: "neutral", Reverted: "neutral", Abandoned: "neutral" };
 // Reasons of the events that a user causes.
 const USER_EVENTS = new Set(["Approved", "Aborted", "Expedited", "Retried", "Paused", "Resumed", "HubAccepted"]);
 
@@ -62,7 +66,7 @@ export async function showRun() {
     byId("run-details").hidden = false;
     const json = JSON.stringify(details);
     if (rendered.json !== json) {
-      rendered.json = json;
+      rendered = { hash, json, details };
       draw(details);
     }
     setNote(byId("run-note"), "");
@@ -103,6 +107,7 @@ function draw(details) {
   byId("run-payload").replaceChildren(...(details.payload ?? []).map((line) => element("p", "image", line)));
   setText(byId("run-trace"), details.traceId ? `Trace ${details.traceId}` : "");
   setText(byId("run-gaps"), describeGaps(details));
+  drawEvidence();
   drawTimeline(details.decisions, [started, end]);
   // Measurements continue after the run, during a rollback window.
   const span = [started, Math.max(end, details.rounds.at(-1)?.at ?? 0)];
@@ -110,6 +115,32 @@ function draw(details) {
   const steps = stepStarts.map(({ at, stage, step }) => ({ at, label: stepLabel(stage, step) }));
   byId("run-charts-note").hidden = drawCharts(byId("run-charts"), details.rounds, steps, span) > 0;
   drawEvents(details.decisions, started);
+}
+
+// Shows the failed pods, and the queries of each metric's last failure. Also called when the stream delivers the Prometheus URLs.
+export function drawEvidence() {
+  const { decisions = [], rounds = [] } = rendered.details ?? {};
+  const points = rounds.flatMap(({ at, metrics }) => Object.entries(metrics).map(([name, point]) => ({ at, name, ...point })));
+  const ofChecks = points.flatMap(({ name, checks = [] }) => checks.filter(({ evidence }) => evidence).map(({ member, evidence }) => [`${member}, check ${name}`, evidence]));
+  const ofEvents = decisions.flatMap(({ events }) => events).flatMap(({ evidence = {} }) => Object.entries(evidence));
+  const pods = [...new Map([...ofEvents, ...ofChecks])].slice(0, MAX_PODS).map(([cluster, evidence]) => podEvidence(cluster, evidence));
+  const failures = new Map(points.filter(({ queries }) => queries).map((point) => [point.name, point]));
+  const metrics = [...failures.values()].map(({ name, queries, at }) => group("div", "", element("b", "", name), ` failed a measurement at ${absoluteTime(at)}`, queryFold(`metric ${name}`, queries, at)));
+  const nodes = [pods[0], fold("pods", plural(pods.length - 1, "more pod"), pods.slice(1)), ...metrics].filter(Boolean);
+  byId("run-evidence").hidden = nodes.length === 0;
+  patch(byId("run-evidence"), element("h2", "", "Failure evidence"), ...nodes);
+}
+
+function podEvidence(cluster, { namespace, pod, container, exitCode, reason, events = [], logLines, terminationMessage }) {
+  const hasExited = exitCode !== undefined;
+  const noLogs = logLines ? "The log is empty or could not be read." : "Logs were not saved. To keep the last lines, set failures.logLines in the rollout-member chart.";
+  return group("div", "pod",
+    group("p", "", element("b", "", `Pod ${namespace}/${pod}`), ` on cluster ${cluster}`),
+    element("p", "tone-bad", [container && `Container ${container}`, reason, hasExited && `exit code ${exitCode}`].filter(Boolean).join(" · ")),
+    ...events.map((event) => element("p", "", `▲ ${event}`)),
+    element("p", "", terminationMessage && `Termination message: ${terminationMessage}`),
+    logLines?.length ? snippet(logLines.join("\n")) : element("p", "muted", hasExited ? noLogs : ""),
+  );
 }
 
 // Step 0 is the approval before a stage.
@@ -130,28 +161,28 @@ export function describeGaps({ missingFiles, deletedUntil, deletionReason }) {
 // catch-ups and drift corrections, are ignored.
 function timelineSegments(decisions, [started, end]) {
   const segments = [];
-  for (const { at, stage, step, phase, holdReason } of decisions.filter(({ at }) => at <= end)) {
+  for (const { at, stage, step, pods, phase, holdReason } of decisions.filter(({ at }) => at <= end)) {
     const last = segments.at(-1);
     if (last?.step === step && last.stage === stage && last.phase === phase && (last.holdReason === holdReason || phase === "RollingBack")) continue;
     if (last) last.to = at;
-    segments.push({ from: Math.max(at, started), to: end, stage, step, phase, holdReason });
+    segments.push({ from: Math.max(at, started), to: end, stage, step, pods, phase, holdReason });
   }
   return segments.filter(({ phase }) => PHASES[phase]);
 }
 
 function segmentStyle(phase, holdReason) {
   if (!holdReason || phase === "RollingBack") return PHASES[phase];
-  return PLANNED_HOLDS[holdReason] ?? { tone: "bad", text: `on hold (${holdReason})` };
+  return PLANNED_HOLDS[holdReason] ?? { tone: "bad", text: `on hold: ${waitingTitle({ reason: holdReason })}` };
 }
 
 function drawTimeline(decisions, span) {
   const total = Math.max(1, span[1] - span[0]);
   const segments = timelineSegments(decisions, span);
-  byId("run-timeline").replaceChildren(...segments.map(({ from, to, stage, step, phase, holdReason }) => {
+  byId("run-timeline").replaceChildren(...segments.map(({ from, to, stage, step, pods, phase, holdReason }) => {
     const { tone, text } = segmentStyle(phase, holdReason);
-    const label = `${stepLabel(stage, step)}: ${text}`;
-    const item = group("li", `tone-${tone}`, element("span", "", label), element("small", "", duration(to - from)));
-    item.title = `${label}, ${absoluteTime(from)} to ${absoluteTime(to)}`;
+    const label = `${stepLabel(stage, step)}${pods ? ` (pod canary${podsSuffix(pods)})` : ""}`;
+    const item = group("li", `tone-${tone}`, element("small", "", label), element("span", "", `${text} · ${duration(to - from)}`));
+    item.title = `${absoluteTime(from)} to ${absoluteTime(to)}`;
     // Proportional to the duration, with a minimum that keeps short segments visible.
     item.style.flexGrow = String(Math.max(4, (100 * (to - from)) / total));
     item.dataset.phase = phase;

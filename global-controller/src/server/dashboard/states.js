@@ -20,7 +20,7 @@ export const STATES = {
 export const OUTCOMES = {
   Accepted: "assignment accepted",
   ManagedByGitOps: "reverted by GitOps",
-  ManualPodDeletion: "update blocked",
+  UpdateBlocked: "update blocked",
   PreviousChanged: "changed before the update",
   WorkloadMissing: "workload missing",
   Rejected: "rejected by the API server",
@@ -102,7 +102,7 @@ const WAITING_TITLES = {
   Deferred: "Update deferred",
   Observation: "Waiting for clusters to report their state",
   ManagedByGitOps: "Workload managed by GitOps",
-  ManualPodDeletion: "Update blocked",
+  UpdateBlocked: "Update blocked",
   MemberHealth: "Waiting for clusters to become healthy",
   Pause: "Pause between steps",
   Approval: "Waiting for approval",

@@ -11,6 +11,7 @@ use rollout_core::{ConditionSummary, MemberInfo, MemberMap, MemberName, Reachabi
 use serde::Serialize;
 use tokio::time::Instant;
 
+use super::images::RolloutImages;
 use super::placement::{GroupTotals, Placement, group_totals, members_of};
 use super::query::{Grouping, PageKind, Row as _};
 use super::types::{AssignmentCounts, ClusterRow, RolloutView};
@@ -49,6 +50,8 @@ pub(super) struct Index {
     rollouts: HashMap<String, CachedRollout>,
     /// By rollout UID and grouping.
     totals: HashMap<(String, Grouping), Arc<[GroupTotals]>>,
+    /// By rollout UID.
+    images: HashMap<String, Arc<RolloutImages>>,
     scopes: HashMap<Visibility, Scope>,
 }
 
@@ -119,6 +122,7 @@ impl Index {
             members_changed_in: 0,
             rollouts: HashMap::new(),
             totals: HashMap::new(),
+            images: HashMap::new(),
             scopes: HashMap::new(),
         }
     }
@@ -140,8 +144,10 @@ impl Index {
         if dirty.everything {
             self.rollouts.clear();
             self.totals.clear();
+            self.images.clear();
             self.scopes.clear();
         }
+        self.images.retain(|uid, _| !affected.contains(uid));
         self.totals.retain(|(uid, _), _| !dirty.rollouts.contains(uid));
         let changed_rollouts: Vec<_> = affected.iter().map(|uid| self.rollouts.remove(uid)).collect();
         // Compare the facts themselves, because they may be newer than the notifications.
@@ -273,6 +279,14 @@ impl Index {
         }
         let totals = self.snapshot(uid).map(|snapshot| group_totals(&snapshot, grouping)).unwrap_or_default();
         Arc::clone(self.totals.entry(key).or_insert(totals.into()))
+    }
+
+    pub fn images(&mut self, uid: &str) -> Arc<RolloutImages> {
+        if let Some(images) = self.images.get(uid) {
+            return Arc::clone(images);
+        }
+        let images = Arc::new(RolloutImages::of(self.snapshot(uid).as_ref()));
+        Arc::clone(self.images.entry(uid.to_owned()).or_insert(images))
     }
 
     pub fn fleet(&mut self, visibility: &Visibility) -> Arc<Fleet> {

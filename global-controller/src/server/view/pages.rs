@@ -1,5 +1,6 @@
 //! Builds the JSON of each page. Every page has one table, and contains only what its user may see.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -7,6 +8,8 @@ use serde_json::{Value, json};
 use super::index::{Fleet, Index};
 use super::placement::{Placement, has_member, placements};
 use super::query::{Grouping, PageKind, PageLimits, PageQuery, PageRequest, ROW_LIMITS, Table};
+use super::types::RolloutRow;
+use crate::server::auth::visibility::Visibility;
 
 /// Default and maximum number of rollouts in the matrix. Each one that changed costs a pass over its members.
 const MATRIX_LIMITS: PageLimits = PageLimits { default: 25, max: 25 };
@@ -29,6 +32,7 @@ pub(super) fn render(index: &mut Index, request: &PageRequest) -> Result<Page, N
     let mut page = match &request.kind {
         PageKind::Rollouts => rollout_list(index, request),
         PageKind::Matrix => matrix(index, request, &fleet),
+        PageKind::Images => image_search(index, request),
         PageKind::Clusters => cluster_list(index, request, &fleet),
         PageKind::Rollout(name) => {
             rollout(index, request, &fleet, name).ok_or_else(|| NotFound("rollout", name.clone()))?
@@ -41,20 +45,50 @@ pub(super) fn render(index: &mut Index, request: &PageRequest) -> Result<Page, N
     Ok(page)
 }
 
+fn rollout_rows(index: &mut Index, query: &PageQuery, visibility: &Visibility) -> Vec<RolloutRow> {
+    let rows = index.rollouts(visibility, STATUS_TIME_LIMIT).into_iter().map(|view| {
+        let images = if query.search.has_free_text() { index.images(&view.uid) } else { Arc::default() };
+        RolloutRow { view, images }
+    });
+    rows.collect()
+}
+
+/// Lists the rollouts in which a search may have missed an image.
+fn list_unknown_images(rows: &[RolloutRow]) -> Value {
+    let unknown = rows.iter().filter(|row| row.images.unknown.is_some());
+    let first = unknown.clone().take(ROW_LIMITS.default);
+    let items: Vec<_> = first.map(|row| json!({"name": row.view.name, "reason": row.images.unknown})).collect();
+    json!({"total": unknown.count(), "items": items})
+}
+
+fn image_search(index: &mut Index, PageRequest { query, visibility, .. }: &PageRequest) -> Page {
+    let rows = rollout_rows(index, query, visibility);
+    let rollouts = rows.iter().map(|row| (row.view.name.clone(), row.images.find(&query.search))).collect();
+    Page {
+        body: json!(crds::ImageSearch { rollouts, restricted: *visibility != Visibility::All }),
+        members: Vec::new(),
+    }
+}
+
 fn rollout_list(index: &mut Index, PageRequest { query, visibility, .. }: &PageRequest) -> Page {
-    let table = Table::select(index.rollouts(visibility, STATUS_TIME_LIMIT), query, ROW_LIMITS);
-    Page { body: table.to_json(|view| view.to_list_item()), members: Vec::new() }
+    let rollouts = rollout_rows(index, query, visibility);
+    let unknown = list_unknown_images(&rollouts);
+    let mut body = Table::select(rollouts, query, ROW_LIMITS).to_json(|row| row.to_json(&query.search));
+    body["unknownImages"] = unknown;
+    Page { body, members: Vec::new() }
 }
 
 fn matrix(index: &mut Index, PageRequest { query, visibility, .. }: &PageRequest, fleet: &Fleet) -> Page {
-    let rollouts = index.rollouts(visibility, STATUS_TIME_LIMIT);
-    let staged = rollouts.iter().filter(|view| !view.stages.is_empty()).count();
+    let rollouts = rollout_rows(index, query, visibility);
+    let unknown = list_unknown_images(&rollouts);
+    let staged = rollouts.iter().filter(|row| !row.view.stages.is_empty()).count();
     let grouping = select_grouping(query, fleet, staged * 2 > rollouts.len());
-    let mut body = Table::select(rollouts, query, MATRIX_LIMITS).to_json(|view| {
-        let mut item = view.to_list_item();
-        item["groups"] = json!(*index.totals(&view.uid, &grouping));
+    let mut body = Table::select(rollouts, query, MATRIX_LIMITS).to_json(|row| {
+        let mut item = row.to_json(&query.search);
+        item["groups"] = json!(*index.totals(&row.view.uid, &grouping));
         item
     });
+    body["unknownImages"] = unknown;
     body["group"] = json!(grouping);
     Page { body, members: Vec::new() }
 }
@@ -72,6 +106,9 @@ fn rollout(index: &mut Index, request: &PageRequest, fleet: &Fleet, name: &str) 
     let table = Table::select(rows, query, ROW_LIMITS);
     let mut body = table.to_json(Placement::to_json);
     body["rollout"] = json!(*view);
+    let images = index.images(&view.uid);
+    body["workloads"] = json!(images.workloads());
+    body["workloadsTruncated"] = json!(images.workloads_truncated);
     body["groups"] = json!(*index.totals(&view.uid, &grouping));
     if !view.stages.is_empty() {
         body["stageTotals"] = json!(*index.totals(&view.uid, &Grouping::Stage));

@@ -69,7 +69,9 @@ impl<'a> Placement<'a> {
             }
         });
         let run = snapshot.state.run().filter(|run| state == DisplayState::Pending && !run.is_rolled_back());
-        let variable_problem = run.and_then(|run| snapshot.inputs.find_variable_problem(&run.payload, member));
+        let variable_problem = run
+            .and_then(|run| snapshot.inputs.find_variable_problem(&run.payload, member))
+            .map(|problem| problem.text_with_remedy());
         let unreached_images = snapshot.inputs.unreached_images(member);
         let placement = Self {
             name: member,
@@ -123,7 +125,7 @@ impl<'a> Placement<'a> {
             }
             (
                 Intent::Apply,
-                Some(ReportOutcome::Healthy | ReportOutcome::Progressing | ReportOutcome::ManualPodDeletion),
+                Some(ReportOutcome::Healthy | ReportOutcome::Progressing | ReportOutcome::UpdateBlocked),
             ) => &spec.revision,
             _ => match &self.snapshot.state.members.get(self.member)?.content {
                 ClusterContent::At { revision, .. } | ClusterContent::Changing { from: Some(revision), .. } => revision,
@@ -211,12 +213,17 @@ impl Row for Placement<'_> {
     }
 
     fn search_text(&self) -> String {
+        let mut images = self.images();
+        if let Some(observed) = self.observed() {
+            let of_workloads = observed.workloads.iter().flat_map(|workload| &workload.images);
+            images.extend(observed.images.values().chain(of_workloads).map(String::as_str));
+        }
         format!(
             "{}stage={} {}{} {} {}",
             label_text(&self.info.labels),
             self.group(&Grouping::Stage),
             version_text(self.version.as_deref().unwrap_or("unknown")),
-            self.images().join(" "),
+            images.join(" "),
             self.report.map_or("", |report| report.outcome.as_str()),
             self.message()
         )

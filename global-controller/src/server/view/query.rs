@@ -34,6 +34,7 @@ pub(crate) struct PageRequest {
 pub(crate) enum PageKind {
     Rollouts,
     Matrix,
+    Images,
     Rollout(String),
     Clusters,
     Cluster(String),
@@ -123,11 +124,26 @@ impl TryFrom<String> for Search {
         if text.len() > MAX_SEARCH_BYTES {
             return Err(format!("longer than {MAX_SEARCH_BYTES} bytes"));
         }
-        Ok(Self(text.split_whitespace().map(str::to_lowercase).collect()))
+        // Scanners report docker.io/library/nginx for an image that manifests call nginx.
+        let words = text.split_whitespace().map(|word| {
+            let short = word.strip_prefix("docker.io/library/").or(word.strip_prefix("docker.io/"));
+            short.unwrap_or(word).to_lowercase()
+        });
+        Ok(Self(words.collect()))
     }
 }
 
 impl Search {
+    /// Returns true if a word could be part of an image.
+    pub fn has_free_text(&self) -> bool {
+        self.0.iter().any(|word| !word.contains('='))
+    }
+
+    pub fn has_word_in(&self, text: &str) -> bool {
+        let text = text.to_lowercase();
+        self.0.iter().any(|word| text.contains(word))
+    }
+
     fn matches(&self, row: &impl Row) -> bool {
         if self.0.is_empty() {
             return true;

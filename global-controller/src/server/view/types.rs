@@ -15,7 +15,8 @@ use rollout_core::{ConditionSummary, MemberInfo, MemberPhase, Reachability, Roll
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::query::{DisplayState, Row, Sort, label_text, natural_order, version_text};
+use super::images::RolloutImages;
+use super::query::{DisplayState, Row, Search, Sort, label_text, natural_order, version_text};
 use crate::cache::hub::HubRollout;
 use crate::cache::mirror::Mirror;
 use crate::server::auth::visibility::Visibility;
@@ -35,7 +36,7 @@ pub(super) struct RolloutView {
     pub state: DisplayState,
     /// The message of the `Degraded` condition, if it is true.
     pub degraded: Option<String>,
-    /// The version of the payload, or else the abbreviated revision.
+    /// `status.versionSummary`, such as "v1 (v2 rolled back)". Before the first run, the version of the spec.
     pub version: Option<String>,
     pub phase: Option<Phase>,
     pub paused: bool,
@@ -179,7 +180,10 @@ impl RolloutView {
             None if workload.is_some() => Vec::new(),
             None => object.objects().iter().map(ToString::to_string).collect(),
         };
-        let version = payload.map_or(&status.version, |payload| &payload.info.version);
+        let version = match payload {
+            Some(payload) if status.version_summary.is_empty() => &payload.info.version,
+            _ => &status.version_summary,
+        };
         let version = Some(version.clone()).filter(|version| !version.is_empty());
         Self {
             name: object.name_any(),
@@ -285,32 +289,55 @@ fn rollout_state(status: &ClusterScopeRolloutStatus, conditions: &[ConditionSumm
     }
 }
 
-impl Row for Arc<RolloutView> {
+/// A rollout in a list.
+pub(super) struct RolloutRow {
+    pub view: Arc<RolloutView>,
+    /// Empty unless the search could match an image.
+    pub images: Arc<RolloutImages>,
+}
+
+impl RolloutRow {
+    pub fn to_json(&self, search: &Search) -> Value {
+        let mut item = self.view.to_list_item();
+        if search.has_free_text() {
+            item["images"] = json!(self.images.find(search).images);
+        }
+        item
+    }
+}
+
+impl Row for RolloutRow {
     fn name(&self) -> &str {
-        &self.name
+        &self.view.name
     }
 
     fn state(&self) -> DisplayState {
-        self.state
+        self.view.state
     }
 
     fn search_text(&self) -> String {
-        let mut words = vec![label_text(&self.labels), self.subject(), format!("stage={}", self.stage)];
-        words.extend(self.workload.iter().flat_map(|workload| workload.images.values()).chain(&self.objects).cloned());
-        words.extend(self.phase.map(|phase| format!("{phase:?}")));
+        let mut words = vec![label_text(&self.view.labels), self.view.subject(), format!("stage={}", self.view.stage)];
+        words.extend(self.images.names().chain(&self.view.objects).cloned());
+        words.extend(self.view.phase.map(|phase| format!("{phase:?}")));
         words.extend(
-            self.version.iter().chain(self.runs.iter().map(|run| &run.status.version)).map(|one| version_text(one)),
+            self.view
+                .version
+                .iter()
+                .chain(self.view.runs.iter().map(|run| &run.status.version))
+                .map(|one| version_text(one)),
         );
-        words.extend(self.waiting_on.as_ref().map(|waiting| waiting.reason.to_string()));
+        words.extend(self.view.waiting_on.as_ref().map(|waiting| waiting.reason.to_string()));
+        let latest = self.view.revisions.iter().find(|one| Some(&one.revision) == self.view.revision.as_ref());
+        words.extend(latest.map(|one| version_text(&one.info.version)));
         words.join(" ")
     }
 
     fn compare(&self, other: &Self, sort: Sort) -> Ordering {
-        let progress = |view: &Self| f64::from(view.counts.healthy) / f64::from(view.counts.total.max(1));
+        let progress = |view: &RolloutView| f64::from(view.counts.healthy) / f64::from(view.counts.total.max(1));
         match sort {
-            Sort::Progress => progress(self).total_cmp(&progress(other)),
-            Sort::Started => other.started_at.cmp(&self.started_at),
-            _ => natural_order(self.version.as_deref().unwrap_or(""), other.version.as_deref().unwrap_or("")),
+            Sort::Progress => progress(&self.view).total_cmp(&progress(&other.view)),
+            Sort::Started => other.view.started_at.cmp(&self.view.started_at),
+            _ => natural_order(self.view.version.as_deref().unwrap_or(""), other.view.version.as_deref().unwrap_or("")),
         }
     }
 }

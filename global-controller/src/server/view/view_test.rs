@@ -311,3 +311,22 @@ fn continuous_requests_get_a_fixed_share_of_the_time() {
     }
     assert_eq!(now - start + BURST * TIME_SHARE, job * 1_000 * TIME_SHARE);
 }
+
+#[test]
+fn rule_81_image_search_covers_manifests_and_reports_and_names_its_gaps() {
+    let mut hub = TestHub::new();
+    let pod = json!({"initContainers": [{"name": "init", "image": "vault:2"}], "containers": [{"name": "app", "image": "app:1"}]});
+    let manifest = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"namespace": "shop", "name": "web"},
+                          "spec": {"template": {"spec": pod}}});
+    let strategy = &spec("chart", "m000")["rolloutStrategy"];
+    hub.apply("chart", &json!({"targetClusters": ["m000"], "manifests": [manifest], "rolloutStrategy": strategy}));
+    hub.apply("unparsable", &json!({"workload": 7}));
+    hub.report("checkout", "m000", "vault:1", ReportOutcome::Healthy);
+    assert_eq!(hub.names(PageKind::Rollouts, "search=docker.io/library/vault&sort=name"), "chart checkout");
+    let found = hub.page(PageKind::Images, "search=vault")["rollouts"].take();
+    assert_eq!(found["chart"]["images"][0]["inSpec"], true);
+    assert_eq!(found["checkout"]["images"][0]["running"], json!({"count": 1, "names": ["m000"]}));
+    assert!(found["unparsable"]["unknown"].is_string());
+    hub.report("checkout", "m000", "other:1", ReportOutcome::Healthy);
+    assert_eq!(hub.names(PageKind::Rollouts, "search=vault"), "chart");
+}

@@ -236,7 +236,13 @@ async fn rule_79_decision_is_listed_under_each_run_that_it_concerns() {
     state.runs[0].phase = RunPhase::AwaitingApproval;
     let commands =
         [("ApprovalRequired", Some(RunNumber::new(1))), ("Paused", None)].map(|(reason, run)| Command::EmitEvent {
-            event: Event { kind: EventKind::Normal, reason: reason.into(), message: String::new(), run },
+            event: Event {
+                kind: EventKind::Normal,
+                reason: reason.into(),
+                message: String::new(),
+                run,
+                evidence: [].into(),
+            },
         });
     let decision =
         Decision { state, commands: commands.into(), changed_members: [].into(), has_more: false, wake_at: None };

@@ -63,9 +63,12 @@ pub(super) fn format_findings(findings: &[Finding]) -> String {
             Verdict::NotChecked => ('?', "not checked: "),
             Verdict::Failed => ('✖', ""),
         };
-        let _ = writeln!(text, "{symbol} {}", sanitize_line(&format!("{check}: {prefix}{message}")));
-        if !fix.is_empty() {
-            let _ = writeln!(text, "    {}", sanitize_line(fix));
+        // Further lines are indented, so that a member's text cannot pass for a finding.
+        let mut lines = message.lines();
+        let summary = lines.next().unwrap_or_default();
+        let _ = writeln!(text, "{symbol} {}", sanitize_line(&format!("{check}: {prefix}{summary}")));
+        for line in lines.chain(fix.lines()) {
+            let _ = writeln!(text, "    {}", sanitize_line(line));
         }
     }
     let [passed, warnings, not_checked, failed] =

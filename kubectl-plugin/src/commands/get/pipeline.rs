@@ -27,9 +27,11 @@ pub(super) fn format_pipeline(rollout: &ClusterScopeRollout, now: Timestamp) -> 
     let stages: Vec<Row<'_>> = status.stages.iter().map(|stage| stage_row(status, stage)).collect();
     let mut revisions: Vec<Row<'_>> = status.runs.iter().filter(|run| !has_entered(status, run)).map(run_row).collect();
     if stages.is_empty() && revisions.is_empty() && status.revision.is_some() {
-        revisions.push(Row { revision: status.revision.as_ref(), ..Row::default() });
+        let is_rolled_back = status.phase == Some(crds::Phase::RolledBack);
+        let running = if is_rolled_back { &status.accepted_revision } else { &status.revision };
+        revisions.extend(running.as_ref().map(|revision| Row { revision: Some(revision), ..Row::default() }));
     }
-    let queued = WaitingOnStatus { reason: Reason::Queued, message: String::new(), until: None };
+    let queued = WaitingOnStatus::new(Reason::Queued, String::new());
     if let Some(revision) = &status.queued_revision {
         revisions.push(Row { revision: Some(revision), waiting: Some(&queued), ..Row::default() });
     }
@@ -55,8 +57,8 @@ pub(super) fn format_pipeline(rollout: &ClusterScopeRollout, now: Timestamp) -> 
     for cluster in status.clusters.iter().filter(|cluster| cluster.state == "AheadOfStage") {
         let _ = writeln!(footer, "Warning: cluster {}: {}", cluster.name, cluster.message);
     }
-    for (description, command) in required_steps(rollout, status) {
-        let _ = writeln!(footer, "Next: {description}: {command}");
+    for step in required_steps(status) {
+        let _ = writeln!(footer, "Next: {step}");
     }
     if footer.is_empty() { text } else { format!("{text}\n{footer}") }
 }
@@ -121,7 +123,8 @@ mod tests {
             "run": 3, "revision": "c", "waitingOn": soak,
             "revisions": [{"revision": "a", "version": "v1"}, {"revision": "b", "version": "v2", "commit": "0a1b"},
                           {"revision": "c", "version": "v3"}],
-            "runs": [{"run": 2, "revision": "b", "version": "v2", "stage": "prod", "waitingOn": {"reason": "Approval", "message": ""},
+            "runs": [{"run": 2, "revision": "b", "version": "v2", "stage": "prod", "waitingOn": {"reason": "Approval", "message": "",
+                      "nextSteps": [{"description": "To approve, run", "command": "approve"}]},
                       "availableActions": ["Approve"]},
                      {"run": 3, "revision": "c", "stage": "qa", "step": 1, "waitingOn": soak}],
             "stages": [{"name": "qa", "phase": "Progressing", "total": 1, "running": {"revision": "c", "healthy": 1}},
@@ -138,7 +141,7 @@ Waiting revisions:
 STAGE   VERSION   WAITING    COMMIT
 prod    v2 (b)    Approval   0a1b
 
-Next: Approve v2 (b): kubectl clusterrollout approve shop --stage prod --step 0 --revision b
+Next: v2 (b): To approve, run: approve
 ";
         assert_eq!(format(&status), expected);
     }
@@ -147,14 +150,14 @@ Next: Approve v2 (b): kubectl clusterrollout approve shop --stage prod --step 0 
     fn rule_81_rollout_without_stages_shows_its_source_and_hold() {
         let status = json!({
             "run": 1, "revision": "a", "revisions": [{"revision": "a", "version": "v1", "source": "https://example.com"}],
-            "waitingOn": {"reason": "Quarantined", "message": "m"}, "availableActions": ["Retry"],
+            "waitingOn": {"reason": "Quarantined", "message": "m", "nextSteps": [{"description": "Retry"}]},
         });
         let expected = "
 VERSION   SOURCE
 v1 (a)    https://example.com
 
 Waiting: Quarantined: m
-Next: Retry after fixing the cause: kubectl clusterrollout retry shop --reason REASON
+Next: Retry.
 ";
         assert_eq!(format(&status), expected);
     }

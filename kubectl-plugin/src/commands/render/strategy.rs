@@ -1,21 +1,31 @@
 //! Builds the cluster selection and the strategy of a new rollout.
 
-use anyhow::{Result, anyhow, ensure};
-use crds::{ClusterSelector, SelectorOperator, SelectorRequirement};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use crds::{ClusterSelector, IntOrPercent, SelectorOperator, SelectorRequirement};
 use serde_json::{Value, json};
 
 use crate::arguments::TargetOptions;
 use crate::selector::parse_selector;
+use crate::time::parse_duration;
+
+/// The pause of a step if neither the step nor `--soak` sets one.
+const DEFAULT_PAUSE: Duration = Duration::from_mins(5);
 
 /// Returns a rollout without a payload.
 ///
-/// It has no pause or soak. Either would run the default gate, which never passes without request metrics.
+/// By default, it has no pause or soak. Either runs the default gate, which never passes without request metrics.
 pub(super) fn build_rollout(name: &str, options: &TargetOptions) -> Result<Value> {
     let mut selector = match options.selector.as_slice() {
         [] => ClusterSelector::default(),
         terms => parse_selector(&terms.join(",")).map_err(|error| anyhow!("invalid --selector: {error}"))?,
     };
-    let mut spec = json!({"rolloutStrategy": {"canary": {"steps": [{"setWeight": 10}, {"setWeight": 50}]}}});
+    let steps = build_steps(options)?;
+    let mut spec = json!({"rolloutStrategy": {"canary": {"steps": steps}}});
+    if let Some(soak) = options.soak {
+        spec["rolloutStrategy"]["canary"]["soakSeconds"] = json!(soak.as_secs());
+    }
     if let Some(name) = &options.strategy {
         spec = json!({"strategyRef": {"name": name}});
     }
@@ -24,7 +34,7 @@ pub(super) fn build_rollout(name: &str, options: &TargetOptions) -> Result<Value
         ensure!(values.contains(stage), "--approval-before names \"{stage}\", which is not in --stages");
     }
     if let Some((key, _)) = &options.stages {
-        let stages = values.iter().map(|value| build_stage(key, value, &options.approval_before));
+        let stages = values.iter().map(|value| build_stage(key, value, &steps, options));
         spec["rolloutStrategy"] = json!({"stages": stages.collect::<Result<Vec<_>>>()?});
         // The stages select their own clusters. A selector must not add others, which would get an implicit stage.
         if !options.selector.is_empty() {
@@ -45,11 +55,53 @@ pub(super) fn build_rollout(name: &str, options: &TargetOptions) -> Result<Value
     Ok(json!({"apiVersion": api_version, "kind": "ClusterScopeRollout", "metadata": {"name": name}, "spec": spec}))
 }
 
-fn build_stage(key: &str, value: &str, approval_before: &[String]) -> Result<Value> {
+fn build_steps(options: &TargetOptions) -> Result<Vec<Value>> {
+    if options.steps.is_empty() {
+        return ["10", "50"].into_iter().map(|text| parse_step(text, options.soak.unwrap_or_default())).collect();
+    }
+    let parse = |text: &String| {
+        parse_step(text, options.soak.unwrap_or(DEFAULT_PAUSE))
+            .with_context(|| format!("invalid step \"{text}\" in --steps; use WEIGHT[:PAUSE][:pods=N], such as 10:5m"))
+    };
+    let steps = options.steps.iter().map(parse).collect::<Result<Vec<_>>>()?;
+    ensure!(
+        steps.is_sorted_by_key(|step| (step["setWeight"].as_u64(), step["pods"].is_null())),
+        "the weights in --steps must not decrease, and a step with pods must precede the full step of its weight"
+    );
+    Ok(steps)
+}
+
+fn parse_step(text: &str, mut pause: Duration) -> Result<Value> {
+    let mut parts = text.split(':');
+    let weight: u32 = parts.next().unwrap_or_default().trim_end_matches('%').parse()?;
+    ensure!((1..=100).contains(&weight), "the weight must be 1 to 100");
+    let mut step = json!({"setWeight": weight});
+    for part in parts {
+        if let Some(pods) = part.strip_prefix("pods=") {
+            step["pods"] = pods.parse::<u32>().map_or_else(|_| json!(pods), Value::from);
+            let pods: IntOrPercent = serde_json::from_value(step["pods"].clone())?;
+            ensure!(pods.resolve_ceil(1) > 0, "pods must not be 0");
+        } else {
+            pause = parse_duration(part).map_err(anyhow::Error::msg)?;
+        }
+    }
+    if !pause.is_zero() {
+        step["pause"] = json!(pause.as_secs());
+    }
+    Ok(step)
+}
+
+fn build_stage(key: &str, value: &str, steps: &[Value], options: &TargetOptions) -> Result<Value> {
     let name = value.to_ascii_lowercase().replace(['_', '.'], "-");
     ensure!(crds::is_dns_label(&name), "invalid label value \"{value}\" in --stages; use the form env=staging,prod");
     let mut stage = json!({"name": name, "clusterSelector": {"matchLabels": {key: value}}});
-    if approval_before.iter().any(|stage| stage == value) {
+    if !options.steps.is_empty() {
+        stage["steps"] = json!(steps);
+    }
+    if let Some(soak) = options.soak {
+        stage["soak"] = json!(soak.as_secs());
+    }
+    if options.approval_before.iter().any(|stage| stage == value) {
         stage["approvalBefore"] = json!(crds::Approval::Required);
     }
     Ok(stage)
@@ -85,5 +137,33 @@ mod tests {
         let stages = Some(("env".to_owned(), "staging,prod".to_owned()));
         let options = TargetOptions { stages, approval_before: vec!["prd".into()], ..TargetOptions::default() };
         assert!(build_rollout("web", &options).is_err());
+    }
+
+    fn with_steps(steps: &str) -> TargetOptions {
+        TargetOptions { steps: steps.split(',').map(str::to_owned).collect(), ..TargetOptions::default() }
+    }
+
+    #[test]
+    fn steps_and_soak_apply_to_the_rollout_or_to_each_stage() {
+        let strategy =
+            |options: &TargetOptions| build_rollout("web", options).unwrap()["spec"]["rolloutStrategy"].take();
+        let expected = json!({"steps": [{"setWeight": 10, "pods": 1, "pause": 300}]});
+        assert_eq!(strategy(&with_steps("10:pods=1"))["canary"], expected);
+
+        let mut options = TargetOptions { soak: Some(Duration::from_mins(1)), ..with_steps("10:2m:pods=5%,10,50%:0s") };
+        let steps =
+            json!([{"setWeight": 10, "pods": "5%", "pause": 120}, {"setWeight": 10, "pause": 60}, {"setWeight": 50}]);
+        assert_eq!(strategy(&options)["canary"], json!({"steps": steps, "soakSeconds": 60}));
+        options.stages = Some(("env".to_owned(), "qa,prod".to_owned()));
+        for stage in strategy(&options)["stages"].as_array().unwrap() {
+            assert_eq!([&stage["steps"], &stage["soak"]], [&steps, &json!(60)]);
+        }
+    }
+
+    #[test]
+    fn invalid_steps_are_rejected() {
+        for steps in ["", "0", "101", "50,10", "10:5", "10:pods=0", "10:pods=x", "10,10:pods=1"] {
+            assert!(build_rollout("web", &with_steps(steps)).is_err(), "{steps}");
+        }
     }
 }

@@ -200,11 +200,17 @@ fn detail_lines(status: &ClusterScopeRolloutStatus, trunk: &str, now: Timestamp)
     texts.extend(format_counts(status.counts).map(|text| (None, text)));
     if let Some(waiting) = &status.waiting_on {
         texts.push((None, format_waiting(waiting, now)));
+        texts.extend(waiting.next_steps.iter().map(|step| (None, step.to_string())));
     }
     let members = status.clusters.iter().take(MAX_LISTED_CLUSTERS);
     texts.extend(members.map(|member| {
-        let is_waiting = ["StageNotReached", "AheadOfStage", "WindowClosed", "Frozen"].contains(&member.state.as_str());
-        let node_status = if is_waiting { NodeStatus::Pending } else { NodeStatus::Failed };
+        let node_status = match member.state.as_str() {
+            "Progressing" | "Observing" => NodeStatus::Current,
+            "Partial" | "Excused" | "ConfigUntested" => NodeStatus::Done,
+            "StageNotReached" | "AheadOfStage" | "WindowClosed" | "Frozen" | "Cordoned" | "Deferred" | "Skipped"
+            | "Unknown" => NodeStatus::Pending,
+            _ => NodeStatus::Failed,
+        };
         (Some(node_status), format!("{}  {}: {}", member.name, member.state, member.message))
     }));
     let unlisted_count = status.clusters.len().saturating_sub(MAX_LISTED_CLUSTERS);
@@ -327,6 +333,12 @@ mod tests {
             json!({"run": 2, "step": 1, "stepSummary": "1/4", "weight": 25, "revision": "a", "queuedRevision": "b"});
         let text = rendered(&status, 100);
         assert!(text.ends_with("│  revision b is queued behind a\n└─ ○ 25%, step 1/4"), "{text}");
+    }
+
+    #[test]
+    fn progressing_cluster_is_not_marked_as_failed() {
+        let text = rendered(&json!({"run": 1, "step": 1, "clusters": [{"name": "east", "state": "Progressing"}]}), 100);
+        assert!(text.contains("● east"), "{text}");
     }
 
     #[test]

@@ -89,10 +89,10 @@ impl Applier {
         Ok(HookState::Started(StartedHook { name: slot.object.name, uid: uid(&written) }))
     }
 
-    /// Returns the state of a started hook.
+    /// Returns the state of a started hook, and saves the evidence of its pod before a deletion policy applies.
     pub(super) async fn check_hook(
         &self,
-        ctx: &SyncContext<'_>,
+        ctx: &mut SyncContext<'_>,
         hook: &DesiredHook,
         started: &StartedHook,
     ) -> Result<HookState, Error> {
@@ -107,7 +107,19 @@ impl Applier {
             });
         };
         let live = self.inspector.assess_object(ctx.assignment, live, &kind).await?;
-        let detail = live.readiness.message().unwrap_or("running").trim_start_matches("failed: ").to_owned();
+        let mut detail = live.readiness.message().unwrap_or("running").trim_start_matches("failed: ").to_owned();
+        ctx.hook_evidence = self.inspector.cause_finder.collect_evidence(live.footprint.failed_pod.as_deref()).await;
+        // A Job deletes its pods at its deadline.
+        if matches!(live.readiness, Readiness::Failed(_))
+            && ctx.hook_evidence.is_none()
+            && let Some(last) = ctx.assignment.reported_evidence().filter(|last| last.pod.starts_with(&started.name))
+            && let Some(cause) = last.reason.as_ref().or(last.events.first())
+        {
+            detail = format!("{detail}; last known cause: {cause}");
+        }
+        if hook.settings.delete_policies.contains(&HookDeletePolicy::Failed) {
+            detail = crds::strip_log_hints(&detail);
+        }
         // A Pod can be ready, or in a crash loop, without having finished.
         Ok(match (is_job(object), &live.readiness, string_at(&live.value.unpack(), "/status/phase")) {
             (true, Readiness::Ready, _) | (false, _, "Succeeded") => HookState::Succeeded,

@@ -149,11 +149,11 @@ impl Holds {
 }
 
 fn is_holding(assignment: &Assignment) -> bool {
-    assignment.reported_outcome() == Some(ReportOutcome::ManualPodDeletion)
+    assignment.reported_outcome() == Some(ReportOutcome::UpdateBlocked)
 }
 
 fn hold(assessment: &mut Assessment, cause: String) {
-    assessment.outcome = ReportOutcome::ManualPodDeletion;
+    assessment.outcome = ReportOutcome::UpdateBlocked;
     assessment.starts_rollback = false;
     assessment.message = format!("{}; {cause}", assessment.message);
     assessment.cause = Some(cause);

@@ -39,7 +39,7 @@ impl Update {
             self.assignment.status.as_mut().unwrap().outcome = assessment.outcome;
             result = match assessment.outcome {
                 _ if assessment.starts_rollback => "rolls back",
-                ReportOutcome::ManualPodDeletion => "holds",
+                ReportOutcome::UpdateBlocked => "holds",
                 _ => "deadline runs",
             };
         }

@@ -16,7 +16,13 @@ pub(super) fn handle_expedite(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
     check_expedite(&action.spec.revision, gate.as_ref(), &draft.state, draft.inputs)?;
     let revision = &action.spec.revision;
     let user = format!("{}{}", action.spec.user, format_reason(action));
-    let effect = describe_effect(draft);
+    let mut effect = describe_effect(draft);
+    if let Some(payload) = draft.inputs.desired.rollout().and_then(|rollout| rollout.payload.as_ref())
+        && payload.revision == *revision
+        && let Some(found) = draft.state.find_rolled_back_image(&payload.content)
+    {
+        effect = format!("It still waits for resume, because image {} was rolled back. {effect}", found.image);
+    }
     draft.emit_event(
         EventKind::Warning,
         "Expedited",

@@ -30,7 +30,7 @@ pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> Actio
             (format!("Run {number}"), effect.to_owned())
         }
         ResumeEffect::ReleaseRevisions { rejected } => {
-            draft.state.header.revisions.release_holds(|_| true);
+            release_revisions(draft);
             ("Rollout".to_owned(), format!("The revisions that were submitted after {} continue.", rejected.short()))
         }
         ResumeEffect::Waive(id, waiver) => {
@@ -42,6 +42,19 @@ pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> Actio
     };
     draft.emit_event(EventKind::Normal, "Resumed", &format!("{subject} resumed {}. {effect}", format_author(action)));
     Ok(ActionProgress::Applied(effect))
+}
+
+/// Ends the holds of all revisions, and allows their images in later revisions too.
+fn release_revisions(draft: &mut Draft<'_>) {
+    let crate::RolloutState { header, runs, .. } = &mut draft.state;
+    let submitted = draft.inputs.desired.rollout().and_then(|rollout| rollout.payload.as_ref());
+    let started = runs.iter().map(|run| (&run.revision, &run.payload));
+    for (revision, payload) in started.chain(submitted.map(|payload| (&payload.revision, &payload.content))) {
+        if header.revisions.held_by(revision).is_some() {
+            header.rolled_back_images.allow(payload);
+        }
+    }
+    header.revisions.release_holds(|_| true);
 }
 
 /// Returns what a run waits for, if it is in progress.

@@ -73,6 +73,7 @@ fn lift_quarantine(draft: &mut Draft<'_>, revision: &Revision) -> String {
         state.record_event(revision, RevisionEvent::Assigned);
     }
     state.record_event(revision, RevisionEvent::Retried);
+    state.header.rolled_back_images.forget(revision);
     let number = state.header.runs_started.next();
     format!("Revision {} is released from quarantine. Run {number} starts once nothing blocks it.", revision.short())
 }

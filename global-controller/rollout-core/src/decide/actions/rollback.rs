@@ -57,13 +57,16 @@ pub(super) fn handle_rollback(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
     }
     draft.state.header.rebuilt_at = None;
     let message = format!("requested {}", format_author(action));
-    Ok(ActionProgress::Applied(reject_accepted(draft, id, Cause::User(action.spec.user.clone()), &message)))
+    let effect = reject_accepted(draft, id, Cause::User(action.spec.user.clone()), &message);
+    draft.state.record_rolled_back_images(revision, draft.inputs);
+    Ok(ActionProgress::Applied(effect))
 }
 
 /// Rejects a revision whose run is no longer kept, although members may still have it.
 fn reject_without_run(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionProgress {
     let revision = &action.spec.revision;
     quarantine(draft, revision);
+    draft.state.record_rolled_back_images(revision, draft.inputs);
     draft.state.header.rebuilt_at = None;
     let effect = format!("Revision {} is quarantined, and its clusters are being rolled back.", revision.short());
     draft.emit_event(
@@ -84,12 +87,13 @@ fn abort(draft: &mut Draft<'_>, id: RunId, action: &ActionInfo) -> ActionProgres
         // The view of a decision omits the names of the members.
         view.and_then(|view| may_end_phase(RolloutView { is_for_decision: false, ..view.rollout }.of(view.run)).err())
     };
-    let problem = waiting.as_ref().and_then(WaitingOn::describe_problem);
+    let problem = waiting.as_ref().and_then(WaitingOn::describe_problem).map(|text| crds::strip_log_hints(&text));
     let problem = problem.map(|text| format!("; at the time, {}", crds::shorten_message(&text, MAX_PROBLEM_CHARS)));
     let user = &action.spec.user;
     let message = format!("aborted by {user}{}{}", format_reason(action), problem.unwrap_or_default());
     draft.state.header.rebuilt_at = None;
     let effect = reject(draft, id, Cause::User(user.clone()), &message);
+    draft.state.record_rolled_back_images(&action.spec.revision, draft.inputs);
     draft.emit_run_event(
         id,
         EventKind::Warning,

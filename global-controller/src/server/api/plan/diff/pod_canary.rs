@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use crds::pod_canary::{Obstacle, check_workload, has_other_content, is_used_by, replaces_pods};
-use crds::{Manifest, PlanResponse, PodCanaryStatus, Reason};
+use crds::{Manifest, PlanResponse, PodCanaryStatus, Reason, WaitingOnStatus};
 use rollout_core::{MemberName, Transition};
 use serde_json::Value;
 
@@ -31,6 +31,10 @@ pub(in crate::server::api::plan) fn add_findings(
             findings.warnings.insert(format!("the pod canary was not checked on all clusters: {error}"));
         }
     }
+    for obstacle in findings.obstacles {
+        plan.warnings.push(format!("a run would hold: {}: {obstacle}", Reason::PodCanaryUnsupported));
+        plan.needs_action.get_or_insert_with(|| WaitingOnStatus::new(Reason::PodCanaryUnsupported, obstacle));
+    }
     plan.warnings.extend(findings.warnings);
     if !findings.others.is_empty() {
         let objects = findings.others.into_iter().collect::<Vec<_>>().join(", ");
@@ -41,6 +45,8 @@ pub(in crate::server::api::plan) fn add_findings(
 
 #[derive(Default)]
 struct Findings {
+    /// What is certain to put a run on hold.
+    obstacles: BTreeSet<String>,
     warnings: BTreeSet<String>,
     /// The objects that change without replacing pods.
     others: BTreeSet<String>,
@@ -69,9 +75,11 @@ impl Findings {
             let may_exist = before.is_none() || !old.is_null();
             if may_exist && replaces_pods(object, &old, &next) {
                 if let Err(obstacle) = check_workload(object, &next) {
-                    let condition =
-                        if old.is_null() { format!("if {object} exists and changes, ") } else { String::new() };
-                    self.warnings.insert(format!("{condition}{hold}: {object} {obstacle}"));
+                    if old.is_null() {
+                        self.warnings.insert(format!("if {object} exists and changes, {hold}: {object} {obstacle}"));
+                    } else {
+                        self.obstacles.insert(format!("{object} {obstacle}"));
+                    }
                 }
                 workloads.push(if old.is_null() { next } else { old });
             } else {
@@ -83,7 +91,7 @@ impl Findings {
             let users: Vec<&Value> = workloads.iter().filter(|workload| is_used_by(&old, workload)).collect();
             let shared = PodCanaryStatus::describe_shared_objects(&object.to_string());
             if object.kind == "Service" && users.iter().any(|workload| !is_used_by(&next, workload)) {
-                self.warnings.insert(format!("{hold}: {object} {}", Obstacle::Selector));
+                self.obstacles.insert(format!("{object} {}", Obstacle::Selector));
             } else if !users.is_empty() {
                 self.warnings.insert(shared);
             } else if before.is_none() && workloads.iter().any(|workload| is_used_by(&next, workload)) {
@@ -91,5 +99,77 @@ impl Findings {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use crds::{FullPayload, Payload, Revision};
+    use rollout_core::ContentVersion;
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::objects::{checkout, config_map};
+
+    fn deployment(version: &str, strategy: &str) -> Value {
+        let pod = json!({"volumes": [{"configMap": {"name": "theme"}}]});
+        json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"namespace": "shop", "name": "web"}, "spec": {
+            "strategy": {"type": strategy}, "template": {"metadata": {"labels": {"version": version}}, "spec": pod}}})
+    }
+
+    fn service(version: &str) -> Value {
+        json!({"apiVersion": "v1", "kind": "Service", "metadata": {"namespace": "shop", "name": "web"},
+               "spec": {"selector": {"version": version}}})
+    }
+
+    /// Plans a change on `member`. Only "canary" is in the step with `pods`. An empty `old` means that there is no record.
+    fn plan_change(member: &str, old: &[Value], new: &[Value]) -> PlanResponse {
+        let mut payloads = Payloads::new();
+        let mut store = |name: &str, manifests: &[Value]| {
+            let spec = checkout(&json!({"spec": {"workload": null, "manifests": manifests}})).spec;
+            let full = FullPayload { payload: Payload::from_spec(&spec)?, manifests: spec.manifests };
+            let revision = Revision(name.into());
+            payloads.insert(revision.clone(), (Arc::new(full), None));
+            Some(ContentVersion::Manifests {
+                revision,
+                variant: String::new(),
+                overrides: Vec::new(),
+                variables: BTreeMap::new(),
+            })
+        };
+        let transition = Transition { before: store("old", old), after: store("new", new), note: None };
+        let step = json!({"number": 1, "weight": 10, "members": 1, "adds": ["canary"], "pods": 1, "maxConcurrency": 1,
+                          "maxFailures": 0, "maxUnreachable": 0, "pauseSeconds": 0});
+        let mut plan = PlanResponse { steps: vec![serde_json::from_value(step).unwrap()], ..PlanResponse::default() };
+        add_findings(&BTreeMap::from([(transition, vec![member.into()])]), &payloads, &mut plan);
+        plan
+    }
+
+    #[test]
+    fn rule_89_obstacle_needs_action_only_if_a_canary_is_known_to_replace_pods() {
+        let [old, new] = ["v1", "v2"].map(|version| [deployment(version, "Recreate")]);
+        assert_eq!(plan_change("canary", &old, &new).needs_action.unwrap().reason, Reason::PodCanaryUnsupported);
+        let unknown = plan_change("canary", &[], &new);
+        assert_eq!((unknown.warnings.len(), unknown.needs_action), (1, None));
+        assert!(plan_change("later", &old, &new).warnings.is_empty());
+        assert!(plan_change("canary", &new, &new).warnings.is_empty());
+        assert!(plan_change("canary", &[config_map("red")], &new).warnings.is_empty(), "the workload is new");
+    }
+
+    #[test]
+    fn rule_89_service_must_keep_selecting_the_old_pods() {
+        let [old, new] = ["v1", "v2"].map(|version| [deployment(version, "RollingUpdate"), service(version)]);
+        let hold = plan_change("canary", &old, &new).needs_action.unwrap();
+        assert_eq!(hold.message, format!("Service shop/web {}", Obstacle::Selector));
+    }
+
+    #[test]
+    fn rule_89_changed_object_that_old_pods_use_is_named() {
+        let [old, new] = ["v1", "v2"].map(|version| [deployment(version, "RollingUpdate"), config_map(version)]);
+        let plan = plan_change("canary", &old, &new);
+        assert_eq!(plan.warnings, [PodCanaryStatus::describe_shared_objects("ConfigMap shop/theme")]);
+        assert!(plan.notes[0].ends_with(": ConfigMap shop/theme") && plan.needs_action.is_none(), "{plan:?}");
     }
 }

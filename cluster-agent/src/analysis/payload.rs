@@ -1,0 +1,85 @@
+//! Checks the payload of a planned rollout. Reads only what the policy would let that rollout read.
+
+use crds::permissions::RequiredPermissions;
+use crds::{Manifest, ObjectRef, PayloadFinding, PayloadQuery, QueryResult, Verdict, WorkloadKind};
+use field_ownership::handover::helm_release;
+use kube::api::DynamicObject;
+use kube::{Api, Client};
+use prometheus_query::with_causes;
+use serde_json::json;
+
+use crate::apply::errors::Error;
+use crate::apply::manifests::permissions::PermissionCheck;
+use crate::apply::policy::Policy;
+use crate::cluster;
+use crate::cluster::discovery::DiscoveryCache;
+use crate::cluster::gitops::GitOpsOwner;
+use crate::cluster::permissions::PermissionCache;
+
+pub(super) async fn check_payload(client: &Client, policy: &Policy, query: &PayloadQuery) -> QueryResult {
+    // A plan has its own caches, so that it cannot evict the entries of runs.
+    let kinds = DiscoveryCache::default();
+    let permissions = PermissionCache::default();
+    let check = PermissionCheck { client, policy, kinds: &kinds, permissions: &permissions };
+    let result = match query {
+        PayloadQuery::Images(object) | PayloadQuery::Fields(object) => read_object(&check, object, query).await,
+        PayloadQuery::Manifests(outlines) => check_manifests(&check, outlines).await,
+    };
+    let finding = match result {
+        Ok(finding) => finding,
+        Err(Error::NotAllowed(message)) => PayloadFinding::Denied(message),
+        Err(error) => return QueryResult::Unavailable(with_causes(&error)),
+    };
+    QueryResult::Finished(Verdict::Pass, json!(finding).to_string())
+}
+
+async fn check_manifests(check: &PermissionCheck<'_>, outlines: &[String]) -> Result<PayloadFinding, Error> {
+    let mut required = RequiredPermissions::default();
+    for json in outlines {
+        let manifest: Manifest = serde_json::from_str(json).map_err(|error| Error::Bundle(error.to_string()))?;
+        check.policy.check_object(&manifest.object())?;
+        required.add(&manifest);
+    }
+    // The comparison skips a kind whose discovery fails, which must not count as allowed.
+    for (object, _) in required.kinds() {
+        check.kinds.find(check.client, object).await?;
+    }
+    check.compare(&required).await
+}
+
+async fn read_object(
+    check: &PermissionCheck<'_>,
+    object: &ObjectRef,
+    query: &PayloadQuery,
+) -> Result<PayloadFinding, Error> {
+    let PermissionCheck { client, policy, kinds, .. } = *check;
+    let sets_images = matches!(query, PayloadQuery::Images(_));
+    let is_plain = sets_images && object.group() == "apps" && WorkloadKind::from_name(&object.kind).is_some();
+    if is_plain {
+        policy.check_images_of(object)?;
+    } else if sets_images && object.is_cron_job() {
+        let as_fields = policy.check_object(object).and_then(|()| policy.check_resource(object, "cronjobs"));
+        as_fields.or_else(|_| policy.check_images_of(object))?;
+    } else {
+        policy.check_object(object)?;
+    }
+    let Some(kind) = kinds.find(client, object).await? else { return Ok(PayloadFinding::Missing) };
+    kind.check_scope(object).map_err(Error::NotAllowed)?;
+    let is_allowed = is_plain || (sets_images && object.is_cron_job());
+    if !is_allowed {
+        policy.check_resource(object, &kind.resource.plural)?;
+    }
+    let api: Api<DynamicObject> = cluster::api(client, &kind.resource, &object.namespace);
+    let Some(live) = cluster::call("read the workload", api.get_opt(&object.name)).await? else {
+        return Ok(PayloadFinding::Missing);
+    };
+    let pod = object.pod_spec_path().split('.').fold(&live.data, |value, key| &value[key]);
+    let lists: &[&str] = if is_plain { &["containers", "initContainers"] } else { &["containers"] };
+    let containers = lists.iter().filter_map(|list| pod[*list].as_array()).flatten();
+    let containers = containers.filter_map(|container| container["name"].as_str()).map(str::to_owned).collect();
+    let release = match GitOpsOwner::from_metadata(&live.metadata) {
+        Some(_) => None,
+        None => helm_release(&json!(live)).map(|(namespace, name)| format!("{namespace}/{name}")),
+    };
+    Ok(PayloadFinding::Found { containers, release })
+}

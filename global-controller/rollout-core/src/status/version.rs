@@ -1,0 +1,51 @@
+//! The `VERSION` column, which leads with what the clusters run after a rollback (rule 81).
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use crds::{Revision, version_of_images};
+
+use crate::{Inputs, MemberName, RolloutState, Run, RunPhase};
+
+/// Returns `status.versionSummary`.
+pub(super) fn summarize_version(run: &Run, state: &RolloutState, inputs: &Inputs) -> String {
+    let version = run.payload.info.version.as_str();
+    let name = if version.is_empty() { run.revision.short() } else { version };
+    if run.phase != RunPhase::RolledBack {
+        return name.to_owned();
+    }
+    let mut counts = BTreeMap::<String, usize>::new();
+    for (member, record) in state.members.iter() {
+        let running = match record.content.revision() {
+            Some(revision) => Some(name_revision(revision, state)),
+            None => find_reported_version(run, member, inputs),
+        };
+        if let Some(running) = running {
+            *counts.entry(running).or_default() += 1;
+        }
+    }
+    let Some((running, _)) = counts.iter().min_by_key(|(_, count)| Reverse(**count)) else {
+        return format!("previous state ({name} rolled back)");
+    };
+    let others = if counts.len() > 1 { " and others" } else { "" };
+    // A change of values alone keeps the version, so only the hash identifies what was rolled back.
+    let rejected = if running == name { run.revision.short() } else { name };
+    format!("{running}{others} ({rejected} rolled back)")
+}
+
+fn name_revision(revision: &Revision, state: &RolloutState) -> String {
+    let run = state.runs.iter().rfind(|run| run.revision == *revision);
+    let version = run.map(|run| run.payload.info.version.as_str()).filter(|version| !version.is_empty());
+    version.unwrap_or(revision.short()).to_owned()
+}
+
+/// Returns the tags of the containers that the run changes, or else the tag of the first workload.
+fn find_reported_version(run: &Run, member: &MemberName, inputs: &Inputs) -> Option<String> {
+    let observed = inputs.reports.get(member)?.workload.as_ref()?;
+    match run.payload.workload() {
+        Some(workload) => {
+            version_of_images(workload.images.keys().filter_map(|name| observed.images.get(name)).map(String::as_str))
+        }
+        None => version_of_images(observed.workloads.first()?.images.first().map(String::as_str)),
+    }
+}

@@ -1,0 +1,268 @@
+//! Decides what a user can do about each waiting reason. Every hold has a step that leads forward.
+
+use crds::ActionKind::{Abort, Resume, Retry};
+use crds::{ActionKind, NextStep, ReportOutcome, Revision, Verdict};
+
+use super::WaitingOn;
+use crate::common::diagnosis::next_step;
+use crate::{
+    DependencyWait, Finding, GateHold, MissingSource, PolicyBlock, Problem, ProblemScope, RolloutName, TemplateProblem,
+};
+
+const SHOW_LABELS: &str = "kubectl get memberclusters --show-labels";
+const WITHOUT_REQUESTS: &str =
+    "If it serves no requests, set spec.analysis.timerOnly: true, or add a query or a Job to spec.analysis.metrics";
+
+/// What the suggested commands act on.
+#[derive(Clone, Copy)]
+pub(crate) struct CommandTarget<'a> {
+    pub rollout: &'a RolloutName,
+    /// The revision of the run, if a command must choose among several runs.
+    pub revision: Option<&'a Revision>,
+    /// The actions that the run allows now.
+    pub actions: &'a [ActionKind],
+}
+
+impl<'a> CommandTarget<'a> {
+    /// Returns the target for a text that is read later, when other actions may be available.
+    pub fn of(rollout: &'a RolloutName) -> Self {
+        Self { rollout, revision: None, actions: &ActionKind::ALL }
+    }
+}
+
+/// Returns the next steps, the most likely remedy first.
+pub(super) fn next_steps(waiting: &WaitingOn, target: CommandTarget<'_>) -> Vec<NextStep> {
+    Steps { target, list: Vec::new() }.for_spec(waiting).for_run(waiting).for_members(waiting).for_gate(waiting).list
+}
+
+struct Steps<'a> {
+    target: CommandTarget<'a>,
+    list: Vec<NextStep>,
+}
+
+impl Steps<'_> {
+    fn advise(mut self, description: &str) -> Self {
+        self.list.push(next_step(description, None));
+        self
+    }
+
+    fn command(mut self, purpose: &str, command: &str) -> Self {
+        self.list.push(next_step(&format!("{purpose}, run"), Some(command.to_owned())));
+        self
+    }
+
+    /// Adds an action on the rollout. Each of the `flags` follows a space.
+    fn rollout_action(self, purpose: &str, verb: &str, flags: &str) -> Self {
+        let rollout = self.target.rollout;
+        self.command(purpose, &format!("kubectl clusterrollout {verb} {rollout}{flags} --reason REASON"))
+    }
+
+    /// Adds an action on the run, if it is available.
+    fn run_action(self, purpose: &str, action: ActionKind) -> Self {
+        if !self.target.actions.contains(&action) {
+            return self;
+        }
+        let flags = self.target.revision.map(|revision| format!(" --revision {}", revision.short()));
+        self.rollout_action(purpose, action.verb(), &flags.unwrap_or_default())
+    }
+
+    fn for_spec(self, waiting: &WaitingOn) -> Self {
+        match waiting {
+            WaitingOn::Invalid { problems } => self.advise(fix_problems(problems)),
+            WaitingOn::SourceMissing { source } => self.advise(&fix_source(source)),
+            WaitingOn::NoPayload => self.advise("Set spec.workload, spec.manifests or spec.artifact"),
+            WaitingOn::TargetMissing { .. } => self.advise("Create it, or remove the name from spec.targetClusters"),
+            WaitingOn::VariantMissing { .. } => self
+                .advise("Correct the labels of the MemberCluster, or add a variant to spec.variants")
+                .command("To list the labels", SHOW_LABELS),
+            WaitingOn::NoMembersSelected => self.advise("Check spec.clusterSelector and the labels of the MemberClusters"),
+            WaitingOn::StageEmpty { policy: Some(_), .. } => self.advise(
+                "Select a cluster of this stage that has the workload and that no other rollout has claimed. If the strategy has approvals, that edit requires the verb approve",
+            ),
+            WaitingOn::StageEmpty { .. } => self.advise("Check the selectors and the labels of the MemberClusters, or set optional: true on the stage"),
+            WaitingOn::Conflicted { holders } => match holders.keys().collect::<Vec<_>>().as_slice() {
+                [one] => self.advise(&format!("Delete rollout {one}, or deselect the clusters in one of the two rollouts")),
+                _ => self.advise("Delete those rollouts, or deselect the clusters there or in this rollout"),
+            },
+            WaitingOn::Dependency(DependencyWait::Cycle(_)) => self.advise("Remove one of them from spec.dependsOn"),
+            WaitingOn::Dependency(DependencyWait::Missing(_)) => self.advise("Create that rollout, or remove it from spec.dependsOn"),
+            WaitingOn::Dependency(DependencyWait::Failed(..)) => self.advise("Retry or fix that rollout, or remove it from spec.dependsOn"),
+            WaitingOn::Policy { block: PolicyBlock::Unreadable(_), .. } => self.advise("Ask a hub administrator to correct the policy"),
+            WaitingOn::Policy { block: PolicyBlock::Strategy(_), .. } => {
+                self.advise("Set spec.strategyRef to one of them. If it is set, the clusters wait for the next run")
+            }
+            _ => self,
+        }
+    }
+
+    fn for_run(self, waiting: &WaitingOn) -> Self {
+        let rollout = self.target.rollout;
+        match waiting {
+            WaitingOn::HubRestored { .. } => self
+                .advise("Bring the hub up to date, including any missing rollouts")
+                .rollout_action("To accept the hub afterward", "accept-hub", ""),
+            WaitingOn::RolloutMissing { .. } => self.advise("To end the hold earlier, create the rollout again"),
+            WaitingOn::StoreRebuilt { .. } => self
+                .rollout_action("To resume", "resume", "")
+                .run_action("To restart the stage", Retry)
+                .run_action("To roll back", Abort),
+            WaitingOn::HubUnreachable { is_new_leader: true } => {
+                self.advise("If elections repeat, give the controllers more CPU or raise store.electionTimeoutMillis")
+            }
+            WaitingOn::HubUnreachable { .. } => {
+                self.advise("Check the API server and the controller's permission to watch it")
+            }
+            WaitingOn::Paused { .. } => self.command("To resume", &format!("kubectl clusterrollout resume {rollout}")),
+            WaitingOn::Approval { stage, step, revision, .. } => {
+                let stage = if stage.is_empty() { String::new() } else { format!(" --stage {stage}") };
+                let flags = format!("{stage} --step {step} --revision {}", revision.short());
+                self.command("To approve", &format!("kubectl clusterrollout approve {rollout}{flags}"))
+            }
+            WaitingOn::Quarantined { .. } | WaitingOn::CatchUpHeld { is_latest_run: true, .. } => {
+                self.rollout_action("To retry", "retry", "")
+            }
+            WaitingOn::CatchUpHeld { .. } => self.rollout_action("To retry", "retry", " --catch-up"),
+            WaitingOn::StageFailed { .. } => {
+                self.advise("Check the labels of the further clusters").rollout_action("To retry", "retry", "")
+            }
+            WaitingOn::EarlierRevisionRejected { image: Some(_), .. } => self
+                .advise("Revert or replace the image in the rollout's file, and apply it")
+                .rollout_action("If the image was not at fault", "resume", ""),
+            WaitingOn::EarlierRevisionRejected { .. } => {
+                self.rollout_action("Apply a fix or, to continue", "resume", "")
+            }
+            WaitingOn::DegradedAfterSuccess { revision, .. } => self
+                .rollout_action("To roll back", "rollback", &format!(" --revision {}", revision.short()))
+                .run_action("To measure again", Retry),
+            // A retry is possible but bad advice: it rolls out a revision that some clusters could not roll back from.
+            WaitingOn::RollbackIncomplete { .. } => {
+                self.advise("Fix the cause, and the rollback continues automatically")
+            }
+            WaitingOn::RollbackBlocked { .. } => {
+                self.advise("Change the spec").run_action("To accept the risk instead", Resume)
+            }
+            _ => self,
+        }
+    }
+
+    fn for_members(self, waiting: &WaitingOn) -> Self {
+        match waiting {
+            WaitingOn::ProgressDeadlineExceeded { members, .. } if members.all_report(ReportOutcome::HookFailed) => {
+                self.advise("Change the payload").run_action("To run the hooks again", Retry)
+            }
+            WaitingOn::ProgressDeadlineExceeded { .. } | WaitingOn::MemberFailed { .. } => {
+                self.advise("Fix the workload or the spec").run_action("To roll back", Abort)
+            }
+            WaitingOn::WorkloadMissing { .. } => self.advise(
+                "Correct the names in spec.workload, create the workload, deselect the affected clusters, or set ifMissing: Skip",
+            ),
+            WaitingOn::WorkloadMissingEverywhere { .. } => self.advise("Create the workload to continue the run"),
+            WaitingOn::Rejected { .. } => self.advise("Fix the cause on the cluster and the rollout continues automatically, or change the spec"),
+            WaitingOn::ManagedByGitOps { members } => {
+                // The suggested configuration is only useful in full and is nearly the same for all members.
+                let Some(first) = members.first.first() else { return self };
+                self.advise(&format!("Cluster {} reports: {}", first.name, first.message))
+                    .run_action("If the agent cannot read the GitOps configuration, update that first. Afterward", Retry)
+            }
+            WaitingOn::MemberUnhealthy { .. } => self.advise("Check the workload's pods and Events there"),
+            WaitingOn::UpdateBlocked { .. } => self.advise("To continue, resolve the reported cause"),
+            WaitingOn::MemberUnreachable { .. } => self
+                .advise("Check the agent's logs and its connection to the hub")
+                .command("If a cluster has no agent", "kubectl clusterrollout enroll --contexts CONTEXT"),
+            WaitingOn::Cordoned { .. } => self.advise("To continue, set spec.cordoned to false on the MemberCluster"),
+            WaitingOn::ClusterMismatch { text, .. } => self.advise(text),
+            WaitingOn::AgentTooOld { .. } => self.advise("Upgrade the agent to continue the run"),
+            _ => self,
+        }
+    }
+
+    fn for_gate(mut self, waiting: &WaitingOn) -> Self {
+        match waiting {
+            WaitingOn::Gate { verdict: Some(Verdict::Fail), .. } => self.run_action("To retry", Retry).run_action("To roll back", Abort),
+            WaitingOn::Gate { verdict: Some(Verdict::Inconclusive), .. } => self.advise("If this persists, check the metric and its source"),
+            WaitingOn::Gate { verdict: Some(Verdict::NoData), .. } => self
+                .advise("Check that the workload receives traffic and that the query matches its labels")
+                .advise(WITHOUT_REQUESTS)
+                .advise("To measure only some workloads, list them in spec.analysis.successRate.workloads"),
+            WaitingOn::CheckInconclusive { .. } => self.run_action("To restart the pause and its Jobs", Retry),
+            WaitingOn::PolicyAnalysis { verdict: Some(Verdict::Fail), .. } => self.rollout_action("To try again", "retry", ""),
+            WaitingOn::PolicyAnalysis { verdict: Some(_), .. } => {
+                self.advise("Check the workload's traffic and the metric source").run_action("To repeat a Job", Retry)
+            }
+            WaitingOn::GateHold { hold, .. } => {
+                let condition = match hold {
+                    GateHold::TrafficDropped => "If that is expected",
+                    GateHold::PodCanaryNoTraffic => "If that is expected, as with long-lived connections",
+                    GateHold::SlowerThanBaseline | GateHold::EarlierStageFailing => "If the revision is not the cause",
+                };
+                self.run_action(condition, Resume).run_action("To roll back", Abort)
+            }
+            WaitingOn::ControlGroupDegraded { .. } => {
+                self.advise("Look for an incident that affects both groups. The pause restarts when the control group recovers")
+            }
+            WaitingOn::GateUnconfigured => self.advise("Add a source").advise(
+                "For a plain timer, set spec.analysis.timerOnly: true, or gates.whenUnconfigured: TimerOnly in the controller configuration",
+            ),
+            WaitingOn::Preflight { finding, diagnosis } => {
+                self.list.extend(diagnosis.remedy.clone());
+                self.for_preflight(*finding)
+            }
+            _ => self,
+        }
+    }
+
+    fn for_preflight(self, finding: Finding) -> Self {
+        match finding {
+            Finding::NoRequestMetrics => self
+                .advise("Check that Prometheus scrapes the workload")
+                .advise(WITHOUT_REQUESTS)
+                .run_action("If this revision adds the metrics", Resume),
+            Finding::SourceUnreachable => {
+                self.advise("Restore the source, or correct spec.analysis; the run then continues")
+            }
+            Finding::QueryRejected => {
+                self.advise("Correct the metric, or the settings of its source or cluster; the run then continues")
+            }
+            Finding::PodCanaryUnsupported => self
+                .advise("Remove pods from the step")
+                .run_action("To update all pods of such clusters instead", Resume),
+            Finding::PlaceholderUnresolved | Finding::Pending => self,
+        }
+    }
+}
+
+fn fix_problems(problems: &[Problem]) -> &'static str {
+    match problems {
+        [Problem { scope: ProblemScope::Registry, .. }] => {
+            "Check spec.artifact and the controller's access to the registry"
+        }
+        [Problem { scope: ProblemScope::StrategyMissing, .. }] => "Create it, or correct spec.strategyRef.name",
+        [Problem { scope: ProblemScope::StrategyInvalid, .. }] => "Correct the strategy or the rollout",
+        _ => "Fix the spec to continue",
+    }
+}
+
+fn fix_source(source: &MissingSource) -> String {
+    match source {
+        MissingSource::Unknown { kind, name, configured } => {
+            let verb = if name.is_empty() || configured.is_empty() { "Add" } else { "Use one of them, or add" };
+            let section = if matches!(kind, crate::SourceKind::Web) { "web" } else { "prometheus" };
+            format!("{verb} it to {section}.sources in the controller configuration")
+        }
+        MissingSource::NotForNamespace { .. } => {
+            "Use another source, or extend the source's namespaces in the controller configuration".to_owned()
+        }
+        MissingSource::NotAllowed { address, .. } => {
+            format!(
+                "Add {} to gates.allowedPrometheusOrigins, or use a source from prometheus.sources",
+                address.origin()
+            )
+        }
+        MissingSource::Template(problem) => match problem {
+            TemplateProblem::Missing { field, .. } => format!("Create it, or correct {field}.templates"),
+            TemplateProblem::ArgumentMissing { field, .. } => format!("Set it in {field}.args"),
+            TemplateProblem::Strategy(problem) => fix_problems(std::slice::from_ref(problem)).to_owned(),
+            TemplateProblem::Invalid(_) => "Correct the template or the rollout".to_owned(),
+        },
+    }
+}

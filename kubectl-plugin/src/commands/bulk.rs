@@ -1,0 +1,177 @@
+//! `pause`, `resume`, `abort` and `rollback`. For several rollouts, they print a plan and ask for confirmation.
+
+mod plan;
+
+use std::collections::BTreeSet;
+use std::io::{IsTerminal as _, stdin};
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use crds::{ActionOutcome, RolloutAction};
+use futures::{StreamExt as _, stream};
+use kube::ResourceExt as _;
+use kube::api::ListParams;
+use rollout_client::action::{ActionRequest, format_outcome, outcome, submit_action, wait_for_outcome};
+use rollout_client::{HubClient, pause, with_timeout};
+
+use super::action;
+use crate::arguments::{Format, Selection, WaitOptions};
+use crate::output::{self, sanitize_line};
+pub(crate) use plan::Operation;
+use plan::{Effect, Plan};
+
+/// Maximum number of concurrent requests, so that a large selection does not flood the API server.
+const CONCURRENCY: usize = 32;
+
+/// Creates a `RolloutAction` for each selected rollout.
+pub(crate) async fn act(
+    hub: &HubClient,
+    selection: &Selection,
+    request: ActionRequest<'_>,
+    reason: &str,
+    wait: WaitOptions,
+) -> Result<ExitCode> {
+    run(hub, selection, Operation::Action { request, reason, wait }).await
+}
+
+/// Applies an operation to the selected rollouts. An error for one rollout does not stop the others.
+pub(crate) async fn run(hub: &HubClient, selection: &Selection, operation: Operation<'_>) -> Result<ExitCode> {
+    let [name] = selection.names.as_slice() else { return Box::pin(run_many(hub, selection, operation)).await };
+    match operation {
+        Operation::Pause => println!("{}", pause::set_paused(hub, name, true).await?),
+        Operation::Unpause => println!("{}", pause::resume(hub, name).await?),
+        Operation::Action { request, reason, wait } => return action::run(hub, name, request, reason, wait).await,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn run_many(hub: &HubClient, selection: &Selection, operation: Operation<'_>) -> Result<ExitCode> {
+    let names = select_names(hub, selection).await?;
+    let earlier = &operation.list_earlier_rollbacks(hub).await;
+    let plans = stream::iter(&names).map(|name| async move { (name, operation.fetch_plan(hub, name, earlier).await) });
+    let mut plans: Vec<_> = plans.buffer_unordered(CONCURRENCY).collect().await;
+    plans.sort_by_key(|(name, _)| *name);
+
+    let mut failures = Failures::default();
+    let mut lines = vec![["NAME", "REVISION", "ACTION"].map(str::to_owned)];
+    let mut changes = Vec::new();
+    for (name, plan) in plans {
+        let Some(plan) = failures.record(name, plan) else {
+            lines.push([name.as_str(), "-", "skip: see the error above"].map(str::to_owned));
+            continue;
+        };
+        lines.push([name.clone(), plan.revision.with_version(&plan.version), plan.effect.to_string()]);
+        if !matches!(plan.effect, Effect::Skip(_)) {
+            changes.push(plan);
+        }
+    }
+    eprintln!("{}", output::align_columns(&lines, &[]));
+    if !changes.is_empty() && !selection.yes {
+        confirm()?;
+    }
+
+    // Every action is created before any outcome is awaited, so that a slow rollout does not delay the others.
+    let writes = stream::iter(&changes).map(|plan| async move { (plan, apply(hub, operation, plan).await) });
+    let mut created = Vec::new();
+    for (plan, result) in writes.buffer_unordered(CONCURRENCY).collect::<Vec<_>>().await {
+        created.extend(failures.record(&plan.name, result).flatten().map(|action| (plan, action)));
+    }
+    let mut code = ExitCode::SUCCESS;
+    if let Operation::Action { wait, .. } = operation {
+        let actions = await_outcomes(hub, created, wait, &mut failures).await;
+        if wait.output != Format::Table {
+            output::print(&actions, wait.output)?;
+        }
+        action::remind_to_revert(&actions);
+        if actions.iter().any(|action| outcome(action).0 == ActionOutcome::Pending) {
+            code = ExitCode::from(action::EXIT_TIMEOUT);
+        }
+    }
+    ensure!(
+        failures.0.is_empty(),
+        "failed for {} of {} rollouts: {}",
+        failures.0.len(),
+        names.len(),
+        failures.0.join(" ")
+    );
+    Ok(code)
+}
+
+/// The names of the rollouts for which the operation has failed.
+#[derive(Default)]
+struct Failures(Vec<String>);
+
+impl Failures {
+    /// Returns the value, or prints and records the error.
+    fn record<T>(&mut self, name: &str, result: Result<T>) -> Option<T> {
+        if let Err(error) = &result {
+            eprintln!("error: {name}: {}", output::sanitize_lines(&format!("{error:#}")));
+            self.0.push(name.to_owned());
+        }
+        result.ok()
+    }
+}
+
+async fn select_names(hub: &HubClient, selection: &Selection) -> Result<BTreeSet<String>> {
+    if !selection.names.is_empty() {
+        return Ok(selection.names.iter().cloned().collect());
+    }
+    // Only --all has neither names nor a selector.
+    let label_selector = selection.selector.as_ref().map(ToString::to_string);
+    let parameters = ListParams { label_selector, ..ListParams::default() };
+    let list = with_timeout(hub.rollouts().list_metadata(&parameters)).await?;
+    ensure!(!list.items.is_empty(), "no rollouts match. To see their labels, run: kubectl get csro --show-labels");
+    Ok(list.items.into_iter().map(|rollout| rollout.name_any()).collect())
+}
+
+fn confirm() -> Result<()> {
+    ensure!(stdin().is_terminal(), "nothing was changed. To confirm without a terminal, add --yes");
+    eprint!("Continue? [y/N] ");
+    let mut answer = String::new();
+    stdin().read_line(&mut answer)?;
+    ensure!(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"), "canceled; nothing was changed");
+    Ok(())
+}
+
+/// Carries out a plan, and returns the action if it needs one.
+async fn apply(hub: &HubClient, operation: Operation<'_>, plan: &Plan) -> Result<Option<RolloutAction>> {
+    // A resume ends whichever pause or hold is current, and the prompt may have been open for a long time.
+    if matches!(plan.effect, Effect::Unpause | Effect::Waive(_)) {
+        let current = operation.fetch_plan(hub, &plan.name, &[]).await?;
+        ensure!(current == *plan, "not resumed, because the rollout has changed since it was listed");
+    }
+    if let (Some(spec), Operation::Action { reason, .. }) = (&plan.action, operation) {
+        return submit_action(hub, spec.clone(), reason).await.map(Some);
+    }
+    println!("{}", pause::set_paused(hub, &plan.name, plan.effect == Effect::Pause).await?);
+    Ok(None)
+}
+
+/// Prints the outcomes as they arrive. All actions share one deadline.
+async fn await_outcomes(
+    hub: &HubClient,
+    created: Vec<(&Plan, RolloutAction)>,
+    wait: WaitOptions,
+    failures: &mut Failures,
+) -> Vec<RolloutAction> {
+    let deadline = Instant::now() + Duration::from_secs(wait.wait_seconds);
+    let waits = stream::iter(created).map(|(plan, action)| async move {
+        // With a timeout of zero, an action whose turn comes after the deadline would not be read at all.
+        let timeout = deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
+        (plan, wait_for_outcome(hub, action, timeout).await)
+    });
+    let mut results = waits.buffer_unordered(CONCURRENCY);
+    let mut actions = Vec::new();
+    while let Some((plan, result)) = results.next().await {
+        let Some(action) = failures.record(&plan.name, result) else { continue };
+        if outcome(&action).0 == ActionOutcome::Rejected {
+            failures.0.push(plan.name.clone());
+        }
+        if wait.output == Format::Table {
+            println!("{}", sanitize_line(&format_outcome(&action, &plan.version)));
+        }
+        actions.push(action);
+    }
+    actions
+}
