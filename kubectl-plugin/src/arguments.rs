@@ -617,7 +617,14 @@ pub(crate) fn ignore_namespace(command: clap::Command) -> clap::Command {
     if is_misleading || command.get_arguments().any(|argument| argument.get_short() == Some('n')) {
         return command;
     }
-    command.arg(clap::Arg::new("ignored_namespace").short('n').long("namespace").global(true).hide(true))
+    let namespace = clap::Arg::new("ignored_namespace").short('n').long("namespace").global(true).hide(true);
+    // The flag does not narrow a selection either.
+    let namespace = match command.get_name() {
+        "pause" => namespace.conflicts_with_all(["selector", "all"]),
+        "resume" | "abort" | "rollback" => namespace.conflicts_with("selector"),
+        _ => namespace,
+    };
+    command.arg(namespace)
 }
 
 /// Arguments of `get`.
@@ -1242,6 +1249,8 @@ mod tests {
         let is_valid = |line: &str| command.clone().try_get_matches_from(line.split(' ')).is_ok();
         assert!(is_valid("cr history a -n shop") && is_valid("cr set image a b=c --namespace shop"));
         assert!(!is_valid("cr unfreeze --all -n shop"));
+        assert!(is_valid("cr pause a b -n shop"));
+        assert!(!is_valid("cr pause --all -n shop") && !is_valid("cr rollback -l a=b -n shop --reason r"));
     }
 
     #[test]

@@ -95,7 +95,9 @@ async fn run_on_hub(hub: HubClient, arguments: Arguments) -> Result<ExitCode> {
             return wait::run(&hub, &name, revision.as_deref(), stage.as_deref(), timeout).await;
         }
         Command::Plan(plan_arguments) => plan::run(&hub, &arguments.connection, &plan_arguments).await?,
-        Command::Set(SetCommand::Image { name, images }) => commands::set_image::run(&hub, &name, images).await?,
+        Command::Set(SetCommand::Image { name, images }) => {
+            Box::pin(commands::set_image::run(&hub, &name, images)).await?
+        }
         Command::Check { controller, output } => {
             return commands::check::run(&hub, &arguments.connection, &controller, output).await;
         }
@@ -111,7 +113,7 @@ async fn run_on_hub(hub: HubClient, arguments: Arguments) -> Result<ExitCode> {
             let address = connect_to_controller(&arguments.connection, &controller).await?;
             match run {
                 Some(run) => {
-                    runs::print_run(&address.url, &name, run, runs::RunOutput { format: output, verbose }).await?
+                    runs::print_run(&address.url, &name, run, runs::RunOutput { format: output, verbose }).await?;
                 }
                 None if all => runs::print_all(&address.url, &name, output).await?,
                 None => history::print_history(&address.url, &name, output).await?,

@@ -90,7 +90,8 @@ pub struct ClusterScopeRolloutStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
     pub revisions: Vec<RevisionStatus>,
-    /// The revision of the spec, while it waits for the current run to finish (onNewRevision: Queue).
+    /// The revision of the spec, while it waits for the current run to finish: with onNewRevision: Queue, or if it
+    /// has an image that a user has rolled back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queued_revision: Option<Revision>,
     /// The user who expedited the current run, followed by the reason.

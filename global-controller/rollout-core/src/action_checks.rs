@@ -191,6 +191,10 @@ pub(crate) fn check_expedite(
         "it has already succeeded."
     } else if run.is_some_and(Run::is_progressing) && gate.is_some_and(|gate| gate.failure().is_some()) {
         "its gate has failed. Abort or retry the run."
+    } else if state.header.expedited.as_ref().is_some_and(|(expedited, _)| expedited == revision)
+        || run.is_some_and(|run| run.is_progressing() && run.expedited_by.is_some())
+    {
+        "it is already expedited."
     } else {
         return Ok(());
     };

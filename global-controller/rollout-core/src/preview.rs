@@ -86,7 +86,7 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
         policies::estimate_starts(run, &offsets, inputs, &mut plan);
     }
     if let Some(run) = state.run_ahead_of_queue(&with_rollout(inputs, rollout)) {
-        plan.notes.push(format!("the revision is queued until run {} ends (onNewRevision: Queue)", run.number));
+        plan.notes.push(format!("the revision is queued until run {} ends", run.number));
     }
     plan.notes.extend(strategy_notes(state, rollout, &waves, inputs));
     let is_in_progress = |run: &&Run| run.is_progressing() && run.revision == payload.revision;

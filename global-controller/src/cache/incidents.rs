@@ -209,7 +209,10 @@ impl Caches {
             condition("Degraded", true),
             condition("Complete", false),
         ];
-        let waiting_on = Some(WaitingOnStatus::new(Reason::Invalid, message.clone()));
+        let description =
+            "Check the controller's logs, and revert the rollout's last edit if it is the cause".to_owned();
+        let next_steps = vec![crds::NextStep { description, command: None }];
+        let waiting_on = Some(WaitingOnStatus { next_steps, ..WaitingOnStatus::new(Reason::Invalid, message.clone()) });
         let mut status = ClusterScopeRolloutStatus { waiting_on, ..previous_status };
         status.clear_available_actions();
         Summary { status, conditions }

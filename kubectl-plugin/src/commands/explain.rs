@@ -8,21 +8,18 @@ use jiff::Timestamp;
 use kube::ResourceExt as _;
 use rollout_client::revision::{find_info, format_revision};
 use rollout_client::rollback;
-use rollout_client::run::{
-    format_command, format_step, has_earlier_runs, is_retry_optional, runs_to_retry, runs_with_action,
-};
+use rollout_client::run::{format_command, format_step, has_earlier_runs, is_retry_optional, runs_with_action};
 
 use crate::output::{
     format_health, format_notes, format_stage, format_title, format_waiting, format_waiting_run, other_runs,
-    sanitize_line,
+    sanitize_line, wrap,
 };
 use crate::time::format_relative;
 
 /// Maximum number of clusters listed.
 const MAX_LISTED_CLUSTERS: usize = 10;
 
-/// The width of the output, and of the titles in it.
-const WIDTH: usize = 120;
+/// The width of the titles.
 const TITLE_WIDTH: usize = 10;
 
 /// Whether to print queries and details.
@@ -42,20 +39,8 @@ impl Lines {
         let _ = writeln!(self.0, "{title:<TITLE_WIDTH$} {}", sanitize_line(value));
     }
 
-    /// Wraps prose at spaces. A command, which an agent's report may quote, stays on one line.
-    fn wrap(&mut self, mut title: &str, mut value: &str) {
-        while let Some((limit, _)) = value.char_indices().nth(WIDTH - TITLE_WIDTH - 1) {
-            let end = if value.starts_with("kubectl ") {
-                value.find(". ").map(|period| period + 1)
-            } else {
-                value[..limit].find(" kubectl ").or(value[..limit].rfind(' ')).or(value.find(' '))
-            };
-            let Some(end) = end else { break };
-            self.write(title, &value[..end]);
-            title = "";
-            value = &value[end + 1..];
-        }
-        self.write(title, value);
+    fn wrap(&mut self, title: &str, value: &str) {
+        self.0 += &wrap(&format!("{title:<TITLE_WIDTH$} "), value);
     }
 }
 
@@ -211,27 +196,15 @@ fn command_step(description: String, command: String) -> NextStep {
     NextStep { description, command: Some(command) }
 }
 
-/// Returns the commands that retry or abort the runs in progress.
-fn run_steps(name: &str, status: &ClusterScopeRolloutStatus) -> Vec<NextStep> {
+/// Returns the commands that abort the runs in progress.
+fn abort_steps(name: &str, status: &ClusterScopeRolloutStatus) -> Vec<NextStep> {
     let mut steps = Vec::new();
     if has_earlier_runs(status) {
-        for run in runs_to_retry(status) {
-            let description = format!("Retry {} after fixing the cause", run.revision.with_version(&run.version));
-            steps.push(command_step(description, format_command(name, ActionKind::Retry, run)));
-        }
         for run in runs_with_action(status, ActionKind::Abort) {
             let description = format!("Abort {} and roll back its clusters", run.revision.with_version(&run.version));
             steps.push(command_step(description, format_command(name, ActionKind::Abort, run)));
         }
-        return steps;
-    }
-    // A retry after an incomplete rollback would roll out a revision that some clusters could not roll back from.
-    let is_retry_useful = !is_retry_optional(status) && !is_waiting_on(status, &Reason::RollbackIncomplete);
-    if is_retry_useful && status.available_actions.contains(&ActionKind::Retry) {
-        let command = format!("kubectl clusterrollout retry {name} --reason REASON");
-        steps.push(command_step("Retry after fixing the cause".into(), command));
-    }
-    if status.available_actions.contains(&ActionKind::Abort) {
+    } else if status.available_actions.contains(&ActionKind::Abort) {
         let nothing_updated = status.counts.assigned == 0 && status.counts.rolled_back == 0;
         let description = if nothing_updated && !is_waiting_on(status, &Reason::HubRestored) {
             "Abort (no cluster has been updated yet)"
@@ -250,7 +223,7 @@ fn optional_steps(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutSta
         status.phase,
         Some(Phase::Progressing | Phase::Verifying | Phase::Paused | Phase::Holding) if status.run > 0
     );
-    let mut steps = run_steps(&name, status);
+    let mut steps = abort_steps(&name, status);
     if is_waiting_on(status, &Reason::HubRestored) {
         return steps;
     }
@@ -346,13 +319,12 @@ mod tests {
     }
 
     #[test]
-    fn rolled_back_rollout_suggests_only_retry() {
+    fn only_the_controller_recommends_a_retry_after_a_failure() {
         assert_eq!(
             explain("RolledBack", "Quarantined", &["Retry"]),
             "checkout: RolledBack, run 2, healthy: 4/4 at ab12cd3\n\
              Waiting:   Quarantined: details\n\
-             Actions:   Retry\n\
-             Next:      Retry after fixing the cause: kubectl clusterrollout retry checkout --reason REASON\n"
+             Actions:   Retry\n"
         );
     }
 
@@ -374,24 +346,8 @@ mod tests {
         for (text, count) in [("success-rate", 1), (abort, 1), ("--verbose", 1), ("sum(up)", 0), ("permissions", 0)] {
             assert_eq!(brief.matches(text).count(), count, "{text} in {brief}");
         }
-        assert!(brief.lines().all(|line| line.len() <= WIDTH), "{brief}");
         let verbose = format_explanation(&rollout, Verbosity::Verbose, Timestamp::UNIX_EPOCH);
         assert_eq!(verbose.matches("sum(up)").count(), 1, "{verbose}");
-    }
-
-    #[test]
-    fn incomplete_rollback_suggests_no_retry() {
-        let text = explain("Failed", "RollbackIncomplete", &["Retry"]);
-        assert!(text.contains("Waiting:   RollbackIncomplete: details"), "{text}");
-        assert!(!text.contains("kubectl"), "{text}");
-    }
-
-    #[test]
-    fn failed_gate_in_manual_mode_suggests_retry_and_abort() {
-        let text = explain("Holding", "GateFailed", &["Abort", "Retry"]);
-        for command in ["retry checkout --reason REASON", "abort checkout --reason REASON"] {
-            assert!(text.contains(command), "no {command} in {text}");
-        }
     }
 
     #[test]

@@ -222,7 +222,7 @@ fn format_evidence(cluster: &str, evidence: &PodEvidence) -> String {
         None if exit_code.is_none() => {}
         None => {
             text +=
-                &field("Logs not kept", "set failures.logLines in the member chart (agentless: remoteAgents.logLines)")
+                &field("Logs not kept", "set failures.logLines in the member chart (agentless: remoteAgents.logLines)");
         }
         Some([]) => text += &field("No logs", "the log was empty, or the agent could not read pods/log"),
         Some(lines) => text.extend(lines.iter().map(|line| field("Log", line))),

@@ -61,12 +61,16 @@ pub(crate) fn wrap(prefix: &str, text: &str) -> String {
     wrap_cell(prefix, &sanitize_line(text), prefix.chars().count(), limit.unwrap_or(usize::MAX))
 }
 
-/// Formats a cell as indented lines. Lines break only after spaces and commas, so that names can be copied.
+/// Formats a cell as indented lines. Lines break only after spaces and commas, and never within a command.
 fn wrap_cell(prefix: &str, cell: &str, indent: usize, limit: usize) -> String {
     let mut text = String::new();
     let mut line = prefix.to_owned();
-    for word in cell.split_inclusive([' ', ',']) {
-        if word != " " && line.chars().count() + word.trim_end().chars().count() > limit {
+    let words = cell.split_inclusive(". ").flat_map(|sentence| {
+        let (prose, command) = sentence.split_at(sentence.find("kubectl ").unwrap_or(sentence.len()));
+        prose.split_inclusive([' ', ',']).chain([command])
+    });
+    for word in words {
+        if !word.trim().is_empty() && line.chars().count() + word.trim_end().chars().count() > limit {
             text = text + line.trim_end() + "\n";
             line = " ".repeat(indent);
         }
@@ -78,6 +82,12 @@ fn wrap_cell(prefix: &str, cell: &str, indent: usize, limit: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn command_stays_on_one_line() {
+        let text = wrap_cell("Next: ", "Run kubectl get pods -A. Then wait", 2, 16);
+        assert_eq!(text, "Next: Run\n  kubectl get pods -A.\n  Then wait\n");
+    }
 
     #[test]
     fn table_fits_any_width_and_keeps_every_name() {

@@ -104,8 +104,17 @@ fn next_cause(assignment: &Assignment, assessment: &Assessment, now: &Time) -> O
     let message = truncate_for_outcome(assessment.outcome, text, MAX_CAUSE_CHARS);
     let since = previous.filter(|previous| previous.message == message).map(|previous| previous.since);
     let partially_applied = assessment.failure == Some(Failure::PartiallyApplied);
-    let evidence = assessment.evidence.clone().or_else(|| assignment.reported_evidence().cloned().map(Box::new));
+    let evidence = match (assignment.reported_evidence(), assessment.evidence.as_deref()) {
+        // The kubelet deletes the logs of old containers, and a read can time out.
+        (Some(saved), Some(new)) if saved.pod == new.pod && has_log(saved) && !has_log(new) => Some(saved),
+        (saved, new) => new.or(saved),
+    };
+    let evidence = evidence.cloned().map(Box::new);
     Some(Cause { message, since: since.unwrap_or_else(|| now.clone()), partially_applied, evidence })
+}
+
+fn has_log(evidence: &crds::PodEvidence) -> bool {
+    evidence.log_lines.as_ref().is_some_and(|lines| !lines.is_empty())
 }
 
 #[cfg(test)]
@@ -182,6 +191,17 @@ mod tests {
         assert!(next_cause(&assignment, &next, &time_from_millis(1)).unwrap().evidence.is_some());
         assignment.spec.fence.generation += 1;
         assert!(next_cause(&assignment, &next, &time_from_millis(1)).unwrap().evidence.is_none());
+    }
+
+    #[test]
+    fn unreadable_log_does_not_replace_a_saved_one() {
+        let failing = |lines: Vec<String>| Assessment {
+            evidence: Some(Box::new(crds::PodEvidence { log_lines: Some(lines), ..Default::default() })),
+            ..assessment(ReportOutcome::Progressing, "crashing")
+        };
+        let mut assignment = read_accepted(&assignment(5));
+        assignment.status = next_status(&assignment, failing(vec!["panic".to_owned()]), time_from_millis(0));
+        assert_eq!(next_status(&assignment, failing(Vec::new()), time_from_millis(1)), None);
     }
 
     #[test]

@@ -76,7 +76,7 @@ impl Shell {
     /// Runs commands and returns their combined output. Panics on failure.
     pub async fn run(&self, commands: &str) -> String {
         let mut shell = Command::new("bash");
-        shell.args(["-euo", "pipefail", "-c", commands]).envs(self.variables.clone());
+        shell.args(["-euo", "pipefail", "-c", commands]).env_remove("COLUMNS").envs(self.variables.clone());
         let shell = shell.current_dir(&self.dir).stdin(Stdio::null()).kill_on_drop(true).output();
         let output = tokio::time::timeout(self.timeout, shell).await.expect(commands).unwrap();
         let combined =

@@ -19,7 +19,8 @@ pub(super) async fn failure_message_has_cause_and_working_command(playground: &P
     canary.ok(&["label", "namespace", "restricted", "pod-security.kubernetes.io/enforce=restricted"]).await.unwrap();
     expect_phase(playground, ("restricted", 1), revisions_in(include_str!("messages.yaml"))[0], Phase::RolledBack)
         .await;
-    let message = wait_for_reason(playground, "restricted", "Quarantined").await.waiting_on.unwrap().message;
+    let message =
+        wait_for_reason(playground, "restricted", "Quarantined").await.waiting_on.unwrap().message_with_steps();
     let expected = ["Rolled back: ", "cluster prod-us-east made no progress for 20s", "violates PodSecurity"];
     assert_contains_all(&message, &expected);
     canary.ok(&["label", "namespace", "restricted", "pod-security.kubernetes.io/enforce-"]).await.unwrap();

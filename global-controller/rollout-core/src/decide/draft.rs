@@ -131,20 +131,25 @@ impl<'a> Draft<'a> {
         let Some(evidence) = report.cause.as_ref().and_then(|cause| cause.evidence.as_deref()) else { return };
         let number = self.state.find_run(id).map(|run| run.number);
         let latest_number = self.state.run().map(|run| run.number);
-        let mut count = 0;
-        let mut latest = None;
-        for command in &mut self.commands {
-            let Command::EmitEvent { event } = command else { continue };
-            count += event.evidence.len();
-            if event.run.or(latest_number) == number {
-                latest = Some(event);
-            }
+        let is_about_run = |event: &Event| event.run.or(latest_number) == number;
+        if self.events_mut().map(|event| event.evidence.len()).sum::<usize>() >= MAX_EVIDENCE {
+            return;
         }
-        if let Some(event) = latest
-            && count < MAX_EVIDENCE
-        {
+        // With `rollback.maxConcurrency`, a member's turn can come long after the rejection.
+        if !self.events_mut().any(|event| is_about_run(event)) {
+            let message = format!("Rolling back cluster {name}, which has a failed pod");
+            self.emit_run_event(id, EventKind::Normal, Reason::MemberRollback, &message);
+        }
+        if let Some(event) = self.events_mut().rfind(|event| is_about_run(event)) {
             event.evidence.insert(name.to_string(), evidence.clone());
         }
+    }
+
+    fn events_mut(&mut self) -> impl DoubleEndedIterator<Item = &mut Event> {
+        self.commands.iter_mut().filter_map(|command| match command {
+            Command::EmitEvent { event } => Some(event),
+            _ => None,
+        })
     }
 
     /// Returns the IDs of the runs in progress, oldest first.

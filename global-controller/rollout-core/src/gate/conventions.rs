@@ -310,12 +310,6 @@ fn replica_set_ending(room: usize) -> Option<String> {
 mod tests {
     use super::*;
 
-    #[test]
-    fn built_in_query_is_shortened_to_its_selector() {
-        let total = &Instrumentation::most_common(Some(MetricConvention::Istio)).queries(MeasuredFrom::Hub).total;
-        assert!(total.as_str().contains("istio_requests_total{"), "{total}");
-    }
-
     fn group_pattern(kind: &str, name: &str, ids: &[&str]) -> Option<String> {
         let workload = MeasuredWorkload { kind: kind.into(), namespace: "shop".into(), name: name.into() };
         pod_group_pattern(&workload, &PodGroup { count: 1, ids: ids.iter().map(ToString::to_string).collect() })

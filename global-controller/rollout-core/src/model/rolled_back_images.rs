@@ -158,12 +158,17 @@ impl RolloutState {
         })
     }
 
+    /// Returns the rolled-back image for which a revision must wait. A quarantined revision waits for `retry` instead.
+    pub(crate) fn find_blocking_image(&self, payload: &crate::Payload) -> Option<RolledBackImage> {
+        if self.header.revisions.is_quarantined(&payload.revision) {
+            return None;
+        }
+        self.find_rolled_back_image(&payload.content).filter(|found| found.revision != payload.revision)
+    }
+
     /// Makes a revision wait for `resume` if it has a rolled-back image.
     pub(crate) fn hold_for_rolled_back_image(&mut self, payload: &crate::Payload) {
-        if !self.header.revisions.is_quarantined(&payload.revision)
-            && let Some(found) = self.find_rolled_back_image(&payload.content)
-            && found.revision != payload.revision
-        {
+        if let Some(found) = self.find_blocking_image(payload) {
             self.header.revisions.hold(&payload.revision, &found.revision);
         }
     }

@@ -243,6 +243,12 @@ impl RolloutState {
             return None;
         }
         let run = self.active_runs().next_back()?;
+        // A revision that would only go on hold must not stop a hotfix, or be released by a `resume` for it (rule 57).
+        if self.header.revisions.held_by(revision).is_none()
+            && self.find_blocking_image(rollout.payload.as_ref()?).is_some()
+        {
+            return self.can_finish(run, revision, inputs).then_some(run);
+        }
         let must_wait = match rollout.on_new_revision_of(run) {
             OnNewRevision::Supersede => false,
             OnNewRevision::Queue => self.can_finish(run, revision, inputs),

@@ -118,10 +118,7 @@ fn list_revision_actions(revision: &Revision, evidence: RetryEvidence<'_>, view:
     if let Ok(RollbackEffect::RejectRun(_) | RollbackEffect::RejectRevision) = check_rollback(revision, state) {
         actions.push(ActionKind::Rollback);
     }
-    // A repeated action succeeds, but skips nothing more.
-    let is_expedited = state.header.expedited.as_ref().is_some_and(|(expedited, _)| expedited == revision)
-        || state.active_runs().any(|run| run.revision == *revision && run.expedited_by.is_some());
-    if !is_expedited && check_expedite(revision, evidence.gate, state, inputs).is_ok() {
+    if check_expedite(revision, evidence.gate, state, inputs).is_ok() {
         actions.push(ActionKind::Expedite);
     }
     // A retry must also name a run.

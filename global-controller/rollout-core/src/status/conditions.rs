@@ -68,10 +68,14 @@ fn ready_condition(view: &StatusView<'_>) -> ConditionSummary {
     if let Some(queued) = view.queued_revision() {
         let name = view.name();
         let queued = queued.short();
-        let text = format!(
-            "Revision {queued} is queued until run {} ends. To start it now, abort that run, or run: kubectl clusterrollout expedite {name} --revision {queued} --reason REASON",
-            view.state().header.runs_started
-        );
+        let payload = view.inputs().desired.rollout().and_then(|rollout| rollout.payload.as_ref());
+        let next = match payload.and_then(|payload| view.state().find_blocking_image(payload)) {
+            Some(found) => format!("It then goes on hold, because a user rolled back image {}.", found.image),
+            None => format!(
+                "To start it now, abort that run, or run: kubectl clusterrollout expedite {name} --revision {queued} --reason REASON"
+            ),
+        };
+        let text = format!("Revision {queued} is queued until run {} ends. {next}", view.state().header.runs_started);
         return condition("Ready", Some(false), Reason::Queued.as_str(), &text);
     }
     if let Some(waiting) = &view.waiting {

@@ -428,10 +428,10 @@ fn format_invalid(problems: &[crate::Problem]) -> String {
 
 fn format_template_problem(problem: &TemplateProblem) -> String {
     match problem {
-        TemplateProblem::Missing { template, field } => {
+        TemplateProblem::Missing { template, .. } => {
             format!("RolloutAnalysisTemplate {template} not found.")
         }
-        TemplateProblem::ArgumentMissing { template, field, names, undeclared } => {
+        TemplateProblem::ArgumentMissing { template, names, undeclared, .. } => {
             let hint = if undeclared.is_empty() {
                 String::new()
             } else {

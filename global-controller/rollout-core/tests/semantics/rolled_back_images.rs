@@ -157,11 +157,16 @@ fn rule_57_queued_or_pipelined_revision_is_held_by_an_abort_in_the_first_stage()
 }
 
 #[test]
-fn rule_57_hotfix_finishes_before_a_queued_revision_is_held() {
-    let mut sim = rolled_back("v3");
-    sim.edit(|spec| spec.queue = true);
-    set_images(&mut sim, "v4", "v1");
-    sim.settle();
-    release(&mut sim, "v3", "v2");
-    sim.assert_fleet(HELD, "v4 v4");
+fn rule_57_hotfix_finishes_before_a_later_revision_is_held() {
+    for (queue, pipeline) in [(false, false), (true, false), (true, true)] {
+        let mut sim = rolled_back("v3");
+        sim.edit(|spec| (spec.queue, spec.pipeline) = (queue, pipeline));
+        set_images(&mut sim, "v4", "v1");
+        sim.settle();
+        set_images(&mut sim, "v3", "v2");
+        sim.settle();
+        assert!(!sim.summary().status.available_actions.contains(&Resume));
+        sim.run_to_completion();
+        sim.assert_fleet(HELD, "v4 v4");
+    }
 }

@@ -34,7 +34,7 @@ pub(super) struct RolloutImages {
     /// Whether some workloads are not listed.
     pub workloads_truncated: bool,
     /// The first reason that the members may run other images.
-    pub unknown: Option<String>,
+    unknown: Option<String>,
 }
 
 impl RolloutImages {
@@ -58,7 +58,7 @@ impl RolloutImages {
                 }
             }
         }
-        for (revision, payload) in snapshot.state.history.payloads.iter() {
+        for (revision, payload) in &snapshot.state.history.payloads {
             payloads.entry(revision).or_insert_with(|| (payload, payload.images()));
         }
         for member in members_of(snapshot) {
@@ -80,7 +80,15 @@ impl RolloutImages {
         found.sort_by_key(|usage| Reverse((usage.running.count, usage.possible.count)));
         let overflow = (found.len() > MAX_MATCHES).then(|| format!("more than {MAX_MATCHES} images match"));
         let images = found.into_iter().take(MAX_MATCHES).cloned().collect();
-        ImageMatches { images, unknown: overflow.or_else(|| self.unknown.clone()) }
+        ImageMatches { images, unknown: overflow.or_else(|| self.describe_gap(search)) }
+    }
+
+    /// Returns the reason that a search may miss an image.
+    pub fn describe_gap(&self, search: &Search) -> Option<String> {
+        match self.names().find(|image| !image.contains('@')) {
+            Some(image) if search.has_digest() => Some(format!("the digest of {image} is unknown; search by tag")),
+            _ => self.unknown.clone(),
+        }
     }
 
     pub fn names(&self) -> impl Iterator<Item = &String> {

@@ -54,10 +54,12 @@ fn rollout_rows(index: &mut Index, query: &PageQuery, visibility: &Visibility) -
 }
 
 /// Lists the rollouts in which a search may have missed an image.
-fn list_unknown_images(rows: &[RolloutRow]) -> Value {
-    let unknown = rows.iter().filter(|row| row.images.unknown.is_some());
-    let first = unknown.clone().take(ROW_LIMITS.default);
-    let items: Vec<_> = first.map(|row| json!({"name": row.view.name, "reason": row.images.unknown})).collect();
+fn list_unknown_images(rows: &[RolloutRow], query: &PageQuery) -> Value {
+    let unknown = rows.iter().filter_map(|row| {
+        let reason = row.images.describe_gap(&query.search)?;
+        Some(json!({"name": row.view.name, "reason": reason}))
+    });
+    let items: Vec<_> = unknown.clone().take(ROW_LIMITS.default).collect();
     json!({"total": unknown.count(), "items": items})
 }
 
@@ -72,7 +74,7 @@ fn image_search(index: &mut Index, PageRequest { query, visibility, .. }: &PageR
 
 fn rollout_list(index: &mut Index, PageRequest { query, visibility, .. }: &PageRequest) -> Page {
     let rollouts = rollout_rows(index, query, visibility);
-    let unknown = list_unknown_images(&rollouts);
+    let unknown = list_unknown_images(&rollouts, query);
     let mut body = Table::select(rollouts, query, ROW_LIMITS).to_json(|row| row.to_json(&query.search));
     body["unknownImages"] = unknown;
     Page { body, members: Vec::new() }
@@ -80,7 +82,7 @@ fn rollout_list(index: &mut Index, PageRequest { query, visibility, .. }: &PageR
 
 fn matrix(index: &mut Index, PageRequest { query, visibility, .. }: &PageRequest, fleet: &Fleet) -> Page {
     let rollouts = rollout_rows(index, query, visibility);
-    let unknown = list_unknown_images(&rollouts);
+    let unknown = list_unknown_images(&rollouts, query);
     let staged = rollouts.iter().filter(|row| !row.view.stages.is_empty()).count();
     let grouping = select_grouping(query, fleet, staged * 2 > rollouts.len());
     let mut body = Table::select(rollouts, query, MATRIX_LIMITS).to_json(|row| {

@@ -127,7 +127,9 @@ impl TryFrom<String> for Search {
         // Scanners report docker.io/library/nginx for an image that manifests call nginx.
         let words = text.split_whitespace().map(|word| {
             let short = word.strip_prefix("docker.io/library/").or(word.strip_prefix("docker.io/"));
-            short.unwrap_or(word).to_lowercase()
+            // A digest identifies an image under any name and tag.
+            let digest = word.find("@sha256:").map(|start| &word[start..]);
+            digest.or(short).unwrap_or(word).to_lowercase()
         });
         Ok(Self(words.collect()))
     }
@@ -137,6 +139,10 @@ impl Search {
     /// Returns true if a word could be part of an image.
     pub fn has_free_text(&self) -> bool {
         self.0.iter().any(|word| !word.contains('='))
+    }
+
+    pub fn has_digest(&self) -> bool {
+        self.0.iter().any(|word| word.contains("sha256:"))
     }
 
     pub fn has_word_in(&self, text: &str) -> bool {

@@ -330,3 +330,52 @@ fn rule_81_image_search_covers_manifests_and_reports_and_names_its_gaps() {
     hub.report("checkout", "m000", "other:1", ReportOutcome::Healthy);
     assert_eq!(hub.names(PageKind::Rollouts, "search=vault"), "chart");
 }
+
+#[test]
+fn rule_81_search_by_digest_ignores_the_name_and_cannot_rule_out_a_tag() {
+    let mut hub = TestHub::new();
+    hub.report("checkout", "m000", "mirror/vault:1@sha256:ab", ReportOutcome::Healthy);
+    let found = hub.page(PageKind::Images, "search=vault@sha256:ab")["rollouts"]["checkout"].take();
+    assert_eq!(found["images"][0]["running"]["count"], 1);
+    assert_eq!(found["unknown"], "the digest of v2 is unknown; search by tag");
+    hub.visibility = Visibility::Only(Arc::new(["other".to_owned()].into()));
+    assert_eq!(hub.page(PageKind::Images, "search=vault"), json!({"rollouts": {}, "restricted": true}));
+}
+
+#[test]
+fn rule_81_workloads_are_totaled_by_image() {
+    let hub = TestHub::new();
+    let reported = [("m000", "app:1"), ("m001", "app:1"), ("m002", "app:2")];
+    for (member, image) in reported {
+        hub.report("checkout", member, image, ReportOutcome::Healthy);
+    }
+    let mut snapshot = hub.index.snapshot("checkout").unwrap();
+    for (member, image) in reported {
+        let summary = json!([{"name": "web", "images": [image], "ready": 2, "desired": 3}]);
+        let workloads = serde_json::from_value(summary).unwrap();
+        let workload = Some(WorkloadObservation { workloads, ..Default::default() });
+        snapshot.inputs.reports.insert(member.into(), RolloutAssignmentStatus { workload, ..Default::default() });
+    }
+    let expected = json!([
+        {"name": "web", "images": ["app:1"], "ready": 4, "desired": 6, "clusters": {"count": 2, "names": ["m000", "m001"]}},
+        {"name": "web", "images": ["app:2"], "ready": 2, "desired": 3, "clusters": {"count": 1, "names": ["m002"]}},
+    ]);
+    assert_eq!(json!(images::RolloutImages::of(Some(&snapshot)).workloads()), expected);
+}
+
+#[test]
+fn rule_81_cluster_may_run_an_image_until_it_has_left_its_revision() {
+    let hub = TestHub::new();
+    hub.report("checkout", "m000", "v1", ReportOutcome::Progressing);
+    let mut snapshot = hub.index.snapshot("checkout").unwrap();
+    let revision = snapshot.inputs.desired.rollout().unwrap().payload.as_ref().unwrap().revision.clone();
+    let search = hub.request(PageKind::Images, "search=v2").query.search;
+    for (content, possible) in [
+        (rollout_core::ClusterContent::Changing { from: Some(revision), to: crds::Revision("7a".into()) }, 1),
+        (rollout_core::ClusterContent::Restored { since: Timestamp::EPOCH }, 0),
+    ] {
+        snapshot.state.members.insert("m000".into(), rollout_core::MemberRecord { content, ..Default::default() });
+        let found = images::RolloutImages::of(Some(&snapshot)).find(&search);
+        assert_eq!((found.images[0].running.count, found.images[0].possible.count), (0, possible));
+    }
+}

@@ -115,11 +115,11 @@ fn plan_action(
         let is_abort = spec.action == ActionKind::Abort;
         ensure!(!is_abort || is_observed(rollout), "the spec has just changed, so a run may be starting. Try again");
         if status.quarantined_revisions.contains(&spec.revision) {
+            ensure!(status.phase != Some(Phase::Failed), "quarantined, but not fully rolled back. Run explain");
             return Ok(Effect::Skip("already quarantined"));
         }
-        if is_abort && status.phase == Some(Phase::Succeeded) {
-            return Ok(Effect::Skip("already succeeded; to take it back, use rollback"));
-        }
+        let has_succeeded = status.phase == Some(Phase::Succeeded);
+        ensure!(!is_abort || !has_succeeded, "not stopped, because it has succeeded. To take it back, use rollback");
     }
     if let Some(first) = earlier.iter().find(|one| one.rollout.uid == spec.rollout.uid && one.revision != spec.revision)
     {
@@ -176,6 +176,14 @@ mod tests {
         assert!(matches!(rollback.plan(&rejected, &[]).unwrap().effect, Effect::Skip(_)));
         let before_hotfix = RolloutActionSpec { revision: Revision("bad".into()), ..plan.action.unwrap() };
         assert!(rollback.plan(&accepted, &[before_hotfix]).is_err());
+    }
+
+    #[test]
+    fn abort_fails_if_the_revision_keeps_running() {
+        let abort = action(ActionRequest::Abort { revision: None });
+        assert!(abort.plan(&rollout(|_| json!({"phase": "Succeeded"})), &[]).is_err());
+        let incomplete = rollout(|revision| json!({"phase": "Failed", "quarantinedRevisions": [revision]}));
+        assert!(abort.plan(&incomplete, &[]).is_err());
     }
 
     #[test]

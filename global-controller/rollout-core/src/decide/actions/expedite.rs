@@ -19,7 +19,7 @@ pub(super) fn handle_expedite(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
     let mut effect = describe_effect(draft);
     if let Some(payload) = draft.inputs.desired.rollout().and_then(|rollout| rollout.payload.as_ref())
         && payload.revision == *revision
-        && let Some(found) = draft.state.find_rolled_back_image(&payload.content)
+        && let Some(found) = draft.state.find_blocking_image(payload)
     {
         effect = format!("It still waits for resume, because image {} was rolled back. {effect}", found.image);
     }

@@ -113,11 +113,7 @@ fn check_action(sim: &Simulation, spec: &RolloutActionSpec, listed: &[ActionKind
         return;
     }
     let needs_approval = sim.status.runs.iter().any(|run| run.run == spec.run && run.approval.is_some());
-    let is_expedited = sim.state.header.expedited.iter().any(|(revision, _)| *revision == spec.revision)
-        || sim.state.runs.iter().any(|run| run.revision == spec.revision && run.expedited_by.is_some());
     match spec.action {
-        // A repetition succeeds, and only records its user.
-        Expedite if is_expedited => return,
         Approve if needs_approval || sim.state.header.rebuilt_at.is_some() => {
             assert_ne!(outcome, ActionOutcome::Applied, "unlisted: {spec:?}");
         }
