@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+dc39812e
+    rollout.example.com/release: 0.1.0+5544d179
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -18,8 +18,8 @@ spec:
   scope: Cluster
   versions:
   - additionalPrinterColumns:
-    - description: Display name of the latest run's revision
-      jsonPath: .status.version
+    - description: Version of the latest run or, after a rollback, the running version
+      jsonPath: .status.versionSummary
       name: Version
       type: string
     - description: Current phase of the rollout
@@ -2863,6 +2863,11 @@ spec:
                       description: The name of the cluster.
                       maxLength: 63
                       type: string
+                    old:
+                      default: 0
+                      description: The number of pods that do not have the revision.
+                      format: int32
+                      type: integer
                     replicas:
                       description: The workload's spec.replicas. The canary pods of a Deployment run in addition to these.
                       format: int32
@@ -2924,7 +2929,9 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               queuedRevision:
-                description: 'The revision of the spec, while it waits for the current run to finish (onNewRevision: Queue).'
+                description: |-
+                  The revision of the spec, while it waits for the current run to finish: with onNewRevision: Queue, or if it
+                  has an image that a user has rolled back.
                 maxLength: 64
                 nullable: true
                 type: string
@@ -3057,10 +3064,46 @@ spec:
                     waitingOn:
                       description: What the run waits for.
                       properties:
+                        details:
+                          description: What the message leaves out, such as the reports of further clusters.
+                          items:
+                            maxLength: 1024
+                            type: string
+                          maxItems: 8
+                          type: array
+                          x-kubernetes-list-type: atomic
                         message:
-                          description: A human-readable message with details and the next step.
+                          description: What happened and where, in one or two sentences.
                           maxLength: 1024
                           type: string
+                        nextSteps:
+                          description: What a user can do to end the wait, the most likely remedy first. Every hold has at least one.
+                          items:
+                            description: Something that a user can do to end a wait.
+                            properties:
+                              command:
+                                description: The command that does it, if any. Words in capitals, such as REASON, are placeholders.
+                                maxLength: 1024
+                                nullable: true
+                                type: string
+                              description:
+                                description: What to do, without a final period.
+                                maxLength: 1024
+                                type: string
+                            required:
+                            - description
+                            type: object
+                          maxItems: 8
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        queries:
+                          description: The Prometheus queries behind the message. Each is truncated to 2048 characters.
+                          items:
+                            maxLength: 2048
+                            type: string
+                          maxItems: 2
+                          type: array
+                          x-kubernetes-list-type: atomic
                         reason:
                           description: A machine-readable reason in CamelCase, for example Pause, MemberHealth, TargetMissing or NoPayload.
                           maxLength: 64
@@ -3216,14 +3259,56 @@ spec:
                 description: The display name of that revision, such as an image tag or a chart version. Unset if it has none.
                 maxLength: 64
                 type: string
+              versionSummary:
+                description: |-
+                  The version for display, or the short revision if there is none. After a rollback, it leads with the version that
+                  most clusters run, such as "v1 (v2 rolled back)".
+                maxLength: 160
+                type: string
               waitingOn:
                 description: The reason that the rollout is waiting. Unset when the rollout has finished.
                 nullable: true
                 properties:
+                  details:
+                    description: What the message leaves out, such as the reports of further clusters.
+                    items:
+                      maxLength: 1024
+                      type: string
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-type: atomic
                   message:
-                    description: A human-readable message with details and the next step.
+                    description: What happened and where, in one or two sentences.
                     maxLength: 1024
                     type: string
+                  nextSteps:
+                    description: What a user can do to end the wait, the most likely remedy first. Every hold has at least one.
+                    items:
+                      description: Something that a user can do to end a wait.
+                      properties:
+                        command:
+                          description: The command that does it, if any. Words in capitals, such as REASON, are placeholders.
+                          maxLength: 1024
+                          nullable: true
+                          type: string
+                        description:
+                          description: What to do, without a final period.
+                          maxLength: 1024
+                          type: string
+                      required:
+                      - description
+                      type: object
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  queries:
+                    description: The Prometheus queries behind the message. Each is truncated to 2048 characters.
+                    items:
+                      maxLength: 2048
+                      type: string
+                    maxItems: 2
+                    type: array
+                    x-kubernetes-list-type: atomic
                   reason:
                     description: A machine-readable reason in CamelCase, for example Pause, MemberHealth, TargetMissing or NoPayload.
                     maxLength: 64

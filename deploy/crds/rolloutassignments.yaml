@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+e7e3345e
+    rollout.example.com/release: 0.1.0+aec6a23d
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -574,6 +574,59 @@ spec:
                   that it missed the deadline.
                 nullable: true
                 properties:
+                  evidence:
+                    description: The pod that failed last. It remains after the pod is deleted, until the cluster is healthy or has a new assignment.
+                    nullable: true
+                    properties:
+                      container:
+                        description: The container that terminated or cannot start, if any.
+                        maxLength: 63
+                        nullable: true
+                        type: string
+                      events:
+                        description: 'The pod''s latest warning Events, as "Reason: message". Empty if the agent may not list Events.'
+                        items:
+                          maxLength: 300
+                          type: string
+                        maxItems: 5
+                        type: array
+                      exitCode:
+                        description: The exit code of the container's last termination.
+                        format: int32
+                        nullable: true
+                        type: integer
+                      logLines:
+                        description: |-
+                          The last log lines of the terminated container. Unset unless the agent's `failures.logLines` is set. Empty if the
+                          log is empty or cannot be read.
+                        items:
+                          maxLength: 300
+                          type: string
+                        maxItems: 10
+                        nullable: true
+                        type: array
+                      namespace:
+                        description: The namespace of the pod.
+                        maxLength: 63
+                        type: string
+                      pod:
+                        description: The name of the pod.
+                        maxLength: 253
+                        type: string
+                      reason:
+                        description: The kubelet's reason, such as `OOMKilled` or `ImagePullBackOff`.
+                        maxLength: 64
+                        nullable: true
+                        type: string
+                      terminationMessage:
+                        description: The container's termination message. Unset unless the agent's `failures.logLines` is set.
+                        maxLength: 300
+                        nullable: true
+                        type: string
+                    required:
+                    - namespace
+                    - pod
+                    type: object
                   message:
                     description: |-
                       A human-readable message that names the object, what it is waiting for, and the message of the component that
@@ -732,7 +785,7 @@ spec:
                 - Accepted
                 - Observed
                 - Progressing
-                - ManualPodDeletion
+                - UpdateBlocked
                 - Healthy
                 - PreviousChanged
                 - WorkloadMissing
@@ -1022,6 +1075,45 @@ spec:
                     description: The number of pods that use the current template.
                     format: int32
                     type: integer
+                  workloads:
+                    description: The workloads among the objects, including those of a HelmRelease. Set only for manifests and fields. At most 4 KiB.
+                    items:
+                      description: The images, pods and health of one workload.
+                      properties:
+                        desired:
+                          description: The number of desired pods. It is 0 for a kind without replicas, such as a CronJob.
+                          format: int32
+                          type: integer
+                        healthy:
+                          description: Whether the workload is healthy. Unset if that is unknown.
+                          nullable: true
+                          type: boolean
+                        images:
+                          description: The distinct images of its pod template, with those of init containers last.
+                          items:
+                            maxLength: 4096
+                            type: string
+                          maxItems: 4096
+                          type: array
+                        name:
+                          description: The workload, such as "Deployment shop/checkout".
+                          maxLength: 4096
+                          type: string
+                        ready:
+                          description: The number of ready pods.
+                          format: int32
+                          type: integer
+                      required:
+                      - desired
+                      - images
+                      - name
+                      - ready
+                      type: object
+                    maxItems: 128
+                    type: array
+                  workloadsTruncated:
+                    description: Whether some workloads did not fit in that list.
+                    type: boolean
                 required:
                 - available
                 - desired

@@ -3,6 +3,7 @@
 pub(crate) mod approvals;
 pub(crate) mod claims;
 pub(crate) mod dependencies;
+pub(crate) mod image_holds;
 pub(crate) mod impact;
 pub(crate) mod next_run;
 pub(crate) mod policy;

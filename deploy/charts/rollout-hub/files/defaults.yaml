@@ -82,6 +82,7 @@ podDisruptionBudget:
 podLabels: {}
 priorityClassName: ''
 prometheus:
+  externalUrl: ''
   filesSecretName: ''
   sources: []
   url: ''

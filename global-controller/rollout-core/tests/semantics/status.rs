@@ -267,7 +267,7 @@ fn rule_45_messages_fit_the_schema_limits() {
     // The limits are checked in every decision. This test only ensures that truncation is exercised.
     let [event] = sim.decide().try_into().unwrap();
     assert!(
-        event.ends_with("ü) and 26 more. Correct the names in spec.workload, create the workload, deselect the affected clusters, or set ifMissing: Skip."),
+        event.ends_with("ü) and 29 more. Correct the names in spec.workload, create the workload, deselect the affected clusters, or set ifMissing: Skip."),
         "{event}"
     );
     let cluster = sim.summary().status.clusters.remove(0);

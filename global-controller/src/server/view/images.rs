@@ -11,7 +11,7 @@ use crds::{
 };
 use rollout_core::{ClusterContent, MemberName, MemberPhase, Reachability};
 
-use super::placement::members_of;
+use super::membership::members_of;
 use super::query::Search;
 use crate::cache::Snapshot;
 

@@ -12,7 +12,8 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::images::RolloutImages;
-use super::placement::{GroupTotals, Placement, group_totals, members_of};
+use super::membership::members_of;
+use super::placement::{GroupTotals, Placement, group_totals};
 use super::query::{Grouping, PageKind, Row as _};
 use super::types::{AssignmentCounts, ClusterRow, RolloutView};
 use crate::cache::bus::{DirtySet, Subscription};

@@ -6,7 +6,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::index::{Fleet, Index};
-use super::placement::{Placement, has_member, placements};
+use super::membership::has_member;
+use super::placement::{Placement, placements};
 use super::query::{Grouping, PageKind, PageLimits, PageQuery, PageRequest, ROW_LIMITS, Table};
 use super::types::RolloutRow;
 use crate::server::auth::visibility::Visibility;

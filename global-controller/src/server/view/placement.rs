@@ -3,13 +3,14 @@
 //! A placement borrows from a snapshot and is never stored.
 
 use std::cmp::{Ordering, Reverse};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crds::{Intent, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation, truncate_middle, version_of_images};
 use rollout_core::{ClusterContent, MemberInfo, MemberName, MemberPhase, PodCanary, RolloutState};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::membership::members_of;
 use super::query::{DisplayState, Grouping, Row, Sort, label_text, natural_order, version_text};
 use super::types::{MAX_MESSAGE_CHARS, connection_state, is_error};
 use crate::cache::Snapshot;
@@ -21,16 +22,6 @@ const MAX_VERSIONS: usize = 3;
 const MAX_IMAGES: usize = 4;
 /// Maximum number of problems listed per member. An agent names only the first few objects.
 const MAX_PROBLEMS: usize = 8;
-
-/// Returns the members that a rollout's latest run includes or that have an assignment.
-pub(super) fn members_of(snapshot: &Snapshot) -> BTreeSet<&MemberName> {
-    snapshot.state.plan.iter().chain(snapshot.inputs.assignments.keys()).collect()
-}
-
-/// Returns true if [`members_of`] includes the member.
-pub(super) fn has_member(snapshot: &Snapshot, member: &str) -> bool {
-    snapshot.inputs.assignments.contains_key(member) || snapshot.state.plan.iter().any(|one| one == member)
-}
 
 /// Returns a rollout's placements, named by member.
 pub(super) fn placements(snapshot: &Snapshot) -> impl Iterator<Item = Placement<'_>> {

@@ -1,0 +1,86 @@
+//! Records which images a user has rolled back, and holds the revisions that still have one (rule 57, ADR 96).
+
+use std::collections::BTreeSet;
+
+use crds::{Payload, Revision};
+
+use crate::model::content::MemberContent;
+use crate::model::rolled_back_images::Entry;
+use crate::{Inputs, RolledBackImage, RolloutState, Run};
+
+/// The images of a run, by whether a member had them before it. An image can be in both sets.
+#[derive(Default)]
+struct ObservedImages {
+    changed: BTreeSet<String>,
+    unchanged: BTreeSet<String>,
+}
+
+impl ObservedImages {
+    /// Both sets are empty for manifests and fields, whose previous state only the agents have.
+    fn of(run: &Run, state: &RolloutState, inputs: &Inputs) -> Self {
+        let mut observed = Self::default();
+        for (name, record) in state.members.iter().filter(|(_, record)| record.run == run.id) {
+            let previous = record.previous().filter(|previous| previous.revision.as_ref() != Some(&run.revision));
+            let Some(previous) = previous else { continue };
+            let MemberContent::Workload(assigned) = inputs.content_for(&run.payload, name) else { break };
+            for (container, image) in run.payload.images_for(name, inputs.labels_of(name)) {
+                let is_unchanged = previous.images.get(&container) == assigned.images.get(&container);
+                let images = if is_unchanged { &mut observed.unchanged } else { &mut observed.changed };
+                images.insert(run.payload.expand_image(image));
+            }
+        }
+        observed
+    }
+}
+
+impl RolloutState {
+    /// Records the images that a revision introduced, if a user's action has just quarantined it.
+    pub(crate) fn record_rolled_back_images(&mut self, revision: &Revision, inputs: &Inputs) {
+        if !self.header.revisions.is_quarantined(revision) {
+            return;
+        }
+        let run = self.runs.iter().rfind(|run| run.revision == *revision);
+        let Some(payload) = run.map(|run| &run.payload).or(self.history.payloads.get(revision)) else { return };
+        let observed = run.map(|run| ObservedImages::of(run, self, inputs)).unwrap_or_default();
+        let earlier = self.live_runs().filter(|other| other.is_accepted() || run.is_some_and(|run| other.id < run.id));
+        let earlier: Vec<&Run> = earlier.filter(|other| self.has_payload(other)).collect();
+        let version = payload.info.version.clone();
+        let mut entry = Entry { revision: revision.clone(), version, images: payload.images(), needs_all: false };
+        if !earlier.is_empty() {
+            let mut kept = &observed.unchanged - &observed.changed;
+            kept.extend(earlier.iter().flat_map(|other| other.payload.images()));
+            entry.images.retain(|image| !kept.contains(image));
+        } else if observed.changed.is_empty() && observed.unchanged.is_empty() {
+            entry.needs_all = true;
+        } else {
+            entry.images = observed.changed;
+        }
+        self.header.rolled_back_images.push(entry);
+        let later = self
+            .active_runs()
+            .map(|run| crate::Payload { revision: run.revision.clone(), content: run.payload.clone() });
+        for payload in later.collect::<Vec<_>>() {
+            self.hold_for_rolled_back_image(&payload);
+        }
+    }
+
+    /// Returns the most recently rolled-back image of a payload. The images of the accepted revision do not count.
+    pub(crate) fn find_rolled_back_image(&self, payload: &Payload) -> Option<RolledBackImage> {
+        self.header.rolled_back_images.find(payload, self.accepted_run().map(|run| &run.payload))
+    }
+
+    /// Returns the rolled-back image for which a revision must wait. A quarantined revision waits for `retry` instead.
+    pub(crate) fn find_blocking_image(&self, payload: &crate::Payload) -> Option<RolledBackImage> {
+        if self.header.revisions.is_quarantined(&payload.revision) {
+            return None;
+        }
+        self.find_rolled_back_image(&payload.content).filter(|found| found.revision != payload.revision)
+    }
+
+    /// Makes a revision wait for `resume` if it has a rolled-back image.
+    pub(crate) fn hold_for_rolled_back_image(&mut self, payload: &crate::Payload) {
+        if let Some(found) = self.find_blocking_image(payload) {
+            self.header.revisions.hold(&payload.revision, &found.revision);
+        }
+    }
+}
