@@ -22,6 +22,7 @@ const CLOSE_DELAY: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct ConnectionLimiter {
     max_connections: usize,
+    choose_victim: fn(&SlotTable) -> Option<(Owner, u64)>,
     table: Mutex<SlotTable>,
 }
 
@@ -68,7 +69,15 @@ pub(crate) struct RequestGuard(Arc<ConnectionState>);
 
 impl ConnectionLimiter {
     pub fn new(max_connections: usize) -> Arc<Self> {
-        Arc::new(Self { max_connections, table: Mutex::default() })
+        Arc::new(Self { max_connections, choose_victim: SlotTable::find_oldest, table: Mutex::default() })
+    }
+
+    /// Creates a limiter that lets the older half of the connections finish. The caller must limit their duration.
+    ///
+    /// After a restart, 10,000 agents open 5,000 connections per second. If each evicted the oldest of 512 handshakes, none
+    /// that takes over 0.1s would ever finish, and the retries would never end.
+    pub fn for_handshakes(max_connections: usize) -> Arc<Self> {
+        Arc::new(Self { max_connections, choose_victim: SlotTable::find_median, table: Mutex::default() })
     }
 
     /// Acquires a slot. `source` is `None` for an authenticated connection. Returns the slot, and true if another
@@ -82,7 +91,7 @@ impl ConnectionLimiter {
     fn insert(self: &Arc<Self>, owner: Owner, state: &Arc<ConnectionState>) -> (TableEntry, bool) {
         let mut table = self.table.lock();
         let is_full = table.groups.values().map(BTreeMap::len).sum::<usize>() >= self.max_connections;
-        let victim = if is_full { table.eviction_candidate() } else { None };
+        let victim = if is_full { (self.choose_victim)(&table) } else { None };
         if let Some(evicted_state) = victim.as_ref().and_then(|(owner, slot_id)| table.remove(owner, *slot_id)) {
             evicted_state.close.cancel();
         }
@@ -102,7 +111,7 @@ impl SlotTable {
     ///
     /// Among authenticated connections, idle ones go first. An unauthenticated request does not protect its connection:
     /// stalled requests would fill the table, and each new connection would evict the previous new one.
-    fn eviction_candidate(&self) -> Option<(Owner, u64)> {
+    fn find_oldest(&self) -> Option<(Owner, u64)> {
         let (owner, slots) =
             self.groups.iter().max_by_key(|(_, slots)| (slots.len(), Reverse(slots.keys().next().copied())))?;
         if matches!(owner, Owner::Authenticated(_))
@@ -113,6 +122,16 @@ impl SlotTable {
         }
         let (slot_id, _) = slots.first_key_value()?;
         Some((owner.clone(), *slot_id))
+    }
+
+    /// Returns the connection of median age among those of the owners with the most connections.
+    fn find_median(&self) -> Option<(Owner, u64)> {
+        let most = self.groups.values().map(BTreeMap::len).max()?;
+        let largest = self.groups.iter().filter(|(_, slots)| slots.len() == most);
+        let mut slots: Vec<_> = largest.flat_map(|(owner, slots)| slots.keys().map(move |id| (owner, *id))).collect();
+        let middle = slots.len() / 2;
+        let (_, (owner, slot_id), _) = slots.select_nth_unstable_by_key(middle, |(_, id)| *id);
+        Some((Owner::clone(owner), *slot_id))
     }
 
     fn remove(&mut self, owner: &Owner, slot_id: u64) -> Option<Arc<ConnectionState>> {
@@ -210,6 +229,17 @@ mod tests {
 
     fn is_closed(slot: &ConnectionSlot) -> bool {
         slot.state.close.is_cancelled()
+    }
+
+    #[test]
+    fn oldest_and_newest_handshakes_survive_a_storm_from_one_or_many_sources() {
+        for sources in [1, 100] {
+            let limiter = ConnectionLimiter::for_handshakes(4);
+            let addresses = (0..100).map(|index: u8| std::net::IpAddr::from([10, 0, 0, index % sources]));
+            let slots: Vec<_> = addresses.map(|address| limiter.acquire(Some(address.into())).0).collect();
+            let open: Vec<_> = (0..100).filter(|index| !slots[*index].state.close.is_cancelled()).collect();
+            assert_eq!(open, [0, 1, 98, 99]);
+        }
     }
 
     #[test]

@@ -139,7 +139,7 @@ pub async fn serve_all(
         acceptor,
         routes,
         rejections,
-        handshakes: ConnectionLimiter::new(MAX_PENDING_HANDSHAKES),
+        handshakes: ConnectionLimiter::for_handshakes(MAX_PENDING_HANDSHAKES),
         clients: Mutex::default(),
     });
     let graceful = GracefulShutdown::new();
