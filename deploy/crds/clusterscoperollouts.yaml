@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+5544d179
+    rollout.example.com/release: 0.1.0+1084b189
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -3262,7 +3262,7 @@ spec:
               versionSummary:
                 description: |-
                   The version for display, or the short revision if there is none. After a rollback, it leads with the version that
-                  most clusters run, such as "v1 (v2 rolled back)".
+                  most clusters run, such as "v1 (v2 rolled back)". A run that holds before its first update shows "v1 (v2 held)".
                 maxLength: 160
                 type: string
               waitingOn:

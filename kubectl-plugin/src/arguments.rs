@@ -566,8 +566,8 @@ Examples:
     },
     /// Resume a paused or held rollout
     ///
-    /// Without --reason, sets spec.paused to false. With --reason, resumes a rollout that is on hold after store loss,
-    /// or because an earlier revision was rejected. These holds end for all runs at once.
+    /// If the rollout is paused, only sets spec.paused to false, even with --reason. Otherwise, ends a hold, which
+    /// requires --reason. The holds after store loss and after a rejected revision end for all runs at once.
     Resume {
         #[command(flatten)]
         selection: Selection,
@@ -937,8 +937,8 @@ pub(crate) struct RenderArguments {
     /// Write a new rollout to this file instead of printing it, and record paths relative to the file
     #[arg(long, value_name = "FILE")]
     pub output_file: Option<PathBuf>,
-    /// Render the rollout in this file again from its recorded source, and keep the rest of the file. Other flags
-    /// replace what is recorded
+    /// Render the rollout in this file again from its recorded source, and keep the rest of the file. Source flags
+    /// replace what is recorded. To change the clusters or the strategy, such as the steps, edit the file
     #[arg(long, value_name = "FILE")]
     pub update: Option<PathBuf>,
     /// Exit with code 1 if --update would change the payload or version in this file. Writes and pushes nothing
@@ -1275,7 +1275,10 @@ mod tests {
             let parts = command.split('{').map(|part| part.split_once('}').map_or(part, |(_, after)| after));
             parts.collect::<Vec<_>>().join("1").replace(" NAME", " 1")
         };
-        matches.map(fill_placeholders).filter(|command| !command.is_empty()).collect()
+        // `{verb}` stands for each action that the controller suggests for a run.
+        let matches =
+            matches.flat_map(|command| ["abort", "resume", "retry"].map(|verb| command.replace("{verb}", verb)));
+        matches.map(|command| fill_placeholders(&command)).filter(|command| !command.is_empty()).collect()
     }
 
     fn read_sources(dir: &Path) -> Vec<String> {

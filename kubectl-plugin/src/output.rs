@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use crate::arguments::Format;
 use crate::time::format_relative;
-pub(crate) use table::{align_columns, wrap};
+pub(crate) use table::{align_columns, fit_columns, wrap};
 
 /// Maximum number of names in a list.
 const MAX_NAMES: usize = 5;

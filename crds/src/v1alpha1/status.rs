@@ -77,7 +77,7 @@ pub struct ClusterScopeRolloutStatus {
     #[schemars(length(max = 64))]
     pub version: String,
     /// The version for display, or the short revision if there is none. After a rollback, it leads with the version that
-    /// most clusters run, such as "v1 (v2 rolled back)".
+    /// most clusters run, such as "v1 (v2 rolled back)". A run that holds before its first update shows "v1 (v2 held)".
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schemars(length(max = 160))]
     pub version_summary: String,

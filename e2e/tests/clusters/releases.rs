@@ -251,6 +251,8 @@ async fn manifests_are_restored_while_next_run_is_paused(playground: &Playground
     })
     .await;
     wait_for_reason(playground, name, "EarlierRevisionRejected").await;
+    let unpaused = playground.plugin().ok(&["resume", name, "--reason", "unpause"]).await.unwrap();
+    assert!(unpaused.contains("remains on hold (EarlierRevisionRejected)"), "{unpaused}");
     playground.plugin().ok(&["resume", name, "--reason", "not affected"]).await.unwrap();
     apply(playground, &next).await;
     wait_for_phase(playground, name, Phase::Succeeded).await;

@@ -17,7 +17,8 @@ fn set_image_starts_a_run_that_status_follows() {
         let typo = plugin.run_with_input(&["plan", "-f", "-"], &manifest.replace(EAST, "typo")).await.unwrap();
         assert_fails(&typo, &["checkout cannot start: TargetMissing"]);
         let typo = plugin.run_with_input(&["plan", "-f", "-"], &manifest.replace("app:", "web:")).await.unwrap();
-        assert_fails(&typo, &["cannot start: WorkloadMissing", "no container 'web'; its containers are app"]);
+        assert_fails(&typo, &["cannot start: WorkloadMissing (see the plan)"]);
+        assert_contains_all(&typo.stdout, &["no container 'web'; its containers are app"]);
         assert_wait_exits(playground, &["no-such-rollout"], 2).await;
         apply(playground, &manifest).await;
         let stale = [format!("{VERSION_ANNOTATION}=old"), format!("{COMMIT_ANNOTATION}=0a1b2c3")];

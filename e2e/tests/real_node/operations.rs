@@ -57,12 +57,12 @@ async fn history_keeps_the_container_log(workload: &Workload) {
     push_release("logged", "--exit-code=3").await;
     workload.roll_out("logged", "{canary: {steps: [{setWeight: 100}]}}", None).await;
     workload.wait_for_status(|status| format!("{status:?}").contains("exit code 3")).await;
-    let get = "get rolloutassignment operated -o=jsonpath={.status.cause.evidence.logLines}";
-    wait_for_output(get, |lines| lines.contains("DATABASE_URL is not set")).await;
+    let get = "get rolloutassignment operated -o=jsonpath={.status.cause.evidence}";
+    wait_for_output(get, |text| text.contains("DATABASE_URL is not set") && text.contains("BackOff: Back-off")).await;
     shell().run("kubectl clusterrollout abort operated --reason crashing").await;
     workload.expect_outcome(Phase::RolledBack, "v2").await;
     let history = shell().run("kubectl clusterrollout history operated --run 2").await;
-    assert_contains_all(&history, &["exit code 3", "DATABASE_URL is not set"]);
+    assert_contains_all(&history, &["exit code 3", "DATABASE_URL is not set", "Event: BackOff"]);
 }
 
 async fn replicas_find_each_other_and_replace_the_leader() {

@@ -61,6 +61,7 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
     plan.delivers = planned_content(payload, &members, &plan.variables, inputs);
     if state.is_revert(&payload.revision) {
         plan.notes.push(REVERT_NOTE.to_owned());
+        plan.notes.extend(rollout.paused.then(|| "the rollout stays paused until it is resumed".to_owned()));
         return plan;
     }
     plan.notes.extend(rollout.hooks.plan_notes());

@@ -203,7 +203,9 @@ impl StatusView<'_> {
             pod_canaries: self.members.pod_canaries.clone(),
             revision: run.map(|run| run.revision.clone()),
             version: run.map(|run| run.payload.info.version.clone()).unwrap_or_default(),
-            version_summary: run.map(|run| summarize_version(run, self.state(), self.inputs())).unwrap_or_default(),
+            version_summary: run
+                .map(|run| summarize_version(run, self.phase(), self.state(), self.inputs()))
+                .unwrap_or_default(),
             available_actions: self.actions.of_rollout(&runs),
             runs,
             revisions: self.revisions(),

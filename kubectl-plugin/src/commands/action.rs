@@ -4,7 +4,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
-use crds::{ActionKind, ActionOutcome, RolloutAction};
+use crds::{ActionKind, ActionOutcome, ClusterScopeRollout, RolloutAction};
+use kube::ResourceExt as _;
 use rollout_client::HubClient;
 use rollout_client::action::{ActionRequest, create_action, format_outcome, outcome, wait_for_outcome};
 
@@ -26,7 +27,20 @@ pub(crate) async fn run(
     let latest_action = wait_for_outcome(hub, created_action, Duration::from_secs(wait.wait_seconds)).await?;
     let code = print_outcome(&latest_action, &version, wait.output)?;
     remind_to_revert(&[latest_action]);
+    if matches!(request, ActionRequest::Expedite { .. })
+        && let Ok(rollout) = hub.rollout_for_action(name).await
+    {
+        warn_if_paused(&rollout);
+    }
     Ok(code)
+}
+
+/// Warns that a pause keeps a new revision from the clusters.
+pub(super) fn warn_if_paused(rollout: &ClusterScopeRollout) {
+    if rollout.spec.paused {
+        let name = rollout.name_any();
+        eprintln!("Warning: the rollout is paused. To update its clusters, run: kubectl clusterrollout resume {name}");
+    }
 }
 
 /// Prints a reminder if one of the actions takes a revision back.

@@ -40,10 +40,23 @@ pub(crate) async fn run(hub: &HubClient, selection: &Selection, operation: Opera
     let [name] = selection.names.as_slice() else { return Box::pin(run_many(hub, selection, operation)).await };
     match operation {
         Operation::Pause => println!("{}", pause::set_paused(hub, name, true).await?),
-        Operation::Unpause => println!("{}", pause::resume(hub, name).await?),
+        Operation::Unpause => print_result(operation, &pause::resume(hub, name).await?),
+        Operation::Action { request: ActionRequest::Resume { .. }, .. }
+            if hub.rollout_for_action(name).await?.spec.paused =>
+        {
+            print_result(operation, &pause::resume(hub, name).await?);
+        }
         Operation::Action { request, reason, wait } => return action::run(hub, name, request, reason, wait).await,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Prints a result that is not an action, and keeps it out of JSON or YAML output.
+fn print_result(operation: Operation<'_>, message: &str) {
+    match operation {
+        Operation::Action { wait, .. } if wait.output != Format::Table => eprintln!("{}", sanitize_line(message)),
+        _ => println!("{}", sanitize_line(message)),
+    }
 }
 
 async fn run_many(hub: &HubClient, selection: &Selection, operation: Operation<'_>) -> Result<ExitCode> {
@@ -144,7 +157,7 @@ async fn apply(hub: &HubClient, operation: Operation<'_>, plan: &Plan) -> Result
     if let (Some(spec), Operation::Action { reason, .. }) = (&plan.action, operation) {
         return submit_action(hub, spec.clone(), reason).await.map(Some);
     }
-    println!("{}", pause::set_paused(hub, &plan.name, plan.effect == Effect::Pause).await?);
+    print_result(operation, &pause::set_paused(hub, &plan.name, plan.effect == Effect::Pause).await?);
     Ok(None)
 }
 

@@ -1,7 +1,7 @@
 //! `changes`: what rollouts changed on one cluster.
 
 use anyhow::Result;
-use crds::{ClusterChange, PendingChange};
+use crds::{ChangeKind, ClusterChange, PendingChange};
 
 use crate::arguments::{ChangesArguments, Connection, Format};
 use crate::port_forward::connect_to_controller;
@@ -20,7 +20,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &ChangesArguments) -
         Format::Table if list.changes.is_empty() => {
             println!("No changes recorded on cluster {cluster} in this period.");
         }
-        Format::Table => print_table(HEADER, list.changes.iter().map(change_row)),
+        Format::Table => print_table(HEADER, list.changes.iter().map(|change| change_row(change, &list.changes))),
     }
     if *format == Format::Table && !list.pending.is_empty() {
         println!("\nAssigned but not confirmed as applied:");
@@ -38,14 +38,22 @@ fn print_table<const COLUMNS: usize>(header: [&str; COLUMNS], rows: impl Iterato
     print!("{}", output::align_columns(&lines, &["NOTES"]));
 }
 
-fn change_row(change: &ClusterChange) -> [String; 8] {
+fn change_row(change: &ClusterChange, changes: &[ClusterChange]) -> [String; 8] {
+    let undoes_change = |other: &ClusterChange| {
+        matches!(other.kind, ChangeKind::Rollback | ChangeKind::AgentRollback)
+            && (&other.uid, &other.revision) == (&change.uid, &change.revision)
+            && other.run == change.run
+            && other.time.0 >= change.time.0
+    };
+    let is_update = matches!(change.kind, ChangeKind::Update | ChangeKind::CatchUp);
+    let suffix = if is_update && changes.iter().any(undoes_change) { ", then rolled back" } else { "" };
     let notes = change.notes.iter().chain([&change.message]).filter(|note| !note.is_empty());
     [
         change.time.0.to_string(),
         change.rollout.clone(),
         format!("{:?}", change.kind),
         change.revision.short().to_owned(),
-        format!("{:?}", change.outcome),
+        format!("{:?}{suffix}", change.outcome),
         change.author.to_string(),
         change.summary.clone(),
         notes.cloned().collect::<Vec<_>>().join("; "),

@@ -19,6 +19,9 @@ use crate::time::format_relative;
 /// Maximum number of clusters listed.
 const MAX_LISTED_CLUSTERS: usize = 10;
 
+/// Maximum length of `status.clusters`.
+const MAX_CLUSTERS_IN_STATUS: usize = 50;
+
 /// The width of the titles.
 const TITLE_WIDTH: usize = 10;
 
@@ -85,7 +88,7 @@ pub(crate) fn format_explanation(rollout: &ClusterScopeRollout, verbosity: Verbo
         let names: Vec<&str> = status.available_actions.iter().copied().map(ActionKind::as_str).collect();
         lines.wrap("Actions:", &names.join(", "));
     }
-    let mut steps = required_steps(status);
+    let mut steps = required_steps(&name, status);
     for step in optional_steps(rollout, status) {
         if steps.iter().all(|listed| listed.command != step.command) {
             steps.push(step);
@@ -130,7 +133,8 @@ fn write_evidence(lines: &mut Lines, name: &str, status: &ClusterScopeRolloutSta
     }
     let unlisted_count = status.clusters.len().saturating_sub(MAX_LISTED_CLUSTERS);
     if unlisted_count > 0 {
-        lines.write("", &format!("and {unlisted_count} more (see kubectl describe csro {name})"));
+        let bound = if status.clusters.len() < MAX_CLUSTERS_IN_STATUS { "" } else { "at least " };
+        lines.write("", &format!("and {bound}{unlisted_count} more (see kubectl describe csro {name})"));
     }
 }
 
@@ -159,6 +163,13 @@ fn format_summary(status: &ClusterScopeRolloutStatus) -> String {
     if status.phase == Some(Phase::RolledBack) {
         return format!("{phase}, run {}, {}", status.run, format_health(status));
     }
+    if is_held_before_update(status) {
+        let step = format_step(&status.stage, &status.step_summary);
+        return format!("{phase}, run {}, {step}, no cluster updated yet", status.run);
+    }
+    if status.finished_at.is_some() && status.counts.assigned == 0 && status.phase == Some(Phase::Holding) {
+        return format!("{phase} after run {}", status.run);
+    }
     let counts = &status.counts;
     let partial = if counts.partial == 0 { String::new() } else { format!(" ({} partial)", counts.partial) };
     format!(
@@ -171,13 +182,26 @@ fn format_summary(status: &ClusterScopeRolloutStatus) -> String {
     )
 }
 
+/// Returns whether the latest run waits before its first update. After a restore, the counts cannot show that.
+pub(super) fn is_held_before_update(status: &ClusterScopeRolloutStatus) -> bool {
+    matches!(status.phase, Some(Phase::Holding | Phase::Paused))
+        && status.finished_at.is_none()
+        && status.counts.assigned + status.counts.rolled_back == 0
+        && ![Reason::HubRestored, Reason::StoreRebuilt].iter().any(|reason| is_waiting_on(status, reason))
+}
+
 fn is_waiting_on(status: &ClusterScopeRolloutStatus, reason: &Reason) -> bool {
     status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == *reason)
 }
 
 /// Returns the controller's next steps for the rollout and its runs. In a pipeline, each names its run's version.
-pub(super) fn required_steps(status: &ClusterScopeRolloutStatus) -> Vec<NextStep> {
+pub(super) fn required_steps(name: &str, status: &ClusterScopeRolloutStatus) -> Vec<NextStep> {
     let mut steps = Vec::new();
+    if status.phase == Some(Phase::RolledBack) && is_waiting_on(status, &Reason::Quarantined) {
+        let command = format!("kubectl clusterrollout history {name} --run {}", status.run);
+        steps.push(command_step("To see the evidence, run".into(), command));
+        steps.push(NextStep { description: "Apply a fix, or revert the change".into(), command: None });
+    }
     let mut seen = BTreeSet::new();
     for waiting in all_waits(status) {
         let prefix = match status.runs.iter().find(|run| run.waiting_on == *waiting) {
@@ -228,7 +252,7 @@ fn optional_steps(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutSta
         return steps;
     }
     if rollout.spec.paused {
-        steps.insert(0, command_step("Resume the rollout".into(), format!("kubectl clusterrollout resume {name}")));
+        steps.insert(0, command_step("End the pause".into(), format!("kubectl clusterrollout resume {name}")));
     } else if in_progress || has_earlier_runs(status) {
         steps.insert(0, command_step("Pause the rollout".into(), format!("kubectl clusterrollout pause {name}")));
     }
@@ -250,6 +274,7 @@ fn optional_steps(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutSta
         steps.push(command_step("Skip the queue, pauses and soaks".into(), command));
     }
     if let Some(accepted) = &status.rollback
+        && status.revision.as_ref() == Some(&accepted.revision)
         && status.actions_of(&accepted.revision).contains(&ActionKind::Rollback)
     {
         let effect = if rollback::is_first_installation(rollout, &accepted.revision) {
@@ -324,7 +349,9 @@ mod tests {
             explain("RolledBack", "Quarantined", &["Retry"]),
             "checkout: RolledBack, run 2, healthy: 4/4 at ab12cd3\n\
              Waiting:   Quarantined: details\n\
-             Actions:   Retry\n"
+             Actions:   Retry\n\
+             Next:      To see the evidence, run: kubectl clusterrollout history checkout --run 2\n\
+             Next:      Apply a fix, or revert the change.\n"
         );
     }
 
@@ -359,7 +386,7 @@ mod tests {
     #[test]
     fn paused_rollout_suggests_resume() {
         let text = explain("Paused", "Paused", &["Abort"]);
-        assert!(text.contains("Resume the rollout: kubectl clusterrollout resume checkout"), "{text}");
+        assert!(text.contains("End the pause: kubectl clusterrollout resume checkout"), "{text}");
         assert!(!text.contains("pause checkout"), "{text}");
     }
 
@@ -382,10 +409,24 @@ mod tests {
             "expedited by alice",
             "rollback window ends in 5m",
             "expedite r --revision c",
-            "rollback r --revision a",
+            "no cluster updated yet",
         ] {
             assert!(text.contains(expected), "no {expected} in {text}");
         }
+        assert!(!text.contains("rollback r"), "{text}");
+    }
+
+    #[test]
+    fn latest_revision_can_be_rolled_back_and_a_capped_list_gives_a_lower_bound() {
+        let status = json!({
+            "phase": "Succeeded", "run": 1, "revision": "a", "rollback": {"revision": "a"},
+            "revisions": [{"revision": "a", "availableActions": ["Rollback"]}],
+            "clusters": vec![json!({"name": "m", "state": "Rejected", "message": ""}); MAX_CLUSTERS_IN_STATUS],
+        });
+        let object = json!({"metadata": {"name": "r"}, "spec": {"rolloutStrategy": {}}, "status": status});
+        let text =
+            format_explanation(&serde_json::from_value(object).unwrap(), Verbosity::Brief, Timestamp::UNIX_EPOCH);
+        assert!(text.contains("rollback r --revision a") && text.contains("and at least 40 more"), "{text}");
     }
 
     #[test]

@@ -17,7 +17,7 @@ use serde_json::value::RawValue;
 
 use crate::arguments::{Connection, ControllerOptions, Format, GetArguments, ListFormat};
 use crate::controller::{get_workloads, search_images};
-use crate::output::{align_columns, print, print_sanitized, rollback_window_end, sanitize_line};
+use crate::output::{fit_columns, print, print_sanitized, rollback_window_end, sanitize_line};
 use crate::port_forward::connect_to_controller;
 use crate::time::format_age;
 
@@ -45,6 +45,8 @@ const HEADER: [&str; 15] = [
 ];
 const OPTIONAL_COLUMNS: [&str; 7] =
     ["VERSION", "STAGE", "CANARY", "QUEUED", "ROLLBACK-WINDOW", "EXPEDITED-BY", "MESSAGE"];
+/// Omitted in this order from a table that does not fit the terminal, except with `-o wide`.
+const LOW_PRIORITY_COLUMNS: &[&str] = &["RUN", "WEIGHT", "AGE", "ROLLBACK-WINDOW", "CANARY", "QUEUED", "STEP", "STAGE"];
 
 /// Prints the selected rollouts. A rollout that cannot be read fails the command after the others are printed.
 pub(crate) async fn run(hub: &HubClient, connection: &Connection, options: &GetArguments) -> Result<()> {
@@ -185,7 +187,7 @@ pub(crate) fn parse_rollout(object: &RawValue) -> Result<ClusterScopeRollout> {
 fn format_table(rollouts: &[ClusterScopeRollout], format: ListFormat, now: Timestamp) -> String {
     let mut lines = vec![HEADER.map(str::to_owned)];
     lines.extend(rollouts.iter().map(|rollout| table_row(rollout, format, now)));
-    align_columns(&lines, &OPTIONAL_COLUMNS)
+    fit_columns(&lines, &OPTIONAL_COLUMNS, if format == ListFormat::Wide { &[] } else { LOW_PRIORITY_COLUMNS })
 }
 
 fn table_row(rollout: &ClusterScopeRollout, format: ListFormat, now: Timestamp) -> [String; 15] {

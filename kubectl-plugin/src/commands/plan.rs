@@ -17,7 +17,7 @@ use rollout_client::run::format_step;
 use crate::arguments::{Connection, Format, PlanArguments};
 use crate::commands::plan::files::AppliedObjects;
 use crate::controller;
-use crate::output::{self, align_columns, format_names};
+use crate::output::{self, align_columns, format_names, wrap};
 use crate::port_forward::{connect_to_controller, forward_to_pod};
 use crate::time::{format_age, format_duration, format_relative};
 
@@ -67,7 +67,10 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Pl
     for plan in &plans {
         if let Some(crds::WaitingOnStatus { reason, message, .. }) = &plan.needs_action {
             let verb = if plan.waiting_on.is_some() { "start" } else { "finish" };
-            errors.push(output::sanitize_line(&format!("{} cannot {verb}: {reason}: {message}", plan.name)));
+            // The table already has the message as a warning.
+            let detail =
+                if arguments.output == Format::Table { " (see the plan)".to_owned() } else { format!(": {message}") };
+            errors.push(output::sanitize_line(&format!("{} cannot {verb}: {reason}{detail}", plan.name)));
         }
     }
     ensure!(errors.is_empty(), errors.join("\n"));
@@ -112,17 +115,17 @@ fn format_plan(plan: &PlanResponse) -> String {
             format_duration(plan.min_duration_seconds)
         ),
     };
-    // Writing to a `String` cannot fail.
     if let Some(waiting) = &plan.waiting_on {
-        let _ = writeln!(text, "Warning: the rollout would not start: {}: {}", waiting.reason, waiting.message);
-        text.extend(waiting.details.iter().chain(&waiting.queries).map(|line| format!("  {line}\n")));
-        text.extend(waiting.next_steps.iter().map(|step| format!("Next: {step}\n")));
+        text += &wrap("Warning: ", &format!("the rollout would not start: {}: {}", waiting.reason, waiting.message));
+        text.extend(waiting.details.iter().map(|line| wrap("  ", line)));
+        text.extend(waiting.queries.iter().map(|line| format!("  {line}\n")));
+        text.extend(waiting.next_steps.iter().map(|step| wrap("Next: ", &step.to_string())));
     }
     for warning in &plan.warnings {
-        let _ = writeln!(text, "Warning: {warning}");
+        text += &wrap("Warning: ", warning);
     }
     for policy in &plan.policies {
-        let _ = writeln!(text, "Policy {}: {}", policy.name, output::sanitize_line(&policy.requirements));
+        text += &wrap(&format!("Policy {}: ", policy.name), &policy.requirements);
     }
     if !plan.steps.is_empty() {
         text.push('\n');
@@ -152,7 +155,8 @@ fn format_plan(plan: &PlanResponse) -> String {
         );
     }
     for note in &plan.notes {
-        let _ = writeln!(text, "\nNote: {note}");
+        text.push('\n');
+        text += &wrap("Note: ", note);
     }
     text.extend(plan.diffs.iter().map(format_diff));
     if let Some(back_test) = &plan.back_test {
@@ -169,7 +173,7 @@ fn format_diff(crds::PlannedDiff { members, objects, note }: &crds::PlannedDiff)
         Some(objects) => format!("{} objects differ", objects.len()),
     };
     let mut text = format!("\nDiff for {}: {summary}\n", format_names(members));
-    text.extend(note.iter().map(|note| format!("Note: {note}\n")));
+    text.extend(note.iter().map(|note| wrap("Note: ", note)));
     text.extend(objects.iter().flatten().map(output::format_object_diff));
     text
 }
@@ -280,7 +284,7 @@ fn is_same_gate(gate: &PlannedGate, other_gate: &PlannedGate) -> bool {
 fn format_gate(step: &PlannedStep, gate: &PlannedGate) -> String {
     let mut text = format!("\nGate from {}:\n", format_step(&step.stage, step.number));
     for metric in &gate.metrics {
-        let _ = writeln!(text, "  {}: {} ({})", metric.name, metric.condition, metric.schedule);
+        text += &wrap(&format!("  {}: ", metric.name), &format!("{} ({})", metric.condition, metric.schedule));
         let suffix = metric.member.as_ref().map_or_else(String::new, |member| format!(" (cluster {member})"));
         for query in &metric.queries {
             let _ = writeln!(text, "    {}{suffix}", query.split_whitespace().collect::<Vec<_>>().join(" "));
@@ -316,11 +320,11 @@ Back-test of the last {window}, against the revisions running at the time:
             // Print the exact time too, so that the user can repeat the query in Prometheus.
             let age = format_relative(at, back_test.to.0);
             let step = format_step(&gate.stage, gate.step);
-            let _ = writeln!(text, "  {step}, {age} ({at}): {verdict}: {}", example.message);
+            text += &wrap("  ", &format!("{step}, {age} ({at}): {verdict}: {}", example.message));
         }
     }
     for note in &back_test.notes {
-        let _ = writeln!(text, "Note: {note}");
+        text += &wrap("Note: ", note);
     }
     text
 }

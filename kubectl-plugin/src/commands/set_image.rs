@@ -41,6 +41,7 @@ pub(crate) async fn run(hub: &HubClient, name: &str, requested: Vec<(String, Str
         write_spec(hub, rollout, |_| patch.clone()).await?;
         println!("clusterscoperollout/{name} image updated");
     }
+    super::action::warn_if_paused(&updated);
     let Some(revision) = spec_revision(&updated) else { return Ok(()) };
     if updated.status.is_some_and(|status| status.quarantined_revisions.contains(&revision)) {
         println!(

@@ -12,7 +12,16 @@ const MAX_NAME_WIDTH: usize = 32;
 ///
 /// A column whose header is in `optional` is omitted if it has no values. Otherwise, its empty cells are shown as "-".
 pub(crate) fn align_columns<const COLUMNS: usize>(lines: &[[String; COLUMNS]], optional: &[&str]) -> String {
-    format_table(lines, optional, if cfg!(test) { None } else { terminal_width() })
+    fit_columns(lines, optional, &[])
+}
+
+/// Like [`align_columns`], but first omits the `low_priority` columns, in that order, until the table fits.
+pub(crate) fn fit_columns<const COLUMNS: usize>(
+    lines: &[[String; COLUMNS]],
+    optional: &[&str],
+    low_priority: &[&str],
+) -> String {
+    format_table(lines, optional, low_priority, if cfg!(test) { None } else { terminal_width() })
 }
 
 fn terminal_width() -> Option<usize> {
@@ -21,7 +30,12 @@ fn terminal_width() -> Option<usize> {
     configured.or_else(|| terminal_size::terminal_size_of(std::io::stdout()).map(|(width, _)| width.0.into()))
 }
 
-fn format_table<const COLUMNS: usize>(lines: &[[String; COLUMNS]], optional: &[&str], limit: Option<usize>) -> String {
+fn format_table<const COLUMNS: usize>(
+    lines: &[[String; COLUMNS]],
+    optional: &[&str],
+    low_priority: &[&str],
+    limit: Option<usize>,
+) -> String {
     let Some((header, rows)) = lines.split_first() else { return String::new() };
     let is_optional = |column: usize| optional.contains(&header[column].as_str());
     let mut columns: Vec<usize> =
@@ -32,8 +46,9 @@ fn format_table<const COLUMNS: usize>(lines: &[[String; COLUMNS]], optional: &[&
     });
     let limit = limit.unwrap_or(usize::MAX);
     while columns.len() > 1 && columns.iter().map(|&one| widths[one] + GAP.len()).sum::<usize>() - GAP.len() > limit {
+        let omitted = low_priority.iter().find_map(|name| columns.iter().position(|&one| header[one] == *name));
         let last_wide = (1..columns.len()).rfind(|&index| widths[columns[index]] > MAX_NAME_WIDTH);
-        columns.remove(last_wide.unwrap_or(columns.len() - 1));
+        columns.remove(omitted.or(last_wide).unwrap_or(columns.len() - 1));
     }
     let mut text = String::new();
     for (index, line) in lines.iter().enumerate() {
@@ -47,7 +62,8 @@ fn format_table<const COLUMNS: usize>(lines: &[[String; COLUMNS]], optional: &[&
         text.push_str(cells.join(GAP).trim_end());
         text.push('\n');
         for (column, cell) in line.iter().enumerate() {
-            if index > 0 && !columns.contains(&column) && !matches!(cell.as_str(), "" | "-") {
+            let is_below = !columns.contains(&column) && !low_priority.contains(&header[column].as_str());
+            if index > 0 && is_below && !matches!(cell.as_str(), "" | "-") {
                 text.push_str(&wrap_cell(&format!("  {}: ", header[column]), cell, 4, limit));
             }
         }
@@ -90,17 +106,26 @@ mod tests {
     }
 
     #[test]
+    fn low_priority_columns_are_omitted_only_as_needed() {
+        let lines =
+            [["NAME", "RUN", "AGE", "WAITING"], ["shop", "2", "1m", "Pause"]].map(|line| line.map(str::to_owned));
+        let table = |limit| format_table(&lines, &[], &["RUN", "AGE"], limit);
+        assert_eq!(table(Some(20)), "NAME   AGE   WAITING\nshop   1m    Pause\n");
+        assert!(table(None).contains("RUN"));
+    }
+
+    #[test]
     fn table_fits_any_width_and_keeps_every_name() {
         let objects = ["ConfigMap shop/settings"; 20].join(", ");
         let lines = [["NAME", "CHANGE", "AGE"], ["chart", objects.as_str(), "1m"], ["checkout", "a\nb", "2m"]];
         let lines = lines.map(|line| line.map(str::to_owned));
         for width in [20, 80, 120] {
-            let table = format_table(&lines, &[], Some(width));
+            let table = format_table(&lines, &[], &[], Some(width));
             assert!(table.lines().all(|line| line.len() <= width), "{table}");
             assert_eq!(table.matches("shop/settings").count(), 20);
             assert!(table.ends_with("checkout   2m\n  CHANGE: a b\n"), "{table}");
         }
         let piped = format!("NAME       CHANGE   AGE\nchart      {objects}   1m\ncheckout   a b      2m\n");
-        assert_eq!(format_table(&lines, &[], None), piped);
+        assert_eq!(format_table(&lines, &[], &[], None), piped);
     }
 }

@@ -164,6 +164,7 @@ async fn perform_action(hub: &HubClient, body: ActionBody) -> Result<String> {
         Button::Abort => ActionRequest::Abort { revision },
         // On the latest run, a retry is for the revision of the spec, which may not have started.
         Button::Retry => ActionRequest::Retry { catch_up: false, revision: None },
+        Button::Resume if hub.rollout_for_action(&name).await?.spec.paused => return pause::resume(hub, &name).await,
         Button::Resume => ActionRequest::Resume { revision },
     };
     // The dashboard may be stale, and the action must not apply to a different run.

@@ -208,7 +208,7 @@ impl HubClient {
     }
 }
 
-/// Returns a rollout with the name, UID, status and scopes of the one in `json`, without parsing the rest.
+/// Returns a rollout with the name, UID, status, pause and scopes of the one in `json`, without parsing the rest.
 fn outline(json: &str) -> Result<ClusterScopeRollout> {
     #[derive(Deserialize)]
     struct Parts<'a> {
@@ -223,7 +223,9 @@ fn outline(json: &str) -> Result<ClusterScopeRollout> {
         uid: String,
     }
     #[derive(Deserialize)]
-    struct DeclaredArtifact {
+    struct Declared {
+        #[serde(default)]
+        paused: bool,
         artifact: Option<crds::Artifact>,
     }
     let Parts { metadata: Identity { name, uid }, spec, status } = serde_json::from_str(json)?;
@@ -231,9 +233,10 @@ fn outline(json: &str) -> Result<ClusterScopeRollout> {
     let manifests = objects.into_iter().map(|ObjectRef { api_version, kind, namespace, name }| {
         json!({"apiVersion": api_version, "kind": kind, "metadata": {"namespace": namespace, "name": name}})
     });
-    let DeclaredArtifact { artifact } = serde_json::from_str(spec.get())?;
+    let Declared { artifact, paused } = serde_json::from_str(spec.get())?;
     let manifests: Value = manifests.collect();
-    let spec = json!({"manifests": manifests, "artifact": artifact, "rolloutStrategy": {"canary": {"steps": []}}});
+    let spec = json!({"manifests": manifests, "artifact": artifact, "paused": paused,
+                      "rolloutStrategy": {"canary": {"steps": []}}});
     let metadata = ObjectMeta { name: Some(name), uid: Some(uid), ..ObjectMeta::default() };
     Ok(ClusterScopeRollout { metadata, spec: serde_json::from_value(spec)?, status })
 }

@@ -1,36 +1,38 @@
 //! Pauses and resumes a rollout through `spec.paused`.
 
 use anyhow::{Result, bail};
-use crds::{ActionKind, ClusterScopeRollout, Reason};
+use crds::{ActionKind, ClusterScopeRollout, Reason, WaitingOnStatus};
 use kube::ResourceExt as _;
 use serde_json::json;
 
-use crate::run::runs_with_action;
+use crate::run::{runs_with_action, shared_hold};
 use crate::{HubClient, with_timeout};
 
-/// Resumes a paused rollout. Fails during a hold that only an action with a reason releases.
+/// Ends a pause, and never a hold. Fails if the rollout is on hold but not paused.
 pub async fn resume(hub: &HubClient, name: &str) -> Result<String> {
-    check_not_held(&hub.rollout(name).await?)?;
+    check_can_unpause(&hub.rollout(name).await?)?;
     set_paused(hub, name, false).await
 }
 
-/// Fails if resuming the rollout requires an action with a reason.
-pub fn check_not_held(rollout: &ClusterScopeRollout) -> Result<()> {
-    let name = rollout.name_any();
-    let waiting = rollout.status.as_ref().and_then(|status| status.waiting_on.as_ref());
-    if let Some(hold @ (Reason::StoreRebuilt | Reason::EarlierRevisionRejected)) =
-        waiting.map(|waiting| &waiting.reason)
-    {
-        bail!("rollout {name} is on hold ({hold}); resuming it requires --reason");
-    }
+/// Fails if there is no pause to end, but a hold that requires an action with a reason.
+pub fn check_can_unpause(rollout: &ClusterScopeRollout) -> Result<()> {
     if !rollout.spec.paused
-        && let Some(status) = &rollout.status
-        && let Some(run) = runs_with_action(status, ActionKind::Resume).pop()
+        && let Some(hold) = find_hold(rollout)
     {
-        let hold = &run.waiting_on.reason;
-        bail!("a run of rollout {name} is on hold ({hold}); resuming it requires --reason");
+        let name = rollout.name_any();
+        bail!("rollout {name} is on hold ({}); resuming it requires --reason. {}", hold.reason, hold.message);
     }
     Ok(())
+}
+
+/// Returns the hold that a `Resume` action would end.
+fn find_hold(rollout: &ClusterScopeRollout) -> Option<&WaitingOnStatus> {
+    let status = rollout.status.as_ref()?;
+    let shared = shared_hold(status);
+    let mut waits = status.waiting_on.iter().chain(status.runs.iter().map(|run| &run.waiting_on));
+    waits
+        .find(|waiting| Some(&waiting.reason) == shared)
+        .or_else(|| runs_with_action(status, ActionKind::Resume).pop().map(|run| &run.waiting_on))
 }
 
 /// Sets `spec.paused` and returns a message that describes the result, even if nothing changed.
@@ -43,5 +45,10 @@ pub async fn set_paused(hub: &HubClient, name: &str, paused: bool) -> Result<Str
     // The UID precondition prevents patching a recreated rollout with the same name.
     let patch = json!({"metadata": {"uid": rollout.uid()}, "spec": {"paused": paused}});
     with_timeout(hub.patch_rollout(name, &patch)).await?;
-    Ok(format!("clusterscoperollout/{name} {verb}"))
+    Ok(match find_hold(&rollout) {
+        Some(WaitingOnStatus { reason, message, .. }) if !paused && *reason != Reason::Paused => format!(
+            "clusterscoperollout/{name} is no longer paused, but remains on hold ({reason}): {message} For the next steps, run: kubectl clusterrollout explain {name}"
+        ),
+        _ => format!("clusterscoperollout/{name} {verb}"),
+    })
 }

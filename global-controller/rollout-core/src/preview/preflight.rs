@@ -146,9 +146,13 @@ impl StagePreflight {
         }
         let mut preflights = samples.iter().filter(|(key, _)| key.metric == SERIES).peekable();
         if preflights.peek().is_some() && preflights.all(|(_, sample)| sample.total_is_empty) {
-            let text = format!("for {}, unless it is not running yet", format::workload(&self.run.payload));
-            WaitingOn::Preflight { finding: Finding::NoRequestMetrics, diagnosis: Diagnosis::new(text) }
-                .warn_of_hold(plan, &self.inputs);
+            let text = format!("for {}", format::workload(&self.run.payload));
+            let waiting = WaitingOn::Preflight { finding: Finding::NoRequestMetrics, diagnosis: Diagnosis::new(text) };
+            plan.warnings.push(format!(
+                "a first installation can start, but if the workload already runs, a run would hold: {}: {}",
+                waiting.reason(),
+                waiting.message_with_steps(&RolloutName::from(&plan.name), &self.inputs)
+            ));
         }
         plan.warnings.extend(gate_warnings(&self.run, samples, &self.inputs));
         plan.warnings.extend(self.running_version().warnings(samples));

@@ -7,6 +7,7 @@ use crate::analysis::evidence::NO_BASELINE;
 use crate::analysis::preflight::WINDOW_SECONDS;
 use crate::analysis::request::RequestPurpose;
 use crate::analysis::series::{format_workload, series_name};
+use crate::common::format;
 use crate::model::placeholders::QueryScope;
 use crate::{GateId, Inputs, MeasurementRequest, MemberName, Metric, Rule, Run, SampleKey, Samples, Template};
 
@@ -37,9 +38,11 @@ impl RunningVersion<'_> {
             let is_below_minimum = sample.verdict == Verdict::Inconclusive && sample.history.counted_at.is_some();
             (is_below_minimum || sample.verdict == Verdict::Fail).then(|| {
                 format!(
-                    "The running version would fail metric {} ({}). Unless the revision fixes that, it will not pass.",
+                    "The running version would fail metric {} ({}), unless the cause is a revision that was rolled back \
+                     or replaced in the last {}, which this measurement includes.",
                     request.key,
-                    sample.detail.trim_end_matches(NO_BASELINE)
+                    sample.detail.trim_end_matches(NO_BASELINE),
+                    format::duration(WINDOW_SECONDS)
                 )
             })
         })

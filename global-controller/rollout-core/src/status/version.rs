@@ -1,17 +1,20 @@
-//! The `VERSION` column, which leads with what the clusters run after a rollback (rule 81).
+//! The `VERSION` column, which leads with what the clusters run after a rollback or during an early hold (rule 81).
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use crds::{Revision, version_of_images};
+use crds::{Phase, Revision, version_of_images};
 
 use crate::{Inputs, MemberName, RolloutState, Run, RunPhase};
 
 /// Returns `status.versionSummary`.
-pub(super) fn summarize_version(run: &Run, state: &RolloutState, inputs: &Inputs) -> String {
+pub(super) fn summarize_version(run: &Run, phase: Phase, state: &RolloutState, inputs: &Inputs) -> String {
     let version = run.payload.info.version.as_str();
     let name = if version.is_empty() { run.revision.short() } else { version };
-    if run.phase != RunPhase::RolledBack {
+    let is_held = matches!(phase, Phase::Holding | Phase::Paused)
+        && run.is_progressing()
+        && state.members.iter().all(|(_, record)| record.content.revision() != Some(&run.revision));
+    if run.phase != RunPhase::RolledBack && !is_held {
         return name.to_owned();
     }
     let mut counts = BTreeMap::<String, usize>::new();
@@ -25,12 +28,13 @@ pub(super) fn summarize_version(run: &Run, state: &RolloutState, inputs: &Inputs
         }
     }
     let Some((running, _)) = counts.iter().min_by_key(|(_, count)| Reverse(**count)) else {
-        return format!("previous state ({name} rolled back)");
+        return if is_held { name.to_owned() } else { format!("previous state ({name} rolled back)") };
     };
     let others = if counts.len() > 1 { " and others" } else { "" };
     // A change of values alone keeps the version, so only the hash identifies what was rolled back.
     let rejected = if running == name { run.revision.short() } else { name };
-    format!("{running}{others} ({rejected} rolled back)")
+    let outcome = if is_held { "held" } else { "rolled back" };
+    format!("{running}{others} ({rejected} {outcome})")
 }
 
 fn name_revision(revision: &Revision, state: &RolloutState) -> String {

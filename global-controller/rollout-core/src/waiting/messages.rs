@@ -162,7 +162,7 @@ impl WaitingOn {
             }
             Self::NoMembersSelected => "No clusters are selected.".to_owned(),
             Self::Conflicted { holders } => format_conflict(holders),
-            Self::Paused { remaining: None } => "Paused.".to_owned(),
+            Self::Paused { remaining: None } => "No more clusters are updated while spec.paused is true.".to_owned(),
             Self::Paused { remaining: Some(remaining) } => {
                 format!("Paused with {} of the step's pause remaining.", format::duration(remaining.as_secs()))
             }

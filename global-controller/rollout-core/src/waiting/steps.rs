@@ -51,10 +51,10 @@ impl Steps<'_> {
         self
     }
 
-    /// Adds an action on the rollout. Each of the `flags` follows a space.
-    fn rollout_action(self, purpose: &str, verb: &str, flags: &str) -> Self {
-        let rollout = self.target.rollout;
-        self.command(purpose, &format!("kubectl clusterrollout {verb} {rollout}{flags} --reason REASON"))
+    /// Adds an action on the rollout, whose name replaces `NAME`. The plugin's tests parse each `command` literal.
+    fn rollout_action(self, purpose: &str, command: &str) -> Self {
+        let command = command.replace(" NAME", &format!(" {}", self.target.rollout));
+        self.command(purpose, &command)
     }
 
     /// Adds an action on the run, if it is available.
@@ -62,8 +62,14 @@ impl Steps<'_> {
         if !self.target.actions.contains(&action) {
             return self;
         }
-        let flags = self.target.revision.map(|revision| format!(" --revision {}", revision.short()));
-        self.rollout_action(purpose, action.verb(), &flags.unwrap_or_default())
+        let verb = action.verb();
+        let command = match self.target.revision {
+            Some(revision) => {
+                format!("kubectl clusterrollout {verb} NAME --revision {} --reason REASON", revision.short())
+            }
+            None => format!("kubectl clusterrollout {verb} NAME --reason REASON"),
+        };
+        self.rollout_action(purpose, &command)
     }
 
     fn for_spec(self, waiting: &WaitingOn) -> Self {
@@ -98,12 +104,15 @@ impl Steps<'_> {
     fn for_run(self, waiting: &WaitingOn) -> Self {
         let rollout = self.target.rollout;
         match waiting {
-            WaitingOn::HubRestored { .. } => self
-                .advise("Bring the hub up to date, including any missing rollouts")
-                .rollout_action("To accept the hub afterward", "accept-hub", ""),
+            WaitingOn::HubRestored { .. } => {
+                self.advise("Bring the hub up to date, including any missing rollouts").rollout_action(
+                    "To accept the hub afterward",
+                    "kubectl clusterrollout accept-hub NAME --reason REASON",
+                )
+            }
             WaitingOn::RolloutMissing { .. } => self.advise("To end the hold earlier, create the rollout again"),
             WaitingOn::StoreRebuilt { .. } => self
-                .rollout_action("To resume", "resume", "")
+                .rollout_action("To resume", "kubectl clusterrollout resume NAME --reason REASON")
                 .run_action("To restart the stage", Retry)
                 .run_action("To roll back", Abort),
             WaitingOn::HubUnreachable { is_new_leader: true } => {
@@ -115,24 +124,32 @@ impl Steps<'_> {
             WaitingOn::Paused { .. } => self.command("To resume", &format!("kubectl clusterrollout resume {rollout}")),
             WaitingOn::Approval { stage, step, revision, .. } => {
                 let stage = if stage.is_empty() { String::new() } else { format!(" --stage {stage}") };
-                let flags = format!("{stage} --step {step} --revision {}", revision.short());
-                self.command("To approve", &format!("kubectl clusterrollout approve {rollout}{flags}"))
+                let revision = revision.short();
+                self.command(
+                    "To approve",
+                    &format!("kubectl clusterrollout approve {rollout}{stage} --step {step} --revision {revision}"),
+                )
             }
             WaitingOn::Quarantined { .. } | WaitingOn::CatchUpHeld { is_latest_run: true, .. } => {
-                self.rollout_action("To retry", "retry", "")
+                self.rollout_action("To retry", "kubectl clusterrollout retry NAME --reason REASON")
             }
-            WaitingOn::CatchUpHeld { .. } => self.rollout_action("To retry", "retry", " --catch-up"),
-            WaitingOn::StageFailed { .. } => {
-                self.advise("Check the labels of the further clusters").rollout_action("To retry", "retry", "")
+            WaitingOn::CatchUpHeld { .. } => {
+                self.rollout_action("To retry", "kubectl clusterrollout retry NAME --catch-up --reason REASON")
             }
+            WaitingOn::StageFailed { .. } => self
+                .advise("Check the labels of the further clusters")
+                .rollout_action("To retry", "kubectl clusterrollout retry NAME --reason REASON"),
             WaitingOn::EarlierRevisionRejected { image: Some(_), .. } => self
                 .advise("Revert or replace the image in the rollout's file, and apply it")
-                .rollout_action("If the image was not at fault", "resume", ""),
+                .rollout_action("If the image was not at fault", "kubectl clusterrollout resume NAME --reason REASON"),
             WaitingOn::EarlierRevisionRejected { .. } => {
-                self.rollout_action("Apply a fix or, to continue", "resume", "")
+                self.rollout_action("Apply a fix or, to continue", "kubectl clusterrollout resume NAME --reason REASON")
             }
             WaitingOn::DegradedAfterSuccess { revision, .. } => self
-                .rollout_action("To roll back", "rollback", &format!(" --revision {}", revision.short()))
+                .rollout_action(
+                    "To roll back",
+                    &format!("kubectl clusterrollout rollback NAME --revision {} --reason REASON", revision.short()),
+                )
                 .run_action("To measure again", Retry),
             // A retry is possible but bad advice: it rolls out a revision that some clusters could not roll back from.
             WaitingOn::RollbackIncomplete { .. } => {
@@ -185,7 +202,7 @@ impl Steps<'_> {
                 .advise(WITHOUT_REQUESTS)
                 .advise("To measure only some workloads, list them in spec.analysis.successRate.workloads"),
             WaitingOn::CheckInconclusive { .. } => self.run_action("To restart the pause and its Jobs", Retry),
-            WaitingOn::PolicyAnalysis { verdict: Some(Verdict::Fail), .. } => self.rollout_action("To try again", "retry", ""),
+            WaitingOn::PolicyAnalysis { verdict: Some(Verdict::Fail), .. } => self.rollout_action("To try again", "kubectl clusterrollout retry NAME --reason REASON"),
             WaitingOn::PolicyAnalysis { verdict: Some(_), .. } => {
                 self.advise("Check the workload's traffic and the metric source").run_action("To repeat a Job", Retry)
             }

@@ -30,14 +30,16 @@ fn release_manifests(sim: &mut Simulation, app: &str, replicas: u32) {
     sim.run_to_completion();
 }
 
-/// Applies an action to the latest run.
+/// Applies an action to the latest run, and returns its outcome.
 #[track_caller]
-fn act(sim: &mut Simulation, action: ActionKind) {
+fn act(sim: &mut Simulation, action: ActionKind) -> String {
     let revision = sim.state.run().unwrap().revision.clone();
     let uid = sim.submit_action_with(action, |spec| spec.revision = revision);
     sim.run_to_completion();
-    assert!(sim.outcome_of(&uid).starts_with("Applied"), "{}", sim.outcome_of(&uid));
+    let outcome = sim.outcome_of(&uid);
+    assert!(outcome.starts_with("Applied"), "{outcome}");
     sim.publish_outcomes();
+    outcome
 }
 
 fn held_image(sim: &Simulation) -> Option<String> {
@@ -68,7 +70,7 @@ fn rule_57_rolled_back_image_outlasts_edits_a_revert_and_a_hotfix_until_it_is_re
         sim.assert_fleet(reason, tags);
     }
     assert_eq!(held_image(&sim).as_deref(), Some("shop:v3"));
-    act(&mut sim, Resume);
+    assert!(act(&mut sim, Resume).contains("image shop:v3 is allowed again"));
     sim.assert_fleet("done", "v3 v3");
     release(&mut sim, "v5", "v1");
     release(&mut sim, "v3", "v4");
@@ -169,4 +171,15 @@ fn rule_57_hotfix_finishes_before_a_later_revision_is_held() {
         sim.run_to_completion();
         sim.assert_fleet(HELD, "v4 v4");
     }
+}
+
+#[test]
+fn rule_81_version_leads_with_what_runs_while_a_run_holds_before_its_first_update() {
+    let mut sim = staged("dev1", &[("dev", "")]);
+    release(&mut sim, "v2", "v2");
+    sim.edit(|spec| spec.paused = true);
+    set_images(&mut sim, "v3", "v3");
+    sim.decide();
+    let summary = sim.summary().status.version_summary;
+    assert!(summary.starts_with("v2"), "{summary}");
 }

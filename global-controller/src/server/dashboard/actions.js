@@ -1,6 +1,6 @@
 // The user's session, and the action buttons of a rollout.
 
-import { button, byId, element, findRevision, revisionName, setData, setText, versionOf } from "./common.js";
+import { button, byId, element, findRevision, revisionName, setData, setText, versionOf, withLocalTimes } from "./common.js";
 import { showReview } from "./review.js";
 
 const FINISHED = new Set(["Succeeded", "RolledBack", "Failed"]);
@@ -18,7 +18,11 @@ const RESUME_TEXTS = {
   SlowerThanBaseline: "Accepts that the clusters that are updated so far are slower than before. Errors still fail the run.",
   EarlierStageFailing: "Continues the run, and ignores failures that only earlier stages show.",
 };
-const resumeText = (data) => [data, ...data.runs].map(({ waitingOn }) => RESUME_TEXTS[waitingOn?.reason]).find(Boolean) ?? "Releases the hold.";
+
+function resumeText(data) {
+  const hold = [data, ...data.runs].map(({ waitingOn }) => waitingOn).find((waiting) => RESUME_TEXTS[waiting?.reason]);
+  return hold ? `${withLocalTimes(hold.message)}\n\n${RESUME_TEXTS[hold.reason]}` : "Releases the hold.";
+}
 
 function retryText({ strategy, analysisTemplates = [] }) {
   const isOutdated = [strategy, ...analysisTemplates].some((pinned) => pinned?.outdated);
@@ -46,11 +50,12 @@ const ACTIONS = [
     whenInRun: (run) => offers(run, "Approve") && !can("approve") },
   { button: "Pause", verb: "deploy", label: "Pause", text: "Pauses the rollout. No more clusters are updated, and the step timer stops until the rollout is resumed.",
     when: ({ paused, phase, runs }) => !paused && (runs.length > 0 || !FINISHED.has(phase)) },
-  { button: "Continue", verb: "deploy", label: "Resume", text: "Resumes the paused rollout.", when: (data) => data.paused && !offers(data, "Resume") },
+  { button: "Continue", verb: "deploy", label: (data) => (offers(data, "Resume") ? "End pause" : "Resume"),
+    text: "Ends the pause. Any hold stays in effect.", when: (data) => data.paused },
   { button: "Abort", verb: "abort", label: "Abort", needsReason: true,
     text: (data) => `Aborts the run of revision ${nameOf(data)}. Every cluster that runs it is rolled back to its previous state. ${REVERT_REMINDER}`,
     whenInRun: (run) => offers(run, "Abort") },
-  { button: "Rollback", verb: "abort", label: (data) => `Roll back ${versionOf(findRevision(data, data.rollback.revision))}`, needsReason: true, text: rollbackText,
+  { button: "Rollback", verb: "abort", label: (data) => `Roll back from ${versionOf(findRevision(data, data.rollback.revision))}`, needsReason: true, text: rollbackText,
     subject: ({ rollback }) => ({ revision: rollback.revision, uninstall: !rollback.previousRevision }),
     when: (data) => Boolean(data.rollback) && offers(findRevision(data, data.rollback.revision), "Rollback") },
   { button: "Expedite", verb: "expedite", label: "Expedite", needsReason: true, text: (data) => expediteText(nameOf(data)),
@@ -63,8 +68,8 @@ const ACTIONS = [
     whenInRun: (run) => offers(run, "Retry"),
     when: (data) => offers(data, "Retry") && !(isInPipeline(data) && offers(latestRun(data), "Retry")) },
   { button: "Resume", verb: "resume", label: "Resume", needsReason: true, text: resumeText,
-    whenInRun: (run) => offers(run, "Resume") && !offers(run.rollout, "Resume"),
-    when: (data) => offers(data, "Resume") },
+    whenInRun: (run) => !run.rollout.paused && offers(run, "Resume") && !offers(run.rollout, "Resume"),
+    when: (data) => !data.paused && offers(data, "Resume") },
 ];
 export const UNDO = { button: "Undo", verb: "deploy", label: "Restore revision", text: "Restores this revision in the spec and starts a new run that rolls it out step by step:" };
 
@@ -135,6 +140,9 @@ export function fillButtons(line, data) {
   if (user && !current.verbs) loadPermissions(line, current);
   const only = hasPipeline(data) ? undefined : data.runs[0];
   const shown = ACTIONS.filter((action) => (action.when ? action.when(data) && can(action.verb) : only && appliesToRun(action, data, only)));
+  // Rejecting an earlier revision is rarely the remedy for the latest run.
+  const isLast = (action) => action.button === "Rollback" && data.rollback.revision !== data.revision;
+  shown.sort((left, right) => isLast(left) - isLast(right));
   const key = shown.map((action) => `${action.button} ${resolveText(action.label, data)}`).join(",");
   if (line.dataset.shown === key) return;
   line.dataset.shown = key;

@@ -11,7 +11,10 @@ import { checkConnection, stream, watch } from "./stream.js";
 const SEARCH_DELAY_MILLIS = 150;
 // The age of the data is shown once it exceeds this.
 const DELAYED_AFTER_MILLIS = 3_000;
+// The longest time that a pressed pointer delays live updates.
+const MAX_PRESS_MILLIS = 1_000;
 
+let pressedAt = -Infinity;
 let route = null;
 let searchTimer = null;
 
@@ -50,6 +53,11 @@ function search() {
   const url = changedLink({ search: byId("search").value || null });
   history[route.query.search ? "replaceState" : "pushState"](null, "", url);
   navigate();
+}
+
+// A redraw between press and release could move the link from under the pointer.
+function drawUnlessPressed() {
+  if (performance.now() - pressedAt > MAX_PRESS_MILLIS) draw();
 }
 
 function draw() {
@@ -119,11 +127,13 @@ byId("login").addEventListener("submit", async (event) => (await logIn(event)) &
 byId("changes-since").addEventListener("change", ({ target }) => (location.hash = changedLink({ since: target.value })));
 byId("history").addEventListener("toggle", drawHistory);
 addEventListener("hashchange", navigate);
-stream.onChange = draw;
+addEventListener("pointerdown", () => (pressedAt = performance.now()));
+addEventListener("click", () => (pressedAt = -Infinity));
+stream.onChange = drawUnlessPressed;
 setInterval(() => {
   if (document.hidden) return;
   checkConnection();
-  draw();
+  drawUnlessPressed();
   refreshRelativeTimes();
 }, 1000);
 navigate();

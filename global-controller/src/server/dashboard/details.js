@@ -51,7 +51,7 @@ export const queryFold = (key, queries, at) => fold(`${key} queries`, "Queries",
 export function waitingDetails(key, { nextSteps = [], queries = [], details = [] }, gate) {
   const steps = nextSteps.map(({ description, command }, index) => {
     const text = withLocalTimes(description);
-    return group("li", "", command ? fold(`${key} step ${index}`, text, [snippet(command)]) : text);
+    return group("li", "", command ? fold(`${key} step ${index}`, `${text} this command`, [snippet(command)]) : text);
   });
   return [
     steps.length > 0 && group("div", "next-steps", element("b", "", "Next steps"), group("ul", "", ...steps)),

@@ -58,7 +58,7 @@ function newCard(name) {
   const payload = element("div", "payload");
   const bar = element("div", "bar");
   bar.setAttribute("role", "progressbar");
-  bar.setAttribute("aria-label", "Healthy clusters");
+  bar.setAttribute("aria-label", "Updated clusters");
   bar.setAttribute("aria-valuemin", "0");
   const segments = ["healthy", "updating", "not-started"].map((part) => element("span", part));
   bar.append(...segments);
@@ -99,7 +99,7 @@ async function loadHistory(rollout, list, key) {
     if (list.dataset.shown !== key) return;
     const items = runs.reverse().map((run) => {
       const payload = payloads[run.revision];
-      const summary = Object.values(payload?.images ?? {}).join(", ") || objectCount(payload);
+      const summary = Object.values(payload?.images ?? {}).map((image) => image.split("/").at(-1)).join(", ") || objectCount(payload);
       const isAccepted = run.revision === acceptedRevision && run.outcome === "Succeeded";
       const mark = quarantinedRevisions.includes(run.revision) ? "quarantined" : isAccepted && "accepted";
       const item = runListItem({ ...run, uid: rollout.uid, mark }, summary);
@@ -110,7 +110,7 @@ async function loadHistory(rollout, list, key) {
     });
     const shown = new Set(runs.map(({ run }) => `${rollout.uid}/${run}`));
     const older = group("li", "", button("Older runs", () => loadOlderRuns(older, name, shown)));
-    list.replaceChildren(...items, older);
+    list.replaceChildren(...items, ...(runs.length < rollout.run ? [older] : []));
   } catch (error) {
     list.replaceChildren(group("li", "muted", `Failed to load the history: ${error.message} `, button("Try again", () => delete list.dataset.shown)));
   }
@@ -162,10 +162,12 @@ function payloadLines(data) {
 function workloadLines({ rollout, workloads, workloadsTruncated }) {
   const rows = workloads.toSorted((left, right) => healthOf(left).rank - healthOf(right).rank).map(workloadRow);
   const others = rollout.objects.filter((object) => !workloads.some(({ name }) => name === object)).map((object) => element("p", "image", object));
+  const reporting = workloads.filter(({ name }) => name === workloads[0].name).reduce((sum, { clusters }) => sum + clusters.count, 0);
   return [
     rows.length > 0 && element("h3", "", "Workloads"),
     ...rows.slice(0, MAX_WORKLOADS),
     fold("workloads", `${rows.length - MAX_WORKLOADS} more`, rows.slice(MAX_WORKLOADS)),
+    rows.length > 0 && reporting < rollout.counts?.total && element("p", "muted", "Clusters are listed only after a run has reached them and they have reported."),
     workloadsTruncated && element("p", "muted", "There are too many workloads to list them all."),
     others.length === 1 ? others[0] : fold("objects", plural(others.length, rows.length > 0 ? "other object" : "object"), others),
   ].filter(Boolean);
@@ -198,25 +200,26 @@ function releaseLines(data) {
 }
 
 function fillBar(card, counts, { phase, healthySummary }) {
-  const { total = 0, assigned = 0, healthy = 0, updating = 0, notStarted = 0, unreachable = 0 } = counts;
+  const { total = 0, healthy = 0, updating = 0, notStarted = 0, unreachable = 0 } = counts;
   const { rollingBack = 0, rolledBack = 0, failed = 0, deferred = 0, skipped = 0, partial = 0 } = counts;
   const widths = [healthy, updating + rollingBack, notStarted + rolledBack + deferred];
   widths.forEach((width, index) => (card.segments[index].style.flexGrow = String(width)));
   card.bar.setAttribute("aria-valuenow", String(healthy));
   card.bar.setAttribute("aria-valuemax", String(Math.max(total, 1)));
-  card.bar.setAttribute("aria-valuetext", `${healthy} of ${plural(total, "cluster")} healthy, ${updating} updating`);
+  card.bar.setAttribute("aria-valuetext", `${healthy} of ${plural(total, "cluster")} updated, ${updating} updating`);
   // The bar measures the revision of the run, which no cluster has after a rollback.
   const isRolledBack = phase === "RolledBack";
   card.bar.hidden = isRolledBack;
   const items = isRolledBack ? [group("li", "", "Healthy: ", element("b", "", healthySummary))]
-    : [countItem(`${healthy} of ${total}`, "healthy"), countItem(assigned, "assigned")];
+    : [countItem(`${healthy} of ${total}`, "updated")];
   if (partial > 0) items.push(countItem(partial, "partially updated"));
   if (updating > 0) items.push(countItem(updating, "updating", "tone-busy"));
   if (deferred > 0) items.push(countItem(deferred, "deferred", "tone-bad"));
   if (notStarted > 0) items.push(countItem(notStarted, "not started"));
-  if (failed > 0) items.push(countItem(failed, "failed", "tone-bad"));
   if (rollingBack > 0) items.push(countItem(rollingBack, "rolling back", "tone-busy"));
   if (rolledBack > 0) items.push(countItem(rolledBack, "rolled back"));
+  // A failed cluster is also counted in its current state.
+  if (failed > 0) items.push(element("li", "tone-bad", `(after ${plural(failed, "failure")})`));
   if (skipped > 0) items.push(countItem(skipped, "skipped"));
   if (unreachable > 0) items.push(countItem(unreachable, "unreachable", "tone-bad"));
   card.counts.replaceChildren(...items);

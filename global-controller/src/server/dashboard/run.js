@@ -26,6 +26,8 @@ const PLANNED_HOLDS = { Paused: { tone: "busy", text: "paused by a user" }, Appr
 export const OUTCOME_TONES = { Succeeded: "good", RolledBack: "bad", Failed: "bad", Aborted: "bad", Superseded: "neutral", Reverted: "neutral", Abandoned: "neutral" };
 // Reasons of the events that a user causes.
 const USER_EVENTS = new Set(["Approved", "Aborted", "Expedited", "Retried", "Paused", "Resumed", "HubAccepted"]);
+// Reasons of the events that repeat the cause at the top of the page.
+const CAUSE_EVENTS = new Set(["RollbackStarted", "Quarantined"]);
 
 let timer = null;
 // The URL fragment and the response that the page currently shows.
@@ -114,7 +116,7 @@ function draw(details) {
   const stepStarts = details.decisions.filter(({ events }) => events.some(({ reason }) => reason === "StepStarted"));
   const steps = stepStarts.map(({ at, stage, step }) => ({ at, label: stepLabel(stage, step) }));
   byId("run-charts-note").hidden = drawCharts(byId("run-charts"), details.rounds, steps, span) > 0;
-  drawEvents(details.decisions, started);
+  drawEvents(details, started);
 }
 
 // Shows the failed pods, and the queries of each metric's last failure. Also called when the stream delivers the Prometheus URLs.
@@ -191,15 +193,26 @@ function drawTimeline(decisions, span) {
   byId("run-timeline").hidden = segments.length === 0;
 }
 
-function drawEvents(decisions, started) {
-  const items = decisions.flatMap(({ at, by, events }) => events.map(({ kind, reason, message }) => {
-    const icon = USER_EVENTS.has(reason) ? "☻" : kind === "Warning" ? "▲" : "·";
+// Lists the events. Consecutive warnings with the same reason are collapsed under the first.
+function drawEvents({ decisions, reason: cause }, started) {
+  const entries = [];
+  for (const event of decisions.flatMap(({ at, by, events }) => events.map((one) => ({ at, by, ...one })))) {
+    if (event.kind === "Warning" && event.reason === entries.at(-1)?.reason) entries.at(-1).repeats.push(event);
+    else entries.push({ ...event, repeats: [] });
+  }
+  const timeOf = ({ at, by }) => {
     const time = timeElement(at, `+${duration(at - started)}`);
     time.title += `, recorded by ${by}`;
-    const text = group("span", "", element("b", "", sentenceCase(reason)), ` ${message}`);
-    const item = group("li", kind === "Warning" ? "warning" : "", time, element("span", "icon", icon), text);
+    return time;
+  };
+  patch(byId("run-events"), ...entries.map((entry, index) => {
+    const { kind, reason, message, repeats } = entry;
+    const icon = USER_EVENTS.has(reason) ? "☻" : kind === "Warning" ? "▲" : "·";
+    const title = sentenceCase(reason);
+    const text = cause && CAUSE_EVENTS.has(reason) ? [fold(`event ${index}`, title, [message])] : [element("b", "", title), ` ${message}`];
+    const more = fold(`repeats ${index}`, `${repeats.length} more`, repeats.map((one) => group("p", "", timeOf(one), ` ${one.message}`)));
+    const item = group("li", kind === "Warning" ? "warning" : "", timeOf(entry), element("span", "icon", icon), group("div", "", ...text, more));
     item.dataset.reason = reason;
     return item;
   }));
-  byId("run-events").replaceChildren(...items);
 }

@@ -339,7 +339,8 @@ fn rule_81_search_by_digest_ignores_the_name_and_cannot_rule_out_a_tag() {
     assert_eq!(found["images"][0]["running"]["count"], 1);
     assert_eq!(found["unknown"], "the digest of v2 is unknown; search by tag");
     hub.visibility = Visibility::Only(Arc::new(["other".to_owned()].into()));
-    assert_eq!(hub.page(PageKind::Images, "search=vault"), json!({"rollouts": {}, "restricted": true}));
+    let page = hub.page(PageKind::Images, "search=vault");
+    assert_eq!((&page["rollouts"], &page["restricted"]), (&json!({}), &json!(true)));
 }
 
 #[test]

@@ -85,9 +85,10 @@ impl Operation<'_> {
             Self::Pause if rollout.spec.paused => Effect::Skip("already paused"),
             Self::Pause => Effect::Pause,
             Self::Unpause => {
-                pause::check_not_held(rollout)?;
+                pause::check_can_unpause(rollout)?;
                 if rollout.spec.paused { Effect::Unpause } else { Effect::Skip("not paused") }
             }
+            Self::Action { request: ActionRequest::Resume { .. }, .. } if rollout.spec.paused => Effect::Unpause,
             Self::Action { request, .. } => {
                 plan_action(rollout, action.insert(request.to_spec(rollout, None)?), earlier)?
             }
@@ -108,7 +109,6 @@ fn plan_action(
     let available = run::runs_with_action(status, spec.action).into_iter().find(|run| run.run == spec.run);
     if spec.action == ActionKind::Resume {
         let hold = run::shared_hold(status).or(available.map(|run| &run.waiting_on.reason));
-        ensure!(hold.is_some() || !rollout.spec.paused, "paused, but not on hold. To end the pause, omit --reason");
         return Ok(hold.cloned().map_or(Effect::Skip("not on hold"), Effect::Waive));
     }
     if available.is_none() {
@@ -184,6 +184,17 @@ mod tests {
         assert!(abort.plan(&rollout(|_| json!({"phase": "Succeeded"})), &[]).is_err());
         let incomplete = rollout(|revision| json!({"phase": "Failed", "quarantinedRevisions": [revision]}));
         assert!(abort.plan(&incomplete, &[]).is_err());
+    }
+
+    #[test]
+    fn resume_of_a_paused_rollout_ends_only_the_pause() {
+        let mut held = rollout(|_| json!({"waitingOn": {"reason": "EarlierRevisionRejected", "message": "app:v2"}}));
+        assert!(pause::check_can_unpause(&held).unwrap_err().to_string().contains("app:v2"));
+        held.spec.paused = true;
+        for operation in [Operation::Unpause, action(ActionRequest::Resume { revision: None })] {
+            let plan = operation.plan(&held, &[]).unwrap();
+            assert!(plan.effect == Effect::Unpause && plan.action.is_none());
+        }
     }
 
     #[test]

@@ -35,7 +35,8 @@ pub(super) fn format_matches(search: &ImageSearch) -> String {
         }
     }
     if lines.len() == 1 {
-        return format!("No known image matches (rollouts searched: {})\n", search.rollouts.len());
+        let scope = "The search covers images in payloads and their workloads, not those that an operator chooses.";
+        return format!("No known image matches (rollouts searched: {})\n{scope}\n", search.rollouts.len());
     }
     align_columns(&lines, &["MAY-RUN-ON"])
 }

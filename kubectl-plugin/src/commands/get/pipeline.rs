@@ -4,9 +4,10 @@ use std::fmt::Write as _;
 
 use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Reason, Revision, RunStatus, StageStatus, WaitingOnStatus};
 use jiff::Timestamp;
+use kube::ResourceExt as _;
 use rollout_client::revision::{find_info, format_revision};
 
-use crate::commands::explain::required_steps;
+use crate::commands::explain::{is_held_before_update, required_steps};
 use crate::output::{align_columns, format_waiting, sanitize_line};
 use crate::time::format_duration;
 
@@ -27,7 +28,9 @@ pub(super) fn format_pipeline(rollout: &ClusterScopeRollout, now: Timestamp) -> 
     let stages: Vec<Row<'_>> = status.stages.iter().map(|stage| stage_row(status, stage)).collect();
     let mut revisions: Vec<Row<'_>> = status.runs.iter().filter(|run| !has_entered(status, run)).map(run_row).collect();
     if stages.is_empty() && revisions.is_empty() && status.revision.is_some() {
-        let is_rolled_back = status.phase == Some(crds::Phase::RolledBack);
+        let is_rolled_back = status.phase == Some(crds::Phase::RolledBack)
+            || status.revision.as_ref().is_some_and(|revision| status.quarantined_revisions.contains(revision))
+                && status.phase == Some(crds::Phase::Holding);
         let running = if is_rolled_back { &status.accepted_revision } else { &status.revision };
         revisions.extend(running.as_ref().map(|revision| Row { revision: Some(revision), ..Row::default() }));
     }
@@ -41,7 +44,11 @@ pub(super) fn format_pipeline(rollout: &ClusterScopeRollout, now: Timestamp) -> 
         let _ = write!(text, "\n{}", format_rows(status, stages, now));
     }
     if !revisions.is_empty() {
-        let title = if status.stages.is_empty() { "" } else { "Waiting revisions:\n" };
+        let title = if status.stages.is_empty() && (status.runs.is_empty() || !is_held_before_update(status)) {
+            ""
+        } else {
+            "Waiting revisions:\n"
+        };
         let _ = write!(text, "\n{title}{}", format_rows(status, revisions, now));
     }
     let mut footer = String::new();
@@ -57,7 +64,7 @@ pub(super) fn format_pipeline(rollout: &ClusterScopeRollout, now: Timestamp) -> 
     for cluster in status.clusters.iter().filter(|cluster| cluster.state == "AheadOfStage") {
         let _ = writeln!(footer, "Warning: cluster {}: {}", cluster.name, cluster.message);
     }
-    for step in required_steps(status) {
+    for step in required_steps(&rollout.name_any(), status) {
         let _ = writeln!(footer, "Next: {step}");
     }
     if footer.is_empty() { text } else { format!("{text}\n{footer}") }

@@ -30,8 +30,11 @@ pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> Actio
             (format!("Run {number}"), effect.to_owned())
         }
         ResumeEffect::ReleaseRevisions { rejected } => {
-            release_revisions(draft);
-            ("Rollout".to_owned(), format!("The revisions that were submitted after {} continue.", rejected.short()))
+            let effect = match release_revisions(draft) {
+                Some(image) => format!("Rolled-back image {image} is allowed again, and the held revisions continue."),
+                None => format!("The revisions that were submitted after {} continue.", rejected.short()),
+            };
+            ("Rollout".to_owned(), effect)
         }
         ResumeEffect::Waive(id, waiver) => {
             let now = draft.inputs.now;
@@ -44,17 +47,21 @@ pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> Actio
     Ok(ActionProgress::Applied(effect))
 }
 
-/// Ends the holds of all revisions, and allows their images in later revisions too.
-fn release_revisions(draft: &mut Draft<'_>) {
+/// Ends the holds of all revisions, and allows their images in later revisions too. Returns one such image.
+fn release_revisions(draft: &mut Draft<'_>) -> Option<String> {
+    let accepted = draft.state.accepted_run().map(|run| run.payload.clone());
+    let mut allowed = None;
     let crate::RolloutState { header, runs, .. } = &mut draft.state;
     let submitted = draft.inputs.desired.rollout().and_then(|rollout| rollout.payload.as_ref());
     let started = runs.iter().map(|run| (&run.revision, &run.payload));
     for (revision, payload) in started.chain(submitted.map(|payload| (&payload.revision, &payload.content))) {
         if header.revisions.held_by(revision).is_some() {
+            allowed = header.rolled_back_images.find(payload, accepted.as_ref()).or(allowed);
             header.rolled_back_images.allow(payload);
         }
     }
     header.revisions.release_holds(|_| true);
+    allowed.map(|found| found.image)
 }
 
 /// Returns what a run waits for, if it is in progress.
