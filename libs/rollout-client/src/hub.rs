@@ -223,7 +223,7 @@ fn outline(json: &str) -> Result<ClusterScopeRollout> {
         uid: String,
     }
     #[derive(Deserialize)]
-    struct Declared {
+    struct SpecOutline {
         #[serde(default)]
         paused: bool,
         artifact: Option<crds::Artifact>,
@@ -233,7 +233,7 @@ fn outline(json: &str) -> Result<ClusterScopeRollout> {
     let manifests = objects.into_iter().map(|ObjectRef { api_version, kind, namespace, name }| {
         json!({"apiVersion": api_version, "kind": kind, "metadata": {"namespace": namespace, "name": name}})
     });
-    let Declared { artifact, paused } = serde_json::from_str(spec.get())?;
+    let SpecOutline { artifact, paused } = serde_json::from_str(spec.get())?;
     let manifests: Value = manifests.collect();
     let spec = json!({"manifests": manifests, "artifact": artifact, "paused": paused,
                       "rolloutStrategy": {"canary": {"steps": []}}});
