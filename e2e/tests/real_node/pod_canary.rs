@@ -7,7 +7,7 @@ use crate::workload::Workload;
 
 const WITH_CANARY: &str = "{canary: {steps: [{setWeight: 100, pods: 1, pause: 45}], soakSeconds: 0}}";
 const WITHOUT_CANARY: &str = "{canary: {steps: [{setWeight: 100, pause: 45}], soakSeconds: 0}}";
-/// The canary gets two requests per second, so the defaults would need longer pauses.
+/// The canary gets a request every two seconds, so the defaults would need longer pauses.
 const ANALYSIS: &str = "{interval: 10s, successRate: {minRequests: 20}}";
 /// Twice the share of one pod in eleven, because kube-proxy picks a pod at random.
 const MAX_FAILED_PERCENT: usize = 18;
@@ -91,15 +91,17 @@ async fn read(arguments: &str) -> String {
 
 /// Without the `preStop` hook, any rolling update drops requests: a pod would exit before kube-proxy has removed it.
 fn with_ten_pods(manifest: &str) -> String {
-    let fields = "  replicas: 10\n  minReadySeconds: 1\n  strategy: {rollingUpdate: {maxSurge: 3, maxUnavailable: 2}}";
+    let fields =
+        "  replicas: 10\n  minReadySeconds: 1\n  strategy: {rollingUpdate: {maxSurge: 10%, maxUnavailable: 1}}";
     manifest
         .replace("  template:", &format!("{fields}\n  template:"))
         .replace("        env:", "        lifecycle: {preStop: {sleep: {seconds: 15}}}\n        env:")
 }
 
-/// Uses the Service's address from the environment, which saves a DNS lookup for each request.
+/// Uses the Service's address from the environment, which saves a DNS lookup for each request. With 20 connections per
+/// second and five starting pods, the emulated node is so slow that requests time out.
 fn as_client(manifest: &str) -> String {
     manifest
-        .replace(r#"value: "0""#, r#"value: "20""#)
+        .replace(r#"value: "0""#, r#"value: "6""#)
         .replace("        env:", "        args: ['--target=http://$(STOREFRONT_SERVICE_HOST)/']\n        env:")
 }
