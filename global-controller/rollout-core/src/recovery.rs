@@ -70,8 +70,9 @@ pub(crate) fn adopt_state(stored: &RolloutState, recovery: &Recovery, inputs: &I
     state.header.epoch = recovery.epoch;
     state.header.settled_run = state.header.settled_run.max(RunNumber::new(status.settled_run.min(status.run)));
     state.header.strategy_has_approvals |= status.strategy_has_approvals;
+    let Checkpoint { runs, revisions, rolled_back_images, unlocated_members, lingering_revisions, .. } =
+        Checkpoint::decode(status);
     if is_status_newer(stored, status) {
-        let Checkpoint { runs, revisions, rolled_back_images, unlocated_members, .. } = Checkpoint::decode(status);
         state.header.runs_started = RunNumber::new(status.run);
         state.header.revisions = revisions;
         state.header.rolled_back_images = rolled_back_images;
@@ -93,7 +94,8 @@ pub(crate) fn adopt_state(stored: &RolloutState, recovery: &Recovery, inputs: &I
         state.history.record_payload(&run.revision, &run.payload);
     }
     let unfinished = state.runs.iter().filter(|run| run.phase != RunPhase::RolledBack).map(|run| run.revision.clone());
-    state.header.unlocated.revisions = state.header.revisions.unaccepted().cloned().chain(unfinished).collect();
+    state.header.unlocated.revisions =
+        state.header.revisions.unaccepted().cloned().chain(unfinished).chain(lingering_revisions).collect();
     let is_finished = state.run().is_some_and(Run::is_finished)
         && matches!(status.phase, Some(Phase::Succeeded | Phase::RolledBack | Phase::Failed));
     if !(is_finished && recovery.is_current && RunNumber::new(status.run) == state.header.runs_started) {

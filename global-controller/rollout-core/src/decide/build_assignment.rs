@@ -91,9 +91,19 @@ fn record_update(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observed: 
         let is_applied_by_hand = (observed.matches_payload || inputs.runs_revision(run, name, &observed.images))
             && run.payload.overrides_for(name, inputs.labels_of(name)).is_empty()
             && !record.accepted_hashes.contains(&inputs.content_for(&run.payload, name).hash());
+        // Suppose v2 and v3 are both in a pipeline, and the cluster left between them. If it returns with the template of v3,
+        // that is what a rollback restores.
+        let has_latest =
+            !observed.canaries.is_empty() || (is_applied_by_hand && record.content.revision() == Some(&run.revision));
+        let restored = match &outgoing {
+            Some(revision) if has_latest && !state.standing(revision).is_rejected() => {
+                record.content.revision().cloned()
+            }
+            _ => outgoing.clone(),
+        };
         record.forget_previous();
         let previous = PreviousState {
-            revision: outgoing.clone(),
+            revision: restored,
             matched_revision: is_applied_by_hand.then(|| run.revision.clone()),
             ..PreviousState::from_observation(observed, &run.revision)
         };

@@ -12,7 +12,7 @@ use crate::progress::reports::{member_problem, rollback_problems};
 use crate::progress::rollback::RollbackCategory;
 use crate::progress::view::{RolloutView, RunView};
 use crate::{
-    Diagnosis, GateHold, Inputs, MemberName, MemberPhase, MemberProblem, Rollout, ShortList, Timestamp, WaitingOn,
+    Diagnosis, GateHold, Inputs, MemberName, MemberPhase, MemberProblem, Rollout, Run, ShortList, Timestamp, WaitingOn,
     select_members,
 };
 
@@ -216,7 +216,17 @@ pub(super) fn check_evidence(view: RunView<'_>) -> Result<(), WaitingOn> {
         return Ok(());
     }
     require_none(view.names(Category::Cordoned), |members| WaitingOn::Cordoned { members })?;
-    Err(WaitingOn::Decision)
+    Err(match find_later_occupant(view) {
+        Some(later) => WaitingOn::StageBusy { stage: run.stage_name().clone(), occupant: later.revision_name() },
+        None => WaitingOn::Decision,
+    })
+}
+
+/// Returns a later run that has admitted a member of the current stage, before the member was relabeled.
+fn find_later_occupant(view: RunView<'_>) -> Option<&Run> {
+    let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
+    let is_in_stage = |name: &MemberName| inputs.stage_of(run, name, state.members.get(name)) == run.stage_index;
+    state.active_runs().find(|other| other.id > run.id && other.admitted.iter().any(is_in_stage))
 }
 
 /// Returns the waiting reason for unreachable members. If their objects are on the hub, names the hub's own agent

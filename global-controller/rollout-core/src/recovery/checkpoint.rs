@@ -3,6 +3,7 @@
 //! A checkpoint names revisions and stages, but has no payloads, steps or queries. It stays small, and cannot make the controller
 //! deliver or run anything that no user has submitted.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -11,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Acceptance, Cause, ClusterContent, ContentId, ContentProgress, Coverage, Effect, Failure, FormerMember, Inputs,
-    MemberName, MemberPhase, Payload, Pipeline, QueryEvidence, Revisions, RolloutState, Run, RunId, RunNumber,
-    RunPhase, Stage, StageName, Timestamp,
+    MemberName, MemberPhase, Payload, Pipeline, Quarantine, QueryEvidence, Revisions, RolloutState, Run, RunId,
+    RunNumber, RunPhase, Stage, StageName, Standing, Timestamp,
 };
 
 /// The limit of `status.checkpoint` in the schema.
@@ -43,6 +44,9 @@ pub(crate) struct Checkpoint {
     /// See [`crate::UnlocatedRevisions::deselected`].
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub unlocated_members: BTreeSet<MemberName>,
+    /// The revisions that were rolled back after their success, and that a member may still have.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub lingering_revisions: Vec<Revision>,
     /// The members that have yet to pass the analysis of a policy with the accepted revision.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     unverified: BTreeSet<MemberName>,
@@ -108,6 +112,7 @@ impl Checkpoint {
             former_members,
             omitted_members,
             unlocated_members: header.unlocated.deselected.clone(),
+            lingering_revisions: lingering_revisions(state),
             unverified: unverified_members(state, inputs),
         };
         loop {
@@ -152,6 +157,18 @@ fn summarize_former_members(state: &RolloutState, inputs: &Inputs) -> (Vec<Forme
     });
     let omitted = all.len() - MAX_FORMER_MEMBERS;
     (all.into_iter().take(MAX_FORMER_MEMBERS).cloned().collect(), omitted)
+}
+
+/// If the rollback of v2 misses an unreachable member and v3 starts, only that member's record still names v2.
+fn lingering_revisions(state: &RolloutState) -> Vec<Revision> {
+    let on_members = state.members.values().flat_map(|record| record.content.revisions());
+    let in_fleet = LazyCell::new(|| on_members.chain(&state.header.unlocated.revisions).collect::<BTreeSet<_>>());
+    let lingering = state.header.revisions.quarantined().filter(|revision| {
+        state.standing(revision) == Standing::Quarantined(Quarantine::AfterSuccess)
+            && state.runs.iter().all(|run| run.revision != **revision)
+            && in_fleet.contains(revision)
+    });
+    lingering.cloned().collect()
 }
 
 /// The status lags, so a member is listed from before it is assigned the revision.

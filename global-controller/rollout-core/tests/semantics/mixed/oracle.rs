@@ -72,6 +72,8 @@ pub struct Oracle {
     /// The versions that were rejected with no accepted one to return to.
     uninstalled: BTreeSet<Version>,
     ever_accepted: BTreeSet<Version>,
+    /// The number of the latest run that each version had while it was not accepted.
+    submitted_in: BTreeMap<Option<Version>, i64>,
     /// The versions that a member ran while they were neither accepted nor in progress.
     ever_rejected: BTreeSet<Version>,
     /// The versions and variants that each cluster has run.
@@ -83,9 +85,12 @@ impl Oracle {
         self.versions.get(revision?).copied()
     }
 
-    /// Remembers the accepted revision. In a pipeline, the next decision may already accept another one.
+    /// Remembers the accepted revision and the later ones. In a pipeline, the next decision may already accept another one.
     pub fn record_acceptance(&mut self, status: &ClusterScopeRolloutStatus) {
         self.ever_accepted.extend(self.version_of(status.accepted_revision.as_ref()));
+        for run in status.runs.iter().filter(|run| Some(&run.revision) != status.accepted_revision.as_ref()) {
+            self.submitted_in.insert(self.version_of(Some(&run.revision)), run.run);
+        }
     }
 
     /// Checks the claims of a status.
@@ -246,6 +251,11 @@ impl Oracle {
         let is_rejected =
             undone.is_some() && status.runs.iter().all(|run| self.version_of(Some(&run.revision)) != undone);
         if member.version.is_none() || (undone != before && is_rejected) {
+            return;
+        }
+        // A user has submitted v3 again after v4. Before that update arrives, a rollback makes v3 the accepted revision.
+        let runs = self.submitted_in.get(&member.version).zip(self.submitted_in.get(&before));
+        if undone.is_none() && runs.is_some_and(|(new, old)| new > old) {
             return;
         }
         let in_progress = status.runs.iter().map(|run| &run.revision);

@@ -580,3 +580,31 @@ fn rule_89_rejected_pods_beside_the_canary_of_a_deleted_member_fall_back() {
     fleet.then(&[Join("edge1"), Release(4), Wait(5), Rename("dev1"), Degrade(3)]);
     fleet.check_recovery();
 }
+
+#[test]
+fn rule_79_run_names_the_later_run_that_has_the_only_member_of_its_stage() {
+    let mut fleet = Fleet::run(Manifests, &[Pods(true), SetPlan(Plan::Stages), Pipeline(true), Release(3), Wait(35)]);
+    fleet.then(&[Release(4), Wait(5), Cordon("dev1", true), Relabel("dev1", "edge")]);
+    fleet.check_recovery();
+}
+
+#[test]
+fn rule_79_resubmitted_revision_continues_when_a_rollback_accepts_it_again() {
+    let mut fleet = Fleet::run(Manifests, &[Pipeline(true), SetPlan(Plan::SlowStages), Release(3), Release(5), Finish]);
+    fleet.then(&[Release(4), Wait(70), Release(3), Release(6), Step, Rollback]);
+    fleet.check_recovery();
+}
+
+#[test]
+fn rule_36_cluster_that_returns_with_the_later_of_two_revisions_is_not_rolled_back_to_it() {
+    let mut fleet = Fleet::run(Variants, &[Pipeline(true), Pods(true), SetPlan(Plan::Stages), Release(2), Wait(35)]);
+    fleet.then(&[Release(3), Wait(5), Release(7), Rename("dev1"), Abort, Wait(70), Release(2)]);
+    fleet.check_recovery();
+}
+
+#[test]
+fn rule_42_incomplete_rollback_of_a_successful_run_survives_a_later_run_and_a_store_loss() {
+    let mut fleet = Fleet::run(Manifests, &[Pipeline(true), Release(2), Finish, Rollback, Disconnect("prod2"), Step]);
+    fleet.then(&[Release(7), LoseStore, Wait(35), Retry, Release(5), RollbackVersion(4)]);
+    fleet.check_recovery();
+}
