@@ -1,4 +1,4 @@
-//! Releases under the README's example, with only the pauses shortened.
+//! Releases under the README's example, with shorter pauses and without its pod canary.
 
 use crds::{ClusterScopeRolloutStatus, Phase};
 
