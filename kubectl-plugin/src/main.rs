@@ -96,7 +96,7 @@ async fn run_on_hub(hub: HubClient, arguments: Arguments) -> Result<ExitCode> {
         }
         Command::Plan(plan_arguments) => plan::run(&hub, &arguments.connection, &plan_arguments).await?,
         Command::Set(SetCommand::Image { name, images }) => {
-            Box::pin(commands::set_image::run(&hub, &name, images)).await?
+            Box::pin(commands::set_image::run(&hub, &name, images)).await?;
         }
         Command::Check { controller, output } => {
             return commands::check::run(&hub, &arguments.connection, &controller, output).await;
