@@ -105,9 +105,13 @@ impl Run {
             self.admitted = Arc::new(admitted.into_iter().cloned().collect());
         }
         let is_open = self.is_accepted() && !self.is_progressing();
+        // A rejected run tests nothing more, and the rollbacks of its members cause no recount.
+        let is_rejected = self.is_rolled_back() && !self.is_accepted();
         for (index, stage) in self.stages.iter_mut().enumerate() {
             stage.members = members[index];
-            stage.untested = untested[index];
+            if !is_rejected {
+                stage.untested = untested[index];
+            }
             if is_open && stage.members > 0 && self.pipeline.stage_at(index).is_trivial() && self.failure.is_none() {
                 stage.phase = StagePhase::Succeeded;
             }

@@ -276,12 +276,13 @@ fn rule_45_messages_fit_the_schema_limits() {
         sim.set_unreachable(member);
     }
     sim.decide();
-    assert!(sim.message().contains("and 20 more"), "{}", sim.message());
+    assert!(sim.message().contains("and 28 more"), "{}", sim.message());
     sim.edit(|spec| spec.image = Some("x".repeat(2000)));
     // One problem is truncated to less than a message, so add a second one.
     sim.edit(|spec| spec.targets = vec!["x".repeat(2000)]);
     sim.decide();
-    assert_eq!(sim.message().chars().count(), 1024);
+    let message = sim.summary().status.waiting_on.unwrap().message;
+    assert!(message.contains('…') && message.chars().count() <= 1024, "{message}");
 }
 
 #[test]

@@ -608,3 +608,10 @@ fn rule_42_incomplete_rollback_of_a_successful_run_survives_a_later_run_and_a_st
     fleet.then(&[Release(7), LoseStore, Wait(35), Retry, Release(5), RollbackVersion(4)]);
     fleet.check_recovery();
 }
+
+#[test]
+fn rollback_of_recovered_variants_needs_no_recount() {
+    let mut fleet = Fleet::run(Variants, &[CheckDecisions, Pipeline(true), Release(3), Wait(35), Release(6), Wait(70)]);
+    fleet.then(&[LoseStore, Release(2), LoseStore, Release(6), SmallBatches, Revert, Select("prod2", false)]);
+    fleet.check_recovery();
+}
