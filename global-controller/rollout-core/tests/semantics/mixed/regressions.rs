@@ -615,3 +615,10 @@ fn rollback_of_recovered_variants_needs_no_recount() {
     fleet.then(&[LoseStore, Release(2), LoseStore, Release(6), SmallBatches, Revert, Select("prod2", false)]);
     fleet.check_recovery();
 }
+
+#[test]
+fn rule_90_job_that_tested_a_removed_canary_is_no_evidence() {
+    let mut fleet = Fleet::run(Variants, &[Pods(true), AnalysisJob(true), CheckDecisions, Pipeline(true), Release(2)]);
+    fleet.then(&[SetPlan(Plan::SlowStages), Release(3), Wait(35), RollbackVersion(2), Wait(70)]);
+    fleet.check_recovery();
+}
