@@ -349,7 +349,10 @@ fn record_reachability(next: &mut MemberRecord, name: &MemberName, run: Option<&
         // Another replica may have delivered the assignment already, so a report does not mean that the deadline ran.
         (MemberPhase::Applying { .. }, _) if is_updating && next.outage == Outage::Withheld => {
             next.phase = MemberPhase::Applying { since: now };
-            next.assigned_at = Some(now);
+            // No policy matches a deleted member. A later time would make its re-registered cluster look like a clone.
+            if inputs.has_agent(name) {
+                next.assigned_at = Some(now);
+            }
             next.outage = if reachability == Reachability::Reachable { Outage::None } else { Outage::Ongoing };
         }
         // The member may never have received its assignment, so its deadline starts now.

@@ -622,3 +622,10 @@ fn rule_90_job_that_tested_a_removed_canary_is_no_evidence() {
     fleet.then(&[SetPlan(Plan::SlowStages), Release(3), Wait(35), RollbackVersion(2), Wait(70)]);
     fleet.check_recovery();
 }
+
+#[test]
+fn rule_36_cluster_that_is_renamed_while_a_freeze_withholds_its_fallback_is_not_rolled_back() {
+    let mut fleet = Fleet::run(Images, &[Pipeline(true), Release(2), Release(3), Finish, Join("prod3"), Step, Step]);
+    fleet.then(&[RollbackVersion(7), Step, Freeze(true), Rename("prod3")]);
+    fleet.check_recovery();
+}
