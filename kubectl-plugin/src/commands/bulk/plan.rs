@@ -119,7 +119,7 @@ fn plan_action(
             return Ok(Effect::Skip("already quarantined"));
         }
         let has_succeeded = status.phase == Some(Phase::Succeeded);
-        ensure!(!is_abort || !has_succeeded, "not stopped, because it has succeeded. To take it back, use rollback");
+        ensure!(!is_abort || !has_succeeded, "not stopped, because it has succeeded. To roll it back, use rollback");
     }
     if let Some(first) = earlier.iter().find(|one| one.rollout.uid == spec.rollout.uid && one.revision != spec.revision)
     {

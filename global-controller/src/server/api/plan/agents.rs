@@ -39,7 +39,7 @@ enum Problem {
     Helm,
 }
 
-/// The questions about one rollout.
+/// The queries about one rollout.
 pub(super) struct AgentCheck {
     /// The reference and the containers of `spec.workload`.
     workload: Option<Workload>,
