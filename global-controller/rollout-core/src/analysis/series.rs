@@ -166,7 +166,6 @@ impl<'a> AnalysisRun<'a> {
                     let limit = canary.as_ref().map(|canary| canary.limit);
                     // What one pod has shown is no evidence for the pods that follow it.
                     let stored = inputs.samples.get(&key).filter(|sample| sample.history.pod_limit == limit);
-                    let stored = stored.filter(|sample| !self.is_outdated_check(sample, record));
                     let sample = Sample::if_in_gate(stored, self.id, &self.run.revision);
                     let latest = sample.or(Sample::if_in_analysis(stored, self.analysis_id(), &self.run.revision));
                     let mut series = Series {
@@ -193,12 +192,6 @@ impl<'a> AnalysisRun<'a> {
             }
         }
         all_series
-    }
-
-    /// Returns whether a check of this pause tested pods that the run has replaced since, as after the removal of a pod canary.
-    fn is_outdated_check(&self, sample: &Sample, record: Option<&MemberRecord>) -> bool {
-        let is_replaced = record.is_some_and(|one| one.run == self.run.id && one.assigned_at > Some(sample.at));
-        is_replaced && sample.check.is_some() && sample.gate == self.id
     }
 
     /// Returns [`Series::is_waived`]. A rollout's users cannot waive the analysis of a policy.

@@ -10,13 +10,14 @@ use crds::{
 };
 
 use super::draft::Draft;
+use crate::analysis::AnalysisRun;
 use crate::model::content::MemberContent;
 use crate::model::decision::{Command, EventKind};
 use crate::progress::rollback::convert_to_rollback;
 use crate::target::rejected_revision;
 use crate::{
     AssignmentPolicy, ClusterContent, MemberName, MemberPhase, Outage, PodCanary, Reachability, RestorePoint,
-    RevisionEvent, RolloutState, Run, RunId, UpdateStatus,
+    RevisionEvent, RolloutState, Run, RunId, RunPhase, UpdateStatus,
 };
 
 /// Assigns `Observe`. The state that the agent reports becomes the member's previous state when it is updated, unless the
@@ -164,6 +165,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observe
     let is_fallback = content.is_some() && !run.admitted.contains(name);
     draft.needs_replan |= is_fallback;
     let pod_limit = choose_pod_limit(draft, run, name);
+    repeat_checks(draft, run.id, name);
     record_update(draft, run, name, observed);
     draft.update_record(run.id, name, |record| {
         record.pod_canary = pod_limit.clone().map(PodCanary::new).map(Box::new);
@@ -188,6 +190,17 @@ pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observe
     spec.pod_limit = pod_limit.map(Box::new);
     draft.state.members.get(name).map(|record| record.policy).unwrap_or_default().write_to(&mut spec);
     push_assignment(draft, spec);
+}
+
+/// Repeats the current pause if one of its checks has tested the pods that an update replaces.
+///
+/// A Job runs once per pause. If a pod canary is removed and created again, the old Job would answer for the new pods.
+fn repeat_checks(draft: &mut Draft<'_>, id: RunId, name: &MemberName) {
+    let Some(gate) = draft.state.find_run(id).and_then(AnalysisRun::of_pause).map(|pause| pause.id) else { return };
+    let mut checks = draft.inputs.samples.iter().filter(|(_, sample)| sample.check.is_some() && sample.gate == gate);
+    if checks.any(|(key, _)| key.member.as_ref() == Some(name)) {
+        draft.update_run(id, |run, _| run.phase = RunPhase::Updating);
+    }
 }
 
 /// Returns the pod limit of an update. Emits an Event if the step has one that cannot apply.

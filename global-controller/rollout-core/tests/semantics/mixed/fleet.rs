@@ -28,6 +28,8 @@ const POD_EDGE: &str = "optional: true, steps: [{setWeight: 100, pods: 1, pause:
 
 pub struct Fleet {
     pub sim: Simulation,
+    /// How often each Job was started, by member and check ID. An agent answers a repeated start from the first Job.
+    pub job_starts: BTreeMap<(String, String), usize>,
     kind: PayloadKind,
     plan: Plan,
     has_pod_steps: bool,
@@ -51,6 +53,7 @@ impl Fleet {
         });
         let mut fleet = Self {
             sim: Simulation::new(spec, &[]),
+            job_starts: BTreeMap::new(),
             kind,
             plan: Plan::Canary,
             has_pod_steps: false,
@@ -483,8 +486,9 @@ impl Fleet {
         }
         for query in self.sim.due_measurements().requests.iter().flat_map(|request| &request.queries) {
             if let QueryTarget::Member(name) = &query.target
-                && query.check.as_ref().is_some_and(|check| check.operation == CheckOperation::Start)
+                && let Some(check) = query.check.as_ref().filter(|check| check.operation == CheckOperation::Start)
             {
+                *self.job_starts.entry((name.clone(), check.id.clone())).or_default() += 1;
                 self.oracle.check_job(&self.member(name), self.restrictions);
             }
         }

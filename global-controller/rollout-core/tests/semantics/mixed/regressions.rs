@@ -621,6 +621,7 @@ fn rule_90_job_that_tested_a_removed_canary_is_no_evidence() {
     let mut fleet = Fleet::run(Variants, &[Pods(true), AnalysisJob(true), CheckDecisions, Pipeline(true), Release(2)]);
     fleet.then(&[SetPlan(Plan::SlowStages), Release(3), Wait(35), RollbackVersion(2), Wait(70)]);
     fleet.check_recovery();
+    assert_eq!(fleet.job_starts.values().max(), Some(&1), "{:?}", fleet.job_starts);
 }
 
 #[test]
