@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use crds::{
-    AppliedChange, ChangeKind, ChangeLog, ChangeOutcome, DeadlineState, Intent, ObjectRef, ReportOutcome,
+    AppliedChange, ChangeKind, ChangeLog, ChangeOutcome, DeadlineState, Intent, Manifest, ObjectRef, ReportOutcome,
     RolloutAssignmentStatus, WorkloadKind, WorkloadObservation, truncate_middle,
 };
 use parking_lot::Mutex;
 
+use crate::apply::desired::DesiredObject;
 use crate::cluster::assignment::{Assignment, Target};
 use crate::common::clock::now;
 
@@ -105,14 +106,23 @@ pub fn is_workload(object: &ObjectRef) -> bool {
 }
 
 /// Names the first few objects, workloads first, and counts the others.
-pub fn describe_objects(objects: &[ObjectRef]) -> String {
-    let mut sorted = objects.to_vec();
-    sorted.sort_by_key(|object| !is_workload(object));
-    let names: Vec<String> = sorted.iter().take(MAX_NAMED_OBJECTS).map(ToString::to_string).collect();
+pub fn describe_objects(objects: &[DesiredObject]) -> String {
+    let mut sorted: Vec<_> = objects.iter().collect();
+    sorted.sort_by_key(|target| !is_workload(&target.object));
+    let names: Vec<String> = sorted.into_iter().take(MAX_NAMED_OBJECTS).map(describe_object).collect();
     match objects.len() - names.len() {
         0 => names.join(", "),
         more => format!("{} and {more} more", names.join(", ")),
     }
+}
+
+/// Names an object, with its images if it is a workload: "Deployment shop/checkout (proxy:v1, shop:v2)".
+fn describe_object(target: &DesiredObject) -> String {
+    let mut images: Vec<String> = Vec::new();
+    if is_workload(&target.object) && !target.is_field_patch {
+        images.extend(Manifest(target.manifest.unpack()).images());
+    }
+    if images.is_empty() { target.object.to_string() } else { format!("{} ({})", target.object, images.join(", ")) }
 }
 
 /// Describes a change of images: "Deployment shop/checkout: app=shop:v2 (was shop:v1)".
@@ -205,11 +215,11 @@ mod tests {
 
     #[test]
     fn rule_78_summary_starts_with_the_workloads() {
-        let object = |kind: &str| ObjectRef {
-            api_version: "v1".into(),
-            kind: kind.into(),
-            namespace: "shop".into(),
-            name: "a".into(),
+        let object = |kind: &str| {
+            DesiredObject::from_manifest(&Manifest(serde_json::json!({
+                "apiVersion": "v1", "kind": kind, "metadata": {"namespace": "shop", "name": "a"},
+                "spec": {"template": {"spec": {"containers": [{"name": "app", "image": "shop:v2"}]}}},
+            })))
         };
         let mut objects = vec![object("ConfigMap"); 30];
         objects.push(object("Deployment"));
@@ -218,7 +228,8 @@ mod tests {
         log_write(&mut log, &assignment, WritePurpose::Apply, "hook", 1);
         log_write(&mut log, &assignment, WritePurpose::ApplyWorkloads, &describe_objects(&objects), 2);
         let summary = &log.entries[0].summary;
-        assert!(summary.starts_with("Deployment shop/a, ") && summary.ends_with(" and 26 more, hook"), "{summary}");
+        assert!(summary.starts_with("Deployment shop/a (shop:v2), ConfigMap shop/a, "), "{summary}");
+        assert!(summary.ends_with(" and 26 more, hook"), "{summary}");
     }
 
     #[test]

@@ -84,7 +84,7 @@ pub(crate) fn may_start(
             cause: run.map(crate::Run::describe_failure).unwrap_or_default(),
         });
     }
-    check_rejections(RunId::MAX, next.revision(), next.payload(), state)?;
+    check_rejections(RunId::MAX, next.revision(), next.payload(), state, inputs)?;
     let mut selection = select_members(rollout, &inputs.members);
     let is_new = matches!(next, NextRun::New(_));
     if is_new && !selection.missing.is_empty() {
@@ -136,7 +136,8 @@ pub(crate) fn may_observe(view: RunView<'_>) -> Result<&Rollout, WaitingOn> {
     let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
     let rollout = may_follow_spec(state, inputs)?;
     if run.is_progressing() {
-        check_rejections(if run.is_accepted() { RunId::MAX } else { run.id }, &run.revision, &run.payload, state)?;
+        let id = if run.is_accepted() { RunId::MAX } else { run.id };
+        check_rejections(id, &run.revision, &run.payload, state, inputs)?;
         let is_replaced = next_run(state, rollout, inputs).is_some_and(|next| match next {
             NextRun::New(_) => !rollout.is_pipelined(run) || state.is_lost(run),
             NextRun::Successor(base) => base.id <= run.id,
@@ -254,6 +255,7 @@ fn check_rejections(
     revision: &crds::Revision,
     payload: &crds::Payload,
     state: &RolloutState,
+    inputs: &Inputs,
 ) -> Result<(), WaitingOn> {
     if let Some(run) = state.rollback_before(id) {
         let cause = run.describe_failure();
@@ -263,6 +265,7 @@ fn check_rejections(
             rolled_back: 0,
             updated: 0,
             has_next_revision: true,
+            held_images: state.held_images(inputs),
         });
     }
     match state.header.revisions.held_by(revision) {
@@ -270,6 +273,7 @@ fn check_rejections(
             revision: revision.clone(),
             rejected: rejected.clone(),
             image: state.find_rolled_back_image(payload),
+            held_images: state.held_images(inputs),
         }),
         None => Ok(()),
     }

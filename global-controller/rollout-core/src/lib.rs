@@ -59,6 +59,7 @@ pub use analysis::request::{DueMeasurements, MeasurementRequest};
 pub use analysis::schedule::measurements_due;
 pub use analysis::{MissingSource, SourceKind};
 pub use common::diagnosis::Diagnosis;
+pub use common::format::named_clusters;
 pub use common::names::{MemberMap, MemberName, RolloutName, StageName};
 pub use common::run_id::{RunId, RunNumber};
 pub use common::short_list::{MAX_CLUSTERS_IN_STATUS, ShortList};

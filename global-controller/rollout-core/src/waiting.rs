@@ -124,6 +124,8 @@ pub enum WaitingOn {
         rejected: Revision,
         /// An image of the waiting revision that a user has rolled back.
         image: Option<crate::RolledBackImage>,
+        /// The rolled-back images of all held revisions, which `resume` would allow.
+        held_images: Vec<String>,
     },
     /// A further run of the accepted revision has failed. The revision stays on the members that already had it.
     StageFailed {
@@ -144,6 +146,8 @@ pub enum WaitingOn {
         updated: usize,
         /// Whether the spec has a revision that can start after the rollback.
         has_next_revision: bool,
+        /// The rolled-back images of all held revisions, which `resume` would allow.
+        held_images: Vec<String>,
     },
     /// Members are rolling back, because they failed within the failure budget or have the revision of an earlier run.
     MemberRollback {
@@ -524,6 +528,11 @@ impl WaitingOn {
             queries: if let Self::Preflight { diagnosis, .. } = self { diagnosis.queries.clone() } else { Vec::new() },
             details: self.details(),
         }
+    }
+
+    /// Returns what a user can do to end the wait, the most likely remedy first.
+    pub fn next_steps(&self, rollout: &RolloutName) -> Vec<crds::NextStep> {
+        steps::next_steps(self, CommandTarget::of(rollout))
     }
 
     /// Returns the message followed by the next steps, for Events and alerts, which have no other fields.

@@ -40,13 +40,12 @@ pub(crate) async fn run(hub: &HubClient, selection: &Selection, operation: Opera
     let [name] = selection.names.as_slice() else { return Box::pin(run_many(hub, selection, operation)).await };
     match operation {
         Operation::Pause => println!("{}", pause::set_paused(hub, name, true).await?),
-        Operation::Unpause => print_result(operation, &pause::resume(hub, name).await?),
-        Operation::Action { request: ActionRequest::Resume { .. }, .. }
-            if hub.rollout_for_action(name).await?.spec.paused =>
+        Operation::Action { request, reason, wait }
+            if !operation.is_resume() || !hub.rollout_for_action(name).await?.spec.paused =>
         {
-            print_result(operation, &pause::resume(hub, name).await?);
+            return action::run(hub, name, request, reason, wait).await;
         }
-        Operation::Action { request, reason, wait } => return action::run(hub, name, request, reason, wait).await,
+        Operation::Unpause | Operation::Action { .. } => print_result(operation, &pause::resume(hub, name).await?),
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -67,19 +66,20 @@ async fn run_many(hub: &HubClient, selection: &Selection, operation: Operation<'
     plans.sort_by_key(|(name, _)| *name);
 
     let mut failures = Failures::default();
-    let mut lines = vec![["NAME", "REVISION", "ACTION"].map(str::to_owned)];
+    let mut lines = vec![["NAME", "REVISION", "ACTION", "DETAILS"].map(str::to_owned)];
     let mut changes = Vec::new();
     for (name, plan) in plans {
         let Some(plan) = failures.record(name, plan) else {
-            lines.push([name.as_str(), "-", "skip: see the error above"].map(str::to_owned));
+            lines.push([name.as_str(), "-", "skip: see the error above", ""].map(str::to_owned));
             continue;
         };
-        lines.push([name.clone(), plan.revision.with_version(&plan.version), plan.effect.to_string()]);
+        let revision = plan.revision.with_version(&plan.version);
+        lines.push([name.clone(), revision, plan.effect.to_string(), plan.details.join("; ")]);
         if !matches!(plan.effect, Effect::Skip(_)) {
             changes.push(plan);
         }
     }
-    eprintln!("{}", output::align_columns(&lines, &[]));
+    eprintln!("{}", output::align_columns(&lines, &["DETAILS"]));
     if !changes.is_empty() && !selection.yes {
         confirm()?;
     }

@@ -26,7 +26,7 @@ pub fn check_can_unpause(rollout: &ClusterScopeRollout) -> Result<()> {
 }
 
 /// Returns the hold that a `Resume` action would end.
-fn find_hold(rollout: &ClusterScopeRollout) -> Option<&WaitingOnStatus> {
+pub fn find_hold(rollout: &ClusterScopeRollout) -> Option<&WaitingOnStatus> {
     let status = rollout.status.as_ref()?;
     let shared = shared_hold(status);
     let mut waits = status.waiting_on.iter().chain(status.runs.iter().map(|run| &run.waiting_on));

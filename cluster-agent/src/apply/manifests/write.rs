@@ -189,7 +189,7 @@ impl Applier {
             }
             let result = self.apply_and_record(ctx, &target).await;
             has_stale_config |= target.object.is_config_map() && !matches!(result, Ok(None));
-            written.extend(matches!(result, Ok(None)).then(|| target.object.clone()));
+            written.extend(matches!(result, Ok(None)).then_some(target));
             fatal = errors.record(result);
             if fatal.is_err() || (!continue_on_error && !errors.is_empty()) {
                 break;
@@ -216,9 +216,10 @@ impl Applier {
     }
 
     /// Adds the written objects to the change log, with the values of a field patch.
-    fn log_objects(&self, ctx: &SyncContext<'_>, written: &[ObjectRef]) {
+    fn log_objects(&self, ctx: &SyncContext<'_>, written: &[DesiredObject]) {
         let drifted = ctx.assignment.applied_hash() == Some(&ctx.desired.hash);
-        let apply = if written.iter().any(is_workload) { WritePurpose::ApplyWorkloads } else { WritePurpose::Apply };
+        let has_workload = written.iter().any(|target| is_workload(&target.object));
+        let apply = if has_workload { WritePurpose::ApplyWorkloads } else { WritePurpose::Apply };
         let purpose = if drifted { WritePurpose::Repair } else { apply };
         let mut summary = describe_objects(written);
         if !ctx.desired.is_rollback

@@ -120,7 +120,7 @@ pub(crate) fn duration(total: i64) -> String {
 }
 
 /// Formats members as "cluster a" or "14 clusters (a, b and 12 more)".
-pub(crate) fn named_clusters<T: AsRef<str>>(names: &[T]) -> String {
+pub fn named_clusters<T: AsRef<str>>(names: &[T]) -> String {
     named_clusters_of(names, names.len())
 }
 

@@ -27,6 +27,7 @@ pub(crate) fn rollback_in_progress(view: RolloutView<'_>) -> Option<WaitingOn> {
         rolled_back,
         updated: view.rollback_total(),
         has_next_revision,
+        held_images: view.state.held_images(view.inputs),
     })
 }
 

@@ -70,19 +70,24 @@ impl RolledBackImages {
         }
     }
 
-    /// Returns the most recently rolled-back image of `payload` that `accepted` does not have.
-    pub(crate) fn find(&self, payload: &Payload, accepted: Option<&Payload>) -> Option<RolledBackImage> {
+    /// Returns the rolled-back images of `payload` that `accepted` does not have, the most recent rollback last.
+    pub(crate) fn find(&self, payload: &Payload, accepted: Option<&Payload>) -> Vec<RolledBackImage> {
         if self.0.is_empty() {
-            return None;
+            return Vec::new();
         }
         let images = payload.images();
         let accepted = accepted.map(Payload::images).unwrap_or_default();
-        self.0.iter().rev().filter(|entry| entry.applies_to(&images)).find_map(|entry| {
-            let matching = images.difference(&accepted).filter(|image| has_image(&entry.images, image));
+        let mut found = Vec::new();
+        for entry in self.0.iter().filter(|entry| entry.applies_to(&images)) {
+            let mut matching: Vec<_> =
+                images.difference(&accepted).filter(|one| has_image(&entry.images, one)).collect();
             // The image that the version is named after is the one that users recognize.
-            let image = matching.max_by_key(|image| image.ends_with(&entry.version))?.clone();
-            Some(RolledBackImage { image, revision: entry.revision.clone(), version: entry.version.clone() })
-        })
+            matching.sort_by_key(|image| image.ends_with(&entry.version));
+            for image in matching.into_iter().cloned() {
+                found.push(RolledBackImage { image, revision: entry.revision.clone(), version: entry.version.clone() });
+            }
+        }
+        found
     }
 
     /// Forgets the images of a revision that a user has retried.

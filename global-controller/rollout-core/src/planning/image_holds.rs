@@ -66,7 +66,22 @@ impl RolloutState {
 
     /// Returns the most recently rolled-back image of a payload. The images of the accepted revision do not count.
     pub(crate) fn find_rolled_back_image(&self, payload: &Payload) -> Option<RolledBackImage> {
-        self.header.rolled_back_images.find(payload, self.accepted_run().map(|run| &run.payload))
+        self.header.rolled_back_images.find(payload, self.accepted_run().map(|run| &run.payload)).pop()
+    }
+
+    /// Returns the payloads of the revisions that wait for `resume`.
+    pub(crate) fn held_payloads<'a>(&'a self, inputs: &'a Inputs) -> impl Iterator<Item = &'a Payload> {
+        let submitted = inputs.desired.rollout().and_then(|rollout| rollout.payload.as_ref());
+        let started = self.runs.iter().map(|run| (&run.revision, &run.payload));
+        let all = started.chain(submitted.map(|payload| (&payload.revision, &payload.content)));
+        all.filter(move |(revision, _)| self.header.revisions.held_by(revision).is_some()).map(|(_, payload)| payload)
+    }
+
+    /// Returns the rolled-back images of all held revisions, sorted. One `resume` allows them all.
+    pub(crate) fn held_images(&self, inputs: &Inputs) -> Vec<String> {
+        let accepted = self.accepted_run().map(|run| &run.payload);
+        let found = self.held_payloads(inputs).flat_map(|one| self.header.rolled_back_images.find(one, accepted));
+        found.map(|found| found.image).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// Returns the rolled-back image for which a revision must wait. A quarantined revision waits for `retry` instead.

@@ -87,7 +87,7 @@ impl WaitingOn {
                 found.image,
                 found.revision.with_version(&found.version)
             ),
-            Self::EarlierRevisionRejected { revision, rejected, image: None } => format!(
+            Self::EarlierRevisionRejected { revision, rejected, image: None, .. } => format!(
                 "Revision {} is on hold: it was submitted before revision {} was rejected, and may have the same defect.",
                 revision.short(),
                 rejected.short()
@@ -96,7 +96,7 @@ impl WaitingOn {
                 "Accepted revision {} was not rolled out to further clusters: {cause}. The clusters that already ran it keep it.",
                 revision.short()
             ),
-            Self::Rollback { members, cause, rolled_back, updated, has_next_revision } => {
+            Self::Rollback { members, cause, rolled_back, updated, has_next_revision, .. } => {
                 let pending = if members.is_empty() {
                     String::new()
                 } else {

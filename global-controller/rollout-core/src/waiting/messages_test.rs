@@ -143,9 +143,12 @@ examples! {
         cause: EVIDENCE.into()
     };
     RollbackIncomplete { members: failing(), revision: "2821cde (v1.42.0)".into(), cause: EVIDENCE.into() };
-    EarlierRevisionRejected { revision: revision(), rejected: revision(), image: None };
+    EarlierRevisionRejected { revision: revision(), rejected: revision(), image: None, held_images: Vec::new() };
     StageFailed { revision: revision(), cause: EVIDENCE.into() };
-    Rollback { members: failing(), cause: EVIDENCE.into(), rolled_back: 150, updated: 200, has_next_revision: true };
+    Rollback {
+        members: failing(), cause: EVIDENCE.into(), rolled_back: 150, updated: 200, has_next_revision: true,
+        held_images: vec!["shop:v3".to_owned(); 200]
+    };
     MemberRollback { members: failing() };
     Paused { remaining: Some(TimeDelta::from_mins(9)) };
     HubUnreachable { is_new_leader } for is_new_leader in [false, true];

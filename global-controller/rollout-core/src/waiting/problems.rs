@@ -29,8 +29,11 @@ impl WaitingOn {
             Self::RollbackIncomplete { members, cause, .. } if !cause.is_empty() => {
                 [vec![format!("Reason for the rollback: {cause}")], list_reports(members)].concat()
             }
+            Self::EarlierRevisionRejected { held_images, .. } => list_held_images(held_images),
+            Self::Rollback { members, held_images, .. } => {
+                [list_held_images(held_images), list_reports(members)].concat()
+            }
             Self::RollbackIncomplete { members, .. }
-            | Self::Rollback { members, .. }
             | Self::MemberRollback { members }
             | Self::ProgressDeadlineExceeded { members, .. }
             | Self::WorkloadMissing { members, .. }
@@ -83,4 +86,10 @@ impl WaitingOn {
 fn list_reports(members: &ShortList<MemberProblem>) -> Vec<String> {
     let count = if members.len() > 1 { WaitingOnStatus::MAX_LISTED } else { 0 };
     members.first.iter().take(count).map(MemberProblem::format_with_report).collect()
+}
+
+/// Spreads the images over the available details. Four images with digests fit in one.
+fn list_held_images(images: &[String]) -> Vec<String> {
+    let lines = images.chunks(images.len().div_ceil(WaitingOnStatus::MAX_LISTED).max(4));
+    lines.map(|images| format!("Rolled-back images that resume allows: {}", format::list(images))).collect()
 }

@@ -78,6 +78,23 @@ fn rule_57_rolled_back_image_outlasts_edits_a_revert_and_a_hotfix_until_it_is_re
 }
 
 #[test]
+fn rule_57_hold_and_resume_name_the_images_of_one_or_several_rollbacks() {
+    for rollbacks in [vec![("v3", "v2")], vec![("v3", "v1"), ("v2", "v2")]] {
+        let mut sim = fleet();
+        release(&mut sim, "v2", "v1");
+        for (app, proxy) in rollbacks {
+            release(&mut sim, app, proxy);
+            act(&mut sim, Rollback);
+        }
+        release(&mut sim, "v3@sha256:aa", "v2");
+        let images = "proxy:v2, shop:v3@sha256:aa";
+        let details = sim.summary().status.waiting_on.unwrap().details;
+        assert_eq!(details, [format!("Rolled-back images that resume allows: {images}")]);
+        assert!(act(&mut sim, Resume).contains(&format!("images {images} are allowed again")));
+    }
+}
+
+#[test]
 fn rule_57_retry_allows_the_images_again() {
     let mut sim = rolled_back("v3");
     act(&mut sim, Retry);

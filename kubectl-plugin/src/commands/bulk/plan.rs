@@ -16,8 +16,13 @@ use crate::arguments::WaitOptions;
 #[derive(Clone, Copy)]
 pub(crate) enum Operation<'a> {
     Pause,
+    /// `resume` without a reason, which can end only a pause.
     Unpause,
-    Action { request: ActionRequest<'a>, reason: &'a str, wait: WaitOptions },
+    Action {
+        request: ActionRequest<'a>,
+        reason: &'a str,
+        wait: WaitOptions,
+    },
 }
 
 /// What the user confirms for one rollout.
@@ -27,6 +32,8 @@ pub(super) struct Plan {
     pub revision: Revision,
     pub version: String,
     pub effect: Effect,
+    /// The details of a hold on revisions, which list the rolled-back images that a resume allows.
+    pub details: Vec<String>,
     /// Names the UID, run and revision, so it cannot affect a release that arrives during the prompt.
     pub action: Option<RolloutActionSpec>,
 }
@@ -53,6 +60,11 @@ impl fmt::Display for Effect {
 }
 
 impl Operation<'_> {
+    /// Returns whether this is `resume`. With or without a reason, it ends only the pause of a paused rollout.
+    pub(super) fn is_resume(self) -> bool {
+        matches!(self, Self::Unpause | Self::Action { request: ActionRequest::Resume { .. }, .. })
+    }
+
     /// Returns the rollbacks and aborts that had the same reason, if this is one that names no revision. They show that
     /// the command is being repeated, perhaps after a hotfix.
     pub(super) async fn list_earlier_rollbacks(self, hub: &HubClient) -> Vec<RolloutActionSpec> {
@@ -84,11 +96,11 @@ impl Operation<'_> {
         let effect = match self {
             Self::Pause if rollout.spec.paused => Effect::Skip("already paused"),
             Self::Pause => Effect::Pause,
+            _ if self.is_resume() && rollout.spec.paused => Effect::Unpause,
             Self::Unpause => {
                 pause::check_can_unpause(rollout)?;
-                if rollout.spec.paused { Effect::Unpause } else { Effect::Skip("not paused") }
+                Effect::Skip("not paused")
             }
-            Self::Action { request: ActionRequest::Resume { .. }, .. } if rollout.spec.paused => Effect::Unpause,
             Self::Action { request, .. } => {
                 plan_action(rollout, action.insert(request.to_spec(rollout, None)?), earlier)?
             }
@@ -96,7 +108,11 @@ impl Operation<'_> {
         let revision = action.as_ref().map(|spec| spec.revision.clone()).or_else(|| spec_revision(rollout));
         let revision = revision.unwrap_or_else(|| Revision("none".into()));
         let version = rollout.status.as_ref().map_or("", |status| version_in_status(status, &revision)).to_owned();
-        Ok(Plan { name: rollout.name_any(), revision, version, effect, action })
+        let details = match (&effect, pause::find_hold(rollout)) {
+            (Effect::Waive(Reason::EarlierRevisionRejected | Reason::Rollback), Some(hold)) => hold.details.clone(),
+            _ => Vec::new(),
+        };
+        Ok(Plan { name: rollout.name_any(), revision, version, effect, details, action })
     }
 }
 
@@ -199,9 +215,11 @@ mod tests {
 
     #[test]
     fn resume_waives_a_hold_only_with_a_reason_and_names_it() {
-        let held = rollout(|_| json!({"waitingOn": {"reason": "EarlierRevisionRejected", "message": ""}}));
+        let hold = json!({"reason": "EarlierRevisionRejected", "message": "", "details": ["app:v2, proxy:v2"]});
+        let held = rollout(|_| json!({"waitingOn": hold}));
         assert!(Operation::Unpause.plan(&held, &[]).is_err());
         let plan = action(ActionRequest::Resume { revision: None }).plan(&held, &[]).unwrap();
         assert_eq!(plan.effect, Effect::Waive(Reason::EarlierRevisionRejected));
+        assert_eq!(plan.details, ["app:v2, proxy:v2"]);
     }
 }

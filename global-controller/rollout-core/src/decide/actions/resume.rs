@@ -3,6 +3,7 @@
 
 use super::{ActionProgress, ActionResult, check_not_before_store_loss, check_rollout, format_author, target_run};
 use crate::action_checks::{ResumeEffect, Waiver, check_not_deleted, check_resume, check_revision};
+use crate::common::format;
 use crate::decide::draft::Draft;
 use crate::holds::may_end_phase;
 use crate::model::decision::EventKind;
@@ -30,10 +31,15 @@ pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> Actio
             (format!("Run {number}"), effect.to_owned())
         }
         ResumeEffect::ReleaseRevisions { rejected } => {
-            let effect = match release_revisions(draft) {
-                Some(image) => format!("Rolled-back image {image} is allowed again, and the held revisions continue."),
-                None => format!("The revisions that were submitted after {} continue.", rejected.short()),
+            let effect = match draft.state.held_images(draft.inputs).as_slice() {
+                [] => format!("The revisions that were submitted after {} continue.", rejected.short()),
+                [image] => format!("Rolled-back image {image} is allowed again, and the held revisions continue."),
+                images => format!(
+                    "Rolled-back images {} are allowed again, and the held revisions continue.",
+                    format::list(images)
+                ),
             };
+            release_revisions(draft);
             ("Rollout".to_owned(), effect)
         }
         ResumeEffect::Waive(id, waiver) => {
@@ -47,21 +53,14 @@ pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> Actio
     Ok(ActionProgress::Applied(effect))
 }
 
-/// Ends the holds of all revisions, and allows their images in later revisions too. Returns one such image.
-fn release_revisions(draft: &mut Draft<'_>) -> Option<String> {
-    let accepted = draft.state.accepted_run().map(|run| run.payload.clone());
-    let mut allowed = None;
-    let crate::RolloutState { header, runs, .. } = &mut draft.state;
-    let submitted = draft.inputs.desired.rollout().and_then(|rollout| rollout.payload.as_ref());
-    let started = runs.iter().map(|run| (&run.revision, &run.payload));
-    for (revision, payload) in started.chain(submitted.map(|payload| (&payload.revision, &payload.content))) {
-        if header.revisions.held_by(revision).is_some() {
-            allowed = header.rolled_back_images.find(payload, accepted.as_ref()).or(allowed);
-            header.rolled_back_images.allow(payload);
-        }
+/// Ends the holds of all revisions, and allows their images in later revisions too.
+fn release_revisions(draft: &mut Draft<'_>) {
+    let mut images = std::mem::take(&mut draft.state.header.rolled_back_images);
+    for payload in draft.state.held_payloads(draft.inputs) {
+        images.allow(payload);
     }
-    header.revisions.release_holds(|_| true);
-    allowed.map(|found| found.image)
+    draft.state.header.rolled_back_images = images;
+    draft.state.header.revisions.release_holds(|_| true);
 }
 
 /// Returns what a run waits for, if it is in progress.

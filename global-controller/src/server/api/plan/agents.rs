@@ -6,10 +6,10 @@ use std::time::Duration;
 use crds::permissions::RequiredPermissions;
 use crds::{
     ClusterScopeRolloutSpec, IfMissing, Manifest, ManifestBundle, PayloadFinding, PayloadQuery, PlanResponse,
-    PlannedContent, ProviderQuery, QueryResult, Reason, Scopes, Verdict, WaitingOnStatus, Workload, truncate_middle,
+    PlannedContent, ProviderQuery, QueryResult, Scopes, Verdict, WaitingOnStatus, Workload, truncate_middle,
 };
 use futures::future::join_all;
-use rollout_core::Reachability;
+use rollout_core::{Reachability, RolloutName, ShortList, WaitingOn, named_clusters};
 use tokio::time::timeout;
 
 use super::payloads::PayloadReader;
@@ -25,8 +25,6 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_OUTLINE_BYTES: usize = 256 * 1024;
 /// The length of a text from an agent.
 const MAX_TEXT_CHARS: usize = 800;
-/// The members that a finding names.
-const MAX_NAMED: usize = 5;
 const UNCHECKED: &str = "could not check the workload and the agent's permissions";
 
 /// What an answer means for the plan.
@@ -124,12 +122,14 @@ impl AgentCheck {
         }
         let skips =
             missing < plan.members && self.workload.as_ref().is_some_and(|one| one.if_missing == IfMissing::Skip);
+        let rejected = WaitingOn::Rejected { members: ShortList::default() };
+        let absent = WaitingOn::WorkloadMissing { members: ShortList::default(), workload: String::new() };
         for ((problem, text), members) in groups {
-            let clusters = format_clusters(&members);
+            let clusters = named_clusters(&members);
             match problem {
-                Problem::Denied => add_hold(Reason::Rejected, &text, &members, plan),
+                Problem::Denied => add_hold(&rejected, &text, &members, plan),
                 Problem::Missing if skips => plan.warnings.push(format!("a run would skip {clusters}: {text}")),
-                Problem::Missing if !self.has_dependencies => add_hold(Reason::WorkloadMissing, &text, &members, plan),
+                Problem::Missing if !self.has_dependencies => add_hold(&absent, &text, &members, plan),
                 Problem::Missing | Problem::MaybeDenied => plan.warnings.push(format!("a run may hold on {clusters}: {text}")),
                 Problem::Unchecked => plan.warnings.push(format!("{UNCHECKED} on {clusters}: {text}")),
                 Problem::Helm => plan.warnings.push(format!(
@@ -217,27 +217,22 @@ fn find_content<'a>(plan: &'a PlanResponse, member: &str) -> Option<&'a PlannedC
     plan.delivers.iter().find(|content| content.members.iter().any(|name| name == member))
 }
 
-fn add_hold(reason: Reason, text: &str, members: &[String], plan: &mut PlanResponse) {
-    let hold = WaitingOnStatus::new(reason, format!("On {}: {text}", format_clusters(members)));
+/// Adds a hold with the reason and the next steps that a run would have.
+fn add_hold(waiting: &WaitingOn, text: &str, members: &[String], plan: &mut PlanResponse) {
+    let mut hold = WaitingOnStatus::new(waiting.reason(), format!("On {}: {text}", named_clusters(members)));
+    hold.next_steps = waiting.next_steps(&RolloutName::from(&plan.name));
     let first_step = plan.steps.iter().find(|step| !step.adds.is_empty());
     if plan.waiting_on.is_none() && first_step.is_some_and(|step| members.iter().any(|name| step.adds.contains(name))) {
         plan.waiting_on = Some(hold.clone());
     } else {
-        plan.warnings.push(format!("a run would hold: {}: {}", hold.reason, hold.message));
+        plan.warnings.push(format!("a run would hold: {}: {}", hold.reason, hold.message_with_steps()));
     }
     plan.needs_action.get_or_insert(hold);
 }
 
-fn format_clusters(members: &[String]) -> String {
-    match members.split_at(members.len().min(MAX_NAMED)) {
-        ([member], _) => format!("cluster {member}"),
-        (named, []) => format!("clusters {}", named.join(", ")),
-        (named, others) => format!("clusters {} and {} more", named.join(", "), others.len()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use crds::Reason;
     use serde_json::{Value, json};
 
     use super::*;
@@ -268,6 +263,7 @@ mod tests {
         ] {
             let plan = report(&spec, findings.map(Ok));
             assert!(!plan.warnings.is_empty());
+            assert!(plan.needs_action.iter().all(|hold| !hold.next_steps.is_empty()));
             assert_eq!(plan.needs_action.map(|hold| hold.reason), expected, "{:?}", plan.warnings);
         }
     }
