@@ -130,10 +130,14 @@ async fn print_summary(
     for line in view::render_summary(last, scenario) {
         screen.line(&line);
     }
-    let path = "jsonpath={.status.waitingOn.message}";
+    let path = "jsonpath={.status.waitingOn}";
     let status = playground.kubectl().run(&["get", "csro", NAME, "-o", path]).await?;
     if !status.stdout.trim().is_empty() {
-        screen.line(&format!("Status: {}", status.stdout.trim()));
+        let waiting: crds::WaitingOnStatus = serde_json::from_str(&status.stdout).context("parsing the status")?;
+        screen.line(&format!("Status: {}", waiting.message));
+        for step in &waiting.next_steps {
+            screen.line(&format!("Next: {step}"));
+        }
     }
     let table = playground.kubectl().run(&["get", "csro", NAME]).await?;
     screen.line("");

@@ -147,7 +147,8 @@ async fn demo_succeeds_and_leaves_no_processes() {
     assert!(text.contains("Status: Rolled back: metric mean-duration failed"), "{text}");
     let status =
         text.lines().find(|line| line.contains("Status: Rolled back: metric success-rate failed")).expect(&text);
-    assert!(status.contains("%, minimum 99.5%, ") && status.contains(" requests). Revision "), "{text}");
+    assert!(status.contains("%, minimum 99.5%, ") && status.contains(" requests; baseline "), "{text}");
+    assert!(text.contains("kubectl clusterrollout retry checkout"), "{text}");
     assert!(text.contains("checkout awaits approval as expected"), "{text}");
     assert!(text.contains("To approve, run: kubectl clusterrollout approve checkout"), "{text}");
     assert!(text.contains("All processes stopped"), "{text}");
