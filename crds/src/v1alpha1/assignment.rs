@@ -217,7 +217,8 @@ pub struct PreviousState {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub snapshot: Option<String>,
-    /// The assigned revision, if the objects already matched it when they were observed.
+    /// Another revision that the objects may have: the assigned one if they already matched it, or the one that an
+    /// unfinished update was replacing when the cluster left the rollout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub matched_revision: Option<Revision>,
     /// The revision that the rollout had applied before, if any.

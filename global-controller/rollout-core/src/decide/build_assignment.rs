@@ -102,10 +102,16 @@ fn record_update(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observed: 
             }
             _ => outgoing.clone(),
         };
+        // The update from v2 to v3 may not have reached a cluster before it left. A rollback of v2 must not restore v2.
+        let unconfirmed = record
+            .content
+            .outgoing()
+            .filter(|revision| record.restore_point.is_none() && !is_replaced_by_hand(state, revision, observed));
+        let matched_revision = if is_applied_by_hand { Some(run.revision.clone()) } else { unconfirmed.cloned() };
         record.forget_previous();
         let previous = PreviousState {
             revision: restored,
-            matched_revision: is_applied_by_hand.then(|| run.revision.clone()),
+            matched_revision,
             ..PreviousState::from_observation(observed, &run.revision)
         };
         record.restore_point = Some(RestorePoint::new(previous, UpdateStatus::Maybe));

@@ -220,7 +220,7 @@ impl<'a> Draft<'a> {
     pub fn set_record(&mut self, member: &MemberName, record: MemberRecord) {
         // A relabeled member moves to its new stage as soon as it no longer has the revision of its old one.
         if let Some(before) = self.state.members.get(member).filter(|before| before.stage.is_some())
-            && (before.run != record.run || record.phase.is_unassigned())
+            && (before.run != record.run || record.phase.is_unassigned() || record.stage.is_none())
             && let Some(run) = self.state.find_run(before.run)
         {
             let stage = self.inputs.stage_of(run, member, Some(before));

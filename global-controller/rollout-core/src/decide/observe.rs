@@ -42,6 +42,9 @@ fn record_report(draft: &mut Draft<'_>, name: &MemberName) -> bool {
     let has_drifted = next.drifted && !record.drifted;
     let growth = describe_canary_growth(name, record, &next);
     let was_retained = !inputs.is_selected(name) && plan::must_stay_in_plan(name, &draft.state, inputs);
+    // A member that rolls back from v3 counts for the run of v2 again.
+    let was_ahead = next.content.revision() != record.content.revision()
+        && draft.state.active_runs().any(|run| draft.state.is_ahead(run, name, inputs));
     if !draft.reserve_member(name) {
         return false;
     }
@@ -55,7 +58,7 @@ fn record_report(draft: &mut Draft<'_>, name: &MemberName) -> bool {
         draft.emit_event(EventKind::Warning, "PodCanaryGrew", &message);
     }
     draft.set_record(name, next);
-    draft.needs_replan |= was_retained;
+    draft.needs_replan |= was_retained || was_ahead;
     true
 }
 
@@ -69,6 +72,10 @@ fn observe_member(name: &MemberName, record: &MemberRecord, state: &RolloutState
         {
             next.phase = MemberPhase::RolledBack { since: inputs.now };
             next.return_to_previous(inputs.now);
+            // Only a pod canary was removed. The member's labels decide in which stage the run updates it again.
+            if run.is_some_and(|run| run.is_progressing() && record.failed_in != Some(run.id)) {
+                next.stage = None;
+            }
         }
     } else if let Some(run) = run
         && let Some((assignment, report)) = current_report(run, name, record.phase, inputs)

@@ -109,10 +109,11 @@ impl Oracle {
         for member in members {
             self.last_seen.insert(member.cluster.clone(), member.version.unwrap_or_default());
             let key = (member.cluster.clone(), member.version.unwrap_or_default());
-            if member.version != accepted
-                && status.runs.iter().all(|run| self.version_of(Some(&run.revision)) != member.version)
-            {
-                self.ever_rejected.extend(member.version);
+            for version in member.running_versions().map(Some) {
+                if version != accepted && status.runs.iter().all(|run| self.version_of(Some(&run.revision)) != version)
+                {
+                    self.ever_rejected.extend(version);
+                }
             }
             if member.is_selected {
                 let is_on_trial = status
@@ -303,7 +304,11 @@ impl Oracle {
             && matches!(status.phase, Some(Phase::Succeeded | Phase::RolledBack | Phase::Failed));
         for member in members.iter().filter(|member| member.is_selected && !is_named(status, member)) {
             let is_behind = has_ended && accepted.is_some() && member.version != accepted;
-            let is_bad = self.runs_quarantined(status, member) || (has_ended && member.version == Some(UNREADY));
+            // A cluster that returns with a long-replaced version waits for its stage, even if a later run of that version failed.
+            let awaits_run =
+                !has_ended && self.returned.contains(&(member.cluster.clone(), member.version.unwrap_or_default()));
+            let is_bad = (self.runs_quarantined(status, member) && !awaits_run)
+                || (has_ended && member.version == Some(UNREADY));
             assert!(!is_behind && !is_bad, "a member has not converged and is not named: {member:?}");
             let has_own_variant = member.variant.is_empty() || (member.variant == "prod") == (member.stage == "prod");
             assert!(

@@ -630,3 +630,45 @@ fn rule_36_cluster_that_is_renamed_while_a_freeze_withholds_its_fallback_is_not_
     fleet.then(&[RollbackVersion(7), Step, Freeze(true), Rename("prod3")]);
     fleet.check_recovery();
 }
+
+#[test]
+fn rule_36_cluster_that_is_renamed_before_an_update_arrives_leaves_its_rejected_old_revision() {
+    for kind in [Images, Manifests, Variants] {
+        for pods in [true, false] {
+            let mut fleet =
+                Fleet::run(kind, &[Pods(pods), RollbackWindow(true), Release(2), Finish, Release(3), Finish]);
+            fleet.then(&[Release(7), Step, Degrade(3), Rename("dev1")]);
+            fleet.check_recovery();
+        }
+    }
+}
+
+#[test]
+fn rule_89_relabeled_member_waits_for_its_new_stage_after_its_canary_is_removed() {
+    let mut fleet = Fleet::run(Images, &[Pods(true), SetPlan(Plan::Stages), Release(2), Wait(35)]);
+    fleet.then(&[Relabel("prod2", "dev"), LoseStore, Relabel("prod2", "prod")]);
+    fleet.check_recovery();
+}
+
+#[test]
+fn rule_79_resubmitted_revision_of_the_old_pods_waits_for_the_run_ahead() {
+    let mut fleet = Fleet::run(Variants, &[Pods(true), RequireStrategy(true), Pipeline(true), SetPlan(Plan::Stages)]);
+    fleet.then(&[Release(2), Wait(35), Release(3), Wait(5), Release(4), LoseStore, Resume, Release(2)]);
+    fleet.check_recovery();
+}
+
+#[test]
+fn rule_79_member_that_rolls_back_from_a_later_revision_counts_for_the_earlier_run() {
+    let mut fleet = Fleet::run(Manifests, &[Pipeline(true), SetPlan(Plan::Stages), Release(2), Wait(35), Release(3)]);
+    fleet.then(&[Wait(5), SetPlan(Plan::Shared), Pause(true), CheckDecisions, Release(2), Release(3), Finish]);
+    fleet.then(&[LoseStore, Step]);
+    fleet.check_recovery();
+}
+
+#[test]
+fn rule_36_cluster_that_returns_with_a_replaced_revision_waits_for_its_stage() {
+    let mut fleet = Fleet::run(Images, &[SetPlan(Plan::Stages), Release(2), Wait(35), Join("edge1"), Wait(35)]);
+    fleet.then(&[Select("edge1", false), Release(6), Finish, Release(2), Rename("edge1"), RollbackVersion(5)]);
+    fleet.then(&[Release(4), Leave("dev1")]);
+    fleet.check_recovery();
+}
