@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+aec6a23d
+    rollout.example.com/release: 0.1.0+a4e25741
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -448,7 +448,9 @@ spec:
                     maxProperties: 64
                     type: object
                   matchedRevision:
-                    description: The assigned revision, if the objects already matched it when they were observed.
+                    description: |-
+                      Another revision that the objects may have: the assigned one if they already matched it, or the one that an
+                      unfinished update was replacing when the cluster left the rollout.
                     maxLength: 64
                     nullable: true
                     type: string
