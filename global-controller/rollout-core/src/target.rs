@@ -180,8 +180,8 @@ impl<'a> Member<'a> {
             }
         }
         let assigned = point.state.revision.as_ref().map(|revision| state.standing(revision));
-        let applied_by_hand = point.state.matched_revision.as_ref().map(|revision| state.standing(revision));
-        match (assigned, applied_by_hand) {
+        let matched = point.state.matched_revision.as_ref().map(|revision| state.standing(revision));
+        match (assigned, matched) {
             (Some(Standing::Rejected | Standing::Quarantined(_)), _) | (_, Some(Standing::Quarantined(_))) => {
                 Previous::Poor
             }

@@ -202,10 +202,16 @@ pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observe
 ///
 /// A Job runs once per pause. If a pod canary is removed and created again, the old Job would answer for the new pods.
 fn repeat_checks(draft: &mut Draft<'_>, id: RunId, name: &MemberName) {
-    let Some(gate) = draft.state.find_run(id).and_then(AnalysisRun::of_pause).map(|pause| pause.id) else { return };
+    let Some(pause) = draft.state.find_run(id).and_then(AnalysisRun::of_pause) else { return };
+    if pause.gate.metrics.iter().all(|metric| metric.rule.check().is_none()) {
+        return;
+    }
+    let gate = pause.id;
     let mut checks = draft.inputs.samples.iter().filter(|(_, sample)| sample.check.is_some() && sample.gate == gate);
     if checks.any(|(key, _)| key.member.as_ref() == Some(name)) {
         draft.update_run(id, |run, _| run.phase = RunPhase::Updating);
+        let message = format!("Pause will be repeated: an update replaces the checked pods of cluster {name}");
+        draft.emit_run_event(id, EventKind::Normal, "PauseRepeated", &message);
     }
 }
 

@@ -52,11 +52,11 @@ impl RolloutState {
     pub(crate) fn to_former_member(&self, name: &MemberName, inputs: &Inputs) -> Option<FormerMember> {
         let binding = inputs.assignments.get(name).map(|spec| &*spec.binding).or(inputs.binding(name))?;
         let record = self.members.get(name)?;
-        // If the catch-up from v2 to the accepted v3 has failed, the cluster is rolling back to v2.
+        // If the catch-up from v2 to the accepted v3 has failed, the cluster is rolling back to v2, and may still have v3.
         let is_returning = record.phase.has_pending_rollback()
             && !record.content.revisions().any(|revision| self.standing(revision).is_untrusted());
         let content = if is_returning {
-            ClusterContent::unconfirmed(&record.previous()?.revision)
+            ClusterContent::unconfirmed(record.content.revision().into_iter().chain(&record.previous()?.revision))
         } else {
             ClusterContent::unconfirmed(record.content.revisions())
         };

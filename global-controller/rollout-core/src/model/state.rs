@@ -415,8 +415,8 @@ impl RolloutState {
     /// Returns the revision that matters most among those that a member may have.
     pub(crate) fn least_trusted_revision<'a>(&self, record: &'a MemberRecord) -> Option<&'a Revision> {
         // If someone applied v3 by hand before its run, the rollback of v3 restores v3.
-        let applied_by_hand = record.restored_state().and_then(|state| state.matched_revision.as_ref());
-        let matched = applied_by_hand.filter(|revision| self.header.revisions.is_quarantined(revision));
+        let restored = record.restored_state().and_then(|state| state.matched_revision.as_ref());
+        let matched = restored.filter(|revision| self.header.revisions.is_quarantined(revision));
         matched.or(self.untrusted_revision(record)).or(record.content.revision())
     }
 

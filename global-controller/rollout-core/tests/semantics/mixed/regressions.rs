@@ -672,3 +672,23 @@ fn rule_36_cluster_that_returns_with_a_replaced_revision_waits_for_its_stage() {
     fleet.then(&[Release(4), Leave("dev1")]);
     fleet.check_recovery();
 }
+
+#[test]
+fn rule_89_canary_on_a_deselected_unreachable_cluster_is_reported_after_a_store_loss() {
+    let mut fleet = Fleet::run(Images, &[Pods(true), Pipeline(true), SetPlan(Plan::Stages), Release(2), Wait(35)]);
+    fleet.then(&[Release(3), Disconnect("prod1"), RollbackVersion(4), Select("prod1", false), Finish, LoseStore]);
+    assert!(fleet.sim.state_of("prod1").starts_with("Unknown: Deselected"), "{:?}", fleet.sim.status.clusters);
+    fleet.then(&[Reconnect, Finish]);
+    assert_eq!(fleet.versions(), "212");
+    assert_eq!(fleet.sim.status.clusters, []);
+    fleet.check_recovery();
+}
+
+#[test]
+fn rule_36_cluster_that_is_forgotten_before_its_rollback_arrives_may_have_the_accepted_revision() {
+    for loss in [LoseStore, Rename("prod1")] {
+        let mut fleet = Fleet::run(Images, &[Pods(true), SetPlan(Plan::Stages), Release(2), Wait(35)]);
+        fleet.then(&[Disconnect("prod1"), Select("prod1", false), Finish, loss, RollbackVersion(2), Finish]);
+        fleet.check_recovery();
+    }
+}
