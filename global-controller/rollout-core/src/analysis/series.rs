@@ -194,6 +194,17 @@ impl<'a> AnalysisRun<'a> {
         all_series
     }
 
+    /// Returns whether the gate has a measurement of this member alone.
+    pub(crate) fn has_measured(&self, member: &MemberName, inputs: &Inputs) -> bool {
+        let variant = self.run.measured_variant(Some(member), inputs);
+        self.gate.metrics.iter().any(|metric| {
+            // The key of a metric's only workload does not name it.
+            let workloads = self.run.workloads_of(metric, variant).into_iter().chain([None]);
+            let mut keys = workloads.map(|workload| self.key(metric, workload.as_ref(), Some(member)));
+            keys.any(|key| inputs.samples.get(&key).is_some_and(|sample| sample.gate == self.id))
+        })
+    }
+
     /// Returns [`Series::is_waived`]. A rollout's users cannot waive the analysis of a policy.
     fn waives(&self, metric: &Metric, record: &MemberRecord) -> bool {
         let waivers = self.run.gating.waivers;

@@ -103,10 +103,8 @@ fn record_update(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observed: 
             _ => outgoing.clone(),
         };
         // The update from v2 to v3 may not have reached a cluster before it left. A rollback of v2 must not restore v2.
-        let unconfirmed = record
-            .content
-            .outgoing()
-            .filter(|revision| record.restore_point.is_none() && !is_replaced_by_hand(state, revision, observed));
+        let older = record.content.outgoing().filter(|revision| !is_replaced_by_hand(state, revision, observed));
+        let unconfirmed = if record.has_returned() { older.or(restored.as_ref()) } else { None };
         let matched_revision = if is_applied_by_hand { Some(run.revision.clone()) } else { unconfirmed.cloned() };
         record.forget_previous();
         let previous = PreviousState {
@@ -171,7 +169,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observe
     let is_fallback = content.is_some() && !run.admitted.contains(name);
     draft.needs_replan |= is_fallback;
     let pod_limit = choose_pod_limit(draft, run, name);
-    repeat_checks(draft, run.id, name);
+    repeat_pause(draft, run, name);
     record_update(draft, run, name, observed);
     draft.update_record(run.id, name, |record| {
         record.pod_canary = pod_limit.clone().map(PodCanary::new).map(Box::new);
@@ -198,20 +196,17 @@ pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observe
     push_assignment(draft, spec);
 }
 
-/// Repeats the current pause if one of its checks has tested the pods that an update replaces.
+/// Repeats the current pause if it has measured the pods that an update replaces.
 ///
-/// A Job runs once per pause. If a pod canary is removed and created again, the old Job would answer for the new pods.
-fn repeat_checks(draft: &mut Draft<'_>, id: RunId, name: &MemberName) {
-    let Some(pause) = draft.state.find_run(id).and_then(AnalysisRun::of_pause) else { return };
-    if pause.gate.metrics.iter().all(|metric| metric.rule.check().is_none()) {
-        return;
-    }
-    let gate = pause.id;
-    let mut checks = draft.inputs.samples.iter().filter(|(_, sample)| sample.check.is_some() && sample.gate == gate);
-    if checks.any(|(key, _)| key.member.as_ref() == Some(name)) {
-        draft.update_run(id, |run, _| run.phase = RunPhase::Updating);
-        let message = format!("Pause will be repeated: an update replaces the checked pods of cluster {name}");
-        draft.emit_run_event(id, EventKind::Normal, "PauseRepeated", &message);
+/// If a pod canary is removed and created again, the old measurements and Jobs would otherwise answer for the new pods.
+fn repeat_pause(draft: &mut Draft<'_>, run: &Run, name: &MemberName) {
+    let Draft { state, inputs, .. } = &*draft;
+    let Some(pause) = state.find_run(run.id).and_then(AnalysisRun::of_pause) else { return };
+    let keeps_pods = state.members.get(name).is_some_and(|record| is_confirmation(run, name, record, inputs));
+    if !keeps_pods && pause.has_measured(name, inputs) {
+        draft.update_run(run.id, |run, _| run.phase = RunPhase::Updating);
+        let message = format!("Pause will be repeated: an update replaces the measured pods of cluster {name}");
+        draft.emit_run_event(run.id, EventKind::Normal, "PauseRepeated", &message);
     }
 }
 

@@ -208,6 +208,11 @@ impl MemberRecord {
         }
     }
 
+    /// Returns whether the cluster had left with a revision, and has not been updated since.
+    pub(crate) fn has_returned(&self) -> bool {
+        self.restore_point.is_none() && matches!(self.content, ClusterContent::Changing { .. })
+    }
+
     /// Returns the previous state, if restoring it would leave the member at the revision that it has.
     pub(crate) fn restored_state(&self) -> Option<&PreviousState> {
         match (&self.content, self.restore_point.as_ref()?) {
@@ -232,7 +237,11 @@ impl MemberRecord {
     /// Records that the member runs its previous state.
     pub(crate) fn return_to_previous(&mut self, now: Timestamp) {
         let Some(point) = &mut self.restore_point else { return };
-        self.content = ClusterContent::converged(point.state.revision.clone(), now);
+        self.content = match (&point.state.revision, &point.state.matched_revision) {
+            // Nothing has confirmed that this state is the revision, so the member still needs its catch-up.
+            (Some(revision), Some(_)) => ClusterContent::unconfirmed([revision]),
+            (revision, _) => ClusterContent::converged(revision.clone(), now),
+        };
         point.pods_replaced = false;
         point.inherited = None;
     }

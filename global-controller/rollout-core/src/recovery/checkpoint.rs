@@ -11,9 +11,9 @@ use crds::{ClusterScopeRolloutStatus, Revision, StagePhase};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Acceptance, Cause, ClusterContent, ContentId, ContentProgress, Coverage, Effect, Failure, FormerMember, Inputs,
-    MemberName, MemberPhase, Payload, Pipeline, Quarantine, QueryEvidence, Revisions, RolloutState, Run, RunId,
-    RunNumber, RunPhase, Stage, StageName, Standing, Timestamp,
+    Acceptance, Cause, ContentId, ContentProgress, Coverage, Effect, Failure, FormerMember, Inputs, MemberName,
+    MemberPhase, Payload, Pipeline, Quarantine, QueryEvidence, Revisions, RolloutState, Run, RunId, RunNumber,
+    RunPhase, Stage, StageName, Standing, Timestamp,
 };
 
 /// The limit of `status.checkpoint` in the schema.
@@ -139,9 +139,8 @@ impl Checkpoint {
 fn summarize_former_members(state: &RolloutState, inputs: &Inputs) -> (Vec<FormerMember>, usize) {
     // The agent of a cluster that was withdrawn or has just returned may have no assignment to upload.
     let at_risk = state.members.iter().filter(|(name, record)| {
-        let has_returned = record.restore_point.is_none() && matches!(record.content, ClusterContent::Changing { .. });
         !state.header.deleting
-            && (has_returned || record.phase == MemberPhase::Withdrawing || !inputs.is_selected(name))
+            && (record.has_returned() || record.phase == MemberPhase::Withdrawing || !inputs.is_selected(name))
     });
     let leaving: Vec<FormerMember> = at_risk.filter_map(|(name, _)| state.to_former_member(name, inputs)).collect();
     let mut all: Vec<&FormerMember> = leaving.iter().chain(state.former_members.values()).collect();

@@ -692,3 +692,22 @@ fn rule_36_cluster_that_is_forgotten_before_its_rollback_arrives_may_have_the_ac
         fleet.check_recovery();
     }
 }
+
+#[test]
+fn rule_90_measurement_of_a_removed_canary_is_no_evidence() {
+    let mut fleet = Fleet::run(Images, &[Pods(true), CheckDecisions, SetPlan(Plan::ApprovedStages), Pipeline(true)]);
+    fleet.then(&[Release(3), Wait(35), Release(4), Wait(5), Release(5), Degrade(3), Finish, RollbackVersion(4)]);
+    fleet.check_recovery();
+}
+
+#[test]
+fn rule_36_cluster_that_returns_without_the_accepted_revision_catches_up_after_a_rollback() {
+    for kind in [Images, Manifests] {
+        let mut fleet = Fleet::run(kind, &[Release(2), Finish, Release(3), Step, Leave("dev1"), Finish]);
+        fleet.then(&[Log, Join("dev1"), Release(4), Wait(5)]);
+        assert_eq!(fleet.versions(), "433");
+        fleet.then(&[Abort, Finish]);
+        assert_eq!(fleet.versions(), "333");
+        fleet.check_recovery();
+    }
+}
