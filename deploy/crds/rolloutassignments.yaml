@@ -449,8 +449,8 @@ spec:
                     type: object
                   matchedRevision:
                     description: |-
-                      Another revision that the objects may have: the assigned one if they already matched it, or the one that an
-                      unfinished update was replacing when the cluster left the rollout.
+                      A revision that the objects may have: the assigned one if they already matched it, or one that the cluster
+                      may have had when it left the rollout. If it is set, `revision` is unconfirmed.
                     maxLength: 64
                     nullable: true
                     type: string

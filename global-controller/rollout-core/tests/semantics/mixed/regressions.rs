@@ -704,7 +704,7 @@ fn rule_90_measurement_of_a_removed_canary_is_no_evidence() {
 fn rule_36_cluster_that_returns_without_the_accepted_revision_catches_up_after_a_rollback() {
     for kind in [Images, Manifests] {
         let mut fleet = Fleet::run(kind, &[Release(2), Finish, Release(3), Step, Leave("dev1"), Finish]);
-        fleet.then(&[Log, Join("dev1"), Release(4), Wait(5)]);
+        fleet.then(&[Join("dev1"), Release(4), Wait(5)]);
         assert_eq!(fleet.versions(), "433");
         fleet.then(&[Abort, Finish]);
         assert_eq!(fleet.versions(), "333");
