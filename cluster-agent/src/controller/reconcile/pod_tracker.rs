@@ -32,7 +32,7 @@ const SETTLED_LIST_INTERVAL: Duration = Duration::from_mins(1);
 const SETTLED_SECONDS: i64 = 1800;
 /// The wait is at least this many times as long as the last list took, because a `DaemonSet` can have thousands of pods.
 const LIST_COST_FACTOR: u32 = 10;
-/// The longest such wait until a member is healthy. Helm can undo an upgrade, and one slow list must not hide its pods.
+/// The longest such wait during an update. Helm can undo an upgrade, and one slow list must not hide its pods.
 const MAX_UPDATE_LIST_WAIT: Duration = Duration::from_secs(10);
 
 /// What the pods of each assignment have shown, by rollout. Bounded by the number of assignments.
@@ -317,7 +317,8 @@ impl TrackedRun {
             && self.crashes.describe_recent(now).is_none();
         let interval = if is_settled { SETTLED_LIST_INTERVAL } else { MIN_LIST_INTERVAL };
         self.next_list_at = started + interval.max(started.elapsed() * LIST_COST_FACTOR);
-        if healthy_at.is_none() && footprint.has_managed_workloads() {
+        let is_updating = healthy_at.is_none() && assignment.deadline().is_none_or(|deadline| deadline.until.is_some());
+        if is_updating && footprint.has_managed_workloads() {
             self.next_list_at = self.next_list_at.min(Instant::now() + MAX_UPDATE_LIST_WAIT);
         }
     }

@@ -104,7 +104,7 @@ fn record_update(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observed: 
         };
         // The update from v2 to v3 may not have reached a cluster before it left. A rollback of v2 must not restore v2.
         let older = record.content.outgoing().filter(|revision| !is_replaced_by_hand(state, revision, observed));
-        let unconfirmed = if record.has_returned() { older.or(restored.as_ref()) } else { None };
+        let unconfirmed = if record.is_unconfirmed() { older.or(restored.as_ref()) } else { None };
         let matched_revision = if is_applied_by_hand { Some(run.revision.clone()) } else { unconfirmed.cloned() };
         record.forget_previous();
         let previous = PreviousState {

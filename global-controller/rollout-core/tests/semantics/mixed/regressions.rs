@@ -702,11 +702,15 @@ fn rule_90_measurement_of_a_removed_canary_is_no_evidence() {
 
 #[test]
 fn rule_36_cluster_that_returns_without_the_accepted_revision_catches_up_after_a_rollback() {
-    for kind in [Images, Manifests] {
-        let mut fleet = Fleet::run(kind, &[Release(2), Finish, Release(3), Step, Leave("dev1"), Finish]);
-        fleet.then(&[Join("dev1"), Release(4), Wait(5)]);
-        assert_eq!(fleet.versions(), "433");
-        fleet.then(&[Abort, Finish]);
+    for (kind, releases) in [(Images, 4..=4), (Manifests, 4..=4), (Images, 4..=5), (Manifests, 4..=5)] {
+        let mut fleet = Fleet::run(kind, &[Release(2), Finish, Release(3), Step, Leave("dev1"), Finish, Join("dev1")]);
+        for version in releases {
+            fleet.then(&[Release(version), Wait(5)]);
+            assert_eq!(fleet.versions(), format!("{version}33"));
+            fleet.then(&[Abort, Step]);
+            assert_eq!(fleet.versions(), "233");
+        }
+        fleet.then(&[Finish]);
         assert_eq!(fleet.versions(), "333");
         fleet.check_recovery();
     }
