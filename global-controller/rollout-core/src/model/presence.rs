@@ -52,14 +52,16 @@ impl RolloutState {
     pub(crate) fn to_former_member(&self, name: &MemberName, inputs: &Inputs) -> Option<FormerMember> {
         let binding = inputs.assignments.get(name).map(|spec| &*spec.binding).or(inputs.binding(name))?;
         let record = self.members.get(name)?;
-        // If the catch-up from v2 to the accepted v3 has failed, the cluster is rolling back to v2, and may still have v3.
-        let is_returning = record.phase.has_pending_rollback()
-            && !record.content.revisions().any(|revision| self.standing(revision).is_untrusted());
-        let content = if is_returning {
-            ClusterContent::unconfirmed(record.content.revision().into_iter().chain(&record.previous()?.revision))
+        // A cluster that is rolling back from v3 to v2 may have either. An untrusted v3 still counts as its revision.
+        let is_rolling_back = record.phase.has_pending_rollback();
+        let previous = record.previous().filter(|_| is_rolling_back).and_then(|state| state.revision.as_ref());
+        let is_trusted = !record.content.revisions().any(|revision| self.standing(revision).is_untrusted());
+        let revisions = if is_rolling_back && is_trusted {
+            [record.content.revision(), previous]
         } else {
-            ClusterContent::unconfirmed(record.content.revisions())
+            [record.content.outgoing().or(previous), record.content.revision()]
         };
+        let content = ClusterContent::unconfirmed(revisions.into_iter().flatten());
         if content == ClusterContent::Untouched {
             return None;
         }

@@ -715,3 +715,11 @@ fn rule_36_cluster_that_returns_without_the_accepted_revision_catches_up_after_a
         fleet.check_recovery();
     }
 }
+
+#[test]
+fn rule_36_cluster_that_is_renamed_during_a_rollback_may_have_its_previous_revision() {
+    let mut fleet = Fleet::run(Variants, &[Pipeline(true), Release(2), Finish, SetPlan(Plan::SlowStages), Release(3)]);
+    fleet.then(&[Release(4), Wait(35), Revert, Step, LoseStore, Rename("prod1"), Release(7), Rollback]);
+    fleet.then(&[Select("dev1", false)]);
+    fleet.check_recovery();
+}
