@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+a4e25741
+    rollout.example.com/release: 0.1.0+91479890
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
