@@ -54,7 +54,7 @@ impl RolloutState {
         let record = self.members.get(name)?;
         // A cluster that is rolling back from v3 to v2 may have either. An untrusted v3 still counts as its revision.
         let is_rolling_back = record.phase.has_pending_rollback();
-        let previous = record.previous().filter(|_| is_rolling_back).and_then(|state| state.revision.as_ref());
+        let previous = if is_rolling_back { record.previous().and_then(|state| state.revision.as_ref()) } else { None };
         let is_trusted = !record.content.revisions().any(|revision| self.standing(revision).is_untrusted());
         let revisions = if is_rolling_back && is_trusted {
             [record.content.revision(), previous]
