@@ -73,6 +73,7 @@ reasons! {
     VariantMissing,
     Conflicted,
     Quarantined,
+    RetryRequired,
     StageEmpty,
     DependencyMissing,
     DependencyCycle,

@@ -187,6 +187,8 @@ pub(crate) fn check_expedite(
         "the rollout is on hold after a store loss. Resume it first."
     } else if state.header.revisions.is_quarantined(revision) {
         "it is quarantined. Retry it first."
+    } else if state.needs_retry(revision) {
+        "it was rolled back. Retry it first."
     } else if run.is_some_and(|run| run.phase == RunPhase::Succeeded) {
         "it has already succeeded."
     } else if run.is_some_and(Run::is_progressing) && gate.is_some_and(|gate| gate.failure().is_some()) {

@@ -16,7 +16,9 @@ pub(crate) mod evidence;
 pub(crate) mod holds;
 pub(crate) mod live_images;
 pub(crate) mod preflight;
+pub(crate) mod quiet;
 mod received_alerts;
+pub(crate) mod recheck;
 pub(crate) mod request;
 pub(crate) mod required;
 mod run;
@@ -169,6 +171,7 @@ impl RolloutState {
     /// Returns whether metrics are currently being measured, by a gate or its preflight.
     pub fn is_measured(&self) -> bool {
         self.header.verifying
+            || self.run().is_some_and(|run| run.recheck().is_some())
             || self.measured_runs().any(|run| {
                 !AnalysisRun::of_stages(run).is_empty() || (run.gating.gate.is_some() && self.has_observed_members())
             })

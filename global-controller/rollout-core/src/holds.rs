@@ -11,7 +11,7 @@ pub(crate) mod rollback;
 
 use crds::GateMode;
 
-use crate::analysis::holds::{GateHold, find_gate_hold, find_stopped_member};
+use crate::analysis::holds::{GateHold, HeldGate, find_gate_hold, find_stopped_member};
 use crate::analysis::required::{holds_step, pending_result};
 use crate::analysis::{GateEvaluation, find_blocked_jobs, find_step_delay, missing_source, missing_source_in_run};
 use crate::planning::approvals::has_irreplaceable_member;
@@ -76,10 +76,11 @@ pub(crate) fn may_start(
     inputs: &Inputs,
 ) -> Result<Vec<MemberName>, WaitingOn> {
     if let NextRun::New(payload) = next
-        && state.header.revisions.is_quarantined(&payload.revision)
+        && state.needs_retry(&payload.revision)
     {
         let run = state.runs.iter().rfind(|run| run.revision == payload.revision);
-        return Err(WaitingOn::Quarantined {
+        return Err(WaitingOn::NeedsRetry {
+            is_quarantined: state.header.revisions.is_quarantined(&payload.revision),
             payload: PayloadDescription::of(&payload.revision, &payload.content),
             cause: run.map(crate::Run::describe_failure).unwrap_or_default(),
         });
@@ -189,7 +190,7 @@ pub(crate) fn may_update(view: RunView<'_>) -> Result<(), WaitingOn> {
         return Err(gate_reason(&failed, inputs.now));
     }
     match find_gate_hold(run, state, inputs) {
-        Some((hold, text)) => Err(WaitingOn::GateHold { hold, text }),
+        Some(HeldGate { hold, text, has_failures }) => Err(WaitingOn::GateHold { hold, text, has_failures }),
         None => Ok(()),
     }
 }
@@ -212,7 +213,7 @@ pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
     if view.count(Category::Applying) + view.count(Category::Ready) == 0
         && let Some(text) = find_stopped_member(run, state, inputs)
     {
-        return Err(WaitingOn::GateHold { hold: GateHold::TrafficDropped, text });
+        return Err(WaitingOn::GateHold { hold: GateHold::TrafficDropped, text, has_failures: false });
     }
     check_timer(view)?;
     members::check_updates(view)?;

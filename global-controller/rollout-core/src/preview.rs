@@ -1,6 +1,7 @@
 //! Previews a rollout against the current fleet without changing anything.
 
 pub(crate) mod backtest;
+mod pauses;
 mod pod_canary;
 mod policies;
 mod preflight;

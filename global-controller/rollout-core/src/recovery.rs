@@ -114,7 +114,8 @@ fn recover_standings<'a>(state: &mut RolloutState, quarantined: impl Iterator<It
     for revision in quarantined {
         for run in state.runs.iter_mut().filter(|run| run.is_candidate() && run.revision == *revision) {
             let message = "the revision was rejected before the store was lost".to_owned();
-            run.failure = Some(Failure { cause: Cause::Members, message, at: inputs.now, after_success: false });
+            run.failure =
+                Some(Failure { cause: Cause::Members, message, at: inputs.now, after_success: false, recheck: None });
             run.phase = RunPhase::RollingBack;
         }
         state.record_event(revision, RevisionEvent::Failed);

@@ -245,8 +245,8 @@ impl StatusView<'_> {
                 self.gate_status().map(|gate| gate.queries)
             }
             (
-                WaitingOn::Rollback { .. } | WaitingOn::Quarantined { .. } | WaitingOn::StageFailed { .. },
-                Some(Cause::Analysis(evidence)),
+                WaitingOn::Rollback { .. } | WaitingOn::NeedsRetry { .. } | WaitingOn::StageFailed { .. },
+                Some(Cause::Analysis(evidence) | Cause::Unattributed(evidence)),
             ) => Some(evidence.queries.clone()),
             _ => None,
         };
@@ -558,7 +558,7 @@ impl StatusView<'_> {
     /// Returns the verdict, message and queries of the gate that failed the run or that passed last, if any.
     fn last_gate_result(&self) -> Option<(Option<Verdict>, String, QueryEvidence)> {
         let run = self.state().run()?;
-        if let Some(Cause::Analysis(evidence)) = run.cause() {
+        if let Some(Cause::Analysis(evidence) | Cause::Unattributed(evidence)) = run.cause() {
             return Some((Some(Verdict::Fail), run.describe_failure(), evidence.clone()));
         }
         (!run.gating.pass_evidence.is_empty())

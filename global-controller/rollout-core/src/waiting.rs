@@ -101,9 +101,11 @@ pub enum WaitingOn {
         holders: BTreeMap<RolloutName, Vec<MemberName>>,
     },
     /// The revision was rolled back and is not rolled out again unless it is retried.
-    Quarantined {
-        /// The quarantined payload.
+    NeedsRetry {
+        /// The payload that was rolled back.
         payload: PayloadDescription,
+        /// Whether the revision is blamed for the failure.
+        is_quarantined: bool,
         /// The cause of the rollback. Empty if the rollback happened in an earlier run.
         cause: String,
     },
@@ -358,6 +360,8 @@ pub enum WaitingOn {
         hold: GateHold,
         /// A description of the evidence.
         text: String,
+        /// Whether requests also fail beyond the error budget.
+        has_failures: bool,
     },
     /// The preflight is running or has failed, so the next members are not updated yet.
     Preflight {
@@ -449,7 +453,8 @@ impl WaitingOn {
             Self::Dependency(DependencyWait::NotReady(..) | DependencyWait::Settling) => Reason::DependencyNotReady,
             Self::DegradedAfterSuccess { .. } => Reason::DegradedAfterSuccess,
             Self::Conflicted { .. } => Reason::Conflicted,
-            Self::Quarantined { .. } => Reason::Quarantined,
+            Self::NeedsRetry { is_quarantined: true, .. } => Reason::Quarantined,
+            Self::NeedsRetry { .. } => Reason::RetryRequired,
             Self::RollbackIncomplete { .. } => Reason::RollbackIncomplete,
             Self::EarlierRevisionRejected { .. } => Reason::EarlierRevisionRejected,
             Self::StageFailed { .. } => Reason::StageFailed,
@@ -591,7 +596,7 @@ impl WaitingOn {
             | Self::TargetMissing { .. }
             | Self::VariantMissing { .. }
             | Self::Conflicted { .. }
-            | Self::Quarantined { .. }
+            | Self::NeedsRetry { .. }
             | Self::RollbackIncomplete { .. }
             | Self::EarlierRevisionRejected { .. }
             | Self::StageFailed { .. }

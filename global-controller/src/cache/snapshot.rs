@@ -178,12 +178,11 @@ impl Caches {
             let desired = dependency.desired_with(gates);
             let revision = desired.rollout().and_then(|rollout| Some(&rollout.payload.as_ref()?.revision));
             let stored = mirror.rollout(&uid);
-            let header = stored.map(|stored| &stored.state.header);
             let info = DependencyInfo {
                 uid,
                 generation: desired.generation(),
                 revision: revision.cloned(),
-                is_quarantined: header.zip(revision).is_some_and(|(header, one)| header.revisions.is_quarantined(one)),
+                is_quarantined: stored.zip(revision).is_some_and(|(stored, one)| stored.state.needs_retry(one)),
                 accepted_revision: stored.and_then(|stored| stored.state.accepted_revision().cloned()),
                 accepted_generation: stored.map_or(0, StoredRollout::accepted_generation),
                 passed: stored.map(|stored| stored.state.passed_stages()).unwrap_or_default(),

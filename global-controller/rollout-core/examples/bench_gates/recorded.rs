@@ -19,12 +19,15 @@ use crate::simulation::service::{Load, Pods, TICK};
 use crate::simulation::{Simulation, Spec};
 use crate::traffic::Random;
 
-const STEPS: &str = "[{setWeight: 10, pause: 300}, {setWeight: 50, pause: 300}]";
+const STEPS: &str = "[{setWeight: 10, pods: 1, pause: 300}, {setWeight: 10, pause: 300}, {setWeight: 50, pause: 300}]";
+const REPLICAS: i32 = 10;
 /// A release that is undecided 30 minutes after its planned end counts as held.
-const RELEASE_SECONDS: i64 = 900 + 1800;
+const RELEASE_SECONDS: i64 = 1200 + 1800;
 const DAY: i64 = 86_400;
 const RELEASES_PER_SERIES: usize = 100;
 const RELEASES_PER_FAULT: usize = 10;
+/// The series that start with an unlabeled incident at 97%, and its length in rows.
+const INCIDENT: ([&str; 2], usize) = (["petshop-low-site", "petshop-low-search"], 10);
 
 /// One row of a recording.
 #[derive(Clone, Copy)]
@@ -106,6 +109,19 @@ fn tick_at(ticks: &[Load], seconds: i64) -> Load {
     ticks[(seconds / TICK) as usize]
 }
 
+/// Returns the load of some of a member's pods. The fake Prometheus gives them their share of it, but a request fails in
+/// one pod, so the failures of a tick all go to the canary or all to the old pods.
+fn on_pods(load: Load, pods: Pods<'_>) -> Load {
+    let draw = Random((pods.elapsed as u64) << 8 | cluster_index(pods) as u64).uniform();
+    let is_hit = if pods.tag == pods.newest_tag { draw < pods.share } else { draw >= 1.0 - pods.share };
+    // With many failures, each group gets about its share.
+    if load.server_errors * pods.share.min(1.0 - pods.share) >= 1.0 {
+        return load;
+    }
+    let server_errors = if is_hit { load.server_errors / pods.share } else { 0.0 };
+    Load { requests: load.requests - load.server_errors + server_errors, server_errors, ..load }
+}
+
 fn cluster_index(pods: Pods<'_>) -> usize {
     pods.member[1..].parse::<usize>().unwrap() - 1
 }
@@ -117,6 +133,8 @@ fn roll_out(rule: Rule, clusters: usize, window: i64, load: impl Fn(Pods<'_>) ->
     }
     let mut sim = Simulation::with_fleet(clusters, Spec::selecting(STEPS));
     sim.is_thorough = false;
+    sim.agents.values_mut().for_each(|agent| agent.desired = REPLICAS);
+    let load = |pods: Pods<'_>| on_pods(load(pods), pods);
     sim.edit(|spec| {
         spec.max_concurrency = Some("'100%'".to_owned());
         if rule == Rule::ErrorsOnly {
@@ -127,11 +145,11 @@ fn roll_out(rule: Rule, clusters: usize, window: i64, load: impl Fn(Pods<'_>) ->
             spec.rollback = Some(format!("{{window: {window}}}"));
         }
     });
-    sim.start_service(&load);
+    sim.start_service(load);
     let has_ended = |sim: &Simulation| {
         sim.state.run().is_some_and(|run| run.is_rolled_back() || (run.is_accepted() && run.window_ends_at().is_none()))
     };
-    sim.serve_until(RELEASE_SECONDS + window, has_ended, &load);
+    sim.serve_until(RELEASE_SECONDS + window, has_ended, load);
     match sim.phase() {
         Phase::Succeeded => Ending::Passed,
         Phase::RolledBack => Ending::RolledBack,
@@ -139,13 +157,21 @@ fn roll_out(rule: Rule, clusters: usize, window: i64, load: impl Fn(Pods<'_>) ->
     }
 }
 
-/// Flagger's example: a cluster fails in its fifth minute below 99% or above 500 ms. The waves are those of the README.
+/// Flagger's example: a cluster fails in its fifth minute below 99% or above 500 ms. The waves are those of the README, without its pod canary.
 fn roll_out_like_flagger(clusters: usize, load: impl Fn(Pods<'_>) -> Load) -> Ending {
     let has_failed = |index: usize| {
         let member = &format!("m{:02}", index + 1);
         let updated_at = [0, 1, 5].iter().rposition(|first| index >= *first).unwrap() as i64 * 300;
         let is_bad = |minute: &i64| {
-            let pods = |age: i64| Pods { member, tag: "v2", age, elapsed: 600 + updated_at + age };
+            let pods = |age: i64| Pods {
+                member,
+                tag: "v2",
+                newest_tag: "v2",
+                share: 1.0,
+                is_last_pod: false,
+                age,
+                elapsed: 600 + updated_at + age,
+            };
             let ticks: Vec<Load> = (0..60 / TICK).map(|tick| load(pods(minute * 60 + tick * TICK))).collect();
             let sum = |field: fn(&Load) -> f64| ticks.iter().map(field).sum::<f64>();
             let (requests, failed) = (sum(|load| load.requests), sum(|load| load.server_errors));
@@ -199,16 +225,39 @@ fn format_row<const N: usize>(title: &str, outcomes: &[[Ending; N]], counted: En
     format!("| {title} | {} | {} | {} | {} |\n", outcomes.len(), share(0), share(1), share(2))
 }
 
+fn read_faults(dir: &Path, view: &str) -> BTreeMap<String, Fault> {
+    let mut faults: BTreeMap<String, Fault> = BTreeMap::new();
+    for (fields, row) in read_rows(&dir.join("faults.csv")).into_iter().filter(|(fields, _)| fields[2] == view) {
+        let new = || Fault { service: fields[3].clone(), rows: Vec::new() };
+        faults.entry(fields[0].clone()).or_insert_with(new).rows.push(row);
+    }
+    faults
+}
+
+/// Replays the faults that keep the faulty service's own requests above 0.5% errors, or 1.5 times slower.
+fn replay_own_faults(dir: &Path, healthy: &BTreeMap<String, Vec<Row>>, random: &mut Random) -> Vec<[Ending; 3]> {
+    let mut outcomes = Vec::new();
+    for Fault { service, rows } in read_faults(dir, "own").values() {
+        let usual = without_incident(service, &healthy[service]);
+        if failure_rate(rows) > 0.005 || slowdown(rows, usual) >= 1.5 {
+            outcomes.extend((0..RELEASES_PER_FAULT).map(|_| replay(usual, Some(rows), random)));
+        }
+    }
+    outcomes
+}
+
+fn without_incident<'a>(service: &str, rows: &'a [Row]) -> &'a [Row] {
+    let (services, length) = INCIDENT;
+    let has_incident = services.contains(&service) && failure_rate(&rows[..length]) > 0.02;
+    if has_incident { &rows[length..] } else { rows }
+}
+
 fn format_recorded(dir: &Path) -> String {
     let mut healthy: BTreeMap<String, Vec<Row>> = BTreeMap::new();
     for (fields, row) in read_rows(&dir.join("healthy.csv")) {
         healthy.entry(fields[0].clone()).or_default().push(row);
     }
-    let mut faults: BTreeMap<String, Fault> = BTreeMap::new();
-    for (fields, row) in read_rows(&dir.join("faults.csv")).into_iter().filter(|(fields, _)| fields[2] == "entry") {
-        let new = || Fault { service: fields[3].clone(), rows: Vec::new() };
-        faults.entry(fields[0].clone()).or_insert_with(new).rows.push(row);
-    }
+    let faults = read_faults(dir, "entry");
     let mut random = Random(76);
     let (mut errors, mut slower, mut all, mut bursts) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for Fault { service, rows } in faults.values() {
@@ -226,9 +275,15 @@ fn format_recorded(dir: &Path) -> String {
             }
         }
     }
-    let (mut good, mut days) = (Vec::new(), Vec::new());
-    for rows in healthy.values().filter(|rows| failure_rate(rows) <= 0.005) {
-        good.extend((0..RELEASES_PER_SERIES).map(|_| replay(rows, None, &mut random)));
+    let own = replay_own_faults(dir, &healthy, &mut random);
+    let (mut good, mut calm, mut days) = (Vec::new(), Vec::new(), Vec::new());
+    for (service, rows) in healthy.iter().filter(|(_, rows)| failure_rate(rows) <= 0.005) {
+        let mut replay_all =
+            |rows| (0..RELEASES_PER_SERIES).map(|_| replay(rows, None, &mut random)).collect::<Vec<_>>();
+        let outcomes = replay_all(rows);
+        let calm_rows = without_incident(service, rows);
+        calm.extend(if calm_rows.len() < rows.len() { replay_all(calm_rows) } else { outcomes.clone() });
+        good.extend(outcomes);
         // The day starts in the middle, so that a burst at the start of the recording is not in the first pause.
         let day = expand(rows, rows.len() / 2, 600 + RELEASE_SECONDS + DAY, &mut random);
         days.push(
@@ -238,12 +293,20 @@ fn format_recorded(dir: &Path) -> String {
     [
         "| on recorded traffic | releases | errors only | ClusterRollout | Flagger |\n|---|---|---|---|---|\n"
             .to_owned(),
-        format_row("Faults above 0.5% errors that pass", &errors, Ending::Passed),
-        format_row("Faults at least 1.5 times slower that pass", &slower, Ending::Passed),
-        format_row("All faults that pass", &all, Ending::Passed),
-        format_row("All faults that are held instead of rolled back", &all, Ending::Held),
+        format_row(
+            "At their own service: faults above 0.5% errors or 1.5 times slower that pass",
+            &own,
+            Ending::Passed,
+        ),
+        format_row("At their own service: those that are held instead of rolled back", &own, Ending::Held),
+        format_row("At the front end: faults above 0.5% errors that pass", &errors, Ending::Passed),
+        format_row("At the front end: faults at least 1.5 times slower that pass", &slower, Ending::Passed),
+        format_row("At the front end: all faults that pass", &all, Ending::Passed),
+        format_row("At the front end: all faults that are held instead of rolled back", &all, Ending::Held),
         format_row("Good releases rolled back, on series that meet 99.5%", &good, Ending::RolledBack),
         format_row("Good releases held", &good, Ending::Held),
+        format_row("Good releases rolled back, without the 50-minute incident", &calm, Ending::RolledBack),
+        format_row("Good releases held, without the 50-minute incident", &calm, Ending::Held),
         format_row(
             "Bursts above 95%, of up to 10 minutes, that roll back in a rollback window",
             &bursts,
@@ -285,7 +348,7 @@ pub fn write_report(out: &Path) {
         "# Default gate on recorded traffic
 
 Generated by `make bench-gates`, which replays recordings of two demo shops through the controller's decision logic. The rollout is
-the README's, on ten clusters. `TRACES=DIR` replays other recordings. The sources and licenses are in
+the README's, with its pod canary, on ten clusters of ten replicas. `TRACES=DIR` replays other recordings. The sources and licenses are in
 `global-controller/rollout-core/examples/bench_gates/traces`.
 
 {}
@@ -295,7 +358,10 @@ of the 99th. A release is *held* if it is undecided 30 minutes after its planned
 
 A *burst* is a recorded fault, replayed in a rollback window of one hour. The rule is the same in every hour of a longer one. In the
 included recordings, two healthy series have an incident of 50 minutes at 97%. It causes the rollbacks of whole days, and most of
-those of good releases, because each of the ten clusters replays another part.
+those of good releases, because each of the ten clusters replays another part. The faults at their own service are replayed without it.
+
+A failed request hits either the canary or the old pods, at random. A canary gets the mean duration of its recording, without
+sampling noise. Flagger has no pod step.
 
 No recording has a warm-up or a daily cycle, so these are simulated. `initialDelay` covers a longer warm-up.
 

@@ -118,9 +118,9 @@ pub(crate) fn check_retry(
     Ok(RetryEffect::RetryRun { id: run.id, description })
 }
 
-/// Checks that a revision is quarantined, and that its rollback has ended.
+/// Checks that a revision needs a retry, and that its rollback has ended.
 fn check_quarantined(revision: &Revision, state: &RolloutState) -> Result<(), Rejection> {
-    if !state.header.revisions.is_quarantined(revision) {
+    if !state.needs_retry(revision) {
         let revision = revision.short();
         return Err(Rejection(format!(
             "Revision {revision} is not quarantined. Its run starts automatically once nothing blocks it."

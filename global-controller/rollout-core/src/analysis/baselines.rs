@@ -20,7 +20,7 @@ pub(super) const RECENT_SECONDS: i64 = 60;
 /// The age at which a baseline no longer says anything about a workload.
 const MAX_AGE: TimeDelta = TimeDelta::from_days(1);
 /// The fewest requests that make a baseline.
-const MIN_REQUESTS: f64 = 10.0;
+pub(crate) const MIN_REQUESTS: f64 = 10.0;
 /// The share of the timed requests that must have succeeded. Errors are often fast, so their fix would look slow.
 const MIN_SUCCESSFUL_SHARE: f64 = 0.75;
 /// Below this many requests per second, the time between two scrapes has too few to show that traffic has fallen.

@@ -2,10 +2,14 @@
 
 use crds::{QueryResult, Verdict};
 
-use super::request::{MeasurementRequest, QueryRole};
+use super::quiet::{MIN_TIMED_REQUESTS, QUIET_REQUESTS};
+use super::request::{MeasurementRequest, QueryRole, SeriesContext};
+use super::series::PodScope;
 use crate::common::format;
-use crate::gate::baseline::{BaselinePeriod, DurationMeasurement, Responses, Slowness, TrafficFinding, median};
-use crate::gate::measure::{format_number, format_rate, parse_request_counts};
+use crate::gate::baseline::{
+    BaselinePeriod, DurationMeasurement, ObservedPods, Responses, Slowness, TrafficFinding, median,
+};
+use crate::gate::measure::{format_failures, format_number, format_rate, parse_request_counts};
 use crate::gate::success_rate::BURST_DURATION;
 use crate::gate::wilson;
 use crate::{
@@ -20,8 +24,8 @@ const WIDESPREAD_SLOW_SHARE: f64 = 0.5;
 const SERVED_SECONDS: i64 = 180;
 /// How long after a request Prometheus may first see it.
 const SCRAPE_INTERVAL: TimeDelta = TimeDelta::from_mins(1);
-/// How many times the error rate of the old pods a canary may have from the same cause. Pods are scraped at different
-/// times, so one of them can show more of an outage that has just begun.
+/// How many times the error rate of the old pods, or of the baseline, a series may have from the same cause. Pods are
+/// scraped at different times, so one of them can show more of an outage that has just begun.
 const SHARED_ERROR_FACTOR: f64 = 2.0;
 /// Ends the evidence of a success rate that only the minimum applies to.
 pub(crate) const NO_BASELINE: &str = "; no baseline";
@@ -60,6 +64,17 @@ impl MeasurementRequest {
             Err(_) => return (measured, false),
         };
         history.discovery.is_confirmed |= window.total > 0.0;
+        if self.context.is_quiet {
+            measured = self.check_gross_faults(metric, limits, history, window, measured);
+        }
+        let unchanged = self.find_failing_clusters(limits, results);
+        history.is_unattributed = unchanged.is_some();
+        if let Some(rate) = unchanged
+            && measured.verdict != Verdict::Pass
+        {
+            measured.detail =
+                format!("{}; clusters without the revision are at {}", measured.detail, format_rate(rate));
+        }
         if window.total > 0.0 {
             measured.detail.push_str(&describe_baseline(
                 metric,
@@ -89,7 +104,8 @@ impl MeasurementRequest {
         window: Requests,
         results: &[QueryResult],
     ) -> (Measurement, bool) {
-        if let Some(shared) = self.find_shared_errors(window, limits, results) {
+        let shared = self.find_shared_errors(window, limits, results);
+        if let Some(shared) = shared.or_else(|| self.find_earlier_errors(window, limits)) {
             // The first errors of an outage may have been counted before the old pods showed it.
             history.rate = RateTest::default();
             return (shared, false);
@@ -131,8 +147,7 @@ impl MeasurementRequest {
         if !canary.exceeds(budget) || !old.exceeds(budget) {
             return None;
         }
-        let (_, best_rate) = wilson::interval(canary.total - canary.failed, canary.total);
-        if 1.0 - best_rate > SHARED_ERROR_FACTOR * (1.0 - old.success_rate()) {
+        if least_error_rate(canary) > SHARED_ERROR_FACTOR * (1.0 - old.success_rate()) {
             return None;
         }
         Some(Measurement::inconclusive(&format!(
@@ -141,6 +156,93 @@ impl MeasurementRequest {
             limits.minimum,
             format_rate(old.success_rate())
         )))
+    }
+
+    /// Returns a measurement if the pods failed about as many requests before their canary started (rule 90).
+    fn find_earlier_errors(&self, window: Requests, limits: RateLimits) -> Option<Measurement> {
+        let SeriesContext { scope, pods, baseline, .. } = self.context;
+        // The canary of a Deployment has no past of its own.
+        if scope == PodScope::Updated || matches!(pods, ObservedPods::Canary(_)) {
+            return None;
+        }
+        let before = baseline?.requests;
+        let budget = 1.0 - limits.minimum.ratio();
+        if !window.exceeds(budget) || !before.clearly_exceeds(budget) {
+            return None;
+        }
+        // If 60% failed before, a total outage must still count as worse.
+        let earlier_rate = 1.0 - before.success_rate();
+        if least_error_rate(window) > (SHARED_ERROR_FACTOR * earlier_rate).min(earlier_rate.midpoint(1.0)) {
+            return None;
+        }
+        // The minimum applies to a cluster, so one shard that has always missed it is no reason to stop.
+        let verdict = if scope == PodScope::Canary { Verdict::Pass } else { Verdict::Inconclusive };
+        let summary = format!("{}, minimum {}", format_rate(window.success_rate()), limits.minimum);
+        Some(Measurement::new(verdict, &format!("{summary}; these pods were no better before the canary")))
+    }
+
+    /// Returns the median success rate of the clusters without the revision, if that misses the minimum.
+    fn find_failing_clusters(&self, limits: RateLimits, results: &[QueryResult]) -> Option<f64> {
+        let results: Vec<_> = self.results_of(QueryRole::Unchanged, results).cloned().collect();
+        let clusters = results.chunks(2).filter_map(|pair| parse_request_counts(pair).ok());
+        let error_rates = clusters.filter(|one| one.total > 0.0).map(|one| 1.0 - one.success_rate());
+        let rate = 1.0 - median(error_rates.collect())?;
+        (rate < limits.minimum.ratio()).then_some(rate)
+    }
+
+    /// Passes a series of a quiet canary that lacks only requests (rule 90).
+    fn check_gross_faults(
+        &self,
+        metric: &Metric,
+        limits: RateLimits,
+        history: &mut SeriesHistory,
+        window: Requests,
+        measured: Measurement,
+    ) -> Measurement {
+        let requests = history.rate.measured_with(window);
+        let has_errors = requests.exceeds(1.0 - limits.minimum.ratio());
+        // One pod may get no request. If the whole workload shows none, nothing has been checked.
+        let is_blind = self.context.scope == PodScope::Mixed && !history.rate.has_traffic();
+        let summary = match measured.verdict {
+            Verdict::Pass => measured.detail,
+            Verdict::NoData if !has_errors && !is_blind => format_failures(requests),
+            _ => return measured,
+        };
+        history.counted_at = Some(self.at);
+        if requests.total <= 0.0 && self.measured_window(metric) < metric.schedule.rate_window() {
+            return Measurement::inconclusive("no requests yet; Prometheus may not have scraped the new pods");
+        }
+        Measurement::new(Verdict::Pass, &format!("{summary}; the canary is quiet, so only gross faults were checked"))
+    }
+
+    /// Returns the context in which the canary pods of a `StatefulSet` are compared with their own past, or `None` for
+    /// any other series.
+    ///
+    /// # Errors
+    ///
+    /// Returns an inconclusive measurement if a query has failed.
+    pub(super) fn find_own_baseline(&self, results: &[QueryResult]) -> Result<Option<SeriesContext>, Measurement> {
+        let results: Vec<_> = self.results_of(QueryRole::Earlier, results).cloned().collect();
+        let (Some(whole), [_, _, successful, duration]) = (self.context.baseline, results.as_slice()) else {
+            return Ok(None);
+        };
+        if let Some(reason) = results.iter().find_map(|result| result.values().err()) {
+            return Err(Measurement::inconclusive(reason));
+        }
+        let requests = parse_request_counts(&results).unwrap_or_default();
+        let successful = successful.first_number().unwrap_or(0.0);
+        let share = requests.total / whole.requests.total;
+        let own = BaselinePeriod {
+            requests,
+            successful_rate: whole.successful_rate * share,
+            client_error_rate: (requests.total - requests.failed - successful).max(0.0)
+                / TimeDelta::from_secs(whole.seconds).as_secs_f64(),
+            duration: if successful >= MIN_TIMED_REQUESTS { duration.first_number() } else { None },
+            ..whole
+        };
+        let is_quiet =
+            self.context.quiet_pause_seconds.is_some_and(|pause| own.request_rate() * pause < QUIET_REQUESTS);
+        Ok(Some(SeriesContext { baseline: Some(own), pods: ObservedPods::Same, is_quiet, ..self.context }))
     }
 
     /// Returns the requests in the later half of the `window`, or all of it if they are unknown.
@@ -163,21 +265,26 @@ impl MeasurementRequest {
         if let Err(reason) = successful.values() {
             return Some(Measurement::inconclusive(reason));
         }
+        history.traffic.has_gap |= successful.first_number().is_none();
         let successful = successful.first_number().unwrap_or(0.0);
         let seconds = self.measured_window(metric).max(TimeDelta::from_secs(1)).as_secs_f64();
         let client_errors = (window.total - window.failed - successful).max(0.0);
         let responses = Responses { seconds, total: window.total, successful, client_errors };
         history.traffic.has_served |= self.context.is_baseline_stale;
-        let pod_share = self.context.pod_share.unwrap_or(1.0);
         let new_seconds = seconds.min(f64::from(metric.schedule.interval_seconds));
-        history.traffic.observe(responses, new_seconds, baseline, pod_share);
+        history.traffic.observe(responses, new_seconds, baseline, self.context.pods);
+        // A few long-lived connections may be all that a quiet service has. Client errors still count.
+        if self.context.is_quiet && self.context.scope == PodScope::Canary && client_errors <= successful {
+            history.traffic.finding = TrafficFinding::Usual;
+            return None;
+        }
         history.traffic.has_served |=
             history.traffic.finding == TrafficFinding::Usual && self.window_seconds >= SERVED_SECONDS;
         let rate = |per_second: f64| format_number((per_second * 100.0).round() / 100.0);
         let mut comparison = format!(
             "{} successful requests per second, baseline {}",
             rate(successful / seconds),
-            rate(history.traffic.usual_rate * pod_share)
+            rate(history.traffic.usual_rate * self.context.pods.share())
         );
         if client_errors > successful {
             let share = format_rate(client_errors / window.total);
@@ -185,6 +292,14 @@ impl MeasurementRequest {
         }
         match history.traffic.finding {
             TrafficFinding::Refused => Some(Measurement::new(Verdict::Fail, &comparison)),
+            // A revision can rename its own metrics, but not those of the old pods. Either their requests hang, or the users
+            // were moved away, and removing the canary is the cheapest way to find out.
+            TrafficFinding::Dropped
+                if self.context.scope == PodScope::Mixed && self.context.may_hold && !history.traffic.has_gap =>
+            {
+                history.is_unattributed = true;
+                Some(Measurement::new(Verdict::Fail, &comparison))
+            }
             TrafficFinding::Doubtful | TrafficFinding::Dropped if self.context.may_hold => {
                 Some(Measurement::inconclusive(&comparison))
             }
@@ -246,7 +361,7 @@ impl MeasurementRequest {
         let remaining = slowness.tolerated_until(patience) - self.at;
         let doubt = if !measured.is_slow() {
             "it was above that a moment ago"
-        } else if measured.is_shared() && self.context.pod_limit.is_some() {
+        } else if measured.is_shared() && self.context.scope == PodScope::Canary {
             "pods without the revision are slower too"
         } else if measured.is_shared() {
             "clusters without the revision are slower too"
@@ -265,6 +380,11 @@ impl MeasurementRequest {
         };
         Measurement::inconclusive(&format!("{summary}; {doubt}"))
     }
+}
+
+/// Returns the lowest error rate that is consistent with these requests, from 0 to 1.
+fn least_error_rate(requests: Requests) -> f64 {
+    1.0 - wilson::interval(requests.total - requests.failed, requests.total).1
 }
 
 /// Describes the success rate before the update, as a suffix for the evidence.

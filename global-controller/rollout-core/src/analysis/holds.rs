@@ -9,8 +9,10 @@ use crds::Verdict;
 use super::AnalysisRun;
 use super::baselines::find_preflight;
 use super::run::Subject;
+use super::series::{PodScope, Series};
 use super::verdict::GateEvaluation;
 use crate::gate::baseline::TrafficFinding;
+use crate::gate::measure::format_failures;
 use crate::{Inputs, MemberName, MemberRecord, RolloutState, Run, Sample, SampleKey};
 
 /// Why a gate holds a run until the evidence changes or a user resumes.
@@ -26,8 +28,16 @@ pub enum GateHold {
     EarlierStageFailing,
 }
 
-/// Returns the hold that the measurements or alerts of a run in progress cause, with its evidence.
-pub(crate) fn find_gate_hold(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<(GateHold, String)> {
+/// A hold of the gate, with its evidence.
+pub(crate) struct HeldGate {
+    pub hold: GateHold,
+    pub text: String,
+    /// Whether requests fail beyond the error budget where the hold was found, so that `resume` is bad advice.
+    pub has_failures: bool,
+}
+
+/// Returns the hold that the measurements or alerts of a run in progress cause.
+pub(crate) fn find_gate_hold(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<HeldGate> {
     // An expedited run is a fix, and waits for no evidence.
     if run.stage().is_expedited {
         return None;
@@ -35,20 +45,20 @@ pub(crate) fn find_gate_hold(run: &Run, state: &RolloutState, inputs: &Inputs) -
     if !run.gating.waivers.earlier_stages
         && let Some(failed) = GateEvaluation::failure_in_earlier_stage(run, state, inputs)
     {
-        return Some((GateHold::EarlierStageFailing, failed.text));
+        // A later stage has passed, which is the evidence that these failures have another cause.
+        return Some(HeldGate { hold: GateHold::EarlierStageFailing, text: failed.text, has_failures: false });
     }
     find_series_hold(run, Subject::Run, state, inputs)
 }
 
 /// Returns a series of `subject` that differs from its baseline without failing, with its evidence.
-pub(super) fn find_series_hold(
-    run: &Run,
-    subject: Subject,
-    state: &RolloutState,
-    inputs: &Inputs,
-) -> Option<(GateHold, String)> {
+pub(super) fn find_series_hold(run: &Run, subject: Subject, state: &RolloutState, inputs: &Inputs) -> Option<HeldGate> {
     // Every decision asks, and listing the series is far more work than this.
-    inputs.samples.values().find(|sample| sample.gate.run == run.number && hold_of(sample).is_some())?;
+    let may_hold = |sample: &&Sample| {
+        let scope = if sample.history.pod_limit.is_some() { PodScope::Canary } else { PodScope::Updated };
+        sample.gate.run == run.number && hold_of(sample, scope).is_some()
+    };
+    inputs.samples.values().find(may_hold)?;
     AnalysisRun::of_stages(run)
         .iter()
         .filter(|active| active.subject == subject && !run.ignores_failures_in(active.stage))
@@ -56,8 +66,12 @@ pub(super) fn find_series_hold(
             // The worker in a chart has no requests on its old pods either, and is not judged.
             let judged: LazyCell<BTreeSet<_>, _> =
                 LazyCell::new(|| active.judged_series(state, inputs).into_iter().map(|series| series.key).collect());
-            active.series(state, inputs).iter().filter(|series| !series.is_waived).find_map(|series| {
-                let hold = hold_of(series.latest?)?;
+            let all_series = active.series(state, inputs);
+            // If all pods have lost their requests, that of the canary is only a symptom.
+            let (canaries, workloads): (Vec<_>, Vec<_>) =
+                all_series.iter().filter(|series| !series.is_waived).partition(|one| one.scope == PodScope::Canary);
+            workloads.into_iter().chain(canaries).find_map(|series| {
+                let hold = hold_of(series.latest?, series.scope)?;
                 if hold == GateHold::PodCanaryNoTraffic
                     && !(active.is_expired(inputs.now) && judged.contains(&series.key))
                 {
@@ -65,14 +79,31 @@ pub(super) fn find_series_hold(
                 }
                 let is_in_grace = hold != GateHold::SlowerThanBaseline && inputs.now < active.grace_ends_at();
                 let hold = if run.has_later_evidence(active.stage) { GateHold::EarlierStageFailing } else { hold };
-                (!is_in_grace).then(|| (hold, series.describe_latest()))
+                (!is_in_grace).then(|| describe_hold(hold, series, &all_series))
             })
         })
 }
 
-fn hold_of(sample: &Sample) -> Option<GateHold> {
+/// Describes the hold of a series, with the failed requests of its member.
+fn describe_hold(hold: GateHold, series: &Series<'_>, all_series: &[Series<'_>]) -> HeldGate {
+    let mut on_member = all_series.iter().filter(|other| other.key.member == series.key.member);
+    let failures = on_member.find_map(|other| other.latest?.history.rate.find_failures());
+    let is_counted = series.latest.is_some_and(|latest| {
+        latest.history.rate.is_over_budget()
+            && latest.history.traffic.finding != TrafficFinding::Dropped
+            && !latest.total_is_empty
+    });
+    let text = match failures {
+        // The evidence of a success rate without data already has them.
+        Some(failures) if !is_counted => format!("{}; {}", series.describe_latest(), format_failures(failures)),
+        _ => series.describe_latest(),
+    };
+    HeldGate { hold, text, has_failures: failures.is_some() }
+}
+
+fn hold_of(sample: &Sample, scope: PodScope) -> Option<GateHold> {
     let has_dropped = sample.history.traffic.finding == TrafficFinding::Dropped;
-    if sample.history.pod_limit.is_some() && (has_dropped || sample.verdict == Verdict::NoData) {
+    if scope == PodScope::Canary && (has_dropped || sample.verdict == Verdict::NoData) {
         return Some(GateHold::PodCanaryNoTraffic);
     }
     if has_dropped {

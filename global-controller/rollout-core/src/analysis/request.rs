@@ -3,7 +3,8 @@
 use crds::{Check, QueryResult, Revision, Verdict};
 
 use super::baselines::BaselineProbe;
-use crate::gate::baseline::{BaselinePeriod, Discovery, TrafficFinding};
+use super::series::PodScope;
+use crate::gate::baseline::{BaselinePeriod, Discovery, ObservedPods, TrafficFinding};
 use crate::gate::comparison::{COMPARISON_REQUIREMENT, ComparisonLimits, GroupMember};
 use crate::gate::measure::{format_number, parse_request_counts};
 use crate::gate::sample::{CheckPhase, RECOVERY_PASSES};
@@ -86,6 +87,10 @@ pub(crate) enum QueryRole {
     Discovery,
     /// Measures a cluster without the revision, or the old pods beside a canary.
     Control,
+    /// Counts the good requests, and then all requests, of a cluster without the revision.
+    Unchanged,
+    /// Measures the canary pods of a `StatefulSet` in the period of the baseline.
+    Earlier,
     /// Evaluates the denominator of a ratio that was empty.
     Denominator,
     /// Counts the good requests, and then all requests, in the later half of the window.
@@ -112,10 +117,15 @@ pub(crate) struct SeriesContext {
     pub can_recover: bool,
     /// The share of the members with a baseline on which the workload is slow, if it is on this one. From 0 to 1.
     pub slow_share: f64,
-    /// The limit of the pod canary that is measured.
+    /// The limit of the workload's pod canary.
     pub pod_limit: Option<crds::IntOrPercent>,
-    /// The share of the workload's pods that are measured, unless all are.
-    pub pod_share: Option<f64>,
+    pub scope: PodScope,
+    /// How the measured pods relate to those of the baseline.
+    pub pods: ObservedPods,
+    /// Whether the canary is expected to get so few requests that only gross faults are checked (rule 90).
+    pub is_quiet: bool,
+    /// The length of the pause, if a quiet canary may pass it.
+    pub quiet_pause_seconds: Option<f64>,
 }
 
 /// What the results of a request are used for.
@@ -269,7 +279,11 @@ impl MeasurementRequest {
             return Some(self.record_measurement(before, &Measurement::inconclusive(reason)));
         }
         let sample = match &self.purpose {
-            RequestPurpose::Measure(metric) => self.record_metric(metric, before, results),
+            RequestPurpose::Measure(metric) => match self.find_own_baseline(results) {
+                Ok(None) => self.record_metric(metric, before, results),
+                Ok(Some(context)) => Self { context, ..self.clone() }.record_metric(metric, before, results),
+                Err(measured) => return Some(self.record_measurement(before, &measured)),
+            },
             RequestPurpose::Preflight(check) => self.record_preflight(check, before, results),
             RequestPurpose::Cancel => return self.record_cancellation(before, results),
         };
@@ -303,6 +317,9 @@ impl MeasurementRequest {
             if has_denominator && own == [QueryResult::Values(Vec::new())] {
                 measured.detail = format!("{}; {EMPTY_NUMERATOR}", measured.detail);
             }
+            if self.context.is_quiet && self.context.scope == PodScope::Canary && measured.verdict == Verdict::NoData {
+                measured = Measurement::new(Verdict::Pass, &format!("not checked: {}", measured.detail));
+            }
             if let Some(value) = self.context.baseline.and_then(|baseline| baseline.value)
                 && matches!(measured.verdict, Verdict::Pass | Verdict::Fail)
             {
@@ -330,7 +347,7 @@ impl MeasurementRequest {
             sample.queries = Sample::store_queries(&queries);
         }
         let has_no_requests = parse_request_counts(results).is_ok_and(|window| window.total <= 0.0);
-        if has_no_requests { sample } else { sample.with_undecided() }
+        if has_no_requests && !self.context.is_quiet { sample } else { sample.with_undecided() }
     }
 
     fn history(&self, before: &Samples) -> SeriesHistory {

@@ -110,6 +110,11 @@ impl<'a> AnalysisRun<'a> {
             .collect()
     }
 
+    /// Returns the analysis of the stage that a run in progress is in, whether or not that is in a pause.
+    pub(super) fn of_current_stage(run: &'a Run) -> Option<Self> {
+        Self::of_stages(run).into_iter().find(|one| one.stage == run.stage_index && one.subject == Subject::Run)
+    }
+
     fn of_stage(run: &'a Run, stage: usize, subject: Subject) -> Option<Self> {
         if let Some(pause) = Self::of_pause(run).filter(|pause| pause.stage == stage && pause.subject == subject) {
             return Some(pause);

@@ -10,13 +10,14 @@ use super::cancel::{add_cancellations, awaits_cancellation};
 use super::control_group::{compared_members, unchanged_members};
 use super::request::{DueMeasurements, MeasurementRequest, QueryRole, RequestPurpose, SeriesContext};
 use super::required::verified_members;
-use super::series::{Series, find_canary};
-use super::{live_images, preflight};
-use crate::gate::baseline::{BASELINE_SECONDS, Discovery};
+use super::series::{PodScope, Series};
+use super::{live_images, preflight, quiet, recheck};
+use crate::gate::baseline::{BASELINE_SECONDS, Discovery, ObservedPods};
 use crate::gate::comparison::GroupMember;
 use crate::gate::ranges::Timing;
 use crate::gate::sample::CheckPhase;
 use crate::model::placeholders::QueryScope;
+use crate::model::pod_canary::MeasuredCanary;
 use crate::{
     GateId, Inputs, MemberName, Metric, Query, QueryRanges, RolloutState, Rule, Run, Sample, SampleKey, Template,
     TimeDelta, Timestamp,
@@ -60,6 +61,7 @@ pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurement
             .is_none_or(|member| !inputs.members.contains_key(member) && !state.members.contains_key(member)),
         // The status shows the warnings of a preflight until the next run.
         preflight::SERIES => state.live_runs().chain([run]).all(|run| run.number != sample.gate.run),
+        recheck::SERIES => run.recheck().is_none(),
         live_images::SERIES => key.member.as_ref().is_none_or(|member| state.members.contains_key(member)),
         _ => !gates.contains(&sample.history.analysis) && !measured.contains_key(key),
     };
@@ -67,6 +69,7 @@ pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurement
         inputs.samples.iter().filter(|(key, sample)| !(gates.is_empty() && measured.is_empty()) && is_old(key, sample));
     due.obsolete = obsolete.map(|(key, _)| key.clone()).collect();
     preflight::add_due(state, inputs, &mut due);
+    recheck::add_due(run, state, inputs, &mut due);
     add_cancellations(state, &measured, inputs, &mut due);
     due
 }
@@ -105,10 +108,16 @@ fn add_series(
     let mut ranges = BTreeMap::new();
     let now = inputs.now;
     let all_series = active.series(state, inputs);
-    let rates = all_series.iter().filter(|series| series.metric.rule.is_success_rate());
+    // A canary must not make the test of its whole workload less sensitive than it is without `pods`.
+    let rates =
+        all_series.iter().filter(|series| series.metric.rule.is_success_rate() && series.scope != PodScope::Canary);
     let rate_count =
         u32::try_from(rates.count().max(active.run.stages.iter().map(|stage| stage.reached).sum())).unwrap_or(u32::MAX);
     let slowdowns = Slowdown::list(active.run, &all_series, state, inputs);
+    let has_canary = active.policy.is_none() && all_series.iter().any(|series| series.scope == PodScope::Mixed);
+    // One that was updated a moment ago may still have the errors of its own update.
+    let changed_before = now - TimeDelta::from_secs(MIN_WINDOW_SECONDS.into());
+    let unchanged = if has_canary { unchanged_members(active.run, changed_before, state, inputs) } else { Vec::new() };
     for series in all_series {
         // A run and the rollback window of the one before can have the same series for the rollout as a whole.
         if measured.insert(series.key.clone(), active.id).is_some()
@@ -125,7 +134,8 @@ fn add_series(
         if at <= now {
             let metric = series.metric;
             let scan = || metric.rule.templates().into_iter().map(QueryRanges::of).collect::<Vec<_>>();
-            let request = build_request(&series, active, slowdowns.get(&series.rate_series()), state, inputs);
+            let controls = Controls { slowdown: slowdowns.get(&Slowdown::key(&series)), unchanged: &unchanged };
+            let request = build_request(&series, active, controls, state, inputs);
             let ranges = ranges.entry(&metric.name).or_insert_with(scan);
             let range_violation = check_ranges(ranges, &request, active, state, inputs);
             let blip_seconds = blip_seconds(ranges, active, metric, now);
@@ -139,6 +149,14 @@ fn add_series(
             });
         }
     }
+}
+
+/// What a series is compared with, besides its baseline.
+#[derive(Clone, Copy)]
+struct Controls<'a> {
+    slowdown: Option<&'a Slowdown<'a>>,
+    /// Some members without the revision, during a pod canary. All series query the same ones, so the queries are sent once.
+    unchanged: &'a [&'a MemberName],
 }
 
 /// The members on which one workload is slower than its baseline allows.
@@ -155,12 +173,22 @@ struct Slowdown<'a> {
 }
 
 impl<'a> Slowdown<'a> {
-    /// Returns the slowdown of each workload in the series of a run, by its [`Series::rate_series`].
-    fn list(run: &Run, all_series: &[Series<'_>], state: &'a RolloutState, inputs: &Inputs) -> BTreeMap<String, Self> {
-        let mut slowdowns: BTreeMap<String, Self> = BTreeMap::new();
+    /// Identifies the workload of a series. Its canaries are counted apart from its whole clusters.
+    fn key(series: &Series<'_>) -> (String, PodScope) {
+        (series.rate_series(), series.scope)
+    }
+
+    /// Returns the slowdown of each workload in the series of a run, by its [`Self::key`].
+    fn list(
+        run: &Run,
+        all_series: &[Series<'_>],
+        state: &'a RolloutState,
+        inputs: &Inputs,
+    ) -> BTreeMap<(String, PodScope), Self> {
+        let mut slowdowns: BTreeMap<_, Self> = BTreeMap::new();
         for series in all_series {
             let Some(baseline) = series.baseline.filter(|baseline| baseline.duration.is_some()) else { continue };
-            let slowdown = slowdowns.entry(series.rate_series()).or_default();
+            let slowdown = slowdowns.entry(Self::key(series)).or_default();
             // The duration of a member is measured only for an hour, but its success rate remains.
             slowdown.timed += u32::from(series.metric.rule.is_success_rate());
             if series.latest.is_some_and(|latest| latest.history.slowness.is_some()) {
@@ -244,7 +272,7 @@ fn next_measurement_at(active: &AnalysisRun<'_>, series: &Series<'_>, previous_a
 fn build_request(
     series: &Series<'_>,
     active: &AnalysisRun<'_>,
-    slowdown: Option<&Slowdown<'_>>,
+    controls: Controls<'_>,
     state: &RolloutState,
     inputs: &Inputs,
 ) -> MeasurementRequest {
@@ -275,16 +303,15 @@ fn build_request(
         // Cumulative counts must use the same start time in every measurement, so the window is not rounded.
         let of_member = |member: &GroupMember| {
             let own = Some(series.discovery(&member.name, state, inputs)).filter(|own| own.is_confirmed);
-            let canary = find_canary(metric, series.workload.as_ref(), state.members.get(&member.name));
-            let pods = canary.as_ref().map(|canary| &canary.pods.new);
-            render(&metric.templates(own.unwrap_or(discovery)), Some(&member.name), pods, window_since(member.since))
+            render(&metric.templates(own.unwrap_or(discovery)), Some(&member.name), None, window_since(member.since))
         };
         compared.iter().map(of_member).collect::<Result<Vec<_>, _>>().map(|queries| queries.concat())
     } else {
         let limit = max_window_seconds(active, metric, now);
         let window = if window_since(since) < limit { round_window(window_since(since)) } else { limit };
         let has_had_time = window == limit || active.is_expired(now);
-        let mut extra = list_extra_queries(series, discovery, slowdown, has_had_time);
+        let mut extra = list_extra_queries(series, discovery, controls, has_had_time);
+        extra.extend(list_earlier_queries(series, discovery, now));
         // If 10% of the requests start to fail, the whole window stays above 95% for another minute.
         if active.has_passed(since, now) && series.latest.is_some_and(|latest| latest.history.rate.is_over_budget()) {
             extra
@@ -306,7 +333,7 @@ fn build_request(
             queries
         })
     };
-    let context = SeriesContext { discovery, ..build_context(series, active, slowdown, state, now) };
+    let context = SeriesContext { discovery, ..build_context(series, active, controls.slowdown, state, now) };
     MeasurementRequest {
         analysis: active.analysis_id(),
         unresolved: queries.as_ref().err().cloned(),
@@ -342,13 +369,25 @@ fn build_context(
         can_recover: active.policy.is_none() && active.is_outweighed(),
         slow_share: slowdown.map_or(1.0, |slowdown| f64::from(slowdown.slow.max(1)) / f64::from(slowdown.timed.max(1))),
         pod_limit: series.canary.as_ref().map(|canary| canary.limit),
-        pod_share: series.canary.as_ref().map(|canary| canary.pods.share()),
+        scope: series.scope,
+        pods: match (series.scope, series.canary.as_ref().map(|canary| canary.pods.share())) {
+            (PodScope::Canary, Some(share)) => ObservedPods::Canary(share),
+            (_, Some(share)) => ObservedPods::WithCanary(share),
+            (_, None) => ObservedPods::Same,
+        },
+        is_quiet: series.is_quiet,
+        quiet_pause_seconds: quiet::find_quiet_pause(active),
     }
+}
+
+/// Returns the canary of a series that measures only its pods.
+fn find_canary<'s>(series: &'s Series<'_>) -> Option<&'s MeasuredCanary> {
+    if series.scope == PodScope::Canary { series.canary.as_ref() } else { None }
 }
 
 /// Returns the pods that a query selects on the member of a series, or `None` for all.
 fn select_pods<'s>(series: &'s Series<'_>, role: Option<QueryRole>) -> Option<&'s PodGroup> {
-    let pods = &series.canary.as_ref()?.pods;
+    let pods = &find_canary(series)?.pods;
     match role {
         Some(QueryRole::Lookback) => None,
         Some(QueryRole::Control) => Some(&pods.old),
@@ -376,13 +415,13 @@ impl<'a> ExtraQuery<'a> {
 fn list_extra_queries<'a>(
     series: &Series<'a>,
     discovery: Discovery,
-    slowdown: Option<&Slowdown<'a>>,
+    controls: Controls<'a>,
     has_had_time: bool,
 ) -> Vec<ExtraQuery<'a>> {
     let Series { metric, latest, baseline, .. } = *series;
     let own = ExtraQuery::own;
     let instrumentation = metric.instrumentation(discovery);
-    let has_old_pods = series.canary.as_ref().is_some_and(|canary| canary.has_control_group);
+    let has_old_pods = find_canary(series).is_some_and(|canary| canary.has_control_group);
     let mut extra = Vec::new();
     match &metric.rule {
         Rule::SuccessRate { .. } => {
@@ -393,6 +432,16 @@ fn list_extra_queries<'a>(
             }
             if has_old_pods {
                 extra.extend(metric.templates(discovery).into_iter().map(|query| own(QueryRole::Control, query)));
+            }
+            if series.scope == PodScope::Mixed {
+                for member in controls.unchanged {
+                    extra.extend(
+                        metric
+                            .templates(discovery)
+                            .into_iter()
+                            .map(|query| ExtraQuery { control: Some(member), ..own(QueryRole::Unchanged, query) }),
+                    );
+                }
             }
             // A workload that serves requests is spared the long query.
             if series.is_optional() && has_had_time && latest.is_none_or(|one| one.history.is_serving != Some(true)) {
@@ -409,7 +458,7 @@ fn list_extra_queries<'a>(
         }
         Rule::Duration { .. } => {
             let is_slow = latest.is_some_and(|latest| latest.history.slowness.is_some());
-            if is_slow && let Some((slowdown, instrumentation)) = slowdown.zip(instrumentation) {
+            if is_slow && let Some((slowdown, instrumentation)) = controls.slowdown.zip(instrumentation) {
                 let query = instrumentation.slowdown_query(metric.measured_from(), BASELINE_SECONDS, slowdown.seconds);
                 let controls =
                     if has_old_pods { vec![None] } else { slowdown.controls.iter().copied().map(Some).collect() };
@@ -425,6 +474,22 @@ fn list_extra_queries<'a>(
         Rule::Values { .. } | Rule::Drop { .. } | Rule::Check { .. } => {}
     }
     extra
+}
+
+/// Returns the queries for what the canary pods of a `StatefulSet` did before the update. They keep their names, and
+/// each may be another shard or have another role, so the mean of all pods is no baseline for them.
+fn list_earlier_queries<'a>(series: &Series<'_>, discovery: Discovery, now: Timestamp) -> Vec<ExtraQuery<'a>> {
+    let metric = series.metric;
+    let is_stateful = find_canary(series).is_some_and(|canary| canary.pods.workload.kind == "StatefulSet");
+    let Some((baseline, instrumentation)) = series.baseline.zip(metric.instrumentation(discovery)) else {
+        return Vec::new();
+    };
+    if !is_stateful || !metric.rule.counts_requests() {
+        return Vec::new();
+    }
+    let offset = (now - baseline.at).as_secs().max(1);
+    let queries = instrumentation.earlier_queries(metric.measured_from(), baseline.seconds, offset);
+    queries.map(|query| ExtraQuery { role: QueryRole::Earlier, template: Cow::Owned(query), control: None }).into()
 }
 
 /// Returns the limit of `{{window}}`. Hours of good data would hide a new failure, so a query reads no more than the

@@ -5,13 +5,28 @@ use std::collections::BTreeMap;
 use crds::MeasuredWorkload;
 
 use super::baselines::{find_baseline, find_preflight};
-use super::{AnalysisRun, control_group};
+use super::{AnalysisRun, control_group, quiet};
 use crate::common::format;
 use crate::gate::baseline::{BaselinePeriod, COMPARABLE_FOR, Discovery};
 use crate::model::pod_canary::MeasuredCanary;
 use crate::{
     Inputs, MemberName, MemberPhase, MemberRecord, Metric, RolloutState, Run, Sample, SampleKey, Template, Timestamp,
 };
+
+/// Ends the `metric` in the key of a series that measures only the canary pods.
+const CANARY_SUFFIX: &str = ":canary";
+
+/// The pods that a series measures. During a pod canary, a workload has two series, so that neither hides the other (rule 90).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum PodScope {
+    /// All pods, which have one revision.
+    #[default]
+    Updated,
+    /// The canary pods and the old pods together.
+    Mixed,
+    /// Only the canary pods.
+    Canary,
+}
 
 /// One series of an active gate.
 #[derive(Debug)]
@@ -39,8 +54,11 @@ pub(crate) struct Series<'a> {
     pub baseline: Option<BaselinePeriod>,
     /// Whether a user has accepted that the member differs from its baseline.
     pub is_waived: bool,
-    /// Set if the series measures only the canary pods of its workload (rule 90).
+    pub scope: PodScope,
+    /// The pod canary of the workload, unless the scope is `Updated`.
     pub canary: Option<MeasuredCanary>,
+    /// Whether the canary is expected to get so few requests that only gross faults are checked.
+    pub is_quiet: bool,
 }
 
 /// Returns the `metric` of a series' key. Only one of several workloads needs its name in it.
@@ -48,6 +66,24 @@ pub(crate) fn series_name(metric: &str, workload: Option<&MeasuredWorkload>) -> 
     match workload {
         Some(MeasuredWorkload { kind, namespace, name }) => [metric, kind, namespace, name].join(":"),
         None => metric.to_owned(),
+    }
+}
+
+impl PodScope {
+    /// Returns the scopes in which a metric is measured on a workload.
+    fn list(metric: &Metric, canary: Option<&MeasuredCanary>) -> &'static [Self] {
+        match canary {
+            Some(_) if metric.rule.selects_pods() => &[Self::Canary, Self::Mixed],
+            Some(_) => &[Self::Mixed],
+            None => &[Self::Updated],
+        }
+    }
+
+    fn key(self, mut key: SampleKey) -> SampleKey {
+        if self == Self::Canary {
+            key.metric.push_str(CANARY_SUFFIX);
+        }
+        key
     }
 }
 
@@ -69,7 +105,7 @@ impl Series<'_> {
             return Discovery::default();
         }
         let name = self.rate_series();
-        let measured = inputs.samples.get(&SampleKey::new(&name, Some(member)));
+        let measured = inputs.samples.get(&self.scope.key(SampleKey::new(&name, Some(member))));
         let measured = measured
             .filter(|sample| sample.gate.run.is_at_or_after(self.run.id))
             .map(|sample| sample.history.discovery);
@@ -120,7 +156,9 @@ impl Series<'_> {
     pub(super) fn describe_no_requests(&self) -> String {
         let location = self.key.member.as_ref().map(|member| format!(" on cluster {member}")).unwrap_or_default();
         let workload = self.workload.as_ref().map_or_else(|| format::workload(&self.run.payload), format_workload);
-        format!("no requests to {workload} found{location}")
+        let pods = if self.scope == PodScope::Canary { "the canary pods of " } else { "" };
+        let failures = self.latest.map(|latest| latest.history.rate.describe_earlier_failures()).unwrap_or_default();
+        format!("no requests to {pods}{workload} found{location}{failures}")
     }
 }
 
@@ -159,10 +197,9 @@ impl<'a> AnalysisRun<'a> {
                 let first_at =
                     if self.is_outside_pause { self.id.started_at.max(healthy_at) } else { self.id.started_at };
                 let record = member.and_then(|member| state.members.get(member));
-                let is_waived = record.is_some_and(|record| self.waives(metric, record));
-                for workload in workloads.iter().cloned() {
-                    let key = self.key(metric, if has_siblings { workload.as_ref() } else { None }, member);
-                    let canary = find_canary(metric, workload.as_ref(), record);
+                for (workload, canary, scope) in list_scopes(metric, workloads, record) {
+                    let key = scope.key(self.key(metric, if has_siblings { workload.as_ref() } else { None }, member));
+                    let is_waived = record.is_some_and(|record| self.waives(metric, scope, record));
                     let limit = canary.as_ref().map(|canary| canary.limit);
                     // What one pod has shown is no evidence for the pods that follow it.
                     let stored = inputs.samples.get(&key).filter(|sample| sample.history.pod_limit == limit);
@@ -182,7 +219,9 @@ impl<'a> AnalysisRun<'a> {
                         latest,
                         baseline: None,
                         is_waived,
+                        scope,
                         canary,
+                        is_quiet: false,
                     };
                     series.baseline = series.find_baseline(member.unwrap_or(first_member), state, inputs);
                     if series.is_measurable(record, inputs.now) {
@@ -191,6 +230,7 @@ impl<'a> AnalysisRun<'a> {
                 }
             }
         }
+        quiet::mark_quiet_canaries(self, &mut all_series);
         all_series
     }
 
@@ -206,12 +246,13 @@ impl<'a> AnalysisRun<'a> {
     }
 
     /// Returns [`Series::is_waived`]. A rollout's users cannot waive the analysis of a policy.
-    fn waives(&self, metric: &Metric, record: &MemberRecord) -> bool {
+    fn waives(&self, metric: &Metric, scope: PodScope, record: &MemberRecord) -> bool {
         let waivers = self.run.gating.waivers;
         match metric.rule.max_slowdown() {
             _ if self.policy.is_some() => false,
             Some(_) => waivers.duration.covers(record),
-            None => waivers.covers_traffic(record),
+            None if scope == PodScope::Canary => waivers.covers_traffic(record),
+            None => waivers.traffic.covers(record),
         }
     }
 
@@ -282,14 +323,22 @@ impl<'a> AnalysisRun<'a> {
     }
 }
 
-/// Returns the pod canary of a workload on a member, if the queries of the metric can select its pods.
-pub(super) fn find_canary(
+/// Returns the workload, its pod canary and the scope of each series that a metric has on a member.
+fn list_scopes(
     metric: &Metric,
-    workload: Option<&MeasuredWorkload>,
+    workloads: &[Option<MeasuredWorkload>],
     record: Option<&MemberRecord>,
-) -> Option<MeasuredCanary> {
-    let canary = record?.pod_canary.as_ref()?.find(workload?)?;
-    metric.rule.selects_pods().then_some(canary)
+) -> Vec<(Option<MeasuredWorkload>, Option<MeasuredCanary>, PodScope)> {
+    // A Job or a web check cannot tell the pods apart, and has no requests to compare.
+    let canaries = if metric.rule.check().is_some() { None } else { record.and_then(|one| one.pod_canary.as_ref()) };
+    let mut scopes = Vec::new();
+    for workload in workloads {
+        let canary = canaries.and_then(|canaries| canaries.find(workload.as_ref()));
+        for scope in PodScope::list(metric, canary.as_ref()) {
+            scopes.push((workload.clone(), canary.clone(), *scope));
+        }
+    }
+    scopes
 }
 
 /// Formats a workload as "Deployment shop/checkout".

@@ -6,7 +6,7 @@ use crds::{OnNoData, Verdict};
 
 use super::received_alerts::alert_failure;
 use super::run::Subject;
-use super::series::{Series, format_workload};
+use super::series::{PodScope, Series, format_workload};
 use super::{AMBIGUOUS_SUFFIX, AnalysisRun, UNDECIDED_GRACE};
 use crate::gate::baseline::TrafficFinding;
 use crate::gate::comparison::{ComparisonLimits, ControlHealth};
@@ -23,6 +23,7 @@ const NO_MEMBERS_MESSAGE: &str = "no updated cluster is healthy, reachable and s
 
 /// The evaluation of a gate. Decisions, waiting reasons and the status are all derived from it.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(clippy::struct_excessive_bools)] // The flags are independent facts.
 pub(crate) struct GateEvaluation {
     /// The verdict. `Pass` lets the step advance and `Fail` fails the gate. Measuring continues while this is `None`.
     pub verdict: Option<Verdict>,
@@ -31,6 +32,8 @@ pub(crate) struct GateEvaluation {
     /// Whether the control group (the members that are not updated yet) is degraded too. The degradation is then
     /// fleet-wide, and there is no evidence against the revision.
     pub is_fleet_wide: bool,
+    /// Whether a workload has failed beside its pod canary, but the cause may be elsewhere (rule 90).
+    pub is_unattributed: bool,
     /// Whether the timer has expired, so that only the gate is blocking the run.
     pub is_expired: bool,
     /// Whether the gate cannot pass until a user retries, because a check has ended without evidence.
@@ -49,6 +52,9 @@ impl GateEvaluation {
         if let Some(text) = alert_failure(run, Subject::Run, can_reject, state, inputs) {
             return Some(Self::failed(text, QueryEvidence::default()));
         }
+        if let Some(failed) = Self::failure_beside_canary(run, state, inputs) {
+            return Some(failed);
+        }
         let evaluation = AnalysisRun::of_pause(run).map(|pause| Self::evaluate_active(&pause, state, inputs));
         // Nothing fails during a fleet-wide degradation.
         if evaluation.as_ref().is_some_and(|evaluation| evaluation.is_fleet_wide || evaluation.failure().is_some()) {
@@ -61,6 +67,27 @@ impl GateEvaluation {
     /// Returns the evaluation of a run in progress, if its gate has failed.
     pub fn find_failure(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<Self> {
         Self::of(run, state, inputs).filter(|evaluation| evaluation.failure().is_some())
+    }
+
+    /// Returns the failed evaluation of a whole workload that has a pod canary. No control group delays this, because the
+    /// canary may have broken what all clusters share, and removing it restarts no other pod (rule 90).
+    fn failure_beside_canary(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<Self> {
+        // Every decision asks, and listing the series is far more work than this.
+        let id = run.analysis_id();
+        let mut histories = inputs.samples.values().map(|sample| &sample.history);
+        histories.find(|history| history.has_failed && history.pod_limit.is_some() && history.analysis == id)?;
+        let active = AnalysisRun::of_current_stage(run)?;
+        let all_series = active.series(state, inputs);
+        let failed = || all_series.iter().filter(|series| series.exceeds_failure_limit());
+        let whole = failed().find(|series| series.scope == PodScope::Mixed)?;
+        let is_unattributed = all_series
+            .iter()
+            .filter(|series| series.key.member == whole.key.member)
+            .any(|series| series.latest.is_some_and(|latest| latest.history.is_unattributed));
+        // If the canary has failed too, its evidence is not diluted by the old pods.
+        let canary = if is_unattributed { None } else { failed().find(|series| series.scope == PodScope::Canary) };
+        let quoted = canary.unwrap_or(whole);
+        Some(Self { is_unattributed, ..Self::failed(quoted.describe_failure(), quoted.query_evidence()) })
     }
 
     /// Withholds a pass while a series of an earlier stage may be about to fail.
@@ -145,6 +172,7 @@ impl GateEvaluation {
             verdict,
             text,
             is_fleet_wide,
+            is_unattributed: false,
             is_expired,
             needs_retry: all_series.iter().any(Series::needs_retry),
             grace_ends_at: active.grace_ends_at(),
@@ -159,6 +187,7 @@ impl GateEvaluation {
             verdict,
             text,
             is_fleet_wide: false,
+            is_unattributed: false,
             is_expired: false,
             needs_retry: false,
             grace_ends_at: Timestamp::EPOCH,
@@ -324,15 +353,18 @@ impl<'a> AnalysisRun<'a> {
         for siblings in
             all_series.chunk_by(|one, next| one.metric.name == next.metric.name && one.key.member == next.key.member)
         {
-            if !siblings.iter().all(Series::is_idle) {
-                ignored.extend(siblings.iter().filter(|series| series.is_idle()).map(|series| series.key.clone()));
+            for idle in siblings.iter().filter(|series| series.is_idle()) {
+                if siblings.iter().any(|other| other.workload != idle.workload && !other.is_idle()) {
+                    ignored.insert(idle.key.clone());
+                }
             }
         }
         for comparison in all_series.iter().filter(|series| series.metric.rule.is_comparison()) {
+            let lacks_data = comparison.verdict() == Some(Verdict::NoData);
             if all_series
                 .iter()
                 .filter(|rate| comparison.compares(rate))
-                .all(|rate| rate.is_idle() || rate.is_accepted_without_data())
+                .all(|rate| rate.is_idle() || rate.is_accepted_without_data() || (rate.is_quiet && lacks_data))
             {
                 ignored.insert(comparison.key.clone());
             }
@@ -444,7 +476,9 @@ fn evaluate_alerts_only(
 /// Formats the message for a gate in which all series passed, quoting the first series and the first duration.
 fn describe_pass(active: &AnalysisRun<'_>, all_series: &[Series<'_>]) -> String {
     let duration = all_series.iter().skip(1).find(|series| series.metric.rule.max_slowdown().is_some());
-    let quoted: Vec<String> = all_series.first().into_iter().chain(duration).map(Series::describe).collect();
+    // The message must say if only gross faults were checked.
+    let quiet = all_series.iter().find(|series| series.is_quiet && series.metric.rule.is_success_rate());
+    let quoted: Vec<String> = quiet.or(all_series.first()).into_iter().chain(duration).map(Series::describe).collect();
     let first = quoted.join("; ");
     let lacks_control_group = active.has_comparison() && ControlGroup::list(all_series).is_empty();
     let no_comparison_suffix =
@@ -478,7 +512,7 @@ impl Series<'_> {
         let fails_on_no_data = self.metric.schedule.on_no_data == OnNoData::Rollback
             && !has_comparison
             && !self.is_ambiguous
-            && self.canary.is_none();
+            && self.scope != PodScope::Canary;
         // A source that was down has a gap in its data, which says nothing about the revision.
         let gap = self.metric.schedule.rate_window();
         if self.sample.is_some_and(|sample| sample.at < sample.history.errored_at + gap) {
@@ -495,7 +529,7 @@ impl Series<'_> {
     }
 
     fn compares(&self, rate: &Series<'_>) -> bool {
-        self.metric.compares(rate.metric) && self.workload == rate.workload
+        self.metric.compares(rate.metric) && self.workload == rate.workload && rate.scope != PodScope::Canary
     }
 
     /// Returns whether the workload has too few requests to wait for, and neither fails them nor has fallen silent.
@@ -510,7 +544,7 @@ impl Series<'_> {
         self.is_waived
             && self.latest.is_some_and(|latest| {
                 let has_dropped = latest.history.traffic.finding == TrafficFinding::Dropped;
-                latest.verdict == Verdict::NoData && (has_dropped || self.canary.is_some())
+                latest.verdict == Verdict::NoData && (has_dropped || self.scope == PodScope::Canary)
             })
     }
 
@@ -575,7 +609,11 @@ impl Series<'_> {
         let workload = if self.has_siblings { self.workload.as_ref() } else { None };
         let workload = workload.map(|workload| format!(" for {}", format_workload(workload))).unwrap_or_default();
         let period = if self.run.is_finished() { " during the rollback window" } else { "" };
-        let pods = if self.canary.is_some() { " in the pod canary" } else { "" };
+        let pods = match self.scope {
+            PodScope::Updated => "",
+            PodScope::Mixed => " across the canary and the old pods",
+            PodScope::Canary => " in the pod canary",
+        };
         format!("{workload}{pods}{cluster}{period}")
     }
 

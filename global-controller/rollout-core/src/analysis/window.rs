@@ -28,7 +28,7 @@ pub(crate) fn window_failure(state: &RolloutState, inputs: &Inputs) -> Option<Wi
     {
         return Some(WindowFailure { evaluation, no_rollback_reason: Some("only an earlier stage fails") });
     }
-    let (_, text) = find_series_hold(run, Subject::Window, state, inputs)?;
+    let text = find_series_hold(run, Subject::Window, state, inputs)?.text;
     let evaluation = GateEvaluation::failed(text, QueryEvidence::default());
     Some(WindowFailure { evaluation, no_rollback_reason: Some("the revision may not be the cause") })
 }

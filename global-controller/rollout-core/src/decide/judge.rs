@@ -6,6 +6,7 @@ use crds::{ReportOutcome, RollbackMode};
 use super::draft::Draft;
 use super::{build_assignment, reject};
 use crate::analysis::GateEvaluation;
+use crate::analysis::recheck::{self, Outcome};
 use crate::common::format;
 use crate::progress::category::{Category, describe_unhealthy};
 use crate::progress::view::RunView;
@@ -22,9 +23,31 @@ pub(super) fn judge_runs(draft: &mut Draft<'_>) {
         let has_more = draft.has_more;
         let Some(view) = draft.run_view(id).filter(|view| view.run.is_progressing()) else { continue };
         let Some((cause, message)) = find_failure(view, has_more) else { continue };
+        let recheck = if cause == Cause::Members {
+            None
+        } else {
+            recheck::plan(view.run, view.rollout.state, view.rollout.inputs)
+        };
         let headline = format!("Run {} failed{}: {message}", view.run.number, format::in_stage(view.run.stage_name()));
         let effect = reject::reject(draft, id, cause, &message);
+        if let Some(failure) = draft.state.find_run_mut(id).and_then(|run| run.failure.as_mut()) {
+            failure.recheck = recheck.map(Box::new);
+        }
         draft.emit_run_event(id, EventKind::Warning, "RollbackStarted", &format!("{headline}. {effect}"));
+    }
+    finish_recheck(draft);
+}
+
+/// Reports errors that have outlasted a pod canary, once the workload has been measured without it (rule 90).
+fn finish_recheck(draft: &mut Draft<'_>) {
+    let Some(run) = draft.state.run() else { return };
+    let id = run.id;
+    let Some(outcome) = recheck::find_outcome(run, &draft.state, draft.inputs) else { return };
+    let Some(failure) = draft.state.find_run_mut(id).and_then(|run| run.failure.as_mut()) else { return };
+    failure.recheck = None;
+    if let Outcome::StillFailing(text) = outcome {
+        failure.message = format!("{}; {text}", failure.message);
+        draft.emit_run_event(id, EventKind::Warning, "ErrorsAfterRollback", &format::capitalize(&text));
     }
 }
 
@@ -127,5 +150,6 @@ fn find_failure(view: RunView<'_>, has_more: bool) -> Option<(Cause, String)> {
         return None;
     }
     let gate = GateEvaluation::find_failure(run, rollout.state, rollout.inputs)?;
-    Some((Cause::Analysis(gate.evidence), gate.text))
+    let cause = if gate.is_unattributed { Cause::Unattributed(gate.evidence) } else { Cause::Analysis(gate.evidence) };
+    Some((cause, gate.text))
 }

@@ -16,8 +16,8 @@ use crate::{Cause, EventKind, Failure, RevisionEvent, RunId, RunPhase};
 pub(super) fn reject(draft: &mut Draft<'_>, id: RunId, cause: Cause, message: &str) -> String {
     let message = format::truncate_middle(message, format::MAX_MESSAGE_CHARS / 2);
     let Some(run) = draft.state.find_run_mut(id) else { return String::new() };
-    let is_quarantined = cause != Cause::Revert && !run.is_accepted();
-    run.failure = Some(Failure { cause, message, at: draft.inputs.now, after_success: false });
+    let is_quarantined = !matches!(cause, Cause::Revert | Cause::Unattributed(_)) && !run.is_accepted();
+    run.failure = Some(Failure { cause, message, at: draft.inputs.now, after_success: false, recheck: None });
     run.phase = RunPhase::RollingBack;
     run.finished_at = None;
     run.retry_requested_at = None;

@@ -71,6 +71,13 @@ pub(crate) struct BaselinePeriod {
     pub value: Option<f64>,
 }
 
+impl BaselinePeriod {
+    /// Returns the requests per second. A workload that is only minutes old has had them all at the end of the period.
+    pub fn request_rate(&self) -> f64 {
+        (self.requests.total / TimeDelta::from_secs(self.seconds.max(1)).as_secs_f64()).max(self.successful_rate)
+    }
+}
+
 /// The requests in the latest window of a series.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -79,6 +86,25 @@ pub(crate) struct Responses {
     pub total: f64,
     pub successful: f64,
     pub client_errors: f64,
+}
+
+/// The pods whose requests a [`TrafficTest`] observes.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) enum ObservedPods {
+    /// Those that the baseline has measured.
+    #[default]
+    Same,
+    /// A canary that is this share of them, above 0 and at most 1.
+    Canary(f64),
+    /// All of them, of which this share is a canary.
+    WithCanary(f64),
+}
+
+impl ObservedPods {
+    /// Returns the share of the baseline's requests that the pods should get.
+    pub fn share(self) -> f64 {
+        if let Self::Canary(share) = self { share } else { 1.0 }
+    }
 }
 
 /// How the successful requests compare with the usual ones.
@@ -103,14 +129,17 @@ pub(crate) struct TrafficTest {
     pub has_served: bool,
     /// The usual successful requests per second. 0 until the first measurement.
     pub usual_rate: f64,
+    /// Whether the series has been absent since the collapse began, so that scrapes may be missing instead of requests.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_gap: bool,
     /// The requests since the collapse began.
     collapsed: Responses,
 }
 
 impl TrafficTest {
-    /// Adds the latest `window`, whose last `new_seconds` no earlier one has covered. It has the requests of
-    /// `pod_share` of the pods, which is above 0 and at most 1.
-    pub fn observe(&mut self, window: Responses, new_seconds: f64, baseline: &BaselinePeriod, pod_share: f64) {
+    /// Adds the latest `window`, whose last `new_seconds` no earlier one has covered.
+    pub fn observe(&mut self, window: Responses, new_seconds: f64, baseline: &BaselinePeriod, pods: ObservedPods) {
+        let pod_share = pods.share();
         if self.usual_rate <= 0.0 {
             self.usual_rate = baseline.successful_rate;
         }
@@ -120,11 +149,14 @@ impl TrafficTest {
             && window.client_errors > 1.5 * baseline.client_error_rate * pod_share * window.seconds
             && window.client_errors > COLLAPSED_SHARE / 2.0 * expected;
         let least_share = if is_refusing && !self.has_served { REFUSED_SHARE } else { COLLAPSED_SHARE };
-        let has_collapsed = window.successful < least_share * expected;
+        // A pod that answers every request with 500 has not lost its traffic. The success rate judges that.
+        let answered = window.total - window.client_errors;
+        let has_collapsed = answered < least_share * expected;
         if !has_collapsed || (self.has_served && !is_refusing) {
             let share = (new_seconds / FOLLOW_SECONDS).min(0.5);
-            self.usual_rate += (window.successful / pod_share / window.seconds - self.usual_rate) * share;
+            self.usual_rate += (answered / pod_share / window.seconds - self.usual_rate) * share;
             self.collapsed = Responses::default();
+            self.has_gap = false;
             self.finding = TrafficFinding::Usual;
             return;
         }
@@ -132,7 +164,9 @@ impl TrafficTest {
         self.collapsed.client_errors += window.client_errors * new_seconds / window.seconds;
         let has_lasted = self.collapsed.seconds >= COLLAPSE_SECONDS;
         // Missing scrapes hide successful requests and client errors alike, so they cannot explain this.
-        let is_total = window.successful < window.client_errors / 1000.0;
+        // A canary that has changed a shared key may be the only pod that still serves.
+        let spared = if let ObservedPods::WithCanary(share) = pods { 2.0 * share * window.total } else { 0.0 };
+        let is_total = window.successful < spared + window.client_errors / 1000.0;
         // At night, a scanner may be the only client.
         let misses_users = self.usual_rate * pod_share * self.collapsed.seconds >= SIGNIFICANT_REQUESTS;
         let is_significant = misses_users && self.collapsed.client_errors >= SIGNIFICANT_REQUESTS;

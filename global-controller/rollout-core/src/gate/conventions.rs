@@ -164,6 +164,23 @@ impl Instrumentation {
         Template::builtin(&format!("({}) / ({before})", self.mean_duration(from, WINDOW)))
     }
 
+    /// Returns `good`, `total`, `successful` and `duration` for the `seconds` that ended `offset_seconds` ago.
+    pub(crate) fn earlier_queries(self, from: MeasuredFrom, seconds: i64, offset_seconds: i64) -> [Template; 4] {
+        let Row { counter, histogram, status, ignored, .. } = self.row();
+        let range = format!("[{seconds}s] offset {offset_seconds}s");
+        let count = |codes: &str| {
+            let series = format!("{{{},{},{ignored}{codes}}}{range}", workload_matchers(from), status.any());
+            let classic = format!("sum(increase({counter}{series}))");
+            if self.is_native && self.row().counts_with_histogram() {
+                return format!("{classic} or sum(histogram_count(increase({histogram}{series})))");
+            }
+            classic
+        };
+        let good = count(&format!(",{}", status.good()));
+        let successful = count(&format!(",{}", status.successful()));
+        [good, count(""), successful, self.mean_duration(from, &range)].map(|query| Template::builtin(&query))
+    }
+
     /// Returns the queries that find a workload's instrumentation, in one convention or in all. [`Self::discover`] reads
     /// their results.
     pub fn discovery_queries(convention: Option<MetricConvention>, from: MeasuredFrom) -> Vec<&'static Template> {

@@ -76,10 +76,24 @@ impl RateTest {
             Verdict::Pass | Verdict::Fail => summary,
             Verdict::Inconclusive if self.is_falling(window, limits) => format!("{summary}; traffic has just dropped"),
             Verdict::Inconclusive => format!("{summary}; this may be chance or a short burst"),
-            Verdict::NoData => format!("{} requests, minRequests is {min_requests}", requests.total.floor()),
+            Verdict::NoData if self.has_traffic() => {
+                format!("{}, minRequests is {min_requests}", format_failures(requests))
+            }
+            Verdict::NoData => format!("no recent requests{}", self.describe_earlier_failures()),
         };
         Measurement::new(verdict, &detail)
     }
+
+    /// Describes the failures beyond the error budget as a suffix, for a series whose requests have stopped.
+    pub(crate) fn describe_earlier_failures(&self) -> String {
+        self.find_failures().map(|failures| format!("; before that, {}", format_failures(failures))).unwrap_or_default()
+    }
+}
+
+/// Formats requests as "3 of 46 requests failed". Counts are extrapolated, so a fraction of a failure is shown as one.
+pub(crate) fn format_failures(requests: Requests) -> String {
+    let failed = if requests.exceeds(0.0) { requests.failed.round().max(1.0) } else { 0.0 };
+    format!("{failed} of {} requests failed", requests.total.floor().max(failed))
 }
 
 /// Returns the requests in the results of a `good` and a `total` query.

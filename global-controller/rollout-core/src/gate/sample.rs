@@ -163,9 +163,12 @@ pub struct SeriesHistory {
     /// Set while the request duration is above its limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) slowness: Option<Slowness>,
-    /// Set if the measurements are those of a pod canary with this limit.
+    /// Set if the measurements were taken during a pod canary with this limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) pod_limit: Option<crds::IntOrPercent>,
+    /// Whether the latest measurement of a whole workload beside its canary points to another cause than the revision.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) is_unattributed: bool,
 }
 
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {

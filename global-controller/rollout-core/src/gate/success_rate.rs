@@ -27,6 +27,9 @@ const SILENCE_REQUESTS: f64 = 10.0;
 /// The fraction of its usual requests below which the traffic of a single series may be stopping. By default, a window
 /// gets there 30s after the last request.
 const FALLING_SHARE: f64 = 0.85;
+/// The fewest failed requests that fail a series below `minRequests`. Errors come in groups, such as a request and its
+/// retries, so chance explains two or three more often than the test assumes.
+const MIN_FAILURES: f64 = 5.0;
 /// A fraction of a request that is a rounding error.
 const EPSILON: f64 = 1e-4;
 
@@ -97,7 +100,7 @@ impl Bursts {
 pub struct RateLimits {
     /// The minimum fraction of requests that must succeed.
     pub minimum: Percentage,
-    /// The number of requests that a verdict needs.
+    /// The number of requests that a pass needs.
     pub min_requests: u32,
     /// The number of series that are tested together, at least 1. Each of them could fail by chance.
     pub series: u32,
@@ -143,16 +146,17 @@ impl RateTest {
         if !self.has_traffic() {
             return (Verdict::NoData, window);
         }
-        if measured.total < min_requests {
-            return (Verdict::NoData, measured);
-        }
         let recent = if self.excursion.evidence(budget) > window.evidence(budget) { self.excursion } else { window };
         // By the Chernoff bound, chance produces evidence of x with a probability of at most exp(-x).
         let chance = f64::from(limits.series.max(1)) * (-recent.evidence(budget)).exp();
         let advance = if weight < 1.0 { (WARM_UP_LOOKS / f64::from(self.looks)).max(1.0) } else { 1.0 };
         // With a low minimum, a total outage must still fail at once.
         let tolerated = (budget * advance).min(budget.midpoint(1.0));
-        if measured.exceeds(tolerated) && chance * f64::from(self.looks) < FALSE_FAILURE_RATE {
+        let is_failing = measured.exceeds(tolerated) && chance * f64::from(self.looks) < FALSE_FAILURE_RATE;
+        if measured.total < min_requests {
+            let has_failed = is_failing && measured.failed + EPSILON >= MIN_FAILURES;
+            (if has_failed { Verdict::Fail } else { Verdict::NoData }, measured)
+        } else if is_failing {
             (Verdict::Fail, recent)
         } else if measured.exceeds(budget) {
             (Verdict::Inconclusive, measured)
@@ -167,7 +171,7 @@ impl RateTest {
     }
 
     /// Returns the requests behind the measured rate, given that about half of the latest `window` is not counted yet.
-    fn measured_with(&self, window: Requests) -> Requests {
+    pub(crate) fn measured_with(&self, window: Requests) -> Requests {
         let Requests { total, failed } = self.measured;
         if window.total >= total {
             return window;
@@ -211,6 +215,16 @@ impl RateTest {
     pub(crate) fn is_over_budget(&self) -> bool {
         self.excursion.failed > 0.0
     }
+
+    /// Returns the requests since the failures last were within the error budget, unless they are now.
+    pub(crate) fn find_failures(&self) -> Option<Requests> {
+        self.is_over_budget().then_some(self.excursion)
+    }
+
+    /// Returns the requests in a recent window that had any, or `None` if there has been none.
+    pub(crate) fn usual_total(&self) -> Option<f64> {
+        self.has_traffic().then_some(self.usual_total)
+    }
 }
 
 impl Requests {
@@ -225,6 +239,11 @@ impl Requests {
     /// Returns whether more than the fraction `budget` of the requests failed.
     pub(crate) fn exceeds(self, budget: f64) -> bool {
         self.failed > self.total * budget + EPSILON
+    }
+
+    /// Returns whether more than the fraction `budget` of the requests failed, and chance does not explain that.
+    pub(crate) fn clearly_exceeds(self, budget: f64) -> bool {
+        (-self.evidence(budget)).exp() < FALSE_FAILURE_RATE
     }
 
     /// Returns the log-likelihood ratio of the observed failure rate against `budget`, or 0 within the budget.

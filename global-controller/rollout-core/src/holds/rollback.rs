@@ -17,7 +17,7 @@ pub(crate) fn rollback_in_progress(view: RolloutView<'_>) -> Option<WaitingOn> {
     let header = &view.state.header;
     let has_next_revision =
         view.inputs.desired.rollout().and_then(|rollout| rollout.revision()).is_some_and(|revision| {
-            !header.revisions.is_quarantined(revision)
+            !view.state.needs_retry(revision)
                 && header.revisions.held_by(revision).is_none()
                 && view.state.accepted_revision() != Some(revision)
         });

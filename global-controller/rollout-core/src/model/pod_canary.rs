@@ -47,9 +47,9 @@ impl PodCanary {
         self.workloads.iter().find(|pods| count(pods.new.count) > self.limit.pods.resolve_ceil(count(pods.replicas)))
     }
 
-    /// Returns what a gate measures of a workload, unless all its pods are updated.
-    pub(crate) fn find(&self, workload: &MeasuredWorkload) -> Option<MeasuredCanary> {
-        let pods = self.workloads.iter().find(|pods| pods.workload == *workload)?.clone();
+    /// Returns the canary of a workload, unless all its pods are updated. A query that names no workload gets the first.
+    pub(crate) fn find(&self, workload: Option<&MeasuredWorkload>) -> Option<MeasuredCanary> {
+        let pods = self.workloads.iter().find(|pods| workload.is_none_or(|one| pods.workload == *one))?.clone();
         let has_control_group = pods.old.count > 0 && self.limit.shared_objects.is_empty();
         Some(MeasuredCanary { pods, limit: self.limit.pods, has_control_group })
     }

@@ -8,6 +8,7 @@ use crds::{OnDrift, Revision};
 use serde::{Deserialize, Serialize};
 
 use crate::common::format;
+use crate::gate::baseline::Discovery;
 use crate::{
     Analysis, AssignmentPolicy, ContentId, ContentProgress, Coverage, FailureRules, Gate, GateDefaults, MemberName,
     MemberPhase, MemberRecord, OnConflict, Payload, Pipeline, Prerequisites, QueryEvidence, RunId, RunNumber, Stage,
@@ -209,6 +210,20 @@ pub struct Failure {
     /// Whether the rejection ended the acceptance of the revision (rule 57).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub after_success: bool,
+    /// The workload that failed as a whole beside its pod canary, until it has been measured without the canary (rule 90).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recheck: Option<Box<Recheck>>,
+}
+
+/// A success rate that is measured again after a rollback.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Recheck {
+    pub(crate) member: MemberName,
+    /// The name of the metric in the run's gate.
+    pub(crate) metric: String,
+    pub(crate) workload: Option<crds::MeasuredWorkload>,
+    pub(crate) discovery: Discovery,
 }
 
 /// What rejects a run.
@@ -218,6 +233,8 @@ pub enum Cause {
     Members,
     /// An analysis failed, with these queries.
     Analysis(QueryEvidence),
+    /// A workload failed beside its pod canary, but the cause may be elsewhere. Nothing is quarantined (rule 90).
+    Unattributed(QueryEvidence),
     /// This user aborted the run or rolled it back.
     User(String),
     /// The spec returned to the accepted revision. This is not a failure, so nothing is quarantined (rule 52).
@@ -643,6 +660,11 @@ impl Run {
     /// Returns what rejected the run.
     pub fn cause(&self) -> Option<&Cause> {
         self.failure.as_ref().map(|failure| &failure.cause)
+    }
+
+    /// Returns the success rate that has yet to be measured after the rollback.
+    pub(crate) fn recheck(&self) -> Option<&Recheck> {
+        self.failure.as_ref()?.recheck.as_deref()
     }
 
     /// Returns whether the run was rejected only because the spec returned to the accepted revision.

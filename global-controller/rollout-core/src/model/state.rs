@@ -246,7 +246,17 @@ impl RolloutState {
 
     /// Returns whether a rejected run has ended and its revision may run again, because it was retried or only reverted.
     pub(crate) fn awaits_rerun(&self, run: &Run) -> bool {
-        run.is_finished() && !run.is_accepted() && !self.header.revisions.is_quarantined(&run.revision)
+        run.is_finished() && !run.is_accepted() && !self.needs_retry(&run.revision)
+    }
+
+    /// Returns whether a revision runs again only after `retry`: it is quarantined, or the latest run has failed in what
+    /// may be a shared outage (rule 90).
+    pub fn needs_retry(&self, revision: &Revision) -> bool {
+        let awaits_retry = |run: &Run| {
+            let is_unattributed = matches!(run.cause(), Some(crate::Cause::Unattributed(_)));
+            run.revision == *revision && is_unattributed && !run.is_accepted() && run.retry_requested_at.is_none()
+        };
+        self.header.revisions.is_quarantined(revision) || self.run().is_some_and(awaits_retry)
     }
 
     /// Returns whether the payload of a run is known. After a store loss, it may not be.

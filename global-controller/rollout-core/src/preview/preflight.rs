@@ -156,6 +156,7 @@ impl StagePreflight {
         }
         plan.warnings.extend(gate_warnings(&self.run, samples, &self.inputs));
         plan.warnings.extend(self.running_version().warnings(samples));
+        super::pauses::add_estimate(&self.run, &self.inputs, plan);
         if self.members.len() > self.queried && !samples.is_empty() {
             plan.notes.push(format!(
                 "the preflight queried only the first {} clusters{}",

@@ -227,8 +227,11 @@ impl SavedRun {
             retry_requested_at: _,
         } = run;
         let mut failure = failure.clone();
-        if let Some(Failure { cause: Cause::Analysis(evidence), .. }) = &mut failure {
+        if let Some(Failure { cause: Cause::Analysis(evidence) | Cause::Unattributed(evidence), recheck, .. }) =
+            &mut failure
+        {
             *evidence = QueryEvidence::default();
+            *recheck = None;
         }
         let stages = stages.iter().enumerate().map(|(index, stage)| {
             let has_approval_before = pipeline.stage_at(index).has_approval_before();

@@ -203,7 +203,7 @@ fn hold_alert(run: Option<&Run>, waiting: &WaitingOn) -> Option<AlertKey> {
         | WaitingOn::MemberUnreachable { .. }
         | WaitingOn::DegradedAfterSuccess { .. } => None,
         // The `RolledBack` alert already covers the quarantine of the latest run.
-        WaitingOn::Quarantined { .. } if run.is_some_and(Run::is_rolled_back) => None,
+        WaitingOn::NeedsRetry { .. } if run.is_some_and(Run::is_rolled_back) => None,
         reason => {
             reason.is_hold().then(|| AlertKey { reason: Some(reason.reason()), ..AlertKey::of(AlertKind::Held, run) })
         }
@@ -222,11 +222,16 @@ pub(crate) fn run_alerts(state: &RolloutState, inputs: &Inputs) -> BTreeMap<Aler
     let is_rolling_back = run.phase == RunPhase::RollingBack;
     let phase_alert = if is_rolling_back { AlertKind::RollingBack } else { AlertKind::RolledBack };
     // Once the members have rolled back, the gate failure no longer needs to page anyone.
-    let gate_alert =
-        (matches!(run.cause(), Some(Cause::Analysis(_))) && is_rolling_back).then_some(AlertKind::GateFailed);
+    let gate_alert = (matches!(run.cause(), Some(Cause::Analysis(_) | Cause::Unattributed(_))) && is_rolling_back)
+        .then_some(AlertKind::GateFailed);
     let headline = if is_rolling_back { "Rolling back" } else { "Rolled back" };
-    let verdict =
-        if state.header.revisions.is_quarantined(&run.revision) { "is quarantined" } else { "stays accepted" };
+    let verdict = if state.header.revisions.is_quarantined(&run.revision) {
+        "is quarantined"
+    } else if run.is_accepted() {
+        "stays accepted"
+    } else {
+        "may not be the cause, and is not quarantined"
+    };
     let text = format!(
         "{headline}: {}. Revision {} {verdict}",
         run.describe_failure().trim_end_matches('.'),

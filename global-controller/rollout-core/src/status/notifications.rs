@@ -161,7 +161,7 @@ fn rollback_reason(run: &Run) -> &'static str {
         Some(Failure { cause: Cause::Revert, .. }) => "Reverted",
         Some(Failure { after_success: true, .. }) => "RolledBackAfterSuccess",
         Some(Failure { cause: Cause::User(_), .. }) => "Aborted",
-        Some(Failure { cause: Cause::Analysis(_), .. }) => "GateFailed",
+        Some(Failure { cause: Cause::Analysis(_) | Cause::Unattributed(_), .. }) => "GateFailed",
         Some(Failure { cause: Cause::Members, .. }) | None => "MembersFailed",
     }
 }

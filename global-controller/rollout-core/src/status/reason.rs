@@ -44,7 +44,7 @@ fn check_done(view: RolloutView<'_>) -> Result<(), WaitingOn> {
     rollback_in_progress(view).map_or(Ok(()), Err)?;
     if let Some(next) = next_run(state, rollout, inputs) {
         return Err(match may_start(next, rollout, state, inputs) {
-            Err(quarantined @ WaitingOn::Quarantined { .. }) => incomplete_rollback(view).unwrap_or(quarantined),
+            Err(quarantined @ WaitingOn::NeedsRetry { .. }) => incomplete_rollback(view).unwrap_or(quarantined),
             result => result.err().unwrap_or(WaitingOn::Decision),
         });
     }

@@ -166,7 +166,11 @@ impl WaitingOn {
             Self::Paused { remaining: Some(remaining) } => {
                 format!("Paused with {} of the step's pause remaining.", format::duration(remaining.as_secs()))
             }
-            Self::Quarantined { payload, cause } => format_quarantined(payload, cause),
+            Self::NeedsRetry { payload, cause, is_quarantined: true } => format_quarantined(payload, cause),
+            Self::NeedsRetry { payload, cause, .. } => format!(
+                "Rolled back: {cause}. Revision {} may not be the cause, and is not quarantined.",
+                payload.revision
+            ),
             Self::RollbackBlocked { member, reason } => format_rollback_blocked(member, reason),
             Self::ManagedByGitOps { members } => format!(
                 "Workload managed by GitOps on {}. No cluster has failed, and the run continues once the GitOps tool stops reverting the change.",
@@ -228,7 +232,7 @@ impl WaitingOn {
             Self::CheckInconclusive { text } => format!("Gate inconclusive: {text}."),
             Self::PolicyAnalysis { verdict, text, .. } => format_policy_analysis(*verdict, text),
             Self::Preflight { finding, diagnosis } => format_preflight(*finding, &diagnosis.text),
-            Self::GateHold { hold, text } => format_gate_hold(*hold, text),
+            Self::GateHold { hold, text, .. } => format_gate_hold(*hold, text),
             Self::ControlGroupDegraded { text } => format!(
                 "Control group degraded along with the updated clusters: {text}. The failures are not attributed to the revision, so the rollout is on hold without a rollback."
             ),

@@ -138,10 +138,11 @@ examples! {
     Dependency(wait) for wait in dependencies();
     DegradedAfterSuccess { revision: revision(), cause: EVIDENCE.into(), reason: "rollback.mode is Manual" };
     Conflicted { holders: BTreeMap::from([(ROLLOUT.into(), names().first)]) };
-    Quarantined {
+    NeedsRetry {
+        is_quarantined,
         payload: PayloadDescription { workload: WORKLOAD.into(), revision: "2821cde".into(), content: String::new() },
         cause: EVIDENCE.into()
-    };
+    } for is_quarantined in [false, true];
     RollbackIncomplete { members: failing(), revision: "2821cde (v1.42.0)".into(), cause: EVIDENCE.into() };
     EarlierRevisionRejected { revision: revision(), rejected: revision(), image: None, held_images: Vec::new() };
     StageFailed { revision: revision(), cause: EVIDENCE.into() };
@@ -179,7 +180,7 @@ examples! {
     Soak { until: NOW, members: 200 };
     SourceMissing { source } for source in sources();
     Gate { verdict: Some(verdict), text: EVIDENCE.into(), is_hold: true } for verdict in VERDICTS;
-    GateHold { hold, text: EVIDENCE.into() } for hold in HOLDS;
+    GateHold { hold, text: EVIDENCE.into(), has_failures: hold == HOLDS[0] } for hold in HOLDS;
     Preflight { finding, diagnosis: diagnosis(finding) } for finding in FINDINGS;
     PolicyAnalysis { verdict: Some(verdict), text: EVIDENCE.into(), until: None } for verdict in VERDICTS;
     CheckInconclusive { text: EVIDENCE.into() };

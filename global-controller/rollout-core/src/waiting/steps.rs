@@ -130,7 +130,10 @@ impl Steps<'_> {
                     &format!("kubectl clusterrollout approve {rollout}{stage} --step {step} --revision {revision}"),
                 )
             }
-            WaitingOn::Quarantined { .. } | WaitingOn::CatchUpHeld { is_latest_run: true, .. } => {
+            WaitingOn::NeedsRetry { is_quarantined: false, .. } => self
+                .advise("Look for an incident in what the clusters share")
+                .rollout_action("Once it has ended", "kubectl clusterrollout retry NAME --reason REASON"),
+            WaitingOn::NeedsRetry { .. } | WaitingOn::CatchUpHeld { is_latest_run: true, .. } => {
                 self.rollout_action("To retry", "kubectl clusterrollout retry NAME --reason REASON")
             }
             WaitingOn::CatchUpHeld { .. } => {
@@ -206,6 +209,9 @@ impl Steps<'_> {
             WaitingOn::PolicyAnalysis { verdict: Some(_), .. } => {
                 self.advise("Check the workload's traffic and the metric source").run_action("To repeat a Job", Retry)
             }
+            WaitingOn::GateHold { has_failures: true, .. } => self
+                .advise("Look for the failed requests in the logs of the pods. Measuring continues, and more errors fail the run")
+                .run_action("To roll back now", Abort),
             WaitingOn::GateHold { hold, .. } => {
                 let condition = match hold {
                     GateHold::TrafficDropped => "If that is expected",

@@ -61,6 +61,7 @@ mod payload;
 mod pipeline;
 mod plan;
 mod pod_canary;
+mod pod_canary_gate;
 mod policies;
 mod preflight;
 mod preview;

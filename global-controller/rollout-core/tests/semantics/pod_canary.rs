@@ -1,4 +1,4 @@
-//! Rules 89 and 90: a step with `pods` updates a part of each workload, and the gate measures only that part.
+//! Rules 89 and 90: a step with `pods` updates a part of each workload, which the gate also measures by itself.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ fn started(steps: &str) -> Simulation {
 }
 
 /// Returns what each member runs. `v1+2*v2` stands for two pods of v2 beside the pods of v1.
-fn running_pods(sim: &Simulation) -> String {
+pub fn running_pods(sim: &Simulation) -> String {
     let describe = |agent: &Agent| match agent.canary() {
         Some(pods) => format!("{}+{}*{}", pods.old.ids[0], pods.new.count, pods.new.ids[0]),
         None => agent.live_images.as_ref().unwrap()["app"].replace("shop:", ""),
@@ -41,7 +41,7 @@ fn running_pods(sim: &Simulation) -> String {
 }
 
 #[track_caller]
-fn assert_pods(sim: &Simulation, reason: &str, pods: &str) {
+pub fn assert_pods(sim: &Simulation, reason: &str, pods: &str) {
     assert_eq!((sim.reason(), running_pods(sim).as_str()), (reason, pods), "{}", sim.message());
 }
 
@@ -351,14 +351,12 @@ fn rule_90_good_canary_passes_with_its_share_of_the_traffic() {
 }
 
 #[test]
-fn rule_90_fault_that_the_old_pods_share_holds_until_it_ends() {
-    for load in [usual().failing(0.1), slow()] {
-        let mut sim = serving();
-        sim.serve(900, on_first_cluster(load));
-        assert_eq!((sim.phase(), running_pods(&sim).as_str()), (Phase::Holding, CANARY), "{}", sim.message());
-        sim.serve(1500, |_| usual());
-        assert_pods(&sim, "done", "v2 v2");
-    }
+fn rule_90_slowdown_of_all_clusters_holds_until_it_ends() {
+    let mut sim = serving();
+    sim.serve(900, |_| slow());
+    assert_pods(&sim, "SlowerThanBaseline", CANARY);
+    sim.serve(1500, |_| usual());
+    assert_pods(&sim, "done", "v2 v2");
 }
 
 #[test]

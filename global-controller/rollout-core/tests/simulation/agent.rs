@@ -42,6 +42,8 @@ pub struct Agent {
     pub healthy: bool,
     /// Desired number of pods.
     pub desired: i32,
+    /// Whether the workload is a `StatefulSet`. Its canary is the pod 1, and the pod 0 stands for all others.
+    pub is_stateful: bool,
     /// Whether a partition keeps old pods of the workload running.
     pub partial: bool,
     /// The pod canary. While it is set, only the new pods run `live_images` and `objects`.
@@ -82,6 +84,7 @@ impl Default for Agent {
             uid: "w1".to_owned(),
             healthy: true,
             desired: 2,
+            is_stateful: false,
             partial: false,
             held: None,
             pod_canary_support: PodCanarySupport::default(),
@@ -372,6 +375,18 @@ impl Agent {
     /// Returns the new and the old pods of a held update.
     pub fn canary(&self) -> Option<CanaryPods> {
         let held = self.held.as_ref()?;
+        if self.is_stateful {
+            return Some(CanaryPods {
+                workload: MeasuredWorkload {
+                    kind: "StatefulSet".into(),
+                    namespace: "shop".into(),
+                    name: "checkout".into(),
+                },
+                replicas: self.desired,
+                new: PodGroup { count: 1, ids: vec!["1".to_owned()] },
+                old: PodGroup { count: self.desired - 1, ids: vec!["0".to_owned()] },
+            });
+        }
         Some(CanaryPods {
             workload: MeasuredWorkload { kind: "Deployment".into(), namespace: "shop".into(), name: "checkout".into() },
             replicas: self.desired,

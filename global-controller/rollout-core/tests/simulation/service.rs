@@ -58,6 +58,12 @@ impl Load {
 pub struct Pods<'a> {
     pub member: &'a str,
     pub tag: &'a str,
+    /// The tag of the member's newest pods, which can harm the others.
+    pub newest_tag: &'a str,
+    /// The share of the member's requests that these pods get.
+    pub share: f64,
+    /// Whether this is the last pod of a `StatefulSet`.
+    pub is_last_pod: bool,
     /// The seconds for which the member has run this tag.
     pub age: i64,
     /// The seconds since the first request.
@@ -71,6 +77,8 @@ pub struct Service {
     pub counter: &'static str,
     /// The queries that contain this text are rejected.
     pub rejected: Option<&'static str>,
+    /// Whether Prometheus has current samples. Without them, every result is empty.
+    pub is_scraped: bool,
     started_at: Timestamp,
     /// Each member's totals at the start, and at the end of each tick. The key `MEMBER/TAG` has those of the pods with one tag.
     totals: BTreeMap<String, Vec<Load>>,
@@ -89,18 +97,19 @@ impl Service {
             let (_, rest) = text.split_once(prefix)?;
             rest.split(|char: char| !char.is_ascii_digit()).next()?.parse().ok()
         };
-        let group = query.split_once("pod=~\"checkout-(").and_then(|(_, pattern)| pattern.split_once('-'));
+        let group = query.split_once("pod=~\"checkout-(").and_then(|(_, pattern)| pattern.split_once(['-', ')']));
         let key = group.map_or_else(|| member.to_owned(), |(tag, _)| format!("{member}/{tag}"));
         let read = |seconds, offset: i64| self.increase(&key, at - secs(offset), seconds);
         let mean = |load: Load| load.seconds / load.successful();
         let Some(window) = number_after(query, "}[") else { return Some(QueryResult::Values(Vec::new())) };
-        let load = read(window, 0);
+        let is_earlier = !query.contains(") / (") && !query.contains(" unless ");
+        let load = read(window, number_after(query, "s] offset ").filter(|_| is_earlier).unwrap_or(0));
         let has_counter = query.contains(&format!("{}{{", self.counter));
         let value = if query.contains(") / (") {
             Some(mean(load) / mean(read(600, number_after(query, "s] offset ")?)))
         } else if query.contains("_sum{") {
             Some(mean(load))
-        } else if query.starts_with("sum(increase(") {
+        } else if query.starts_with("sum(increase(") && !query.contains(self.counter) {
             Some(load.successful())
         } else if !has_counter {
             None
@@ -118,7 +127,7 @@ impl Service {
         };
         // A series appears with its first request.
         let has_series = self.totals.get(&key).and_then(|totals| totals.last()).is_some_and(|all| all.requests > 0.0);
-        Some(QueryResult::Values(if has_series { value.into_iter().collect() } else { Vec::new() }))
+        Some(QueryResult::Values(if has_series && self.is_scraped { value.into_iter().collect() } else { Vec::new() }))
     }
 
     /// Adds `load` to the tick with this number, which is the latest.
@@ -144,13 +153,24 @@ impl Service {
 
 impl Simulation {
     /// Switches to the shipped default gate, and serves ten minutes of requests before the rollout is applied.
-    pub fn start_service(&mut self, mut load: impl FnMut(Pods<'_>) -> Load) {
+    pub fn start_service(&mut self, load: impl FnMut(Pods<'_>) -> Load) {
         self.gates = configured();
         self.gates.success_rate = DefaultRate::default();
         let (totals, tags) = Default::default();
-        self.service =
-            Some(Service { counter: "http_requests_total", rejected: None, started_at: self.now, totals, tags });
-        for _ in 0..600 / TICK {
+        self.service = Some(Service {
+            counter: "http_requests_total",
+            rejected: None,
+            is_scraped: true,
+            started_at: self.now,
+            totals,
+            tags,
+        });
+        self.serve_ticks(600 / TICK, load);
+    }
+
+    /// Serves requests without measuring or deciding.
+    pub fn serve_ticks(&mut self, ticks: i64, mut load: impl FnMut(Pods<'_>) -> Load) {
+        for _ in 0..ticks {
             self.serve_tick(&mut load);
         }
     }
@@ -189,17 +209,27 @@ impl Simulation {
             if running.0 != tag {
                 *running = (tag.to_owned(), elapsed);
             }
-            let pods = Pods { member, tag, age: elapsed - running.1, elapsed };
-            let new_share = agent.canary().map_or(1.0, |canary| canary.share());
-            let mut groups = vec![(pods, new_share)];
-            if let Some(held) = &agent.held {
-                groups.push((Pods { tag: tag_of(held.old_images.as_ref()), age: elapsed, ..pods }, 1.0 - new_share));
+            let is_last_pod = agent.is_stateful;
+            let share = match agent.canary() {
+                Some(canary) => canary.share(),
+                None if is_last_pod => 1.0 / f64::from(agent.desired),
+                None => 1.0,
+            };
+            let pods = Pods { member, tag, newest_tag: tag, share, is_last_pod, age: elapsed - running.1, elapsed };
+            let others = Pods { share: 1.0 - share, is_last_pod: false, ..pods };
+            let mut groups = vec![pods];
+            match &agent.held {
+                Some(held) => groups.push(Pods { tag: tag_of(held.old_images.as_ref()), age: elapsed, ..others }),
+                None if is_last_pod => groups.push(others),
+                None => {}
             }
             let tick = service.totals.get(member).map_or(1, Vec::len);
-            for (pods, share) in groups {
-                let new = if agent.desired > 0 { Load::default().combine(load(pods), share) } else { Load::default() };
+            for pods in groups {
+                let new =
+                    if agent.desired > 0 { Load::default().combine(load(pods), pods.share) } else { Load::default() };
                 service.record(member.clone(), tick, new);
-                service.record(format!("{member}/{}", pods.tag), tick, new);
+                let group = if agent.is_stateful { &u8::from(pods.is_last_pod).to_string() } else { pods.tag };
+                service.record(format!("{member}/{group}"), tick, new);
             }
         }
         self.advance(TICK);

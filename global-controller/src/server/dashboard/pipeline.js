@@ -90,7 +90,7 @@ function timeLeft(millis) {
 function rejectedBox(rollout, { run, revision, phase, cause }) {
   const name = link(runLink(rollout.uid, run), "", versionOf(findRevision(rollout, revision)));
   const title = group("p", "run-title tone-bad", `${sentenceCase(phase)}: `, name);
-  // The rollout's own waiting reason gives the cause of its quarantined revision.
-  const isShown = run === rollout.run && rollout.waitingOn?.reason === "Quarantined";
+  // The rollout's own waiting reason gives the cause of its rolled-back revision.
+  const isShown = run === rollout.run && ["Quarantined", "RetryRequired"].includes(rollout.waitingOn?.reason);
   return group("div", "run rejected", title, element("p", "message", isShown ? "" : cause));
 }

@@ -71,6 +71,7 @@ const WAITING_TITLES = {
   DegradedAfterSuccess: "Degraded after success",
   Conflicted: "Conflict with another rollout",
   Quarantined: "Revision quarantined",
+  RetryRequired: "Rolled back, but the cause may be elsewhere",
   EarlierRevisionRejected: "Earlier revision rejected",
   StageFailed: "Accepted revision failed on further clusters",
   RollbackIncomplete: "Rollback incomplete",

@@ -14,7 +14,7 @@ use crate::decide::draft::Draft;
 use crate::decide::{build_assignment, gate, verify};
 use crate::holds::may_follow_spec;
 use crate::planning::next_run::{NextRun, next_run};
-use crate::{ActionInfo, EventKind, Outage, RevisionEvent, RunId, RunPhase};
+use crate::{ActionInfo, Cause, EventKind, Outage, RevisionEvent, RunId, RunPhase};
 
 pub(super) fn handle_retry(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
     let inputs = draft.inputs;
@@ -72,10 +72,17 @@ fn lift_quarantine(draft: &mut Draft<'_>, revision: &Revision) -> String {
     if is_on_former_member || state.runs.iter().any(|run| run.revision == *revision && run.phase == RunPhase::Failed) {
         state.record_event(revision, RevisionEvent::Assigned);
     }
+    let effect =
+        if state.header.revisions.is_quarantined(revision) { "is released from quarantine" } else { "may run again" };
     state.record_event(revision, RevisionEvent::Retried);
+    for run in state.runs.iter_mut().filter(|run| run.revision == *revision) {
+        if matches!(run.cause(), Some(Cause::Unattributed(_))) {
+            run.retry_requested_at = Some(draft.inputs.now);
+        }
+    }
     state.header.rolled_back_images.forget(revision);
     let number = state.header.runs_started.next();
-    format!("Revision {} is released from quarantine. Run {number} starts once nothing blocks it.", revision.short())
+    format!("Revision {} {effect}. Run {number} starts once nothing blocks it.", revision.short())
 }
 
 /// Carries out the requested retries. One that needs a successor is carried out in that run.

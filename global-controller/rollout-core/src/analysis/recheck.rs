@@ -1,0 +1,115 @@
+//! Measures a workload again after its pod canary was rolled back (rule 90).
+//!
+//! A canary can leave damage, such as a migrated schema, and an outage can have another cause. In both cases `RolledBack`
+//! alone would suggest that the incident is over.
+
+use crds::Verdict;
+
+use super::AnalysisRun;
+use super::request::{DueMeasurements, MeasurementRequest, RequestPurpose, SeriesContext};
+use super::series::PodScope;
+use crate::model::placeholders::QueryScope;
+use crate::model::run::Recheck;
+use crate::{GateId, Inputs, Metric, RolloutState, Run, Sample, SampleKey, TimeDelta, Timestamp};
+
+/// The metric name in the key of the sample. It is not a DNS label, so no metric has it.
+pub(super) const SERIES: &str = "_recheck";
+/// The time after the rollback that is not measured: the default grace period of the terminating canary.
+const DRAIN: TimeDelta = TimeDelta::from_secs(30);
+/// How long a workload is measured without a verdict. At one request per minute, five errors take half of that.
+const PATIENCE: TimeDelta = TimeDelta::from_mins(15);
+
+/// How a recheck has ended.
+pub(crate) enum Outcome {
+    /// The workload fails without the revision, as this lowercase fragment says.
+    StillFailing(String),
+    /// It has recovered, or has too few requests to tell.
+    NothingToReport,
+}
+
+/// Returns the success rate to measure after the rollback of a run in progress, if that of a whole workload has failed.
+pub(crate) fn plan(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<Recheck> {
+    let active = AnalysisRun::of_current_stage(run)?;
+    let all_series = active.series(state, inputs);
+    let series = all_series.iter().find(|series| {
+        series.scope == PodScope::Mixed && series.metric.rule.is_success_rate() && series.exceeds_failure_limit()
+    })?;
+    Some(Recheck {
+        member: series.key.member.clone()?,
+        metric: series.metric.name.clone(),
+        workload: series.workload.clone(),
+        discovery: series.latest?.history.discovery,
+    })
+}
+
+/// The recheck of a member that has rolled back.
+struct ActiveRecheck<'a> {
+    recheck: &'a Recheck,
+    metric: &'a Metric,
+    gate: GateId,
+    key: SampleKey,
+    sample: Option<&'a Sample>,
+    /// The first time at which a full window has no request to the canary.
+    first_at: Timestamp,
+}
+
+impl<'a> ActiveRecheck<'a> {
+    fn of(run: &'a Run, state: &RolloutState, inputs: &'a Inputs) -> Option<Self> {
+        let recheck = run.recheck()?;
+        let metric = run.gating.gate.as_ref()?.metrics.iter().find(|metric| metric.name == recheck.metric)?;
+        let restored_at = match state.members.get(&recheck.member)?.content {
+            crate::ClusterContent::At { since, .. } | crate::ClusterContent::Restored { since } => since,
+            crate::ClusterContent::Changing { .. } | crate::ClusterContent::Untouched => return None,
+        };
+        let gate = GateId { run: run.number, step: run.step, started_at: restored_at };
+        let key = SampleKey::new(SERIES, Some(&recheck.member));
+        let sample = Sample::if_in_gate(inputs.samples.get(&key), gate, &run.revision);
+        Some(Self { recheck, metric, gate, key, sample, first_at: restored_at + DRAIN + metric.schedule.rate_window() })
+    }
+}
+
+/// Returns how the recheck of a run has ended, or `None` if it has none or is still measuring.
+pub(crate) fn find_outcome(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<Outcome> {
+    let ActiveRecheck { recheck, sample, first_at, .. } = ActiveRecheck::of(run, state, inputs)?;
+    let sample = sample?;
+    match sample.verdict {
+        Verdict::Fail => Some(Outcome::StillFailing(format!(
+            "requests still fail on cluster {} without the canary ({}), so the cause is elsewhere, or the damage is lasting",
+            recheck.member,
+            sample.detail.trim_end_matches(super::evidence::NO_BASELINE)
+        ))),
+        Verdict::Pass => Some(Outcome::NothingToReport),
+        Verdict::Inconclusive | Verdict::NoData => {
+            (sample.at >= first_at + PATIENCE).then_some(Outcome::NothingToReport)
+        }
+    }
+}
+
+/// Adds the measurement of the latest run's recheck, if it is due.
+pub(super) fn add_due(run: &Run, state: &RolloutState, inputs: &Inputs, due: &mut DueMeasurements) {
+    let Some(ActiveRecheck { recheck, metric, gate, key, sample, first_at }) = ActiveRecheck::of(run, state, inputs)
+    else {
+        return;
+    };
+    // A decision may be delayed, and must still find the verdict.
+    if find_outcome(run, state, inputs).is_some() {
+        return;
+    }
+    let at = sample.map_or(first_at, |sample| sample.at + metric.schedule.interval());
+    if at > inputs.now {
+        return due.wake_at(at);
+    }
+    let window_seconds = metric.schedule.rate_window_seconds();
+    let member = Some(&recheck.member);
+    let scope = QueryScope { rollout: &state.header.name, member, pods: None, window_seconds, gate: Some(gate) };
+    let templates = metric.templates(recheck.discovery);
+    let Ok(queries) = run.render_series(metric, recheck.workload.as_ref(), &templates, scope, inputs) else { return };
+    let purpose = RequestPurpose::Measure(Box::new(metric.clone()));
+    due.requests.push(MeasurementRequest {
+        queries,
+        context: SeriesContext { run: run.id, discovery: recheck.discovery, ..SeriesContext::default() },
+        window_seconds: window_seconds + i64::from(metric.schedule.initial_delay_seconds),
+        ..MeasurementRequest::new(run, key, gate, purpose, inputs.now)
+    });
+    due.wake_at(inputs.now + metric.schedule.interval());
+}
