@@ -9,7 +9,7 @@
 pub(crate) mod members;
 pub(crate) mod rollback;
 
-use crds::GateMode;
+use crds::{GateMode, RollbackMode};
 
 use crate::analysis::holds::{GateHold, HeldGate, find_gate_hold, find_stopped_member};
 use crate::analysis::required::{holds_step, pending_result};
@@ -136,6 +136,10 @@ pub(crate) fn may_enter_stage(run: &Run, state: &RolloutState, inputs: &Inputs) 
 pub(crate) fn may_observe(view: RunView<'_>) -> Result<&Rollout, WaitingOn> {
     let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
     let rollout = may_follow_spec(state, inputs)?;
+    // The status can be written between an edit of `rollback.mode` and the decision that follows it.
+    if run.evaluates_members() && run.rules.mode != rollout.failures.mode {
+        return Err(WaitingOn::Decision);
+    }
     if run.is_progressing() {
         let id = if run.is_accepted() { RunId::MAX } else { run.id };
         check_rejections(id, &run.revision, &run.payload, state, inputs)?;
@@ -187,7 +191,7 @@ pub(crate) fn may_update(view: RunView<'_>) -> Result<(), WaitingOn> {
         return Err(WaitingOn::RollbackBlocked { member: member.clone(), reason: reason.clone() });
     }
     if let Some(failed) = GateEvaluation::find_failure(run, state, inputs) {
-        return Err(gate_reason(&failed, inputs.now));
+        return Err(gate_reason(run, &failed, inputs.now));
     }
     match find_gate_hold(run, state, inputs) {
         Some(HeldGate { hold, text, has_failures }) => Err(WaitingOn::GateHold { hold, text, has_failures }),
@@ -206,7 +210,7 @@ pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
     match &gate {
         Some(gate) if gate.is_fleet_wide => return Err(WaitingOn::ControlGroupDegraded { text: gate.text.clone() }),
         Some(gate) if gate.needs_retry => return Err(WaitingOn::CheckInconclusive { text: gate.text.clone() }),
-        Some(gate) if gate.failure().is_some() => return Err(gate_reason(gate, inputs.now)),
+        Some(gate) if gate.failure().is_some() => return Err(gate_reason(run, gate, inputs.now)),
         _ => {}
     }
     // This reads all records, so it waits for the end of the wave.
@@ -230,7 +234,7 @@ pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
     match gate {
         Some(gate) if !gate.passes() => {
             let blocked = WaitingOn::for_policies(run, &find_blocked_jobs(run, state, inputs), &state.members, inputs);
-            return Err(blocked.unwrap_or_else(|| gate_reason(&gate, inputs.now)));
+            return Err(blocked.unwrap_or_else(|| gate_reason(run, &gate, inputs.now)));
         }
         None if run.phase.clock().is_some() && inputs.gates.mode_without_gate(run) == GateMode::Hold => {
             return Err(WaitingOn::GateUnconfigured);
@@ -307,7 +311,11 @@ fn check_timer(view: RunView<'_>) -> Result<(), WaitingOn> {
 }
 
 /// Returns the waiting reason for a gate that has failed or whose timer has expired.
-fn gate_reason(gate: &GateEvaluation, now: Timestamp) -> WaitingOn {
+fn gate_reason(run: &Run, gate: &GateEvaluation, now: Timestamp) -> WaitingOn {
+    // The status sees a measurement as soon as it arrives, which is before the decision that starts the rollback is committed.
+    if gate.failure().is_some() && run.rules.mode == RollbackMode::Automatic {
+        return WaitingOn::Decision;
+    }
     let is_hold = gate.failure().is_some() || gate.is_hold(now);
     WaitingOn::Gate { verdict: gate.verdict, text: gate.text.clone(), is_hold }
 }

@@ -10,10 +10,11 @@ use crds::{Intent, Verdict};
 use super::received_alerts::find_firing_alerts;
 use super::run::Subject;
 use super::{AnalysisRun, GateEvaluation, PolicyScope};
+use crate::progress::category::progress_deadline;
 use crate::progress::reports::proves_health;
 use crate::{
-    GateId, Inputs, MemberName, MemberRecord, Outage, Policy, QueryEvidence, RolloutState, Run, RunPhase, TimeDelta,
-    Timestamp, Verification, VerificationPhase,
+    GateId, Inputs, MemberName, MemberPhase, MemberRecord, Outage, Policy, QueryEvidence, RolloutState, Run, RunPhase,
+    TimeDelta, Timestamp, Verification, VerificationPhase,
 };
 
 /// How long a member may take to become healthy before it is measured anyway, and how much longer than expected a deleted
@@ -77,7 +78,7 @@ pub(crate) fn is_measured(state: &RolloutState, record: &MemberRecord) -> bool {
     let has_previous = state.previous_revision().is_some();
     let is_in_window = window_of(state, record).is_some_and(|run| has_previous || run.payload.manifests().is_none());
     let is_assigned =
-        record.content.revision() == Some(&verification.revision) && record.phase != crate::MemberPhase::Withdrawing;
+        record.content.revision() == Some(&verification.revision) && record.phase != MemberPhase::Withdrawing;
     record.is_unverified()
         || (is_assigned && !state.header.deleting && (is_in_window || state.active_runs().any(is_in_pause)))
 }
@@ -204,6 +205,50 @@ impl VerifiedMember<'_> {
         };
         self.without_evidence(verdict, text)
     }
+}
+
+/// Returns when and why a member that has not passed rolls back without a failed measurement.
+pub(crate) fn deadline(
+    member: &VerifiedMember<'_>,
+    state: &RolloutState,
+    inputs: &Inputs,
+) -> Option<(Timestamp, &'static str)> {
+    let VerifiedMember { name, record, .. } = member;
+    if !record.is_unverified() {
+        return None;
+    }
+    let Some(run) = member.run else {
+        return Some((Timestamp::EPOCH, "runs a revision that too many later ones displaced before it passed"));
+    };
+    if state.header.deleting {
+        // Without the object, another rollout can take the name, and with it the member's assignment and reports.
+        let at = if inputs.hub.spec.is_some() { member.deletion_deadline() } else { Timestamp::EPOCH };
+        return Some((at, "has not passed, and the rollout is deleted"));
+    }
+    // In automatic mode, a member of a live run fails as usual (rule 28).
+    let is_judged = record.run == run.id && run.evaluates_members();
+    let at = match record.phase {
+        _ if is_judged && run.rules.mode == crds::RollbackMode::Automatic => return None,
+        _ if !inputs.is_reachable(name) || member.health(inputs) != Health::Unhealthy => return None,
+        _ if is_judged => progress_deadline(run, name, record, inputs)?,
+        // The record of a superseded run follows only the progress, so the verification knows when the update started.
+        MemberPhase::Applying { since }
+            if !record.awaits_pod_deletion
+                && matches!(member.verification.phase, VerificationPhase::Started | VerificationPhase::Unready) =>
+        {
+            member.verification.since.max(since) + run.rules.progress_deadline()
+        }
+        _ => return None,
+    };
+    Some((at, "was not healthy by its deadline"))
+}
+
+/// Returns whether the next decision rolls back a member for a policy, which it does regardless of `rollback.mode`.
+pub(crate) fn is_rollback_due(state: &RolloutState, inputs: &Inputs) -> bool {
+    verified_members(state, inputs).iter().filter(|member| !member.policies.is_empty()).any(|member| {
+        member.evaluate(state, inputs).failure().is_some()
+            || deadline(member, state, inputs).is_some_and(|(at, _)| at <= inputs.now)
+    })
 }
 
 /// Ranks a result: a pass, one in progress, a hold, a hold that needs a retry, and a failure.

@@ -7,12 +7,13 @@ use super::draft::Draft;
 use super::{build_assignment, judge, reject};
 use crate::action_checks::retry::inconclusive_members;
 use crate::analysis::GateEvaluation;
-use crate::analysis::required::{GRACE_PERIOD, Health, VerifiedMember, is_measured, verified_members, window_of};
+use crate::analysis::required::{
+    GRACE_PERIOD, Health, VerifiedMember, deadline, is_measured, verified_members, window_of,
+};
 use crate::common::format;
 use crate::model::decision::EventKind;
-use crate::progress::category::progress_deadline;
 use crate::progress::reports::member_problem;
-use crate::{Cause, Inputs, MemberName, MemberPhase, RolloutState, Timestamp, Verification, VerificationPhase};
+use crate::{Cause, Inputs, MemberName, RolloutState, Timestamp, Verification, VerificationPhase};
 
 /// Starts, passes and fails the analysis of each member.
 pub(super) fn check_members(draft: &mut Draft<'_>) {
@@ -120,38 +121,6 @@ fn is_covered_by_others(member: &VerifiedMember<'_>, inputs: &Inputs) -> bool {
     let run = member.run.filter(|run| run.payload.is_uniform());
     member.health(inputs) == Health::Idle
         && run.is_some_and(|run| member.policies.iter().all(|policy| run.gating.passed_policies.contains(&policy.name)))
-}
-
-/// Returns when and why a member that has not passed rolls back without a failed measurement.
-fn deadline(member: &VerifiedMember<'_>, state: &RolloutState, inputs: &Inputs) -> Option<(Timestamp, &'static str)> {
-    let VerifiedMember { name, record, .. } = member;
-    if !record.is_unverified() {
-        return None;
-    }
-    let Some(run) = member.run else {
-        return Some((Timestamp::EPOCH, "runs a revision that too many later ones displaced before it passed"));
-    };
-    if state.header.deleting {
-        // Without the object, another rollout can take the name, and with it the member's assignment and reports.
-        let at = if inputs.hub.spec.is_some() { member.deletion_deadline() } else { Timestamp::EPOCH };
-        return Some((at, "has not passed, and the rollout is deleted"));
-    }
-    // In automatic mode, a member of a live run fails as usual (rule 28).
-    let is_judged = record.run == run.id && run.evaluates_members();
-    let at = match record.phase {
-        _ if is_judged && run.rules.mode == crds::RollbackMode::Automatic => return None,
-        _ if !inputs.is_reachable(name) || member.health(inputs) != Health::Unhealthy => return None,
-        _ if is_judged => progress_deadline(run, name, record, inputs)?,
-        // The record of a superseded run follows only the progress, so the verification knows when the update started.
-        MemberPhase::Applying { since }
-            if !record.awaits_pod_deletion
-                && matches!(member.verification.phase, VerificationPhase::Started | VerificationPhase::Unready) =>
-        {
-            member.verification.since.max(since) + run.rules.progress_deadline()
-        }
-        _ => return None,
-    };
-    Some((at, "was not healthy by its deadline"))
 }
 
 /// Rejects the revision, or fails only the member if it was catching up to an accepted one. `spec.rollback` does not apply.

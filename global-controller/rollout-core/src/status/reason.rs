@@ -5,7 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::analysis::required::pending_result;
+use crds::Verdict;
+
+use crate::analysis::required::{is_rollback_due, pending_result};
 use crate::analysis::window::window_failure;
 use crate::holds::members::{
     check_claims, check_deadlines, check_obstacles, check_policies, check_preflights, check_updates, no_members,
@@ -26,7 +28,7 @@ pub fn waiting_on(state: &RolloutState, inputs: &Inputs) -> Option<WaitingOn> {
 
 /// Returns the reason the rollout in `view` is waiting, or `None` if it is done.
 pub(crate) fn select_reason(view: RolloutView<'_>) -> Option<WaitingOn> {
-    let reason = check_done(view).err();
+    let reason = check_done(view).err().map(|reason| unless_policy_rolls_back(reason, view));
     match policy_analysis_reason(view, reason.as_ref()).or(reason) {
         reason @ (None | Some(WaitingOn::MemberUnreachable { .. } | WaitingOn::Deferred { .. })) => {
             cluster_mismatch(view).or(reason)
@@ -122,7 +124,19 @@ fn check_selection(view: RunView<'_>, rollout: &Rollout) -> Result<(), WaitingOn
 
 /// Returns what a run in progress waits for.
 pub(crate) fn run_reason(view: RunView<'_>) -> WaitingOn {
-    may_end_phase(view).err().unwrap_or(WaitingOn::Decision)
+    may_end_phase(view).err().map_or(WaitingOn::Decision, |reason| unless_policy_rolls_back(reason, view.rollout))
+}
+
+/// Withholds a hold that says that a failure is not rolled back, if a policy is about to roll it back (rule 76).
+fn unless_policy_rolls_back(reason: WaitingOn, view: RolloutView<'_>) -> WaitingOn {
+    let is_failure = matches!(
+        reason,
+        WaitingOn::Gate { verdict: Some(Verdict::Fail), .. }
+            | WaitingOn::MemberFailed { .. }
+            | WaitingOn::ProgressDeadlineExceeded { .. }
+            | WaitingOn::DegradedAfterSuccess { .. }
+    );
+    if is_failure && is_rollback_due(view.state, view.inputs) { WaitingOn::Decision } else { reason }
 }
 
 /// Returns the runs in progress that the rollout's own reason does not describe, each with what only it waits for.

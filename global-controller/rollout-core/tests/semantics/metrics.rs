@@ -344,6 +344,26 @@ fn rule_32_failed_gate_holds_without_rollback_in_manual_mode() {
 }
 
 #[test]
+fn rule_32_status_before_an_automatic_rollback_is_no_hold() {
+    for was_manual in [false, true] {
+        let mut sim = canaries(60, "{interval: 10, failureLimit: 0}");
+        sim.edit(|spec| spec.rollback = was_manual.then(|| "{mode: Manual}".to_owned()));
+        sim.stub_metric("success-rate", Some("m2"), of_thousand(0.0));
+        sim.settle();
+        sim.advance(10);
+        sim.measure();
+        if was_manual {
+            sim.decide();
+            assert_eq!(sim.reason(), "GateFailed");
+            sim.edit(|spec| spec.rollback = None);
+        }
+        assert_eq!((sim.reason(), sim.phase()), ("Decision", Phase::Verifying));
+        assert_eq!(sim.condition("Stalled").status, Some(false));
+        assert_eq!(events(&sim.decide(), "RollbackStarted").len(), 1);
+    }
+}
+
+#[test]
 fn soak_is_gated_like_a_pause() {
     let mut sim = canaries(60, "{interval: 10}");
     sim.edit(|spec| spec.soak_seconds = Some(30));

@@ -243,6 +243,29 @@ fn rule_76_rollback_window_ignores_manual_mode() {
 }
 
 #[test]
+fn rule_32_status_before_the_rollback_of_a_policy_is_no_hold() {
+    let mut gated = measured("prod1 prod2", "[{setWeight: 50, pause: 600}]", QUERY);
+    gated.edit(|spec| spec.rollback = Some("{mode: Manual}".to_owned()));
+    gated.set_analysis("{interval: 10, failureLimit: 0, successRate: {}}");
+    gated.stub_metric("success-rate", Some("prod1"), crate::simulation::metrics::of_thousand(0.0));
+    fail(&mut gated);
+    gated.settle();
+    gated.advance(10);
+    gated.measure();
+
+    let mut overdue = evasive();
+    overdue.agents.get_mut("prod1").unwrap().never_healthy = true;
+    overdue.settle();
+    overdue.advance(600);
+
+    for mut sim in [gated, overdue] {
+        assert_eq!(sim.condition("Stalled").status, Some(false), "{}", sim.message());
+        sim.decide();
+        assert_eq!(sim.phase(), Phase::RollingBack);
+    }
+}
+
+#[test]
 fn rule_83_member_that_has_passed_a_policy_may_have_a_burst_in_the_rollback_window() {
     for (failure_rate, reason, tags) in [(0.04, "done", "v2 v2 v2"), (0.5, "Quarantined", "v1 v1 v1")] {
         let mut sim = evasive();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crds::{Intent, RolloutAssignmentSpec};
+use crds::{Intent, Reason, RollbackMode, RolloutAssignmentSpec};
 use rollout_core::{
     AlertKind, AlertRule, Cause, Clock, Command, Decision, DesiredState, GateId, Inputs, MAX_CLUSTERS_IN_STATUS,
     MIN_BATCH_SIZE, MemberName, MemberPhase, RolloutState, Run, RunPhase, SampleKey, Summary, TimeDelta, Timestamp,
@@ -356,7 +356,32 @@ impl Simulation {
         assert!(waiting.is_some() == summary.status.waiting_on.is_some(), "the status omits the waiting reason");
         check_summary(&decision.state, &self.inputs().desired, &summary);
         // The status must also be valid while the state lags behind the inputs.
-        check_summary(&self.state, &self.inputs().desired, &self.summary());
+        let lagging = self.summary();
+        check_summary(&self.state, &self.inputs().desired, &lagging);
+        self.check_announced_failure(&lagging, decision);
+    }
+
+    /// Checks that the status before a decision reports no new failure as a hold if the decision rolls it back (rule 32).
+    fn check_announced_failure(&self, before: &Summary, decision: &Decision) {
+        let is_manual = self.rollout().is_ok_and(|rollout| rollout.failures.mode == RollbackMode::Manual);
+        let rolls_back = decision.commands.iter().any(|command| {
+            matches!(command, Command::EmitEvent { event } if ["RollbackStarted", "FailedMember"].contains(&event.reason.as_str()))
+        });
+        let waits = before.status.waiting_on.iter().chain(before.status.runs.iter().map(|run| &run.waiting_on));
+        for waiting in waits {
+            let blames_mode = waiting.message.contains("rollback.mode is Manual");
+            assert!(is_manual || !blames_mode, "the mode is Automatic: {waiting:?}");
+            let is_failure = blames_mode || waiting.reason == Reason::ProgressDeadlineExceeded;
+            let is_new = self
+                .status
+                .runs
+                .iter()
+                .map(|run| &run.waiting_on)
+                .chain(&self.status.waiting_on)
+                .all(|old| old.reason != waiting.reason);
+            let is_by_user = self.actions.iter().any(|action| self.state.header.handled.get(&action.uid).is_none());
+            assert!(!(is_failure && is_new && rolls_back && !is_by_user), "a rollback is announced as {waiting:?}");
+        }
     }
 }
 
