@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+c5fa9cc3
+    rollout.example.com/release: 0.1.0+2773e2d2
   name: rolloutactions.rollout.example.com
 spec:
   group: rollout.example.com
@@ -71,7 +71,8 @@ spec:
             properties:
               action:
                 description: |-
-                  The action to perform. Approve: continues past a step whose approval is Required. Abort: ends the run and rolls
+                  The action to perform. Approve: continues past a step whose approval is Required, or ends the hold
+                  PodCanaryUnsupported if an approval guards the pods. Abort: ends the run and rolls
                   back every updated cluster. Retry: rolls out a rolled-back or failed revision again, reassigns it to clusters
                   whose failure was tolerated or that failed to catch up, or restarts expired deadlines. Resume: continues a run
                   that is on hold with reason StoreRebuilt, EarlierRevisionRejected, RollbackBlocked, NoRequestMetrics,

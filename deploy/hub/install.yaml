@@ -1325,6 +1325,8 @@ spec:
     messageExpression: variables.denial + 'all namespaces and kinds, because the rollout has more than 16 scopes'
     reason: Forbidden
   variables:
+  - expression: '[0,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18,19,20,21,22,23,24,25,26,27,28,29,30,31]'
+    name: stepIndexes
   - expression: 'has(object.spec.rolloutStrategy.stages) ? dyn(object.spec.rolloutStrategy.stages) : dyn([object.spec.rolloutStrategy.canary])'
     name: newStages
   - expression: 'variables.newStages.map(stage, has(stage.name) ? stage.name : '''')'
@@ -1335,6 +1337,8 @@ spec:
     name: newOptional
   - expression: 'variables.newStages.map(stage, (has(stage.approvalBefore) ? [0] : []) + (has(stage.steps) ? stage.steps : []).map(step, has(step.approval), int(step.setWeight)))'
     name: newApprovals
+  - expression: 'variables.newStages.map(stage, has(stage.steps) ? stage.steps : []).map(steps, variables.stepIndexes.map(i, i < size(steps), [variables.stepIndexes.filter(j, j < i && has(steps[j].approval)).size(), int(steps[i].setWeight)] + (!has(steps[i].pods) ? [100000, 100] : type(steps[i].pods) == int ? [int(steps[i].pods), 0] : [0, int(string(steps[i].pods).replace(''%'', ''''))])))'
+    name: newSteps
   - expression: 'has(oldObject.spec.rolloutStrategy.stages) ? dyn(oldObject.spec.rolloutStrategy.stages) : dyn([oldObject.spec.rolloutStrategy.canary])'
     name: oldStages
   - expression: 'variables.oldStages.map(stage, has(stage.name) ? stage.name : '''')'
@@ -1345,10 +1349,14 @@ spec:
     name: oldOptional
   - expression: 'variables.oldStages.map(stage, (has(stage.approvalBefore) ? [0] : []) + (has(stage.steps) ? stage.steps : []).map(step, has(step.approval), int(step.setWeight)))'
     name: oldApprovals
+  - expression: 'variables.oldStages.map(stage, has(stage.steps) ? stage.steps : []).map(steps, variables.stepIndexes.map(i, i < size(steps), [variables.stepIndexes.filter(j, j < i && has(steps[j].approval)).size(), int(steps[i].setWeight)] + (!has(steps[i].pods) ? [100000, 100] : type(steps[i].pods) == int ? [int(steps[i].pods), 0] : [0, int(string(steps[i].pods).replace(''%'', ''''))])))'
+    name: oldSteps
   - expression: variables.oldNames.map(name, variables.oldNames.indexOf(string(name)))
     name: stageIndexes
   - expression: variables.stageIndexes.all(i, variables.oldApprovals[i].all(weight, variables.newApprovals[i].filter(other, other == weight).size() >= variables.oldApprovals[i].filter(other, other == weight).size()))
     name: stepsPreserved
+  - expression: variables.stageIndexes.all(i, [variables.oldSteps[i]].all(oldSteps, [variables.oldApprovals[i].filter(weight, weight > 0).size()].all(approvals, variables.newSteps[i].all(step, step[0] >= approvals || oldSteps.exists(old, old[1] >= step[1] && old[0] <= step[0] && old[2] >= step[2] && old[3] >= step[3])))))
+    name: podsPreserved
   - expression: has(object.spec.targetClusters) == has(oldObject.spec.targetClusters) && (!has(object.spec.targetClusters) || object.spec.targetClusters == oldObject.spec.targetClusters) && has(object.spec.clusterSelector) == has(oldObject.spec.clusterSelector) && (!has(object.spec.clusterSelector) || object.spec.clusterSelector == oldObject.spec.clusterSelector)
     name: targetsUnchanged
   - expression: has(object.spec.rolloutStrategy.order) == has(oldObject.spec.rolloutStrategy.order) && (!has(object.spec.rolloutStrategy.order) || object.spec.rolloutStrategy.order == oldObject.spec.rolloutStrategy.order)
@@ -1367,7 +1375,7 @@ spec:
     name: scopes
   - expression: variables.oldScopes.all(scope, scope == 'namespaces/*' || scope in variables.newScopes)
     name: scopesPreserved
-  - expression: 'has(object.spec.strategyRef) != has(oldObject.spec.strategyRef) ? ''switch between rolloutStrategy and strategyRef in'' : has(object.spec.strategyRef) ? (object.spec.strategyRef.name != oldObject.spec.strategyRef.name ? ''change the strategy of'' : '''') : has(object.spec.rolloutStrategy.stages) != has(oldObject.spec.rolloutStrategy.stages) ? ''switch between canary and stages in'' : variables.newNames != variables.oldNames ? ''add, remove, rename or reorder the stages of'' : !variables.stepsPreserved ? ''remove an approval of'' : variables.newMembers != variables.oldMembers ? ''change the clusters of a stage of'' : variables.stageIndexes.exists(i, variables.newOptional[i] && !variables.oldOptional[i]) ? ''make a stage optional in'' : !variables.orderUnchanged ? ''change the cluster order of'' : '''''
+  - expression: 'has(object.spec.strategyRef) != has(oldObject.spec.strategyRef) ? ''switch between rolloutStrategy and strategyRef in'' : has(object.spec.strategyRef) ? (object.spec.strategyRef.name != oldObject.spec.strategyRef.name ? ''change the strategy of'' : '''') : has(object.spec.rolloutStrategy.stages) != has(oldObject.spec.rolloutStrategy.stages) ? ''switch between canary and stages in'' : variables.newNames != variables.oldNames ? ''add, remove, rename or reorder the stages of'' : !variables.stepsPreserved ? ''remove an approval of'' : !variables.podsPreserved ? ''update more pods before an approval of'' : variables.newMembers != variables.oldMembers ? ''change the clusters of a stage of'' : variables.stageIndexes.exists(i, variables.newOptional[i] && !variables.oldOptional[i]) ? ''make a stage optional in'' : !variables.orderUnchanged ? ''change the cluster order of'' : '''''
     name: strategyChange
   - expression: 'request.operation == ''DELETE'' ? ''delete'' : variables.strategyChange != '''' ? variables.strategyChange : !variables.targetsUnchanged ? ''change the target clusters of'' : !variables.noOwnerAdded ? ''add an owner to'' : !variables.scopesPreserved ? ''remove a namespace or kind from'' : '''''
     name: change

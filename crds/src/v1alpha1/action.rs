@@ -93,7 +93,8 @@ pub struct RolloutActionSpec {
     /// AcceptHub accepts any value. An action for a different revision is rejected. 1 to 64 characters.
     #[schemars(schema_with = "revision_schema")]
     pub revision: Revision,
-    /// The action to perform. Approve: continues past a step whose approval is Required. Abort: ends the run and rolls
+    /// The action to perform. Approve: continues past a step whose approval is Required, or ends the hold
+    /// PodCanaryUnsupported if an approval guards the pods. Abort: ends the run and rolls
     /// back every updated cluster. Retry: rolls out a rolled-back or failed revision again, reassigns it to clusters
     /// whose failure was tolerated or that failed to catch up, or restarts expired deadlines. Resume: continues a run
     /// that is on hold with reason StoreRebuilt, EarlierRevisionRejected, RollbackBlocked, NoRequestMetrics,

@@ -51,7 +51,8 @@ pub struct Step {
     #[schemars(schema_with = "duration_schema")]
     pub pause: Option<Seconds>,
     /// Whether the step needs manual approval. Required: after its pause, the step waits until a user approves it with
-    /// a RolloutAction (action Approve). By default, the run continues automatically.
+    /// a RolloutAction (action Approve). Until then, the run updates no more clusters or pods than the steps up to this one
+    /// allow. By default, the run continues automatically.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approval: Option<Approval>,
 }

@@ -123,7 +123,7 @@ async fn unauthorized_user_is_rejected(playground: &Playground) {
     assert!(list_actions(playground).await.is_empty(), "no action was stored");
 }
 
-/// A rollout without a payload whose second stage has both kinds of approval.
+/// A rollout without a payload whose second stage has both kinds of approval, and whose third has approvals on pods.
 const STAGED_ROLLOUT: &str = "
 apiVersion: rollout.example.com/v1alpha1
 kind: ClusterScopeRollout
@@ -137,6 +137,9 @@ spec:
       clusterSelector: {matchLabels: {env: prod}}
       approvalBefore: Required
       steps: [{setWeight: 10, pause: 5m, approval: Required}]
+    - name: edge
+      clusterSelector: {matchLabels: {env: edge}}
+      steps: [{setWeight: 5}, {setWeight: 50, pods: 2, approval: Required}, {setWeight: 60, pods: 20%, approval: Required}]
 ";
 
 /// Edits of [`STAGED_ROLLOUT`]: original text, replacement, and the denial for a user who may not approve.
@@ -150,7 +153,21 @@ const STAGE_EDITS: &[(&str, &str, Option<&str>)] = &[
     ("soak: 1h", "optional: true", Some("may not make a stage optional")),
     ("soak: 1h", "soak: 1, maxFailures: 1, analysis: {}, optional: false, approvalBefore: Required", None),
     ("pause: 5m", "pause: 0", None),
+    ("pods: 2,", "", MORE_PODS),
+    ("pods: 2,", "pods: 3,", MORE_PODS),
+    ("pods: 2,", "pods: 2%,", MORE_PODS),
+    ("pods: 20%", "pods: 21%", MORE_PODS),
+    ("pods: 20%", "pods: 20", MORE_PODS),
+    ("{setWeight: 5}", "{setWeight: 49}", MORE_PODS),
+    ("{setWeight: 5}", "{setWeight: 50, pods: 20%}", MORE_PODS),
+    ("{setWeight: 60,", "{setWeight: 55}, {setWeight: 60,", MORE_PODS),
+    ("pods: 2,", "pods: 1,", None),
+    ("pods: 20%", "pods: 10%", None),
+    ("{setWeight: 5}", "{setWeight: 1, pods: 50%}, {setWeight: 40, pods: 2}", None),
+    ("pause: 5m", "pods: 1", None),
+    ("20%, approval: Required}", "20%, approval: Required}, {setWeight: 90}", None),
 ];
+const MORE_PODS: Option<&str> = Some("may not update more pods before an approval");
 
 async fn stage_approvals_are_protected(playground: &Playground) {
     let kubectl = playground.kubectl();
@@ -164,6 +181,16 @@ async fn stage_approvals_are_protected(playground: &Playground) {
             None => assert!(output.success, "{replacement}: {}", output.stderr),
         }
     }
+    // The largest pipeline stays within the cost limits of admission.
+    let steps: Vec<_> = (1..=32).map(|n| format!("{{setWeight: {n}, pods: '{n}%', approval: Required}}")).collect();
+    let stage = |n| format!("{{name: s{n}, targetClusters: [a], steps: [{}]}}", steps.join(", "));
+    let stages: Vec<_> = (0..16).map(stage).collect();
+    let largest = format!("spec: {{rolloutStrategy: {{stages: [{}]}}}}", stages.join(", "));
+    kubectl.ok(&["patch", "csro/staged", "--type=merge", "--patch", &largest]).await.unwrap();
+    kubectl
+        .ok(&["--as", "bob", "patch", "csro/staged", "--type=merge", "--patch", "spec: {paused: true}"])
+        .await
+        .unwrap();
     kubectl.ok(&["delete", "csro/staged", "--timeout", "60s"]).await.unwrap();
 }
 

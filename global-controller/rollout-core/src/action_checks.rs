@@ -243,6 +243,11 @@ pub(crate) fn check_resume(
     {
         return Ok(ResumeEffect::Waive(run.id, waiver));
     }
+    if matches!(waiting, Some(WaitingOn::FullUpdateApproval { .. })) {
+        return Err(Rejection(format!(
+            "Run {number} would update all pods of a cluster before an approval. To allow that, use the approve command."
+        )));
+    }
     Err(Rejection(format!(
         "Run {number} is not waiting for an operator's decision, so there is nothing to resume. To end a manual pause, set spec.paused to false."
     )))

@@ -333,6 +333,17 @@ pub enum WaitingOn {
         /// The first pod canary of the step.
         canary: Option<Box<PodCanaryStatus>>,
     },
+    /// Members cannot have the pod canary of the step, and updating all their pods would pass an approval.
+    FullUpdateApproval {
+        /// The members and the cause: "on cluster m1: …".
+        text: String,
+        /// The name of the stage. Empty for `canary`.
+        stage: StageName,
+        /// The 1-based step number.
+        step: usize,
+        /// The revision of the run.
+        revision: Revision,
+    },
     /// The run is in the soak of a stage.
     Soak {
         /// The time at which the soak ends.
@@ -504,7 +515,9 @@ impl WaitingOn {
             Self::Preflight { finding: Finding::QueryRejected, .. } => Reason::QueryRejected,
             Self::Preflight { finding: Finding::PlaceholderUnresolved, .. } => Reason::PlaceholderUnresolved,
             Self::Preflight { finding: Finding::NoRequestMetrics, .. } => Reason::NoRequestMetrics,
-            Self::Preflight { finding: Finding::PodCanaryUnsupported, .. } => Reason::PodCanaryUnsupported,
+            Self::Preflight { finding: Finding::PodCanaryUnsupported, .. } | Self::FullUpdateApproval { .. } => {
+                Reason::PodCanaryUnsupported
+            }
             Self::GateHold { hold: GateHold::PodCanaryNoTraffic, .. } => Reason::PodCanaryNoTraffic,
             Self::GateHold { hold: GateHold::TrafficDropped, .. } => Reason::TrafficDropped,
             Self::GateHold { hold: GateHold::SlowerThanBaseline, .. } => Reason::SlowerThanBaseline,
@@ -618,6 +631,7 @@ impl WaitingOn {
             | Self::ControlGroupDegraded { .. }
             | Self::CheckInconclusive { .. }
             | Self::GateHold { .. }
+            | Self::FullUpdateApproval { .. }
             | Self::StageEmpty { .. }
             | Self::DegradedAfterSuccess { .. }
             | Self::GateUnconfigured => true,

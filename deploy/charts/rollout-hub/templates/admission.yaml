@@ -223,6 +223,9 @@ spec:
       has(stage.approvalBefore) || (has(stage.steps) && stage.steps.exists(step, has(step.approval))))
       : oldObject.spec.rolloutStrategy.canary.steps.exists(step, has(step.approval))
   variables:
+  # CEL has no ranges. A stage has at most 32 steps.
+  - name: stepIndexes
+    expression: "{{ until 32 | toJson }}"
   # canary is a single unnamed stage. The other variables have one entry per stage.
   {{- range $age, $object := dict "new" "object" "old" "oldObject" }}
   - name: {{ $age }}Stages
@@ -242,6 +245,14 @@ spec:
     expression: >-
       variables.{{ $age }}Stages.map(stage, (has(stage.approvalBefore) ? [0] : [])
       + (has(stage.steps) ? stage.steps : []).map(step, has(step.approval), int(step.setWeight)))
+  # Each step as [approvals before it, weight, count of pods, percentage of pods]. A step without pods has the maximum of both.
+  - name: {{ $age }}Steps
+    expression: >-
+      variables.{{ $age }}Stages.map(stage, has(stage.steps) ? stage.steps : []).map(steps,
+      variables.stepIndexes.map(i, i < size(steps),
+      [variables.stepIndexes.filter(j, j < i && has(steps[j].approval)).size(), int(steps[i].setWeight)]
+      + (!has(steps[i].pods) ? [100000, 100] : type(steps[i].pods) == int ? [int(steps[i].pods), 0]
+      : [0, int(string(steps[i].pods).replace('%', ''))])))
   {{- end }}
   # CEL has no ranges, but stage names are unique.
   - name: stageIndexes
@@ -252,6 +263,13 @@ spec:
       variables.stageIndexes.all(i, variables.oldApprovals[i].all(weight,
       variables.newApprovals[i].filter(other, other == weight).size()
       >= variables.oldApprovals[i].filter(other, other == weight).size()))
+  # No step may update more clusters or pods than an old step that needed no more approvals, unless it follows all approvals.
+  - name: podsPreserved
+    expression: >-
+      variables.stageIndexes.all(i, [variables.oldSteps[i]].all(oldSteps,
+      [variables.oldApprovals[i].filter(weight, weight > 0).size()].all(approvals,
+      variables.newSteps[i].all(step, step[0] >= approvals || oldSteps.exists(old,
+      old[1] >= step[1] && old[0] <= step[0] && old[2] >= step[2] && old[3] >= step[3])))))
   - name: targetsUnchanged
     expression: >-
       has(object.spec.targetClusters) == has(oldObject.spec.targetClusters)
@@ -279,6 +297,7 @@ spec:
       : has(object.spec.rolloutStrategy.stages) != has(oldObject.spec.rolloutStrategy.stages) ? 'switch between canary and stages in'
       : variables.newNames != variables.oldNames ? 'add, remove, rename or reorder the stages of'
       : !variables.stepsPreserved ? 'remove an approval of'
+      : !variables.podsPreserved ? 'update more pods before an approval of'
       : variables.newMembers != variables.oldMembers ? 'change the clusters of a stage of'
       : variables.stageIndexes.exists(i, variables.newOptional[i] && !variables.oldOptional[i]) ? 'make a stage optional in'
       : !variables.orderUnchanged ? 'change the cluster order of' : ''

@@ -39,7 +39,7 @@ enum ActionProgress {
 
 type ActionResult = Result<ActionProgress, Rejection>;
 
-/// Processes all actions except approvals. Runs before the other phases.
+/// Processes all actions except the approvals that end a step. Runs before the other phases.
 pub(super) fn process_actions(draft: &mut Draft<'_>) {
     if draft.inputs.hub.restored.is_some() {
         return process_actions_on_restored_hub(draft);
@@ -49,7 +49,7 @@ pub(super) fn process_actions(draft: &mut Draft<'_>) {
 
 fn handle_action(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
     match action.spec.action {
-        ActionKind::Approve => Ok(ActionProgress::Pending),
+        ActionKind::Approve => Ok(approve::approve_full_update(draft, action)),
         ActionKind::Abort => rollback::handle_abort(draft, action),
         ActionKind::Rollback => rollback::handle_rollback(draft, action),
         ActionKind::Expedite => expedite::handle_expedite(draft, action),

@@ -208,6 +208,7 @@ fn skip_empty_stages(draft: &mut Draft<'_>, id: RunId, end: usize) {
 pub(super) fn start_step(draft: &mut Draft<'_>, id: RunId, min_members: usize) {
     let inputs = draft.inputs;
     let message = draft.update_run(id, |run, state| {
+        run.gating.is_full_update_approved = false;
         may_enter_stage(run, state, inputs).ok()?;
         let before = run.admitted.len();
         let size = Some(run.step_size()).filter(|size| *size > 0)?;

@@ -79,8 +79,18 @@ pub(crate) fn check_obstacles(view: RunView<'_>) -> Result<(), WaitingOn> {
     require_none(view.names(Category::PodCanaryUnsupported), |members| {
         let obstacle =
             members.first.first().and_then(|name| run.find_canary_obstacle(name, view.rollout.state, inputs));
-        let obstacle = format::truncate_middle(obstacle.unwrap_or_default(), format::MAX_MESSAGE_CHARS / 2);
+        let obstacle = obstacle.map(|cause| cause.to_string()).unwrap_or_default();
+        let obstacle = format::truncate_middle(&obstacle, format::MAX_MESSAGE_CHARS / 2);
         let text = format!("on {}: {obstacle}", members.format_clusters());
+        if run.guards_pods() {
+            let stage = run.stage_name().clone();
+            return WaitingOn::FullUpdateApproval {
+                text,
+                stage,
+                step: run.step_number(),
+                revision: run.revision.clone(),
+            };
+        }
         WaitingOn::Preflight { finding: Finding::PodCanaryUnsupported, diagnosis: Diagnosis::new(text) }
     })?;
     require_none(view.names(Category::PlaceholderUnresolved), |members| {

@@ -137,6 +137,14 @@ impl Alerts {
         self.0.is_empty()
     }
 
+    /// Returns the time since which a run has been on hold for this reason, if it still is.
+    pub(crate) fn held_since(&self, run: RunNumber, reason: &Reason) -> Option<Timestamp> {
+        let is_hold = |key: &AlertKey| {
+            key.reason.as_ref() == Some(reason) && key.run.as_ref().is_some_and(|(number, _)| *number == run)
+        };
+        self.0.iter().find(|raised| raised.until.is_none() && is_hold(&raised.key)).map(|raised| raised.since)
+    }
+
     /// Raises the alerts that are not already firing. A resolved alert that recurs gets a new start time.
     pub(crate) fn raise<'a>(&mut self, keys: impl Iterator<Item = &'a AlertKey>, now: Timestamp) {
         for key in keys {

@@ -231,6 +231,13 @@ pub struct Step {
 }
 
 impl Step {
+    /// Returns whether the step updates at least as many members, and as many of their pods, as `other`. A count never covers
+    /// a percentage or the reverse, because the replicas can change.
+    pub(crate) fn covers(&self, other: &Self) -> bool {
+        let has_pods = self.pods.is_none_or(|limit| other.pods.is_some_and(|pods| pods <= limit));
+        self.weight >= other.weight && has_pods
+    }
+
     /// Returns the shortest pause after new members are updated, and the sum of all pauses, in seconds. Returns `None`
     /// if nothing pauses. The soak counts as the shortest pause only if no step pauses.
     pub(crate) fn pause_bounds(steps: &[Self], soak_seconds: u32) -> Option<(u32, u32)> {

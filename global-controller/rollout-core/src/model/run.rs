@@ -151,6 +151,9 @@ pub struct GateProgress {
     /// The holds of the gate that a user has released.
     #[serde(skip_serializing_if = "crate::gate::sample::is_default")]
     pub waivers: Waivers,
+    /// Whether an approver has allowed the current step to update all pods of the members that cannot have a canary (rule 9).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_full_update_approved: bool,
     /// The policies whose analysis a member has passed in this run.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub passed_policies: BTreeSet<String>,
@@ -586,9 +589,19 @@ impl Run {
         if !self.is_progressing() || self.stage_at(index).has_succeeded() {
             return Vec::new();
         }
-        let completed = if index == self.stage_index { self.step } else { 0 };
-        let remaining = self.pipeline.stage_at(index).steps.iter().skip(completed);
+        let remaining = self.pipeline.stage_at(index).steps.iter().skip(self.completed_steps(index));
         remaining.filter(|step| step.approval.is_some()).map(|step| step.weight).collect()
+    }
+
+    /// Returns the steps of a stage from the current one up to its first pending approval. Empty without one.
+    pub(crate) fn unapproved_steps(&self, index: usize) -> &[Step] {
+        let remaining = self.pipeline.stage_at(index).steps.get(self.completed_steps(index)..).unwrap_or_default();
+        remaining.iter().position(|step| step.approval.is_some()).map_or(&[], |last| &remaining[..=last])
+    }
+
+    /// Returns the number of completed steps in a stage that has not succeeded.
+    pub(crate) fn completed_steps(&self, index: usize) -> usize {
+        if index == self.stage_index { self.step } else { 0 }
     }
 
     /// Returns the gate for the members of a stage.

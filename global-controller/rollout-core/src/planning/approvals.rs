@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crds::StagePhase;
 
-use crate::{Inputs, MemberName, Pipeline, Rollout, RolloutState, Run, UpdateStatus, Weight};
+use crate::{Inputs, MemberName, Pipeline, Rollout, RolloutState, Run, Step, UpdateStatus, Weight};
 
 /// Returns whether a member counts toward the share that the rollout may update without an approval: the pipeline has
 /// approvals, and the member was updated after the last success or rollback.
@@ -54,22 +54,36 @@ pub(crate) fn inherit_approvals(run: &mut Run, base: &Run, state: &RolloutState,
         moves.extend(same_name.or(next).map(|to| (*from, to)));
     }
     for (from, to) in moves.iter().copied() {
-        let weights = base.pending_approvals(from);
-        let is_kept = match weights.first() {
-            Some(_) => {
-                let has_same_members = moves.iter().all(|other| other.1 != to || other.0 == from)
-                    && run.stage_at(to).members <= base.stage_at(from).members;
-                let new: Vec<Weight> = run.pipeline.stage_at(to).approvals().collect();
-                let keeps_all = new.len() >= weights.len() && new.iter().zip(&weights).all(|(new, old)| new <= old);
-                new.first() == Some(&Weight::ZERO) || (keeps_all && has_same_members)
-            }
+        let is_kept = if base.pending_approvals(from).is_empty() {
             // The member is behind the approval of an earlier stage, and must stay behind it.
-            None => moves.iter().any(|other| other.0 == first && other.1 < to),
+            moves.iter().any(|other| other.0 == first && other.1 < to)
+        } else {
+            let has_same_members = moves.iter().all(|other| other.1 != to || other.0 == from)
+                && run.stage_at(to).members <= base.stage_at(from).members;
+            let stage = run.pipeline.stage_at(to);
+            stage.has_approval_before() || (has_same_members && keeps_approvals(&stage.steps, base, from))
         };
         if !is_kept {
             run.add_approval_before(to);
         }
     }
+}
+
+/// Returns whether `steps` update no more members or pods than a stage of `base` would, after any number of approvals.
+///
+/// Comparing only the steps with an approval would allow `{setWeight: 99}` before `{setWeight: 100, pods: 1, approval: Required}`.
+fn keeps_approvals(steps: &[Step], base: &Run, index: usize) -> bool {
+    let old = &base.pipeline.stage_at(index).steps;
+    let mut old_ends = approval_positions(old).filter(|end| *end >= base.completed_steps(index));
+    let mut new_ends = approval_positions(steps);
+    old_ends.all(|old_end| {
+        let is_covered = |step: &Step| old[..=old_end].iter().any(|old| old.covers(step));
+        new_ends.next().is_some_and(|new_end| steps[..=new_end].iter().all(is_covered))
+    })
+}
+
+fn approval_positions(steps: &[Step]) -> impl Iterator<Item = usize> {
+    steps.iter().enumerate().filter(|(_, step)| step.approval.is_some()).map(|(position, _)| position)
 }
 
 impl Run {

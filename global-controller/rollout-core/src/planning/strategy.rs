@@ -78,14 +78,27 @@ pub(crate) fn protect_stages(run: &mut Run, plan: &[MemberName], state: &Rollout
 /// Returns whether a protected member would be updated before the first approval of a stage, although it would not be
 /// if the rollout selected all members of the hub, or all protected ones.
 fn has_own_canaries(run: &Run, index: usize, plan: &[MemberName], state: &RolloutState, inputs: &Inputs) -> bool {
-    let Some(weight) = run.pipeline.stage_at(index).approvals().next().filter(|weight| *weight > Weight::ZERO) else {
-        return false;
-    };
+    let steps = run.unapproved_steps(index);
+    let Some(approval) = steps.last().filter(|step| step.weight > Weight::ZERO) else { return false };
     if run.stage_at(index).is_repeated
         || run.pending_approvals(index).len() < run.pipeline.stage_at(index).approvals().count()
     {
         return false;
     }
+    // Before `{setWeight: 100, pods: 1, approval: Required}`, it matters which members `{setWeight: 10}` updates in full.
+    let mut largest = steps.iter().filter(|step| !approval.covers(step)).chain([approval]);
+    largest.any(|step| has_own_members(run, index, step.weight, plan, state, inputs))
+}
+
+/// Like [`has_own_canaries`], for a step with this weight.
+fn has_own_members(
+    run: &Run,
+    index: usize,
+    weight: Weight,
+    plan: &[MemberName],
+    state: &RolloutState,
+    inputs: &Inputs,
+) -> bool {
     let mut allowed = BTreeSet::new();
     for includes_all in [true, false] {
         let members = inputs.members.iter().filter(|(name, _)| {

@@ -62,14 +62,20 @@ impl Run {
         name: &MemberName,
         state: &RolloutState,
         inputs: &'a Inputs,
-    ) -> Option<&'a str> {
-        if self.gating.waivers.pod_canary || self.stage().is_expedited {
-            return None;
-        }
-        match self.plan_pod_canary(name, state, inputs)? {
-            Err(NoPodCanary::Obstacle(obstacle)) => Some(obstacle),
-            _ => None,
-        }
+    ) -> Option<NoPodCanary<'a>> {
+        let cause = self.plan_pod_canary(name, state, inputs)?.err()?;
+        let is_accepted = match cause {
+            _ if self.guards_pods() => self.gating.is_full_update_approved,
+            NoPodCanary::Obstacle(_) => self.gating.waivers.pod_canary || self.stage().is_expedited,
+            _ => true,
+        };
+        (!is_accepted).then_some(cause)
+    }
+
+    /// Returns whether an approval comes before any step that updates all pods of the current step's members (rule 9).
+    pub(crate) fn guards_pods(&self) -> bool {
+        let steps = self.unapproved_steps(self.stage_index);
+        !steps.is_empty() && steps.iter().all(|step| step.pods.is_some())
     }
 
     /// Returns whether the current step may update more pods of a member than its canary has.

@@ -50,7 +50,7 @@ impl<'a> AvailableActions<'a> {
     pub fn of_run(&self, run: &Run, waiting: Option<&WaitingOn>) -> Vec<ActionKind> {
         let mut actions = self.of_revision(&run.revision);
         // An earlier approval is valid, but stays pending until the run has this reason.
-        if matches!(waiting, Some(WaitingOn::Approval { .. })) {
+        if matches!(waiting, Some(WaitingOn::Approval { .. } | WaitingOn::FullUpdateApproval { .. })) {
             actions.push(ActionKind::Approve);
         }
         if check_abort(run, self.view.state).is_ok() {

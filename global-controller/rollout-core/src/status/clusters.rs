@@ -275,7 +275,7 @@ fn add_unresolved_members(view: &StatusView<'_>, list: &mut ClusterList) {
     list.add_all(
         &names_in(view, Category::PodCanaryUnsupported),
         "PodCanaryUnsupported",
-        "Not updated: the step sets pods, but a workload cannot be updated in part",
+        "Not updated: the step sets pods, but the update cannot be limited to some pods",
     );
     list.add_all(
         &names_in(view, Category::PlaceholderUnresolved),

@@ -213,6 +213,9 @@ impl WaitingOn {
                     format_approval(stage, *step, *steps, *members, canary.as_deref())
                 )
             }
+            Self::FullUpdateApproval { text, .. } => {
+                format!("Pod canary not possible {text}. Updating all pods instead needs an approval.")
+            }
             Self::StageEmpty { stage, policy: Some(policy) } => format!(
                 "Stage {stage} has no clusters, and RolloutPolicy {policy} requires it before the later stages."
             ),

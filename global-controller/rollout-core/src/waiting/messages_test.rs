@@ -177,6 +177,10 @@ examples! {
         stage: "production".into(), step: 2, steps: 4, members: 200, revision: revision(),
         untested: Some("variant small".into()), canary: None
     };
+    FullUpdateApproval {
+        text: format!("on cluster {CLUSTER}: {WORKLOAD} has the Recreate strategy"), stage: "production".into(), step: 2,
+        revision: revision()
+    };
     Soak { until: NOW, members: 200 };
     SourceMissing { source } for source in sources();
     Gate { verdict: Some(verdict), text: EVIDENCE.into(), is_hold: true } for verdict in VERDICTS;

@@ -122,7 +122,8 @@ impl Steps<'_> {
                 self.advise("Check the API server and the controller's permission to watch it")
             }
             WaitingOn::Paused { .. } => self.command("To resume", &format!("kubectl clusterrollout resume {rollout}")),
-            WaitingOn::Approval { stage, step, revision, .. } => {
+            WaitingOn::Approval { stage, step, revision, .. }
+            | WaitingOn::FullUpdateApproval { stage, step, revision, .. } => {
                 let stage = if stage.is_empty() { String::new() } else { format!(" --stage {stage}") };
                 let revision = revision.short();
                 self.command(

@@ -60,6 +60,7 @@ mod pausing;
 mod payload;
 mod pipeline;
 mod plan;
+mod pod_approvals;
 mod pod_canary;
 mod pod_canary_gate;
 mod policies;

@@ -215,6 +215,17 @@ fn rule_75_rollout_cannot_choose_its_unapproved_canaries() {
 }
 
 #[test]
+fn rule_75_rollout_cannot_choose_the_members_that_get_all_pods_before_an_approval() {
+    let strategy = "canary: {steps: [{setWeight: 10}, {setWeight: 100, pods: 1, approval: Required}]}";
+    for (members, applied) in [("prod1 prod2", 2), ("prod2", 0)] {
+        let mut sim = required("prod1 prod2", strategy);
+        sim.select_only(members);
+        sim.run_to_completion();
+        assert_eq!((sim.reason(), sim.applied_members().len()), ("Approval", applied));
+    }
+}
+
+#[test]
 fn rule_75_skipping_the_canary_does_not_promote_the_next_member() {
     let mut sim = required("prod1 prod2", CANARY_APPROVAL);
     sim.edit(|spec| spec.if_missing = Some("Skip".to_owned()));

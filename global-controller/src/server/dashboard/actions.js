@@ -80,6 +80,7 @@ const inRun = (data, run) => ({ ...data, stage: "", availableActions: [], ...run
 
 function approvalText(data) {
   const { stage, step, run, runs } = data;
+  if (data.waitingOn?.reason === "PodCanaryUnsupported") return `Updates all pods to revision ${nameOf(data)} in the clusters of this step that cannot have a pod canary.`;
   if (step > 0) return `Approves step ${step}${stage && ` of stage ${stage}`} for revision ${nameOf(data)}, so that its run continues.`;
   const skipped = runs.filter((other) => other.run < run && other.stage === stage && !other.hasEntered);
   const note = skipped.map((other) => ` It replaces ${revisionName(other)}, which waits there too.`).join("");

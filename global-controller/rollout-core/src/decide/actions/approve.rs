@@ -1,17 +1,17 @@
 //! The `Approve` action lets a step continue after its pause.
 
-use crds::{ActionKind, ActionOutcome};
+use crds::{ActionKind, ActionOutcome, Reason};
 
 use super::{
     ActionProgress, ActionResult, MAX_ACTIONS_PER_DECISION, format_author, is_handled, record_outcome,
-    remaining_capacity, target_run,
+    remaining_capacity, target_run, was_created_before,
 };
 use crate::action_checks::{Rejection, check_approve, check_not_deleted, check_revision};
 use crate::common::format;
 use crate::decide::authors::record_action;
 use crate::decide::draft::Draft;
 use crate::model::decision::EventKind;
-use crate::{ActionInfo, RunId, StageName};
+use crate::{ActionInfo, Run, RunId, StageName};
 
 /// Checks that an approval can still apply. A valid approval stays pending while the step waits for anything else, so
 /// it is neither lost nor applied early.
@@ -46,6 +46,28 @@ pub(in crate::decide) fn approve_step(draft: &mut Draft<'_>, id: RunId) -> bool 
         record_outcome(draft, action, ActionOutcome::Applied, &format!("{step} is approved, and the run continues"));
     }
     !approvals.is_empty()
+}
+
+/// Applies an approval that answers the hold `PodCanaryUnsupported` (rule 9). Any other stays pending for the end of its step.
+pub(super) fn approve_full_update(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionProgress {
+    let Some(id) = target_run(draft, action).ok().filter(|run| answers_hold(draft, run, action)).map(|run| run.id)
+    else {
+        return ActionProgress::Pending;
+    };
+    draft.update_run(id, |run, _| run.gating.is_full_update_approved = true);
+    let effect = "The step updates all pods of the clusters that cannot have a pod canary. Its end and later steps still need their approvals.";
+    let message = format!("Full update approved {}. {effect}", format_author(action));
+    draft.emit_run_event(id, EventKind::Normal, "Approved", &message);
+    ActionProgress::Applied(effect.to_owned())
+}
+
+fn answers_hold(draft: &Draft<'_>, run: &Run, action: &ActionInfo) -> bool {
+    let spec = &action.spec;
+    let is_at_step = *run.stage_name() == spec.stage && format::status_count(run.step_number()) == spec.step;
+    // A user who approves the step in advance expects its canary to be tested first.
+    let held_since = draft.state.header.alerts.held_since(run.number, &Reason::PodCanaryUnsupported);
+    let is_after_hold = held_since.is_some_and(|since| !was_created_before(action, since));
+    run.guards_pods() && run.revision == spec.revision && is_at_step && is_after_hold
 }
 
 fn check_applicable(draft: &Draft<'_>, action: &ActionInfo) -> Result<(), Rejection> {
