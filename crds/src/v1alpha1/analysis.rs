@@ -255,8 +255,8 @@ pub struct SuccessRate {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 2048))]
     pub total: Option<String>,
-    /// The minimum number of requests for a verdict on a workload in a cluster. 1 to 1000000000. Defaults
-    /// to the controller's configured value, which is 100 unless overridden.
+    /// The minimum number of requests for a pass of a workload in a cluster. Five errors can fail it with fewer. 1 to
+    /// 1000000000. Defaults to the controller's configured value, which is 100 unless overridden.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000_000_000))]
     pub min_requests: Option<i64>,

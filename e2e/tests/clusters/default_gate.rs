@@ -35,7 +35,7 @@ pub fn whole_cluster_example(image: &str) -> String {
 }
 
 /// Waits until `checkout` has served enough requests for a baseline on both members.
-async fn wait_for_baseline(playground: &Playground) {
+pub async fn wait_for_baseline(playground: &Playground) {
     let prometheus = playground.prometheus().unwrap();
     eventually("enough requests for a baseline", || async {
         let query = r#"sum by (cluster) (increase(http_requests_total{workload="checkout"}[10m])) > 1000"#;

@@ -162,7 +162,10 @@ async fn missing_traffic_holds(playground: &Playground) {
     // Too few requests also count as no data.
     playground.set_traffic_rules(&[(CANARY, Rule { rps: Some(1.0), ..Rule::default() })]).unwrap();
     let has_too_few_requests = |status: &crds::ClusterScopeRolloutStatus| {
-        status.waiting_on.as_ref().is_some_and(|waiting| waiting.message.contains("requests, minRequests is 100"))
+        status
+            .waiting_on
+            .as_ref()
+            .is_some_and(|waiting| waiting.message.contains("requests failed, minRequests is 100"))
     };
     wait_for_status(playground, "checkout", "to report too few requests", has_too_few_requests).await;
     playground.set_traffic_rules(&[]).unwrap();

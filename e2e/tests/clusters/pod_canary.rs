@@ -4,6 +4,7 @@ mod acceptance;
 mod case;
 mod disturbances;
 mod restarts;
+mod whole_workload;
 
 use crds::Phase;
 use e2e::playground::Playground;

@@ -176,8 +176,18 @@ async fn rule_26_recorded_instrumentations_are_found_and_measured() {
             counts.push(run(template).await[0].round().to_string());
         }
         assert_eq!(counts, ["6", "9", "10"], "{name}: {found}");
+        let mut earlier = Vec::new();
+        for template in found.earlier_queries(MeasuredFrom::Hub, 120, 200) {
+            earlier.push(run(&template).await[0]);
+        }
+        assert_eq!(
+            earlier[..3].iter().map(|count| count.round()).collect::<Vec<_>>(),
+            [9.0, 10.0, 6.0],
+            "{name}: {found}"
+        );
         assert!(run(&queries.current_rate).await[0] > 0.0, "{name}: {found}");
         let duration = run(&queries.duration).await[0];
+        assert!((earlier[3] / duration - 1.0).abs() < 0.01, "{name}: {found} took {}s earlier", earlier[3]);
         // The requests to podinfo returned at once.
         let expected = if name == "podinfo" { 0.0..0.025 } else { 0.025..0.25 };
         assert!(expected.contains(&duration), "{name}: {found} took {duration}s");

@@ -165,7 +165,7 @@ impl Instrumentation {
     }
 
     /// Returns `good`, `total`, `successful` and `duration` for the `seconds` that ended `offset_seconds` ago.
-    pub(crate) fn earlier_queries(self, from: MeasuredFrom, seconds: i64, offset_seconds: i64) -> [Template; 4] {
+    pub fn earlier_queries(self, from: MeasuredFrom, seconds: i64, offset_seconds: i64) -> [Template; 4] {
         let Row { counter, histogram, status, ignored, .. } = self.row();
         let range = format!("[{seconds}s] offset {offset_seconds}s");
         let count = |codes: &str| {

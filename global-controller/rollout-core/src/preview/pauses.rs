@@ -66,7 +66,7 @@ fn read_traffic<'a>(run: &Run, metric: &Metric, member: &'a str, inputs: &Inputs
     })
 }
 
-/// Formats an estimate: "step 2 needs about 8m (cluster m1 gets 0.25 requests per second, minRequests is 100)".
+/// Formats an estimate: "step 2 needs about 8m (cluster m1 gets 15.0 requests per minute, minRequests is 100)".
 fn describe_step(step: &PlannedStep, metric: &Metric, traffic: &Traffic<'_>, is_measured_again: bool) -> String {
     let Traffic { member, rate, is_idle, replicas } = *traffic;
     let Rule::SuccessRate { min_requests, .. } = metric.rule else { return String::new() };

@@ -140,7 +140,7 @@ fn rule_26_hold_alert_has_its_reason_and_resolves_with_it() {
     sim.run_for(60);
     assert_eq!(sim.firing_alerts(), ["RolloutHeld run=1 reason=GateNoData"]);
     let held = sim.alert(AlertKind::Held);
-    assert!(held.description.contains("10 requests, minRequests is 100"), "{held:?}");
+    assert!(held.description.contains("0 of 10 requests failed, minRequests is 100"), "{held:?}");
     sim.stub_metric("success-rate", Some("m1"), of_thousand(1000.0));
     sim.run_for(120);
     assert_eq!(sim.firing_alerts(), [""; 0]);

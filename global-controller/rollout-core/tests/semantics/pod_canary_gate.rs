@@ -89,7 +89,7 @@ fn rule_90_fault_that_hits_the_old_pods_rolls_back_no_later_than_without_pods() 
         let [with_pods, without_pods] = [README_STEPS, WITHOUT_PODS].map(|steps| {
             let mut sim = rollout(steps, usual);
             let seconds = sim.serve_until(900, has_ended, load);
-            assert_eq!((sim.reason(), running_pods(&sim).as_str()), ("Quarantined", UNCHANGED), "{name}, {steps}");
+            assert_eq!((sim.phase(), running_pods(&sim).as_str()), (Phase::RolledBack, UNCHANGED), "{name}, {steps}");
             seconds
         });
         assert!(with_pods <= without_pods + INTERVAL, "{name}: {with_pods}s with pods, {without_pods}s without");
