@@ -197,10 +197,13 @@ fn is_waiting_on(status: &ClusterScopeRolloutStatus, reason: &Reason) -> bool {
 /// Returns the controller's next steps for the rollout and its runs. In a pipeline, each names its run's version.
 pub(super) fn required_steps(name: &str, status: &ClusterScopeRolloutStatus) -> Vec<NextStep> {
     let mut steps = Vec::new();
-    if status.phase == Some(Phase::RolledBack) && is_waiting_on(status, &Reason::Quarantined) {
+    let is_quarantined = is_waiting_on(status, &Reason::Quarantined);
+    if status.phase == Some(Phase::RolledBack) && (is_quarantined || is_waiting_on(status, &Reason::RetryRequired)) {
         let command = format!("kubectl clusterrollout history {name} --run {}", status.run);
         steps.push(command_step("To see the evidence, run".into(), command));
-        steps.push(NextStep { description: "Apply a fix, or revert the change".into(), command: None });
+        if is_quarantined {
+            steps.push(NextStep { description: "Apply a fix, or revert the change".into(), command: None });
+        }
     }
     let mut seen = BTreeSet::new();
     for waiting in all_waits(status) {

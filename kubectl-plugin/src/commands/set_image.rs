@@ -43,7 +43,13 @@ pub(crate) async fn run(hub: &HubClient, name: &str, requested: Vec<(String, Str
     }
     super::action::warn_if_paused(&updated);
     let Some(revision) = spec_revision(&updated) else { return Ok(()) };
-    if updated.status.is_some_and(|status| status.quarantined_revisions.contains(&revision)) {
+    let status = updated.status.unwrap_or_default();
+    let awaits_retry = status.waiting_on.is_some_and(|waiting| waiting.reason == crds::Reason::RetryRequired);
+    if awaits_retry && status.revision.as_ref() == Some(&revision) {
+        println!(
+            "This revision was rolled back. To try again, run: kubectl clusterrollout retry {name} --reason REASON"
+        );
+    } else if status.quarantined_revisions.contains(&revision) {
         println!(
             "This revision is quarantined. To roll it out, run: kubectl clusterrollout retry {name} --reason REASON"
         );

@@ -67,7 +67,7 @@ pub fn build_round(completed: &[CompletedMeasurement<'_>]) -> Option<Measurement
         if let (Some(control), Rule::Drop { max_drop, .. }) = (control, &metric.rule) {
             metric_round.at_least = Some(control - max_drop.ratio());
         }
-        let context = item.request.find_own_baseline(item.results).ok().flatten().unwrap_or(item.request.context);
+        let context = item.request.refine_context(item.results).ok().flatten().unwrap_or(item.request.context);
         let baseline = context.baseline.and_then(|baseline| match metric.rule {
             Rule::SuccessRate { .. } => Some(baseline.requests.success_rate()),
             Rule::Duration { .. } => baseline.duration,

@@ -27,6 +27,8 @@ const SCRAPE_INTERVAL: TimeDelta = TimeDelta::from_mins(1);
 /// How many times the error rate of the old pods, or of the baseline, a series may have from the same cause. Pods are
 /// scraped at different times, so one of them can show more of an outage that has just begun.
 const SHARED_ERROR_FACTOR: f64 = 2.0;
+/// The same factor for other clusters, which may also depend less on what has failed.
+const SHARED_OUTAGE_FACTOR: f64 = 4.0;
 /// Ends the evidence of a success rate that only the minimum applies to.
 pub(crate) const NO_BASELINE: &str = "; no baseline";
 
@@ -67,7 +69,7 @@ impl MeasurementRequest {
         if self.context.is_quiet {
             measured = self.check_gross_faults(metric, limits, history, window, measured);
         }
-        let unchanged = self.find_failing_clusters(limits, results);
+        let unchanged = self.find_failing_clusters(window, limits, results);
         history.is_unattributed = unchanged.is_some();
         if let Some(rate) = unchanged
             && measured.verdict != Verdict::Pass
@@ -105,7 +107,9 @@ impl MeasurementRequest {
         results: &[QueryResult],
     ) -> (Measurement, bool) {
         let shared = self.find_shared_errors(window, limits, results);
-        if let Some(shared) = shared.or_else(|| self.find_earlier_errors(window, limits)) {
+        // Once the earlier errors have stopped, they explain no new ones.
+        let earlier = if history.has_met_baseline { None } else { self.find_earlier_errors(window, limits) };
+        if let Some(shared) = shared.or(earlier) {
             // The first errors of an outage may have been counted before the old pods showed it.
             history.rate = RateTest::default();
             return (shared, false);
@@ -126,6 +130,13 @@ impl MeasurementRequest {
         let weight = new_time.max(TimeDelta::ZERO).fraction_of(full_window);
         let mut measured = history.rate.measure(window, weight, limits);
         history.counted_at = Some(self.at);
+        history.has_met_baseline |= measured.verdict == Verdict::Pass && self.context.scope == PodScope::Mixed;
+        // A range with only one scrape counts only new series, which are those of errors.
+        let lacks_successes = results.first().is_some_and(|good| good.first_number().is_none());
+        if lacks_successes && !self.has_full_window(metric) && window.total < f64::from(limits.min_requests) {
+            let detail = format!("{}; successful ones may not be scraped yet", format_failures(window));
+            measured = Measurement::new(Verdict::NoData, &detail);
+        }
         if measured.verdict != Verdict::NoData {
             history.is_serving = Some(true);
         }
@@ -158,16 +169,20 @@ impl MeasurementRequest {
         )))
     }
 
-    /// Returns a measurement if the pods failed about as many requests before their canary started (rule 90).
+    /// Passes pods that failed about as many requests before their canary started (rule 90). Old pods that fail must not
+    /// stop their own fix, and the minimum applies to a cluster, not to each of its shards.
     fn find_earlier_errors(&self, window: Requests, limits: RateLimits) -> Option<Measurement> {
-        let SeriesContext { scope, pods, baseline, .. } = self.context;
+        let SeriesContext { scope, pods, baseline, before_update, .. } = self.context;
         // The canary of a Deployment has no past of its own.
         if scope == PodScope::Updated || matches!(pods, ObservedPods::Canary(_)) {
             return None;
         }
-        let before = baseline?.requests;
+        let baseline = baseline.map(|baseline| baseline.requests);
+        let before = before_update.or(baseline)?;
         let budget = 1.0 - limits.minimum.ratio();
-        if !window.exceeds(budget) || !before.clearly_exceeds(budget) {
+        let was_failing =
+            before.exceeds(budget) && baseline.into_iter().chain([before]).any(|one| one.clearly_exceeds(budget));
+        if !was_failing || !window.exceeds(budget) {
             return None;
         }
         // If 60% failed before, a total outage must still count as worse.
@@ -175,19 +190,19 @@ impl MeasurementRequest {
         if least_error_rate(window) > (SHARED_ERROR_FACTOR * earlier_rate).min(earlier_rate.midpoint(1.0)) {
             return None;
         }
-        // The minimum applies to a cluster, so one shard that has always missed it is no reason to stop.
-        let verdict = if scope == PodScope::Canary { Verdict::Pass } else { Verdict::Inconclusive };
-        let summary = format!("{}, minimum {}", format_rate(window.success_rate()), limits.minimum);
-        Some(Measurement::new(verdict, &format!("{summary}; these pods were no better before the canary")))
+        let [now, before] = [window, before].map(|requests| format_rate(requests.success_rate()));
+        Some(Measurement::new(Verdict::Pass, &format!("{now}, but these pods were at {before} before the canary")))
     }
 
-    /// Returns the median success rate of the clusters without the revision, if that misses the minimum.
-    fn find_failing_clusters(&self, limits: RateLimits, results: &[QueryResult]) -> Option<f64> {
+    /// Returns the median success rate of the clusters without the revision, if their errors can explain those in `window`.
+    fn find_failing_clusters(&self, window: Requests, limits: RateLimits, results: &[QueryResult]) -> Option<f64> {
+        let budget = 1.0 - limits.minimum.ratio();
         let results: Vec<_> = self.results_of(QueryRole::Unchanged, results).cloned().collect();
         let clusters = results.chunks(2).filter_map(|pair| parse_request_counts(pair).ok());
-        let error_rates = clusters.filter(|one| one.total > 0.0).map(|one| 1.0 - one.success_rate());
-        let rate = 1.0 - median(error_rates.collect())?;
-        (rate < limits.minimum.ratio()).then_some(rate)
+        let error_rate = |one: Requests| if one.clearly_exceeds(budget) { 1.0 - one.success_rate() } else { 0.0 };
+        let rate = median(clusters.filter(|one| one.total > 0.0).map(error_rate).collect())?;
+        let is_comparable = window.total <= 0.0 || least_error_rate(window) <= SHARED_OUTAGE_FACTOR * rate;
+        (rate > 0.0 && is_comparable).then_some(1.0 - rate)
     }
 
     /// Passes a series of a quiet canary that lacks only requests (rule 90).
@@ -209,40 +224,39 @@ impl MeasurementRequest {
             _ => return measured,
         };
         history.counted_at = Some(self.at);
-        if requests.total <= 0.0 && self.measured_window(metric) < metric.schedule.rate_window() {
+        if requests.total <= 0.0 && !self.has_full_window(metric) {
             return Measurement::inconclusive("no requests yet; Prometheus may not have scraped the new pods");
         }
         Measurement::new(Verdict::Pass, &format!("{summary}; the canary is quiet, so only gross faults were checked"))
     }
 
-    /// Returns the context in which the canary pods of a `StatefulSet` are compared with their own past, or `None` for
-    /// any other series.
+    /// Returns the context with what the series' own pods did before their canary, or `None` if that was not measured.
     ///
     /// # Errors
     ///
-    /// Returns an inconclusive measurement if a query has failed.
-    pub(super) fn find_own_baseline(&self, results: &[QueryResult]) -> Result<Option<SeriesContext>, Measurement> {
+    /// Returns an inconclusive measurement if a query for a canary has failed. Its whole workload is judged regardless.
+    pub(super) fn refine_context(&self, results: &[QueryResult]) -> Result<Option<SeriesContext>, Measurement> {
         let results: Vec<_> = self.results_of(QueryRole::Earlier, results).cloned().collect();
-        let (Some(whole), [_, _, successful, duration]) = (self.context.baseline, results.as_slice()) else {
-            return Ok(None);
-        };
+        let [_, _, successful, duration] = results.as_slice() else { return Ok(None) };
         if let Some(reason) = results.iter().find_map(|result| result.values().err()) {
-            return Err(Measurement::inconclusive(reason));
+            return if self.context.scope == PodScope::Canary {
+                Err(Measurement::inconclusive(reason))
+            } else {
+                Ok(None)
+            };
         }
-        let requests = parse_request_counts(&results).unwrap_or_default();
         let successful = successful.first_number().unwrap_or(0.0);
-        let share = requests.total / whole.requests.total;
-        let own = BaselinePeriod {
-            requests,
-            successful_rate: whole.successful_rate * share,
-            client_error_rate: (requests.total - requests.failed - successful).max(0.0)
-                / TimeDelta::from_secs(whole.seconds).as_secs_f64(),
+        let earlier = EarlierRequests {
+            requests: parse_request_counts(&results).ok(),
+            successful,
             duration: if successful >= MIN_TIMED_REQUESTS { duration.first_number() } else { None },
-            ..whole
         };
-        let is_quiet =
-            self.context.quiet_pause_seconds.is_some_and(|pause| own.request_rate() * pause < QUIET_REQUESTS);
-        Ok(Some(SeriesContext { baseline: Some(own), pods: ObservedPods::Same, is_quiet, ..self.context }))
+        Ok(match self.context.scope {
+            PodScope::Canary => earlier.to_shard_context(self.context),
+            PodScope::Mixed | PodScope::Updated => {
+                self.metric().map(|metric| earlier.to_workload_context(self.context, metric))
+            }
+        })
     }
 
     /// Returns the requests in the later half of the `window`, or all of it if they are unknown.
@@ -265,7 +279,9 @@ impl MeasurementRequest {
         if let Err(reason) = successful.values() {
             return Some(Measurement::inconclusive(reason));
         }
-        history.traffic.has_gap |= successful.first_number().is_none();
+        // A shorter window may have only one scrape, and is then empty too.
+        let has_full_window = self.has_full_window(metric);
+        history.traffic.has_gap |= has_full_window && successful.first_number().is_none();
         let successful = successful.first_number().unwrap_or(0.0);
         let seconds = self.measured_window(metric).max(TimeDelta::from_secs(1)).as_secs_f64();
         let client_errors = (window.total - window.failed - successful).max(0.0);
@@ -290,13 +306,12 @@ impl MeasurementRequest {
             let share = format_rate(client_errors / window.total);
             comparison = format!("{share} of {} requests got client errors; {comparison}", window.total.round());
         }
+        let is_beside_canary = self.context.scope == PodScope::Mixed && self.context.may_hold;
         match history.traffic.finding {
             TrafficFinding::Refused => Some(Measurement::new(Verdict::Fail, &comparison)),
             // A revision can rename its own metrics, but not those of the old pods. Either their requests hang, or the users
             // were moved away, and removing the canary is the cheapest way to find out.
-            TrafficFinding::Dropped
-                if self.context.scope == PodScope::Mixed && self.context.may_hold && !history.traffic.has_gap =>
-            {
+            TrafficFinding::Dropped if is_beside_canary && has_full_window && !history.traffic.has_gap => {
                 history.is_unattributed = true;
                 Some(Measurement::new(Verdict::Fail, &comparison))
             }
@@ -305,6 +320,10 @@ impl MeasurementRequest {
             }
             TrafficFinding::Doubtful | TrafficFinding::Dropped | TrafficFinding::Usual => None,
         }
+    }
+
+    fn has_full_window(&self, metric: &Metric) -> bool {
+        self.measured_window(metric) >= metric.schedule.rate_window()
     }
 
     /// Returns the length of a success rate's window.
@@ -379,6 +398,51 @@ impl MeasurementRequest {
             return Measurement::new(Verdict::Fail, &format!("{summary}; {advice}"));
         };
         Measurement::inconclusive(&format!("{summary}; {doubt}"))
+    }
+}
+
+/// The results of the queries with the role [`QueryRole::Earlier`].
+#[derive(Clone, Copy)]
+struct EarlierRequests {
+    /// `None` without any series.
+    requests: Option<Requests>,
+    successful: f64,
+    /// The mean duration in seconds, if enough requests were timed.
+    duration: Option<f64>,
+}
+
+impl EarlierRequests {
+    /// Replaces the baseline of all pods with that of a `StatefulSet`'s canary pods.
+    fn to_shard_context(self, context: SeriesContext) -> Option<SeriesContext> {
+        let whole = context.baseline?;
+        let requests = self.requests.unwrap_or_default();
+        let client_errors = (requests.total - requests.failed - self.successful).max(0.0);
+        let own = BaselinePeriod {
+            requests,
+            successful_rate: whole.successful_rate * requests.total / whole.requests.total,
+            client_error_rate: client_errors / TimeDelta::from_secs(whole.seconds).as_secs_f64(),
+            duration: self.duration,
+            ..whole
+        };
+        let is_quiet = context.quiet_pause_seconds.is_some_and(|pause| own.request_rate() * pause < QUIET_REQUESTS);
+        Some(SeriesContext { baseline: Some(own), pods: ObservedPods::Same, is_quiet, ..context })
+    }
+
+    /// Lowers the baseline of a whole workload where that already missed it before the canary.
+    fn to_workload_context(self, mut context: SeriesContext, metric: &Metric) -> SeriesContext {
+        let Some(requests) = self.requests else { return context };
+        context.before_update = Some(requests).filter(|requests| requests.total > 0.0);
+        if let Some(baseline) = &mut context.baseline {
+            let rate = self.successful / metric.schedule.rate_window().as_secs_f64();
+            if rate < baseline.successful_rate / 2.0 {
+                baseline.successful_rate = rate;
+            }
+            let limit = baseline.duration.zip(metric.rule.max_slowdown());
+            if limit.is_some_and(|(usual, factor)| self.duration > Some(DurationMeasurement::limit(usual, factor))) {
+                baseline.duration = self.duration;
+            }
+        }
+        context
     }
 }
 

@@ -34,7 +34,7 @@ pub(super) fn mark_quiet_canaries(active: &AnalysisRun<'_>, all_series: &mut Vec
 pub(super) fn find_quiet_pause(active: &AnalysisRun<'_>) -> Option<f64> {
     let run = active.run;
     let is_canary_step = active.policy.is_none() && active.stage == run.stage_index && run.step_pods().is_some();
-    (is_canary_step && is_measured_again(run)).then(|| run.pause_seconds().into())
+    (is_canary_step && run.pause_seconds() > 0 && is_measured_again(run)).then(|| run.pause_seconds().into())
 }
 
 /// Returns whether another pause or the soak follows the current step before any further cluster is updated.

@@ -6,8 +6,10 @@
 use crds::Verdict;
 
 use super::AnalysisRun;
-use super::request::{DueMeasurements, MeasurementRequest, RequestPurpose, SeriesContext};
+use super::baselines::find_preflight;
+use super::request::{DueMeasurements, MeasurementRequest, QueryRole, RequestPurpose, SeriesContext};
 use super::series::PodScope;
+use crate::gate::baseline::TrafficFinding;
 use crate::model::placeholders::QueryScope;
 use crate::model::run::Recheck;
 use crate::{GateId, Inputs, Metric, RolloutState, Run, Sample, SampleKey, TimeDelta, Timestamp};
@@ -37,6 +39,7 @@ pub(crate) fn plan(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<R
     Some(Recheck {
         member: series.key.member.clone()?,
         metric: series.metric.name.clone(),
+        series: series.rate_series(),
         workload: series.workload.clone(),
         discovery: series.latest?.history.discovery,
     })
@@ -72,17 +75,15 @@ impl<'a> ActiveRecheck<'a> {
 pub(crate) fn find_outcome(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<Outcome> {
     let ActiveRecheck { recheck, sample, first_at, .. } = ActiveRecheck::of(run, state, inputs)?;
     let sample = sample?;
-    match sample.verdict {
-        Verdict::Fail => Some(Outcome::StillFailing(format!(
-            "requests still fail on cluster {} without the canary ({}), so the cause is elsewhere, or the damage is lasting",
+    let traffic = sample.history.traffic;
+    if sample.verdict == Verdict::Fail || (traffic.finding == TrafficFinding::Dropped && !traffic.has_gap) {
+        return Some(Outcome::StillFailing(format!(
+            "cluster {} still fails without the canary ({}), so the cause is elsewhere, or the damage is lasting",
             recheck.member,
             sample.detail.trim_end_matches(super::evidence::NO_BASELINE)
-        ))),
-        Verdict::Pass => Some(Outcome::NothingToReport),
-        Verdict::Inconclusive | Verdict::NoData => {
-            (sample.at >= first_at + PATIENCE).then_some(Outcome::NothingToReport)
-        }
+        )));
     }
+    (sample.verdict == Verdict::Pass || sample.at >= first_at + PATIENCE).then_some(Outcome::NothingToReport)
 }
 
 /// Adds the measurement of the latest run's recheck, if it is due.
@@ -102,12 +103,25 @@ pub(super) fn add_due(run: &Run, state: &RolloutState, inputs: &Inputs, due: &mu
     let window_seconds = metric.schedule.rate_window_seconds();
     let member = Some(&recheck.member);
     let scope = QueryScope { rollout: &state.header.name, member, pods: None, window_seconds, gate: Some(gate) };
-    let templates = metric.templates(recheck.discovery);
+    let mut templates = metric.templates(recheck.discovery);
+    // The damage may also be client errors, or requests that hang.
+    let instrumentation = metric.instrumentation(recheck.discovery);
+    let successful = instrumentation.map(|found| &found.queries(metric.measured_from()).successful);
+    templates.extend(successful);
+    let preflight = find_preflight(run, &recheck.member, inputs);
+    let baseline = preflight.and_then(|sample| sample.baselines.get(&recheck.series)?.period);
     let Ok(queries) = run.render_series(metric, recheck.workload.as_ref(), &templates, scope, inputs) else { return };
     let purpose = RequestPurpose::Measure(Box::new(metric.clone()));
     due.requests.push(MeasurementRequest {
         queries,
-        context: SeriesContext { run: run.id, discovery: recheck.discovery, ..SeriesContext::default() },
+        extra_roles: successful.map(|_| QueryRole::Successful).into_iter().collect(),
+        context: SeriesContext {
+            run: run.id,
+            discovery: recheck.discovery,
+            baseline,
+            may_hold: true,
+            ..SeriesContext::default()
+        },
         window_seconds: window_seconds + i64::from(metric.schedule.initial_delay_seconds),
         ..MeasurementRequest::new(run, key, gate, purpose, inputs.now)
     });

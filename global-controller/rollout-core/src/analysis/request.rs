@@ -9,8 +9,8 @@ use crate::gate::comparison::{COMPARISON_REQUIREMENT, ComparisonLimits, GroupMem
 use crate::gate::measure::{format_number, parse_request_counts};
 use crate::gate::sample::{CheckPhase, RECOVERY_PASSES};
 use crate::{
-    CheckProgress, GateId, Measurement, Metric, Query, RateLimits, Rule, Run, RunId, Sample, SampleKey, Samples,
-    SeriesHistory, StageName, Template, TimeDelta, Timestamp,
+    CheckProgress, GateId, Measurement, Metric, Query, RateLimits, Requests, Rule, Run, RunId, Sample, SampleKey,
+    Samples, SeriesHistory, StageName, Template, TimeDelta, Timestamp,
 };
 
 /// Ends the evidence of a ratio that is empty although its denominator is not.
@@ -89,7 +89,7 @@ pub(crate) enum QueryRole {
     Control,
     /// Counts the good requests, and then all requests, of a cluster without the revision.
     Unchanged,
-    /// Measures the canary pods of a `StatefulSet` in the period of the baseline.
+    /// Measures the pods of a series before their canary: `good`, `total`, `successful` and `duration`.
     Earlier,
     /// Evaluates the denominator of a ratio that was empty.
     Denominator,
@@ -122,6 +122,8 @@ pub(crate) struct SeriesContext {
     pub scope: PodScope,
     /// How the measured pods relate to those of the baseline.
     pub pods: ObservedPods,
+    /// The requests to a whole workload in the last window before its canary, if it had any.
+    pub before_update: Option<Requests>,
     /// Whether the canary is expected to get so few requests that only gross faults are checked (rule 90).
     pub is_quiet: bool,
     /// The length of the pause, if a quiet canary may pass it.
@@ -279,7 +281,7 @@ impl MeasurementRequest {
             return Some(self.record_measurement(before, &Measurement::inconclusive(reason)));
         }
         let sample = match &self.purpose {
-            RequestPurpose::Measure(metric) => match self.find_own_baseline(results) {
+            RequestPurpose::Measure(metric) => match self.refine_context(results) {
                 Ok(None) => self.record_metric(metric, before, results),
                 Ok(Some(context)) => Self { context, ..self.clone() }.record_metric(metric, before, results),
                 Err(measured) => return Some(self.record_measurement(before, &measured)),

@@ -311,7 +311,7 @@ fn build_request(
         let window = if window_since(since) < limit { round_window(window_since(since)) } else { limit };
         let has_had_time = window == limit || active.is_expired(now);
         let mut extra = list_extra_queries(series, discovery, controls, has_had_time);
-        extra.extend(list_earlier_queries(series, discovery, now));
+        extra.extend(list_earlier_queries(series, discovery, state, now));
         // If 10% of the requests start to fail, the whole window stays above 95% for another minute.
         if active.has_passed(since, now) && series.latest.is_some_and(|latest| latest.history.rate.is_over_budget()) {
             extra
@@ -375,6 +375,7 @@ fn build_context(
             (_, Some(share)) => ObservedPods::WithCanary(share),
             (_, None) => ObservedPods::Same,
         },
+        before_update: None,
         is_quiet: series.is_quiet,
         quiet_pause_seconds: quiet::find_quiet_pause(active),
     }
@@ -476,19 +477,30 @@ fn list_extra_queries<'a>(
     extra
 }
 
-/// Returns the queries for what the canary pods of a `StatefulSet` did before the update. They keep their names, and
-/// each may be another shard or have another role, so the mean of all pods is no baseline for them.
-fn list_earlier_queries<'a>(series: &Series<'_>, discovery: Discovery, now: Timestamp) -> Vec<ExtraQuery<'a>> {
+/// Returns the queries for what the pods of a series did before their canary, where the baseline does not show that.
+fn list_earlier_queries<'a>(
+    series: &Series<'_>,
+    discovery: Discovery,
+    state: &RolloutState,
+    now: Timestamp,
+) -> Vec<ExtraQuery<'a>> {
     let metric = series.metric;
     let is_stateful = find_canary(series).is_some_and(|canary| canary.pods.workload.kind == "StatefulSet");
-    let Some((baseline, instrumentation)) = series.baseline.zip(metric.instrumentation(discovery)) else {
+    let period = match series.scope {
+        _ if !metric.rule.counts_requests() => None,
+        // Its pods keep their names, and each may be another shard or have another role.
+        PodScope::Canary if is_stateful => series.baseline.map(|baseline| (baseline.seconds, baseline.at)),
+        // The baseline is a mean of ten minutes. The old pods may have recovered since, or the revision may be their fix.
+        PodScope::Mixed => {
+            let record = series.key.member.as_ref().and_then(|member| state.members.get(member));
+            record.and_then(|record| Some((metric.schedule.rate_window_seconds(), record.assigned_at?)))
+        }
+        PodScope::Canary | PodScope::Updated => None,
+    };
+    let Some(((seconds, end), instrumentation)) = period.zip(metric.instrumentation(discovery)) else {
         return Vec::new();
     };
-    if !is_stateful || !metric.rule.counts_requests() {
-        return Vec::new();
-    }
-    let offset = (now - baseline.at).as_secs().max(1);
-    let queries = instrumentation.earlier_queries(metric.measured_from(), baseline.seconds, offset);
+    let queries = instrumentation.earlier_queries(metric.measured_from(), seconds, (now - end).as_secs().max(1));
     queries.map(|query| ExtraQuery { role: QueryRole::Earlier, template: Cow::Owned(query), control: None }).into()
 }
 

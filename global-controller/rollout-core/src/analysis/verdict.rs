@@ -82,7 +82,7 @@ impl GateEvaluation {
         let whole = failed().find(|series| series.scope == PodScope::Mixed)?;
         let is_unattributed = all_series
             .iter()
-            .filter(|series| series.key.member == whole.key.member)
+            .filter(|series| series.key.member == whole.key.member && series.workload == whole.workload)
             .any(|series| series.latest.is_some_and(|latest| latest.history.is_unattributed));
         // If the canary has failed too, its evidence is not diluted by the old pods.
         let canary = if is_unattributed { None } else { failed().find(|series| series.scope == PodScope::Canary) };

@@ -16,7 +16,8 @@ use crate::{Cause, EventKind, Failure, RevisionEvent, RunId, RunPhase};
 pub(super) fn reject(draft: &mut Draft<'_>, id: RunId, cause: Cause, message: &str) -> String {
     let message = format::truncate_middle(message, format::MAX_MESSAGE_CHARS / 2);
     let Some(run) = draft.state.find_run_mut(id) else { return String::new() };
-    let is_quarantined = !matches!(cause, Cause::Revert | Cause::Unattributed(_)) && !run.is_accepted();
+    let has_failed = cause != Cause::Revert && !run.is_accepted();
+    let is_quarantined = has_failed && !matches!(cause, Cause::Unattributed(_));
     run.failure = Some(Failure { cause, message, at: draft.inputs.now, after_success: false, recheck: None });
     run.phase = RunPhase::RollingBack;
     run.finished_at = None;
@@ -30,13 +31,17 @@ pub(super) fn reject(draft: &mut Draft<'_>, id: RunId, cause: Cause, message: &s
     let has_passed_stage = run.has_passed_any();
     draft.needs_replan = true;
     draft.discard_tally();
-    if !is_quarantined {
+    if is_quarantined {
+        quarantine(draft, &revision);
+    } else {
         draft.state.record_event(&revision, RevisionEvent::RunStopped);
-        return format!("The clusters that run {number} updated are being rolled back.");
     }
-    quarantine(draft, &revision);
-    if has_passed_stage {
+    // If the canary of v2 has locked a database that all clusters share, v2 is not quarantined, but v3 would do it again.
+    if has_failed && has_passed_stage {
         hold_later_revisions(draft, id, &revision);
+    }
+    if !is_quarantined {
+        return format!("The clusters that run {number} updated are being rolled back.");
     }
     format!("All updated clusters are being rolled back. Revision {} is quarantined.", revision.short())
 }
@@ -105,8 +110,11 @@ fn hold_later_revisions(draft: &mut Draft<'_>, id: RunId, rejected: &Revision) {
     let is_earlier = |revision: &Revision| state.live_runs().any(|run| run.id < id && run.revision == *revision);
     let later =
         in_progress.chain(submitted).filter(|later| !is_earlier(later) && state.accepted_revision() != Some(later));
-    let revisions: BTreeSet<Revision> =
-        later.chain(held).filter(|one| !state.header.revisions.is_quarantined(one)).cloned().collect();
+    let revisions: BTreeSet<Revision> = later
+        .chain(held)
+        .filter(|one| *one != rejected && !state.header.revisions.is_quarantined(one))
+        .cloned()
+        .collect();
     for revision in revisions {
         draft.state.header.revisions.hold(&revision, rejected);
     }

@@ -157,7 +157,7 @@ pub struct SeriesHistory {
     pub(crate) discovery: Discovery,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) traffic: TrafficTest,
-    /// Whether a measured request duration has been within its limit.
+    /// Whether the request duration has been within its limit, or the success rate of a whole workload beside its canary.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) has_met_baseline: bool,
     /// Set while the request duration is above its limit.

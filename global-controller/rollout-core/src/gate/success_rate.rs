@@ -154,7 +154,9 @@ impl RateTest {
         let tolerated = (budget * advance).min(budget.midpoint(1.0));
         let is_failing = measured.exceeds(tolerated) && chance * f64::from(self.looks) < FALSE_FAILURE_RATE;
         if measured.total < min_requests {
-            let has_failed = is_failing && measured.failed + EPSILON >= MIN_FAILURES;
+            // With two scrapes in a window, `increase` extrapolates three errors to six.
+            let failures = self.measured.failed.max(window.failed / 2.0);
+            let has_failed = is_failing && failures + EPSILON >= MIN_FAILURES;
             (if has_failed { Verdict::Fail } else { Verdict::NoData }, measured)
         } else if is_failing {
             (Verdict::Fail, recent)

@@ -225,6 +225,8 @@ pub struct Recheck {
     pub(crate) member: MemberName,
     /// The name of the metric in the run's gate.
     pub(crate) metric: String,
+    /// The name under which the member's preflight has the baseline.
+    pub(crate) series: String,
     pub(crate) workload: Option<crds::MeasuredWorkload>,
     pub(crate) discovery: Discovery,
 }

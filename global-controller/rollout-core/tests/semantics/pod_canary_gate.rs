@@ -5,6 +5,7 @@ use crds::{ActionKind, Phase, QueryResult};
 use crate::pod_canary::{assert_pods, running_pods};
 use crate::simulation::metrics::plan;
 use crate::simulation::service::{Load, Pods};
+use crate::simulation::stages::staged;
 use crate::simulation::{Simulation, Spec, events};
 
 const README_STEPS: &str =
@@ -140,21 +141,32 @@ fn rule_90_shared_outage_removes_the_canary_without_a_quarantine() {
 }
 
 #[test]
-fn rule_90_one_other_failing_cluster_does_not_excuse_the_revision() {
-    let mut sim = rollout(README_STEPS, busy());
-    let fails = |pods: Pods<'_>| pods.newest_tag == "v2" || pods.member == "m03";
-    sim.serve_until(900, has_ended, |pods| busy().failing(if fails(pods) { 0.5 } else { 0.0 }));
-    assert_pods(&sim, "Quarantined", UNCHANGED);
+fn rule_90_one_failing_cluster_or_a_few_errors_elsewhere_do_not_excuse_the_revision() {
+    for (one, all) in [(0.5, 0.0), (0.01, 0.01)] {
+        let mut sim = rollout(README_STEPS, busy());
+        let others = |pods: Pods<'_>| if pods.member == "m03" { one } else { all };
+        sim.serve_until(900, has_ended, |pods| {
+            busy().failing(if pods.newest_tag == "v2" { 0.5 } else { others(pods) })
+        });
+        assert_pods(&sim, "Quarantined", UNCHANGED);
+    }
 }
 
 #[test]
 fn rule_90_errors_that_outlast_the_canary_are_reported_once() {
-    for (usual, is_lasting) in [(busy(), true), (busy(), false), (Load::new(0.02, 100.0), true)] {
+    let nearly_idle = Load::new(0.02, 100.0);
+    for (usual, fault, is_lasting) in [
+        (busy(), busy().failing(1.0), true),
+        (busy(), busy().failing(1.0), false),
+        (busy(), Load::default().with_client_errors(110.0), true),
+        (busy(), Load::default(), true),
+        (nearly_idle, nearly_idle.failing(1.0), true),
+    ] {
         let mut sim = rollout(README_STEPS, usual);
-        sim.serve_until(900, has_ended, beside_new_pods(usual, usual.failing(1.0)));
+        sim.serve_until(900, has_ended, beside_new_pods(usual, fault));
         let mut lines = Vec::new();
         for _ in 0..90 {
-            sim.serve_ticks(1, |pods| usual.failing(if is_lasting && pods.member == "m01" { 1.0 } else { 0.0 }));
+            sim.serve_ticks(1, |pods| if is_lasting && pods.member == "m01" { fault } else { usual });
             sim.measure();
             lines.extend(sim.settle());
         }
@@ -166,9 +178,79 @@ fn rule_90_errors_that_outlast_the_canary_are_reported_once() {
 
 #[test]
 fn rule_90_old_pods_whose_requests_stop_remove_the_canary() {
+    for scrape_seconds in [0, 60] {
+        let mut sim = rollout(README_STEPS, busy());
+        sim.service.as_mut().unwrap().scrape_seconds = scrape_seconds;
+        sim.serve_until(300, has_ended, beside_new_pods(busy(), Load::default()));
+        assert_pods(&sim, "RetryRequired", UNCHANGED);
+    }
+}
+
+#[test]
+fn rule_90_good_release_passes_with_a_scrape_per_minute() {
+    for load in [busy(), quiet()] {
+        let mut sim = rollout(README_STEPS, load);
+        sim.service.as_mut().unwrap().scrape_seconds = 60;
+        sim.serve_until(2000, has_ended, |_| load);
+        assert_pods(&sim, "done", UPDATED);
+    }
+}
+
+#[test]
+fn rule_23_first_errors_fail_nothing_until_successes_could_have_been_scraped() {
+    let mut sim = crate::simulation::metrics::canaries(300, "");
+    sim.stub_metric("success-rate", Some("m1"), vec![QueryResult::Values(vec![]), QueryResult::Values(vec![20.0])]);
+    sim.run_for(90);
+    assert_eq!(sim.reason(), "Pause");
+    sim.run_for(INTERVAL);
+    assert_eq!(sim.reason(), "Quarantined");
+}
+
+#[test]
+fn rule_90_failing_old_pods_do_not_stop_their_fix() {
+    let faults = [
+        busy().failing(0.03),
+        busy().failing(1.0),
+        Load::default().with_client_errors(110.0),
+        Load::new(110.0, 900.0),
+        Load::default(),
+    ];
+    for (fault, ticks) in faults.into_iter().flat_map(|fault| [(fault, 15), (fault, 40)]) {
+        let mut sim = rollout(README_STEPS, busy());
+        let load = |pods: Pods<'_>| if pods.tag == "v1" && pods.member == "m01" { fault } else { busy() };
+        sim.serve_ticks(ticks, load);
+        sim.serve_until(1500, has_ended, load);
+        assert_eq!(running_pods(&sim), UPDATED, "{fault:?} for {ticks} ticks: {}", sim.message());
+    }
+}
+
+#[test]
+fn rule_90_burst_that_ended_before_the_canary_excuses_nothing() {
     let mut sim = rollout(README_STEPS, busy());
-    sim.serve_until(300, has_ended, beside_new_pods(busy(), Load::default()));
-    assert_pods(&sim, "RetryRequired", UNCHANGED);
+    sim.serve_ticks(6, |_| busy().failing(0.5));
+    sim.serve_ticks(15, |_| busy());
+    assert_eq!(sim.serve_until(900, has_ended, beside_new_pods(busy(), busy().failing(0.09))), INTERVAL);
+}
+
+#[test]
+fn rule_90_canary_that_waits_for_an_approval_without_a_pause_is_not_quiet() {
+    let mut sim = rollout("[{setWeight: 10, pods: 1, approval: Required}, {setWeight: 10, pause: 300}]", busy());
+    sim.serve_until(900, has_ended, on_new_pods(busy(), Load::new(110.0, 300.0)));
+    assert_pods(&sim, "Quarantined", UNCHANGED);
+}
+
+#[test]
+fn rule_90_shared_outage_holds_the_later_revisions_of_a_pipeline() {
+    let mut sim = staged("dev1 prod1 prod2", &[("dev", "soak: 60"), ("prod", &format!("steps: {README_STEPS}"))]);
+    sim.edit(|spec| spec.pipeline = true);
+    sim.start_service(|_| busy());
+    sim.serve(90, |_| busy());
+    sim.release_image("v3");
+    let load = |pods: Pods<'_>| busy().failing(if pods.member == "dev1" { 0.0 } else { 1.0 });
+    sim.serve(INTERVAL, load);
+    sim.serve(300, |_| busy());
+    assert_pods(&sim, "EarlierRevisionRejected", "v3 v1 v1");
+    assert_eq!(sim.status.quarantined_revisions, []);
 }
 
 #[test]
@@ -253,7 +335,7 @@ fn rule_90_quiet_canary_is_rolled_back_after_a_few_errors() {
             on_new_pods(quiet(), quiet().failing(share)),
         );
         assert_pods(&sim, "Quarantined", UNCHANGED);
-        assert!(seconds <= 120, "{seconds}s");
+        assert!(seconds <= 150, "{seconds}s");
     }
 }
 

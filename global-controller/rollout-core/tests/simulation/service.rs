@@ -79,6 +79,8 @@ pub struct Service {
     pub rejected: Option<&'static str>,
     /// Whether Prometheus has current samples. Without them, every result is empty.
     pub is_scraped: bool,
+    /// The interval of a slow Prometheus, or 0. A range that may have only one of its scrapes is empty.
+    pub scrape_seconds: i64,
     started_at: Timestamp,
     /// Each member's totals at the start, and at the end of each tick. The key `MEMBER/TAG` has those of the pods with one tag.
     totals: BTreeMap<String, Vec<Load>>,
@@ -104,6 +106,9 @@ impl Service {
         let Some(window) = number_after(query, "}[") else { return Some(QueryResult::Values(Vec::new())) };
         let is_earlier = !query.contains(") / (") && !query.contains(" unless ");
         let load = read(window, number_after(query, "s] offset ").filter(|_| is_earlier).unwrap_or(0));
+        if window < 2 * self.scrape_seconds {
+            return Some(QueryResult::Values(Vec::new()));
+        }
         let has_counter = query.contains(&format!("{}{{", self.counter));
         let value = if query.contains(") / (") {
             Some(mean(load) / mean(read(600, number_after(query, "s] offset ")?)))
@@ -161,6 +166,7 @@ impl Simulation {
             counter: "http_requests_total",
             rejected: None,
             is_scraped: true,
+            scrape_seconds: 0,
             started_at: self.now,
             totals,
             tags,
