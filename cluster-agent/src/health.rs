@@ -15,6 +15,7 @@ pub mod gitops;
 pub mod inspector;
 pub mod live_objects;
 pub mod nodes;
+pub mod outage;
 mod pod_canary;
 pub mod pods;
 pub mod progress;
@@ -25,7 +26,7 @@ mod suspension;
 use crds::WorkloadObservation;
 use serde_json::Value;
 
-use crate::cluster::workload::{Strategy, Workload};
+use crate::cluster::workload::{Recreation, Strategy, Workload};
 
 /// Message for a workload whose `observedGeneration` is behind.
 const NOT_OBSERVED_MESSAGE: &str = "kube-controller-manager has not observed the change yet";
@@ -42,6 +43,8 @@ pub struct Health {
     pub awaits_pod_deletion: bool,
     /// One-sentence reason the workload is unhealthy, if known.
     pub cause: Option<String>,
+    /// The state of a pod canary that has outgrown its limit.
+    pub recreation: Option<Recreation>,
 }
 
 impl Health {
@@ -54,7 +57,8 @@ impl Health {
 /// Assesses a workload's health.
 pub fn health(workload: &Workload) -> Health {
     let is_observed = workload.observed_generation >= workload.generation;
-    let healthy = is_observed && (is_complete(workload) || workload.excused.is_some());
+    let healthy =
+        is_observed && workload.canary_fault.is_none() && (is_complete(workload) || workload.excused.is_some());
     let observation = WorkloadObservation {
         uid: workload.uid.clone(),
         generation: workload.generation,
@@ -73,7 +77,8 @@ pub fn health(workload: &Workload) -> Health {
     };
     let message = if is_observed { message(workload, healthy) } else { NOT_OBSERVED_MESSAGE.to_owned() };
     let cause = if is_observed && !healthy { primary_cause(workload).cloned() } else { None };
-    Health { observation, message, awaits_pod_deletion: is_observed && awaits_pod_deletion(workload), cause }
+    let awaits_pod_deletion = is_observed && awaits_pod_deletion(workload);
+    Health { observation, message, awaits_pod_deletion, cause, recreation: workload.recreation }
 }
 
 /// Returns the number of pods that must run the current template.
@@ -116,7 +121,8 @@ fn is_complete(workload: &Workload) -> bool {
 
 /// Returns the most informative reason the workload is unhealthy.
 fn primary_cause(workload: &Workload) -> Option<&String> {
-    workload.blocked_reason.as_ref().or(workload.problem.as_ref()).or(workload.deadline_message.as_ref())
+    let causes = [&workload.blocked_reason, &workload.canary_fault, &workload.problem, &workload.deadline_message];
+    causes.into_iter().flatten().next()
 }
 
 fn message(workload: &Workload, healthy: bool) -> String {
@@ -132,7 +138,7 @@ fn message(workload: &Workload, healthy: bool) -> String {
     let required_updated = required_updated(workload);
     let counts = match workload.strategy {
         _ if let Some(canary) = &workload.canary => {
-            format!("pod canary: {updated} new + {} old pods, {ready} ready", canary.old.count)
+            format!("pod canary: {} new + {} old pods, {ready} ready", canary.new.count, canary.old.count)
         }
         Strategy::Partition(partition) => {
             let (partial, required_updated) =

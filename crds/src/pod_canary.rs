@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::ObjectRef;
-use crate::config_changes::list_references;
+use crate::config_changes::{RESTART_ANNOTATION, list_references};
 
 /// Why an update cannot be limited to some pods. The text follows the name of the object.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -32,6 +32,11 @@ pub enum Obstacle {
     /// The Service would send all requests to the canary.
     #[error("would stop selecting the old pods")]
     Selector,
+    /// Reloader restarts the workload for the ConfigMap with this name, and the update does not.
+    #[error(
+        "would be restarted in full by Reloader for ConfigMap {0}; annotate both with {RESTART_ANNOTATION}: \"true\""
+    )]
+    Reloader(String),
     /// The update has more workloads than [`crate::CanaryPods::MAX_WORKLOADS`].
     #[error("is beyond the 32 workloads that a pod canary can have")]
     TooMany,
@@ -69,6 +74,22 @@ pub fn replaces_pods(object: &ObjectRef, old: &Value, next: &Value) -> bool {
         return has_other_content(old, next);
     }
     object.serves_requests() && old["spec"]["replicas"] != 0 && old["spec"]["template"] != next["spec"]["template"]
+}
+
+/// Returns true if a workload has several pods, and asks Stakater's Reloader to restart them when a ConfigMap changes.
+pub fn is_reloaded(workload: &Value) -> bool {
+    const KEYS: [&str; 4] = [
+        "reloader.stakater.com/auto",
+        "reloader.stakater.com/search",
+        "configmap.reloader.stakater.com/auto",
+        "configmap.reloader.stakater.com/reload",
+    ];
+    let is_annotated = |object: &Value| {
+        KEYS.iter().any(|key| object["metadata"]["annotations"][key].as_str().is_some_and(|value| value != "false"))
+    };
+    workload["spec"]["replicas"] != 0
+        && workload["spec"]["replicas"] != 1
+        && (is_annotated(workload) || is_annotated(&workload["spec"]["template"]))
 }
 
 /// Returns true if two versions of an object differ beyond their metadata. A chart labels all objects with its version.

@@ -102,6 +102,9 @@ pub(crate) struct HandOverArguments {
     /// Names of the rollouts. Defaults to all
     #[arg(value_parser = parse_rollout_name)]
     pub rollouts: Vec<String>,
+    /// Update all pods to the revision of a pod canary, instead of rolling the canary back
+    #[arg(long)]
+    pub promote_canaries: bool,
     /// The kubeconfig context of the member
     #[arg(long, value_name = "CONTEXT", required_unless_present = "member_kubeconfig")]
     pub member_context: Option<String>,
@@ -359,6 +362,9 @@ Examples:
     /// Removes the assignments, labels and field managers of rollouts, and changes no value. An agent does this itself when a
     /// rollout is deleted, and reapplies the objects of a rollout that still exists. Needs permission to list all kinds in the member.
     /// Does not contact the hub.
+    ///
+    /// A workload with a pod canary gets the pod template of its old pods back, and its own strategy. Other objects of the
+    /// canary's revision, such as ConfigMaps, are not rolled back.
     #[command(after_help = "Examples:
   # Hand over the objects of all rollouts
   kubectl clusterrollout hand-over --member-context prod-eu

@@ -15,7 +15,7 @@ use crate::apply::contention::{MAX_REVERTS, WINDOW};
 use crate::apply::state_machine::LiveState;
 use crate::cluster::assignment::{Assignment, truncate_message};
 use crate::cluster::scale::ReplicasPath;
-use crate::cluster::workload::Workload;
+use crate::cluster::workload::{Recreation, Workload};
 use crate::common::packed::PackedJson;
 use crate::health::live_objects::{LiveObject, LiveObjects};
 use crate::health::readiness::Readiness;
@@ -44,13 +44,13 @@ pub struct ManifestDiff<'a> {
 impl ManifestDiff<'_> {
     /// Returns true if the object matches its desired state.
     pub fn is_object_in_sync(&self, target: &DesiredObject) -> bool {
-        target.is_in_sync(self.state.entry(&target.object), self.live_objects.get(&target.object), self.manager)
-            || completed_jobs::is_completed_job(
-                self.assignment,
-                target,
-                self.state,
-                self.live_objects.get(&target.object),
-            )
+        let live = self.live_objects.get(&target.object);
+        // The old template may differ only in a field that the manifest omits.
+        if live.is_some_and(|live| live.recreation >= Some(Recreation::Due)) {
+            return false;
+        }
+        target.is_in_sync(self.state.entry(&target.object), live, self.manager)
+            || completed_jobs::is_completed_job(self.assignment, target, self.state, live)
             || self.job_failure(target).is_some()
     }
 
@@ -464,6 +464,7 @@ impl LiveState for ManifestDiff<'_> {
             message: self.health_message(ready, unchecked, &problems, retained),
             awaits_pod_deletion: !healthy && !runs_rejected && live_objects().all(is_healthy_or_held),
             cause: if healthy { None } else { problems.into_iter().next() },
+            recreation: live_objects().filter_map(|(_, live)| live?.recreation).max(),
         }
     }
 

@@ -13,10 +13,11 @@ use crds::{AssignedWorkload, Intent, ReportOutcome, images_hash};
 use kube::api::PatchParams;
 
 pub(super) use self::patch::field_manager_name;
+pub(super) use self::plan::previous_images;
 use self::plan::{ImageStep, plan_image_step};
 use super::change_log::{WritePurpose, describe_images};
 use super::errors::{Error, Rejection};
-use super::pod_canary::CanaryTarget;
+use super::pod_canary::{CanaryAction, CanaryTarget};
 use super::state_machine::{Assessment, apply_result_label};
 use super::{Applier, SyncResult};
 use crate::cluster;
@@ -90,7 +91,7 @@ impl Applier {
         }
     }
 
-    /// Runs [`Self::sync_canary`] if the workload has borrowed fields and the desired images.
+    /// Runs [`Self::sync_canary`] if the workload has borrowed fields.
     async fn sync_image_canary(
         &self,
         assignment: &Assignment,
@@ -98,17 +99,14 @@ impl Applier {
         live: &mut Workload,
     ) -> Result<(), Error> {
         let is_in_sync = plan::desired_images(assignment).is_some_and(|images| live.runs_images(&images));
-        if !live.has_borrowed_fields
-            || !is_in_sync
-            || !assignment.is_intact
-            || assignment.spec.intent == Intent::Observe
-        {
+        if !live.has_borrowed_fields || !assignment.is_intact {
             return Ok(());
         }
+        let Some(action) = CanaryAction::choose(assignment, is_in_sync, live.recreation) else { return Ok(()) };
         let manager = &field_manager_name(&assignment.spec.rollout.name);
         let canary =
             CanaryTarget { assignment, object: &target.object(), kind: &Kind::of_workload(target.kind), manager };
-        if let Some(mut changed) = self.sync_canary(canary).await?.as_ref().and_then(Workload::from_json) {
+        if let Some(mut changed) = self.sync_canary(canary, action).await?.as_ref().and_then(Workload::from_json) {
             changed.rewritten = std::mem::take(&mut live.rewritten);
             *live = self.inspector.inspect_workload(assignment, &target.namespace, &target.name, changed).await?;
         }
@@ -188,7 +186,7 @@ impl Applier {
         target: &AssignedWorkload,
         live: &Workload,
     ) -> Option<String> {
-        let images = plan::previous_images(assignment)?;
+        let images = previous_images(assignment)?;
         let manager = field_manager_name(&assignment.spec.rollout.name);
         let body = patch::build_apply_body(target, live, &images, &manager);
         let parameters = PatchParams::apply(&manager).force().dry_run();

@@ -5,6 +5,7 @@
 use crds::{Intent, OnDrift, PodEvidence, ReportOutcome, WorkloadObservation, WorkloadRecords};
 
 use crate::cluster::assignment::Assignment;
+use crate::cluster::workload::Recreation;
 use crate::health::Health;
 
 /// Message for an assignment that differs from the one the hub sent.
@@ -45,6 +46,8 @@ pub struct Assessment {
 pub enum Failure {
     /// Part of the change was applied and the rest was rejected.
     PartiallyApplied,
+    /// A workload has no ready pod left, and its new pods cannot start.
+    Outage,
     /// The snapshot to roll back to is missing.
     SnapshotLost,
 }
@@ -111,6 +114,13 @@ pub fn next_step(assignment: &Assignment, live: &impl LiveState) -> NextStep {
             completed_jobs: live.completed_jobs(),
             ..assess_in_sync(assignment, &health, hash)
         });
+    }
+    // The agent has restored the old template itself, so that is no drift.
+    match health.recreation {
+        _ if assignment.applied_hash() != Some(&hash) => {}
+        Some(Recreation::Removing) => return NextStep::Report(assess_in_sync(assignment, &health, hash)),
+        Some(Recreation::Due) => return NextStep::Apply { drifted: false },
+        Some(Recreation::Needed) | None => {}
     }
     if spec.on_drift == OnDrift::Report {
         return report(ReportOutcome::Drifted, live.drift_message(assignment));
@@ -215,6 +225,7 @@ fn rollback_message(assignment: &Assignment, health: &Health) -> String {
     let cause = assignment.status.as_ref().and_then(|status| status.cause.as_ref());
     let reason = match cause {
         Some(cause) if cause.partially_applied => cause.message.clone(),
+        Some(cause) if cause.outage => crds::strip_log_hints(&cause.message),
         Some(cause) => {
             format!("no progress for {}s ({})", assignment.spec.deadline_seconds, crds::strip_log_hints(&cause.message))
         }

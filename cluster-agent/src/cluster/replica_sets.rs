@@ -1,50 +1,46 @@
-//! Lists the `ReplicaSet`s of a Deployment.
+//! Reads the `ReplicaSet`s of a Deployment, and the earlier templates of a workload.
 
-use field_ownership::pod_canary::{ANNOTATION, BorrowedFields};
-use k8s_openapi::api::apps::v1::ReplicaSet;
-use kube::api::ListParams;
+use crds::WorkloadKind;
+use field_ownership::pod_canary::history::{History, ReplicaSet, extract_template};
+use kube::api::{DynamicObject, ListParams};
 use kube::core::Selector;
-use kube::{Api, Client, ResourceExt as _};
+use kube::{Api, Client};
+use serde_json::{Value, json};
 
 use super::list::{OnOversized, list_mapped};
 use super::workload::Workload;
-use super::{Error, pods};
+use super::{Error, resource};
 
-/// The label with which a `ReplicaSet` of a Deployment selects its pods.
-pub const TEMPLATE_HASH_LABEL: &str = "pod-template-hash";
-
-/// What a pod canary needs of a `ReplicaSet`.
-#[derive(serde::Serialize)]
-pub struct ReplicaSetSummary {
-    revision: i64,
-    /// The value of [`TEMPLATE_HASH_LABEL`].
-    pub hash: String,
-    /// The number of desired pods.
-    pub replicas: i32,
-    /// The number of ready pods.
-    pub ready: i32,
-    /// The annotation that the Deployment controller copied while this was its newest `ReplicaSet`.
-    pub borrowed: Option<BorrowedFields>,
+/// Lists the `ReplicaSet`s of a workload.
+pub async fn list(client: &Client, namespace: &str, workload: &Workload) -> Result<History, Error> {
+    let (WorkloadKind::Deployment, Ok(selector)) = (workload.kind, Selector::try_from(workload.selector.clone()))
+    else {
+        return Ok(History::default());
+    };
+    let api = revision_api(client, namespace, workload.kind);
+    let parameters = ListParams::default().labels_from(&selector);
+    let summarize = |set: DynamicObject| ReplicaSet::parse(&json!(set), &workload.uid);
+    Ok(History::new(list_mapped("list ReplicaSets", &api, parameters, OnOversized::Fail, summarize).await?))
 }
 
-/// Lists the `ReplicaSet`s of a Deployment, oldest revision first.
-pub async fn list(client: &Client, namespace: &str, deployment: &Workload) -> Result<Vec<ReplicaSetSummary>, Error> {
-    let Ok(selector) = Selector::try_from(deployment.selector.clone()) else { return Ok(Vec::new()) };
-    let summarize = |set: ReplicaSet| {
-        if !pods::is_owned(&set, &deployment.uid) {
-            return None;
-        }
-        Some(ReplicaSetSummary {
-            revision: set.annotations().get("deployment.kubernetes.io/revision")?.parse().ok()?,
-            hash: set.labels().get(TEMPLATE_HASH_LABEL)?.clone(),
-            replicas: set.spec.replicas.unwrap_or(0),
-            ready: set.status.as_ref().and_then(|status| status.ready_replicas).unwrap_or(0),
-            borrowed: set.annotations().get(ANNOTATION).and_then(|text| BorrowedFields::parse(text)),
-        })
+/// Returns the pod template in the `ReplicaSet` or `ControllerRevision` with this name, if the workload owns it.
+pub async fn read_template(
+    client: &Client,
+    namespace: &str,
+    workload: &Workload,
+    name: &str,
+) -> Result<Option<Value>, Error> {
+    // The agent may list these kinds, but not get them.
+    let parameters = ListParams::default().fields(&format!("metadata.name={name}"));
+    let api = revision_api(client, namespace, workload.kind);
+    let extract = |revision: DynamicObject| extract_template(&json!(revision), &workload.uid);
+    Ok(list_mapped("read an earlier template", &api, parameters, OnOversized::Fail, extract).await?.pop())
+}
+
+fn revision_api(client: &Client, namespace: &str, kind: WorkloadKind) -> Api<DynamicObject> {
+    let resource = match kind {
+        WorkloadKind::Deployment => resource("apps", "v1", "ReplicaSet", "replicasets"),
+        _ => resource("apps", "v1", "ControllerRevision", "controllerrevisions"),
     };
-    let api: Api<ReplicaSet> = Api::namespaced(client.clone(), namespace);
-    let parameters = ListParams::default().labels_from(&selector);
-    let mut sets = list_mapped("list ReplicaSets", &api, parameters, OnOversized::Fail, summarize).await?;
-    sets.sort_by_key(|set| set.revision);
-    Ok(sets)
+    Api::namespaced_with(client.clone(), namespace, &resource)
 }

@@ -35,6 +35,17 @@ pub enum Strategy {
     OnDelete,
 }
 
+/// How far the replacement of a pod canary that has outgrown its limit has come. Among several workloads, the greatest counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Recreation {
+    /// The workload still has the canary's template.
+    Needed,
+    /// The excess pods are gone, and the canary's template can return.
+    Due,
+    /// The workload has the old template, and its controller is removing canary pods.
+    Removing,
+}
+
 /// A live workload.
 #[allow(clippy::struct_excessive_bools)] // The flags are independent observations.
 #[derive(Clone, Debug, PartialEq)]
@@ -103,8 +114,14 @@ pub struct Workload {
     pub has_borrowed_fields: bool,
     /// The limit at which those fields hold the update.
     pub pod_limit: Option<IntOrPercent>,
-    /// The pods on both sides of the limit. If set, the counts and the selector of a Deployment cover only the new ones.
+    /// The pods on both sides of the limit. If both are set, the counts of a Deployment cover only the new ones.
     pub canary: Option<CanaryPods>,
+    /// The state of a canary that has outgrown its limit.
+    pub recreation: Option<Recreation>,
+    /// What is wrong with the canary's size or with the old pods beside it.
+    pub canary_fault: Option<String>,
+    /// The names of the old pods whose faults the workload had before the canary.
+    pub ignored_pods: BTreeSet<String>,
     managed_fields: Vec<ManagedFieldsEntry>,
 }
 
@@ -178,9 +195,18 @@ impl Workload {
         owners.max_by_key(|entry| entry.time.clone()).and_then(|entry| entry.manager.as_deref())
     }
 
-    /// Returns true for a Deployment that is judged by its canary pods alone.
+    /// Returns the template hashes of the canary pods.
+    pub fn canary_templates(&self) -> Vec<String> {
+        match &self.canary {
+            Some(canary) if self.kind == WorkloadKind::Deployment => canary.new.ids.clone(),
+            Some(_) if self.pod_limit.is_some() => self.update_revision.iter().cloned().collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Returns true for a Deployment whose counts cover its canary pods alone.
     pub fn is_narrowed(&self) -> bool {
-        self.kind == WorkloadKind::Deployment && self.canary.is_some()
+        self.kind == WorkloadKind::Deployment && self.canary.is_some() && self.pod_limit.is_some()
     }
 
     /// Returns true if so few pods are missing that the pods can be listed on every change.
@@ -207,6 +233,7 @@ impl Workload {
         let pods = template.spec.as_ref();
         let empty = Vec::new();
         let borrowed = metadata.annotations.as_ref().and_then(|annotations| annotations.get(ANNOTATION));
+        let fields = borrowed.and_then(|text| BorrowedFields::parse(text)).unwrap_or_default();
         Self {
             kind,
             uid: metadata.uid.clone().unwrap_or_default(),
@@ -240,8 +267,11 @@ impl Workload {
             current_revision: None,
             gitops_owner: GitOpsOwner::from_metadata(metadata),
             has_borrowed_fields: borrowed.is_some(),
-            pod_limit: borrowed.and_then(|text| BorrowedFields::parse(text)?.pods),
+            pod_limit: fields.pods,
             canary: None,
+            recreation: fields.is_recreating.then_some(Recreation::Removing),
+            canary_fault: None,
+            ignored_pods: BTreeSet::new(),
             managed_fields: metadata.managed_fields.clone().unwrap_or_default(),
         }
     }
@@ -292,8 +322,11 @@ impl From<&Deployment> for Workload {
         let stuck = conditions().find(|item| condition_is(item, "Progressing", "False"));
         let stuck = stuck.map(|item| item.message.clone().unwrap_or_else(|| "ProgressDeadlineExceeded".to_owned()));
         let common = Self::from_template(WorkloadKind::Deployment, &object.metadata, &spec.template);
+        let is_held = spec.min_ready_seconds == Some(HELD_MIN_READY_SECONDS);
         Self {
-            has_borrowed_fields: common.has_borrowed_fields || spec.min_ready_seconds == Some(HELD_MIN_READY_SECONDS),
+            has_borrowed_fields: common.has_borrowed_fields || is_held,
+            // `kubectl rollout undo` can copy the annotation of an earlier recreation back.
+            recreation: if is_held { None } else { common.recreation },
             observed_generation: status.observed_generation.unwrap_or(0),
             desired: spec.replicas.unwrap_or(1),
             total: status.replicas.unwrap_or(0),

@@ -408,7 +408,7 @@ impl Reconciler {
         self.outbox.put(Report::new(&assignment.spec, status));
         self.reported_rollouts.insert(&name);
         if starts_rollback {
-            tracing::warn!(rollout = name, fence = %assignment.spec.fence, "progress deadline exceeded; rolling back");
+            tracing::warn!(rollout = name, fence = %assignment.spec.fence, "update failed; rolling back");
             return Ok(Requeue::At(Instant::now()));
         }
         Ok(deadline_at.map_or(Requeue::Resync, Requeue::At))

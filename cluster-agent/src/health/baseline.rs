@@ -22,10 +22,10 @@ const BACK_OFF_RESET_SECONDS: i64 = 600;
 /// would count against the second release in that hour.
 pub fn record(earlier: &WorkloadBaseline, desired: Option<i32>, pods: &[PodFacts], now: i64) -> WorkloadBaseline {
     let blocked = pods.iter().filter(|pod| matches!(pod.availability, Availability::Blocked(_)));
-    let others = pods.iter().filter(|pod| matches!(pod.availability, Availability::Ready | Availability::Unready(_)));
+    let others = pods.iter().filter(|pod| pod.is_placed());
     let unavailable = match (count(blocked.clone()), desired) {
         // A StatefulSet creates no pod after a blocked one.
-        (1.., Some(desired)) => (desired - count(others)).max(0),
+        (1.., Some(desired)) => (desired - count(others.clone())).max(0),
         (blocked, _) => blocked,
     };
     let nodes = blocked.filter_map(|pod| pod.node.clone()).take(WorkloadBaseline::MAX_NODES).collect();
@@ -44,7 +44,21 @@ pub fn record(earlier: &WorkloadBaseline, desired: Option<i32>, pods: &[PodFacts
     restarts.truncate(WorkloadBaseline::MAX_RESTARTS);
     let workload = earlier.workload.clone();
     let was_serving = !restarts.is_empty() || pods.iter().any(|pod| matches!(pod.availability, Availability::Ready));
-    WorkloadBaseline { workload, was_serving, unavailable, nodes, restarts, ..WorkloadBaseline::default() }
+    // A pod in a crash loop can be ready at this moment.
+    let is_looping =
+        |one: &Restarts| one.terminations > 1 && !one.was_lost && now < one.terminated_at + BACK_OFF_RESET_SECONDS;
+    let faulty = count(others.clone().filter(|pod| !pod.is_ready() || pod.containers.iter().any(is_looping)));
+    let pods = count(others);
+    WorkloadBaseline {
+        workload,
+        was_serving,
+        pods,
+        faulty,
+        unavailable,
+        nodes,
+        restarts,
+        ..WorkloadBaseline::default()
+    }
 }
 
 /// Returns how often a container restarts after it has served, or `None` if it never does.
@@ -112,6 +126,15 @@ fn is_like(container: &Restarts, before: &RestartRate) -> bool {
     container.has_served && (container.exit_code == 0 || is_known_error)
 }
 
+/// Returns true if a pod is unready only because of restarts that do not count. Call [`excuse_restarts`] first.
+pub(super) fn is_restarting(pod: &PodFacts, now: i64) -> bool {
+    let restarting = pod.containers.iter().filter(|container| {
+        (container.is_excused || container.is_inconclusive)
+            && container.restarting_since.is_some_and(|since| now < since + RESTART_SECONDS)
+    });
+    matches!(pod.availability, Availability::Unready(containers @ 1..) if restarting.count() == containers)
+}
+
 /// The pods of a workload, all of which are ready or have a fault that the workload had before.
 #[derive(Default)]
 pub struct ExcusedPods {
@@ -129,14 +152,10 @@ impl ExcusedPods {
     pub fn of(baseline: &WorkloadBaseline, desired: Option<i32>, pods: &[PodFacts], now: i64) -> Option<Self> {
         let mut all = Self::default();
         for pod in pods {
-            let restarting = pod.containers.iter().filter(|container| {
-                (container.is_excused || container.is_inconclusive)
-                    && container.restarting_since.is_some_and(|since| now < since + RESTART_SECONDS)
-            });
             let was_blocked = pod.node.as_ref().is_none_or(|node| baseline.nodes.contains(node));
             match &pod.availability {
                 Availability::Ready => all.ready += 1,
-                Availability::Unready(containers @ 1..) if restarting.count() == *containers => all.restarting += 1,
+                _ if is_restarting(pod, now) => all.restarting += 1,
                 Availability::Blocked(text) if was_blocked && baseline.unavailable > 0 => {
                     all.blocked.push(text.clone());
                 }

@@ -321,7 +321,7 @@ pub(super) fn has_container_fault(pod: &Pod) -> bool {
         || all.any(|container| !awaits_first_pull(container) && container_fault(container, "", "").is_some())
 }
 
-fn awaits_first_pull(container: &ContainerStatus) -> bool {
+pub(super) fn awaits_first_pull(container: &ContainerStatus) -> bool {
     let reason = container.state.as_ref().and_then(|state| state.waiting.as_ref()?.reason.as_deref());
     matches!(reason, Some("ErrImagePull" | "ImagePullBackOff" | "RegistryUnavailable"))
         && container.last_state.as_ref().is_none_or(|state| state.terminated.is_none())

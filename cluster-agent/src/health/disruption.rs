@@ -115,7 +115,11 @@ pub struct PodClassifier<'a> {
 impl PodClassifier<'_> {
     /// Returns the state of the pods of an `apps/v1` workload. Pods of other owners that match its selector are ignored.
     pub async fn classify_workload(&self, namespace: &str, name: &str, live: &Workload) -> Option<PodState> {
-        let set = PodSet::of_workload(namespace, name, live)?;
+        self.classify_set(&PodSet::of_workload(namespace, name, live)?).await
+    }
+
+    async fn classify_set(&self, set: &PodSet) -> Option<PodState> {
+        let namespace = &set.namespace;
         self.classify_pods(namespace, &self.list_pods(namespace, &set.selector, |pod| set.owns(pod)).await?).await
     }
 
@@ -142,7 +146,10 @@ impl PodClassifier<'_> {
             worst = worst.max(self.classify_managed(target).await);
         }
         for live in &unready {
-            worst = worst.max(self.classify_object(&live.value.unpack()).await);
+            worst = worst.max(match live.footprint.pod_sets.first() {
+                Some(set) if live.has_borrowed_fields => self.classify_set(set).await,
+                _ => self.classify_object(&live.value.unpack()).await,
+            });
         }
         worst.filter(|state| *state > PodState::Evicted || !unready.iter().any(|live| has_failed(live)))
     }

@@ -54,6 +54,7 @@ pub struct Footprint {
 }
 
 /// The pods of one workload.
+#[allow(clippy::struct_excessive_bools)] // The flags are independent observations.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PodSet {
     pub(super) namespace: String,
@@ -72,6 +73,12 @@ pub struct PodSet {
     pub node_fault: Option<String>,
     /// The fault from before the update despite which the workload is healthy.
     pub excused: Option<String>,
+    /// True if the workload's status shows a pod that is not ready.
+    pub(super) has_unready_pods: bool,
+    /// The template hashes of the workload's pod canary.
+    pub canary_templates: Vec<String>,
+    /// The names of the pods that are left out of every list, because the revision is not to blame for them.
+    pub(super) ignored_pods: BTreeSet<String>,
     /// False if Argo CD, Flux or an operator decides whether the workload is healthy.
     pub is_judged_by_agent: bool,
 }
@@ -95,6 +102,9 @@ impl PodSet {
             excluded_nodes: live.excluded_nodes.clone(),
             node_fault: describe_node_fault(live),
             excused: live.excused.clone(),
+            has_unready_pods: live.ready < live.total,
+            canary_templates: live.canary_templates(),
+            ignored_pods: live.ignored_pods.clone(),
             is_judged_by_agent: true,
         })
     }
@@ -142,6 +152,9 @@ impl PodSet {
 
     /// Returns whether the workload owns a pod that matches its selector, directly or through a `ReplicaSet`.
     pub fn owns(&self, pod: &Pod) -> bool {
+        if self.ignored_pods.contains(&pod.name_any()) {
+            return false;
+        }
         let replica_set = pods::template_hash(pod).map(|hash| format!("{}-{hash}", self.name));
         pod.owner_references().iter().any(|owner| owner.uid == self.uid || Some(&owner.name) == replica_set.as_ref())
     }

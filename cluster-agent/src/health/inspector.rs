@@ -56,8 +56,10 @@ impl Inspector {
     ) -> Result<Workload, Error> {
         let now_millis = now().0.as_millisecond();
         let mut live = nodes::exclude_unusable(&self.client, namespace, live, now_millis).await?;
+        let Some(all_pods) = PodSet::of_workload(namespace, name, &live) else { return Ok(live) };
+        let selector = live.selector.clone();
         // Boxed because they contain several API calls that few reconciles need.
-        Box::pin(pod_canary::find_canary(&self.client, namespace, name, &mut live)).await?;
+        Box::pin(pod_canary::find_canary(&self.client, assignment, &all_pods, &mut live)).await?;
         if let Some(set) = PodSet::of_workload(namespace, name, &live) {
             if live.is_narrowed() {
                 let deadline = assignment.spec.deadline_seconds;
@@ -66,7 +68,14 @@ impl Inspector {
             }
             Box::pin(self.excuse_old_faults(assignment, &set, &mut live)).await?;
         }
-        Ok(Box::pin(self.cause_finder.diagnose_workload(namespace, live, now_millis)).await)
+        live.selector = selector;
+        Box::pin(pod_canary::inspect_old_pods(&self.client, assignment, &all_pods, &mut live)).await?;
+        let mut live = Box::pin(self.cause_finder.diagnose_workload(namespace, live, now_millis)).await;
+        if let Some((fault, problem)) = live.canary_fault.as_mut().zip(live.problem.as_ref()) {
+            *fault = format!("{fault}: {problem}");
+        }
+        pod_canary::describe_recreation(assignment, &mut live);
+        Ok(live)
     }
 
     async fn excuse_old_faults(&self, assignment: &Assignment, set: &PodSet, live: &mut Workload) -> Result<(), Error> {
@@ -139,9 +148,16 @@ impl Inspector {
             footprint.has_unready_object = !readiness.is_ready_or_unchecked() && !may_await_pods;
             footprint.has_unready_non_workload = footprint.has_unready_object && footprint.pod_sets.is_empty();
         }
+        let recreation = health.as_ref().and_then(|health| health.recreation);
         let mut observed = health.map(|health| health.observation).unwrap_or_default();
         let canary = observed.canaries.pop().map(Box::new);
-        Ok(LiveObject { is_partial: observed.partial, canary, footprint, ..LiveObject::new(value, readiness) })
+        Ok(LiveObject {
+            is_partial: observed.partial,
+            canary,
+            recreation,
+            footprint,
+            ..LiveObject::new(value, readiness)
+        })
     }
 
     /// Checks whether an unready object is legitimately waiting, and otherwise adds the cause. Failed lookups leave the

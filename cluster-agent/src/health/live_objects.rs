@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::footprint::Footprint;
 use super::readiness::{Readiness, items_at, string_at};
 use crate::cluster::objects::is_terminating;
+use crate::cluster::workload::Recreation;
 use crate::common::packed::PackedJson;
 
 /// A live object and its readiness.
@@ -28,6 +29,8 @@ pub struct LiveObject {
     pub has_borrowed_fields: bool,
     /// The pods of that canary.
     pub canary: Option<Box<CanaryPods>>,
+    /// The state of that canary, if it has outgrown its limit.
+    pub recreation: Option<Recreation>,
     /// What the object deploys.
     pub footprint: Footprint,
     /// The workloads of a `HelmRelease`.
@@ -55,6 +58,7 @@ impl LiveObject {
             is_terminating: is_terminating(&value),
             has_borrowed_fields: has_borrowed_fields(&value),
             canary: None,
+            recreation: None,
             value: PackedJson::new(without_canary(value)),
             readiness,
             is_partial: false,

@@ -10,8 +10,8 @@ use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 use serde::Serialize;
 
-use super::causes::{describe_unready_pod, format_exit, phase, restarts_always};
-use super::evidence::FailedPod;
+use super::causes::{awaits_first_pull, describe_unready_pod, format_exit, phase, restarts_always};
+use super::evidence::{FailedPod, container_statuses};
 use super::footprint::{ARGO_ROLLOUT_SELECTOR, Footprint, PodSet};
 use super::nodes;
 use super::progress::PodCounts;
@@ -75,10 +75,17 @@ impl Availability {
 /// What a pod says about its health. Times are in Unix seconds.
 #[derive(Debug, Serialize)]
 pub struct PodFacts {
+    pub(super) name: String,
     /// The hash of the pod's template, or an empty string if it has none.
     pub template: String,
     pub(super) created_at: i64,
     pub(super) availability: Availability,
+    /// The time at which the pod last became ready or unready, or else was created.
+    pub(super) changed_at: i64,
+    /// Whether the kubelet cannot create a container, for example without its image or its Secret.
+    pub(super) cannot_start: bool,
+    /// Whether the reason is a failed pull.
+    pub(super) awaits_image: bool,
     /// The node that the pod runs on or was created for.
     pub(super) node: Option<String>,
     /// The containers that have terminated at least once.
@@ -131,7 +138,12 @@ impl PodFacts {
         if !matches!(availability, Availability::Terminating | Availability::Ended) {
             restarts.extend(unfinished.chain(containers).filter_map(|container| Restarts::of(pod, container)));
         }
+        let ready = pods::find_condition(pod, "Ready");
         Self {
+            name: pod.name_any(),
+            changed_at: to_seconds(ready.and_then(|ready| ready.last_transition_time.as_ref())).unwrap_or(created_at),
+            cannot_start: container_statuses(pod).any(cannot_be_created),
+            awaits_image: container_statuses(pod).any(awaits_first_pull),
             template: pods::template_hash(pod).cloned().unwrap_or_default(),
             created_at,
             availability,
@@ -140,6 +152,25 @@ impl PodFacts {
             unready: describe_unready_pod(pod),
         }
     }
+
+    pub(super) fn is_ready(&self) -> bool {
+        matches!(self.availability, Availability::Ready)
+    }
+
+    /// Returns true if only the pod's containers decide whether it is ready.
+    pub(super) fn is_placed(&self) -> bool {
+        matches!(self.availability, Availability::Ready | Availability::Unready(_))
+    }
+
+    /// Returns true if the pod is terminating or has ended.
+    pub fn is_leaving(&self) -> bool {
+        matches!(self.availability, Availability::Terminating | Availability::Ended)
+    }
+}
+
+fn cannot_be_created(container: &ContainerStatus) -> bool {
+    let reason = container.state.as_ref().and_then(|state| state.waiting.as_ref()?.reason.as_deref());
+    !matches!(reason, None | Some("" | "ContainerCreating" | "PodInitializing" | "CrashLoopBackOff"))
 }
 
 impl Restarts {

@@ -352,6 +352,10 @@ pub struct Cause {
     /// Whether part of the change was applied before the rest was rejected.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub partially_applied: bool,
+    /// Whether a workload has lost all its ready pods, and its new pods cannot start. The cluster then fails without waiting for
+    /// the progress deadline.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub outage: bool,
     /// The pod that failed last. It remains after the pod is deleted, until the cluster is healthy or has a new assignment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evidence: Option<Box<evidence::PodEvidence>>,

@@ -3,6 +3,7 @@
 mod acceptance;
 mod case;
 mod disturbances;
+mod limits;
 mod restarts;
 mod whole_workload;
 
@@ -28,12 +29,18 @@ fn rule_89_canary_is_promoted_or_removed_and_fields_return_to_their_owners() {
             Box::pin(manifests_are_promoted_and_rolled_back(playground)),
             Box::pin(stateful_set_is_partitioned(playground)),
             Box::pin(recreate_holds_until_resumed(playground)),
+            Box::pin(limits::abort_despite_an_unready_old_pod(playground)),
+            Box::pin(limits::scale(playground, "pods-from-zero", "Deployment", [3, 0])),
         );
         assert_no_drift_repair(playground);
-        delete_workloads(playground).await;
-        kubectl_on(playground, EAST, &["delete", "-n", IMAGES_NAMESPACE, "deployments,statefulsets", "-l", TEMPORARY])
-            .await;
+        clean_up(playground).await;
     });
+}
+
+async fn clean_up(playground: &Playground) {
+    delete_workloads(playground).await;
+    kubectl_on(playground, EAST, &["delete", "-n", IMAGES_NAMESPACE, "deployments,statefulsets", "-l", TEMPORARY])
+        .await;
 }
 
 async fn deployment_is_promoted(playground: &Playground, member: &'static str) {

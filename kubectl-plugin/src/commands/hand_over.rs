@@ -1,10 +1,11 @@
 //! `hand-over`: does with the user's credentials what an agent does when it releases a cluster (rule 87).
 
+mod pod_canary;
+
 use anyhow::{Context as _, Result, bail, ensure};
 use crds::{RolloutAssignment, WORKLOAD_MANAGER_PREFIX};
 use field_ownership::handover::{KUBECTL_CLIENT, hand_over};
-use field_ownership::pod_canary::{BorrowedFields, has_borrowed_fields};
-use kube::api::{ApiResource, DeleteParams, DynamicObject, ListParams, ObjectMeta, PartialObjectMeta, PostParams};
+use kube::api::{ApiResource, DeleteParams, DynamicObject, ListParams, ObjectMeta, PartialObjectMeta};
 use kube::discovery::{self, verbs};
 use kube::{Api, Client};
 use rollout_client::with_timeout;
@@ -15,7 +16,7 @@ use crate::output::sanitize_line;
 
 /// The number of objects in one response.
 const PAGE_SIZE: u32 = 500;
-/// How often an object is tried whose controller keeps writing its status. A pod canary takes three writes.
+/// How often an object is tried whose controller keeps writing its status.
 const MAX_ATTEMPTS: usize = 15;
 
 /// A search of all kinds in a cluster. It needs no record of the agent, which may be gone.
@@ -23,6 +24,7 @@ struct Search<'a> {
     client: Client,
     /// The names of the rollouts, or none for all.
     rollouts: &'a [String],
+    promotes_canaries: bool,
     count: usize,
     errors: Vec<String>,
 }
@@ -32,7 +34,13 @@ pub(crate) async fn run(connection: &Connection, arguments: &HandOverArguments) 
         member_connection(connection, arguments.member_kubeconfig.as_deref(), arguments.member_context.as_deref());
     let client = crate::hub::connect(&member).await?.client();
     let groups = with_timeout(client.list_api_groups()).await?.groups;
-    let mut search = Search { client, rollouts: &arguments.rollouts, count: 0, errors: Vec::new() };
+    let mut search = Search {
+        client,
+        rollouts: &arguments.rollouts,
+        promotes_canaries: arguments.promote_canaries,
+        count: 0,
+        errors: Vec::new(),
+    };
     if groups.iter().any(|group| group.name == crds::GROUP) {
         search.delete_assignments().await.context("failed to delete the RolloutAssignments; no object was changed")?;
     }
@@ -105,6 +113,13 @@ impl Search<'_> {
                 }
                 None => (Api::all_with(self.client.clone(), resource), name.to_owned()),
             };
+            if resource.group == "apps" && matches!(resource.kind.as_str(), "Deployment" | "StatefulSet") {
+                match pod_canary::end_canary(&api, name, manager, self.promotes_canaries).await {
+                    Ok(None) => {}
+                    Ok(Some(result)) => println!("{}", sanitize_line(&format!("{} {object}: {result}", resource.kind))),
+                    Err(error) => return self.errors.push(format!("{} {object}: {error:#}", resource.kind)),
+                }
+            }
             match write_handover(&api, name, manager).await {
                 Ok(false) => {}
                 Ok(true) => {
@@ -121,25 +136,11 @@ impl Search<'_> {
 async fn write_handover(api: &Api<DynamicObject>, name: &str, manager: &str) -> Result<bool> {
     for _ in 0..MAX_ATTEMPTS {
         let live = serde_json::to_value(with_timeout(api.get_opt(name)).await?)?;
-        // Without an agent, nothing else would end a pod canary.
-        let is_borrowed = has_borrowed_fields(&live);
-        let (next, writer) = if is_borrowed {
-            (BorrowedFields::of(&live).unwrap_or_default().next_state(&live, None), manager)
-        } else {
-            (hand_over(&live, manager), KUBECTL_CLIENT)
-        };
-        let parameters = PostParams { field_manager: Some(writer.to_owned()), dry_run: false };
+        let next = hand_over(&live, manager);
         if next == live {
             return Ok(false);
         }
-        let next = serde_json::from_value(next)?;
-        let write = async {
-            match api.replace(name, &parameters, &next).await {
-                Err(kube::Error::Api(status)) if status.code == 409 => Ok(false),
-                response => response.map(|_| true),
-            }
-        };
-        if with_timeout(write).await? && !is_borrowed {
+        if pod_canary::replace(api, name, next, KUBECTL_CLIENT).await? {
             return Ok(true);
         }
     }

@@ -3,6 +3,8 @@
 //! The original values and owners are in an annotation that is written together with the fields. Giving them back takes two
 //! writes, because the API server makes the writer the owner of every value that it changes.
 
+pub mod history;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{IntOrPercent, WORKLOAD_MANAGER_PREFIX};
@@ -19,6 +21,23 @@ pub const HELD_MIN_READY_SECONDS: i32 = 1_000_000_000;
 /// The maximum length of the annotation that is parsed. Anyone who may edit the workload can write it.
 const MAX_ANNOTATION_BYTES: usize = 8_192;
 
+/// What the borrowed fields of a workload are to achieve.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Goal {
+    /// No pod is replaced, whatever happens to the template.
+    Pause,
+    /// The update stops at this many pods.
+    Hold(IntOrPercent),
+    /// The fields have their own values, but `maxUnavailable` covers this many pods. Otherwise, Kubernetes would keep a
+    /// canary pod for as long as an old pod is unready.
+    Remove {
+        /// The number of pods that are unavailable anyway.
+        unavailable: usize,
+    },
+    /// The fields have their own values.
+    Release,
+}
+
 /// A field that holds an update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -28,6 +47,7 @@ enum Field {
     MaxSurge,
     MaxUnavailable,
     Partition,
+    Paused,
 }
 
 impl Field {
@@ -48,6 +68,7 @@ impl Field {
             Self::MaxSurge => &["spec", "strategy", "rollingUpdate", "maxSurge"],
             Self::MaxUnavailable => &["spec", "strategy", "rollingUpdate", "maxUnavailable"],
             Self::Partition => &["spec", "updateStrategy", "rollingUpdate", "partition"],
+            Self::Paused => &["spec", "paused"],
         }
     }
 
@@ -60,21 +81,32 @@ impl Field {
         managed_entries(workload).filter(|entry| entry_fields(entry).contains_path(&path)).map(Owner::of).collect()
     }
 
-    /// Returns the value that holds the update of `workload` at `pods`.
-    fn held_value(self, pods: IntOrPercent, workload: &Value) -> Value {
-        match self {
-            Self::MinReadySeconds => HELD_MIN_READY_SECONDS.into(),
-            // It must exceed `minReadySeconds`. The Deployment controller reads this value as no deadline.
-            Self::ProgressDeadlineSeconds => i32::MAX.into(),
-            Self::MaxSurge => json!(pods),
-            Self::MaxUnavailable => 0.into(),
-            Self::Partition => {
-                let count = |value: &Value| usize::deserialize(value).unwrap_or(0);
-                let replicas = count(&workload["spec"]["replicas"]);
-                replicas.saturating_sub(pods.resolve_ceil(replicas)).max(count(self.get(workload))).into()
+    /// Returns the value that achieves `goal`, for a workload that has its own values.
+    fn value_for(self, goal: Goal, workload: &Value) -> Value {
+        let own = self.get(workload);
+        let replicas = count(&workload["spec"]["replicas"]);
+        match (self, goal) {
+            (Self::Paused, Goal::Pause) => true.into(),
+            (Self::MinReadySeconds, Goal::Hold(_)) => HELD_MIN_READY_SECONDS.into(),
+            // The deadline must exceed `minReadySeconds`. The Deployment controller reads this value as no deadline.
+            (Self::ProgressDeadlineSeconds, Goal::Hold(_)) | (Self::Partition, Goal::Pause) => i32::MAX.into(),
+            (Self::MaxSurge, Goal::Hold(pods)) => json!(pods),
+            (Self::MaxUnavailable, Goal::Hold(_)) => 0.into(),
+            (Self::MaxUnavailable, Goal::Remove { unavailable })
+                if IntOrPercent::deserialize(own).is_ok_and(|own| own.resolve_floor(replicas) < unavailable) =>
+            {
+                unavailable.into()
             }
+            (Self::Partition, Goal::Hold(pods)) => {
+                replicas.saturating_sub(pods.resolve_ceil(replicas)).max(count(own)).into()
+            }
+            _ => own.clone(),
         }
     }
+}
+
+fn count(value: &Value) -> usize {
+    usize::deserialize(value).unwrap_or(0)
 }
 
 /// Identifies an entry of `managedFields`.
@@ -103,9 +135,16 @@ struct Loan {
 
 /// The fields that a pod canary has borrowed from a Deployment or `StatefulSet`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct BorrowedFields {
-    /// The limit. `None` once the values are restored, and only their owners are not.
+    /// The limit. `None` unless the goal is [`Goal::Hold`].
     pub pods: Option<IntOrPercent>,
+    /// True if the workload has the old template only until an outgrown canary is removed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_recreating: bool,
+    /// The `ControllerRevision` of a `StatefulSet` before the canary. Scaling to zero erases it from the status.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    previous: Option<String>,
     fields: BTreeMap<Field, Loan>,
 }
 
@@ -129,16 +168,29 @@ impl BorrowedFields {
         Some(field.path().join("."))
     }
 
-    /// Plans to hold the update of a workload at `pods`. Without them, it plans to restore the values. `workload` must have
-    /// its own values, as after [`Self::give_back`].
-    pub fn plan(workload: &Value, pods: Option<IntOrPercent>) -> Self {
+    /// Returns true if a field has another value than its own.
+    pub fn has_other_values(&self) -> bool {
+        self.fields.values().any(|loan| loan.borrowed != loan.original)
+    }
+
+    /// Plans the fields that follow these. `workload` must have its own values, as after [`Self::give_back`].
+    #[must_use]
+    pub fn plan(&self, workload: &Value, goal: Goal) -> Self {
+        let pauses = goal == Goal::Pause && workload["kind"] == "Deployment";
+        let paused = (pauses || self.fields.contains_key(&Field::Paused)).then_some(&Field::Paused);
         let mut fields = BTreeMap::new();
-        for field in Field::list(workload) {
+        for field in Field::list(workload).iter().chain(paused) {
             let original = field.get(workload).clone();
-            let borrowed = pods.map_or_else(|| original.clone(), |pods| field.held_value(pods, workload));
+            let borrowed = field.value_for(goal, workload);
             fields.insert(*field, Loan { original, borrowed, owners: field.list_owners(workload) });
         }
-        Self { pods, fields }
+        let current = workload["status"]["updateRevision"].as_str().map(str::to_owned);
+        Self {
+            pods: if let Goal::Hold(pods) = goal { Some(pods) } else { None },
+            is_recreating: false,
+            previous: if goal == Goal::Release { None } else { self.previous.clone().or(current) },
+            fields,
+        }
     }
 
     /// Sets the borrowed values and the annotation, in a workload or in the body of an apply.
@@ -175,14 +227,14 @@ impl BorrowedFields {
         workload
     }
 
-    /// Returns the next state to write, until a live workload is held at `pods` or, without them, has all its fields back.
-    pub fn next_state(&self, live: &Value, pods: Option<IntOrPercent>) -> Value {
+    /// Returns the next state to write, until a live workload has reached `goal`. A release ends with the annotation removed.
+    pub fn next_state(&self, live: &Value, goal: Goal) -> Value {
         let own = self.give_back(live);
-        if pods.is_none() && own["spec"] == live["spec"] {
+        if goal == Goal::Release && own["spec"] == live["spec"] {
             return own;
         }
         let mut next = live.clone();
-        Self::plan(&own, pods).write_to(&mut next);
+        self.plan(&own, goal).write_to(&mut next);
         next
     }
 }

@@ -3,8 +3,9 @@
 use crds::IntOrPercent::{self, Count, Percent};
 use serde_json::{Value, json};
 
+use crate::pod_canary::history::{History, ReplicaSet, extract_template};
 use crate::pod_canary::{
-    BorrowedFields, HELD_MIN_READY_SECONDS, apply_own_values, has_borrowed_fields, without_canary,
+    ANNOTATION, BorrowedFields, Goal, HELD_MIN_READY_SECONDS, apply_own_values, has_borrowed_fields, without_canary,
 };
 
 const MANAGER: &str = "rollout.example.com:checkout";
@@ -29,7 +30,8 @@ fn deployment() -> Value {
 
 /// Writes the next state. Like the API server, it makes the writer the owner of a changed `minReadySeconds`.
 fn write(live: &Value, pods: Option<IntOrPercent>) -> Value {
-    let mut next = BorrowedFields::of(live).unwrap_or_default().next_state(live, pods);
+    let mut next =
+        BorrowedFields::of(live).unwrap_or_default().next_state(live, pods.map_or(Goal::Release, Goal::Hold));
     if next["spec"]["minReadySeconds"] != live["spec"]["minReadySeconds"] {
         next["metadata"]["managedFields"] = owned_by(MANAGER);
     }
@@ -108,4 +110,60 @@ fn rule_89_oversized_annotation_and_unknown_field_are_ignored() {
     assert!(BorrowedFields::parse(annotation).is_some());
     assert_eq!(BorrowedFields::parse(&annotation.replace("partition", "replicas")), None);
     assert_eq!(BorrowedFields::parse(&format!("{annotation:9000}")), None);
+}
+
+/// Returns the `ReplicaSet`s `0`, `1` and so on, from whether each is a canary, and from its desired and ready pods.
+fn history(sets: &[(bool, i32, i32)]) -> History {
+    let parse = |(index, (is_canary, replicas, ready)): (usize, &(bool, i32, i32))| {
+        let mut set = if *is_canary { held() } else { deployment() };
+        set["metadata"]["name"] = index.to_string().into();
+        set["metadata"]["ownerReferences"] = json!([{"uid": "web"}]);
+        set["metadata"]["labels"] = json!({"pod-template-hash": "a"});
+        set["metadata"]["annotations"]["deployment.kubernetes.io/revision"] = index.to_string().into();
+        set["spec"]["replicas"] = json!(replicas);
+        set["status"]["readyReplicas"] = json!(ready);
+        ReplicaSet::parse(&set, "web").unwrap()
+    };
+    History::new(sets.iter().enumerate().map(parse).collect())
+}
+
+#[test]
+fn rule_89_removal_raises_max_unavailable_only_to_the_pods_that_are_unready_anyway() {
+    for (sets, expected) in [
+        ([(false, 10, 10), (true, 1, 0)], json!("25%")),
+        ([(false, 10, 8), (true, 1, 1)], json!("25%")),
+        ([(false, 10, 7), (true, 1, 1)], json!(3)),
+        ([(false, 0, 0), (true, 10, 10)], json!("25%")),
+        ([(false, 0, 0), (true, 10, 0)], json!(10)),
+    ] {
+        let next = BorrowedFields::of(&held()).unwrap().next_state(&held(), history(&sets).plan_removal(&held()));
+        assert_eq!(next["spec"]["strategy"]["rollingUpdate"]["maxUnavailable"], expected, "{sets:?}");
+        assert_eq!(without_canary(next)["spec"], deployment()["spec"]);
+    }
+}
+
+#[test]
+fn rule_89_replica_sets_have_the_old_template_and_the_values_that_an_undo_drops() {
+    let mut undone = held();
+    undone["metadata"]["annotations"][ANNOTATION].take();
+    let restarted = history(&[(false, 0, 0), (false, 10, 10), (true, 0, 0), (true, 1, 1)]);
+    let fields = restarted.find_borrowed(&undone);
+    assert_eq!(fields.give_back(&undone)["spec"], deployment()["spec"]);
+    assert_eq!(restarted.find_previous(&fields), Some("1"));
+}
+
+#[test]
+fn rule_89_template_of_another_workload_is_not_restored() {
+    let template = json!({"$patch": "replace", "metadata": {"labels": {"app": "web"}}});
+    let revision = json!({"metadata": {"ownerReferences": [{"uid": "web"}]}, "data": {"spec": {"template": template}}});
+    assert_eq!(extract_template(&revision, "web"), Some(json!({"metadata": {"labels": {"app": "web"}}})));
+    assert_eq!(extract_template(&revision, "other"), None);
+}
+
+#[test]
+fn rule_89_pause_ends_with_the_canary_or_its_release() {
+    let paused = BorrowedFields::default().next_state(&deployment(), Goal::Pause);
+    assert_eq!(paused["spec"]["paused"], true);
+    assert_eq!(write(&paused, Some(Count(1)))["spec"], held()["spec"]);
+    assert_eq!(write(&write(&paused, None), None), deployment());
 }

@@ -187,7 +187,13 @@ impl Applier {
             if awaits_config || ctx.diff().is_object_in_sync(&target) {
                 continue;
             }
-            let result = self.apply_and_record(ctx, &target).await;
+            let mut result = Ok(None);
+            if target.object.is_config_map() && ctx.assignment.pod_limit().is_some() {
+                result = Box::pin(self.pause_readers(ctx, &target.object)).await.map(|()| None);
+            }
+            if result.is_ok() {
+                result = self.apply_and_record(ctx, &target).await;
+            }
             has_stale_config |= target.object.is_config_map() && !matches!(result, Ok(None));
             written.extend(matches!(result, Ok(None)).then_some(target));
             fatal = errors.record(result);

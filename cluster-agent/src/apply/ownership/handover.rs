@@ -8,7 +8,7 @@ use field_ownership::pod_canary::has_borrowed_fields;
 
 use crate::apply::errors::Error;
 use crate::apply::images::field_manager_name;
-use crate::apply::pod_canary::CanaryTarget;
+use crate::apply::pod_canary::{CanaryAction, CanaryTarget};
 use crate::apply::snapshot::ManifestState;
 use crate::apply::{ATTEMPT_LIMIT, Applier};
 use crate::cluster::assignment::Assignment;
@@ -92,7 +92,7 @@ impl Applier {
                 return Err(Error::NotAllowed(FOREIGN_CANARY.to_owned()));
             }
             // The hub rolls a canary back before it withdraws it, so this is one whose promotion never arrived.
-            match Box::pin(self.sync_canary(target)).await {
+            match Box::pin(self.sync_canary(target, CanaryAction::Sync)).await {
                 // The canary belongs to the rollout that has replaced this one.
                 Err(Error::Superseded(_)) => return Ok(()),
                 changed => live = changed?.unwrap_or(live),

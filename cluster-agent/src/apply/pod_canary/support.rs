@@ -1,6 +1,6 @@
 //! Determines before an update whether it could start with a pod canary. The hub knows whether its step asks for one.
 
-use crds::pod_canary::{Obstacle, check_workload, has_other_content, is_used_by, replaces_pods};
+use crds::pod_canary::{Obstacle, check_workload, has_other_content, is_reloaded, is_used_by, replaces_pods};
 use crds::{CanaryPods, ObjectRef, PodCanarySupport};
 use field_ownership::pod_canary::without_canary;
 use serde_json::Value;
@@ -38,8 +38,11 @@ impl Applier {
             let is_borrowed = ctx.live_objects.get(object).is_some_and(|live| live.has_borrowed_fields);
             let obstacle = if target.is_field_patch && old != next {
                 Some(check_workload(object, &next).err().unwrap_or(Obstacle::FieldPatch))
-            } else if target.is_field_patch || !(is_borrowed || replaces_pods(object, &old, &next)) {
+            } else if target.is_field_patch {
                 continue;
+            } else if !is_borrowed && !replaces_pods(object, &old, &next) {
+                let Some(config_map) = ctx.find_reloaded_config(&old) else { continue };
+                Some(Obstacle::Reloader(config_map))
             } else if ctx.dry_runs.replacements.contains(object) {
                 Some(Obstacle::Replacement)
             } else if workloads.len() == CanaryPods::MAX_WORKLOADS {
@@ -76,7 +79,7 @@ impl Applier {
 
 impl SyncContext<'_> {
     /// Returns an object before and after the change, if it exists.
-    fn predict(&self, target: &DesiredObject) -> Option<(Value, Value)> {
+    pub(super) fn predict(&self, target: &DesiredObject) -> Option<(Value, Value)> {
         let old = self.live_objects.value(&target.object)?;
         let next = match self.dry_runs.predicted.get(&target.object) {
             Some(predicted) => predicted.unpack(),
@@ -84,6 +87,17 @@ impl SyncContext<'_> {
             None => target.next_content(&old),
         };
         Some((old, next))
+    }
+
+    /// Returns the name of a changed `ConfigMap` for which Reloader would restart several pods of `workload`.
+    fn find_reloaded_config(&self, workload: &Value) -> Option<String> {
+        if !is_reloaded(workload) {
+            return None;
+        }
+        let config_maps = self.desired.objects.iter().filter(|target| target.object.is_config_map());
+        let mut changes = config_maps.filter_map(|target| self.predict(target));
+        let (old, _) = changes.find(|(old, next)| is_used_by(old, workload) && has_other_content(old, next))?;
+        old["metadata"]["name"].as_str().map(str::to_owned)
     }
 
     /// Finds the changed objects that the old pods of `workloads` use.

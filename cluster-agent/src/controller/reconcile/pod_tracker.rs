@@ -7,12 +7,12 @@ mod rollback;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use crds::{Intent, PodState, ReportOutcome, WorkloadBaseline, WorkloadRecords};
+use crds::{DeadlineState, Intent, PodState, ReportOutcome, WorkloadBaseline, WorkloadRecords};
 use parking_lot::Mutex;
 
 use self::holds::{Holds, PodFindings};
 use crate::apply::Applier;
-use crate::apply::state_machine::Assessment;
+use crate::apply::state_machine::{Assessment, Failure};
 use crate::cluster::Error;
 use crate::cluster::assignment::{Assignment, truncate_message};
 use crate::common::clock::now;
@@ -22,6 +22,7 @@ use crate::health::crashes::Crashes;
 use crate::health::evidence::FailedPod;
 use crate::health::footprint::{Footprint, PodSet};
 use crate::health::gitops::Visibility;
+use crate::health::outage;
 use crate::health::pods::{has_new_outdated_pods, has_rejected_pods, list_pods, read_pod_sets};
 use crate::health::progress::PodCounts;
 
@@ -48,6 +49,8 @@ struct TrackedRun {
     failed_pod: Option<Box<FailedPod>>,
     /// The restarts that do not count against the revision.
     excused: Option<String>,
+    /// A workload that has lost all its ready pods to the update.
+    outage: Option<String>,
     holds: Holds,
     next_list_at: Instant,
 }
@@ -74,6 +77,7 @@ impl PodTracker {
             crashes,
             failed_pod: None,
             excused: None,
+            outage: None,
             holds: Holds::new(assignment, Instant::now()),
             next_list_at: Instant::now(),
         };
@@ -112,6 +116,7 @@ impl PodTracker {
             }
             (Intent::Apply, ReportOutcome::Progressing | ReportOutcome::Healthy) => {
                 tracked.add_crashes(applier, assignment, footprint, assessment).await;
+                tracked.add_outage(assignment, assessment);
                 tracked.add_evidence(applier, footprint, assessment).await;
                 tracked.add_excused(footprint, assessment);
                 tracked.holds.assess_update(assignment, footprint, &tracked.crashes, assessment, Instant::now());
@@ -294,6 +299,20 @@ impl TrackedRun {
         }
     }
 
+    /// Fails a member with an outage before its deadline.
+    fn add_outage(&self, assignment: &Assignment, assessment: &mut Assessment) {
+        let Some(workload) = &self.outage else { return };
+        if assessment.outcome != ReportOutcome::Progressing || assessment.failure.is_some() {
+            return;
+        }
+        let cause = assessment.cause.as_ref().unwrap_or(&assessment.message);
+        assessment.cause = Some(format!("no pod of {workload} is ready: {cause}"));
+        assessment.failure = Some(Failure::Outage);
+        // Once the member has been healthy, only the hub knows whether the revision can still be blamed.
+        assessment.starts_rollback |= assignment.rolls_back_on_deadline()
+            && assignment.deadline().is_some_and(|deadline| deadline.state == DeadlineState::Running);
+    }
+
     /// Adds the evidence of a failed pod, unless a hook has supplied its own.
     async fn add_evidence(&self, applier: &Applier, footprint: &Footprint, assessment: &mut Assessment) {
         if assessment.cause.is_none() {
@@ -332,12 +351,17 @@ impl TrackedRun {
         let now = now().0.as_second();
         let mut workloads = Vec::new();
         let mut findings = PodFindings::default();
+        let mut judges_old_pods = assignment.healthy_at().is_some();
+        self.outage = None;
         for set in read_pod_sets(&applier.client, footprint).await? {
             let mut pods = list_pods(&applier.client, &set).await?;
             let before = set.find_baseline(assignment.baselines());
             let restarts = baseline::excuse_restarts(&before, &mut pods, now).map(|text| format!("{set}: {text}"));
             self.excused = restarts.clone().or(self.excused.take());
             baseline::mark_inconclusive_restarts(&before, &mut pods);
+            if outage::is_down(&before, &pods, now) {
+                self.outage = Some(set.to_string());
+            }
             findings.is_updating |= set.counts.as_ref().is_some_and(|counts| counts.outdated() > before.outdated);
             match ExcusedPods::of(&before, set.desired(), &pods, now) {
                 Some(_) if set.is_judged_by_agent || findings.old_fault.is_some() => {}
@@ -345,9 +369,12 @@ impl TrackedRun {
                 Some(excused) => findings.old_fault = excused.describe_block().or(set.node_fault),
                 None => findings.is_worse = true,
             }
-            workloads.push(pods);
+            // Among 20 old pods, the crashes of one canary pod would be routine.
+            let (canary, others) = pods.into_iter().partition(|pod| set.canary_templates.contains(&pod.template));
+            workloads.extend([canary, others]);
+            judges_old_pods |= !set.canary_templates.is_empty();
         }
-        self.crashes.observe(&workloads, assignment.healthy_at().is_some(), now);
+        self.crashes.observe(&workloads, judges_old_pods, now);
         self.failed_pod = self.crashes.find_failed_pod(&workloads, now);
         self.holds.record(findings, footprint, Instant::now());
         Ok(())
@@ -365,7 +392,8 @@ async fn read_baselines(
         let earlier = set.find_baseline(assignment.baselines());
         let mut baseline = baseline::record(&earlier, set.desired(), &pods, now().0.as_second());
         baseline.outdated = set.counts.as_ref().map_or(0, PodCounts::outdated);
-        let templates: BTreeSet<String> = pods.into_iter().map(|pod| pod.template).collect();
+        let templates: BTreeSet<String> =
+            pods.into_iter().filter(|pod| !pod.is_leaving()).map(|pod| pod.template).collect();
         baseline.templates.extend(templates.into_iter().take(WorkloadBaseline::MAX_TEMPLATES));
         baselines.push(baseline);
     }

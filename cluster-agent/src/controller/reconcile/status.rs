@@ -110,7 +110,8 @@ fn next_cause(assignment: &Assignment, assessment: &Assessment, now: &Time) -> O
         (saved, new) => new.or(saved),
     };
     let evidence = evidence.cloned().map(Box::new);
-    Some(Cause { message, since: since.unwrap_or_else(|| now.clone()), partially_applied, evidence })
+    let outage = assessment.failure == Some(Failure::Outage);
+    Some(Cause { message, since: since.unwrap_or_else(|| now.clone()), partially_applied, outage, evidence })
 }
 
 fn has_log(evidence: &crds::PodEvidence) -> bool {

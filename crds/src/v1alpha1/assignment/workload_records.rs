@@ -43,6 +43,10 @@ pub struct WorkloadBaseline {
     pub workload: String,
     /// Whether a pod was ready, or restarted after it had been ready.
     pub was_serving: bool,
+    /// The number of pods that were ready or trying to start.
+    pub pods: i32,
+    /// How many of those were not ready or kept restarting. A pod canary tolerates as many among its old pods.
+    pub faulty: i32,
     /// The number of pods with an earlier template.
     pub outdated: i32,
     /// The template hashes of the pods. At most 8.

@@ -112,7 +112,7 @@ impl<'a> Case<'a> {
             .unwrap()
     }
 
-    async fn read_fields(&self) -> Value {
+    pub async fn read_fields(&self) -> Value {
         let live = self.read().await;
         let mut fields = json!({});
         for pointer in BORROWED_FIELDS {
@@ -198,13 +198,18 @@ impl<'a> Case<'a> {
         self.wait_for_restore(tag).await;
     }
 
-    /// Waits until the fields are back, and only the recorded pods run.
-    pub async fn wait_for_restore(&self, tag: &str) {
+    /// Waits until the fields are back.
+    pub async fn wait_for_fields(&self) {
         eventually(&format!("{} to have the fields {}", self.name, self.fields), || async {
             let fields = self.read_fields().await;
             Ok(if fields == self.fields { Ok(()) } else { Err(fields.to_string()) })
         })
         .await;
+    }
+
+    /// Waits until the fields are back, and only the recorded pods run.
+    pub async fn wait_for_restore(&self, tag: &str) {
+        self.wait_for_fields().await;
         self.wait_for_pods(&[(tag, self.uids.len())]).await;
         assert_eq!(self.pods().await.list_uids().await, self.uids, "{}", self.name);
     }

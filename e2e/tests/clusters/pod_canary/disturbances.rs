@@ -6,7 +6,6 @@ use e2e::playground::{Options, Playground, samples};
 use serde_json::json;
 
 use super::case::{Case, MAX_SURGE, ONE_POD};
-use crate::common::pods::PodView;
 use crate::common::{EAST, WEST, assignment, eventually, label_member, start_fleet, stop_fleet, wait_for_output};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -56,10 +55,8 @@ async fn scaling_keeps_the_canary_small(playground: &Playground) {
     case.run(&["scale", "deployment/scaled", "--replicas=4"]).await;
     case.wait_for_pods(&[("v1", 4), ("v2", 1)]).await;
     case.run(&["scale", "deployment/scaled", "--replicas=10"]).await;
-    let pods = case.pods().await.wait_for(11, "ready", PodView::is_ready).await;
-    // The Deployment controller scales in proportion, so one pod of five becomes two of eleven.
-    let updated = pods.iter().filter(|pod| pod.tag == "v2").count();
-    assert!((1..=2).contains(&updated), "{updated} canary pods");
+    // The Deployment controller scales in proportion, so one pod of five first becomes two of eleven.
+    case.wait_for_step(1, &[("v1", 10), ("v2", 1)]).await;
     case.promote("v2").await;
 }
 

@@ -62,6 +62,7 @@ fn failed_members(view: RunView<'_>) -> Vec<(MemberProblem, String)> {
             let problem = view.problem_of(name);
             let timed_out = format!("made no progress for {}", format::duration(run.rules.progress_deadline_seconds));
             let text = match problem.outcome {
+                _ if record.stability.is_down => "had an outage".to_owned(),
                 _ if category == Category::UnhealthyTooLong => {
                     format!("was {}", describe_unhealthy(Some(record), &run.rules))
                 }

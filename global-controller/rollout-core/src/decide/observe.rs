@@ -141,8 +141,10 @@ fn record_after_report(
         next.idle = is_healthy && (workload.desired == 0 || workload.scaled_to_zero);
         next.partial = is_healthy && workload.partial;
     }
-    if is_healthy && let Some(canary) = &mut next.pod_canary {
-        canary.record_pods(report);
+    match &mut next.pod_canary {
+        Some(canary) if is_healthy => canary.record_pods(report),
+        Some(canary) => canary.record_counts(report),
+        None => {}
     }
     let awaits_pod_deletion = matches!(report.outcome, ReportOutcome::UpdateBlocked | ReportOutcome::ManagedByGitOps);
     next.awaits_pod_deletion = awaits_pod_deletion && record.phase.is_assigned();
@@ -216,6 +218,7 @@ fn update_stability(
         _ => {}
     }
     next.stability.is_crash_looping = next.phase.is_updating() && pod_state(report) == Some(PodState::CrashLooping);
+    next.stability.is_down = next.phase.is_updating() && report.cause.as_ref().is_some_and(|cause| cause.outage);
 }
 
 /// Returns the state of the pods of a member that has the revision applied but is not healthy.
@@ -282,7 +285,7 @@ fn emit_phase_event(
     }
 }
 
-/// Describes a pod canary that has just exceeded its limit. A rolling update never takes new pods back.
+/// Describes a pod canary that has just exceeded its limit.
 fn describe_canary_growth(name: &MemberName, before: &MemberRecord, after: &MemberRecord) -> Option<String> {
     if before.pod_canary.as_ref()?.find_oversized().is_some() {
         return None;
@@ -291,7 +294,7 @@ fn describe_canary_growth(name: &MemberName, before: &MemberRecord, after: &Memb
     let pods = canary.find_oversized()?;
     let workload = format::truncate_middle(&pods.workload.name, format::MAX_PROBLEM_CHARS);
     Some(format!(
-        "Pod canary of {workload} on cluster {name} has {} new pods beside {} old ones, but pods is {}. Scaling or an edit of the workload can cause that. All new pods are measured; to remove them, abort the run.",
+        "Pod canary of {workload} on cluster {name} has {} new pods beside {} old ones, but pods is {}. Scaling or an edit of the workload can cause that. The agent recreates the canary, unless those pods ran before the update.",
         pods.new.count, pods.old.count, canary.limit.pods
     ))
 }

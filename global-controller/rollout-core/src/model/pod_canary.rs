@@ -26,6 +26,18 @@ impl PodCanary {
         self.workloads = reported.take(CanaryPods::MAX_WORKLOADS).cloned().collect();
     }
 
+    /// Takes the numbers of pods from any other report. Its IDs may select no pod, so gates keep the earlier ones.
+    pub(crate) fn record_counts(&mut self, report: &crds::RolloutAssignmentStatus) {
+        let reported = report.workload.iter().flat_map(|observed| &observed.canaries);
+        for now in reported.take(CanaryPods::MAX_WORKLOADS) {
+            if let Some(pods) = self.workloads.iter_mut().find(|pods| pods.workload == now.workload) {
+                pods.replicas = now.replicas;
+                pods.new.count = now.new.count;
+                pods.old.count = now.old.count;
+            }
+        }
+    }
+
     /// Returns the status of each workload that keeps old pods.
     pub fn to_status(&self, cluster: &str) -> impl Iterator<Item = PodCanaryStatus> {
         self.workloads.iter().map(move |pods| {

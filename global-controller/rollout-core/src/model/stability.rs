@@ -13,6 +13,7 @@ const CRASH_EXPIRY: TimeDelta = TimeDelta::from_hours(1);
 const UNREADY_EXPIRY: TimeDelta = TimeDelta::from_mins(10);
 
 /// A member's recent pod failures, and what is known about its current unhealthy period.
+#[allow(clippy::struct_excessive_bools)] // The flags are independent observations.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Stability {
@@ -22,6 +23,9 @@ pub struct Stability {
     is_counted: bool,
     /// Whether a container keeps crashing, according to the latest report.
     pub(crate) is_crash_looping: bool,
+    /// Whether a workload has lost all its ready pods to the update, according to the latest report.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_down: bool,
     /// Whether no pod is failing, according to the latest report.
     is_disrupted: bool,
     /// The time at which the last disruption of the current period turned into a failure.

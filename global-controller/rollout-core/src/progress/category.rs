@@ -259,7 +259,9 @@ fn fails_at(
         MemberPhase::Unhealthy { .. } if !run.judges_health(record) || record.ready_since.is_some() => return None,
         MemberPhase::Applying { .. } if !run.evaluates_members() => return None,
         MemberPhase::Applying { since } if outcome.is_some_and(is_terminal_failure) => return Some(since),
-        MemberPhase::Applying { since } | MemberPhase::Unhealthy { since } if record.stability.is_crash_looping => {
+        MemberPhase::Applying { since } | MemberPhase::Unhealthy { since }
+            if record.stability.is_crash_looping || record.stability.is_down =>
+        {
             since
         }
         _ if matches!(outcome, Some(ReportOutcome::UpdateBlocked | ReportOutcome::ManagedByGitOps)) => return None,
@@ -296,6 +298,7 @@ fn unhealthy_until(since: Timestamp, record: &MemberRecord, rules: &FailureRules
 /// Describes why a member that was healthy has failed, as a phrase that follows "was": "unhealthy for 60s".
 pub(crate) fn describe_unhealthy(record: Option<&MemberRecord>, rules: &FailureRules) -> String {
     match record.map(|record| record.stability.instability()) {
+        _ if record.is_some_and(|record| record.stability.is_down) => "down, with no ready pod".to_owned(),
         _ if record.is_some_and(|record| record.stability.is_crash_looping) => "crashing repeatedly".to_owned(),
         Some(Instability::Flapping) => format!("unstable, with {MAX_POD_FAILURES} recent pod failures"),
         Some(Instability::Disrupted) => format!("disrupted for {}", format::duration(rules.progress_deadline_seconds)),

@@ -116,6 +116,20 @@ fn rule_28_crash_loop_fails_at_once_before_and_after_the_member_was_healthy() {
 }
 
 #[test]
+fn rule_28_outage_fails_at_once_and_names_its_cause() {
+    for outcome in [ReportOutcome::Progressing, ReportOutcome::Reverted] {
+        let mut sim = Simulation::with_targets(&["m1", "m2"], "[{setWeight: 50}]");
+        sim.observe_and_assign(&["m1"]);
+        sim.advance(80);
+        sim.agents.get_mut("m1").unwrap().cause = Some("ImagePullBackOff".to_owned());
+        sim.send_report("m1", outcome);
+        sim.reports.get_mut("m1").unwrap().cause.as_mut().unwrap().outage = true;
+        let failure = events(&sim.decide(), "FailedMember").concat();
+        assert!(failure.contains("had an outage"), "{outcome:?}: {failure}");
+    }
+}
+
+#[test]
 fn rule_28_recent_crash_delays_a_step_unless_it_is_routine_for_the_fleet() {
     for (members, crashes, reason) in
         [(2, 0, "Measurement"), (2, 1, "Measurement"), (20, 1, "done"), (20, 2, "Measurement")]

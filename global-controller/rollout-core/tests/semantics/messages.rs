@@ -136,6 +136,7 @@ fn failure_and_abort_keep_the_failed_pod_instead_of_a_log_command() {
             message: message.clone(),
             since: crds::time_from_millis(0),
             partially_applied: false,
+            outage: false,
             evidence: Some(Box::new(evidence.clone())),
         });
         sim.reports.insert("m1".into(), report);

@@ -399,3 +399,13 @@ fn rule_89_canary_that_outgrows_its_limit_is_reported_once() {
         assert_eq!(sim.status.pod_canaries[0].updated, count);
     }
 }
+
+#[test]
+fn rule_89_status_counts_the_pods_of_an_unhealthy_member() {
+    let mut sim = started(STEPS);
+    let report = sim.reports.get_mut("m01").unwrap();
+    report.outcome = crds::ReportOutcome::Progressing;
+    report.workload.as_mut().unwrap().canaries[0].new.count = 6;
+    sim.decide();
+    assert_eq!(sim.status.pod_canaries[0].updated, 6);
+}

@@ -502,6 +502,7 @@ impl Agent {
                 message,
                 since: crds::time_from_millis(0),
                 partially_applied: false,
+                outage: false,
                 evidence: None,
             }),
             ..RolloutAssignmentStatus::default()

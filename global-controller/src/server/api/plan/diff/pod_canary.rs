@@ -59,6 +59,7 @@ impl Findings {
         let hold = format!("a run would hold: {}", Reason::PodCanaryUnsupported);
         let mut workloads = Vec::new();
         let mut others = Vec::new();
+        let mut autoscalers = Vec::new();
         for (key, document) in after.objects {
             let object = &document.object;
             let manifest = Manifest(differ.render(after, document)?);
@@ -66,6 +67,9 @@ impl Findings {
                 continue;
             }
             let Manifest(next) = manifest;
+            if next["spec"]["scaleTargetRef"]["kind"] == "StatefulSet" {
+                autoscalers.push((object, next["spec"]["scaleTargetRef"]["name"].clone()));
+            }
             let previous = before.and_then(|side| Some((side, side.objects.get(key)?)));
             let old = previous.map(|(side, document)| differ.render(side, document)).transpose()?.unwrap_or_default();
             if next.is_null() || !has_other_content(&old, &next) {
@@ -85,6 +89,13 @@ impl Findings {
             } else {
                 self.others.insert(object.to_string());
                 others.push((object, old, next));
+            }
+        }
+        for (object, name) in autoscalers {
+            if workloads.iter().any(|one| one["kind"] == "StatefulSet" && one["metadata"]["name"] == name) {
+                self.warnings.insert(format!(
+                    "{object} scales a StatefulSet with a pod canary; each scale-up restarts the new pods, and the run holds if an unready pod prevents that"
+                ));
             }
         }
         for (object, old, next) in others {
@@ -156,6 +167,18 @@ mod tests {
         assert!(plan_change("later", &old, &new).warnings.is_empty());
         assert!(plan_change("canary", &new, &new).warnings.is_empty());
         assert!(plan_change("canary", &[config_map("red")], &new).warnings.is_empty(), "the workload is new");
+    }
+
+    #[test]
+    fn rule_89_autoscaler_of_a_stateful_set_is_named() {
+        let autoscaler = json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",
+            "metadata": {"namespace": "shop", "name": "web"}, "spec": {"scaleTargetRef": {"kind": "StatefulSet", "name": "web"}}});
+        let [old, new] = ["v1", "v2"].map(|version| {
+            let mut workload = deployment(version, "RollingUpdate");
+            workload["kind"] = "StatefulSet".into();
+            [workload, autoscaler.clone()]
+        });
+        assert!(plan_change("canary", &old, &new).warnings[0].starts_with("HorizontalPodAutoscaler shop/web"));
     }
 
     #[test]
