@@ -25,7 +25,8 @@ use crate::cluster::assignment::Assignment;
 use crate::cluster::discovery::Kind;
 use crate::cluster::gitops::{self, FieldsToSet};
 use crate::cluster::objects::{ApplyOptions, WriteMode};
-use crate::cluster::workload::{self, Workload};
+use crate::cluster::workload::{self, Strategy, Workload};
+use crate::common::clock::now;
 use crate::health::{health, stuck_pods};
 
 impl Applier {
@@ -223,7 +224,7 @@ impl Applier {
         };
         let detail = match self.delete_stuck_pod(assignment, target, live, images).await {
             Ok(None) => return Ok(assessment),
-            Ok(Some(pod)) => format!("deleted unready pod '{pod}' of an earlier revision"),
+            Ok(Some(detail)) => detail,
             Err(Error::NotAllowed(reason)) => needs_deletion(&reason),
             Err(Error::Cluster(error)) if error.rejection().is_some() && !error.is_not_found() => {
                 needs_deletion(&error)
@@ -234,7 +235,7 @@ impl Applier {
         Ok(assessment)
     }
 
-    /// Deletes the next stuck pod, if any, and returns its name.
+    /// Deletes the next stuck pod, if any. Describes that, or a pod that only a user can delete.
     async fn delete_stuck_pod(
         &self,
         assignment: &Assignment,
@@ -244,7 +245,10 @@ impl Applier {
     ) -> Result<Option<String>, Error> {
         let pods = stuck_pods::list_pods(&self.client, target, live).await?;
         let Some(pod) = images.and_then(|images| stuck_pods::next_to_delete(&images, live, &pods)) else {
-            return Ok(None);
+            let is_stalled = assignment.effective_intent() == Intent::Rollback
+                && live.strategy == Strategy::Rolling
+                && live.is_stalled(now().0.as_millisecond());
+            return Ok(if is_stalled { stuck_pods::describe_blocked_rollback(live, &pods) } else { None });
         };
         if assignment.effective_intent() == crds::Intent::Apply && !stuck_pods::is_due_for_update(pod, live, &pods) {
             return Ok(None);
@@ -260,7 +264,7 @@ impl Applier {
             result => result?,
         }
         tracing::info!(rollout = assignment.spec.rollout.name, pod = pod.name, "deleted stuck pod");
-        Ok(Some(pod.name.clone()))
+        Ok(Some(format!("deleted unready pod '{}' of an earlier revision", pod.name)))
     }
 
     async fn apply_images(

@@ -110,6 +110,19 @@ pub fn next_to_delete<'a>(
     pods.iter().filter(is_stuck).max_by_key(|pod| pod.ordinal)
 }
 
+/// Describes a ready pod of the rejected revision that the controller does not replace, because an older pod is not ready.
+///
+/// The controller restores pods from the highest ordinal down, so an unready pod below it is not merely starting again.
+pub fn describe_blocked_rollback(live: &Workload, pods: &[StatefulSetPod]) -> Option<String> {
+    let is_restored = |pod: &StatefulSetPod| live.update_revision.as_ref() == Some(&pod.revision);
+    let rejected = pods.iter().filter(|pod| pod.ready && !is_restored(pod)).max_by_key(|pod| pod.ordinal)?;
+    let unready = pods.iter().find(|pod| !pod.ready && is_restored(pod) && pod.ordinal < rejected.ordinal)?;
+    Some(format!(
+        "NeedsPodDeletion: the StatefulSet keeps pod '{}' of the rejected revision while pod '{}' is not ready, and the agent deletes no ready pod; delete it manually",
+        rejected.name, unready.name
+    ))
+}
+
 /// Returns true if an update may replace the stuck `pod`: the pod is next in the update order, or it is left from an
 /// update that never finished. Any other pod may only be restarting, and waits for its turn.
 pub fn is_due_for_update(pod: &StatefulSetPod, live: &Workload, pods: &[StatefulSetPod]) -> bool {
@@ -263,5 +276,14 @@ status: {conditions: [{type: Ready, status: 'False'}]}
         let view = StatefulSetPod::from_pod(&pod, "w2").unwrap();
         assert_eq!((view.ordinal, view.revision.as_str(), view.ready), (2, BAD, false));
         assert_eq!(StatefulSetPod::from_pod(&pod, "w3"), None);
+    }
+
+    #[test]
+    fn rule_89_canary_behind_an_unready_old_pod_is_named() {
+        let mut live = workload(STATEFUL_SET, &[]);
+        live.update_revision = Some(OLD.to_owned());
+        let blocked = [pod(0, OLD, "v1", false), pod(1, BAD, "v2", true)];
+        assert!(describe_blocked_rollback(&live, &blocked).unwrap().contains("keeps pod 'ledger-1'"));
+        assert_eq!(describe_blocked_rollback(&live, &[pod(0, BAD, "v2", true), pod(1, OLD, "v1", false)]), None);
     }
 }

@@ -178,6 +178,9 @@ impl Applier {
             targets = staged::first_stage(&targets, &pending);
         }
         order::sort_for_apply(&mut targets, |target| target.object.clone());
+        let is_recreation =
+            ctx.live_objects.0.iter().any(|(_, live)| live.iter().any(|live| live.recreation.is_some()));
+        let is_repair = ctx.assignment.applied_hash() == Some(&ctx.desired.hash) && !is_recreation;
         let mut written = Vec::new();
         let mut fatal = Ok(());
         let mut has_stale_config = false;
@@ -203,7 +206,7 @@ impl Applier {
         }
         let has_applied = !written.is_empty();
         if has_applied {
-            self.log_objects(ctx, &written);
+            self.log_objects(ctx, &written, is_repair);
         }
         fatal?;
         let state = &mut ctx.stored.state;
@@ -222,11 +225,10 @@ impl Applier {
     }
 
     /// Adds the written objects to the change log, with the values of a field patch.
-    fn log_objects(&self, ctx: &SyncContext<'_>, written: &[DesiredObject]) {
-        let drifted = ctx.assignment.applied_hash() == Some(&ctx.desired.hash);
+    fn log_objects(&self, ctx: &SyncContext<'_>, written: &[DesiredObject], is_repair: bool) {
         let has_workload = written.iter().any(|target| is_workload(&target.object));
         let apply = if has_workload { WritePurpose::ApplyWorkloads } else { WritePurpose::Apply };
-        let purpose = if drifted { WritePurpose::Repair } else { apply };
+        let purpose = if is_repair { WritePurpose::Repair } else { apply };
         let mut summary = describe_objects(written);
         if !ctx.desired.is_rollback
             && let Some(fields) = ctx.assignment.fields()

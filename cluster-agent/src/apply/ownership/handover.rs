@@ -17,7 +17,8 @@ use crate::cluster::objects::WriteMode;
 use crate::cluster::{limits, objects};
 use crate::common::logging::with_causes;
 
-const FOREIGN_CANARY: &str = "it has a pod canary that this assignment did not start; run kubectl rollout undo on it, or a handover will update all pods";
+const FOREIGN_CANARY: &str =
+    "it has a pod canary that this assignment did not start; run kubectl clusterrollout hand-over to roll it back";
 
 impl Applier {
     /// Hands over all objects of a withdrawn assignment. Returns a message if the cluster refuses that for some of them,

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::case::{Case, ONE_POD, deployment_spec};
 use super::{WITHOUT_APPROVAL, assert_no_drift_repair, clean_up};
-use crate::common::pods::{PodView, workload};
+use crate::common::pods::{PodView, with_host_port, workload};
 use crate::common::{
     EAST, assert_contains_all, assignment, controllers, eventually, shared, wait_for_approval, wait_for_output,
     wait_for_phase, wait_for_reason,
@@ -55,6 +55,7 @@ fn rule_89_old_pods_and_outages_fail_a_member() {
             Box::pin(old_fault_does_not_fail_the_canary(playground)),
             Box::pin(outage_is_rolled_back(playground)),
         );
+        Box::pin(abort_during_a_drain(playground)).await;
         clean_up(playground).await;
     });
 }
@@ -90,6 +91,7 @@ fn rule_89_canary_is_limited_and_removed_without_the_hub() {
         for case in [&scaled, &stateful, &promoted] {
             assert_eq!(case.read_fields().await, case.fields, "{}", case.name);
         }
+        replace_unready_pods(&scaled).await;
         playground.start_part(&agent).await.unwrap();
         controllers::start_all(playground).await;
         clean_up(playground).await;
@@ -233,6 +235,14 @@ async fn make_unready(case: &Case<'_>, count: usize) {
     }
 }
 
+/// A rollback to a healthy state ends only when all pods are ready.
+async fn replace_unready_pods(case: &Case<'_>) {
+    let pods = case.pods().await;
+    for pod in pods.list().await.unwrap().iter().filter(|pod| !pod.is_ready()) {
+        pods.delete(pod).await.unwrap();
+    }
+}
+
 async fn start_with_unready_old_pod<'a>(playground: &'a Playground, name: &str) -> Case<'a> {
     let mut case = Case::new(playground, EAST, name);
     case.create(spec_of("Deployment", 3)).await;
@@ -248,6 +258,27 @@ pub(super) async fn abort_despite_an_unready_old_pod(playground: &Playground) {
     wait_for_phase(playground, &case.name, Phase::RolledBack).await;
     case.wait_for_fields().await;
     assert_eq!(case.pods().await.list_uids().await, case.uids);
+}
+
+/// The evicted pod waits for the canary's node, so the canary cannot wait for that pod.
+async fn abort_during_a_drain(playground: &Playground) {
+    let case = Case::new(playground, EAST, "pods-drained");
+    let mut object = with_host_port(workload("Deployment", &case.name, "v1", spec_of("Deployment", 2)), 8092);
+    object["metadata"]["namespace"] = case.namespace.into();
+    case.kubectl().apply_server_side(&object.to_string()).await.unwrap();
+    case.wait_for_pods(&[("v1", 2)]).await;
+    case.release("v2", ONE_POD).await;
+    case.wait_for_step(1, &[("v1", 2), ("v2", 1)]).await;
+    let pods = case.pods().await;
+    let old = pods.list().await.unwrap().into_iter().find(|pod| pod.tag == "v1").unwrap();
+    let node = case.run(&["get", "pod", &old.name, "-o=jsonpath={.spec.nodeName}"]).await;
+    case.run(&["cordon", &node]).await;
+    pods.delete(&old).await.unwrap();
+    pods.wait_for(1, "unschedulable", PodView::is_unschedulable).await;
+    case.act("abort").await;
+    wait_for_phase(playground, &case.name, Phase::RolledBack).await;
+    case.wait_for_pods(&[("v1", 2)]).await;
+    case.run(&["uncordon", &node]).await;
 }
 
 async fn old_fault_does_not_fail_the_canary(playground: &Playground) {
@@ -291,6 +322,8 @@ async fn crashing_old_pods_fail_the_canary(playground: &Playground) {
     }
     pods.wait_for(0, "new", |pod| pod.tag == "v2").await;
     case.wait_for_fields().await;
+    replace_unready_pods(&case).await;
+    wait_for_phase(playground, &case.name, Phase::RolledBack).await;
 }
 
 async fn outage_is_rolled_back(playground: &Playground) {
