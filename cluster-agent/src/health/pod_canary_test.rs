@@ -46,7 +46,9 @@ fn with_canary(manifest: &str, replicas: i32, new: i32, old: i32) -> Workload {
     let workload = MeasuredWorkload { kind: live.kind.to_string(), namespace: "shop".into(), name: "web".into() };
     live.canary = Some(CanaryPods { workload, replicas, new: group("new", new), old: group("old", old) });
     live.pod_limit = Some(IntOrPercent::Count(1));
-    live.total = new + old;
+    if live.kind == WorkloadKind::StatefulSet {
+        live.total = new + old;
+    }
     live
 }
 
