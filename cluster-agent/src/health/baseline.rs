@@ -44,9 +44,11 @@ pub fn record(earlier: &WorkloadBaseline, desired: Option<i32>, pods: &[PodFacts
     restarts.truncate(WorkloadBaseline::MAX_RESTARTS);
     let workload = earlier.workload.clone();
     let was_serving = !restarts.is_empty() || pods.iter().any(|pod| matches!(pod.availability, Availability::Ready));
-    // A pod in a crash loop can be ready at this moment.
-    let is_looping =
-        |one: &Restarts| one.terminations > 1 && !one.was_lost && now < one.terminated_at + BACK_OFF_RESET_SECONDS;
+    // A pod in a crash loop can be ready at this moment, and one with a memory leak for hours.
+    let is_looping = |one: &Restarts| {
+        let period = BACK_OFF_RESET_SECONDS.max(one.lifetime * RATE_TOLERANCE);
+        one.terminations > 1 && !one.was_lost && now < one.terminated_at + period
+    };
     let faulty = count(others.clone().filter(|pod| !pod.is_ready() || pod.containers.iter().any(is_looping)));
     let pods = count(others);
     WorkloadBaseline {

@@ -397,7 +397,7 @@ async fn read_baselines(
         baseline.templates.extend(templates.into_iter().take(WorkloadBaseline::MAX_TEMPLATES));
         baselines.push(baseline);
     }
-    baselines.sort_by_key(|baseline| !baseline.has_faults() && baseline.outdated == 0);
+    baselines.sort_by_key(|baseline| !baseline.has_faults() && baseline.outdated == 0 && baseline.faulty == 0);
     baselines.truncate(WorkloadRecords::MAX_BASELINES);
     Ok(baselines)
 }
