@@ -1,4 +1,4 @@
-//! Tells the `ReplicaSet`s of a pod canary from those of the old pods.
+//! Distinguishes the `ReplicaSet`s of a pod canary from those of the old pods.
 
 use serde::{Deserialize as _, Serialize};
 use serde_json::Value;
