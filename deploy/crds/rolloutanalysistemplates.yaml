@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+c6a0b87d
+    rollout.example.com/release: 0.1.0+152caa8d
   name: rolloutanalysistemplates.rollout.example.com
 spec:
   group: rollout.example.com
@@ -524,8 +524,8 @@ spec:
                     type: string
                   minRequests:
                     description: |-
-                      The minimum number of requests for a verdict on a workload in a cluster. 1 to 1000000000. Defaults
-                      to the controller's configured value, which is 100 unless overridden.
+                      The minimum number of requests for a pass of a workload in a cluster. Five errors can fail it with fewer. 1 to
+                      1000000000. Defaults to the controller's configured value, which is 100 unless overridden.
                     format: int64
                     maximum: 1000000000.0
                     minimum: 1.0

@@ -364,7 +364,7 @@ Examples:
     /// Does not contact the hub.
     ///
     /// A workload with a pod canary gets the pod template of its old pods back, and its own strategy. Other objects of the
-    /// canary's revision, such as ConfigMaps, are not rolled back.
+    /// canary's revision, such as its configuration, are not rolled back.
     #[command(after_help = "Examples:
   # Hand over the objects of all rollouts
   kubectl clusterrollout hand-over --member-context prod-eu

@@ -119,17 +119,14 @@ impl Applier {
         let dry_run = ApplyOptions { mode: WriteMode::DryRun, ..options };
         let borrowed = self.read_borrowed(target).await?;
         let live = &borrowed.live;
-        let own = match &borrowed.fields {
-            Some(fields) => {
-                let mut own = fields.give_back(live);
-                apply_own_values(&mut own, &body, manager);
-                Some(own)
-            }
-            None => {
-                // This also finds the conflicts in the payload, which the forced apply would hide.
-                let next = objects::apply(&self.client, object, kind, &body, manager, dry_run).await?;
-                (replaces_pods(object, live, &next) && check_workload(object, &next).is_ok()).then_some(next)
-            }
+        let own = if let Some(fields) = &borrowed.fields {
+            let mut own = fields.give_back(live);
+            apply_own_values(&mut own, &body, manager);
+            Some(own)
+        } else {
+            // This also finds the conflicts in the payload, which the forced apply would hide.
+            let next = objects::apply(&self.client, object, kind, &body, manager, dry_run).await?;
+            (replaces_pods(object, live, &next) && check_workload(object, &next).is_ok()).then_some(next)
         };
         let Some(own) = own else { return objects::apply(&self.client, object, kind, &body, manager, options).await };
         let fields = borrowed.fields.clone().unwrap_or_default().plan(&own, borrowed.goal_of(assignment));

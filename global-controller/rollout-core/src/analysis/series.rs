@@ -30,6 +30,7 @@ pub(crate) enum PodScope {
 
 /// One series of an active gate.
 #[derive(Debug)]
+#[allow(clippy::struct_excessive_bools)] // The flags are independent facts.
 pub(crate) struct Series<'a> {
     /// The variant of the member. Empty without one.
     pub variant: &'a str,

@@ -166,11 +166,7 @@ impl WaitingOn {
             Self::Paused { remaining: Some(remaining) } => {
                 format!("Paused with {} of the step's pause remaining.", format::duration(remaining.as_secs()))
             }
-            Self::NeedsRetry { payload, cause, is_quarantined: true } => format_quarantined(payload, cause),
-            Self::NeedsRetry { payload, cause, .. } => format!(
-                "Rolled back: {cause}. Revision {} may not be the cause, and is not quarantined.",
-                payload.revision
-            ),
+            Self::NeedsRetry { payload, cause, is_quarantined } => format_rolled_back(payload, cause, *is_quarantined),
             Self::RollbackBlocked { member, reason } => format_rollback_blocked(member, reason),
             Self::ManagedByGitOps { members } => format!(
                 "Workload managed by GitOps on {}. No cluster has failed, and the run continues once the GitOps tool stops reverting the change.",
@@ -324,11 +320,12 @@ fn format_deadline(count: usize, failure: &str, until: Option<Timestamp>, auto_r
 }
 
 /// Returns the message for a revision that was rolled back in this run or, if `cause` is empty, in an earlier run.
-fn format_quarantined(payload: &PayloadDescription, cause: &str) -> String {
+fn format_rolled_back(payload: &PayloadDescription, cause: &str, is_quarantined: bool) -> String {
     let revision = &payload.revision;
+    let verdict = if is_quarantined { "is quarantined" } else { "may not be the cause, and is not quarantined" };
     match cause {
-        "" => format!("Rolled back in an earlier run. Revision {revision} is quarantined."),
-        cause => format!("Rolled back: {cause}. Revision {revision} is quarantined."),
+        "" => format!("Rolled back in an earlier run. Revision {revision} {verdict}."),
+        cause => format!("Rolled back: {cause}. Revision {revision} {verdict}."),
     }
 }
 

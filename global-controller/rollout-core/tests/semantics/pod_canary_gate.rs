@@ -103,7 +103,7 @@ fn rule_90_old_pods_can_fail_a_custom_metric_and_a_comparison_does_not_delay_tha
     let mut sim = fleet(README_STEPS, 10);
     sim.gates = crate::simulation::metrics::configured();
     sim.edit(|spec| {
-        spec.analysis = Some(format!("{{metrics: [{{name: errors, query: '{query}', condition: value < 1}}]}}"))
+        spec.analysis = Some(format!("{{metrics: [{{name: errors, query: '{query}', condition: value < 1}}]}}"));
     });
     sim.stub_metric("errors", Some("m01"), crate::simulation::metrics::single_value(5.0));
     sim.run_for(120);

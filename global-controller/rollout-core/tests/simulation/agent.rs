@@ -29,6 +29,7 @@ pub struct HeldUpdate {
 
 /// One member's workload and agent state.
 #[derive(Clone, Debug)]
+#[allow(clippy::struct_excessive_bools)] // The flags are independent of each other.
 pub struct Agent {
     /// The images of all containers of the workload, or `None` if the workload does not exist.
     pub live_images: Option<Images>,

@@ -91,5 +91,5 @@ pub(super) async fn replace(api: &Api<DynamicObject>, name: &str, next: Value, m
             response => response.map(|_| true),
         }
     };
-    Ok(with_timeout(write).await?)
+    with_timeout(write).await
 }
