@@ -87,3 +87,13 @@ async fn set_target_port(service: &str, port: u16) {
     let patch = serde_json::json!({"spec": {"ports": [{"port": 80, "targetPort": port}]}});
     shell().run(&format!("kubectl patch -n shop service {service} --patch '{patch}'")).await;
 }
+
+/// With `Recreate`, the old pod is gone before the new one fails to start. The progress deadline is the default of ten minutes.
+#[tokio::test]
+async fn outage_from_a_missing_image_does_not_wait_for_the_deadline() {
+    let recreate = |manifest: &str| manifest.replace("  template:", "  strategy: {type: Recreate}\n  template:");
+    let workload = Workload::create_edited("Deployment", "mistyped", 0, recreate).await;
+    workload.roll_out("mistyped", "{canary: {steps: [{setWeight: 100}], soakSeconds: 0}}", None).await;
+    assert_contains_all(&workload.expect_outcome(Phase::RolledBack, "v1").await, &["had an outage", "not found"]);
+    workload.delete().await;
+}

@@ -151,7 +151,7 @@ fn format_plan(plan: &PlanResponse) -> String {
     }
     if plan.steps.iter().any(|step| step.pods.is_some() && step.gate.is_some()) {
         text.push_str(
-            "  In a step with pods, the gate selects only the canary's pods. The queries of a plan match all pods.\n",
+            "  In a step with pods, the gate runs these queries for all pods, and again for the canary's pods.\n",
         );
     }
     for note in &plan.notes {

@@ -235,6 +235,10 @@ impl BorrowedFields {
         }
         let mut next = live.clone();
         self.plan(&own, goal).write_to(&mut next);
+        // The API server does not store a `minReadySeconds` of 0, so a workload without one would never reach this state.
+        if Field::MinReadySeconds.get(live).is_null() && *Field::MinReadySeconds.get(&next) == 0 {
+            set_value(&mut next, Field::MinReadySeconds.path(), Value::Null);
+        }
         next
     }
 }

@@ -167,3 +167,19 @@ fn rule_89_pause_ends_with_the_canary_or_its_release() {
     assert_eq!(write(&paused, Some(Count(1)))["spec"], held()["spec"]);
     assert_eq!(write(&write(&paused, None), None), deployment());
 }
+
+#[test]
+fn rule_89_every_goal_is_reached_without_min_ready_seconds() {
+    // Like the API server, which omits a value of 0.
+    let store = |mut workload: Value| {
+        workload["spec"].as_object_mut().unwrap().retain(|name, value| name != "minReadySeconds" || *value != 0);
+        workload
+    };
+    let next = |live: &Value, goal| BorrowedFields::of(live).unwrap_or_default().next_state(live, goal);
+    for goal in [Goal::Pause, Goal::Hold(Count(1)), Goal::Remove { unavailable: 5 }] {
+        let mut live = deployment();
+        live["spec"]["minReadySeconds"] = 0.into();
+        let live = store(next(&store(live), goal));
+        assert_eq!(next(&live, goal), live, "{goal:?}");
+    }
+}

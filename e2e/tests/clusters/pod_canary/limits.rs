@@ -100,7 +100,7 @@ fn rule_89_canary_is_limited_and_removed_without_the_hub() {
 
 fn spec_of(kind: &str, replicas: usize) -> Value {
     match kind {
-        "Deployment" => json!({"replicas": replicas, "minReadySeconds": 1, "progressDeadlineSeconds": 900}),
+        "Deployment" => json!({"replicas": replicas, "progressDeadlineSeconds": 900}),
         _ => json!({"replicas": replicas, "serviceName": "ledger"}),
     }
 }
@@ -171,7 +171,7 @@ async fn scale_manifests(playground: &Playground, name: &str, kind: &'static str
 /// Returns a Deployment and its `ConfigMap`. The other `ConfigMap`s give Reloader time to act before the agent writes the Deployment.
 fn reloaded_manifests(name: &str, host: &str, restarts: bool) -> String {
     let config_map = |name: String| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"namespace": "shop", "name": name}, "data": {"HOST": host}});
-    let mut deployment = workload("Deployment", name, "v1", deployment_spec(6));
+    let mut deployment = workload("Deployment", name, "v1", spec_of("Deployment", 6));
     deployment["metadata"]["annotations"] = json!({
         "reloader.stakater.com/auto": "true",
         "rollout.example.com/restart-on-config-change": restarts.to_string(),

@@ -38,7 +38,7 @@ fn rule_90_outage_beside_a_canary_is_rolled_back_and_reported_if_it_lasts() {
 
         wait_for("the errors after the rollback to be reported", Duration::from_mins(6), || async {
             let message = status(playground, "checkout").await?.waiting_on.map(|one| one.message).unwrap_or_default();
-            Ok(if message.contains("without the canary") { Ok(()) } else { Err(message) })
+            Ok(if message.contains("after the canary was removed") { Ok(()) } else { Err(message) })
         })
         .await
         .unwrap();

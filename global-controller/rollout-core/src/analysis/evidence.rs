@@ -1,17 +1,15 @@
 //! Turns the results of the default gate's queries into measurements: errors, traffic and duration (rules 23, 82 and 83).
 
+mod pod_canary;
+
 use crds::{QueryResult, Verdict};
 
-use super::quiet::{MIN_TIMED_REQUESTS, QUIET_REQUESTS};
-use super::request::{MeasurementRequest, QueryRole, SeriesContext};
+use super::request::{MeasurementRequest, QueryRole};
 use super::series::PodScope;
 use crate::common::format;
-use crate::gate::baseline::{
-    BaselinePeriod, DurationMeasurement, ObservedPods, Responses, Slowness, TrafficFinding, median,
-};
+use crate::gate::baseline::{BaselinePeriod, DurationMeasurement, Responses, Slowness, TrafficFinding, median};
 use crate::gate::measure::{format_failures, format_number, format_rate, parse_request_counts};
 use crate::gate::success_rate::BURST_DURATION;
-use crate::gate::wilson;
 use crate::{
     Instrumentation, Measurement, Metric, RateLimits, RateTest, Requests, SeriesHistory, Template, TimeDelta, Timestamp,
 };
@@ -24,11 +22,6 @@ const WIDESPREAD_SLOW_SHARE: f64 = 0.5;
 const SERVED_SECONDS: i64 = 180;
 /// How long after a request Prometheus may first see it.
 const SCRAPE_INTERVAL: TimeDelta = TimeDelta::from_mins(1);
-/// How many times the error rate of the old pods, or of the baseline, a series may have from the same cause. Pods are
-/// scraped at different times, so one of them can show more of an outage that has just begun.
-const SHARED_ERROR_FACTOR: f64 = 2.0;
-/// The same factor for other clusters, which may also depend less on what has failed.
-const SHARED_OUTAGE_FACTOR: f64 = 4.0;
 /// Ends the evidence of a success rate that only the minimum applies to.
 pub(crate) const NO_BASELINE: &str = "; no baseline";
 
@@ -150,115 +143,6 @@ impl MeasurementRequest {
         (measured, is_excused)
     }
 
-    /// Returns an inconclusive measurement if the old pods fail about as many requests as the canary does (rule 90).
-    fn find_shared_errors(&self, canary: Requests, limits: RateLimits, results: &[QueryResult]) -> Option<Measurement> {
-        let results: Vec<_> = self.results_of(QueryRole::Control, results).cloned().collect();
-        let old = parse_request_counts(&results).ok()?;
-        let budget = 1.0 - limits.minimum.ratio();
-        if !canary.exceeds(budget) || !old.exceeds(budget) {
-            return None;
-        }
-        if least_error_rate(canary) > SHARED_ERROR_FACTOR * (1.0 - old.success_rate()) {
-            return None;
-        }
-        Some(Measurement::inconclusive(&format!(
-            "{}, minimum {}; the old pods are at {}, so the revision may not be the cause",
-            format_rate(canary.success_rate()),
-            limits.minimum,
-            format_rate(old.success_rate())
-        )))
-    }
-
-    /// Passes pods that failed about as many requests before their canary started (rule 90). Old pods that fail must not
-    /// stop their own fix, and the minimum applies to a cluster, not to each of its shards.
-    fn find_earlier_errors(&self, window: Requests, limits: RateLimits) -> Option<Measurement> {
-        let SeriesContext { scope, pods, baseline, before_update, .. } = self.context;
-        // The canary of a Deployment has no past of its own.
-        if scope == PodScope::Updated || matches!(pods, ObservedPods::Canary(_)) {
-            return None;
-        }
-        let baseline = baseline.map(|baseline| baseline.requests);
-        let before = before_update.or(baseline)?;
-        let budget = 1.0 - limits.minimum.ratio();
-        let was_failing =
-            before.exceeds(budget) && baseline.into_iter().chain([before]).any(|one| one.clearly_exceeds(budget));
-        if !was_failing || !window.exceeds(budget) {
-            return None;
-        }
-        // If 60% failed before, a total outage must still count as worse.
-        let earlier_rate = 1.0 - before.success_rate();
-        if least_error_rate(window) > (SHARED_ERROR_FACTOR * earlier_rate).min(earlier_rate.midpoint(1.0)) {
-            return None;
-        }
-        let [now, before] = [window, before].map(|requests| format_rate(requests.success_rate()));
-        Some(Measurement::new(Verdict::Pass, &format!("{now}, but these pods were at {before} before the canary")))
-    }
-
-    /// Returns the median success rate of the clusters without the revision, if their errors can explain those in `window`.
-    fn find_failing_clusters(&self, window: Requests, limits: RateLimits, results: &[QueryResult]) -> Option<f64> {
-        let budget = 1.0 - limits.minimum.ratio();
-        let results: Vec<_> = self.results_of(QueryRole::Unchanged, results).cloned().collect();
-        let clusters = results.chunks(2).filter_map(|pair| parse_request_counts(pair).ok());
-        let error_rate = |one: Requests| if one.clearly_exceeds(budget) { 1.0 - one.success_rate() } else { 0.0 };
-        let rate = median(clusters.filter(|one| one.total > 0.0).map(error_rate).collect())?;
-        let is_comparable = window.total <= 0.0 || least_error_rate(window) <= SHARED_OUTAGE_FACTOR * rate;
-        (rate > 0.0 && is_comparable).then_some(1.0 - rate)
-    }
-
-    /// Passes a series of a quiet canary that lacks only requests (rule 90).
-    fn check_gross_faults(
-        &self,
-        metric: &Metric,
-        limits: RateLimits,
-        history: &mut SeriesHistory,
-        window: Requests,
-        measured: Measurement,
-    ) -> Measurement {
-        let requests = history.rate.measured_with(window);
-        let has_errors = requests.exceeds(1.0 - limits.minimum.ratio());
-        // One pod may get no request. If the whole workload shows none, nothing has been checked.
-        let is_blind = self.context.scope == PodScope::Mixed && !history.rate.has_traffic();
-        let summary = match measured.verdict {
-            Verdict::Pass => measured.detail,
-            Verdict::NoData if !has_errors && !is_blind => format_failures(requests),
-            _ => return measured,
-        };
-        history.counted_at = Some(self.at);
-        if requests.total <= 0.0 && !self.has_full_window(metric) {
-            return Measurement::inconclusive("no requests yet; Prometheus may not have scraped the new pods");
-        }
-        Measurement::new(Verdict::Pass, &format!("{summary}; the canary is quiet, so only gross faults were checked"))
-    }
-
-    /// Returns the context with what the series' own pods did before their canary, or `None` if that was not measured.
-    ///
-    /// # Errors
-    ///
-    /// Returns an inconclusive measurement if a query for a canary has failed. Its whole workload is judged regardless.
-    pub(super) fn refine_context(&self, results: &[QueryResult]) -> Result<Option<SeriesContext>, Measurement> {
-        let results: Vec<_> = self.results_of(QueryRole::Earlier, results).cloned().collect();
-        let [_, _, successful, duration] = results.as_slice() else { return Ok(None) };
-        if let Some(reason) = results.iter().find_map(|result| result.values().err()) {
-            return if self.context.scope == PodScope::Canary {
-                Err(Measurement::inconclusive(reason))
-            } else {
-                Ok(None)
-            };
-        }
-        let successful = successful.first_number().unwrap_or(0.0);
-        let earlier = EarlierRequests {
-            requests: parse_request_counts(&results).ok(),
-            successful,
-            duration: if successful >= MIN_TIMED_REQUESTS { duration.first_number() } else { None },
-        };
-        Ok(match self.context.scope {
-            PodScope::Canary => earlier.to_shard_context(self.context),
-            PodScope::Mixed | PodScope::Updated => {
-                self.metric().map(|metric| earlier.to_workload_context(self.context, metric))
-            }
-        })
-    }
-
     /// Returns the requests in the later half of the `window`, or all of it if they are unknown.
     fn recent_requests(&self, window: Requests, results: &[QueryResult]) -> Requests {
         let results: Vec<_> = self.results_of(QueryRole::Recent, results).cloned().collect();
@@ -308,7 +192,13 @@ impl MeasurementRequest {
         }
         let is_beside_canary = self.context.scope == PodScope::Mixed && self.context.may_hold;
         match history.traffic.finding {
-            TrafficFinding::Refused => Some(Measurement::new(Verdict::Fail, &comparison)),
+            TrafficFinding::Refused => {
+                if self.are_unchanged_clusters_refusing(results) {
+                    history.is_unattributed = true;
+                    comparison.push_str("; clusters without the revision return client errors too");
+                }
+                Some(Measurement::new(Verdict::Fail, &comparison))
+            }
             // A revision can rename its own metrics, but not those of the old pods. Either their requests hang, or the users
             // were moved away, and removing the canary is the cheapest way to find out.
             TrafficFinding::Dropped if is_beside_canary && has_full_window && !history.traffic.has_gap => {
@@ -399,56 +289,6 @@ impl MeasurementRequest {
         };
         Measurement::inconclusive(&format!("{summary}; {doubt}"))
     }
-}
-
-/// The results of the queries with the role [`QueryRole::Earlier`].
-#[derive(Clone, Copy)]
-struct EarlierRequests {
-    /// `None` without any series.
-    requests: Option<Requests>,
-    successful: f64,
-    /// The mean duration in seconds, if enough requests were timed.
-    duration: Option<f64>,
-}
-
-impl EarlierRequests {
-    /// Replaces the baseline of all pods with that of a `StatefulSet`'s canary pods.
-    fn to_shard_context(self, context: SeriesContext) -> Option<SeriesContext> {
-        let whole = context.baseline?;
-        let requests = self.requests.unwrap_or_default();
-        let client_errors = (requests.total - requests.failed - self.successful).max(0.0);
-        let own = BaselinePeriod {
-            requests,
-            successful_rate: whole.successful_rate * requests.total / whole.requests.total,
-            client_error_rate: client_errors / TimeDelta::from_secs(whole.seconds).as_secs_f64(),
-            duration: self.duration,
-            ..whole
-        };
-        let is_quiet = context.quiet_pause_seconds.is_some_and(|pause| own.request_rate() * pause < QUIET_REQUESTS);
-        Some(SeriesContext { baseline: Some(own), pods: ObservedPods::Same, is_quiet, ..context })
-    }
-
-    /// Lowers the baseline of a whole workload where that already missed it before the canary.
-    fn to_workload_context(self, mut context: SeriesContext, metric: &Metric) -> SeriesContext {
-        let Some(requests) = self.requests else { return context };
-        context.before_update = Some(requests).filter(|requests| requests.total > 0.0);
-        if let Some(baseline) = &mut context.baseline {
-            let rate = self.successful / metric.schedule.rate_window().as_secs_f64();
-            if rate < baseline.successful_rate / 2.0 {
-                baseline.successful_rate = rate;
-            }
-            let limit = baseline.duration.zip(metric.rule.max_slowdown());
-            if limit.is_some_and(|(usual, factor)| self.duration > Some(DurationMeasurement::limit(usual, factor))) {
-                baseline.duration = self.duration;
-            }
-        }
-        context
-    }
-}
-
-/// Returns the lowest error rate that is consistent with these requests, from 0 to 1.
-fn least_error_rate(requests: Requests) -> f64 {
-    1.0 - wilson::interval(requests.total - requests.failed, requests.total).1
 }
 
 /// Describes the success rate before the update, as a suffix for the evidence.

@@ -9,7 +9,6 @@ use super::AnalysisRun;
 use super::baselines::find_preflight;
 use super::request::{DueMeasurements, MeasurementRequest, QueryRole, RequestPurpose, SeriesContext};
 use super::series::PodScope;
-use crate::gate::baseline::TrafficFinding;
 use crate::model::placeholders::QueryScope;
 use crate::model::run::Recheck;
 use crate::{GateId, Inputs, Metric, RolloutState, Run, Sample, SampleKey, TimeDelta, Timestamp};
@@ -25,7 +24,7 @@ const PATIENCE: TimeDelta = TimeDelta::from_mins(15);
 pub(crate) enum Outcome {
     /// The workload fails without the revision, as this lowercase fragment says.
     StillFailing(String),
-    /// It has recovered, or has too few requests to tell.
+    /// It has recovered, or has too few requests for a verdict.
     NothingToReport,
 }
 
@@ -75,10 +74,9 @@ impl<'a> ActiveRecheck<'a> {
 pub(crate) fn find_outcome(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<Outcome> {
     let ActiveRecheck { recheck, sample, first_at, .. } = ActiveRecheck::of(run, state, inputs)?;
     let sample = sample?;
-    let traffic = sample.history.traffic;
-    if sample.verdict == Verdict::Fail || (traffic.finding == TrafficFinding::Dropped && !traffic.has_gap) {
+    if sample.verdict == Verdict::Fail {
         return Some(Outcome::StillFailing(format!(
-            "cluster {} still fails without the canary ({}), so the cause is elsewhere, or the damage is lasting",
+            "cluster {} kept failing after the canary was removed ({}), so the cause is elsewhere, or the damage is lasting",
             recheck.member,
             sample.detail.trim_end_matches(super::evidence::NO_BASELINE)
         )));
@@ -120,6 +118,8 @@ pub(super) fn add_due(run: &Run, state: &RolloutState, inputs: &Inputs, due: &mu
             discovery: recheck.discovery,
             baseline,
             may_hold: true,
+            // As beside the canary, errors that the workload had before do not count, and lost traffic does.
+            scope: PodScope::Mixed,
             ..SeriesContext::default()
         },
         window_seconds: window_seconds + i64::from(metric.schedule.initial_delay_seconds),

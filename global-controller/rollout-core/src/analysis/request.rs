@@ -89,6 +89,8 @@ pub(crate) enum QueryRole {
     Control,
     /// Counts the good requests, and then all requests, of a cluster without the revision.
     Unchanged,
+    /// Counts the requests without a client or server error on that cluster.
+    UnchangedSuccessful,
     /// Measures the pods of a series before their canary: `good`, `total`, `successful` and `duration`.
     Earlier,
     /// Evaluates the denominator of a ratio that was empty.

@@ -426,22 +426,20 @@ fn list_extra_queries<'a>(
     let mut extra = Vec::new();
     match &metric.rule {
         Rule::SuccessRate { .. } => {
-            if let Some(instrumentation) = instrumentation
-                && baseline.is_some_and(|baseline| baseline.successful_rate > 0.0)
-            {
-                extra.push(own(QueryRole::Successful, &instrumentation.queries(metric.measured_from()).successful));
+            let successful = instrumentation.map(|found| &found.queries(metric.measured_from()).successful);
+            if baseline.is_some_and(|baseline| baseline.successful_rate > 0.0) {
+                extra.extend(successful.map(|query| own(QueryRole::Successful, query)));
             }
             if has_old_pods {
                 extra.extend(metric.templates(discovery).into_iter().map(|query| own(QueryRole::Control, query)));
             }
             if series.scope == PodScope::Mixed {
                 for member in controls.unchanged {
+                    let on_member = |role, query| ExtraQuery { control: Some(member), ..own(role, query) };
                     extra.extend(
-                        metric
-                            .templates(discovery)
-                            .into_iter()
-                            .map(|query| ExtraQuery { control: Some(member), ..own(QueryRole::Unchanged, query) }),
+                        metric.templates(discovery).into_iter().map(|query| on_member(QueryRole::Unchanged, query)),
                     );
+                    extra.extend(successful.map(|query| on_member(QueryRole::UnchangedSuccessful, query)));
                 }
             }
             // A workload that serves requests is spared the long query.

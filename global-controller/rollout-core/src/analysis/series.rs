@@ -330,7 +330,7 @@ fn list_scopes(
     workloads: &[Option<MeasuredWorkload>],
     record: Option<&MemberRecord>,
 ) -> Vec<(Option<MeasuredWorkload>, Option<MeasuredCanary>, PodScope)> {
-    // A Job or a web check cannot tell the pods apart, and has no requests to compare.
+    // A Job or a web check cannot select pods, and has no requests to compare.
     let canaries = if metric.rule.check().is_some() { None } else { record.and_then(|one| one.pod_canary.as_ref()) };
     let mut scopes = Vec::new();
     for workload in workloads {

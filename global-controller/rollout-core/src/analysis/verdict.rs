@@ -331,7 +331,8 @@ fn evaluate_without_failures(
     {
         let is_final = series.is_final(active) && !series.is_within_grace(active);
         // A failed measurement within the failure limit does not fail the gate.
-        let verdict = if series.verdict() == Some(Verdict::NoData) { Verdict::NoData } else { Verdict::Inconclusive };
+        let lacks_data = series.verdict() == Some(Verdict::NoData) && !series.has_failures();
+        let verdict = if lacks_data { Verdict::NoData } else { Verdict::Inconclusive };
         return SeriesVerdict::of(series, (is_expired && is_final).then_some(verdict), series.describe());
     }
     let seconds = active.policy.map_or(active.run.pause_seconds(), |policy| policy.analysis.min_duration_seconds);
@@ -528,6 +529,11 @@ impl Series<'_> {
         self.sample.map(|sample| sample.verdict)
     }
 
+    /// Returns whether requests have failed beyond the error budget, however few they are.
+    fn has_failures(&self) -> bool {
+        self.latest.is_some_and(|latest| latest.history.rate.is_over_budget())
+    }
+
     fn compares(&self, rate: &Series<'_>) -> bool {
         self.metric.compares(rate.metric) && self.workload == rate.workload && rate.scope != PodScope::Canary
     }
@@ -630,6 +636,7 @@ impl Series<'_> {
             Verdict::Pass => "passed",
             Verdict::Fail => "failed",
             Verdict::Inconclusive => "is inconclusive",
+            Verdict::NoData if self.has_failures() => "has failures, but too few requests for a verdict",
             Verdict::NoData => "has no data",
         };
         let is_excused = self.is_ambiguous && sample.verdict == Verdict::Fail;

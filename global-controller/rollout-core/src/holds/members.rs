@@ -63,6 +63,13 @@ pub(crate) fn check_deadlines(view: RunView<'_>) -> Result<(), WaitingOn> {
         if members.first.iter().filter_map(|member| state.members.get(&member.name)).any(|one| run.rolls_back(one)) {
             return WaitingOn::Decision;
         }
+        // An outage or a crash loop fails a member long before its deadline.
+        let first = members.first.first().and_then(|member| state.members.get(&member.name));
+        let has_failed_early =
+            first.is_some_and(|record| record.stability.is_down || record.stability.is_crash_looping);
+        if has_failed_early && run.rules.mode == RollbackMode::Manual {
+            return WaitingOn::MemberFailed { reason: describe_unhealthy(first, &run.rules), members };
+        }
         WaitingOn::ProgressDeadlineExceeded { members, deadline_seconds: run.rules.progress_deadline_seconds }
     })
 }

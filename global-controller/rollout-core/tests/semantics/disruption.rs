@@ -130,6 +130,20 @@ fn rule_28_outage_fails_at_once_and_names_its_cause() {
 }
 
 #[test]
+fn rule_32_outage_holds_with_its_cause_in_manual_mode() {
+    let mut sim = Simulation::with_targets(&["m1", "m2"], "[{setWeight: 50}]");
+    sim.edit(|spec| spec.rollback = Some("{mode: Manual}".to_owned()));
+    sim.observe_and_assign(&["m1"]);
+    sim.advance(80);
+    sim.agents.get_mut("m1").unwrap().cause = Some("ImagePullBackOff".to_owned());
+    sim.send_report("m1", ReportOutcome::Progressing);
+    sim.reports.get_mut("m1").unwrap().cause.as_mut().unwrap().outage = true;
+    sim.decide();
+    assert_eq!(sim.reason(), "MemberFailed");
+    assert!(sim.message().contains("with no ready pod"), "{}", sim.message());
+}
+
+#[test]
 fn rule_28_recent_crash_delays_a_step_unless_it_is_routine_for_the_fleet() {
     for (members, crashes, reason) in
         [(2, 0, "Measurement"), (2, 1, "Measurement"), (20, 1, "done"), (20, 2, "Measurement")]

@@ -141,6 +141,18 @@ fn rule_90_shared_outage_removes_the_canary_without_a_quarantine() {
 }
 
 #[test]
+fn rule_90_client_errors_of_all_clusters_quarantine_nothing() {
+    let refused = Load::default().with_client_errors(110.0);
+    let mut sim = rollout(README_STEPS, busy());
+    sim.serve_until(900, has_ended, |_| refused);
+    assert_pods(&sim, "RetryRequired", UNCHANGED);
+
+    let mut sim = rollout(README_STEPS, busy());
+    sim.serve_until(900, has_ended, beside_new_pods(busy(), refused));
+    assert_pods(&sim, "Quarantined", UNCHANGED);
+}
+
+#[test]
 fn rule_90_one_failing_cluster_or_a_few_errors_elsewhere_do_not_excuse_the_revision() {
     for (one, all) in [(0.5, 0.0), (0.01, 0.01)] {
         let mut sim = rollout(README_STEPS, busy());
@@ -322,6 +334,41 @@ fn rule_23_release_that_fails_one_request_per_minute_is_rolled_back_within_ten_m
         assert!(sim.serve_until(900, has_ended, load) <= 600, "{}", sim.message());
         assert_pods(&sim, "Quarantined", UNCHANGED);
     }
+}
+
+#[test]
+fn rule_90_canary_that_fails_its_only_request_is_rolled_back_within_ten_minutes() {
+    let usual = Load::new(1.0 / 60.0, 100.0);
+    let load = |pods: Pods<'_>| match (pods.tag, pods.age) {
+        ("v2", 120) => Load::new(0.1 / pods.share, 100.0).failing(1.0),
+        ("v2", _) => Load::default(),
+        _ => usual,
+    };
+    let mut sim = rollout(README_STEPS, usual);
+    assert_eq!(sim.serve_until(900, |sim| has_ended(sim) || is_promoted(sim), load), 480);
+    assert_pods(&sim, "Quarantined", UNCHANGED);
+}
+
+#[test]
+fn rule_26_few_requests_with_failures_are_not_reported_as_missing_data() {
+    let mut sim = crate::simulation::metrics::canaries(30, "");
+    sim.stub_metric("success-rate", Some("m1"), vec![QueryResult::Values(vec![0.0]), QueryResult::Values(vec![3.0])]);
+    sim.run_for(INTERVAL);
+    assert_eq!(sim.reason(), "GateInconclusive");
+    assert!(
+        sim.message().contains("3 of 3 requests failed") && !sim.message().contains("timerOnly"),
+        "{}",
+        sim.message()
+    );
+}
+
+#[test]
+fn rule_90_errors_from_before_the_canary_are_no_lasting_damage() {
+    let usual = busy().failing(0.15);
+    let mut sim = rollout(README_STEPS, usual);
+    sim.serve(600, beside_new_pods(usual, busy().failing(1.0)));
+    assert_pods(&sim, "Quarantined", UNCHANGED);
+    assert!(!sim.message().contains("lasting") && !sim.state.is_measured(), "{}", sim.message());
 }
 
 #[test]
