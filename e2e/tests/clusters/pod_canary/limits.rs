@@ -8,7 +8,7 @@ use kube::Api;
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 
-use super::case::{Case, ONE_POD, deployment_spec};
+use super::case::{Case, ONE_POD};
 use super::{WITHOUT_APPROVAL, assert_no_drift_repair, clean_up};
 use crate::common::pods::{PodView, with_host_port, workload};
 use crate::common::{
