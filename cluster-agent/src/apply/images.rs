@@ -13,7 +13,6 @@ use crds::{AssignedWorkload, Intent, ReportOutcome, images_hash};
 use kube::api::PatchParams;
 
 pub(super) use self::patch::field_manager_name;
-pub(super) use self::plan::previous_images;
 use self::plan::{ImageStep, plan_image_step};
 use super::change_log::{WritePurpose, describe_images};
 use super::errors::{Error, Rejection};
@@ -187,7 +186,7 @@ impl Applier {
         target: &AssignedWorkload,
         live: &Workload,
     ) -> Option<String> {
-        let images = previous_images(assignment)?;
+        let images = assignment.previous_images()?;
         let manager = field_manager_name(&assignment.spec.rollout.name);
         let body = patch::build_apply_body(target, live, &images, &manager);
         let parameters = PatchParams::apply(&manager).force().dry_run();

@@ -13,7 +13,6 @@ use serde_json::Value;
 
 use super::desired::DesiredObject;
 use super::errors::{Error, SyncError};
-use super::images::previous_images;
 use super::{ATTEMPT_LIMIT, Applier, SyncContext};
 use crate::cluster::assignment::Assignment;
 use crate::cluster::discovery::Kind;
@@ -59,13 +58,13 @@ impl CanaryAction {
 }
 
 /// A live workload and what a canary has borrowed of it, if anything.
-struct Borrowed {
+struct BorrowedWorkload {
     live: Value,
     fields: Option<BorrowedFields>,
     history: History,
 }
 
-impl Borrowed {
+impl BorrowedWorkload {
     /// Returns the goal of a write that gives the workload the desired template.
     fn goal_of(&self, assignment: &Assignment) -> Goal {
         match assignment.pod_limit() {
@@ -96,13 +95,13 @@ impl Borrowed {
 }
 
 impl Applier {
-    async fn read_borrowed(&self, target: CanaryTarget<'_>) -> Result<Borrowed, cluster::Error> {
+    async fn read_borrowed(&self, target: CanaryTarget<'_>) -> Result<BorrowedWorkload, cluster::Error> {
         let live = objects::read(&self.client, target.object, target.kind).await?.unwrap_or_default();
         let (true, Some(workload)) = (has_borrowed_fields(&live), Workload::from_json(&live)) else {
-            return Ok(Borrowed { live, fields: None, history: History::default() });
+            return Ok(BorrowedWorkload { live, fields: None, history: History::default() });
         };
         let history = replica_sets::list(&self.client, &target.object.namespace, &workload).await?;
-        Ok(Borrowed { fields: Some(history.find_borrowed(&live)), live, history })
+        Ok(BorrowedWorkload { fields: Some(history.find_borrowed(&live)), live, history })
     }
 
     /// Applies `body` together with the borrowed fields, or with their own values if the assignment has no limit.
@@ -163,7 +162,7 @@ impl Applier {
         let CanaryTarget { assignment, object, kind, manager } = target;
         let borrowed = self.read_borrowed(target).await?;
         let goal = if assignment.pod_limit().is_some() { Goal::Release } else { borrowed.goal_of(assignment) };
-        let Borrowed { mut live, fields, .. } = borrowed;
+        let BorrowedWorkload { mut live, fields, .. } = borrowed;
         let fields = fields.unwrap_or_default();
         live["metadata"]["resourceVersion"] = seen["metadata"]["resourceVersion"].clone();
         let mut next = desired.next_content(&fields.give_back(&live));
@@ -196,7 +195,7 @@ impl Applier {
         let CanaryTarget { assignment, object, kind, manager } = target;
         let borrowed = self.read_borrowed(target).await?;
         let Some(goal) = borrowed.next_goal(assignment, action) else { return Ok(None) };
-        let Borrowed { live, fields, history } = borrowed;
+        let BorrowedWorkload { live, fields, history } = borrowed;
         let fields = fields.unwrap_or_default();
         let mut next = fields.next_state(&live, goal);
         if action == CanaryAction::Recreate
@@ -226,7 +225,7 @@ impl Applier {
         let mut restored = live.clone();
         if target.assignment.spec.workload.is_some() {
             // The admission policy lets the agent change nothing else in the template.
-            for (container, image) in previous_images(target.assignment).unwrap_or_default() {
+            for (container, image) in target.assignment.previous_images().unwrap_or_default() {
                 if let Some(field) = workload.image_paths.get(&container).and_then(|path| restored.pointer_mut(path)) {
                     *field = image.into();
                 }

@@ -272,6 +272,13 @@ impl Assignment {
         if self.is_self_reverted() { Intent::Rollback } else { self.spec.intent }
     }
 
+    /// Returns the previous images of the containers that the assignment names, or `None` if there are none.
+    pub fn previous_images(&self) -> Option<BTreeMap<String, String>> {
+        let mut images = self.spec.previous.as_ref()?.images.clone();
+        images.retain(|name, _| self.spec.images().contains_key(name));
+        (!images.is_empty()).then_some(images.into_inner())
+    }
+
     /// Returns how many pods of each workload may have the desired template, or `None` for all.
     pub fn pod_limit(&self) -> Option<crds::IntOrPercent> {
         let limit = self.spec.pod_limit.as_ref()?;

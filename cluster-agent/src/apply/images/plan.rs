@@ -148,16 +148,9 @@ pub fn build_assessment(
 /// Returns the currently desired images, or `None` for a rollback without a previous state.
 pub fn desired_images(assignment: &Assignment) -> Option<BTreeMap<String, String>> {
     match assignment.effective_intent() {
-        Intent::Rollback => previous_images(assignment),
+        Intent::Rollback => assignment.previous_images(),
         Intent::Observe | Intent::Apply | Intent::Withdraw => Some(assignment.spec.images().clone()),
     }
-}
-
-/// Returns the previous images of the containers that the assignment names, or `None` if there are none.
-pub fn previous_images(assignment: &Assignment) -> Option<BTreeMap<String, String>> {
-    let mut images = assignment.spec.previous.as_ref()?.images.clone();
-    images.retain(|name, _| assignment.spec.images().contains_key(name));
-    (!images.is_empty()).then_some(images.into_inner())
 }
 
 fn quote_names(names: &[&str]) -> String {

@@ -18,7 +18,7 @@ use crate::cluster::{limits, objects};
 use crate::common::logging::with_causes;
 
 const FOREIGN_CANARY: &str =
-    "it has a pod canary that this assignment did not start; run kubectl clusterrollout hand-over to roll it back";
+    "it has a pod canary that this assignment did not start; the hand-over command rolls it back";
 
 impl Applier {
     /// Hands over all objects of a withdrawn assignment. Returns a message if the cluster refuses that for some of them,

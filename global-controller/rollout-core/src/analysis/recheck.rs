@@ -21,7 +21,7 @@ const DRAIN: TimeDelta = TimeDelta::from_secs(30);
 const PATIENCE: TimeDelta = TimeDelta::from_mins(15);
 
 /// How a recheck has ended.
-pub(crate) enum Outcome {
+pub(crate) enum RecheckResult {
     /// The workload fails without the revision, as this lowercase fragment says.
     StillFailing(String),
     /// It has recovered, or has too few requests for a verdict.
@@ -71,17 +71,17 @@ impl<'a> ActiveRecheck<'a> {
 }
 
 /// Returns how the recheck of a run has ended, or `None` if it has none or is still measuring.
-pub(crate) fn find_outcome(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<Outcome> {
+pub(crate) fn find_outcome(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<RecheckResult> {
     let ActiveRecheck { recheck, sample, first_at, .. } = ActiveRecheck::of(run, state, inputs)?;
     let sample = sample?;
     if sample.verdict == Verdict::Fail {
-        return Some(Outcome::StillFailing(format!(
+        return Some(RecheckResult::StillFailing(format!(
             "cluster {} kept failing after the canary was removed ({}), so the cause is elsewhere, or the damage is lasting",
             recheck.member,
             sample.detail.trim_end_matches(super::evidence::NO_BASELINE)
         )));
     }
-    (sample.verdict == Verdict::Pass || sample.at >= first_at + PATIENCE).then_some(Outcome::NothingToReport)
+    (sample.verdict == Verdict::Pass || sample.at >= first_at + PATIENCE).then_some(RecheckResult::NothingToReport)
 }
 
 /// Adds the measurement of the latest run's recheck, if it is due.

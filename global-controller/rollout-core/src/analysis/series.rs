@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use crds::MeasuredWorkload;
 
 use super::baselines::{find_baseline, find_preflight};
-use super::{AnalysisRun, control_group, quiet};
+use super::quiet::{MIN_TIMED_REQUESTS, QUIET_REQUESTS, find_quiet_pause};
+use super::{AnalysisRun, control_group};
 use crate::common::format;
 use crate::gate::baseline::{BaselinePeriod, COMPARABLE_FOR, Discovery};
 use crate::model::pod_canary::MeasuredCanary;
@@ -231,7 +232,7 @@ impl<'a> AnalysisRun<'a> {
                 }
             }
         }
-        quiet::mark_quiet_canaries(self, &mut all_series);
+        mark_quiet_canaries(self, &mut all_series);
         all_series
     }
 
@@ -340,6 +341,41 @@ fn list_scopes(
         }
     }
     scopes
+}
+
+/// Sets [`Series::is_quiet`], and removes the durations of canaries that have too few requests for a mean.
+fn mark_quiet_canaries(active: &AnalysisRun<'_>, all_series: &mut Vec<Series<'_>>) {
+    let Some(pause_seconds) = find_quiet_pause(active) else { return };
+    let mut predicted = BTreeMap::new();
+    for series in all_series.iter() {
+        if let Some((canary, rate)) = identify(series).zip(predict_rate(series)) {
+            predicted.insert(canary, rate * pause_seconds);
+        }
+    }
+    all_series.retain_mut(|series| {
+        let Some(&requests) = identify(series).and_then(|canary| predicted.get(&canary)) else { return true };
+        series.is_quiet = requests < QUIET_REQUESTS;
+        let is_duration = series.scope == PodScope::Canary && series.metric.rule.max_slowdown().is_some();
+        !(is_duration && requests < MIN_TIMED_REQUESTS)
+    });
+}
+
+/// Returns the requests per second that the canary should get, if the series counts those of its whole workload.
+fn predict_rate(series: &Series<'_>) -> Option<f64> {
+    if series.scope != PodScope::Mixed || !series.metric.rule.is_success_rate() {
+        return None;
+    }
+    // At one request per minute, there are too few for a baseline.
+    let rate = match series.baseline {
+        Some(baseline) => baseline.request_rate(),
+        None => series.latest?.history.rate.usual_total()? / series.metric.schedule.rate_window().as_secs_f64(),
+    };
+    Some(rate * series.canary.as_ref()?.pods.share())
+}
+
+/// Identifies the canary of a series by its member and its workload.
+fn identify(series: &Series<'_>) -> Option<(MemberName, String)> {
+    Some((series.key.member.clone()?, format_workload(&series.canary.as_ref()?.pods.workload)))
 }
 
 /// Formats a workload as "Deployment shop/checkout".

@@ -6,7 +6,7 @@ use crds::{ReportOutcome, RollbackMode};
 use super::draft::Draft;
 use super::{build_assignment, reject};
 use crate::analysis::GateEvaluation;
-use crate::analysis::recheck::{self, Outcome};
+use crate::analysis::recheck::{self, RecheckResult};
 use crate::common::format;
 use crate::progress::category::{Category, describe_unhealthy};
 use crate::progress::view::RunView;
@@ -45,7 +45,7 @@ fn finish_recheck(draft: &mut Draft<'_>) {
     let Some(outcome) = recheck::find_outcome(run, &draft.state, draft.inputs) else { return };
     let Some(failure) = draft.state.find_run_mut(id).and_then(|run| run.failure.as_mut()) else { return };
     failure.recheck = None;
-    if let Outcome::StillFailing(text) = outcome {
+    if let RecheckResult::StillFailing(text) = outcome {
         failure.message = format!("{}; {text}", failure.message);
         draft.emit_run_event(id, EventKind::Warning, "ErrorsAfterRollback", &format::capitalize(&text));
     }
