@@ -11,7 +11,7 @@ use super::oracle::{Canary, Member, Oracle, Restrictions};
 use crate::simulation::metrics::{configured, of_thousand, single_value};
 use crate::simulation::policies::{freeze, on_label, policy};
 use crate::simulation::stages::APPROVAL;
-use crate::simulation::{Agent, Simulation, Spec, secs, strategies};
+use crate::simulation::{Simulation, Spec, secs, strategies};
 
 /// More rounds than any scenario needs without a livelock.
 const MAX_ROUNDS: usize = 200;
@@ -156,7 +156,7 @@ impl Fleet {
                 self.set_policy(Policy { allowed_strategies, ..policy("strategy") }, required);
             }
             Event::Join(cluster) => self.join(cluster),
-            Event::Leave(cluster) => drop(self.leave(cluster)),
+            Event::Leave(cluster) => self.leave(cluster),
             Event::Select(cluster, value) => self.sim.set_label(&self.names[cluster], "selected", &value.to_string()),
             Event::Relabel(cluster, stage) => {
                 self.restrictions.needs_approval = false;
@@ -288,34 +288,26 @@ impl Fleet {
             Binding { serial: self.sim.now.as_millis(), cluster_id: cluster.into() };
         let agent = self.sim.agents.get_mut(name).unwrap();
         agent.assignment = None;
-        reset_sidecar(agent);
+        agent.live_images.get_or_insert_default().entry("proxy".to_owned()).or_insert_with(|| "proxy:v1".to_owned());
     }
 
-    /// Deletes a member, unless its agent has the only record of what it runs.
-    fn leave(&mut self, cluster: &str) -> bool {
+    fn leave(&mut self, cluster: &str) {
         let name = self.names[cluster].clone();
-        if self.sim.members.get(name.as_str()).is_some_and(|member| !member.uploaded) {
-            return false;
+        if self.sim.members.contains_key(name.as_str()) {
+            self.oracle.record_release(&self.member(&name));
         }
         self.oracle.failing.retain(|(other, _)| other != cluster);
-        self.oracle.cut_off.insert(cluster.to_owned());
-        self.oracle.unregistered.insert(cluster.to_owned());
         self.sim.delete_member(&name);
-
-        true
     }
 
     fn lose_store(&mut self) {
-        self.sim.agents.values_mut().filter(|agent| agent.assignment.is_none()).for_each(reset_sidecar);
         self.sim.lose_store();
         self.sim.upload_all();
     }
 
     fn rename(&mut self, cluster: &'static str) {
         let old = self.names[cluster].clone();
-        if !self.leave(cluster) {
-            return;
-        }
+        self.leave(cluster);
         let Some(agent) = self.sim.agents.remove(&old) else { return };
         self.names.insert(cluster, format!("{old}x"));
         self.sim.agents.insert(format!("{old}x"), agent);
@@ -372,6 +364,7 @@ impl Fleet {
                 },
             }),
             is_selected: info.labels["selected"] == "true",
+            is_assigned: self.sim.assignments.contains_key(name),
             stage: info.labels["env"].clone(),
         }
     }
@@ -399,7 +392,6 @@ impl Fleet {
         for name in self.sim.member_names() {
             let Some(assignment) = self.sim.assignments.get(name.as_str()) else { continue };
             let assigned = self.oracle.version_of(Some(&assignment.spec.revision));
-            let is_update = assignment.spec.intent == Intent::Apply;
             let undone = assigned.filter(|_| assignment.spec.intent == Intent::Rollback);
             self.sim.agents.get_mut(&name).unwrap().never_healthy = assigned == Some(UNREADY);
             let before = self.member(&name);
@@ -410,9 +402,6 @@ impl Fleet {
             let member = self.member(&name);
             if member.canary.is_none() {
                 self.oracle.cut_off.remove(&member.cluster);
-            }
-            if is_update {
-                self.oracle.unregistered.remove(&member.cluster);
             }
             if undone.is_none() {
                 self.oracle.check_promotion(&self.sim.status, &before, &member, self.restrictions);
@@ -494,11 +483,6 @@ impl Fleet {
         }
         self.sim.measure();
     }
-}
-
-/// Restores the sidecar by hand. The controller cannot, once every record of its previous image is gone.
-fn reset_sidecar(agent: &mut Agent) {
-    agent.live_images.get_or_insert_default().insert("proxy".to_owned(), "proxy:v1".to_owned());
 }
 
 fn initial_stage(cluster: &str) -> &str {

@@ -20,6 +20,8 @@ pub struct Member {
     /// Set while the update is held, so that only the canary pods run `version`.
     pub canary: Option<Canary>,
     pub is_selected: bool,
+    /// Whether the hub has an assignment for the member.
+    pub is_assigned: bool,
     pub stage: String,
 }
 
@@ -55,20 +57,14 @@ pub struct Oracle {
     pub degraded: BTreeSet<Version>,
     /// The degraded versions that each cluster got while a policy required an analysis.
     pub failing: BTreeSet<(String, Version)>,
-    /// The clusters that were disconnected or deleted, and have not reported without a pod canary since.
+    /// The clusters that were disconnected, and have not reported without a pod canary since.
     pub cut_off: BTreeSet<String>,
-    /// The clusters whose member was deleted, until their next update. They keep their last known state, even a pod canary.
-    pub unregistered: BTreeSet<String>,
+    /// The versions that each cluster was released with, until it runs another accepted one. The hub does not know them (rule 36).
+    released_with: BTreeSet<(String, Version)>,
     /// The versions that each cluster ran while they were accepted, since its workload was last absent.
     served: BTreeSet<(String, Version)>,
     /// The catch-ups that may not have passed a required analysis. Until then, they are no previous state (rule 76).
     unverified: BTreeSet<(String, Version)>,
-    /// The version that each cluster was last seen with, even if its member has been deleted.
-    last_seen: BTreeMap<String, Version>,
-    /// The deselected or deleted clusters whose version was replaced by a later success. The rollout has no duty to them.
-    abandoned: BTreeSet<(String, Version)>,
-    /// The clusters that were selected again after that, with their versions. They are only behind.
-    returned: BTreeSet<(String, Version)>,
     /// The versions that were rejected with no accepted one to return to.
     uninstalled: BTreeSet<Version>,
     ever_accepted: BTreeSet<Version>,
@@ -93,6 +89,12 @@ impl Oracle {
         }
     }
 
+    /// Remembers what a cluster runs when the hub stops managing it.
+    pub fn record_release(&mut self, member: &Member) {
+        let versions = member.running_versions().chain(member.sidecar);
+        self.released_with.extend(versions.map(|version| (member.cluster.clone(), version)));
+    }
+
     /// Checks the claims of a status.
     pub fn check_status(&mut self, status: &ClusterScopeRolloutStatus, members: &[Member]) {
         let accepted = self.version_of(status.accepted_revision.as_ref());
@@ -101,13 +103,7 @@ impl Oracle {
         if accepted.is_none() {
             self.uninstalled.extend(&self.ever_accepted);
         }
-        for (cluster, version) in self.last_seen.clone() {
-            if members.iter().all(|member| member.cluster != cluster) && self.was_replaced(status, version) {
-                self.abandoned.insert((cluster, version));
-            }
-        }
         for member in members {
-            self.last_seen.insert(member.cluster.clone(), member.version.unwrap_or_default());
             let key = (member.cluster.clone(), member.version.unwrap_or_default());
             for version in member.running_versions().map(Some) {
                 if version != accepted && status.runs.iter().all(|run| self.version_of(Some(&run.revision)) != version)
@@ -124,21 +120,19 @@ impl Oracle {
                     self.served.insert(key.clone());
                     if status.runs.is_empty() && status.phase == Some(Phase::Succeeded) {
                         self.unverified.remove(&key);
+                        let is_kept = |version| [member.version, member.sidecar].contains(&Some(version));
+                        self.released_with.retain(|(cluster, version)| *cluster != member.cluster || is_kept(*version));
                     }
                 }
-                self.returned.extend(self.abandoned.take(&key));
-            } else if self.abandoned.contains(&key) {
-                continue;
-            } else if self.was_replaced(status, key.1) {
-                self.abandoned.insert(key.clone());
+            } else if !member.is_assigned {
+                self.record_release(member);
             }
+            let delivered: Vec<Version> =
+                member.running_versions().filter(|version| !self.was_released_with(member, Some(*version))).collect();
             match status.phase {
                 Some(Phase::RolledBack) => {
-                    let is_behind = self.returned.contains(&key) && is_named(status, member);
-                    assert!(
-                        member.version != revision || is_behind,
-                        "RolledBack, but a member has the revision: {member:?}"
-                    );
+                    let has_revision = revision.is_some_and(|version| delivered.contains(&version));
+                    assert!(!has_revision, "RolledBack, but a member has the revision: {member:?}");
                 }
                 Some(Phase::Succeeded) => {
                     assert!(status.runs.is_empty(), "Succeeded, but a run is in progress");
@@ -148,7 +142,8 @@ impl Oracle {
                 _ => continue,
             }
             self.check_canary_after_run(status, member);
-            for version in member.running_versions().chain(member.sidecar) {
+            let sidecar = member.sidecar.filter(|version| !self.was_released_with(member, Some(*version)));
+            for version in delivered.iter().copied().chain(sidecar) {
                 let was_accepted = version == 1 || self.ever_accepted.contains(&version);
                 let is_in_progress = !status.runs.is_empty() && !self.is_quarantined(status, Some(version));
                 assert!(
@@ -156,24 +151,20 @@ impl Oracle {
                     "a member keeps a revision that was never accepted: {member:?}"
                 );
             }
-            // A member that was released with it, and is selected again after a success, is only behind.
-            let is_rejected = member.is_selected && !is_named(status, member) && self.runs_quarantined(status, member);
+            let is_quarantined = delivered.iter().any(|version| self.is_quarantined(status, Some(*version)));
+            let is_rejected = member.is_selected && !is_named(status, member) && is_quarantined;
             assert!(!is_rejected, "a member keeps a quarantined revision: {member:?}");
         }
     }
 
     /// Checks a member's pod canary while the phase is `Succeeded` or `RolledBack`.
     fn check_canary_after_run(&self, status: &ClusterScopeRolloutStatus, member: &Member) {
-        let Some(canary) = member.canary else { return };
-        let is_out_of_reach = self.unregistered.contains(&member.cluster)
-            || (self.cut_off.contains(&member.cluster) && is_named(status, member));
+        if member.canary.is_none() || self.was_released_with(member, member.version) {
+            return;
+        }
+        let is_out_of_reach = self.cut_off.contains(&member.cluster) && is_named(status, member);
         // An earlier run of a pipeline may still promote the canary, or wait for its removal.
         assert!(!status.runs.is_empty() || is_out_of_reach, "a pod canary outlasts its run: {member:?}");
-        let has_revision = canary.old_version == self.version_of(status.revision.as_ref());
-        assert!(
-            status.phase != Some(Phase::RolledBack) || !has_revision,
-            "RolledBack, but old pods have the revision: {member:?}"
-        );
     }
 
     /// Checks a change that gives the version of a pod canary to more pods.
@@ -248,6 +239,9 @@ impl Oracle {
             return;
         }
         let before = before.version;
+        if self.was_released_with(member, before) {
+            return;
+        }
         // A rollback restores the previous state even if the rejected revision never arrived (rule 79).
         let is_rejected =
             undone.is_some() && status.runs.iter().all(|run| self.version_of(Some(&run.revision)) != undone);
@@ -294,7 +288,7 @@ impl Oracle {
         let is_deciding = waits.any(|waiting| matches!(waiting.reason.as_str(), "Decision" | "Pause" | "Soak"));
         assert!(is_stable && !is_deciding, "the rollout neither ends nor holds");
         for member in
-            members.iter().filter(|member| member.canary.is_some() && !self.unregistered.contains(&member.cluster))
+            members.iter().filter(|member| member.canary.is_some() && !self.was_released_with(member, member.version))
         {
             assert!(member.is_selected, "a deselected member keeps its pod canary: {member:?}");
             assert!(self.is_in_progress(status, member), "no run will promote a pod canary: {member:?}");
@@ -304,11 +298,10 @@ impl Oracle {
             && matches!(status.phase, Some(Phase::Succeeded | Phase::RolledBack | Phase::Failed));
         for member in members.iter().filter(|member| member.is_selected && !is_named(status, member)) {
             let is_behind = has_ended && accepted.is_some() && member.version != accepted;
-            // A cluster that returns with a long-replaced version waits for its stage, even if a later run of that version failed.
-            let awaits_run =
-                !has_ended && self.returned.contains(&(member.cluster.clone(), member.version.unwrap_or_default()));
-            let is_bad = (self.runs_quarantined(status, member) && !awaits_run)
-                || (has_ended && member.version == Some(UNREADY));
+            // Like any new member, a cluster that has returned waits for its stage.
+            let awaits_run = (!has_ended || accepted.is_none()) && self.was_released_with(member, member.version);
+            let is_bad = !awaits_run
+                && (self.runs_quarantined(status, member) || (has_ended && member.version == Some(UNREADY)));
             assert!(!is_behind && !is_bad, "a member has not converged and is not named: {member:?}");
             let has_own_variant = member.variant.is_empty() || (member.variant == "prod") == (member.stage == "prod");
             assert!(
@@ -321,11 +314,8 @@ impl Oracle {
         }
     }
 
-    /// Returns whether a version was accepted, and has been replaced by a later success.
-    fn was_replaced(&self, status: &ClusterScopeRolloutStatus, version: Version) -> bool {
-        Some(version) != self.version_of(status.accepted_revision.as_ref())
-            && !self.is_quarantined(status, Some(version))
-            && self.ever_accepted.contains(&version)
+    fn was_released_with(&self, member: &Member, version: Option<Version>) -> bool {
+        version.is_some_and(|version| self.released_with.contains(&(member.cluster.clone(), version)))
     }
 
     fn is_in_progress(&self, status: &ClusterScopeRolloutStatus, member: &Member) -> bool {
