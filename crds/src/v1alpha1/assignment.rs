@@ -217,8 +217,7 @@ pub struct PreviousState {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub snapshot: Option<String>,
-    /// A revision that the objects may have: the assigned one if they already matched it, or one that the cluster
-    /// may have had when it left the rollout. If it is set, `revision` is unconfirmed.
+    /// The assigned revision, if the objects already matched it. Restoring this state then does not remove that revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub matched_revision: Option<Revision>,
     /// The revision that the rollout had applied before, if any.

@@ -98,7 +98,6 @@ fn run_phases(draft: &mut Draft<'_>) -> bool {
     deletion::advance_deletion(draft);
 
     claims::release_unneeded_claims(draft);
-    release::prune_former_members(draft);
     reject::release_replaced_revisions(draft);
     actions::reject_stale_approvals(draft);
     is_plan_stable

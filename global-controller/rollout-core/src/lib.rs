@@ -93,7 +93,6 @@ pub use model::content_progress::{ContentId, ContentProgress};
 pub use model::decision::{Command, Decision, Event, EventKind, MIN_BATCH_SIZE};
 pub use model::dependencies::{Dependencies, DependencyInfo, Prerequisites};
 pub use model::failure_rules::FailureRules;
-pub use model::former_member::FormerMember;
 pub use model::history::{History, MAX_PAST_RUNS, RunHistoryEntry};
 pub use model::hub::{HubInfo, HubMember, HubRestore, MemberInfo, Reachability, SeenSpec, SpecHash};
 pub use model::inputs::{DesiredState, Inputs, Recovery};
@@ -118,7 +117,6 @@ pub use model::target::{Target, TargetError};
 pub use model::templates::{
     AnalysisTemplate, AnalysisTemplates, Resolution, TemplateProblem, TemplateReferences, TemplateVersion,
 };
-pub use model::unlocated::UnlocatedRevisions;
 pub use persistent_map::{Map, MapEntry};
 pub use planning::claims::{Contender, live_targets, reserved_by_older};
 pub use planning::dependencies::DependencyWait;

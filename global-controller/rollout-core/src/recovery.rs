@@ -68,15 +68,14 @@ pub(crate) fn adopt_state(stored: &RolloutState, recovery: &Recovery, inputs: &I
     let status = &recovery.status;
     let mut state = stored.clone();
     state.header.epoch = recovery.epoch;
+    state.header.awaits_reports = true;
     state.header.settled_run = state.header.settled_run.max(RunNumber::new(status.settled_run.min(status.run)));
     state.header.strategy_has_approvals |= status.strategy_has_approvals;
-    let Checkpoint { runs, revisions, rolled_back_images, unlocated_members, lingering_revisions, .. } =
-        Checkpoint::decode(status);
+    let Checkpoint { runs, revisions, rolled_back_images, .. } = Checkpoint::decode(status);
     if is_status_newer(stored, status) {
         state.header.runs_started = RunNumber::new(status.run);
         state.header.revisions = revisions;
         state.header.rolled_back_images = rolled_back_images;
-        state.header.unlocated.add_deselected(&unlocated_members);
         state.runs = runs.iter().filter_map(|saved| restore_run(saved, stored, recovery, inputs)).collect();
     }
     adopt_later_run(&mut state, recovery, inputs);
@@ -93,9 +92,6 @@ pub(crate) fn adopt_state(stored: &RolloutState, recovery: &Recovery, inputs: &I
     for run in &state.runs {
         state.history.record_payload(&run.revision, &run.payload);
     }
-    let unfinished = state.runs.iter().filter(|run| run.phase != RunPhase::RolledBack).map(|run| run.revision.clone());
-    state.header.unlocated.revisions =
-        state.header.revisions.unaccepted().cloned().chain(unfinished).chain(lingering_revisions).collect();
     let is_finished = state.run().is_some_and(Run::is_finished)
         && matches!(status.phase, Some(Phase::Succeeded | Phase::RolledBack | Phase::Failed));
     if !(is_finished && recovery.is_current && RunNumber::new(status.run) == state.header.runs_started) {
@@ -133,7 +129,7 @@ fn recover_standings<'a>(state: &mut RolloutState, quarantined: impl Iterator<It
 
 /// Returns whether the status is at least as recent as the stored records. It is never ahead of the store that it was
 /// computed from, but a backup of that store may have started a later run or a rollback after success.
-pub(crate) fn is_status_newer(stored: &RolloutState, status: &ClusterScopeRolloutStatus) -> bool {
+fn is_status_newer(stored: &RolloutState, status: &ClusterScopeRolloutStatus) -> bool {
     let header = &stored.header;
     let lacks_rollback = status.accepted_revision.as_ref().is_some_and(|one| header.revisions.is_quarantined(one));
     let is_adopted = header.rebuilt_at.is_some() && status.checkpoint.is_empty();

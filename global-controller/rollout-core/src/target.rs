@@ -5,10 +5,9 @@
 
 use crds::Revision;
 
-use crate::model::presence::Presence;
 use crate::{
-    ClusterContent, FormerMember, Inputs, MemberName, MemberPhase, MemberRecord, Quarantine, RolloutState, Run,
-    RunPhase, Standing, Timestamp, targets_of,
+    ClusterContent, Inputs, MemberName, MemberPhase, MemberRecord, RolloutState, Run, RunPhase, Standing, Timestamp,
+    targets_of,
 };
 
 /// What a member should run.
@@ -81,11 +80,7 @@ impl<'a> Member<'a> {
         let update = self.run.filter(|run| self.can_advance(run));
         let Some(record) = self.record else {
             // Without a record, there is nothing to restore and nothing to release.
-            return match (self.rejected, update) {
-                (None, Some(run)) if self.state.is_ahead(run, self.name, self.inputs) => Keep,
-                (_, Some(run)) => Advance(run),
-                (_, None) => Keep,
-            };
+            return update.map_or(Keep, Advance);
         };
         if self.selection == Selection::Deleted {
             return Release;
@@ -104,11 +99,7 @@ impl<'a> Member<'a> {
         match (update, self.selection) {
             (Some(run), _) => self.follow(run, record),
             (None, Selection::Deselected) => self.leave(record),
-            (None, _) => match (record.phase, &record.restore_point) {
-                // It failed, was deselected before it had rolled back, and is selected again.
-                (MemberPhase::Withdrawing, Some(_)) if self.run.is_some_and(|run| self.has_failed_in(run)) => Restore,
-                _ => Keep,
-            },
+            (None, _) => Keep,
         }
     }
 
@@ -192,8 +183,8 @@ impl<'a> Member<'a> {
     /// Returns the target of a member that has no rejected revision, and that `run` can update.
     fn follow(&self, run: &'a Run, record: &MemberRecord) -> MemberTarget<'a> {
         use MemberTarget::{Advance, Keep};
-        let Self { name, state, inputs, .. } = *self;
-        if state.is_ahead(run, name, inputs) || run.phase_of(record) == MemberPhase::Skipped {
+        let Self { name, state, .. } = *self;
+        if state.is_ahead(run, name) || run.phase_of(record) == MemberPhase::Skipped {
             return Keep;
         }
         // The latest run confirms its revision on every member, and an earlier one on those of its current step.
@@ -239,14 +230,11 @@ impl<'a> Member<'a> {
         }
         // The record also keeps a member that has failed from being updated again.
         let has_failed = state.active_runs().chain([latest]).any(|run| self.has_failed_in(run));
-        if state.runs.iter().all(Run::is_finished) || !(state.is_updated(record) || has_failed) {
-            return Release;
-        }
-        match (record.phase, latest.payload.workload(), record.inherited()) {
-            // Only the agent can restore manifests or verify an inherited state, and only until the withdrawal. The record has
-            // the previous images, so it outlives their withdrawal.
-            (MemberPhase::Withdrawing, ..) | (_, None, _) | (_, _, Some(_)) => Keep,
-            _ => Release,
+        let is_undecided = !state.runs.iter().all(Run::is_finished);
+        if is_undecided && record.phase != MemberPhase::Withdrawing && (state.is_updated(record) || has_failed) {
+            Keep
+        } else {
+            Release
         }
     }
 
@@ -348,13 +336,14 @@ pub(crate) fn rejected_revision<'a>(
     state: &'a RolloutState,
     inputs: &Inputs,
 ) -> Option<&'a Revision> {
-    let left_with = match state.presence_of(name, inputs) {
-        Presence::Managed(record) => return rejected_on_member(record, state),
-        Presence::Left(former) => rejected_on_former_member(name, former, state, inputs),
-        Presence::Unknown => None,
-    };
-    let unlocated = state.header.unlocated.revisions_of(name, inputs);
-    left_with.or_else(|| unlocated.iter().find(|revision| state.standing(revision).is_rejected()))
+    if let Some(record) = state.members.get(name) {
+        return rejected_on_member(record, state);
+    }
+    if !state.is_unreported(name, inputs) {
+        return None;
+    }
+    // The store was lost while prod was offline. Until prod reports, it may have any revision that was not removed before.
+    state.header.revisions.unaccepted().filter(|revision| state.standing(revision).is_rejected()).last()
 }
 
 fn rejected_on_member<'a>(record: &'a MemberRecord, state: &'a RolloutState) -> Option<&'a Revision> {
@@ -367,18 +356,4 @@ fn rejected_on_member<'a>(record: &'a MemberRecord, state: &'a RolloutState) -> 
     let mut rejected = state.runs.iter().filter(|run| run.is_rolled_back());
     let run = rejected.rfind(|run| run.can_undo(record) || (is_inherited && run.phase == RunPhase::RollingBack))?;
     Some(&run.revision)
-}
-
-fn rejected_on_former_member<'a>(
-    name: &MemberName,
-    former: &'a FormerMember,
-    state: &RolloutState,
-    inputs: &Inputs,
-) -> Option<&'a Revision> {
-    former.content.revisions().find(|revision| match state.standing(revision) {
-        Standing::Rejected | Standing::Quarantined(Quarantine::BeforeSuccess) => true,
-        // A cluster that was deselected with the accepted v2 makes the rollback of v2 incomplete, but not that of v3.
-        Standing::Quarantined(_) => inputs.is_selected(name) || state.runs.iter().any(|run| run.revision == **revision),
-        _ => false,
-    })
 }

@@ -314,12 +314,6 @@ impl Mirror {
                 }
                 rollout_changed(uid)
             }
-            Some(Key::FormerMember { uid, cluster }) => {
-                if let Some(stored) = self.rollouts.get_mut(uid) {
-                    set_shared(&mut stored.state.former_members, cluster, decode_value(key, value));
-                }
-                rollout_changed(uid)
-            }
             Some(Key::Assignment { member, rollout }) => {
                 let spec = value.and_then(|value| decode(key, value));
                 self.apply_assignment(member, rollout, spec, revision)

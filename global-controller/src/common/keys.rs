@@ -10,7 +10,6 @@
 //! | `rollouts/<uid>/history` | list of `RunHistoryEntry`: the rollout's finished runs |
 //! | `rollouts/<uid>/payloads/<revision>` | `Payload` of a past run or of the accepted revision |
 //! | `rollouts/<uid>/members/<member>` | `MemberRecord` |
-//! | `rollouts/<uid>/left/<cluster ID>_<member>` | `FormerMember` |
 //! | `artifacts/<uid>/<hash>/<index>` | one chunk of a `ManifestBundle` |
 //! | `assignments/<member>/<rollout>` | `RolloutAssignmentSpec`; its fence's generation is a revision (see below) |
 //! | `reports/<member>/<rollout>` | `Report` |
@@ -78,7 +77,6 @@ pub(crate) enum Key<'a> {
     Payload { uid: &'a str, revision: &'a str },
     ArtifactChunk,
     Member { uid: &'a str, member: &'a str },
-    FormerMember { uid: &'a str, cluster: &'a str },
     Assignment { member: &'a str, rollout: &'a str },
     Report { member: &'a str, rollout: &'a str },
     Info { member: &'a str },
@@ -127,7 +125,6 @@ impl<'a> Key<'a> {
             ["rollouts", uid, "history"] => Self::History { uid },
             ["rollouts", uid, "payloads", revision] => Self::Payload { uid, revision },
             ["rollouts", uid, "members", member] => Self::Member { uid, member },
-            ["rollouts", uid, "left", cluster] => Self::FormerMember { uid, cluster },
             ["artifacts", _, _, _] => Self::ArtifactChunk,
             ["assignments", member, rollout] => Self::Assignment { member, rollout },
             ["reports", member, rollout] => Self::Report { member, rollout },
@@ -185,10 +182,6 @@ pub(crate) fn artifact(uid: &str, hash: &str) -> String {
 
 pub(crate) fn member(uid: &str, member: &str) -> String {
     format!("rollouts/{uid}/members/{member}")
-}
-
-pub(crate) fn former_member(uid: &str, cluster: &str) -> String {
-    format!("rollouts/{uid}/left/{cluster}")
 }
 
 pub(crate) fn assignment(member: &str, rollout: &str) -> String {
@@ -293,7 +286,6 @@ mod tests {
             (history("u"), Key::History { uid: "u" }),
             (payload("u", &Revision("7a".into())), Key::Payload { uid: "u", revision: "7a" }),
             (member("u", "m"), Key::Member { uid: "u", member: "m" }),
-            (former_member("u", "id_m"), Key::FormerMember { uid: "u", cluster: "id_m" }),
             (assignment("m", "r"), Key::Assignment { member: "m", rollout: "r" }),
             (report("m", "r"), Key::Report { member: "m", rollout: "r" }),
             (info("m"), Key::Info { member: "m" }),

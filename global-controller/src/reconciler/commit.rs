@@ -221,7 +221,7 @@ impl Commit<'_> {
 
     /// Returns the operations that write a decision's state and execute its commands.
     ///
-    /// Each member needs up to three, and each former member one. Including its conditions, the rest of the transaction has at most 16: the header (2),
+    /// Each member needs up to three. Including its conditions, the rest of the transaction has at most 16: the header (2),
     /// the plan, the claims (3), the hub record (2), the history (6), the notifications and the decision record.
     fn state_ops(&self, basis: &DecisionBasis, decision: &Decision) -> Result<Vec<Op>, Error> {
         let state = &decision.state;
@@ -234,13 +234,6 @@ impl Commit<'_> {
             let key = keys::member(&self.uid, member);
             operations.push(match state.members.get(member) {
                 Some(record) => put_compressed(key, record)?,
-                None => Op::Delete { key },
-            });
-        }
-        for (cluster, _, former) in state.former_members.changes_since(&basis.state.former_members) {
-            let key = keys::former_member(&self.uid, cluster);
-            operations.push(match former {
-                Some(former) => put_compressed(key, former)?,
                 None => Op::Delete { key },
             });
         }

@@ -227,20 +227,3 @@ async fn rule_81_stored_payload_and_history_keep_the_version_and_the_variants() 
     assert_eq!(json!(details)["version"], "1.2");
     replica.close().await;
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn former_member_is_stored_mirrored_and_deleted() {
-    let replica = leader_replica(&json!({})).await;
-    reconcile_until_idle(&replica).await;
-    let former = json!({"name": "m9", "clusterId": "a/b", "content": {"changing": {"to": "7a"}}, "assignedAt": 1});
-    let former: rollout_core::FormerMember = serde_json::from_value(former).unwrap();
-    let key = keys::former_member("u", &former.key());
-    assert!(key > keys::header("u"), "a starting replica must read the header first");
-    let Prepared { basis, mut decision } = decision_with(&replica, Vec::new());
-    decision.state.former_members.insert(former.key(), former.clone());
-    run(&replica, Prepared { basis, decision }).await.unwrap();
-    assert_eq!(replica.caches.mirror.read().rollout("u").unwrap().state.former_members[&former.key()], former);
-    reconcile_until_idle(&replica).await;
-    assert!(replica.keys(&key).await.is_empty());
-    replica.close().await;
-}

@@ -125,7 +125,7 @@ fn find_replacement(view: RunView<'_>, rollout: &Rollout) -> Option<(MemberName,
     let replacement = state.plan.iter().find(|name| {
         !run.admitted.contains(*name)
             && inputs.stage_of(run, name, None) == run.stage_index
-            && !state.is_ahead(run, name, inputs)
+            && !state.is_ahead(run, name)
             && inputs.is_reachable(name)
             && !inputs.is_cordoned(name)
     })?;

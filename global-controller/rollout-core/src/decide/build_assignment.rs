@@ -78,40 +78,20 @@ fn record_update(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observed: 
     let Some(mut record) = state.members.get(name).cloned() else { return };
     let is_confirmation = is_confirmation(run, name, &record, inputs);
     let mut outgoing = state.least_trusted_revision(&record).cloned();
-    if record.updated() == UpdateStatus::No {
-        // A cluster that left during the update from v2 to v3 may return with either, but `outgoing` names only one.
-        // Forget it only if the observation also rules out every unaccepted revision.
-        outgoing.take_if(|revision| {
-            let mut candidates = state.header.revisions.unaccepted().chain([&*revision]);
-            state.standing(revision).is_untrusted() && candidates.all(|one| is_replaced_by_hand(state, one, observed))
-        });
-    }
     record.verification.take_if(|verification| state.standing(&verification.revision).is_rejected());
     if record.updated() == UpdateStatus::No {
-        // With overrides, a new revision may leave a member at the content of the accepted one, or at what it ran before.
-        let is_applied_by_hand = (observed.matches_payload || inputs.runs_revision(run, name, &observed.images))
-            && run.payload.overrides_for(name, inputs.labels_of(name)).is_empty()
-            && !record.accepted_hashes.contains(&inputs.content_for(&run.payload, name).hash());
-        // Suppose v2 and v3 are both in a pipeline, and the cluster left between them. If it returns with the template of v3,
-        // that is what a rollback restores.
-        let has_latest =
-            !observed.canaries.is_empty() || (is_applied_by_hand && record.content.revision() == Some(&run.revision));
-        let restored = match &outgoing {
-            Some(revision) if has_latest && !state.standing(revision).is_rejected() => {
-                record.content.revision().cloned()
-            }
-            _ => outgoing.clone(),
-        };
-        // The update from v2 to v3 may not have reached a cluster before it left. A rollback of v2 must not restore v2.
-        let older = record.content.outgoing().filter(|revision| !is_replaced_by_hand(state, revision, observed));
-        let unconfirmed = if record.is_unconfirmed() { older.or(restored.as_ref()) } else { None };
-        let matched_revision = if is_applied_by_hand { Some(run.revision.clone()) } else { unconfirmed.cloned() };
+        // v3 was rejected, and an operator has reset the member by hand. The rollback of v4 restores that state, not v3.
+        outgoing.take_if(|revision| {
+            state.standing(revision).is_untrusted() && is_replaced_by_hand(state, revision, observed)
+        });
+        let mut previous = PreviousState::from_observation(observed, &run.revision);
+        previous.matched_revision =
+            is_applied_by_hand(run, name, &record, observed, inputs).then(|| run.revision.clone());
+        // If someone has replaced v2 with v3 by hand, a rollback to that state does not bring v2 back.
+        if previous.matched_revision.is_none() || outgoing == previous.matched_revision {
+            previous.revision.clone_from(&outgoing);
+        }
         record.forget_previous();
-        let previous = PreviousState {
-            revision: restored,
-            matched_revision,
-            ..PreviousState::from_observation(observed, &run.revision)
-        };
         record.restore_point = Some(RestorePoint::new(previous, UpdateStatus::Maybe));
     }
     if !is_confirmation {
@@ -129,6 +109,22 @@ fn record_update(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observed: 
         draft.discard_tally();
     }
     draft.set_record(name, record);
+}
+
+/// Returns whether a member already has the revision of `run`, although the rollout has no record of assigning it.
+fn is_applied_by_hand(
+    run: &Run,
+    name: &MemberName,
+    record: &crate::MemberRecord,
+    observed: &WorkloadObservation,
+    inputs: &crate::Inputs,
+) -> bool {
+    // If v3 changes only an override or a variant of other members, this member's content is still that of the accepted v2.
+    let has_overrides = !run.payload.overrides_for(name, inputs.labels_of(name)).is_empty();
+    if has_overrides || record.accepted_hashes.contains(&inputs.content_for(&run.payload, name).hash()) {
+        return false;
+    }
+    observed.matches_payload || inputs.runs_revision(run, name, &observed.images)
 }
 
 /// Returns whether a member is known to have none of the images of a revision.

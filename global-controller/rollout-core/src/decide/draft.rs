@@ -9,7 +9,7 @@ use crate::common::format::{MAX_MESSAGE_CHARS, truncate_middle};
 use crate::model::decision::{Command, Event, EventKind};
 use crate::progress::tally::{Group, Tally};
 use crate::progress::view::{RolloutView, RunView};
-use crate::{ClusterContent, FormerMember, Inputs, MemberName, MemberRecord, RolloutState, Run, RunId};
+use crate::{Inputs, MemberName, MemberRecord, RolloutState, Run, RunId};
 
 /// The maximum number of failed pods in the record of a decision. A bad revision fails alike on most members.
 const MAX_EVIDENCE: usize = 5;
@@ -34,8 +34,6 @@ pub(super) struct Draft<'a> {
     pub is_incremental: bool,
     /// The members whose reports or reachability may not be in their records yet.
     pub unobserved: BTreeSet<MemberName>,
-    /// The number of writes to the records of former members.
-    former_writes: usize,
     tally: Option<Tally>,
     /// The members whose records or inputs have changed since the tally examined them.
     stale_members: BTreeSet<MemberName>,
@@ -52,7 +50,6 @@ impl<'a> Draft<'a> {
             changed_members: BTreeSet::new(),
             is_incremental: false,
             unobserved: BTreeSet::new(),
-            former_writes: 0,
             tally: None,
             stale_members: BTreeSet::new(),
         }
@@ -73,27 +70,14 @@ impl<'a> Draft<'a> {
         !self.has_more && !self.needs_replan
     }
 
-    /// Returns whether the transaction has room for another member. A member takes three operations, and a former one takes one.
-    pub fn has_capacity(&self) -> bool {
-        self.changed_members.len() + self.former_writes / 3 < self.inputs.batch_size
-    }
-
-    /// Reserves capacity to forget a member, which takes one more operation than any other change.
-    pub fn reserve_departure(&mut self, member: &MemberName) -> bool {
-        // If 30 members were reserved to record their outage, they cannot all leave in the same transaction.
-        if self.former_writes > 0 && !self.has_capacity() {
+    /// Reserves transaction capacity to change a member. If there is none, sets `has_more` and returns `false`.
+    pub fn reserve_member(&mut self, member: &MemberName) -> bool {
+        if self.changed_members.len() >= self.inputs.batch_size && !self.changed_members.contains(member) {
             self.has_more = true;
             return false;
         }
-        self.reserve_member(member)
-    }
-
-    /// Reserves transaction capacity to change a member. If there is none, sets `has_more` and returns `false`.
-    pub fn reserve_member(&mut self, member: &MemberName) -> bool {
-        let fits = self.changed_members.contains(member)
-            || (self.has_capacity() && self.changed_members.insert(member.clone()));
-        self.has_more |= !fits;
-        fits
+        self.changed_members.insert(member.clone());
+        true
     }
 
     pub fn push_command(&mut self, command: Command) {
@@ -176,38 +160,10 @@ impl<'a> Draft<'a> {
 
     /// Applies `change` to a member's record. First creates the record if necessary, and makes it refer to a run.
     pub fn update_record(&mut self, id: RunId, member: &MemberName, change: impl FnOnce(&mut MemberRecord)) {
-        let mut record = self
-            .state
-            .members
-            .get(member)
-            .cloned()
-            .unwrap_or_else(|| MemberRecord { content: self.take_former_content(member), ..MemberRecord::new(id) });
+        let mut record = self.state.members.get(member).cloned().unwrap_or_else(|| MemberRecord::new(id));
         record.enter_run(id);
         change(&mut record);
         self.set_record(member, record);
-    }
-
-    /// Records that a member's cluster has returned, and returns what it had left with.
-    pub fn take_former_content(&mut self, member: &MemberName) -> ClusterContent {
-        let Some(former) = self.state.find_former_member(member, self.inputs).cloned() else {
-            return ClusterContent::Untouched;
-        };
-        self.remove_former_member(&former.key());
-        former.content
-    }
-
-    /// Stores the record of a cluster that has left.
-    pub fn add_former_member(&mut self, former: FormerMember) {
-        self.former_writes += 1;
-        self.state.former_members.insert(former.key(), former);
-        self.discard_tally();
-    }
-
-    /// Removes the record of a cluster that has left.
-    pub fn remove_former_member(&mut self, key: &str) {
-        self.former_writes += 1;
-        self.state.former_members.remove(key);
-        self.discard_tally();
     }
 
     /// Returns a member's record mutably, without changing the run that it refers to.

@@ -43,12 +43,8 @@ pub(super) fn finish_decision(draft: &mut Draft<'_>, before: &RolloutState) -> D
 }
 
 fn is_same_except_members(state: &RolloutState, before: &RolloutState) -> bool {
-    let RolloutState { header, runs, plan, members: _, former_members, history } = state;
-    *header == before.header
-        && *runs == before.runs
-        && *plan == before.plan
-        && *history == before.history
-        && *former_members == before.former_members
+    let RolloutState { header, runs, plan, members: _, history } = state;
+    *header == before.header && *runs == before.runs && *plan == before.plan && *history == before.history
 }
 
 fn update_holds_and_alerts(draft: &mut Draft<'_>) {

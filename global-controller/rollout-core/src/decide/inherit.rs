@@ -125,7 +125,7 @@ fn can_inherit(draft: &Draft<'_>, run: &Run, name: &MemberName, state: &Retained
 fn inherit(record: &mut MemberRecord, run: &Run, state: &RetainedState) {
     let manifests = run.payload.manifests().into_iter().flat_map(|manifests| manifests.objects.iter());
     let objects: Vec<_> = manifests.chain(run.payload.fields().map(|fields| &fields.object)).cloned().collect();
-    record.content = ClusterContent::unconfirmed(record.content.revisions());
+    record.content = ClusterContent::unconfirmed(record.content.revision().cloned());
     record.restore_point = Some(RestorePoint {
         inherited: Some(PreviousStateOrigin { scopes: Scopes::from_objects(&objects), ..state.origin.clone() }.into()),
         containers: state.origin.containers.iter().cloned().collect(),

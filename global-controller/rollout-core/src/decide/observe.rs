@@ -44,7 +44,7 @@ fn record_report(draft: &mut Draft<'_>, name: &MemberName) -> bool {
     let was_retained = !inputs.is_selected(name) && plan::must_stay_in_plan(name, &draft.state, inputs);
     // A member that rolls back from v3 counts for the run of v2 again.
     let was_ahead = next.content.revision() != record.content.revision()
-        && draft.state.active_runs().any(|run| draft.state.is_ahead(run, name, inputs));
+        && draft.state.active_runs().any(|run| draft.state.is_ahead(run, name));
     if !draft.reserve_member(name) {
         return false;
     }
@@ -359,10 +359,7 @@ fn record_reachability(next: &mut MemberRecord, name: &MemberName, run: Option<&
         // Another replica may have delivered the assignment already, so a report does not mean that the deadline ran.
         (MemberPhase::Applying { .. }, _) if is_updating && next.outage == Outage::Withheld => {
             next.phase = MemberPhase::Applying { since: now };
-            // No policy matches a deleted member. A later time would make its re-registered cluster look like a clone.
-            if inputs.has_agent(name) {
-                next.assigned_at = Some(now);
-            }
+            next.assigned_at = Some(now);
             next.outage = if reachability == Reachability::Reachable { Outage::None } else { Outage::Ongoing };
         }
         // The member may never have received its assignment, so its deadline starts now.

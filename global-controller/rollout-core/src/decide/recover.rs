@@ -9,16 +9,13 @@ use crds::{Fence, RolloutAssignment};
 
 use super::draft::Draft;
 use super::{deletion, release};
-use crate::common::format;
 use crate::model::decision::{Command, EventKind};
-use crate::recovery::checkpoint::{Checkpoint, MAX_FORMER_MEMBERS};
+use crate::recovery::checkpoint::Checkpoint;
 use crate::recovery::hub::missing_hold_end;
-use crate::recovery::{
-    AdoptedMember, adopt_member, adopt_state, is_outdated, is_status_newer, needs_adoption, recover_payloads,
-};
+use crate::recovery::{AdoptedMember, adopt_member, adopt_state, is_outdated, needs_adoption, recover_payloads};
 use crate::{
-    Claim, MemberName, Recovery, RevisionEvent, RolloutState, RunNumber, RunPhase, SeenSpec, Target, Timestamp,
-    detect_hub_restore, is_missing,
+    Claim, MemberName, Recovery, RevisionEvent, RunNumber, RunPhase, SeenSpec, Target, Timestamp, detect_hub_restore,
+    is_missing,
 };
 
 /// Returns `Break` if the decision must do nothing else.
@@ -104,15 +101,10 @@ fn undo_deletion(draft: &mut Draft<'_>) {
 /// Returns `true` if recovery is in progress, in which case the decision does nothing else and sets `has_more`.
 fn adopt_after_store_loss(draft: &mut Draft<'_>) -> bool {
     let Some(recovery) = draft.inputs.recovery.as_deref() else { return false };
-    record_unlocated_leavers(draft);
     let checkpoint = std::cell::LazyCell::new(|| Checkpoint::decode(&recovery.status));
     if needs_adoption(&draft.state, recovery) {
-        let is_checkpoint_newer = is_status_newer(&draft.state, &recovery.status);
         draft.state = adopt_state(&draft.state, recovery, draft.inputs);
         emit_adopted_event(draft);
-        if is_checkpoint_newer {
-            adopt_former_members(draft, &checkpoint);
-        }
         draft.has_more = true;
     }
     for (name, assignment) in recovery.assignments.iter() {
@@ -137,39 +129,11 @@ fn adopt_after_store_loss(draft: &mut Draft<'_>) -> bool {
                 run.count_failures(state, inputs);
             });
         }
-    } else {
-        draft.state.header.unlocated.forget_uploaded(draft.inputs);
+    } else if draft.state.header.awaits_reports {
+        let mut members = draft.inputs.members.keys();
+        draft.state.header.awaits_reports = members.any(|name| draft.state.is_unreported(name, draft.inputs));
     }
     draft.has_more
-}
-
-/// Remembers the planned members that are deselected before they upload. No record shows what they run.
-fn record_unlocated_leavers(draft: &mut Draft<'_>) {
-    let inputs = draft.inputs;
-    let RolloutState { header, plan, .. } = &mut draft.state;
-    if header.unlocated.revisions.is_empty() || inputs.desired.is_deleted() {
-        return;
-    }
-    header.unlocated.add_deselected(plan.iter().filter(|name| !inputs.has_uploaded(name) && !inputs.is_selected(name)));
-}
-
-/// Restores the records of the clusters that have no assignment to upload. They fit in one transaction.
-fn adopt_former_members(draft: &mut Draft<'_>, checkpoint: &Checkpoint) {
-    for former in checkpoint.former_members.iter().take(MAX_FORMER_MEMBERS) {
-        let is_adopted = draft.inputs.assignments.get(&former.name).is_some_and(|assignment| {
-            assignment.fence.epoch == draft.state.header.epoch && former.is_member(&former.name, draft.inputs)
-        });
-        if !is_adopted {
-            draft.add_former_member(former.clone());
-        }
-    }
-    if checkpoint.omitted_members > 0 {
-        let message = format!(
-            "The status had no room for the records of {} that had left the rollout, so a rollback may not report them. Check what the clusters outside the selection run.",
-            format::clusters(checkpoint.omitted_members)
-        );
-        draft.emit_event(EventKind::Warning, "Adopted", &message);
-    }
 }
 
 fn emit_adopted_event(draft: &mut Draft<'_>) {
@@ -194,9 +158,8 @@ fn adopt_upload(draft: &mut Draft<'_>, name: &MemberName, assignment: &RolloutAs
         return;
     }
     draft.push_command(Command::DeleteUpload { member: name.clone() });
-    let left_with = draft.take_former_content(name);
     recover_payloads(&mut draft.state, assignment);
-    let Some(AdoptedMember { mut record, assignment: mut reissued }) =
+    let Some(AdoptedMember { record, assignment: mut reissued }) =
         adopt_member(name, assignment, checkpoint, &draft.state, draft.inputs)
     else {
         return;
@@ -208,10 +171,6 @@ fn adopt_upload(draft: &mut Draft<'_>, name: &MemberName, assignment: &RolloutAs
         && is_unaccepted
     {
         draft.state.record_event(&spec.revision, RevisionEvent::Assigned);
-    }
-    // An assignment names only one of the revisions that a cluster has returned with.
-    if spec.intent == crds::Intent::Observe && spec.previous.is_none() && left_with.outgoing().is_some() {
-        record.content = left_with;
     }
     draft.set_record(name, record);
 

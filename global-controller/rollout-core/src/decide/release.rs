@@ -1,15 +1,15 @@
 //! Releases members: withdraws their assignments, which changes no workload, and then forgets their records.
 
-use crds::{Intent, ReportOutcome};
+use crds::{CLUSTER_PLACEHOLDER, Intent, Payload, ReportOutcome, Revision};
 
 use super::build_assignment;
 use super::draft::Draft;
+use crate::common::format;
 use crate::model::decision::{Command, EventKind};
-use crate::{ClusterContent, FormerMember, MemberName, MemberPhase, RunId, RunPhase};
+use crate::{Inputs, MemberName, MemberPhase, PayloadDescription, RunId, RunPhase};
 
-/// The maximum number of former members of a rollout whose clusters are no longer registered. Each takes about 300 bytes. The
-/// others are bounded by the size of the fleet.
-const MAX_UNREGISTERED: usize = 1000;
+/// The maximum number of objects that the Event of a release names.
+const MAX_OBJECTS: usize = 10;
 
 /// Forgets members that were bound to another cluster since their assignment was made, so that the new cluster is
 /// observed afresh and never gets the old one's previous state (rule 53).
@@ -23,7 +23,7 @@ pub(super) fn forget_rebound_members(draft: &mut Draft<'_>) -> bool {
             continue;
         }
         draft.has_more = true;
-        if !draft.reserve_departure(name) {
+        if !draft.reserve_member(name) {
             break;
         }
         // The current step is repeated, so that its pause and gate cover the new cluster.
@@ -54,7 +54,7 @@ pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &MemberName, snapshot
     match assignment {
         Some(assignment) if assignment.intent == Intent::Withdraw => {
             let Some((_, report)) = draft.inputs.report(name) else { return };
-            if report.outcome != ReportOutcome::Withdrawn || !draft.reserve_departure(name) {
+            if report.outcome != ReportOutcome::Withdrawn || !draft.reserve_member(name) {
                 return;
             }
             if let Some(cause) = &report.cause {
@@ -81,60 +81,57 @@ pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &MemberName, snapshot
                 build_assignment::withdraw(draft, assignment, snapshot == Snapshot::Retain);
             }
         }
-        None if draft.reserve_departure(name) => forget_member(draft, name),
+        None if draft.reserve_member(name) => forget_member(draft, name),
         None => {}
     }
 }
 
-/// The caller must have reserved the departure.
+/// Deletes every record of a member. If its cluster returns, it is a new member (rule 36). The caller must have reserved it.
 fn forget_member(draft: &mut Draft<'_>, name: &MemberName) {
-    record_departure(draft, name);
+    // The Event `Deleting` speaks for all members of a deleted rollout.
+    if !draft.state.header.deleting {
+        emit_released_event(draft, name);
+    }
     draft.remove_record(name);
     draft.discard_tally();
     draft.push_command(Command::Forget { member: name.clone() });
 }
 
-/// Remembers the revisions of a member that is forgotten, so that no rollback claims to have removed them.
-fn record_departure(draft: &mut Draft<'_>, name: &MemberName) {
-    let Some(mut former) = draft.state.to_former_member(name, draft.inputs) else { return };
-    former.content = ClusterContent::unconfirmed(former.revisions_at_risk(&draft.state.header.revisions));
-    if former.content == ClusterContent::Untouched || draft.state.header.deleting {
-        return;
+/// Says what stays on a released cluster, because nothing else will. A cluster without a revision gets no Event.
+fn emit_released_event(draft: &mut Draft<'_>, name: &MemberName) {
+    let state = &draft.state;
+    let Some(record) = state.members.get(name) else { return };
+    let Some(newest) = record.content.revision() else { return };
+    // A cluster that is deleted during the update from v2 to v3, or during its rollback, may have either.
+    let mut revisions: Vec<&Revision> = record.content.revisions().collect();
+    if record.phase.has_pending_rollback() {
+        revisions.extend(record.previous().and_then(|previous| previous.revision.as_ref()));
     }
-    // After a rename, the new member may already have a record.
-    let renamed = draft.changed_members.iter().find(|other| *other != name && former.is_member(other, draft.inputs));
-    if let Some(record) = renamed.cloned().and_then(|other| draft.record_mut(&other)) {
-        if record.content.revision().is_none() {
-            record.content = former.content;
-        }
-        return;
-    }
-    // The new member of a renamed cluster may be ahead of an earlier run.
-    draft.needs_replan |= draft.state.active_runs().count() > 1;
-    draft.add_former_member(former);
+    revisions.sort();
+    revisions.dedup();
+    let names: Vec<String> =
+        revisions.iter().map(|revision| PayloadDescription::format_revision(revision, state)).collect();
+    let payload = state.history.payloads.get(newest).or(state.run().map(|run| &run.payload));
+    let objects = payload.map(|payload| name_objects(payload, name, draft.inputs)).unwrap_or_default();
+    let is_untrusted = revisions.iter().any(|revision| state.standing(revision).is_untrusted());
+    let (kind, warning) = if is_untrusted {
+        (EventKind::Warning, " It may run a revision that is not accepted. Select it again, or restore it by hand.")
+    } else {
+        (EventKind::Normal, "")
+    };
+    let message = format!(
+        "Cluster {name} was released with revision {}, and no rollback will include it.{warning} These objects stay on it: {}",
+        names.join(" or "),
+        format::list_bounded(&objects, MAX_OBJECTS)
+    );
+    draft.emit_event(kind, "MemberReleased", &message);
 }
 
-/// Forgets the former members whose revisions can no longer be rejected, and the oldest beyond [`MAX_UNREGISTERED`].
-pub(super) fn prune_former_members(draft: &mut Draft<'_>) {
-    let Draft { state, inputs, .. } = &*draft;
-    // Only the end of a run changes a standing in an incremental decision. A restored hub lacks members that still exist.
-    if (draft.is_incremental && !draft.needs_replan) || inputs.hub.restored.is_some() {
-        return;
+/// Names the objects of a payload that a member has, in the variant that it was last assigned.
+fn name_objects(payload: &Payload, name: &MemberName, inputs: &Inputs) -> Vec<String> {
+    if payload.manifests().is_none() {
+        return vec![format::workload(payload).replace(CLUSTER_PLACEHOLDER, name)];
     }
-    let (mut expired, mut kept): (Vec<_>, Vec<_>) = state.former_members.values().partition(|former| {
-        state.header.finalizer_released || former.revisions_at_risk(&state.header.revisions).next().is_none()
-    });
-    if kept.len() > MAX_UNREGISTERED {
-        let registered = state.registered_former_members(inputs);
-        kept.retain(|former| !registered.contains(&former.key()));
-        kept.sort_by_key(|former| std::cmp::Reverse(former.assigned_at));
-        expired.extend(kept.into_iter().skip(MAX_UNREGISTERED));
-    }
-    for key in expired.into_iter().map(FormerMember::key).collect::<Vec<_>>() {
-        if !draft.has_capacity() {
-            draft.needs_replan = true;
-            return;
-        }
-        draft.remove_former_member(&key);
-    }
+    let assigned = inputs.assignments.get(name).and_then(|spec| spec.manifests.as_ref());
+    payload.objects_in(assigned.map_or("", |assigned| &assigned.variant)).map(ToString::to_string).collect()
 }

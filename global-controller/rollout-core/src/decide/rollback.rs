@@ -87,9 +87,8 @@ pub(super) fn end_rollbacks(draft: &mut Draft<'_>) {
 fn record_removed_revisions(draft: &mut Draft<'_>) {
     let RolloutState { header, members, .. } = &draft.state;
     let removed = header.revisions.unaccepted().filter(|revision| {
-        let left_with = draft.state.revisions_on_former_members();
-        let restorable = members.values().filter_map(|record| record.previous()?.revision.as_ref());
-        left_with.chain(restorable).all(|other| other != *revision)
+        let mut restorable = members.values().filter_map(|record| record.previous()?.revision.as_ref());
+        restorable.all(|other| other != *revision)
     });
     for revision in removed.cloned().collect::<Vec<_>>() {
         draft.state.record_event(&revision, RevisionEvent::Removed);

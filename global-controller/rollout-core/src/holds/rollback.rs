@@ -53,10 +53,7 @@ pub(crate) fn incomplete_rollback(view: RolloutView<'_>) -> Option<WaitingOn> {
     }
     let rejected = rejected_revision(name, state, inputs);
     let revision = rejected.or(failed.map(|run| &run.revision))?;
-    let revision = match state.history.payloads.get(revision) {
-        Some(payload) => PayloadDescription::of(revision, payload).revision_with_content(),
-        None => revision.short().to_owned(),
-    };
+    let revision = PayloadDescription::format_revision(revision, state);
     let run = state.runs.iter().rfind(|run| run.is_rolled_back());
     Some(WaitingOn::RollbackIncomplete { members, revision, cause: run.map(Run::describe_failure).unwrap_or_default() })
 }
@@ -71,11 +68,14 @@ pub(crate) fn describe_remaining(
     let block = state.accepted_run().and_then(|run| inputs.policy_block(run, name, state.members.get(name)));
     let cause = match (category, block) {
         (RollbackCategory::NoTarget, _) if !inputs.is_selected(name) => {
-            "it left the rollout with this revision; select it again, or delete its MemberCluster".to_owned()
+            "it is deselected, and has not confirmed its withdrawal; reconnect its agent, or delete its MemberCluster".to_owned()
         }
         (RollbackCategory::NoTarget, _) => {
             "it has no earlier state to restore, and cannot get an accepted revision; set the spec to a working revision"
                 .to_owned()
+        }
+        _ if state.is_unreported(name, inputs) => {
+            "it has not reported since the store was lost; reconnect its agent, or deselect it".to_owned()
         }
         _ if !inputs.is_reachable(name) => "its agent is unreachable".to_owned(),
         (RollbackCategory::Fallback, _) if inputs.is_cordoned(name) => {

@@ -45,14 +45,9 @@ impl ClusterContent {
         }
     }
 
-    /// Returns the content of a cluster that may have these revisions: at most two, the older one first.
-    pub(crate) fn unconfirmed<'a>(revisions: impl IntoIterator<Item = &'a Revision>) -> Self {
-        let mut revisions = revisions.into_iter().cloned();
-        match (revisions.next(), revisions.next()) {
-            (Some(from), Some(to)) if from != to => Self::Changing { from: Some(from), to },
-            (Some(to), _) => Self::Changing { from: None, to },
-            (None, _) => Self::Untouched,
-        }
+    /// Returns the content of a cluster that may have a revision, but is not known to be healthy with it.
+    pub(crate) fn unconfirmed(revision: Option<Revision>) -> Self {
+        revision.map_or(Self::Untouched, |to| Self::Changing { from: None, to })
     }
 
     /// Returns the revision that the cluster was last assigned or has rolled back to.

@@ -208,17 +208,6 @@ impl MemberRecord {
         }
     }
 
-    /// Returns whether the cluster had left with a revision, and has not been updated since.
-    pub(crate) fn has_returned(&self) -> bool {
-        self.restore_point.is_none() && matches!(self.content, ClusterContent::Changing { .. })
-    }
-
-    /// Returns whether the cluster still has what it returned with, or has rolled back to that.
-    pub(crate) fn is_unconfirmed(&self) -> bool {
-        let is_matched = self.restored_state().is_some_and(|state| state.matched_revision.is_some());
-        self.has_returned() || (is_matched && matches!(self.content, ClusterContent::Changing { .. }))
-    }
-
     /// Returns the previous state, if restoring it would leave the member at the revision that it has.
     pub(crate) fn restored_state(&self) -> Option<&PreviousState> {
         match (&self.content, self.restore_point.as_ref()?) {
@@ -243,13 +232,7 @@ impl MemberRecord {
     /// Records that the member runs its previous state.
     pub(crate) fn return_to_previous(&mut self, now: Timestamp) {
         let Some(point) = &mut self.restore_point else { return };
-        self.content = match (&point.state.revision, &point.state.matched_revision) {
-            // A returned cluster still needs its catch-up. If the undone revision was applied by hand, a fallback follows instead.
-            (Some(revision), Some(matched)) if matched == revision || Some(matched) != self.content.revision() => {
-                ClusterContent::unconfirmed([revision])
-            }
-            (revision, _) => ClusterContent::converged(revision.clone(), now),
-        };
+        self.content = ClusterContent::converged(point.state.revision.clone(), now);
         point.pods_replaced = false;
         point.inherited = None;
     }

@@ -55,13 +55,11 @@ pub enum Standing {
     Quarantined(Quarantine),
 }
 
-/// How far a quarantined revision has spread.
+/// Whether a quarantined revision is still in the fleet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Quarantine {
-    /// Clusters may have it from a run that did not succeed.
-    BeforeSuccess,
-    /// It had reached the whole fleet.
-    AfterSuccess,
+    /// Clusters may have it, or may return to it.
+    Present,
     /// No cluster has it or can return to it.
     Removed,
 }
@@ -96,30 +94,25 @@ impl Standing {
         !matches!(self, Self::Submitted | Self::Accepted | Self::Replaced)
     }
 
-    /// Returns whether clusters may have the revision from a run that has not succeeded.
+    /// Returns whether clusters may have the revision although it is neither accepted nor replaced.
     pub(crate) fn is_unaccepted(self) -> bool {
-        matches!(
-            self,
-            Self::InProgress | Self::Superseded | Self::Rejected | Self::Quarantined(Quarantine::BeforeSuccess)
-        )
+        matches!(self, Self::InProgress | Self::Superseded | Self::Rejected | Self::Quarantined(Quarantine::Present))
     }
 }
 
 impl RevisionRecord {
     /// The table of transitions. [`Revisions::standing_among`] chooses between `InProgress`, `Superseded` and `Rejected`.
     fn standing_after(&self, event: RevisionEvent) -> Standing {
-        use Quarantine::{AfterSuccess, BeforeSuccess, Removed};
+        use Quarantine::{Present, Removed};
         use RevisionEvent as Event;
         use Standing::{Accepted, InProgress, Quarantined, Rejected, Replaced, Submitted, Superseded};
         match (event, self.standing) {
             (Event::Assigned, Submitted | Accepted | Replaced) => InProgress,
             (Event::Accepted, _) => Accepted,
-            (Event::Failed, InProgress | Superseded | Rejected) | (Event::Assigned, Quarantined(_)) => {
-                Quarantined(BeforeSuccess)
-            }
-            (Event::Failed, Accepted | Replaced) => Quarantined(AfterSuccess),
+            (Event::Failed, InProgress | Superseded | Rejected | Accepted | Replaced)
+            | (Event::Assigned, Quarantined(_)) => Quarantined(Present),
             (Event::Failed, Submitted) | (Event::Removed, Quarantined(_)) => Quarantined(Removed),
-            (Event::Retried, Quarantined(BeforeSuccess)) => Rejected,
+            (Event::Retried, Quarantined(Present)) => Rejected,
             (Event::Removed, Rejected) if self.was_accepted => Replaced,
             (Event::Removed, Rejected) | (Event::Retried, Quarantined(_)) => Submitted,
             (_, unchanged) => unchanged,
@@ -225,7 +218,7 @@ impl Revisions {
         self.0.iter().filter(|record| matches!(record.standing, Standing::Quarantined(_))).map(|one| &one.revision)
     }
 
-    /// Returns the revisions that clusters may have from runs that have not succeeded, oldest first.
+    /// Returns the revisions that clusters may have although they are neither accepted nor replaced, oldest first.
     pub(crate) fn unaccepted(&self) -> impl Iterator<Item = &Revision> {
         self.0.iter().filter(|record| record.standing.is_unaccepted()).map(|record| &record.revision)
     }

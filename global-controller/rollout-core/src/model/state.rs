@@ -12,9 +12,8 @@ use serde::{Deserialize, Serialize};
 use super::alerts::Alerts;
 use crate::model::actions::ActionLog;
 use crate::{
-    FormerMember, History, Inputs, Map, MemberMap, MemberName, MemberPhase, MemberRecord, Prerequisites, Quarantine,
-    RevisionEvent, Revisions, RolloutName, Run, RunId, RunNumber, RunPhase, SeenSpec, StageName, Standing, Timestamp,
-    UnlocatedRevisions,
+    History, Inputs, Map, MemberMap, MemberName, MemberPhase, MemberRecord, Prerequisites, RevisionEvent, Revisions,
+    RolloutName, Run, RunId, RunNumber, RunPhase, SeenSpec, StageName, Standing, Timestamp,
 };
 
 /// The maximum number of superseded runs that are kept. Each has a copy of its payload and its pipeline.
@@ -32,8 +31,6 @@ pub struct RolloutState {
     pub plan: Arc<Vec<MemberName>>,
     /// The records of the members that have had an assignment.
     pub members: MemberMap<MemberRecord>,
-    /// The records of the clusters that have left with a revision, by [`FormerMember::key`].
-    pub former_members: Map<FormerMember>,
     /// The runs of the rollout and their payloads.
     pub history: History,
 }
@@ -63,9 +60,9 @@ pub struct Header {
     /// The images that users have rolled back (rule 57).
     #[serde(skip_serializing_if = "crate::gate::sample::is_default")]
     pub rolled_back_images: crate::RolledBackImages,
-    /// What members may run whose records were lost with the store.
-    #[serde(skip_serializing_if = "crate::gate::sample::is_default")]
-    pub unlocated: UnlocatedRevisions,
+    /// Whether the store was lost, and a selected member has not reported since (rule 42).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_reports: bool,
     /// The queued revision, so that it emits only one Event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub queued: Option<Revision>,
@@ -126,14 +123,7 @@ impl RolloutState {
     /// Creates the state of a rollout before its first decision.
     pub fn new(name: &RolloutName, uid: &str) -> Self {
         let header = Header { name: name.clone(), uid: uid.to_owned(), ..Header::default() };
-        Self {
-            header,
-            runs: Vec::new(),
-            plan: Arc::default(),
-            members: Map::new(),
-            former_members: Map::new(),
-            history: History::default(),
-        }
+        Self { header, runs: Vec::new(), plan: Arc::default(), members: Map::new(), history: History::default() }
     }
 
     /// Returns the standing of a revision.
@@ -341,7 +331,7 @@ impl RolloutState {
 
     /// Returns whether the rollout is deleted and all members have forgotten it, so that its records can be removed.
     pub fn is_fully_deleted(&self) -> bool {
-        self.header.finalizer_released && self.members.is_empty() && self.former_members.is_empty()
+        self.header.finalizer_released && self.members.is_empty()
     }
 
     /// Returns whether a later run may have caused what is measured for the rollout as a whole, and not for a member.
@@ -411,23 +401,41 @@ impl RolloutState {
             || record.is_unproven()
     }
 
-    /// Returns the worst untrusted revision that a member may have, and the older one of two that are equally bad.
-    fn untrusted_revision<'a>(&self, record: &'a MemberRecord) -> Option<&'a Revision> {
-        let untrusted = record.content.revisions().filter(|revision| self.standing(revision).is_untrusted());
-        untrusted.min_by_key(|revision| match self.standing(revision) {
-            // If the member leaves, such a revision is reported for longer than one that had been accepted (rule 36).
-            Standing::Rejected | Standing::Quarantined(Quarantine::BeforeSuccess) => 0,
-            Standing::Quarantined(_) => 1,
-            _ => 2,
-        })
-    }
-
-    /// Returns the revision that matters most among those that a member may have.
+    /// Returns the revision that matters most among those that a member may have: a rejected one, or else the oldest without a
+    /// verdict, or else the newest.
     pub(crate) fn least_trusted_revision<'a>(&self, record: &'a MemberRecord) -> Option<&'a Revision> {
         // If someone applied v3 by hand before its run, the rollback of v3 restores v3.
-        let restored = record.restored_state().and_then(|state| state.matched_revision.as_ref());
-        let matched = restored.filter(|revision| self.header.revisions.is_quarantined(revision));
-        matched.or(self.untrusted_revision(record)).or(record.content.revision())
+        if let Some(matched) = record.restored_state().and_then(|state| state.matched_revision.as_ref())
+            && self.header.revisions.is_quarantined(matched)
+        {
+            return Some(matched);
+        }
+        let content = &record.content;
+        let rejected = content.revisions().find(|revision| self.standing(revision).is_rejected());
+        let untrusted = content.revisions().find(|revision| self.standing(revision).is_untrusted());
+        rejected.or(untrusted).or(content.revision())
+    }
+
+    /// Returns whether a member has a later revision than that of a run, and may keep it.
+    ///
+    /// In a pipeline, dev may already run v4 while v3 is still on its way through prod. The run of v3 leaves dev alone.
+    pub(crate) fn is_ahead(&self, run: &Run, name: &MemberName) -> bool {
+        let revisions = &self.header.revisions;
+        let Some(record) = self.members.get(name) else { return false };
+        let Some(revision) = record.content.revision() else { return false };
+        if !record.run.started_after(run.number) || self.standing(revision).is_rejected() {
+            return false;
+        }
+        match revisions.position_of(&run.revision) {
+            // A run that has yet to update a member has no later run ahead of it.
+            None if run.is_candidate() => false,
+            position => revisions.position_of(revision) > position,
+        }
+    }
+
+    /// Returns whether nobody knows what a selected member runs, because it has not reported since the store was lost.
+    pub(crate) fn is_unreported(&self, name: &MemberName, inputs: &Inputs) -> bool {
+        self.header.awaits_reports && !inputs.has_uploaded(name) && inputs.is_selected(name)
     }
 
     /// Returns whether a spec with this revision returns to the accepted revision from a later run (rule 52).

@@ -54,7 +54,7 @@ pub fn member_impact(
     }
     let is_involved = || {
         state.members.contains_key(name)
-            || before.into_iter().chain(after).any(|info| concerns_member(state, desired, name, info))
+            || before.into_iter().chain(after).any(|info| concerns_member(desired, name, info))
             || state.plan.iter().any(|planned| planned == name)
     };
     if impact != Impact::None && is_involved() { impact } else { Impact::None }
@@ -62,20 +62,19 @@ pub fn member_impact(
 
 /// Returns whether a rollout selects a member or has a record of it, so that the member's policies can affect it.
 pub fn involves_member(state: &RolloutState, desired: &DesiredState, name: &MemberName, info: &MemberInfo) -> bool {
-    state.members.contains_key(name) || concerns_member(state, desired, name, info)
+    state.members.contains_key(name) || concerns_member(desired, name, info)
 }
 
 /// Returns whether the rollout reads a member even if it has neither planned nor assigned it.
-fn concerns_member(state: &RolloutState, desired: &DesiredState, name: &MemberName, info: &MemberInfo) -> bool {
-    let is_selected = match desired {
+fn concerns_member(desired: &DesiredState, name: &MemberName, info: &MemberInfo) -> bool {
+    match desired {
         DesiredState::Present { rollout } => {
             rollout.selectors.iter().any(|selector| selector.matches(&info.labels))
                 || rollout.targets.iter().any(|target| target == name)
         }
         DesiredState::Invalid { problems, .. } => problems.iter().any(|problem| problem.affects(name, info)),
         DesiredState::Deleted { .. } => false,
-    };
-    is_selected || state.header.unlocated.was_selected(name) || state.has_former_member(name, &info.binding.cluster_id)
+    }
 }
 
 fn impact_if_involved(state: &RolloutState, desired: &DesiredState, before: &MemberInfo, after: &MemberInfo) -> Impact {

@@ -85,7 +85,7 @@ impl Run {
             let record = state.members.get(name);
             let index = inputs.stage_of(self, name, record);
             // The run for v2 never updates a member that already has v3, so that member is no evidence for v2.
-            if !self.stage_at(index).has_succeeded() && self.is_candidate() && state.is_ahead(self, name, inputs) {
+            if !self.stage_at(index).has_succeeded() && self.is_candidate() && state.is_ahead(self, name) {
                 continue;
             }
             let needs_steps = self.needs_steps(name, index, state, inputs);
@@ -127,7 +127,7 @@ impl Run {
             .iter()
             .filter(|name| inputs.stage_of(self, name, state.members.get(*name)) == self.stage_index)
             .filter(|name| !self.admitted.contains(*name))
-            .filter(|name| !state.is_ahead(self, name, inputs))
+            .filter(|name| !state.is_ahead(self, name))
             .filter(|name| !self.stage().is_repeated || self.needs_steps(name, self.stage_index, state, inputs))
             .collect();
         waiting.sort_by_cached_key(|name| {

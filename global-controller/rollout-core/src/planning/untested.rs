@@ -36,7 +36,7 @@ impl Run {
 
     /// Returns whether a member needs the steps of its stage, which has this index, for untested content.
     pub(crate) fn needs_steps(&self, name: &MemberName, index: usize, state: &RolloutState, inputs: &Inputs) -> bool {
-        if self.untested_content(name, state, inputs).is_none() || state.is_ahead(self, name, inputs) {
+        if self.untested_content(name, state, inputs).is_none() || state.is_ahead(self, name) {
             return false;
         }
         // If v2 has passed staging and v3 has started, v2 does not repeat staging for new content. That is left to v3.

@@ -29,7 +29,7 @@ pub(crate) enum Group {
 #[derive(Clone, Debug)]
 pub(crate) struct Tally {
     plan: Arc<Vec<MemberName>>,
-    /// The members outside the plan that have a record, or may have a rejected revision.
+    /// The members outside the plan that have a record, or have not reported since a store loss.
     others: Vec<MemberName>,
     /// The positions of all members, sorted by name.
     by_name: Vec<usize>,
@@ -119,12 +119,11 @@ impl Tally {
             stages: BTreeMap::new(),
         };
         tally.index_names();
-        let mut unrecorded = state.revisions_on_former_members().chain(&state.header.unlocated.revisions);
-        let mut others: BTreeSet<&MemberName> =
-            state.members.keys().filter(|name| tally.position(name).is_none()).collect();
-        if unrecorded.any(|revision| state.standing(revision).is_rejected()) {
-            others.extend(inputs.members.keys().filter(|name| tally.position(name).is_none()));
+        let mut others: BTreeSet<&MemberName> = state.members.keys().collect();
+        if state.header.awaits_reports {
+            others.extend(inputs.members.keys().filter(|name| state.is_unreported(name, inputs)));
         }
+        others.retain(|name| tally.position(name).is_none());
         if !others.is_empty() {
             tally.others = others.into_iter().cloned().collect();
             tally.index_names();

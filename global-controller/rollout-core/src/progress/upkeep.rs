@@ -1,6 +1,6 @@
 //! Compares a member's assignment with what it should be, apart from updates and rollbacks.
 
-use crds::{Intent, OnDrift};
+use crds::{Intent, OnDrift, RolloutAssignmentSpec};
 
 use crate::target::{Member, MemberTarget, Selection};
 use crate::{AssignmentPolicy, Inputs, MemberName, MemberPhase, MemberRecord, RolloutState, Run, RunPhase};
@@ -12,7 +12,7 @@ pub(crate) enum Upkeep {
     Release,
     /// The member has left before an update that a policy must measure has arrived, so it gets `Rollback` (rule 77).
     Cancel,
-    /// The member must not apply its update, so it gets `Observe` (rule 77).
+    /// The member must not apply its update, so it gets `Observe` (rules 36 and 77).
     Recall,
     /// The member was relabeled for another variant, so its run has to admit it again (rule 80).
     Replan,
@@ -38,6 +38,12 @@ pub(super) fn assess_upkeep(member: &Member<'_>, target: MemberTarget<'_>) -> Op
         if is_rejected || state.live_runs().any(|run| inputs.needs_recall(run, name, record)) {
             return Some(Upkeep::Recall);
         }
+    }
+    // Whoever deselects a cluster may want to change its image by hand. `Observe` ends the update and the drift repair, and
+    // keeps the previous state on the cluster. Manifests continue instead, because they may be half applied.
+    let updates_images = |spec: &RolloutAssignmentSpec| spec.intent == Intent::Apply && spec.workload.is_some();
+    if member.selection == Selection::Deselected && inputs.assignments.get(name).is_some_and(updates_images) {
+        return Some(Upkeep::Recall);
     }
     if has_other_variant(name, record, state, inputs) {
         return Some(Upkeep::Replan);

@@ -3,7 +3,6 @@
 //! A checkpoint names revisions and stages, but has no payloads, steps or queries. It stays small, and cannot make the controller
 //! deliver or run anything that no user has submitted.
 
-use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -11,15 +10,10 @@ use crds::{ClusterScopeRolloutStatus, Revision, StagePhase};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Acceptance, Cause, ContentId, ContentProgress, Coverage, Effect, Failure, FormerMember, Inputs, MemberName,
-    MemberPhase, Payload, Pipeline, Quarantine, QueryEvidence, Revisions, RolloutState, Run, RunId, RunNumber,
-    RunPhase, Stage, StageName, Standing, Timestamp,
+    Acceptance, Cause, ContentId, ContentProgress, Coverage, Effect, Failure, Inputs, MemberName, Payload, Pipeline,
+    QueryEvidence, Revisions, RolloutState, Run, RunId, RunNumber, RunPhase, Stage, StageName, Timestamp,
 };
 
-/// The limit of `status.checkpoint` in the schema.
-const MAX_BYTES: usize = 65_536;
-/// The maximum number of former members that are listed. Their records are restored in one transaction of 90 operations.
-pub(crate) const MAX_FORMER_MEMBERS: usize = 64;
 /// The maximum number of unverified members that are listed. A full list stands for all members.
 const MAX_UNVERIFIED: usize = 64;
 /// The maximum number of entries in each set of a run's contents, which keeps them below half of the checkpoint's 64 KiB.
@@ -35,18 +29,6 @@ pub(crate) struct Checkpoint {
     pub revisions: Revisions,
     #[serde(skip_serializing_if = "crate::gate::sample::is_default")]
     pub rolled_back_images: crate::RolledBackImages,
-    /// Includes the members that are about to leave or have just returned.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub former_members: Vec<FormerMember>,
-    /// The number of former members that did not fit.
-    #[serde(skip_serializing_if = "crate::gate::sample::is_default")]
-    pub omitted_members: usize,
-    /// See [`crate::UnlocatedRevisions::deselected`].
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub unlocated_members: BTreeSet<MemberName>,
-    /// The revisions that were rolled back after their success, and that a member may still have.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub lingering_revisions: Vec<Revision>,
     /// The members that have yet to pass the analysis of a policy with the accepted revision.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     unverified: BTreeSet<MemberName>,
@@ -104,24 +86,13 @@ impl Checkpoint {
         if header.runs_started == RunNumber::NONE {
             return String::new();
         }
-        let (former_members, omitted_members) = summarize_former_members(state, inputs);
-        let mut checkpoint = Self {
+        let checkpoint = Self {
             runs: state.runs.iter().map(SavedRun::of).collect(),
             revisions: header.revisions.clone(),
             rolled_back_images: header.rolled_back_images.clone(),
-            former_members,
-            omitted_members,
-            unlocated_members: header.unlocated.deselected.clone(),
-            lingering_revisions: lingering_revisions(state),
             unverified: unverified_members(state, inputs),
         };
-        loop {
-            let text = serde_json::to_string(&checkpoint).unwrap_or_default();
-            if text.len() <= MAX_BYTES || checkpoint.former_members.pop().is_none() {
-                return text;
-            }
-            checkpoint.omitted_members += 1;
-        }
+        serde_json::to_string(&checkpoint).unwrap_or_default()
     }
 
     /// Reads the checkpoint of a status. An unreadable one is empty, so that no run counts as finished.
@@ -133,41 +104,6 @@ impl Checkpoint {
     pub fn is_unverified(&self, name: &MemberName) -> bool {
         self.unverified.len() >= MAX_UNVERIFIED || self.unverified.contains(name)
     }
-}
-
-/// Returns the former members that matter most, and the number of the others.
-fn summarize_former_members(state: &RolloutState, inputs: &Inputs) -> (Vec<FormerMember>, usize) {
-    // The agent of a cluster that was withdrawn or has just returned may have no assignment to upload.
-    let at_risk = state.members.iter().filter(|(name, record)| {
-        !state.header.deleting
-            && (record.has_returned() || record.phase == MemberPhase::Withdrawing || !inputs.is_selected(name))
-    });
-    let leaving: Vec<FormerMember> = at_risk.filter_map(|(name, _)| state.to_former_member(name, inputs)).collect();
-    let mut all: Vec<&FormerMember> = leaving.iter().chain(state.former_members.values()).collect();
-    if all.len() <= MAX_FORMER_MEMBERS {
-        return (all.into_iter().cloned().collect(), 0);
-    }
-    let mut registered = state.registered_former_members(inputs);
-    registered.extend(leaving.iter().map(FormerMember::key));
-    // A registered cluster with a revision that has not passed is the likeliest to make a rollback incomplete.
-    all.sort_by_cached_key(|former| {
-        let is_trusted = !former.content.revisions().any(|revision| state.standing(revision).is_untrusted());
-        (!registered.contains(&former.key()), is_trusted)
-    });
-    let omitted = all.len() - MAX_FORMER_MEMBERS;
-    (all.into_iter().take(MAX_FORMER_MEMBERS).cloned().collect(), omitted)
-}
-
-/// If the rollback of v2 misses an unreachable member and v3 starts, only that member's record still names v2.
-fn lingering_revisions(state: &RolloutState) -> Vec<Revision> {
-    let on_members = state.members.values().flat_map(|record| record.content.revisions());
-    let in_fleet = LazyCell::new(|| on_members.chain(&state.header.unlocated.revisions).collect::<BTreeSet<_>>());
-    let lingering = state.header.revisions.quarantined().filter(|revision| {
-        state.standing(revision) == Standing::Quarantined(Quarantine::AfterSuccess)
-            && state.runs.iter().all(|run| run.revision != **revision)
-            && in_fleet.contains(revision)
-    });
-    lingering.cloned().collect()
 }
 
 /// The status lags, so a member is listed from before it is assigned the revision.

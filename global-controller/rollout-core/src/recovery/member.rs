@@ -203,7 +203,7 @@ fn recover_content(record: &mut MemberRecord, spec: &RolloutAssignmentSpec, now:
     let running = spec.running_revision.clone();
     record.content = match spec.intent {
         Intent::Apply => ClusterContent::Changing { from: running.clone(), to: spec.revision.clone() },
-        Intent::Observe | Intent::Rollback | Intent::Withdraw => ClusterContent::unconfirmed(&running),
+        Intent::Observe | Intent::Rollback | Intent::Withdraw => ClusterContent::unconfirmed(running.clone()),
     };
     match record.phase {
         MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. } => record.converge(now),

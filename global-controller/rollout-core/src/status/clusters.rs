@@ -110,7 +110,6 @@ pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterSt
     add_members_with_caveats(view, &mut list);
     add_members_behind(view, &mut list);
     add_members_ahead(view, &mut list);
-    add_unrecovered_members(view, &mut list);
     for cluster in &mut list.clusters {
         if let Some(problem) = inputs.problem(&MemberName::from(&cluster.name)) {
             let message = format!("{}. Blocked: {problem}", cluster.message.trim_end_matches('.'));
@@ -235,19 +234,6 @@ fn add_members_ahead(view: &StatusView<'_>, list: &mut ClusterList) {
             let text =
                 format!("Runs {}, which has not entered its stage {}", run.revision_name(), run.stage_at(index).name);
             list.add(name, "AheadOfStage", &text);
-        }
-    }
-}
-
-/// Adds the deselected members that have not reported since a store loss. Only they know whether a rollback is pending.
-fn add_unrecovered_members(view: &StatusView<'_>, list: &mut ClusterList) {
-    const MESSAGE: &str = "Deselected, and has not reported since the store was lost; it may have a pending rollback or a pod \
-                           canary. Check the agent's connection to the hub.";
-    let state = view.state();
-    let inputs = view.inputs();
-    for name in state.former_members.values().map(|former| &former.name).chain(&state.header.unlocated.deselected) {
-        if !inputs.has_uploaded(name) && !inputs.is_selected(name) {
-            list.add(name, "Unknown", MESSAGE);
         }
     }
 }

@@ -537,6 +537,14 @@ impl PayloadDescription {
         Self { workload: format::workload(payload), revision: revision.short().to_owned(), content }
     }
 
+    /// Returns [`Self::revision_with_content`] of a revision whose payload the history may no longer have.
+    pub(crate) fn format_revision(revision: &Revision, state: &crate::RolloutState) -> String {
+        match state.history.payloads.get(revision) {
+            Some(payload) => Self::of(revision, payload).revision_with_content(),
+            None => revision.short().to_owned(),
+        }
+    }
+
     /// Returns the short revision followed by its content, if known: "ccaf0e5 (app=shop:v3)".
     pub(crate) fn revision_with_content(&self) -> String {
         if self.content.is_empty() { self.revision.clone() } else { format!("{} ({})", self.revision, self.content) }

@@ -59,49 +59,17 @@ fn rule_53_new_cluster_never_gets_the_rollback_of_the_old_one() {
 }
 
 #[test]
-fn rule_53_cluster_that_is_renamed_after_its_update_is_not_reported_as_rolled_back() {
-    for (is_renamed, phase) in [(true, Phase::Failed), (false, Phase::RolledBack)] {
-        let mut sim = fleet();
-        sim.settle();
-        sim.delete_member("m1");
-        sim.add_member("m3", "prod");
-        // Otherwise, the member is a clone that was bound before the update.
-        let serial = if is_renamed { sim.now.as_millis() + 1 } else { 1 };
-        sim.members.get_mut("m3").unwrap().binding = Binding { serial, cluster_id: "old".to_owned() };
-        sim.edit(|spec| spec.targets = vec!["m2".to_owned(), "m3".to_owned()]);
-        sim.settle();
-        sim.submit_action(crds::ActionKind::Abort);
-        sim.run_to_completion();
-        assert_eq!((sim.phase(), sim.summary().status.counts.rolled_back), (phase, 1));
-        assert_eq!(sim.message().contains("incomplete on cluster m3"), is_renamed, "{}", sim.message());
-    }
-}
-
-#[test]
-fn rule_53_renamed_cluster_that_a_superseded_run_updated_is_not_reported_as_rolled_back() {
-    for (is_superseded_first, targets) in [(true, ["m2", "m3"]), (false, ["m2", "m3"]), (true, ["m3", "m2"])] {
-        let mut sim = fleet();
-        sim.settle();
-        sim.advance(1);
-        if is_superseded_first {
-            sim.edit(|spec| spec.image = Some("v3".to_owned()));
-            sim.decide();
-        }
-        sim.delete_member("m1");
-        sim.add_member("m3", "prod");
-        sim.agents.get_mut("m3").unwrap().live_images = sim.agents["m1"].live_images.clone();
-        sim.members.get_mut("m3").unwrap().binding =
-            Binding { serial: sim.now.as_millis() + 1, cluster_id: "old".to_owned() };
-        sim.edit(|spec| spec.targets = targets.map(str::to_owned).into());
-        sim.settle();
-        sim.edit(|spec| spec.image = Some("v3".to_owned()));
-        sim.settle();
-        sim.submit_action(crds::ActionKind::Abort);
-        sim.run_to_completion();
-        assert_eq!(
-            (sim.phase(), sim.reason()),
-            (Phase::Failed, "RollbackIncomplete"),
-            "{is_superseded_first} {targets:?}"
-        );
-    }
+fn rule_53_renamed_cluster_is_new_and_gets_the_accepted_revision_after_a_rollback() {
+    let mut sim = fleet();
+    sim.run_to_completion();
+    sim.release_image("v3");
+    sim.delete_member("m1");
+    sim.add_member("m3", "prod");
+    let agent = sim.agents.remove("m1").unwrap();
+    sim.agents.get_mut("m3").unwrap().live_images = agent.live_images;
+    sim.members.get_mut("m3").unwrap().binding = Binding { serial: 2, cluster_id: "old".to_owned() };
+    sim.edit(|spec| spec.targets = vec!["m3".to_owned(), "m2".to_owned()]);
+    assert_eq!(crate::simulation::events(&sim.settle(), "MemberReleased").len(), 1);
+    sim.apply_action(crds::ActionKind::Abort, "v3");
+    assert_eq!((sim.phase(), sim.count_running("v2")), (Phase::RolledBack, 2));
 }

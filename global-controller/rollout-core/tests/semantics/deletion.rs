@@ -120,11 +120,11 @@ fn rule_34_deletion_resumes_after_a_crash() {
 #[test]
 fn rule_34_pending_withdrawal_is_not_repeated() {
     let mut sim = two_updated_in_pause();
+    sim.run_to_completion();
     sim.add_member("m02", "test");
-    sim.decide();
+    assert_eq!(sim.decide_commands(), ["Withdraw m02: run 1 v2 over v1, previous v1"]);
     sim.deleted = true;
-    assert_eq!(
-        sim.decide_commands(),
-        ["Retain m01: previous v1", "Withdraw m01: run 1 v2 over v1, previous v1", "Retain m02: previous v1"]
-    );
+    let commands = sim.decide_commands();
+    assert!(commands.iter().any(|command| command.starts_with("Withdraw m01")), "{commands:?}");
+    assert!(commands.iter().all(|command| !command.contains("m02")), "{commands:?}");
 }

@@ -180,7 +180,7 @@ fn rule_28_failures_of_removed_members_still_count() {
     sim.add_member("m01", "test");
     assert_eq!(sim.decide_commands(), [""; 0], "the member rolls back before it is withdrawn");
     sim.reconcile_agent("m01");
-    assert_eq!(sim.decide_commands(), ["Withdraw m01: run 1 v1, previous v1"]);
+    assert_eq!(sim.decide_commands(), [""; 0], "the member is released when the run ends");
     sim.advance(30);
     sim.decide();
     assert_eq!(sim.summary().status.counts.failed, 3);

@@ -51,7 +51,7 @@ fn rule_40_pause_elapses_but_the_step_does_not_end_while_the_hub_is_unreachable(
 #[test]
 fn rule_40_withdrawals_are_sent_while_the_hub_is_unreachable() {
     let mut sim = Simulation::with_targets(&["m1", "m2"], "[{setWeight: 100, pause: 60}]");
-    sim.settle();
+    sim.run_to_completion();
     sim.edit(|spec| spec.targets.truncate(1));
     sim.hub_fresh = false;
     assert_eq!(sim.decide_commands(), ["Withdraw m2: run 1 v2 over v1, previous v1"]);

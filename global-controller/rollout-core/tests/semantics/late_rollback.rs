@@ -310,7 +310,7 @@ fn rule_58_cluster_that_was_deleted_with_an_old_failure_does_not_weaken_the_wind
     sim.join("dev2");
     sim.release_image("v5");
     sim.run_for(90);
-    assert_eq!((sim.reason(), sim.state.former_members.len()), ("done", 1));
+    assert_eq!(sim.reason(), "done");
     sim.set_stages(&[("dev", "soak: 30"), ("eu", ""), ("us", "")]);
     sim.release_image("v6");
     sim.fire_alert("1", &[("alertname", "Leak"), ("rollout", "checkout")], 0);

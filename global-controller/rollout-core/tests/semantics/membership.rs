@@ -65,17 +65,17 @@ fn rule_35_next_run_includes_members_that_joined_late() {
 }
 
 #[test]
-fn rule_36_deselected_member_is_withdrawn_and_excluded_from_weights() {
+fn rule_36_deselected_member_is_only_observed_and_excluded_from_weights() {
     let mut sim = in_first_pause();
     sim.advance(60);
     sim.settle();
     assert_eq!(sim.applied_members().len(), 2);
     sim.add_member("m02", "test");
     sim.add_member("m03", "test");
-    assert_eq!(sim.decide(), ["Withdraw m02: run 1 v2 over v1, previous v1"]);
+    assert_eq!(sim.decide(), ["Observe m02: run 1 v2, previous v1"]);
     assert_eq!(*sim.state.plan, ["m01", "m04"]);
-    assert_eq!(sim.decide(), [""; 0], "the withdrawal is sent once");
-    sim.send_report("m02", ReportOutcome::Withdrawn);
+    assert_eq!(sim.decide(), [""; 0], "the assignment is sent once");
+    sim.send_report("m02", ReportOutcome::Observed);
     assert_eq!(sim.decide(), [""; 0], "an updated member remains subject to rollback until the run ends");
     assert!(sim.run_to_completion().contains(&"Forget m02".to_owned()));
     assert!(!sim.state.members.contains_key("m02") && !sim.assignments.contains_key("m02"));
@@ -87,7 +87,7 @@ fn rule_36_deleted_member_cluster_is_forgotten_immediately() {
     let mut sim = Simulation::with_fleet(4, Spec::selecting("[{setWeight: 50, pause: 60}]"));
     sim.settle();
     sim.delete_member("m01");
-    assert_eq!(sim.decide(), ["Forget m01"]);
+    assert_eq!(sim.decide_commands(), ["Forget m01"]);
     assert_eq!(sim.reason(), "Pause", "the run continues");
 }
 
@@ -125,22 +125,19 @@ fn rule_36_rejoining_member_waits_for_the_next_wave_and_keeps_its_previous_state
     sim.advance(60);
     sim.settle();
     sim.add_member("m02", "test");
-    assert_eq!(sim.decide_commands(), ["Withdraw m02: run 1 v2 over v1, previous v1"]);
+    assert_eq!(sim.decide_commands(), ["Observe m02: run 1 v2, previous v1"]);
     sim.add_member("m02", "prod");
     assert_eq!(sim.decide(), [""; 0]);
     assert_eq!(*sim.state.plan, ["m01", "m02", "m03", "m04"]);
-    assert_eq!((sim.started_members().len(), sim.state.phase_of(&"m02".into())), (1, MemberPhase::Withdrawing));
+    assert_eq!((sim.started_members().len(), sim.state.phase_of(&"m02".into())), (1, MemberPhase::Observing));
     sim.advance(60);
-    assert_eq!(
-        sim.decide_commands(),
-        ["Observe m02: run 1 v2, previous v1", "Observe m03: run 1 v2", "Observe m04: run 1 v2"]
-    );
+    assert_eq!(sim.decide_commands(), ["Observe m03: run 1 v2", "Observe m04: run 1 v2"]);
     sim.send_report("m02", ReportOutcome::Observed);
     assert_eq!(sim.decide_commands(), ["Apply m02: run 1 v2 over v2, previous v1"]);
 }
 
 #[test]
-fn rule_36_members_rejoining_during_a_batched_withdrawal_are_withdrawn_first() {
+fn rule_36_members_rejoining_during_a_batched_deselection_wait_for_the_next_step() {
     let count = 2 * MIN_BATCH_SIZE + 6;
     let spec =
         Spec::selecting("[{setWeight: 90, pause: 60}]").with(|spec| spec.max_concurrency = Some("'100%'".to_owned()));
@@ -156,7 +153,7 @@ fn rule_36_members_rejoining_during_a_batched_withdrawal_are_withdrawn_first() {
         sim.add_member(member, "prod");
     }
     sim.decide();
-    assert!(sim.applied_members().len() <= 60 - MIN_BATCH_SIZE, "a withdrawn member waits for the next step");
+    assert!(sim.applied_members().len() <= 60 - MIN_BATCH_SIZE, "a member that has left waits for the next step");
     sim.run_to_completion();
     assert_eq!((sim.reason(), sim.applied_members().len()), ("done", count));
 }
@@ -170,6 +167,9 @@ fn rule_24_step_repeats_with_the_next_member_when_the_last_updated_one_leaves() 
         sim.decide(),
         [
             "Normal StepStarted: Step 1 of 3 started: 25% covers 1 of 3 clusters (1 new); at most 1 updating at once",
+            "Warning MemberReleased: Cluster m01 was released with revision v2 (app=shop:v2), and no rollback will include it. \
+             It may run a revision that is not accepted. Select it again, or restore it by hand. \
+             These objects stay on it: Deployment shop/checkout",
             "Forget m01",
             "Observe m02: run 1 v2",
         ]
@@ -193,7 +193,7 @@ fn rule_24_new_members_start_at_the_first_step_after_all_leave_during_the_soak()
     for member in ["m01", "m02"] {
         sim.delete_member(member);
     }
-    assert_eq!(sim.decide(), ["Forget m01", "Forget m02"]);
+    assert_eq!(sim.decide_commands(), ["Forget m01", "Forget m02"]);
     assert_eq!(sim.reason(), "NoMembersSelected");
     sim.advance(600);
     assert_eq!(sim.decide(), [""; 0], "an empty run never succeeds");
@@ -215,7 +215,7 @@ fn rule_01_changed_selection_is_a_membership_event() {
     sim.settle();
     sim.edit(|spec| spec.targets = vec!["m2".to_owned(), "m3".to_owned(), "m4".to_owned()]);
     sim.add_member("m4", "prod");
-    assert_eq!(sim.decide_commands(), ["Withdraw m1: run 1 v2 over v1, previous v1"]);
+    assert_eq!(sim.decide_commands(), ["Observe m1: run 1 v2, previous v1"]);
     assert_eq!((sim.state.plan.len(), sim.started_members().len()), (3, 1));
     assert_eq!(sim.runs_started(), 1);
 }

@@ -2,7 +2,7 @@
 
 use crds::ActionKind::{Abort, Rollback};
 use crds::Revision;
-use rollout_core::Quarantine::{AfterSuccess, BeforeSuccess, Removed};
+use rollout_core::Quarantine::{Present, Removed};
 use rollout_core::Standing::{Accepted, InProgress, Quarantined, Rejected, Replaced, Submitted, Superseded};
 use rollout_core::{Reachability, RevisionEvent, RolloutState, RunPhase, Standing, lint};
 
@@ -19,7 +19,7 @@ fn rule_30_superseded_revision_is_rejected_with_the_one_that_replaced_it() {
     assert_eq!(standings(&sim), [Superseded, InProgress]);
     sim.set_unreachable("m1");
     sim.apply_action(Abort, "v3");
-    assert_eq!(standings(&sim), [Rejected, Quarantined(BeforeSuccess)]);
+    assert_eq!(standings(&sim), [Rejected, Quarantined(Present)]);
     sim.set_reachability("m1", Reachability::Reachable);
     sim.settle();
     assert_eq!(standings(&sim), [Submitted, Quarantined(Removed)]);
@@ -33,7 +33,7 @@ fn rule_57_replaced_revision_is_accepted_again() {
     sim.run_to_completion();
     assert_eq!(standings(&sim), [Replaced, Accepted]);
     sim.apply_action(Rollback, "v3");
-    assert_eq!(standings(&sim), [Accepted, Quarantined(AfterSuccess)]);
+    assert_eq!(standings(&sim), [Accepted, Quarantined(Removed)]);
 }
 
 #[test]

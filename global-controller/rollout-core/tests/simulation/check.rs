@@ -57,8 +57,6 @@ impl Simulation {
         assigned.dedup();
         assert_eq!(assigned.len(), assignments, "a member has two assignments in one decision");
         let affected: BTreeSet<&MemberName> = assigned.into_iter().chain(&decision.changed_members).collect();
-        let former_writes = decision.state.former_members.changes_since(&self.state.former_members).count();
-        assert!(affected.len() + former_writes / 3 <= MIN_BATCH_SIZE + 1, "{former_writes} former members changed");
         assert!(affected.len() <= MIN_BATCH_SIZE, "{} members in one transaction", affected.len());
         let is_behind = decision.state.header.settled_run < self.state.header.settled_run;
         assert!(

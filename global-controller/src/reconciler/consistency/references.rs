@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{DecisionRecord, Fence, Intent, Report, Revision, RolloutAssignment, RolloutAssignmentSpec};
 use rollout_core::{
-    Claim, ClaimTable, FormerMember, Header, MemberPhase, MemberRecord, ReceivedAlert, RunHistoryEntry, Sample, Target,
+    Claim, ClaimTable, Header, MemberPhase, MemberRecord, ReceivedAlert, RunHistoryEntry, Sample, Target,
 };
 use serde::de::DeserializeOwned;
 use store::KeyValue;
@@ -41,8 +41,6 @@ pub(super) struct StoreIndex {
     payloads: BTreeMap<(String, Revision), Revision>,
     /// The phase of each member of a rollout, by (UID, member).
     member_phases: BTreeMap<(String, String), MemberPhase>,
-    /// The records of former members, by (UID, cluster).
-    former_members: BTreeSet<(String, String)>,
     /// Assignments, by (member, rollout name).
     assignments: BTreeMap<(String, String), AssignmentFacts>,
     /// The fence of each report, by (member, rollout name).
@@ -123,10 +121,6 @@ impl StoreIndex {
             Key::Member { uid, member } => {
                 let MemberRecord { phase, .. } = decode(value)?;
                 self.member_phases.insert((uid.to_owned(), member.to_owned()), phase);
-            }
-            Key::FormerMember { uid, cluster } => {
-                decode::<FormerMember>(value)?;
-                self.former_members.insert((uid.to_owned(), cluster.to_owned()));
             }
             Key::Assignment { member, rollout } => {
                 self.assignments.insert((member.to_owned(), rollout.to_owned()), AssignmentFacts::of(decode(value)?));
@@ -212,9 +206,6 @@ impl StoreIndex {
     }
 
     fn check_member_records(&self, violations: &mut Vec<Violation>) {
-        for (uid, cluster) in self.former_members.iter().filter(|(uid, _)| !self.headers.contains_key(uid)) {
-            violations.push(Violation::new(keys::former_member(uid, cluster), "orphaned: the rollout has no header"));
-        }
         for ((uid, member), phase) in &self.member_phases {
             let subject = || keys::member(uid, member);
             let Some(header) = self.headers.get(uid) else {
@@ -355,7 +346,7 @@ impl StoreIndex {
     /// [`rollout_core::RolloutState::is_fully_deleted`].
     fn is_finalized(&self, uid: &str) -> bool {
         let is_released = self.headers.get(uid).is_some_and(|header| header.finalizer_released);
-        is_released && !self.member_phases.keys().chain(&self.former_members).any(|(record_uid, _)| record_uid == uid)
+        is_released && !self.member_phases.keys().any(|(record_uid, _)| record_uid == uid)
     }
 }
 

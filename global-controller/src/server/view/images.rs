@@ -65,9 +65,6 @@ impl RolloutImages {
             totals.add_images(snapshot, member, &payloads);
             totals.add_workloads(snapshot, member);
         }
-        if let Some((_, former)) = snapshot.state.former_members.iter().next() {
-            totals.mark_unknown(format_args!("cluster {} has left the rollout and kept its workloads", former.name));
-        }
         if snapshot.state.runs.is_empty() {
             totals.mark_unknown("no run has started, so no cluster has reported");
         }

@@ -14,7 +14,7 @@ use crate::decide::draft::Draft;
 use crate::decide::{build_assignment, gate, verify};
 use crate::holds::may_follow_spec;
 use crate::planning::next_run::{NextRun, next_run};
-use crate::{ActionInfo, Cause, EventKind, Outage, RevisionEvent, RunId, RunPhase};
+use crate::{ActionInfo, Cause, EventKind, Outage, RevisionEvent, RunId};
 
 pub(super) fn handle_retry(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
     let inputs = draft.inputs;
@@ -67,11 +67,6 @@ fn apply_effect(draft: &mut Draft<'_>, revision: &Revision, effect: RetryEffect)
 
 fn lift_quarantine(draft: &mut Draft<'_>, revision: &Revision) -> String {
     let state = &mut draft.state;
-    // Clusters that have not rolled back must still do so if no run follows.
-    let is_on_former_member = state.revisions_on_former_members().any(|one| one == revision);
-    if is_on_former_member || state.runs.iter().any(|run| run.revision == *revision && run.phase == RunPhase::Failed) {
-        state.record_event(revision, RevisionEvent::Assigned);
-    }
     let effect =
         if state.header.revisions.is_quarantined(revision) { "is released from quarantine" } else { "may run again" };
     state.record_event(revision, RevisionEvent::Retried);

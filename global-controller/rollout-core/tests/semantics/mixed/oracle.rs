@@ -59,7 +59,7 @@ pub struct Oracle {
     pub failing: BTreeSet<(String, Version)>,
     /// The clusters that were disconnected, and have not reported without a pod canary since.
     pub cut_off: BTreeSet<String>,
-    /// The versions that each cluster was released with, until it runs another accepted one. The hub does not know them (rule 36).
+    /// The versions that each cluster was released with, until the hub delivers them itself. The hub does not know them (rule 36).
     released_with: BTreeSet<(String, Version)>,
     /// The versions that each cluster ran while they were accepted, since its workload was last absent.
     served: BTreeSet<(String, Version)>,
@@ -95,6 +95,11 @@ impl Oracle {
         self.released_with.extend(versions.map(|version| (member.cluster.clone(), version)));
     }
 
+    /// Remembers that an update has given a member its version.
+    pub fn record_delivery(&mut self, member: &Member) {
+        self.released_with.remove(&(member.cluster.clone(), member.version.unwrap_or_default()));
+    }
+
     /// Checks the claims of a status.
     pub fn check_status(&mut self, status: &ClusterScopeRolloutStatus, members: &[Member]) {
         let accepted = self.version_of(status.accepted_revision.as_ref());
@@ -120,8 +125,6 @@ impl Oracle {
                     self.served.insert(key.clone());
                     if status.runs.is_empty() && status.phase == Some(Phase::Succeeded) {
                         self.unverified.remove(&key);
-                        let is_kept = |version| [member.version, member.sidecar].contains(&Some(version));
-                        self.released_with.retain(|(cluster, version)| *cluster != member.cluster || is_kept(*version));
                     }
                 }
             } else if !member.is_assigned {
