@@ -1,6 +1,6 @@
 //! Compares a member's assignment with what it should be, apart from updates and rollbacks.
 
-use crds::{Intent, OnDrift, RolloutAssignmentSpec};
+use crds::{Intent, OnDrift};
 
 use crate::target::{Member, MemberTarget, Selection};
 use crate::{AssignmentPolicy, Inputs, MemberName, MemberPhase, MemberRecord, RolloutState, Run, RunPhase};
@@ -41,8 +41,8 @@ pub(super) fn assess_upkeep(member: &Member<'_>, target: MemberTarget<'_>) -> Op
     }
     // Whoever deselects a cluster may want to change its image by hand. `Observe` ends the update and the drift repair, and
     // keeps the previous state on the cluster. Manifests continue instead, because they may be half applied.
-    let updates_images = |spec: &RolloutAssignmentSpec| spec.intent == Intent::Apply && spec.workload.is_some();
-    if member.selection == Selection::Deselected && inputs.assignments.get(name).is_some_and(updates_images) {
+    let sets_images = inputs.assignments.get(name).is_some_and(|spec| spec.workload.is_some());
+    if member.selection == Selection::Deselected && record.phase.is_assigned() && sets_images {
         return Some(Upkeep::Recall);
     }
     if has_other_variant(name, record, state, inputs) {
