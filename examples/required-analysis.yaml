@@ -1,27 +1,21 @@
 apiVersion: rollout.example.com/v1alpha1
-kind: RolloutAnalysisTemplate
-metadata:
-  name: slo
+kind: RolloutStrategy
+metadata: {name: measured}
 spec:
-  args:
-  - {name: minimum}
-  interval: 30s
-  successRate:
-    minimum: "{{args.minimum}}"
-    good: sum(increase(http_requests_total{cluster="{{cluster}}",namespace="{{namespace}}",pod=~"{{pods}}",code!~"5.."}[{{window}}]))
-    total: sum(increase(http_requests_total{cluster="{{cluster}}",namespace="{{namespace}}",pod=~"{{pods}}"}[{{window}}]))
+  stages:
+  - name: prod
+    clusterSelector: {matchLabels: {env: prod}}
+    steps:
+    - {setWeight: 10, pause: 10m}
+    soak: 10m
+    analysis:
+      interval: 30s
+      successRate: {minimum: "99%"}
 ---
 apiVersion: rollout.example.com/v1alpha1
 kind: RolloutPolicy
-metadata:
-  name: prod-slo
+metadata: {name: prod-slo}
 spec:
-  clusterSelector:
-    matchLabels: {env: prod}
+  clusterSelector: {matchLabels: {env: prod}}
   namespaces: [shop]
-  analysis:
-    templates:
-    - templateName: slo
-    args:
-    - {name: minimum, value: "99%"}
-    minDuration: 10m
+  allowedStrategies: [measured]

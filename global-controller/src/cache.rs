@@ -17,7 +17,6 @@ pub(crate) mod incidents;
 pub(crate) mod liveness;
 pub(crate) mod member_facts;
 pub(crate) mod mirror;
-pub(crate) mod policy_analysis;
 pub(crate) mod resolution;
 pub(crate) mod settings;
 pub(crate) mod snapshot;

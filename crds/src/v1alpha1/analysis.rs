@@ -104,7 +104,7 @@ pub struct Analysis {
     #[schemars(schema_with = "duration_schema")]
     pub max_pause: Option<Seconds>,
     /// Makes pauses and soaks plain timers, during which only health is checked. Use it for a change that no metric
-    /// reflects. It cannot be combined with anything to measure, and does not affect the analysis of a RolloutPolicy.
+    /// reflects. It cannot be combined with anything to measure.
     /// Defaults to false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub timer_only: bool,

@@ -5,8 +5,8 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::duration::{duration_schema, positive_duration_schema};
-use crate::{AnalysisArgument, ClusterSelector, Seconds, TemplateReference};
+use super::duration::positive_duration_schema;
+use crate::{ClusterSelector, Seconds};
 
 /// The label that marks a policy as a freeze, with the value `true`.
 pub const FREEZE_LABEL: &str = "rollout.example.com/freeze";
@@ -45,11 +45,6 @@ pub struct RolloutPolicySpec {
     #[schemars(length(min = 1, max = 32), inner(length(min = 1, max = 63), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$")), extend("x-kubernetes-list-type" = "set"))]
     pub allowed_strategies: Vec<String>,
 
-    /// An analysis that every updated cluster must pass, in addition to that of the rollout. A rollout cannot remove or
-    /// change it, and a failure rolls back regardless of rollback.mode.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub analysis: Option<PolicyAnalysis>,
-
     /// Whether an expedited run may skip anything on the selected clusters. Every matching policy must allow it.
     /// Defaults to false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -71,26 +66,6 @@ pub struct MatchedPolicy {
     /// A human-readable summary of what the policy requires.
     #[schemars(length(max = 512))]
     pub requirements: String,
-}
-
-/// The analysis that a policy requires.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct PolicyAnalysis {
-    /// The RolloutAnalysisTemplate objects to measure. 1 to 8.
-    #[schemars(length(min = 1, max = 8), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["templateName"]))]
-    pub templates: Vec<TemplateReference>,
-
-    /// The arguments of the templates. The arguments of a rollout do not apply to them. At most 32.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
-    pub args: Vec<AnalysisArgument>,
-
-    /// The minimum time for which each updated cluster is measured, as seconds or a string such as 90s or 15m. Defaults
-    /// to 5m, and must be at least 1s.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "duration_schema")]
-    pub min_duration: Option<Seconds>,
 }
 
 /// A recurring period (schedule and duration), or a single one (start, end or both).

@@ -62,13 +62,6 @@ async fn measure_gated_services(fleet: &Fleet) -> Result<()> {
     fleet.apply_gated_services("v2", Some(&analysis), GATE_PAUSE).await?;
     fleet.wait_for_services("v2").await?;
     print_row("rollout to all with a 60s gate: Succeeded", meter.read());
-
-    fleet.require_analysis(analysis, GATE_PAUSE).await?;
-    fleet.settle().await;
-    let meter = fleet.meter();
-    fleet.apply_services("v3").await?;
-    fleet.wait_for_services("v3").await?;
-    print_row("the same as a policy's analysis: Succeeded", meter.read());
     Ok(())
 }
 

@@ -1,10 +1,10 @@
 //! Policies that every update must satisfy, but that delay none.
 
 use anyhow::Result;
-use crds::{RolloutAnalysisTemplate, RolloutPolicy, RolloutStrategy};
+use crds::{RolloutPolicy, RolloutStrategy};
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::fleet::Fleet;
 use crate::meter::print_row;
@@ -44,12 +44,5 @@ impl Fleet {
         }
         print_row("policies", self.arguments.policies);
         Ok(())
-    }
-
-    /// Requires an analysis of `seconds` for every update. Returns once the hub has stored the policy.
-    pub async fn require_analysis(&self, analysis: Value, seconds: u32) -> Result<()> {
-        self.apply_object::<RolloutAnalysisTemplate>("slo", analysis).await?;
-        let required = json!({"templates": [{"templateName": "slo"}], "minDuration": seconds});
-        self.apply_object::<RolloutPolicy>("slo", json!({"analysis": required})).await
     }
 }

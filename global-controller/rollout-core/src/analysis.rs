@@ -20,7 +20,6 @@ pub(crate) mod quiet;
 mod received_alerts;
 pub(crate) mod recheck;
 pub(crate) mod request;
-pub(crate) mod required;
 mod run;
 pub(crate) mod schedule;
 pub(crate) mod series;
@@ -37,7 +36,7 @@ use crate::{
 
 pub(crate) use control_group::MAX_COMPARED;
 pub(crate) use preflight::{Finding, Preflight};
-pub(crate) use run::{AnalysisRun, PolicyScope};
+pub(crate) use run::AnalysisRun;
 pub(crate) use series::find_blocked_jobs;
 pub(crate) use verdict::{GateEvaluation, find_step_delay};
 
@@ -116,18 +115,11 @@ fn missing_source_in(pipeline: &Pipeline, payload: Option<&Payload>, settings: &
     if let Some(problem) = &pipeline.resolution.problem {
         return Some(MissingSource::Template(problem.clone()));
     }
-    pipeline.analyses().find_map(|(_, analysis)| missing_source_of_part(analysis, payload, settings))
-}
-
-/// Returns the source that one part of an analysis cannot use. Namespaces are checked only with a `payload`.
-pub(crate) fn missing_source_of_part(
-    analysis: &Analysis,
-    payload: Option<&Payload>,
-    settings: &GateSettings,
-) -> Option<MissingSource> {
-    let mut web_sources = analysis.checks().filter_map(|(_, check)| check.source());
-    missing_source_of(analysis, payload, settings)
-        .or_else(|| web_sources.find_map(|name| missing_web_source(name, payload, settings)))
+    pipeline.analyses().find_map(|(_, analysis)| {
+        let mut web_sources = analysis.checks().filter_map(|(_, check)| check.source());
+        missing_source_of(analysis, payload, settings)
+            .or_else(|| web_sources.find_map(|name| missing_web_source(name, payload, settings)))
+    })
 }
 
 fn missing_web_source(name: &str, payload: Option<&Payload>, settings: &GateSettings) -> Option<MissingSource> {
@@ -170,15 +162,14 @@ fn missing_source_of(analysis: &Analysis, payload: Option<&Payload>, settings: &
 impl RolloutState {
     /// Returns whether metrics are currently being measured, by a gate or its preflight.
     pub fn is_measured(&self) -> bool {
-        self.header.verifying
-            || self.run().is_some_and(|run| run.recheck().is_some())
+        self.run().is_some_and(|run| run.recheck().is_some())
             || self.measured_runs().any(|run| {
                 !AnalysisRun::of_stages(run).is_empty() || (run.gating.gate.is_some() && self.has_observed_members())
             })
     }
 
     /// Returns whether a member is observed and waits for its update, so that it may need a preflight.
-    pub fn has_observed_members(&self) -> bool {
+    fn has_observed_members(&self) -> bool {
         let mut observed = self.members.values().filter(|record| record.phase == MemberPhase::Observing);
         observed.any(|record| self.live_runs().any(|run| run.id == record.run))
     }

@@ -26,7 +26,6 @@ mod reject;
 mod release;
 mod rollback;
 mod start;
-mod verify;
 mod window;
 
 use std::collections::BTreeSet;
@@ -77,14 +76,13 @@ fn run_phases(draft: &mut Draft<'_>) -> bool {
         return false;
     }
 
-    // Judge. A deleted rollout waits only for the analysis of policies.
+    // Judge. A deleted rollout only finishes a rollback that has started.
     let is_deleted = inputs.desired.is_deleted() && inputs.hub.restored.is_none();
     actions::apply_retries(draft);
     if !is_deleted {
         judge::judge_runs(draft);
         window::check_window(draft);
     }
-    verify::check_members(draft);
 
     advance::advance_runs(draft);
 

@@ -393,7 +393,7 @@ impl AnalysisSchedule {
 }
 
 /// The metrics and alerts that a run checks, and their thresholds.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Gate {
     /// The metrics to measure. Empty if the gate checks only alerts.

@@ -12,7 +12,6 @@ pub(crate) mod rollback;
 use crds::{GateMode, RollbackMode};
 
 use crate::analysis::holds::{GateHold, HeldGate, find_gate_hold, find_stopped_member};
-use crate::analysis::required::{holds_step, pending_result};
 use crate::analysis::{GateEvaluation, find_blocked_jobs, find_step_delay, missing_source, missing_source_in_run};
 use crate::planning::approvals::has_irreplaceable_member;
 use crate::planning::claims::ClaimAvailability;
@@ -223,8 +222,7 @@ pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
     members::check_updates(view)?;
     members::check_canary_removals(view.rollout)?;
     members::check_evidence(view)?;
-    // The step's pause may start while the analysis of a policy is running, but the step cannot end before the
-    // analysis.
+    // The step's pause can start. The gate and the approval apply to its end.
     if run.phase == RunPhase::Updating && run.pause_seconds() > 0 && run.stage().members > 0 {
         return Ok(());
     }
@@ -240,12 +238,6 @@ pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
             return Err(WaitingOn::GateUnconfigured);
         }
         _ => {}
-    }
-    if holds_step(run, state, inputs) {
-        let pending = pending_result(state, inputs, |verification| verification.run == run.id);
-        return Err(
-            pending.map_or(WaitingOn::Decision, |(result, until)| WaitingOn::of_policy(result, until, inputs.now))
-        );
     }
     if run.needs_approval() && run.stage().members > 0 {
         return Err(WaitingOn::approval(run, view.total().assigned, view.rollout.state));

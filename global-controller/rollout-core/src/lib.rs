@@ -103,7 +103,6 @@ pub use model::pipeline::{Pipeline, Stage, Step, Weight, WeightError};
 pub use model::pod_canary::PodCanary;
 pub use model::policy::{ClosedPeriod, Policies, Policy};
 pub use model::problem::{Problem, ProblemScope};
-pub use model::required_analysis::{RequiredAnalysis, Verification, VerificationPhase};
 pub use model::retained::{PayloadKind, RetainedState, RetainedStates};
 pub use model::revisions::{Quarantine, RevisionEvent, Revisions, Standing};
 pub use model::rolled_back_images::{RolledBackImage, RolledBackImages};
@@ -137,6 +136,5 @@ pub use status::notifications::{NotificationEvent, NotifiedRun, RolloutNotificat
 pub use status::reason::waiting_on;
 pub use status::{ConditionSummary, Summary, summarize};
 pub use validate::strategy::resolve_references;
-pub use validate::templates::resolve_policy_analysis;
 pub use validate::{validate, validate_with_artifact};
 pub use waiting::{PayloadDescription, WaitingOn};

@@ -24,7 +24,6 @@ pub(crate) mod pod_canary;
 pub(crate) mod policy;
 pub(crate) mod presence;
 pub(crate) mod problem;
-pub(crate) mod required_analysis;
 pub(crate) mod retained;
 pub(crate) mod revisions;
 pub(crate) mod rolled_back_images;

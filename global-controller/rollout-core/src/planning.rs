@@ -8,7 +8,6 @@ pub(crate) mod impact;
 pub(crate) mod next_run;
 pub(crate) mod policy;
 pub(crate) mod promotion;
-pub(crate) mod required_analysis;
 pub(crate) mod selection;
 pub(crate) mod stages;
 pub(crate) mod strategy;

@@ -23,7 +23,6 @@ use crate::common::format;
 use crate::holds::{may_follow_spec, may_start};
 use crate::model::content::MemberContent;
 use crate::model::manifests::patch_for;
-use crate::model::placeholders::QueryScope;
 use crate::planning::approvals::order_canaries_first;
 use crate::planning::dependencies::prerequisites;
 use crate::planning::next_run::{NextRun, build_run, next_run};
@@ -77,9 +76,7 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
             None
         };
         let warm_up = gate.into_iter().flat_map(|gate| &gate.metrics).map(|metric| metric.first_measurement_seconds(0));
-        let required = wave.required_analyses(inputs).into_values().map(|(analysis, _)| analysis.min_duration_seconds);
-        plan.min_duration_seconds +=
-            i64::from(warm_up.chain(required).fold(step.pause_seconds + step.soak_seconds, u32::max));
+        plan.min_duration_seconds += i64::from(warm_up.fold(step.pause_seconds + step.soak_seconds, u32::max));
         plan.steps.push(step);
     }
     if let Some(run) = waves.first().map(|wave| &wave.run) {
@@ -385,54 +382,8 @@ impl Wave {
             pause_seconds: explicit_step.map_or(0, |step| step.pause_seconds),
             approval: explicit_step.and_then(|step| step.approval),
             soak_seconds: if number == run.stage_spec().step_count() { run.stage_spec().soak_seconds } else { 0 },
-            gate: self.planned_gate(inputs).into_iter().chain(self.policy_gates(inputs)).reduce(|all, next| {
-                PlannedGate { series: all.series + next.series, metrics: [all.metrics, next.metrics].concat() }
-            }),
+            gate: self.planned_gate(inputs),
         }
-    }
-
-    /// Returns the analysis of each policy that measures members of this step, with those members.
-    fn required_analyses<'a>(
-        &'a self,
-        inputs: &'a Inputs,
-    ) -> BTreeMap<&'a str, (&'a crate::RequiredAnalysis, Vec<&'a MemberName>)> {
-        let mut required = BTreeMap::new();
-        // A pod canary need not pass the analysis, which starts again with the promotion.
-        if self.pods.is_some() {
-            return required;
-        }
-        for member in self.updated_members() {
-            for (policy, analysis) in inputs.required_analyses(&self.run, member, None) {
-                required.entry(policy).or_insert((analysis, Vec::new())).1.push(member);
-            }
-        }
-        required
-    }
-
-    fn policy_gates(&self, inputs: &Inputs) -> Vec<PlannedGate> {
-        let gates = self.required_analyses(inputs).into_iter().map(|(policy, (analysis, members))| {
-            let seconds = analysis.min_duration_seconds;
-            let member = members.first().copied();
-            let period = format!("for at least {}, required by policy {policy}", format::duration(seconds.into()));
-            let metrics = analysis.gate.metrics.iter().map(|metric| {
-                let gate = Some(crate::GateId { run: self.run.number, step: 0, started_at: Timestamp::EPOCH });
-                let scope = QueryScope { rollout: "", pods: None, member, window_seconds: seconds.into(), gate };
-                let queries = self.run.render_metric(metric, scope, inputs).unwrap_or_default();
-                PlannedMetric {
-                    name: metric.name.clone(),
-                    member: member.map(ToString::to_string),
-                    queries: queries.into_iter().map(|query| query.text).collect(),
-                    condition: describe_criteria(&metric.rule),
-                    schedule: format!("{}, {period}", describe_schedule(metric, seconds)),
-                }
-            });
-            let alerts = analysis.gate.alerts.iter().map(|rule| planned_alerts(rule, &period));
-            PlannedGate {
-                series: analysis.gate.metrics.len() * members.len(),
-                metrics: metrics.chain(alerts).collect(),
-            }
-        });
-        gates.collect()
     }
 
     fn planned_gate(&self, inputs: &Inputs) -> Option<PlannedGate> {
@@ -460,7 +411,7 @@ impl Wave {
                 schedule: describe_schedule(metric, self.run.pause_seconds()),
             }
         };
-        let alerts = gate.alerts.iter().map(|rule| planned_alerts(rule, "during the whole run"));
+        let alerts = gate.alerts.iter().map(planned_alerts);
         Some(PlannedGate {
             series: gate
                 .metrics
@@ -472,7 +423,7 @@ impl Wave {
     }
 }
 
-fn planned_alerts(rule: &crate::AlertRule, schedule: &str) -> PlannedMetric {
+fn planned_alerts(rule: &crate::AlertRule) -> PlannedMetric {
     let labels: Vec<String> = rule.labels.iter().map(|(key, value)| format!("{key}=\"{value}\"")).collect();
     let criteria = format!("no alert with {} is firing", format::list(&labels));
     PlannedMetric {
@@ -480,7 +431,7 @@ fn planned_alerts(rule: &crate::AlertRule, schedule: &str) -> PlannedMetric {
         member: None,
         queries: Vec::new(),
         condition: criteria,
-        schedule: schedule.to_owned(),
+        schedule: "during the whole run".to_owned(),
     }
 }
 
@@ -529,7 +480,7 @@ fn plan_notes(rollout: &Rollout, members: &[MemberName], waves: &[Wave], inputs:
         let steps = wave.run.stage_spec().step_count();
         let stage = format::in_stage(wave.run.stage_name());
         let label = if number == steps { "soak" } else { "pause" };
-        if wave.run.pause_seconds() == 0 && wave.required_analyses(inputs).is_empty() {
+        if wave.run.pause_seconds() == 0 {
             notes.push(format!("step {number}{stage} has no {label}: it waits only for health, not for metrics"));
         }
         if wave.start == wave.end && wave.promoted == 0 {

@@ -19,7 +19,6 @@ use crds::{
 };
 
 use crate::analysis::GateEvaluation;
-use crate::analysis::required::{pending_result, severity};
 use crate::analysis::warnings::gate_warnings;
 use crate::analysis::window::window_result;
 use crate::common::format;
@@ -241,9 +240,7 @@ impl StatusView<'_> {
             (WaitingOn::Gate { verdict: Some(_), .. } | WaitingOn::ControlGroupDegraded { .. }, _) => {
                 run.and_then(|run| self.gates.get(&run.revision)).map(|gate| gate.evidence.queries.clone())
             }
-            (WaitingOn::PolicyAnalysis { verdict: Some(_), .. } | WaitingOn::DegradedAfterSuccess { .. }, _) => {
-                self.gate_status().map(|gate| gate.queries)
-            }
+            (WaitingOn::DegradedAfterSuccess { .. }, _) => self.gate_status().map(|gate| gate.queries),
             (
                 WaitingOn::Rollback { .. } | WaitingOn::NeedsRetry { .. } | WaitingOn::StageFailed { .. },
                 Some(Cause::Analysis(evidence) | Cause::Unattributed(evidence)),
@@ -371,8 +368,7 @@ impl StatusView<'_> {
             (_, Some(RunPhase::Succeeded)) if !has_rejected => Phase::Succeeded,
             (WaitingOn::Paused { .. }, _) => Phase::Paused,
             (waiting, _) if waiting.is_hold() || matches!(waiting, WaitingOn::Approval { .. }) => Phase::Holding,
-            (WaitingOn::PolicyAnalysis { .. }, _)
-            | (_, Some(RunPhase::Pausing(_) | RunPhase::AwaitingApproval | RunPhase::Soaking(_))) => Phase::Verifying,
+            (_, Some(RunPhase::Pausing(_) | RunPhase::AwaitingApproval | RunPhase::Soaking(_))) => Phase::Verifying,
             (_, Some(RunPhase::Updating | RunPhase::RollingBack | RunPhase::Succeeded | RunPhase::Superseded)) => {
                 Phase::Progressing
             }
@@ -516,25 +512,17 @@ impl StatusView<'_> {
         } else {
             None
         };
-        let required = pending_result(state, inputs, |_| true).map(|(result, _)| result);
-        let has_gate = required.is_some()
-            || window.is_some()
-            || self.current_run().map_or(&rollout.pipeline, |run| &run.pipeline).longest_pause() > 0;
+        let has_gate =
+            window.is_some() || self.current_run().map_or(&rollout.pipeline, |run| &run.pipeline).longest_pause() > 0;
         if window.is_none()
-            && required.is_none()
             && self.last_gate_result().is_none()
             && (inputs.gates.sources.is_empty() || state.run().is_some_and(Run::is_timer_only))
             && state.run().is_none_or(|run| run.gating.gate.is_none())
         {
             return has_gate.then(|| self.unmeasured_gate_status());
         }
-        let evaluation = state
-            .run()
-            .filter(|run| run.is_progressing())
-            .and_then(|run| self.gates.get(&run.revision).cloned())
-            .into_iter()
-            .chain(required)
-            .max_by_key(|result| severity(result, inputs.now));
+        let evaluation =
+            state.run().filter(|run| run.is_progressing()).and_then(|run| self.gates.get(&run.revision).cloned());
         let schedule_message = "Each updated cluster is measured from the time it is healthy";
         let (verdict, message, evidence) = match evaluation {
             Some(evaluation) => (evaluation.verdict, evaluation.text, evaluation.evidence),

@@ -234,9 +234,6 @@ impl<'a> Member<'a> {
         use MemberTarget::{Keep, Release};
         let state = self.state;
         let Some(latest) = state.run() else { return Release };
-        if record.is_unverified() && self.rejected.is_none() {
-            return Keep;
-        }
         // The record also keeps a member that has failed from being updated again.
         let has_failed = state.active_runs().chain([latest]).any(|run| self.has_failed_in(run));
         if state.runs.iter().all(Run::is_finished) || !(state.is_updated(record) || has_failed) {

@@ -14,7 +14,6 @@ use std::collections::BTreeMap;
 
 use crds::{PlanResponse, PodCanaryStatus, Reason, Revision, Verdict, WaitingOnStatus};
 
-use crate::analysis::GateEvaluation;
 use crate::common::format;
 use crate::{
     DependencyWait, Diagnosis, Finding, GateHold, Inputs, MemberName, MemberProblem, MissingSource, Opening,
@@ -381,15 +380,6 @@ pub enum WaitingOn {
         /// The members and the evidence.
         diagnosis: Diagnosis,
     },
-    /// Updated members have yet to pass the analysis of a policy, or one has failed it while catching up.
-    PolicyAnalysis {
-        /// The worst verdict, or `None` unless the rollout is on hold for it.
-        verdict: Option<Verdict>,
-        /// The evidence, which names the policy.
-        text: String,
-        /// The time at which `minDuration` ends on all members that are being measured.
-        until: Option<Timestamp>,
-    },
     /// A Job has ended without evidence, and does not run again until a user retries.
     CheckInconclusive {
         /// A description of the result.
@@ -434,14 +424,6 @@ impl WaitingOn {
             untested,
             canary: run.first_pod_canary(state),
         }
-    }
-
-    /// Returns the waiting reason for the worst `result` of the members that have yet to pass the analysis of a policy.
-    pub(crate) fn of_policy(result: GateEvaluation, until: Option<Timestamp>, now: Timestamp) -> Self {
-        if result.failure().is_none() && (result.needs_retry || result.is_hold(now)) {
-            return Self::PolicyAnalysis { verdict: result.verdict, text: result.text, until: None };
-        }
-        Self::PolicyAnalysis { verdict: None, text: result.text, until }
     }
 
     /// Returns the machine-readable reason, as used in conditions and Events.
@@ -524,9 +506,6 @@ impl WaitingOn {
             Self::GateHold { hold: GateHold::EarlierStageFailing, .. } => Reason::EarlierStageFailing,
             Self::ControlGroupDegraded { .. } => Reason::ControlGroupDegraded,
             Self::GateUnconfigured => Reason::GateUnconfigured,
-            Self::PolicyAnalysis { verdict: None, .. } => Reason::PolicyAnalysis,
-            Self::PolicyAnalysis { verdict: Some(Verdict::Fail), .. } => Reason::PolicyAnalysisFailed,
-            Self::PolicyAnalysis { .. } => Reason::PolicyAnalysisInconclusive,
             Self::Decision => Reason::Decision,
         }
     }
@@ -591,9 +570,7 @@ impl WaitingOn {
     pub fn until(&self) -> Option<Timestamp> {
         match self {
             Self::Pause { until, .. } | Self::Soak { until, .. } => Some(*until),
-            Self::PolicyAnalysis { until, .. }
-            | Self::MemberHealth { until, .. }
-            | Self::MemberDisrupted { until, .. } => *until,
+            Self::MemberHealth { until, .. } | Self::MemberDisrupted { until, .. } => *until,
             Self::Policy { opening, .. } => opening.time(),
             _ => None,
         }
@@ -638,7 +615,6 @@ impl WaitingOn {
             Self::Dependency(wait) => wait.is_hold(),
             Self::Policy { block, .. } => block.is_hold(),
             Self::Gate { is_hold, .. } => *is_hold,
-            Self::PolicyAnalysis { verdict, .. } => verdict.is_some(),
             Self::Preflight { finding, .. } => *finding != Finding::Pending,
             Self::Withdrawal { .. }
             | Self::NoPayload

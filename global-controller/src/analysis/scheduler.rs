@@ -122,13 +122,10 @@ impl RoundScheduler {
     }
 
     fn start_rounds(&mut self, uids: BTreeSet<String>) {
-        let has_policy = self.measurer.caches.hub.read().policies.analysis_specs().next().is_some();
         let is_measured = |uid: &String| {
             let mirror = self.measurer.caches.mirror.read();
             // The checks of a closed gate are still canceled.
-            mirror
-                .rollout(uid)
-                .is_some_and(|stored| stored.state.is_measured() || (has_policy && stored.state.has_observed_members()))
+            mirror.rollout(uid).is_some_and(|stored| stored.state.is_measured())
                 || mirror.samples(uid).values().any(|sample| sample.check.is_some())
         };
         let (open, closed): (Vec<String>, Vec<String>) = uids.into_iter().partition(is_measured);
@@ -139,15 +136,11 @@ impl RoundScheduler {
         if open.is_empty() {
             return;
         }
-        let is_hub_complete = self.measurer.caches.hub.read().is_complete();
         let members = self.measurer.caches.member_facts();
         for uid in open {
             let due = self.measurer.caches.catch_panic(&uid, || {
                 let snapshot = self.measurer.caches.snapshot(&uid, &members);
-                // A tenant can keep its spec waiting for validation, which must not suspend the analysis of a policy.
-                let is_measurable =
-                    if snapshot.state.header.verifying { is_hub_complete } else { snapshot.is_validated };
-                is_measurable.then(|| measurements_due(&snapshot.state, &snapshot.inputs))
+                snapshot.is_validated.then(|| measurements_due(&snapshot.state, &snapshot.inputs))
             });
             let Some(due) = due.flatten() else {
                 // A due time in the past would cause a busy loop.

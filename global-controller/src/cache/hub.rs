@@ -31,7 +31,6 @@ use revocations::ObservedRevocations;
 
 pub(crate) use raw_object::{ObjectSize, RawObject};
 pub(crate) use rollout::HubRollout;
-pub(crate) use rollout::syntax_problems;
 pub(crate) use shared::SharedHub;
 pub(crate) use watch::run as follow;
 
@@ -99,13 +98,8 @@ impl HubCache {
         ] = [contact; 6];
     }
 
-    /// Returns true if every kind was listed, and the policies of the first list are resolved.
-    pub fn is_complete(&self) -> bool {
-        self.is_listed() && !self.policies.is_starting()
-    }
-
     /// Returns true if every kind was fully listed at least once.
-    pub fn is_listed(&self) -> bool {
+    pub fn is_complete(&self) -> bool {
         self.contact_times().iter().all(|contact| contact.last_listed.is_some())
     }
 

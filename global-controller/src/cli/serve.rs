@@ -213,7 +213,6 @@ pub async fn serve(
     tasks.spawn_on(until_stopped(hub_watch, stop.clone()), &runtimes.hub_watch.handle);
     let artifacts = hub::artifacts::run(Arc::clone(&caches.hub), store.clone(), Arc::clone(&context.artifacts));
     tasks.spawn(until_stopped(artifacts, stop.clone()));
-    tasks.spawn(until_stopped(crate::cache::policy_analysis::run(Arc::clone(caches)), stop.clone()));
     tasks.spawn(until_stopped(resolution::run(Arc::clone(caches)), stop.clone()));
     tasks.spawn(until_stopped(partition::run(store.leadership(), context.partitioned.clone()), stop.clone()));
     let id = context.id.clone();

@@ -57,7 +57,7 @@ pub(crate) fn format_explanation(rollout: &ClusterScopeRollout, verbosity: Verbo
         lines.wrap("Note:", "the controller has not observed the latest spec change yet");
     }
     if rollout.metadata.deletion_timestamp.is_some() {
-        lines.wrap("Note:", "the rollout is being deleted; a rollback or the analysis of a policy finishes first");
+        lines.wrap("Note:", "the rollout is being deleted; a rollback in progress finishes first");
     }
     match &status.waiting_on {
         Some(waiting) => lines.wrap("Waiting:", &format_waiting(waiting, now)),

@@ -4,7 +4,6 @@ use crds::{Revision, RollbackMode};
 
 use super::{Rejection, check_revision};
 use crate::analysis::GateEvaluation;
-use crate::analysis::required::{VerifiedMember, verified_members};
 use crate::analysis::window::window_failure;
 use crate::common::format;
 use crate::progress::category::Category;
@@ -15,23 +14,12 @@ use crate::{Inputs, MemberName, MemberPhase, Rollout, RolloutState, RunId, RunPh
 pub(crate) enum RetryEffect {
     /// Lets a rejected revision run again.
     LiftQuarantine,
-    /// Restarts the required analysis of the [`inconclusive_members`].
-    RestartRequiredAnalysis,
     /// Restarts the current stage of a run, because the results of its steps were lost with the store.
     RestartStage(RunId),
     /// Restarts the measurements of a run's rollback window.
     RestartWindow(RunId),
     /// Retries the failed members or the gate of a run, or starts its successor, as the description says.
     RetryRun { id: RunId, description: String },
-}
-
-/// The results of the analysis that a retry depends on.
-#[derive(Clone, Copy)]
-pub(crate) struct RetryEvidence<'a> {
-    /// The result of [`super::evaluate_gate`] for the revision.
-    pub gate: Option<&'a GateEvaluation>,
-    /// Whether there are any [`inconclusive_members`].
-    pub has_inconclusive_members: bool,
 }
 
 /// A spec that allows retries: it is valid and has a payload.
@@ -67,36 +55,19 @@ impl<'a> RetrySpec<'a> {
     }
 }
 
-/// Returns the members on which a Job of a required analysis has ended without evidence.
-pub(crate) fn inconclusive_members<'a>(state: &'a RolloutState, inputs: &'a Inputs) -> Vec<VerifiedMember<'a>> {
-    // Every status asks, and evaluating the members is far more work than this.
-    if !state.header.verifying || inputs.samples.values().all(|sample| sample.check.is_none()) {
-        return Vec::new();
-    }
-    let mut members = verified_members(state, inputs);
-    members.retain(|member| {
-        let result = member.evaluate(state, inputs);
-        result.needs_retry && result.failure().is_none()
-    });
-    members
-}
-
-/// Returns the effect of retrying a revision that has passed [`RetrySpec::check_wanted`].
+/// Returns the effect of retrying a revision that has passed [`RetrySpec::check_wanted`]. `gate` is the result of
+/// [`super::evaluate_gate`] for the revision.
 pub(crate) fn check_retry(
     revision: &Revision,
     spec: RetrySpec<'_>,
-    evidence: RetryEvidence<'_>,
+    gate: Option<&GateEvaluation>,
     view: RolloutView<'_>,
 ) -> Result<RetryEffect, Rejection> {
     let Some(run) = view.state.live_runs().find(|run| run.revision == *revision) else {
         check_quarantined(revision, view.state)?;
         return Ok(RetryEffect::LiftQuarantine);
     };
-    let is_rebuilt = view.state.header.rebuilt_at.is_some();
-    if !is_rebuilt && evidence.has_inconclusive_members {
-        return Ok(RetryEffect::RestartRequiredAnalysis);
-    }
-    if is_rebuilt && run.is_progressing() {
+    if view.state.header.rebuilt_at.is_some() && run.is_progressing() {
         return Ok(RetryEffect::RestartStage(run.id));
     }
     let is_desired = spec.desired == revision;
@@ -105,7 +76,7 @@ pub(crate) fn check_retry(
         RunPhase::RolledBack | RunPhase::Failed if is_desired => {
             Ok(format!("Run {} starts once nothing blocks it.", run.number.next()))
         }
-        _ if run.is_progressing() => describe_retry_in_run(view.of(run), evidence.gate),
+        _ if run.is_progressing() => describe_retry_in_run(view.of(run), gate),
         _ if window_failure(view.state, view.inputs).is_some() => return Ok(RetryEffect::RestartWindow(run.id)),
         _ => describe_retry_after_success(view.of(run)),
     };

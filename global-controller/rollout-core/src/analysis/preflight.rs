@@ -19,8 +19,8 @@ use crate::progress::reports::current_report;
 use crate::progress::tally::Tally;
 use crate::progress::view::{RolloutView, RunView};
 use crate::{
-    Baseline, Condition, Gate, GateId, Inputs, MemberName, MemberPhase, Metric, Query, RolloutState, Rule, Run, Sample,
-    Template, TimeDelta, Timestamp,
+    AlertRule, Baseline, Condition, Gate, GateId, Inputs, MemberName, MemberPhase, Metric, Query, RolloutState, Rule,
+    Run, Sample, Template, TimeDelta, Timestamp,
 };
 
 pub(crate) const SERIES: &str = PREFLIGHT_SERIES;
@@ -66,73 +66,51 @@ impl Finding {
     }
 }
 
-/// The preflight of the members of one stage, if something will measure them.
+/// The preflight of the members in the current stage of a run in progress.
 pub(crate) struct Preflight<'a> {
     run: &'a Run,
-    stage: usize,
-    /// The rollout's own gate, if the update will wait for it. A catch-up has only the gates of policies.
-    gate: Option<&'a Gate>,
-    /// The rollout's own gate, if no pause or soak follows the update. Its metrics need baselines, but hold no member.
-    unawaited_gate: Option<&'a Gate>,
+    gate: &'a Gate,
+    /// Whether a pause or soak follows the update. Otherwise the preflight only takes baselines, and its errors hold no member.
+    is_awaited: bool,
     state: &'a RolloutState,
     inputs: &'a Inputs,
 }
 
-/// Why a metric is in a preflight.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum MetricUse {
-    /// A pause or soak of the rollout will wait for it.
-    Gate,
-    /// A policy requires it.
-    Policy,
-    /// It needs a baseline, and its errors do not matter yet.
-    Baseline,
-}
-
 /// Adds the preflights that are due.
 pub(super) fn add_due(state: &RolloutState, inputs: &Inputs, due: &mut DueMeasurements) {
-    let Some(rollout) = inputs.desired.rollout() else { return };
+    if inputs.desired.rollout().is_none_or(|rollout| rollout.paused) {
+        return;
+    }
     let mut tally = None;
-    for run in state.live_runs().filter(|run| !(rollout.paused && run.is_progressing())) {
-        for preflight in (0..run.stages.len()).filter_map(|stage| Preflight::of(run, stage, state, inputs)) {
-            if tally.is_none() && !state.has_observed_members() {
-                return;
-            }
-            let tally = tally.get_or_insert_with(|| Tally::of(state, inputs));
-            if preflight.gate.or(preflight.unawaited_gate).is_none()
-                || missing_source_in_run(run, &inputs.gates).is_none()
-            {
-                preflight.add_due(RolloutView::new(state, inputs, tally).of(run), due);
-            }
+    for run in state.active_runs() {
+        let Some(preflight) = Preflight::of(run, state, inputs) else { continue };
+        if tally.is_none() && !state.has_observed_members() {
+            return;
+        }
+        let tally = tally.get_or_insert_with(|| Tally::of(state, inputs));
+        if missing_source_in_run(run, &inputs.gates).is_none() {
+            preflight.add_due(RolloutView::new(state, inputs, tally).of(run), due);
         }
     }
 }
 
 impl<'a> Preflight<'a> {
-    /// Returns the preflight of a run's stage with this index, or `None` if it needs none.
-    pub fn of(run: &'a Run, stage: usize, state: &'a RolloutState, inputs: &'a Inputs) -> Option<Self> {
-        let is_current = run.is_progressing() && stage == run.stage_index;
-        let own = run.gating.gate.as_ref().filter(|gate| {
-            is_current && (!gate.metrics.is_empty() || gate.alerts.iter().any(|rule| rule.watchdog.is_some()))
-        });
-        let has_window = inputs.desired.rollout().is_some_and(|rollout| rollout.window_seconds > 0);
-        let mut preflight = Self { run, stage, gate: None, unawaited_gate: None, state, inputs };
-        if run.measures_from(run.step) {
-            preflight.gate = own;
-        } else if has_window || run.pipeline.longest_pause() > 0 {
-            preflight.unawaited_gate = own;
+    /// Returns the preflight of a run, or `None` if it needs none. A catch-up has none.
+    pub fn of(run: &'a Run, state: &'a RolloutState, inputs: &'a Inputs) -> Option<Self> {
+        let gate = run.gating.gate.as_ref()?;
+        let has_source = !gate.metrics.is_empty() || gate.alerts.iter().any(|rule| rule.watchdog.is_some());
+        if !run.is_progressing() || !has_source {
+            return None;
         }
-        let has_policy = inputs.hub.policies.analyses_for(run).next().is_some();
-        (preflight.gate.or(preflight.unawaited_gate).is_some() || has_policy).then_some(preflight)
+        let is_awaited = run.measures_from(run.step);
+        let has_window = inputs.desired.rollout().is_some_and(|rollout| rollout.window_seconds > 0);
+        let needs_baselines = has_window || run.pipeline.longest_pause() > 0;
+        (is_awaited || needs_baselines).then_some(Self { run, gate, is_awaited, state, inputs })
     }
 
-    /// Returns the gates that a member's update will wait for.
-    fn gates(&self, member: &MemberName) -> impl Iterator<Item = (&'a Gate, MetricUse)> + use<'a> {
-        let required = self.inputs.required_analyses(self.run, member, self.state.members.get(member));
-        self.gate
-            .map(|gate| (gate, MetricUse::Gate))
-            .into_iter()
-            .chain(required.into_iter().map(|(_, analysis)| (&analysis.gate, MetricUse::Policy)))
+    /// Returns the alert rules that the update will wait for.
+    fn alerts(&self) -> &'a [AlertRule] {
+        if self.is_awaited { &self.gate.alerts } else { &[] }
     }
 
     fn is_needed(&self, member: &MemberName) -> bool {
@@ -140,12 +118,14 @@ impl<'a> Preflight<'a> {
         if self.state.phase_in(self.run, member).is_assigned() {
             return false;
         }
-        self.gates(member).next().is_some() || self.metrics(member).next().is_some()
+        self.is_awaited || self.metrics(member).next().is_some()
     }
 
     /// Returns a message if a placeholder has no value for a member of the control group.
     pub fn find_unresolved_control(&self) -> Option<crate::Diagnosis> {
-        self.gate?.metrics.iter().find(|metric| metric.rule.is_comparison())?;
+        if !self.is_awaited || !self.gate.metrics.iter().any(|metric| metric.rule.is_comparison()) {
+            return None;
+        }
         let control =
             control_group_candidates(self.run, self.state, self.inputs).filter(|name| self.inputs.is_reachable(name));
         control.take(MAX_COMPARED).find_map(|name| self.run.find_unresolved(name, None, self.inputs))
@@ -164,7 +144,7 @@ impl<'a> Preflight<'a> {
     /// Returns the finding that keeps the next members from being updated, with its member and sample.
     pub fn worst_finding<'t>(&self, view: RunView<'t>) -> Option<(Finding, &'t MemberName, Option<&'a Sample>)> {
         // One decision assigns no more members than this.
-        let count = self.run.stage_at(self.stage).concurrency_limit().min(self.inputs.batch_size + 1);
+        let count = self.run.stage().concurrency_limit().min(self.inputs.batch_size + 1);
         let findings = self.next_members(view, count).filter_map(|name| {
             if !self.is_needed(name) {
                 return None;
@@ -189,9 +169,9 @@ impl<'a> Preflight<'a> {
 
     /// Returns the first member if the default gate would have nothing to measure after the first change of a stage.
     fn find_blind_member<'t>(&self, view: RunView<'t>) -> Option<&'t MemberName> {
-        let counts = view.stage(self.stage);
-        let is_waived = self.run.gating.waivers.missing_metrics || self.run.stage_at(self.stage).is_expedited;
-        if self.gate.is_none() || is_waived || counts.assigned + counts.failed > 0 {
+        let counts = view.stage(self.run.stage_index);
+        let is_waived = self.run.gating.waivers.missing_metrics || self.run.stage().is_expedited;
+        if !self.is_awaited || is_waived || counts.assigned + counts.failed > 0 {
             return None;
         }
         let lacks_metrics =
@@ -233,14 +213,14 @@ impl<'a> Preflight<'a> {
     /// usually has its result before its turn.
     fn add_due(&self, view: RunView<'_>, due: &mut DueMeasurements) {
         let now = self.inputs.now;
-        let concurrency = self.run.stage_at(self.stage).concurrency_limit();
+        let concurrency = self.run.stage().concurrency_limit();
         // An observed member needs a new preflight when its window opens, and nothing is written at that time.
         if let Some(at) = view.rollout.tally.next_due().filter(|at| *at > now && view.count(Category::WindowClosed) > 0)
         {
             due.wake_at(at);
         }
         // A run that waits for something else does not repeat its preflights.
-        let can_update = view.can_update(self.stage) && !(self.run.is_progressing() && view.has_problems());
+        let can_update = view.can_update(self.run.stage_index) && !view.has_problems();
         let due_at = |name: &MemberName| {
             if !self.is_needed(name) {
                 return None;
@@ -269,12 +249,16 @@ impl<'a> Preflight<'a> {
     /// order, these are all waiting members.
     fn next_members<'t>(&self, view: RunView<'t>, count: usize) -> impl Iterator<Item = &'t MemberName> + use<'t> {
         let order = self.run.pipeline.order.as_ref();
-        let counts = view.stage(self.stage);
+        let counts = view.stage(self.run.stage_index);
         let is_first_change = counts.assigned + counts.failed == 0;
         let needs_all = is_first_change || order.is_some_and(|order| order.max_per_domain.is_some());
         let max_observing = if is_first_change { usize::MAX } else { 0 };
-        let observing = view.in_stage(self.stage, Category::Observing).take(max_observing);
-        view.in_stage(self.stage, Category::Ready).chain(observing).take(if needs_all { usize::MAX } else { count })
+        let observing = view.in_stage(self.run.stage_index, Category::Observing).take(max_observing);
+        view.in_stage(self.run.stage_index, Category::Ready).chain(observing).take(if needs_all {
+            usize::MAX
+        } else {
+            count
+        })
     }
 
     /// Returns whether the member's workload is running and healthy, or `None` before the member has reported.
@@ -299,31 +283,33 @@ impl<'a> Preflight<'a> {
     }
 
     /// Returns the metrics in the preflight of a member.
-    fn metrics(&self, member: &MemberName) -> impl Iterator<Item = (&'a Metric, MetricUse)> {
-        let is_expedited = self.run.stage_at(self.stage).is_expedited;
-        let gates = self.gates(member).chain(self.unawaited_gate.map(|gate| (gate, MetricUse::Baseline)));
-        let metrics = gates.flat_map(|(gate, usage)| gate.metrics.iter().map(move |metric| (metric, usage)));
-        // A comparison and a duration share the queries of their success rate, and an expedited run has no pause for a Job.
-        metrics.filter(move |(metric @ Metric { rule, .. }, usage)| match usage {
-            _ if rule.max_slowdown().is_some() => false,
-            MetricUse::Policy => true,
-            MetricUse::Gate => !(rule.is_comparison() || (rule.runs_once() && is_expedited)),
-            MetricUse::Baseline => {
-                rule.is_success_rate()
-                    && metric.is_per_member()
-                    && self.run.render_metric(metric, self.scope(metric, *usage, member), self.inputs).is_ok()
-            }
-        })
+    fn metrics(&self, member: &MemberName) -> impl Iterator<Item = &'a Metric> {
+        self.gate.metrics.iter().filter(move |metric| self.includes(metric, member))
     }
 
-    fn scope<'s>(&self, metric: &Metric, usage: MetricUse, member: &'s MemberName) -> QueryScope<'s>
+    fn includes(&self, metric: &Metric, member: &MemberName) -> bool {
+        let rule = &metric.rule;
+        // A comparison and a duration share the queries of their success rate.
+        if rule.is_comparison() || rule.max_slowdown().is_some() {
+            return false;
+        }
+        if self.is_awaited {
+            // An expedited run has no pause for a Job.
+            return !(rule.runs_once() && self.run.stage().is_expedited);
+        }
+        rule.is_success_rate()
+            && metric.is_per_member()
+            && self.run.render_metric(metric, self.scope(metric, member), self.inputs).is_ok()
+    }
+
+    fn scope<'s>(&self, metric: &Metric, member: &'s MemberName) -> QueryScope<'s>
     where
         'a: 's,
     {
         QueryScope {
             rollout: self.inputs.desired.rollout().map_or("", |rollout| &rollout.name),
             pods: None,
-            member: (usage == MetricUse::Policy || metric.is_per_member()).then_some(member),
+            member: metric.is_per_member().then_some(member),
             window_seconds: WINDOW_SECONDS,
             gate: None,
         }
@@ -332,14 +318,11 @@ impl<'a> Preflight<'a> {
     /// Identifies the sources and the queries of a member, regardless of what a preflight discovers. Returns `None` if a
     /// placeholder has no value.
     fn hash(&self, member: &MemberName) -> Option<String> {
-        let watchdogs: Vec<_> = self
-            .gates(member)
-            .flat_map(|(gate, _)| &gate.alerts)
-            .filter_map(|rule| Some((&rule.cluster_label, rule.watchdog.as_ref()?)))
-            .collect();
+        let watchdogs: Vec<_> =
+            self.alerts().iter().filter_map(|rule| Some((&rule.cluster_label, rule.watchdog.as_ref()?))).collect();
         let mut metrics = Vec::new();
-        for (metric, usage) in self.metrics(member) {
-            let queries = self.run.render_metric(metric, self.scope(metric, usage, member), self.inputs).ok()?;
+        for metric in self.metrics(member) {
+            let queries = self.run.render_metric(metric, self.scope(metric, member), self.inputs).ok()?;
             let texts: Vec<_> = queries.into_iter().map(|query| (query.text, query.check)).collect();
             metrics.push((&metric.source.name, texts));
         }
@@ -349,10 +332,8 @@ impl<'a> Preflight<'a> {
 
     /// Returns the request for a member's preflight, or `None` if a placeholder has no value.
     pub fn request(&self, member: &MemberName) -> Option<MeasurementRequest> {
-        let missing_watchdog = self
-            .gates(member)
-            .flat_map(|(gate, _)| &gate.alerts)
-            .find_map(|rule| rule.missing_watchdog([member].into_iter(), self.inputs));
+        let missing_watchdog =
+            self.alerts().iter().find_map(|rule| rule.missing_watchdog([member].into_iter(), self.inputs));
         let check = PreflightCheck {
             hash: self.hash(member)?,
             metrics: Vec::new(),
@@ -366,25 +347,21 @@ impl<'a> Preflight<'a> {
             plan: &self.state.plan,
             inputs: self.inputs,
             member,
+            is_awaited: self.is_awaited,
             trusted,
             check,
             queries: Vec::new(),
         };
-        for (metric, usage) in self.metrics(member) {
-            let scope = self.scope(metric, usage, member);
+        for metric in self.metrics(member) {
+            let scope = self.scope(metric, member);
             let first_probe = builder.check.probes.len();
             let workloads = self.run.workloads_of(metric, self.run.measured_variant(scope.member, self.inputs));
             for workload in &workloads {
-                let series = PreflightSeries {
-                    metric,
-                    workload: workload.as_ref(),
-                    has_siblings: workloads.len() > 1,
-                    scope,
-                    usage,
-                };
+                let series =
+                    PreflightSeries { metric, workload: workload.as_ref(), has_siblings: workloads.len() > 1, scope };
                 builder.add_series(series)?;
             }
-            if metric.built_in.is_some() && metric.rule.is_success_rate() && usage == MetricUse::Gate {
+            if metric.built_in.is_some() && metric.rule.is_success_rate() && self.is_awaited {
                 builder.check.default_gate = first_probe..builder.check.probes.len();
             }
         }
@@ -403,7 +380,6 @@ struct PreflightSeries<'a> {
     workload: Option<&'a MeasuredWorkload>,
     has_siblings: bool,
     scope: QueryScope<'a>,
-    usage: MetricUse,
 }
 
 /// Collects the queries of one member's preflight.
@@ -412,6 +388,8 @@ struct RequestBuilder<'a> {
     plan: &'a [MemberName],
     inputs: &'a Inputs,
     member: &'a MemberName,
+    /// See [`Preflight::is_awaited`].
+    is_awaited: bool,
     trusted: TrustedState,
     check: PreflightCheck,
     queries: Vec<Query>,
@@ -538,13 +516,13 @@ impl RequestBuilder<'_> {
         templates: &[&Template],
         role: Option<QueryRole>,
     ) -> Option<()> {
-        let PreflightSeries { metric, workload, has_siblings, scope, usage } = series;
+        let PreflightSeries { metric, workload, has_siblings, scope } = series;
         self.queries.extend(self.run.render_series(metric, workload, templates, scope, self.inputs).ok()?);
         let owner = PreflightMetric {
             name: metric.name.clone(),
             requires_one_series: metric.rule.requires_one_series(),
             has_optional_workloads: metric.workloads.is_empty() && has_siblings,
-            role: if usage == MetricUse::Baseline { Some(QueryRole::Baseline) } else { role },
+            role: if self.is_awaited { role } else { Some(QueryRole::Baseline) },
         };
         self.check.metrics.resize(self.queries.len(), owner);
         Some(())

@@ -13,7 +13,7 @@ pub(super) const MIN_TIMED_REQUESTS: f64 = 100.0;
 /// Returns the length of the current step's pause in seconds, if a quiet canary may pass it.
 pub(super) fn find_quiet_pause(active: &AnalysisRun<'_>) -> Option<f64> {
     let run = active.run;
-    let is_canary_step = active.policy.is_none() && active.stage == run.stage_index && run.step_pods().is_some();
+    let is_canary_step = active.stage == run.stage_index && run.step_pods().is_some();
     (is_canary_step && run.pause_seconds() > 0 && is_measured_again(run)).then(|| run.pause_seconds().into())
 }
 

@@ -172,7 +172,7 @@ fn stage_alert_failure(
 }
 
 /// Like [`alert_failure`], for one rule and the alerts that started at `since` or later.
-pub(super) fn find_firing_alerts(
+fn find_firing_alerts(
     rule: &AlertRule,
     subject: Subject,
     assignment_times: &BTreeMap<&MemberName, Timestamp>,
@@ -210,9 +210,8 @@ impl AnalysisRun<'_> {
     /// Returns a message if the controller dropped a firing alert that could have failed this gate. An alert that
     /// started before the run could not.
     fn lost_alerts(&self, rule: &AlertRule, state: &RolloutState, inputs: &Inputs) -> Option<String> {
-        let since = self.policy.map_or(self.run.started_at, |policy| policy.assigned_at);
         let mut losses = inputs.alerts.iter().filter(|(key, _)| key.starts_with(LOST_ALERTS_PREFIX));
-        losses.any(|(_, loss)| loss.starts_at >= since && rule.concerns(loss, self.run, state, inputs)).then(|| {
+        losses.any(|(_, loss)| loss.starts_at >= self.run.started_at && rule.concerns(loss, self.run, state, inputs)).then(|| {
             "alerts that started during this run were dropped at the controller's size or count limit, so a failure may \
              be missed. Fix the alert route, then abort and retry the rollout"
                 .to_owned()

@@ -1,12 +1,12 @@
 //! An analysis run is one gate that is being measured on some members.
 //!
-//! A pause, the time between pauses, the rollback window and the analysis of a policy differ only in which members they measure,
-//! whether a timer lets them pass, and what a failure rejects. A stage has the same series in and outside of its pauses, so their
+//! A pause, the time between pauses and the rollback window differ only in which members they measure, whether a timer
+//! lets them pass, and what a failure rejects. A stage has the same series in and outside of its pauses, so their
 //! evidence carries over (rule 23).
 
 use std::borrow::Cow;
 
-use crate::{Gate, GateId, MemberName, MemberRecord, Metric, RequiredAnalysis, Run, RunPhase, TimeDelta, Timestamp};
+use crate::{Gate, GateId, MemberName, MemberRecord, Metric, Run, RunPhase, TimeDelta, Timestamp};
 
 /// The time after which a pause, or its hold, is likely to contain a blip that the revision did not cause.
 const LONG_PAUSE: TimeDelta = TimeDelta::from_hours(1);
@@ -26,18 +26,6 @@ pub(crate) struct AnalysisRun<'a> {
     pub ends_at: Option<Timestamp>,
     /// Whether the stage is in no pause or soak. The gate can then fail the run, but never advances it.
     pub is_outside_pause: bool,
-    /// Set for the gate of a policy, which measures one member instead of a stage.
-    pub policy: Option<PolicyScope<'a>>,
-}
-
-/// What the gate of a policy measures.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct PolicyScope<'a> {
-    pub member: &'a MemberName,
-    pub assigned_at: Timestamp,
-    /// Whether the member has passed the analysis.
-    pub has_passed: bool,
-    pub analysis: &'a RequiredAnalysis,
 }
 
 /// What the measurements of a stage can reject.
@@ -88,16 +76,7 @@ impl<'a> AnalysisRun<'a> {
         };
         let gate = Cow::Borrowed(run.gating.gate.as_ref()?);
         let id = GateId { run: run.number, step: run.step, started_at: run.gating.started_at };
-        Some(Self {
-            run,
-            gate,
-            stage: run.stage_index,
-            subject: Subject::Run,
-            id,
-            ends_at,
-            is_outside_pause: false,
-            policy: None,
-        })
+        Some(Self { run, gate, stage: run.stage_index, subject: Subject::Run, id, ends_at, is_outside_pause: false })
     }
 
     /// Returns the analysis of each stage that is measured. A run without any pause or soak checks only health.
@@ -120,16 +99,7 @@ impl<'a> AnalysisRun<'a> {
             return Some(pause);
         }
         let gate = run.gate_of(stage)?;
-        Some(Self {
-            run,
-            gate,
-            stage,
-            subject,
-            id: run.analysis_id(),
-            ends_at: None,
-            is_outside_pause: true,
-            policy: None,
-        })
+        Some(Self { run, gate, stage, subject, id: run.analysis_id(), ends_at: None, is_outside_pause: true })
     }
 
     /// Returns whether a later stage outweighs a failure of this gate (rule 83).
@@ -140,16 +110,8 @@ impl<'a> AnalysisRun<'a> {
         }
     }
 
-    /// Identifies the analysis that this gate is a part of.
-    pub fn analysis_id(&self) -> GateId {
-        if self.policy.is_some() { self.id } else { self.run.analysis_id() }
-    }
-
     /// Returns whether this gate measures `metric`. A Job needs a pause, and a comparison a control group.
     pub(super) fn measures(&self, metric: &Metric) -> bool {
-        if self.policy.is_some() {
-            return self.ends_at.is_some() || !metric.rule.runs_once();
-        }
         if metric.rule.is_comparison() {
             return self.subject == Subject::Run && !self.run.stage_at(self.stage).is_expedited;
         }
@@ -159,21 +121,18 @@ impl<'a> AnalysisRun<'a> {
     /// Returns whether `metric` is measured on a member. A successor may have Jobs that no approval has covered yet, so a Job runs
     /// only on the members that the steps have reached (rule 67).
     pub(super) fn covers(&self, metric: &Metric, member: &MemberName) -> bool {
-        self.policy.is_some() || !metric.rule.runs_once() || self.run.admitted.contains(member)
+        !metric.rule.runs_once() || self.run.admitted.contains(member)
     }
 
     /// Returns whether the run is in a wait that can take days: for something other than this gate, or in a long pause.
     pub fn is_waiting(&self, now: Timestamp) -> bool {
         let is_long = now > self.id.started_at + LONG_PAUSE;
-        is_long || self.ends_at.is_none() || (self.policy.is_none() && self.run.phase == RunPhase::AwaitingApproval)
+        is_long || self.ends_at.is_none() || self.run.phase == RunPhase::AwaitingApproval
     }
 
     /// Returns whether a member that has been measurable `since` then has passed, and its stage is neither being updated nor
     /// in a pause or soak (rule 83).
     pub(super) fn has_passed(&self, since: Timestamp, now: Timestamp) -> bool {
-        if let Some(policy) = self.policy {
-            return policy.has_passed && self.run.is_finished();
-        }
         let is_resting = self.subject == Subject::Window
             || self.run.stage_at(self.stage).has_succeeded()
             || self.run.phase == RunPhase::AwaitingApproval;

@@ -9,7 +9,6 @@ use super::AnalysisRun;
 use super::cancel::{add_cancellations, awaits_cancellation};
 use super::control_group::{compared_members, unchanged_members};
 use super::request::{DueMeasurements, MeasurementRequest, QueryRole, RequestPurpose, SeriesContext};
-use super::required::verified_members;
 use super::series::{PodScope, Series};
 use super::{live_images, preflight, quiet, recheck};
 use crate::gate::baseline::{BASELINE_SECONDS, Discovery, ObservedPods};
@@ -37,8 +36,8 @@ const POLL_INTERVALS: [TimeDelta; 2] = [TimeDelta::from_secs(2), TimeDelta::from
 /// Measuring continues while the rollout is paused, its spec is invalid or the hub watch is stale, so that stopping a
 /// rollout never disables its gate.
 pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurements {
-    // A deleted rollout makes no further progress, and waits only for the analysis of policies.
-    if state.header.deleting && !state.header.verifying {
+    // A deleted rollout makes no further progress.
+    if state.header.deleting {
         return DueMeasurements::default();
     }
     let Some(run) = state.run() else {
@@ -50,9 +49,8 @@ pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurement
     let mut measured = BTreeMap::new();
     for analysis in state.measured_runs().flat_map(AnalysisRun::of_stages) {
         add_series(&analysis, state, inputs, &mut measured, &mut due);
-        gates.push(analysis.analysis_id());
+        gates.push(analysis.run.analysis_id());
     }
-    add_policy_measurements(state, inputs, &mut measured, &mut due);
     let is_old = |key: &SampleKey, sample: &Sample| match key.metric.as_str() {
         // The next run may need the baselines of a preflight. A new leader may not have listed the members yet.
         preflight::SERIES if !sample.baselines.is_empty() => key
@@ -65,36 +63,12 @@ pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurement
         live_images::SERIES => key.member.as_ref().is_none_or(|member| state.members.contains_key(member)),
         _ => !gates.contains(&sample.history.analysis) && !measured.contains_key(key),
     };
-    let obsolete =
-        inputs.samples.iter().filter(|(key, sample)| !(gates.is_empty() && measured.is_empty()) && is_old(key, sample));
+    let obsolete = inputs.samples.iter().filter(|(key, sample)| !gates.is_empty() && is_old(key, sample));
     due.obsolete = obsolete.map(|(key, _)| key.clone()).collect();
     preflight::add_due(state, inputs, &mut due);
     recheck::add_due(run, state, inputs, &mut due);
     add_cancellations(state, &measured, inputs, &mut due);
     due
-}
-
-/// Adds the series of the policies' gates. An unreachable member keeps its samples, and is measured when it returns.
-fn add_policy_measurements(
-    state: &RolloutState,
-    inputs: &Inputs,
-    measured: &mut BTreeMap<SampleKey, GateId>,
-    due: &mut DueMeasurements,
-) {
-    for member in verified_members(state, inputs) {
-        let first = due.requests.len();
-        for (_, active) in member.gates() {
-            if inputs.is_reachable(member.name) {
-                add_series(&active, state, inputs, measured, due);
-            } else {
-                measured.extend(active.series(state, inputs).into_iter().map(|series| (series.key, active.id)));
-            }
-        }
-        for request in due.requests.iter_mut().skip(first) {
-            request.stage = member.record.stage.clone().unwrap_or_default();
-            request.step_number = state.find_run(member.record.run).or(state.run()).map_or(1, Run::step_number);
-        }
-    }
 }
 
 /// Adds the series of one gate to `measured`, and their requests to `due`.
@@ -114,7 +88,7 @@ fn add_series(
     let rate_count =
         u32::try_from(rates.count().max(active.run.stages.iter().map(|stage| stage.reached).sum())).unwrap_or(u32::MAX);
     let slowdowns = Slowdown::list(active.run, &all_series, state, inputs);
-    let has_canary = active.policy.is_none() && all_series.iter().any(|series| series.scope == PodScope::Mixed);
+    let has_canary = all_series.iter().any(|series| series.scope == PodScope::Mixed);
     // One that was updated a moment ago may still have the errors of its own update.
     let changed_before = now - TimeDelta::from_secs(MIN_WINDOW_SECONDS.into());
     let unchanged = if has_canary { unchanged_members(active.run, changed_before, state, inputs) } else { Vec::new() };
@@ -335,7 +309,7 @@ fn build_request(
     };
     let context = SeriesContext { discovery, ..build_context(series, active, controls.slowdown, state, now) };
     MeasurementRequest {
-        analysis: active.analysis_id(),
+        analysis: run.analysis_id(),
         unresolved: queries.as_ref().err().cloned(),
         queries: queries.unwrap_or_default(),
         extra_roles,
@@ -364,9 +338,9 @@ fn build_context(
         discovery: Discovery::default(),
         baseline: series.baseline,
         is_baseline_stale: series.is_baseline_stale(state),
-        may_hold: active.policy.is_none() && !series.is_waived,
+        may_hold: !series.is_waived,
         has_passed: active.has_passed(series.since, now),
-        can_recover: active.policy.is_none() && active.is_outweighed(),
+        can_recover: active.is_outweighed(),
         slow_share: slowdown.map_or(1.0, |slowdown| f64::from(slowdown.slow.max(1)) / f64::from(slowdown.timed.max(1))),
         pod_limit: series.canary.as_ref().map(|canary| canary.limit),
         scope: series.scope,
@@ -509,10 +483,7 @@ fn max_window_seconds(active: &AnalysisRun<'_>, metric: &Metric, now: Timestamp)
     if metric.rule.counts_requests() {
         return metric.schedule.rate_window_seconds();
     }
-    let pause = match active.policy {
-        Some(policy) => policy.analysis.expected_seconds(),
-        None => run.pipeline.stage_at(active.stage).longest_pause().max(metric.schedule.max_pause_seconds),
-    };
+    let pause = run.pipeline.stage_at(active.stage).longest_pause().max(metric.schedule.max_pause_seconds);
     let limit = if active.is_waiting(now) { pause.min(MAX_WAITING_WINDOW_SECONDS) } else { pause };
     limit.max(metric.schedule.interval_seconds).max(MIN_WINDOW_SECONDS).into()
 }

@@ -180,7 +180,7 @@ impl<'a> AnalysisRun<'a> {
                     .then_some((None, self.id.started_at))
                     .into_iter()
                     .collect()
-            } else if metric.is_per_member() || self.policy.is_some() {
+            } else if metric.is_per_member() {
                 let members = updated.iter().filter(|(name, _)| self.covers(metric, name));
                 members.map(|(name, since)| (Some(*name), *since)).collect()
             } else if state.is_overtaken_in(self.run, self.stage) || self.run.is_masked(self.subject) {
@@ -206,7 +206,7 @@ impl<'a> AnalysisRun<'a> {
                     // What one pod has shown is no evidence for the pods that follow it.
                     let stored = inputs.samples.get(&key).filter(|sample| sample.history.pod_limit == limit);
                     let sample = Sample::if_in_gate(stored, self.id, &self.run.revision);
-                    let latest = sample.or(Sample::if_in_analysis(stored, self.analysis_id(), &self.run.revision));
+                    let latest = sample.or(Sample::if_in_analysis(stored, self.run.analysis_id(), &self.run.revision));
                     let mut series = Series {
                         run: self.run,
                         metric,
@@ -247,11 +247,10 @@ impl<'a> AnalysisRun<'a> {
         })
     }
 
-    /// Returns [`Series::is_waived`]. A rollout's users cannot waive the analysis of a policy.
+    /// Returns [`Series::is_waived`].
     fn waives(&self, metric: &Metric, scope: PodScope, record: &MemberRecord) -> bool {
         let waivers = self.run.gating.waivers;
         match metric.rule.max_slowdown() {
-            _ if self.policy.is_some() => false,
             Some(_) => waivers.duration.covers(record),
             None if scope == PodScope::Canary => waivers.covers_traffic(record),
             None => waivers.traffic.covers(record),
@@ -260,8 +259,7 @@ impl<'a> AnalysisRun<'a> {
 
     /// Returns [`Series::is_ambiguous`]. The analysis of a stage is taken to measure only that stage.
     fn is_ambiguous(&self, metric: &Metric, state: &RolloutState) -> bool {
-        let is_specific = self.policy.is_some()
-            || self.run.pipeline.stage_at(self.stage).analysis.is_some()
+        let is_specific = self.run.pipeline.stage_at(self.stage).analysis.is_some()
             || metric.is_per_member()
             || metric.rule.is_comparison()
             || metric.rule.any_template(Template::selects_revision);
@@ -271,7 +269,7 @@ impl<'a> AnalysisRun<'a> {
     /// Returns the member of a Job that must not start yet. A successor may have Jobs that were not part of the member's update, so
     /// they wait for its policies like an update. Any Job waits for a freeze (rule 67).
     pub(super) fn find_blocked_job<'s>(&self, series: &'s Series<'_>, inputs: &Inputs) -> Option<&'s MemberName> {
-        if self.policy.is_some() || !series.metric.rule.runs_once() || series.sample.is_some() {
+        if !series.metric.rule.runs_once() || series.sample.is_some() {
             return None;
         }
         let member = series.key.member.as_ref()?;
@@ -297,10 +295,6 @@ impl<'a> AnalysisRun<'a> {
         state: &'s RolloutState,
         inputs: &Inputs,
     ) -> BTreeMap<&'s MemberName, Timestamp> {
-        if let Some(policy) = self.policy {
-            let member = state.members.get_key_value(policy.member);
-            return member.map(|(name, _)| (name, self.id.started_at)).into_iter().collect();
-        }
         let healthy_since = |(name, record): (&'s MemberName, &MemberRecord)| {
             let accepted = if self.run.can_undo(record) { None } else { self.run.acceptance };
             let since = match (record.phase, accepted.map(|acceptance| acceptance.at)) {

@@ -153,7 +153,7 @@ impl GateEvaluation {
         })
     }
 
-    pub(super) fn evaluate_active(active: &AnalysisRun<'_>, state: &RolloutState, inputs: &Inputs) -> Self {
+    fn evaluate_active(active: &AnalysisRun<'_>, state: &RolloutState, inputs: &Inputs) -> Self {
         let now = inputs.now;
         let all_series = active.judged_series(state, inputs);
         let is_expired = active.is_expired(now);
@@ -335,8 +335,7 @@ fn evaluate_without_failures(
         let verdict = if lacks_data { Verdict::NoData } else { Verdict::Inconclusive };
         return SeriesVerdict::of(series, (is_expired && is_final).then_some(verdict), series.describe());
     }
-    let seconds = active.policy.map_or(active.run.pause_seconds(), |policy| policy.analysis.min_duration_seconds);
-    let required = |series: &Series<'_>| series.metric.required_measurements(seconds);
+    let required = |series: &Series<'_>| series.metric.required_measurements(active.run.pause_seconds());
     let incomplete_series = all_series
         .iter()
         .find(|series| !series.is_final(active) || series.is_stale(now) || series.count_with_data() < required(series));
@@ -387,9 +386,7 @@ impl<'a> AnalysisRun<'a> {
                 record.phase.is_assigned() && inputs.stage_of(self.run, name, Some(record)) == self.stage
             })
             .peekable();
-        self.policy.is_none()
-            && updated.peek().is_some()
-            && updated.all(|(_, record)| self.run.gating.waivers.covers_traffic(record))
+        updated.peek().is_some() && updated.all(|(_, record)| self.run.gating.waivers.covers_traffic(record))
     }
 
     /// Returns whether the gate has a comparison metric, even if there is no control group.

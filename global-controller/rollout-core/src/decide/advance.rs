@@ -360,11 +360,8 @@ fn accept(draft: &mut Draft<'_>, id: RunId) {
         supersede(draft, earlier, run);
     }
     let revision = run.revision.clone();
-    let acceptance = Acceptance {
-        at: draft.inputs.now,
-        min_window_seconds: window::min_seconds(run, draft.inputs),
-        ..Acceptance::default()
-    };
+    let acceptance =
+        Acceptance { at: draft.inputs.now, min_window_seconds: window::min_seconds(run), ..Acceptance::default() };
     window::close_window(draft, &format!(", because run {} has succeeded", run.number));
     let previous = draft.state.accepted_run().map(|run| run.id);
     for run in draft.state.runs.iter_mut().filter(|run| Some(run.id) != previous) {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::domains::DomainLimits;
 use super::draft::Draft;
-use super::{build_assignment, release, verify};
+use super::{build_assignment, release};
 use crate::analysis::Preflight;
 use crate::common::format;
 use crate::holds::{may_follow_spec, may_observe, may_update};
@@ -23,9 +23,6 @@ pub(super) fn maintain_assignments(draft: &mut Draft<'_>) {
         let leavers: Vec<MemberName> = draft.view().tally.members(Group::Upkeep(Upkeep::Release)).cloned().collect();
         for name in leavers {
             release::withdraw_member(draft, &name, release::Snapshot::Delete);
-        }
-        for name in draft.next_batch(Group::Upkeep(Upkeep::Cancel)) {
-            verify::cancel_update(draft, &name);
         }
         for name in draft.next_batch(Group::Upkeep(Upkeep::Replan)) {
             if draft.reserve_member(&name) {
@@ -164,7 +161,10 @@ fn next_members(view: RunView<'_>, stage: usize) -> Vec<MemberName> {
     }
     let inputs = view.rollout.inputs;
     let mut ready: Box<dyn Iterator<Item = &MemberName>> = Box::new(view.in_stage(stage, Category::Ready));
-    if let Some(preflight) = Preflight::of(view.run, stage, view.rollout.state, inputs) {
+    // The members of other stages are catching up, which has no preflight.
+    if stage == view.run.stage_index
+        && let Some(preflight) = Preflight::of(view.run, view.rollout.state, inputs)
+    {
         ready = Box::new(ready.filter(preflight.into_filter(view)));
     }
     if view.run.payload.workload().is_none() && view.run.rollback_check != RollbackCheck::Waived {

@@ -86,7 +86,6 @@ fn record_update(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observed: 
             state.standing(revision).is_untrusted() && candidates.all(|one| is_replaced_by_hand(state, one, observed))
         });
     }
-    record.verification.take_if(|verification| state.standing(&verification.revision).is_rejected());
     if record.updated() == UpdateStatus::No {
         // With overrides, a new revision may leave a member at the content of the accepted one, or at what it ran before.
         let is_applied_by_hand = (observed.matches_payload || inputs.runs_revision(run, name, &observed.images))
@@ -161,8 +160,6 @@ fn restore_dropped_images(spec: &mut RolloutAssignmentSpec, state: &RolloutState
 pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observed: &WorkloadObservation) {
     let since = draft.inputs.now;
     let stage = run.stages.get(draft.inputs.stage_of(run, name, draft.state.members.get(name)));
-    let verification = draft.inputs.new_verification(run, name, draft.state.members.get(name));
-    draft.state.header.verifying |= verification.is_some();
     // A member that falls back from a rejected v3 to v2 may get a variant of v2 that no member has passed. It has
     // nothing better to return to, so the content is not recorded as untested, and no step judges it later.
     let content = run.untested_content(name, &draft.state, draft.inputs);
@@ -174,11 +171,6 @@ pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observe
     draft.update_record(run.id, name, |record| {
         record.pod_canary = pod_limit.clone().map(PodCanary::new).map(Box::new);
         record.phase = MemberPhase::Applying { since };
-        // If v2 is unverified in a policy's namespace and v3 moves to another namespace, v3 needs no verification. The
-        // objects of v2 may remain, so keep the verification of v2.
-        if verification.is_some() || !record.is_unverified() {
-            record.verification = verification;
-        }
         record.assigned_at = Some(since);
         record.untested_content = if is_fallback { None } else { content };
         record.stage = stage.map(|stage| stage.name.clone());
@@ -225,14 +217,11 @@ fn choose_pod_limit(draft: &mut Draft<'_>, run: &Run, name: &MemberName) -> Opti
 /// Extends a healthy pod canary to the pods of the current step. That is judged like a new update.
 pub(super) fn promote(draft: &mut Draft<'_>, run: &Run, name: &MemberName) {
     let inputs = draft.inputs;
-    let verification = inputs.new_verification(run, name, draft.state.members.get(name));
-    draft.state.header.verifying |= verification.is_some();
     let Some((current, record)) = inputs.assignments.get(name).zip(draft.record_mut(name)) else { return };
     let limit = record.pod_canary.take().zip(run.step_pods()).map(|(canary, pods)| PodLimit { pods, ..canary.limit });
     record.pod_canary = limit.clone().map(PodCanary::new).map(Box::new);
     record.phase = MemberPhase::Applying { since: inputs.now };
     record.assigned_at = Some(inputs.now);
-    record.verification = verification.or(record.verification.take());
     record.policy = run.apply_policy(record);
     record.outage = Outage::None;
     record.awaits_pod_deletion = false;
@@ -253,7 +242,6 @@ pub(super) fn roll_back(draft: &mut Draft<'_>, id: RunId, name: &MemberName) {
     draft.update_record(id, name, |record| {
         record.phase = phase;
         record.set_updated(UpdateStatus::Yes);
-        record.verification = None;
         canary = record.pod_canary.take();
         record.untested_content = None;
         record.policy = AssignmentPolicy::default();
@@ -350,7 +338,6 @@ fn accepted_hashes(draft: &Draft<'_>, name: &MemberName) -> Vec<String> {
     let Some(record) = draft.state.members.get(name) else { return Vec::new() };
     let mut hashes = record.accepted_hashes.to_vec();
     if matches!(record.phase, MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. })
-        && !record.is_unverified()
         && record.pod_canary.is_none()
         && draft.state.find_run(record.run).is_none_or(|run| run.untested_update(record).is_none())
         && let Some(current) = draft.inputs.assignments.get(name)

@@ -1,11 +1,10 @@
-//! Deletes a rollout. A rollback in progress and the analysis of policies finish first, and then all assignments are
-//! withdrawn. The withdrawal changes no workload and does not wait for unreachable members.
+//! Deletes a rollout. A rollback in progress finishes first, and then all assignments are withdrawn. The withdrawal
+//! changes no workload and does not wait for unreachable members.
 
 use crds::{Intent, RolloutAssignmentSpec};
 
 use super::draft::Draft;
-use super::{claims, inherit, release, verify};
-use crate::analysis::required::verified_members;
+use super::{build_assignment, claims, inherit, release};
 use crate::common::format;
 use crate::model::decision::{Command, EventKind};
 use crate::{MemberName, MemberPhase};
@@ -25,9 +24,7 @@ pub(super) fn advance_deletion(draft: &mut Draft<'_>) {
         return;
     }
     remove_pod_canaries(draft);
-    let is_waiting =
-        draft.state.rolling_back_run().is_some() || !verified_members(&draft.state, draft.inputs).is_empty();
-    if !is_waiting && !draft.needs_replan {
+    if draft.state.rolling_back_run().is_none() && !draft.needs_replan {
         withdraw_all(draft);
     }
     claims::release_claims_after_deletion(draft);
@@ -36,9 +33,14 @@ pub(super) fn advance_deletion(draft: &mut Draft<'_>) {
 /// Rolls back the pod canaries. A withdrawal would let their untested revision replace all pods (rule 89).
 fn remove_pod_canaries(draft: &mut Draft<'_>) {
     for (name, record) in draft.state.members.clone().iter() {
-        if record.pod_canary.is_some() && draft.inputs.has_agent(name) {
-            verify::cancel_update(draft, name);
-            draft.needs_replan = true;
+        if record.pod_canary.is_none() || !draft.inputs.has_agent(name) {
+            continue;
+        }
+        draft.needs_replan = true;
+        if draft.reserve_member(name) {
+            build_assignment::roll_back(draft, record.run, name);
+            let message = format!("Canceled the pending update of cluster {name}, which the rollout no longer manages");
+            draft.emit_event(EventKind::Normal, "UpdateCanceled", &message);
         }
     }
 }
@@ -101,9 +103,6 @@ fn deletion_message(draft: &Draft<'_>) -> String {
     let Some(run) = draft.state.run() else { return "Rollout deleted before any run started".to_owned() };
     if draft.state.rolling_back_run().is_some() {
         return format!("Rollout deleted while run {} is rolling back. The rollback finishes first.", run.number);
-    }
-    if !verified_members(&draft.state, draft.inputs).is_empty() {
-        return "Rollout deleted before the analysis of a policy has finished. The updated clusters pass it or roll back first.".to_owned();
     }
     if draft.state.members.values().any(|record| record.pod_canary.is_some()) {
         return "Rollout deleted during a pod canary. Its clusters roll back, and the others are left unchanged."

@@ -4,7 +4,7 @@
 use crds::Reason;
 
 use super::draft::Draft;
-use super::{authors, history, rollback, start, verify};
+use super::{authors, history, rollback, start};
 use crate::analysis::AnalysisRun;
 use crate::model::decision::{Decision, EventKind};
 use crate::recovery::hub::missing_hold_end;
@@ -19,7 +19,6 @@ pub(super) fn finish_decision(draft: &mut Draft<'_>, before: &RolloutState) -> D
     draft.state.header.strategy_has_approvals = draft.state.strategy_has_approvals(inputs);
     let history_limit = inputs.desired.rollout().map(|rollout| rollout.past_runs);
     draft.has_more |= history::update_history(&mut draft.state, before, history_limit, inputs.now);
-    verify::sync_verifying(draft);
     if draft.is_current() {
         update_holds_and_alerts(draft);
         let has_new_hold = draft.state.header.held_for != before.header.held_for;
@@ -95,7 +94,6 @@ fn next_decision_time(draft: &mut Draft<'_>) -> Option<Timestamp> {
     let mut times = vec![
         view.tally.next_due(),
         missing_hold_end(&state.header),
-        verify::next_timer(state, inputs),
         state.header.prerequisites.as_ref().map(|recorded| recorded.not_before),
     ];
     for run in &state.runs {

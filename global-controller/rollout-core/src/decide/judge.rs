@@ -81,7 +81,7 @@ fn failed_members(view: RunView<'_>) -> Vec<(MemberProblem, String)> {
 }
 
 /// Rolls back one member and counts its failure. `failure_text` follows the name of the member.
-pub(super) fn fail_member(draft: &mut Draft<'_>, id: RunId, problem: &MemberProblem, failure_text: &str) {
+fn fail_member(draft: &mut Draft<'_>, id: RunId, problem: &MemberProblem, failure_text: &str) {
     let name = &problem.name;
     if !draft.reserve_member(name) {
         return;

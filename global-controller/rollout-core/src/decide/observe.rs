@@ -3,7 +3,7 @@
 use crds::{Intent, PodState, ReportOutcome, RolloutAssignmentSpec, RolloutAssignmentStatus};
 
 use super::draft::Draft;
-use super::{inherit, plan};
+use super::inherit;
 use crate::common::format;
 use crate::model::decision::EventKind;
 use crate::progress::reports::{current_report, proves_health, rollback_report};
@@ -41,7 +41,6 @@ fn record_report(draft: &mut Draft<'_>, name: &MemberName) -> bool {
     let before = record.phase;
     let has_drifted = next.drifted && !record.drifted;
     let growth = describe_canary_growth(name, record, &next);
-    let was_retained = !inputs.is_selected(name) && plan::must_stay_in_plan(name, &draft.state, inputs);
     // A member that rolls back from v3 counts for the run of v2 again.
     let was_ahead = next.content.revision() != record.content.revision()
         && draft.state.active_runs().any(|run| draft.state.is_ahead(run, name, inputs));
@@ -58,7 +57,7 @@ fn record_report(draft: &mut Draft<'_>, name: &MemberName) -> bool {
         draft.emit_event(EventKind::Warning, "PodCanaryGrew", &message);
     }
     draft.set_record(name, next);
-    draft.needs_replan |= was_retained || was_ahead;
+    draft.needs_replan |= was_ahead;
     true
 }
 

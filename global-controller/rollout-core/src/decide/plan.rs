@@ -29,9 +29,7 @@ pub(super) fn sync_plan(draft: &mut Draft<'_>, rollout: &Rollout, before: &Arc<V
     let state = &draft.state;
     let mut plan = selected.clone();
     plan.retain(|name| !contested.contains(name) && state.phase_of(name) != MemberPhase::Skipped);
-    let retained = unverified_leavers(before, &plan, state, inputs);
-    let is_stable = retained.is_empty() && !skips_members && state.header.contested_with.is_empty();
-    plan.extend(retained);
+    let is_stable = !skips_members && state.header.contested_with.is_empty();
     draft.state.plan = if plan == **before { Arc::clone(before) } else { Arc::new(plan) };
     draft.discard_tally();
 
@@ -57,30 +55,6 @@ pub(super) fn sync_plan(draft: &mut Draft<'_>, rollout: &Rollout, before: &Arc<V
     inherit::inherit_previous_states(draft);
     let has_dropped_objects = claims::holds_claim_on_dropped_object(draft, rollout);
     is_stable && !has_dropped_objects
-}
-
-/// Returns the members that stay in the plan although they have left, until the analysis of a policy has ended (rule 76).
-fn unverified_leavers(
-    before: &[MemberName],
-    plan: &[MemberName],
-    state: &RolloutState,
-    inputs: &Inputs,
-) -> Vec<MemberName> {
-    if !state.header.verifying {
-        return Vec::new();
-    }
-    let planned: BTreeSet<&MemberName> = plan.iter().collect();
-    let leavers = before.iter().filter(|name| !planned.contains(name) && inputs.has_agent(name));
-    leavers.filter(|name| must_stay_in_plan(name, state, inputs)).cloned().collect()
-}
-
-pub(super) fn must_stay_in_plan(name: &MemberName, state: &RolloutState, inputs: &Inputs) -> bool {
-    state.members.get(name).is_some_and(|record| {
-        record.is_unverified()
-            && record.pod_canary.is_none()
-            && state.live_runs().any(|run| run.phase_of(record).is_assigned())
-            && !inputs.is_undeliverable(state, name, record)
-    })
 }
 
 /// Applies what the policies demand of a run's stages.

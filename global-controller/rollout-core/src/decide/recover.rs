@@ -119,7 +119,7 @@ fn adopt_after_store_loss(draft: &mut Draft<'_>) -> bool {
         // A member without a `MemberCluster` has no agent to send an assignment to.
         if draft.inputs.has_agent(name) {
             draft.has_more = true;
-            adopt_upload(draft, name, assignment, &checkpoint);
+            adopt_upload(draft, name, assignment);
         }
     }
     for (name, assignment) in draft.inputs.assignments.iter() {
@@ -188,7 +188,7 @@ fn emit_adopted_event(draft: &mut Draft<'_>) {
     draft.emit_event(EventKind::Warning, "Adopted", &message);
 }
 
-fn adopt_upload(draft: &mut Draft<'_>, name: &MemberName, assignment: &RolloutAssignment, checkpoint: &Checkpoint) {
+fn adopt_upload(draft: &mut Draft<'_>, name: &MemberName, assignment: &RolloutAssignment) {
     // Take the claim in the same transaction, or another rollout could take it before the missing claims are acquired.
     if !draft.reserve_member(name) {
         return;
@@ -197,7 +197,7 @@ fn adopt_upload(draft: &mut Draft<'_>, name: &MemberName, assignment: &RolloutAs
     let left_with = draft.take_former_content(name);
     recover_payloads(&mut draft.state, assignment);
     let Some(AdoptedMember { mut record, assignment: mut reissued }) =
-        adopt_member(name, assignment, checkpoint, &draft.state, draft.inputs)
+        adopt_member(name, assignment, &draft.state, draft.inputs)
     else {
         return;
     };

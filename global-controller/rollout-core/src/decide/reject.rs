@@ -86,7 +86,6 @@ fn reinstate_previous(draft: &mut Draft<'_>) -> Option<Revision> {
     let state = &mut draft.state;
     let run = state.runs.iter_mut().rfind(|run| run.is_accepted())?;
     run.acceptance.as_mut()?.is_reinstated = true;
-    run.gating.policy_failure = None;
     run.stages.iter_mut().for_each(|stage| stage.failures = 0);
     let revision = run.revision.clone();
     // The revision is now accepted, so stop any other run that is still testing the same revision.

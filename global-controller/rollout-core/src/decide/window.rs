@@ -4,23 +4,22 @@ use super::draft::Draft;
 use super::reject;
 use crate::analysis::window::{WindowFailure, window_failure, window_result};
 use crate::common::format;
-use crate::{Cause, EventKind, Inputs, Metric, Run, TimeDelta};
+use crate::{Cause, EventKind, Metric, Run, TimeDelta};
 
-/// The time for the last measurement of a policy's analysis to arrive. It covers two query timeouts.
+/// The time for the last measurement to arrive. It covers two query timeouts.
 const VERDICT_SECONDS: u32 = 60;
 
 /// Returns the shortest rollback window of a run in seconds. An expedited run can succeed before its first measurement, and a
 /// slowdown fails only after a few measurements and a warm-up.
-pub(super) fn min_seconds(run: &Run, inputs: &Inputs) -> u32 {
+pub(super) fn min_seconds(run: &Run) -> u32 {
     if run.expedited_by.is_none() {
         return 0;
     }
-    let required = inputs.hub.policies.analyses_for(run).map(|analysis| analysis.expected_seconds() + VERDICT_SECONDS);
     let metrics = run.gating.gate.iter().flat_map(|gate| &gate.metrics);
     let durations = metrics.filter(|metric| metric.rule.max_slowdown().is_some()).map(|Metric { schedule, .. }| {
         schedule.initial_delay_seconds + schedule.slow_start_seconds() + 4 * schedule.interval_seconds + VERDICT_SECONDS
     });
-    required.chain(durations).fold(run.pipeline.longest_pause() + run.pipeline.longest_warm_up(), u32::max)
+    durations.fold(run.pipeline.longest_pause() + run.pipeline.longest_warm_up(), u32::max)
 }
 
 /// Opens the rollback window, or adapts its length to the spec of the same revision.

@@ -74,7 +74,7 @@ impl std::fmt::Display for SampleKey {
 pub struct GateId {
     /// The run number.
     pub run: RunNumber,
-    /// The 0-based step index. Always 0 for a whole analysis. For the analysis of a policy, its version.
+    /// The 0-based step index. Always 0 for a whole analysis.
     pub step: usize,
     /// The time at which the gate started or last restarted.
     pub started_at: Timestamp,

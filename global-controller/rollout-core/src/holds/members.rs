@@ -1,6 +1,6 @@
 //! The holds that members cause.
 
-use crds::{RollbackMode, Verdict};
+use crds::RollbackMode;
 
 use crate::analysis::warnings::describe_preflight;
 use crate::analysis::{Finding, Preflight};
@@ -114,24 +114,25 @@ fn unresolved(members: &ShortList<MemberName>, describe: impl Fn(&MemberName) ->
 /// Checks the preflight of the members that could otherwise be updated now (rule 26).
 pub(crate) fn check_preflights(view: RunView<'_>) -> Result<(), WaitingOn> {
     let RolloutView { state, inputs, .. } = view.rollout;
-    let stages = (0..view.run.stages.len()).filter(|index| view.can_update(*index));
-    for preflight in stages.filter_map(|index| Preflight::of(view.run, index, state, inputs)) {
-        if let Some(problem) = preflight.find_unresolved_control() {
-            let diagnosis = problem.with_context("in the control group");
-            return Err(WaitingOn::Preflight { finding: Finding::PlaceholderUnresolved, diagnosis });
-        }
-        if let Some((finding, member, sample)) = preflight.worst_finding(view) {
-            let diagnosis = match sample {
-                Some(sample) if finding == Finding::NoRequestMetrics => {
-                    let workload = format::workload(&view.run.payload);
-                    let text = format!("for {workload} on cluster {member} or any other selected cluster");
-                    Diagnosis { text, queries: sample.queries.clone(), remedy: None }
-                }
-                Some(sample) if finding != Finding::Pending => describe_preflight(&[member], sample),
-                _ => Diagnosis::new(format!("on cluster {member}")),
-            };
-            return Err(WaitingOn::Preflight { finding, diagnosis });
-        }
+    if !view.can_update(view.run.stage_index) {
+        return Ok(());
+    }
+    let Some(preflight) = Preflight::of(view.run, state, inputs) else { return Ok(()) };
+    if let Some(problem) = preflight.find_unresolved_control() {
+        let diagnosis = problem.with_context("in the control group");
+        return Err(WaitingOn::Preflight { finding: Finding::PlaceholderUnresolved, diagnosis });
+    }
+    if let Some((finding, member, sample)) = preflight.worst_finding(view) {
+        let diagnosis = match sample {
+            Some(sample) if finding == Finding::NoRequestMetrics => {
+                let workload = format::workload(&view.run.payload);
+                let text = format!("for {workload} on cluster {member} or any other selected cluster");
+                Diagnosis { text, queries: sample.queries.clone(), remedy: None }
+            }
+            Some(sample) if finding != Finding::Pending => describe_preflight(&[member], sample),
+            _ => Diagnosis::new(format!("on cluster {member}")),
+        };
+        return Err(WaitingOn::Preflight { finding, diagnosis });
     }
     Ok(())
 }
@@ -276,9 +277,6 @@ fn earliest_deadline(view: RunView<'_>, members: &ShortList<MemberProblem>) -> O
 /// Returns the waiting reason for an accepted run whose failures keep members from catching up (rule 35).
 pub(super) fn catch_up_held(view: RunView<'_>) -> WaitingOn {
     let run = view.run;
-    if let Some(text) = run.gating.policy_failure.clone() {
-        return WaitingOn::PolicyAnalysis { verdict: Some(Verdict::Fail), text, until: None };
-    }
     WaitingOn::CatchUpHeld {
         failures: run.worst_stage().failures,
         allowed: run.worst_stage().failure_limit(),

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     ClusterContent, ContentId, OnConflict, PodCanary, RestorePoint, RunId, Stability, StageName, Timestamp,
-    UpdateStatus, Verification, VerificationPhase,
+    UpdateStatus,
 };
 
 /// The persisted state of one member in a rollout.
@@ -78,9 +78,6 @@ pub struct MemberRecord {
     /// restarts in full afterward (rule 18).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_pod_deletion: bool,
-    /// The member's last update that a policy requires to be measured, until it is rolled back (rule 76).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub verification: Option<Box<Verification>>,
 }
 
 /// The settings of an assignment other than its payload. They follow the spec while the assignment is active.
@@ -169,15 +166,9 @@ impl MemberRecord {
         Self { run, ..Self::default() }
     }
 
-    /// Returns whether the member was assigned `Apply` in some run and never reported healthy in it, or has yet to pass
-    /// the analysis of a policy.
+    /// Returns whether the member was assigned `Apply` in some run and never reported healthy in it.
     pub(crate) fn is_unproven(&self) -> bool {
-        self.updated() != UpdateStatus::No && (self.content.converged_at().is_none() || self.is_unverified())
-    }
-
-    /// Returns whether the member has an update that has yet to pass the analysis of a policy.
-    pub(crate) fn is_unverified(&self) -> bool {
-        self.verification.as_ref().is_some_and(|verification| verification.phase != VerificationPhase::Passed)
+        self.updated() != UpdateStatus::No && self.content.converged_at().is_none()
     }
 
     /// Returns whether an assignment is that of a pod canary that has just been promoted. Its report no longer counts.
@@ -259,7 +250,6 @@ impl MemberRecord {
         self.restore_point = None;
         self.pod_canary = None;
         self.untested_content = None;
-        self.verification.take_if(|verification| verification.phase != VerificationPhase::Passed);
     }
 
     /// Makes the record refer to another run.

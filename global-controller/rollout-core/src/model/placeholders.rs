@@ -150,15 +150,6 @@ impl Run {
         record: Option<&MemberRecord>,
         inputs: &Inputs,
     ) -> Option<Diagnosis> {
-        let required = inputs.required_analyses(self, member, record).into_iter();
-        for metric in required.flat_map(|(_, analysis)| &analysis.gate.metrics) {
-            let scope = QueryScope { rollout: "", pods: None, member: Some(member), window_seconds: 1, gate: None };
-            if let Err(unresolved) = self.render_metric(metric, scope, inputs) {
-                return Some(
-                    unresolved.describe(member).with_context(&format!("metric {} cannot be measured", metric.name)),
-                );
-            }
-        }
         let index = inputs.stage_of(self, member, record);
         // A member that returns from v3 to the accepted v2 must not be held because a query needs a label that it
         // lacks.

@@ -18,8 +18,6 @@ pub struct Policy {
     pub namespaces: BTreeSet<String>,
     /// The strategies, one of which a run must follow. Empty allows any.
     pub allowed_strategies: Vec<String>,
-    /// The analysis that each updated member must pass.
-    pub analysis: Option<Arc<crate::RequiredAnalysis>>,
     /// Whether an expedited run may skip anything.
     pub allow_expedite: bool,
     /// A summary of the windows, for users.

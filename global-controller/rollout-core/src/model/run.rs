@@ -154,12 +154,6 @@ pub struct GateProgress {
     /// Whether an approver has allowed the current step to update all pods of the members that cannot have a canary (rule 9).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_full_update_approved: bool,
-    /// The policies whose analysis a member has passed in this run.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub passed_policies: BTreeSet<String>,
-    /// Why a member that was catching up failed the analysis of a policy. The catch-up holds until a user retries.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub policy_failure: Option<String>,
 }
 
 /// What a user has accepted with `resume`. A failure is never waived.
@@ -654,8 +648,7 @@ impl Run {
 
     /// Returns whether failures keep members from catching up in the stages that have succeeded (rule 35).
     pub(crate) fn is_catch_up_held(&self) -> bool {
-        self.gating.policy_failure.is_some()
-            || self.stages.iter().any(|stage| stage.has_passed() && stage.exceeds_budget())
+        self.stages.iter().any(|stage| stage.has_passed() && stage.exceeds_budget())
     }
 
     /// Formats the member failures: "2 clusters failed, 1 allowed; first failure: cluster m1 was unhealthy for 60s".

@@ -84,9 +84,6 @@ pub struct Header {
     pub decisions: u64,
     /// The time of the latest decision. Later decisions never use an earlier time.
     pub decided_at: Timestamp,
-    /// Whether the analysis of a policy applies to any member now (rule 76).
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub verifying: bool,
     /// Whether the rollout's deletion has been observed.
     pub deleting: bool,
     /// Whether everything that the deletion requires is committed. The driver removes the finalizer whenever this is
@@ -218,22 +215,18 @@ impl RolloutState {
 
     /// Drops the earlier runs that can no longer update a member, be rejected, or be returned to.
     pub(crate) fn prune_runs(&mut self) {
-        let unverified = self.members.values().filter(|record| record.is_unverified());
-        let measured: BTreeSet<RunId> =
-            unverified.filter_map(|record| Some(record.verification.as_ref()?.run)).collect();
         let RolloutState { header, runs, .. } = self;
         runs.retain(|run| {
             let may_be_running =
                 run.phase == RunPhase::Superseded && header.revisions.standing(&run.revision).is_unaccepted();
             let is_current = run.number == header.runs_started || run.is_accepted() || !run.is_finished();
-            is_current || (!run.is_rolled_back() && (may_be_running || measured.contains(&run.id)))
+            is_current || may_be_running
         });
         let mut spare: Vec<RunId> = runs
             .iter()
             .filter(|run| run.number < header.runs_started && run.is_finished() && !run.is_accepted())
             .map(|run| run.id)
             .collect();
-        spare.sort_by_key(|id| measured.contains(id));
         spare.truncate(spare.len().saturating_sub(MAX_SUPERSEDED_RUNS));
         runs.retain(|run| !spare.contains(&run.id));
     }
@@ -392,7 +385,7 @@ impl RolloutState {
     /// Returns whether received alerts can affect decisions.
     pub fn watches_alerts(&self) -> bool {
         let mut analyses = self.measured_runs().flat_map(|run| run.pipeline.analyses());
-        self.header.verifying || analyses.any(|(_, analysis)| analysis.alerts.is_some())
+        analyses.any(|(_, analysis)| analysis.alerts.is_some())
     }
 
     /// Returns the runs whose own analysis can still reject them.

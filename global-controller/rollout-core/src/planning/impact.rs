@@ -32,10 +32,8 @@ pub fn member_impact(
     after: Option<&MemberInfo>,
 ) -> Impact {
     let changes_policies = |before: &MemberInfo, after: &MemberInfo| {
-        let changed = policies.0.iter().filter(|one| {
-            one.selects(name, &before.labels) != one.selects(name, &after.labels)
-                || analysis_differs(one, before, after)
-        });
+        let changed =
+            policies.0.iter().filter(|one| one.selects(name, &before.labels) != one.selects(name, &after.labels));
         before.labels != after.labels && !changed.cloned().collect::<Policies>().relevant_to(state, desired).is_empty()
     };
     let impact = match (before, after) {
@@ -128,14 +126,6 @@ fn pipeline_reads(Pipeline { stages, order, analysis, hash: _, resolution: _ }: 
             .chain(analysis)
             .flat_map(Analysis::parts)
             .any(|analysis| analysis_reads(analysis, key))
-}
-
-/// Returns whether a query of a policy reads a label that has changed.
-fn analysis_differs(policy: &crate::Policy, before: &MemberInfo, after: &MemberInfo) -> bool {
-    let metrics = policy.analysis.iter().flat_map(|analysis| &analysis.gate.metrics);
-    let mut changed =
-        before.labels.keys().chain(after.labels.keys()).filter(|key| before.labels.get(*key) != after.labels.get(*key));
-    changed.any(|key| metrics.clone().any(|metric| metric.rule.any_template(|query| query.reads_label(key))))
 }
 
 fn analysis_reads(analysis: &Analysis, key: &str) -> bool {

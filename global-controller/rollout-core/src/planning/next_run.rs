@@ -179,8 +179,6 @@ fn continue_from(base: &Run, run: &mut Run) {
     run.rollback_check = base.rollback_check.clone();
     run.retry_requested_at = base.retry_requested_at;
     run.first_failure.clone_from(&base.first_failure);
-    run.gating.passed_policies.clone_from(&base.gating.passed_policies);
-    run.gating.policy_failure.clone_from(&base.gating.policy_failure);
     run.gating.passed_at = base.gating.passed_at;
     if base.is_progressing() {
         run.gating.passed_in_stage.clone_from(&base.gating.passed_in_stage);

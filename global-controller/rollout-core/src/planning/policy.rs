@@ -129,7 +129,7 @@ impl Inputs {
         // After a store loss, only the revision and the previous state are known.
         let has_revision = record.content.converged_revision() == Some(&run.revision);
         let previous = record.previous().filter(|one| one.healthy && one.revision.as_ref() == Some(&run.revision));
-        (run.payload.is_uniform() && has_revision && !record.is_unverified())
+        (run.payload.is_uniform() && has_revision)
             || previous.is_some_and(|previous| self.runs_revision(run, member, &previous.images))
             || record.accepted_hashes.contains(&self.content_for(&run.payload, member).hash())
     }
@@ -156,8 +156,7 @@ impl Policies {
     /// Returns the policies whose namespaces a current run of a rollout, or its next one, can affect.
     #[must_use]
     pub fn relevant_to(&self, state: &RolloutState, desired: &DesiredState) -> Self {
-        // A member can be measured for a run that is no longer current.
-        if self.0.iter().all(|policy| policy.namespaces.is_empty()) || state.header.verifying {
+        if self.0.iter().all(|policy| policy.namespaces.is_empty()) {
             return self.clone();
         }
         let next = desired.rollout().and_then(|rollout| rollout.payload.as_ref()).map(|payload| &payload.content);

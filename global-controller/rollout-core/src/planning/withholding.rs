@@ -8,7 +8,7 @@ use crds::{Intent, ReportOutcome, RolloutAssignmentSpec, RolloutAssignmentStatus
 
 use crate::{
     Claims, DesiredState, HubInfo, Inputs, Map, MemberInfo, MemberName, MemberPhase, MemberRecord, Outage, Policies,
-    ReceivedAlerts, RolloutState, Run, Samples, Timestamp, UpdateStatus, VerificationPhase,
+    ReceivedAlerts, RolloutState, Run, Samples, Timestamp, UpdateStatus,
 };
 
 /// An assignment that a replica is about to send.
@@ -77,30 +77,6 @@ impl Inputs {
             && self.assignments.get(member).is_some_and(|spec| !has_started(spec, self.reports.get(member), record))
     }
 
-    /// Returns whether an update that a policy must measure may have changed the member.
-    pub(crate) fn has_received_update(&self, member: &MemberName, record: &MemberRecord) -> bool {
-        let Some(verification) = &record.verification else { return false };
-        let report = self.reports.get(member);
-        verification.phase != VerificationPhase::Assigned
-            || match self.assignments.get(member) {
-                Some(spec) if is_recalled(record) => report.is_some_and(|report| has_applied(spec, report)),
-                // The member may also run an earlier update that has not passed.
-                _ if record.updated() == UpdateStatus::Yes => true,
-                Some(spec) => spec.intent == Intent::Apply && has_started(spec, report, record),
-                None => false,
-            }
-    }
-
-    /// Returns whether an update that a policy must measure has not reached the member, and cannot reach it now.
-    pub(crate) fn is_undeliverable(&self, state: &RolloutState, member: &MemberName, record: &MemberRecord) -> bool {
-        record.is_unverified()
-            && !self.has_received_update(member, record)
-            && (is_recalled(record)
-                || record.outage == Outage::Withheld
-                || self.is_unreachable(member)
-                || state.live_runs().any(|run| self.is_withheld(run, member, record)))
-    }
-
     /// Returns whether a reachable agent keeps retrying an update that a policy now blocks.
     pub(crate) fn needs_recall(&self, run: &Run, member: &MemberName, record: &MemberRecord) -> bool {
         self.is_withheld(run, member, record)
@@ -132,12 +108,6 @@ fn has_started(spec: &RolloutAssignmentSpec, report: Option<&RolloutAssignmentSt
         // After a store loss, the record is rebuilt from the member's own copy.
         _ => record.updated() == UpdateStatus::Yes,
     }
-}
-
-/// Returns whether `Observe` has replaced the update that a policy must measure.
-fn is_recalled(record: &MemberRecord) -> bool {
-    record.verification.as_ref().is_some_and(|verification| verification.run == record.run)
-        && !record.phase.is_assigned()
 }
 
 fn has_healthy_canary(report: &RolloutAssignmentStatus) -> bool {

@@ -112,7 +112,7 @@ impl StagePreflight {
 
     fn requests(&self) -> Vec<MeasurementRequest> {
         let state = crate::RolloutState::new(&RolloutName::default(), "");
-        let Some(preflight) = Preflight::of(&self.run, self.run.stage_index, &state, &self.inputs) else {
+        let Some(preflight) = Preflight::of(&self.run, &state, &self.inputs) else {
             return Vec::new();
         };
         let can_run = |query: &crate::Query| !matches!(&query.target, crate::QueryTarget::Member(name) if !self.inputs.is_reachable(&name.into()));

@@ -83,8 +83,6 @@ pub(crate) struct Progress {
     pub is_assigned: bool,
     /// Whether the member counts against `maxConcurrency`: it was assigned the revision, and is reachable but not healthy.
     pub is_updating: bool,
-    /// Whether the member is healthy and has yet to pass the analysis of a policy.
-    pub is_unverified: bool,
     /// Whether the member needs an `Observe` assignment, and nothing about the member itself forbids one.
     pub needs_observe: bool,
 }
@@ -118,7 +116,6 @@ pub(super) fn assess_progress(member: &Member<'_>, target: MemberTarget<'_>) -> 
         category,
         is_assigned: phase.is_assigned(),
         is_updating: phase.is_updating() && !inputs.is_unreachable(name) && !is_idle && category != Category::Ready,
-        is_unverified: category == Category::Healthy && record.is_some_and(|one| one.is_unverified() && !one.idle),
         needs_observe: is_advancing && category != Category::Paused && needs_observe(member, run, phase),
     };
     Some((progress, due))

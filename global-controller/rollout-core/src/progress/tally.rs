@@ -55,8 +55,6 @@ pub(crate) struct StageCounts {
     pub assigned: usize,
     /// The members that count against `maxConcurrency`.
     pub updating: usize,
-    /// The members that are healthy and have yet to pass the analysis of a policy.
-    pub unverified: usize,
     pub healthy: usize,
     pub ready: usize,
     pub failed: usize,
@@ -71,7 +69,6 @@ impl StageCounts {
             (&mut self.total, true),
             (&mut self.assigned, progress.is_assigned),
             (&mut self.updating, progress.is_updating),
-            (&mut self.unverified, progress.is_unverified),
             (&mut self.healthy, category == Category::Healthy),
             (&mut self.ready, category == Category::Ready),
             (&mut self.failed, matches!(category, Category::RollingBack | Category::RollbackEnded)),

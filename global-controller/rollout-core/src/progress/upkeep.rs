@@ -2,7 +2,7 @@
 
 use crds::{Intent, OnDrift};
 
-use crate::target::{Member, MemberTarget, Selection};
+use crate::target::{Member, MemberTarget};
 use crate::{AssignmentPolicy, Inputs, MemberName, MemberPhase, MemberRecord, RolloutState, Run, RunPhase};
 
 /// How a member's assignment is out of date.
@@ -10,8 +10,6 @@ use crate::{AssignmentPolicy, Inputs, MemberName, MemberPhase, MemberRecord, Rol
 pub(crate) enum Upkeep {
     /// The member has left, and gets `Withdraw` until it is forgotten.
     Release,
-    /// The member has left before an update that a policy must measure has arrived, so it gets `Rollback` (rule 77).
-    Cancel,
     /// The member must not apply its update, so it gets `Observe` (rule 77).
     Recall,
     /// The member was relabeled for another variant, so its run has to admit it again (rule 80).
@@ -26,11 +24,6 @@ pub(super) fn assess_upkeep(member: &Member<'_>, target: MemberTarget<'_>) -> Op
     match target {
         MemberTarget::Release => return Some(Upkeep::Release),
         MemberTarget::Restore => return None,
-        MemberTarget::Keep
-            if member.selection == Selection::Deselected && inputs.is_undeliverable(state, name, record) =>
-        {
-            return Some(Upkeep::Cancel);
-        }
         MemberTarget::Keep | MemberTarget::Advance(_) => {}
     }
     if matches!(record.phase, MemberPhase::Applying { .. }) && inputs.assignments.contains_key(name) {
@@ -51,7 +44,6 @@ fn has_other_variant(name: &MemberName, record: &MemberRecord, state: &RolloutSt
     let Some(variant) = run.and_then(|run| inputs.variant_of(&run.payload, name)) else { return false };
     let assigned = inputs.assignments.get(name).filter(|spec| spec.intent == Intent::Apply);
     matches!(record.phase, MemberPhase::Healthy { .. })
-        && !record.is_unverified()
         && assigned.and_then(|spec| spec.manifests.as_ref()).is_some_and(|manifests| manifests.variant != variant)
 }
 

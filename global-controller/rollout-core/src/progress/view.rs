@@ -182,10 +182,7 @@ impl<'a> RunView<'a> {
         if run.rollback_check == RollbackCheck::Pending && run.payload.workload().is_none() && run.is_candidate() {
             return 1_usize.saturating_sub(self.total().updating);
         }
-        // A catch-up has no steps that could wait for the analysis of a policy.
-        let counts = self.stage(index);
-        let occupied = counts.updating + if run.is_progressing() { 0 } else { counts.unverified };
-        run.stage_at(index).concurrency_limit().saturating_sub(occupied)
+        run.stage_at(index).concurrency_limit().saturating_sub(self.stage(index).updating)
     }
 
     /// Returns whether a member has a problem that can last for long, and that blocks the updates of a run in progress.

@@ -20,8 +20,6 @@ use crate::{
 const MAX_BYTES: usize = 65_536;
 /// The maximum number of former members that are listed. Their records are restored in one transaction of 90 operations.
 pub(crate) const MAX_FORMER_MEMBERS: usize = 64;
-/// The maximum number of unverified members that are listed. A full list stands for all members.
-const MAX_UNVERIFIED: usize = 64;
 /// The maximum number of entries in each set of a run's contents, which keeps them below half of the checkpoint's 64 KiB.
 /// Content that is omitted goes through the steps again.
 const MAX_CONTENTS: usize = 40;
@@ -47,9 +45,6 @@ pub(crate) struct Checkpoint {
     /// The revisions that were rolled back after their success, and that a member may still have.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lingering_revisions: Vec<Revision>,
-    /// The members that have yet to pass the analysis of a policy with the accepted revision.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    unverified: BTreeSet<MemberName>,
 }
 
 /// What remains of a run. The fields are those of [`Run`], unless they are described.
@@ -82,8 +77,6 @@ pub(crate) struct SavedRun {
     acceptance: Option<Acceptance>,
     #[serde(skip_serializing_if = "Option::is_none")]
     failure: Option<Failure>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    policy_failure: Option<String>,
 }
 
 /// The name, the phase and the failures of a stage, whether it has an `approvalBefore`, and whether any approval is pending.
@@ -113,7 +106,6 @@ impl Checkpoint {
             omitted_members,
             unlocated_members: header.unlocated.deselected.clone(),
             lingering_revisions: lingering_revisions(state),
-            unverified: unverified_members(state, inputs),
         };
         loop {
             let text = serde_json::to_string(&checkpoint).unwrap_or_default();
@@ -127,11 +119,6 @@ impl Checkpoint {
     /// Reads the checkpoint of a status. An unreadable one is empty, so that no run counts as finished.
     pub fn decode(status: &ClusterScopeRolloutStatus) -> Self {
         serde_json::from_str(&status.checkpoint).unwrap_or_default()
-    }
-
-    /// Returns whether a member may have yet to pass the analysis of a policy with the accepted revision.
-    pub fn is_unverified(&self, name: &MemberName) -> bool {
-        self.unverified.len() >= MAX_UNVERIFIED || self.unverified.contains(name)
     }
 }
 
@@ -170,25 +157,6 @@ fn lingering_revisions(state: &RolloutState) -> Vec<Revision> {
     lingering.cloned().collect()
 }
 
-/// The status lags, so a member is listed from before it is assigned the revision.
-fn unverified_members(state: &RolloutState, inputs: &Inputs) -> BTreeSet<MemberName> {
-    let Some(accepted) = state.accepted_run() else { return BTreeSet::new() };
-    if inputs.hub.policies.0.iter().all(|policy| policy.analysis.is_none()) {
-        return BTreeSet::new();
-    }
-    let recovery = inputs.recovery.as_deref();
-    let published = recovery.map(|recovery| Checkpoint::decode(&recovery.status)).unwrap_or_default();
-    let unverified = state.plan.iter().filter(|name| match state.members.get(*name) {
-        Some(record) if record.content.revision() == Some(&accepted.revision) => record.is_unverified(),
-        Some(record) => record.run == accepted.id,
-        None if !inputs.has_uploaded(name) || recovery.is_some_and(|one| one.assignments.contains_key(*name)) => {
-            published.is_unverified(name)
-        }
-        None => false,
-    });
-    unverified.collect::<BTreeSet<_>>().into_iter().take(MAX_UNVERIFIED).cloned().collect()
-}
-
 fn truncate(contents: &BTreeSet<ContentId>) -> BTreeSet<ContentId> {
     contents.iter().copied().take(MAX_CONTENTS).collect()
 }
@@ -213,7 +181,6 @@ impl SavedRun {
             effect,
             failure,
             acceptance,
-            gating,
             // These come from the spec or from the members, or are lost on purpose.
             payload: _,
             admitted: _,
@@ -223,6 +190,7 @@ impl SavedRun {
             on_conflict: _,
             previous_namespaces: _,
             rollback_check: _,
+            gating: _,
             first_failure: _,
             retry_requested_at: _,
         } = run;
@@ -263,7 +231,6 @@ impl SavedRun {
             expedited_by: expedited_by.clone(),
             acceptance: *acceptance,
             failure,
-            policy_failure: gating.policy_failure.clone(),
         }
     }
 
@@ -305,7 +272,6 @@ impl SavedRun {
         run.expedited_by.clone_from(&self.expedited_by);
         run.acceptance = self.acceptance;
         run.failure.clone_from(&self.failure);
-        run.gating.policy_failure.clone_from(&self.policy_failure);
         run.gating.measured_since = inputs.now;
         run.gating.defaults = Some(inputs.gates.current_defaults());
         run.gating.gate = run.build_gate(run.stage_index);

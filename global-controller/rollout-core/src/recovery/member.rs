@@ -5,7 +5,6 @@ use crds::{
     RolloutAssignmentStatus,
 };
 
-use super::checkpoint::Checkpoint;
 use crate::progress::reports::proves_health;
 use crate::progress::rollback::convert_to_rollback;
 use crate::{
@@ -28,7 +27,6 @@ pub(crate) struct AdoptedMember {
 pub(crate) fn adopt_member(
     name: &MemberName,
     assignment: &RolloutAssignment,
-    checkpoint: &Checkpoint,
     state: &RolloutState,
     inputs: &Inputs,
 ) -> Option<AdoptedMember> {
@@ -46,7 +44,7 @@ pub(crate) fn adopt_member(
     if record.phase.is_unassigned() {
         // After a revert to v2, a member that runs v2 is observed with the previous state v1. If v2 counted as an unfinished
         // update, the rollback of v3 would restore v1.
-        if is_healthy_with_revision(assignment) && !checkpoint.is_unverified(name) {
+        if is_healthy_with_revision(assignment) {
             record.converge(inputs.now);
         }
         return Some(adopted);
@@ -73,12 +71,9 @@ pub(crate) fn adopt_member(
     if is_from_successor && run.phase != crate::RunPhase::Succeeded {
         record.assigned_at = Some(run.started_at);
     }
-    // The results of the analysis were lost with the store.
-    if run.is_accepted() && (record.content.converged_at().is_none() || checkpoint.is_unverified(name)) {
-        record.verification = inputs.new_verification(run, name, None);
+    // A member that is still being updated to an accepted revision is catching up, so it was assigned after the success.
+    if run.is_accepted() && record.content.converged_at().is_none() {
         record.assigned_at = Some(inputs.now);
-    } else if !run.is_accepted() && !run.is_rolled_back() {
-        record.verification = inputs.new_verification(run, name, None);
     }
     Some(adopted)
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{ActionKind, Revision, RunStatus};
 
-use crate::action_checks::retry::{RetryEvidence, RetrySpec, check_retry, inconclusive_members};
+use crate::action_checks::retry::{RetrySpec, check_retry};
 use crate::action_checks::{
     RestoredHub, ResumeEffect, RollbackEffect, Waiver, check_abort, check_expedite, check_not_deleted, check_resume,
     check_rollback,
@@ -31,11 +31,9 @@ impl<'a> AvailableActions<'a> {
         let RolloutView { state, inputs, .. } = view;
         let mut revisions: BTreeSet<&Revision> = state.runs.iter().map(|run| &run.revision).collect();
         revisions.extend(desired_revision(view));
-        let has_inconclusive_members = !inconclusive_members(state, inputs).is_empty();
         let mut by_revision = BTreeMap::new();
         for revision in revisions {
-            let evidence = RetryEvidence { gate: gates.get(revision), has_inconclusive_members };
-            by_revision.insert(revision, list_revision_actions(revision, evidence, view));
+            by_revision.insert(revision, list_revision_actions(revision, gates.get(revision), view));
         }
         let is_restored = matches!(waiting, Some(WaitingOn::HubRestored { .. }));
         Self { view, restored_hub: is_restored.then(|| RestoredHub::of(state, inputs)), by_revision }
@@ -112,20 +110,20 @@ fn desired_revision(view: RolloutView<'_>) -> Option<&Revision> {
     view.inputs.desired.rollout()?.revision()
 }
 
-fn list_revision_actions(revision: &Revision, evidence: RetryEvidence<'_>, view: RolloutView<'_>) -> Vec<ActionKind> {
+fn list_revision_actions(revision: &Revision, gate: Option<&GateEvaluation>, view: RolloutView<'_>) -> Vec<ActionKind> {
     let RolloutView { state, inputs, .. } = view;
     let mut actions = Vec::new();
     if let Ok(RollbackEffect::RejectRun(_) | RollbackEffect::RejectRevision) = check_rollback(revision, state) {
         actions.push(ActionKind::Rollback);
     }
-    if check_expedite(revision, evidence.gate, state, inputs).is_ok() {
+    if check_expedite(revision, gate, state, inputs).is_ok() {
         actions.push(ActionKind::Expedite);
     }
     // A retry must also name a run.
     if state.run().is_some()
         && let Ok(spec) = RetrySpec::of(inputs)
         && spec.check_wanted(revision, state, inputs).is_ok()
-        && check_retry(revision, spec, evidence, view).is_ok()
+        && check_retry(revision, spec, gate, view).is_ok()
     {
         actions.push(ActionKind::Retry);
     }

@@ -4,7 +4,6 @@
 use crds::Reason;
 
 use super::{ConditionSummary, StatusView};
-use crate::analysis::required::is_rollback_due;
 use crate::analysis::warnings::readiness_probe_warning;
 use crate::common::format;
 use crate::holds::rollback::incomplete_rollback;
@@ -170,9 +169,7 @@ fn run_degraded_condition(view: &StatusView<'_>) -> ConditionSummary {
     let Some(run) = state.rolling_back_run().or(rejected).or(state.run()) else {
         return condition("Degraded", Some(false), "NotDegraded", "No run has started");
     };
-    if let Some(degraded) = degraded_after_success(state, view.inputs())
-        && !is_rollback_due(state, view.inputs())
-    {
+    if let Some(degraded) = degraded_after_success(state, view.inputs()) {
         return waiting_condition("Degraded", true, &degraded, view);
     }
     let failed = view.failed_members();

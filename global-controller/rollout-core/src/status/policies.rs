@@ -33,13 +33,6 @@ fn describe(policy: &Policy) -> String {
     let parts = [
         policy.frozen_by.as_ref().filter(|user| !user.is_empty()).map(|user| format!("freeze by {user}")),
         (!strategies.is_empty()).then(|| format!("requires strategy {}", strategies.join(" or "))),
-        policy.analysis.as_ref().map(|analysis| {
-            let gate = &analysis.gate;
-            let duration = format::duration(analysis.min_duration_seconds.into());
-            let metrics = gate.metrics.iter().map(|metric| metric.name.as_str());
-            let names: Vec<&str> = metrics.chain(gate.alerts.first().map(|_| "alerts")).collect();
-            format!("requires analysis for {duration} ({})", format::list_bounded(&names, format::MAX_PROBLEMS))
-        }),
         (!policy.windows.is_empty()).then(|| policy.windows.clone()),
         Some(if policy.allow_expedite { "expedite allowed" } else { "expedite not allowed" }.to_owned()),
     ];

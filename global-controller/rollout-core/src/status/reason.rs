@@ -5,12 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use crds::Verdict;
-
-use crate::analysis::required::{is_rollback_due, pending_result};
 use crate::analysis::window::window_failure;
 use crate::holds::members::{
-    check_claims, check_deadlines, check_obstacles, check_policies, check_preflights, check_updates, no_members,
+    check_claims, check_deadlines, check_obstacles, check_policies, check_updates, no_members,
 };
 use crate::holds::rollback::{incomplete_rollback, rollback_in_progress};
 use crate::holds::{may_end_phase, may_follow_spec, may_observe, may_start};
@@ -28,8 +25,7 @@ pub fn waiting_on(state: &RolloutState, inputs: &Inputs) -> Option<WaitingOn> {
 
 /// Returns the reason the rollout in `view` is waiting, or `None` if it is done.
 pub(crate) fn select_reason(view: RolloutView<'_>) -> Option<WaitingOn> {
-    let reason = check_done(view).err().map(|reason| unless_policy_rolls_back(reason, view));
-    match policy_analysis_reason(view, reason.as_ref()).or(reason) {
+    match check_done(view).err() {
         reason @ (None | Some(WaitingOn::MemberUnreachable { .. } | WaitingOn::Deferred { .. })) => {
             cluster_mismatch(view).or(reason)
         }
@@ -98,7 +94,6 @@ fn check_caught_up(view: RunView<'_>, rollout: &Rollout) -> Result<(), WaitingOn
 fn check_catch_up(view: RunView<'_>) -> Result<(), WaitingOn> {
     check_deadlines(view)?;
     check_obstacles(view)?;
-    check_preflights(view)?;
     check_updates(view)
 }
 
@@ -124,19 +119,7 @@ fn check_selection(view: RunView<'_>, rollout: &Rollout) -> Result<(), WaitingOn
 
 /// Returns what a run in progress waits for.
 pub(crate) fn run_reason(view: RunView<'_>) -> WaitingOn {
-    may_end_phase(view).err().map_or(WaitingOn::Decision, |reason| unless_policy_rolls_back(reason, view.rollout))
-}
-
-/// Withholds a hold that says that a failure is not rolled back, if a policy is about to roll it back (rule 76).
-fn unless_policy_rolls_back(reason: WaitingOn, view: RolloutView<'_>) -> WaitingOn {
-    let is_failure = matches!(
-        reason,
-        WaitingOn::Gate { verdict: Some(Verdict::Fail), .. }
-            | WaitingOn::MemberFailed { .. }
-            | WaitingOn::ProgressDeadlineExceeded { .. }
-            | WaitingOn::DegradedAfterSuccess { .. }
-    );
-    if is_failure && is_rollback_due(view.state, view.inputs) { WaitingOn::Decision } else { reason }
+    may_end_phase(view).err().unwrap_or(WaitingOn::Decision)
 }
 
 /// Returns the runs in progress that the rollout's own reason does not describe, each with what only it waits for.
@@ -171,28 +154,9 @@ pub(crate) fn catch_up_hold(view: RolloutView<'_>, waiting: Option<&WaitingOn>) 
     if run.is_catch_up_held() && (has_failed || !view.pending_members().is_empty()) {
         return may_observe(view).err().filter(|reason| !matches!(reason, WaitingOn::Invalid { .. }));
     }
-    let reasons =
+    let mut reasons =
         [check_catch_up(view), check_policies(view, Category::PolicyHeld)].into_iter().filter_map(Result::err);
-    let is_own = |verification: &crate::Verification| verification.run == run.id;
-    let analysis =
-        pending_result(state, inputs, is_own).map(|(result, until)| WaitingOn::of_policy(result, until, inputs.now));
-    reasons.chain(analysis).find(WaitingOn::is_hold)
-}
-
-/// Returns the waiting reason for the analysis of a policy, if it says more than the `other` reason.
-fn policy_analysis_reason(view: RolloutView<'_>, other: Option<&WaitingOn>) -> Option<WaitingOn> {
-    let RolloutView { state, inputs, .. } = view;
-    if other.is_some_and(|other| other.is_hold() || matches!(other, WaitingOn::Approval { .. })) {
-        return None;
-    }
-    // A newer revision that is on its way may be the fix.
-    let is_advancing = other.is_some() && inputs.desired.rollout().is_some_and(|rollout| !rollout.paused);
-    let current = state.current_run(inputs).map(|run| run.id);
-    let (result, until) = pending_result(state, inputs, |one| !is_advancing || Some(one.run) == current)?;
-    let reason = WaitingOn::of_policy(result, until, inputs.now);
-    let is_only_wait =
-        matches!(other, None | Some(WaitingOn::Decision | WaitingOn::Deferred { .. } | WaitingOn::Withdrawal { .. }));
-    (reason.is_hold() || is_only_wait).then_some(reason)
+    reasons.find(WaitingOn::is_hold)
 }
 
 /// Returns the waiting reason for members that count as unreachable because their agents reach the wrong cluster.

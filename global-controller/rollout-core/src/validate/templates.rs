@@ -13,12 +13,10 @@ use super::Problems;
 use super::analysis::{check_analysis, check_ranges};
 use super::arguments::Substitution;
 use super::checks::check_placement;
-use crate::analysis::missing_source_of_part;
 use crate::model::pipeline::{analysis_path, template_path};
 use crate::{
-    Analysis, AnalysisTemplate, AnalysisTemplates, FieldLimit, Gate, GateSettings, JsonSize, MAX_METRICS,
-    MissingSource, Pipeline, Problem, QueryRanges, RequiredAnalysis, Resolution, Rollout, TemplateProblem,
-    TemplateReferences,
+    Analysis, AnalysisTemplate, AnalysisTemplates, FieldLimit, JsonSize, MAX_METRICS, Pipeline, Problem, Resolution,
+    Rollout, TemplateProblem, TemplateReferences,
 };
 
 /// The maximum number of templates in one analysis.
@@ -32,15 +30,6 @@ pub(super) const RESOLVED_LIMIT: FieldLimit<'static> = FieldLimit {
     field: "stages and templates",
     size: JsonSize::kibibytes(112, 4096),
     fix: "use smaller templates, or reference them once in spec.analysis instead of in each stage",
-};
-
-/// The default `minDuration` of a policy. It gives ten measurements at the default interval.
-const DEFAULT_MIN_DURATION_SECONDS: i64 = 300;
-/// The limit on the resolved analysis of a policy, which is an input to the decisions of every rollout that it covers.
-const POLICY_LIMIT: FieldLimit<'static> = FieldLimit {
-    field: "spec.analysis.templates",
-    size: JsonSize::kibibytes(64, 2048),
-    fix: "use fewer or smaller templates",
 };
 
 /// Returns the problems that the caller finds in the analysis at a path, such as errors in PromQL or CEL.
@@ -61,84 +50,6 @@ pub(super) fn resolve_templates(
         warnings: Vec::new(),
     };
     Rollout { pipeline: Arc::new(resolver.resolve(rollout, check_syntax)), references: None, ..rollout.clone() }
-}
-
-/// Resolves the analysis of the policy named `policy`, with the policy's arguments and nothing of any rollout (rule 76).
-///
-/// # Errors
-///
-/// Returns the first problem if a template is missing, invalid or lacks an argument, or if a source is not configured.
-pub fn resolve_policy_analysis(
-    policy: &str,
-    spec: &crds::PolicyAnalysis,
-    templates: &AnalysisTemplates,
-    settings: &GateSettings,
-    check_syntax: SyntaxCheck<'_>,
-) -> Result<RequiredAnalysis, Box<Problem>> {
-    let unused_args = spec.args.iter().map(|argument| (None, argument.name.clone())).collect();
-    let mut resolver = Resolver {
-        references: TemplateReferences { unused_args, ..TemplateReferences::default() },
-        templates,
-        problems: Problems::default(),
-        warnings: Vec::new(),
-    };
-    let written = crds::Analysis { templates: spec.templates.clone(), args: spec.args.clone(), ..Default::default() };
-    let mut analysis = Analysis { templates: Some(BTreeMap::new()), ..Analysis::default() };
-    let result = resolver.add_templates(None, &written, &mut analysis);
-    let field = POLICY_LIMIT.field;
-    let mut problems = resolver.problems;
-    match result.map_err(|problem| *problem) {
-        Ok(()) => {}
-        Err(TemplateProblem::Missing { template, .. }) => {
-            problems.add(field, &template, "RolloutAnalysisTemplate not found; create it");
-        }
-        Err(TemplateProblem::ArgumentMissing { template, names, .. }) => {
-            problems.add(field, &template, &format!("requires {} in spec.analysis.args", names.join(", ")));
-        }
-        Err(TemplateProblem::Invalid(problem) | TemplateProblem::Strategy(problem)) => problems.push(problem),
-    }
-    problems.check_count(field, spec.templates.len(), 1..=MAX_TEMPLATES, "must have 1 to 8 templates");
-    for (_, name) in &resolver.references.unused_args {
-        problems.add("spec.analysis.args", name, "is not declared by any template; correct or remove it");
-    }
-    let seconds = spec.min_duration.map_or(DEFAULT_MIN_DURATION_SECONDS, |seconds| seconds.0);
-    let seconds = problems.check_number("spec.analysis.minDuration", seconds, 1, crds::MAX_DURATION_SECONDS);
-    for (name, part) in analysis.templates() {
-        let path = template_path("spec.analysis", name);
-        check_policy_template(&path, part, settings, &mut problems);
-        problems.0.extend(check_syntax(&path, part).into_iter().take(1));
-    }
-    let mut gate = Gate::of_analysis(&analysis, Some(&settings.current_defaults())).unwrap_or_default();
-    for metric in &mut gate.metrics {
-        for query in metric.rule.templates() {
-            if let Some(message) = QueryRanges::of(query).problem(metric.schedule.longest_range(seconds), seconds) {
-                problems.add(field, &metric.name, &format!("{message} (the pause of a policy is its minDuration)"));
-            }
-        }
-        metric.name = format!("policy.{policy}.{}", metric.name);
-    }
-    problems.check_size(POLICY_LIMIT, JsonSize::of_value(&gate));
-    let hash = crds::short_sha256(&json!(gate).to_string());
-    let version = hash.get(..8).and_then(|hex| u32::from_str_radix(hex, 16).ok()).unwrap_or_default();
-    problems
-        .0
-        .into_iter()
-        .next()
-        .map_or(Ok(RequiredAnalysis { gate, min_duration_seconds: seconds, version }), |problem| Err(problem.into()))
-}
-
-fn check_policy_template(path: &str, part: &Analysis, settings: &GateSettings, problems: &mut Problems) {
-    let message = "must not be set in a policy's template, because the rollout chooses the control group";
-    problems.require(part.max_drop.is_none(), path, "compare", message);
-    match missing_source_of_part(part, None, settings) {
-        Some(MissingSource::Unknown { name, .. }) => {
-            problems.add(path, &name, "the source is not configured; add it to prometheus.sources or web.sources");
-        }
-        Some(MissingSource::NotAllowed { address, .. }) => {
-            problems.add(path, &address.to_string(), "must have an origin in gates.allowedPrometheusOrigins");
-        }
-        Some(MissingSource::Template(_) | MissingSource::NotForNamespace { .. }) | None => {}
-    }
 }
 
 impl TemplateReferences {

@@ -229,7 +229,6 @@ impl WaitingOn {
             Self::SourceMissing { source } => format_missing_source(source),
             Self::Gate { verdict, text, .. } => format_gate(*verdict, text),
             Self::CheckInconclusive { text } => format!("Gate inconclusive: {text}."),
-            Self::PolicyAnalysis { verdict, text, .. } => format_policy_analysis(*verdict, text),
             Self::Preflight { finding, diagnosis } => format_preflight(*finding, &diagnosis.text),
             Self::GateHold { hold, text, .. } => format_gate_hold(*hold, text),
             Self::ControlGroupDegraded { text } => format!(
@@ -459,14 +458,6 @@ fn format_address_not_allowed(address: &Address, allowed: &[String]) -> String {
     format!(
         "Prometheus address \"{address}\" (analysis.prometheus.address) is not allowed: the controller configuration {policy}."
     )
-}
-
-fn format_policy_analysis(verdict: Option<Verdict>, text: &str) -> String {
-    match verdict {
-        None => format!("Waiting for the analysis of {text}"),
-        Some(Verdict::Fail) => format!("Catch-up on hold after a cluster failed {text}. That cluster rolls back."),
-        Some(_) => format!("No verdict from the analysis of {text}. Measurements continue."),
-    }
 }
 
 fn format_gate(verdict: Option<Verdict>, text: &str) -> String {

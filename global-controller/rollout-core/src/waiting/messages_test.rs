@@ -186,7 +186,6 @@ examples! {
     Gate { verdict: Some(verdict), text: EVIDENCE.into(), is_hold: true } for verdict in VERDICTS;
     GateHold { hold, text: EVIDENCE.into(), has_failures: hold == HOLDS[0] } for hold in HOLDS;
     Preflight { finding, diagnosis: diagnosis(finding) } for finding in FINDINGS;
-    PolicyAnalysis { verdict: Some(verdict), text: EVIDENCE.into(), until: None } for verdict in VERDICTS;
     CheckInconclusive { text: EVIDENCE.into() };
     ControlGroupDegraded { text: EVIDENCE.into() };
     GateUnconfigured {};

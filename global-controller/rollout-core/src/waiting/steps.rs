@@ -206,10 +206,6 @@ impl Steps<'_> {
                 .advise(WITHOUT_REQUESTS)
                 .advise("To measure only some workloads, list them in spec.analysis.successRate.workloads"),
             WaitingOn::CheckInconclusive { .. } => self.run_action("To restart the pause and its Jobs", Retry),
-            WaitingOn::PolicyAnalysis { verdict: Some(Verdict::Fail), .. } => self.rollout_action("To try again", "kubectl clusterrollout retry NAME --reason REASON"),
-            WaitingOn::PolicyAnalysis { verdict: Some(_), .. } => {
-                self.advise("Check the workload's traffic and the metric source").run_action("To repeat a Job", Retry)
-            }
             WaitingOn::GateHold { has_failures: true, .. } => self
                 .advise("Look for the failed requests in the logs of the pods. Measuring continues, and more errors fail the run")
                 .run_action("To roll back now", Abort),

@@ -71,7 +71,6 @@ mod queue;
 mod reachability;
 mod recreation;
 mod reports;
-mod required_analysis;
 mod required_strategy;
 mod restored_hub;
 mod revert;

@@ -1,12 +1,9 @@
 //! Rules 89 and 90: a step with `pods` updates a part of each workload, which the gate also measures by itself.
 
-use std::sync::Arc;
-
 use crds::{ActionKind, Phase};
-use rollout_core::{AnalysisTemplate, Policy, Reachability, resolve_policy_analysis};
+use rollout_core::Reachability;
 
-use crate::simulation::metrics::{configured, single_value};
-use crate::simulation::policies::{freeze, policy};
+use crate::simulation::policies::freeze;
 use crate::simulation::service::{Load, Pods};
 use crate::simulation::stages::staged;
 use crate::simulation::{Agent, Simulation, Spec};
@@ -270,39 +267,6 @@ fn rule_89_pods_must_be_positive_and_must_not_decrease() {
         let expected = if is_valid { "" } else { "spec.rolloutStrategy.canary.steps[1].pods" };
         assert_eq!(invalid_fields(|spec| spec.steps.clone_from(&steps)).join(" "), expected, "{steps}");
     }
-}
-
-/// Returns a rollout under a policy whose analysis takes longer than the pause of the canary.
-fn under_policy() -> Simulation {
-    let query = r#"errors{cluster="{{cluster}}"}"#;
-    let spec = serde_json::json!({
-        "interval": 10, "metrics": [{"name": "errors", "failureLimit": 0, "query": query, "condition": "value < 1"}],
-    });
-    let templates = [("slo".to_owned(), Arc::new(AnalysisTemplate::new("slo".to_owned(), 1, &spec.to_string())))];
-    let analysis = crds::yaml::from_str("{templates: [{templateName: slo}], minDuration: 200}").unwrap();
-    let resolved = resolve_policy_analysis("prod", &analysis, &templates.into(), &configured(), &|_, _| Vec::new());
-    let mut sim = rollout("[{setWeight: 50, pods: 1, pause: 60}, {setWeight: 50}]");
-    sim.gates = configured();
-    sim.set_policies([Policy { analysis: Some(Arc::new(resolved.unwrap())), ..policy("prod") }]);
-    sim
-}
-
-#[test]
-fn rule_90_policy_analysis_restarts_at_the_promotion() {
-    let mut sim = under_policy();
-    for seconds in [100, 150] {
-        sim.run_for(seconds);
-        assert_pods(&sim, "PolicyAnalysis", "v2 v1");
-    }
-    assert_completes(&mut sim, "v2 v2");
-}
-
-#[test]
-fn rule_90_policy_analysis_can_fail_a_canary() {
-    let mut sim = under_policy();
-    sim.stub_metric("policy.prod.slo.errors", Some("m01"), single_value(5.0));
-    sim.run_for(50);
-    assert_pods(&sim, "Quarantined", "v1 v1");
 }
 
 fn usual() -> Load {

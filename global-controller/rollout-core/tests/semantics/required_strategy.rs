@@ -1,11 +1,11 @@
 //! Rule 75: attempts to reach a production member without the strategy that a policy requires. No admission policy
 //! applies here, so the tenant can make any edit.
 
-use crds::ActionKind::{Abort, Approve, Resume, Rollback};
+use crds::ActionKind::{Abort, Approve, Expedite, Resume, Rollback};
 use rollout_core::{Impact, Policy, Problem, ProblemScope, member_impact};
 
 use crate::simulation::Simulation;
-use crate::simulation::metrics::configured;
+use crate::simulation::metrics::{configured, single_value};
 use crate::simulation::policies::{freeze, on_label, policy};
 use crate::simulation::stages::APPROVAL;
 use crate::simulation::strategies::{referencing, stages};
@@ -276,6 +276,85 @@ fn rule_75_manual_rollback_does_not_pass_a_failed_stage() {
     sim.assert_fleet("GateFailed", "v2 v1");
     sim.select_only("prod1");
     assert_settles(&mut sim, "StageEmpty", "v2 v1");
+}
+
+/// Returns a rollout whose v2 fails the analysis that the required strategy has in production. prod1 is the canary.
+fn failing_in_production() -> Simulation {
+    let metric = r#"{name: errors, failureLimit: 0, query: 'errors{cluster="{{cluster}}"}', condition: value < 1}"#;
+    let prod = format!("{HALF}, {SOAK}, analysis: {{interval: 10, metrics: [{metric}]}}");
+    let mut sim = required("dev1 prod1 prod2", &stages(&[("dev", "soak: 0"), ("prod", &prod)]));
+    sim.gates = configured();
+    for member in ["prod1", "prod2"] {
+        sim.stub_metric("errors", Some(member), single_value(5.0));
+    }
+    sim
+}
+
+#[test]
+fn rule_75_analysis_of_a_required_strategy_rolls_back_whatever_the_rollout_sets() {
+    for analysis in [
+        None,
+        Some("{timerOnly: true}"),
+        Some("{failureLimit: 1000, initialDelay: 20s, successRate: {minimum: '1%'}}"),
+        Some("{metrics: [{name: errors, query: 'vector(0)', condition: value < 100}]}"),
+    ] {
+        let mut sim = failing_in_production();
+        sim.edit(|spec| spec.analysis = analysis.map(str::to_owned));
+        sim.run_for(5);
+        sim.assert_fleet("Pause", "v2 v2 v1");
+        sim.run_for(60);
+        sim.assert_fleet("Quarantined", "v1 v1 v1");
+        assert!(sim.message().contains("errors"), "{analysis:?}: {}", sim.message());
+    }
+}
+
+#[test]
+fn rule_75_edits_during_the_analysis_of_a_required_strategy_do_not_spread_a_bad_revision() {
+    type Edit = fn(&mut Simulation);
+    let attempts: [(Edit, &str, &str); 6] = [
+        (|sim| sim.set_analysis("{timerOnly: true}"), "Quarantined", "v1 v1 v1"),
+        (|sim| sim.edit(|spec| spec.paused = true), "Quarantined", "v1 v1 v1"),
+        (|sim| sim.select_only("dev1 prod2"), "Quarantined", "v1 v1 v1"),
+        (|sim| drop(sim.submit_action(Expedite)), "Quarantined", "v1 v1 v1"),
+        // In these two cases, the revision stays on the canary and goes no further.
+        (|sim| sim.edit(|spec| spec.rollback = Some("{mode: Manual}".to_owned())), "GateFailed", "v2 v2 v1"),
+        (
+            |sim| {
+                sim.set_stages(&[("dev", ""), ("prod", "")]);
+                sim.reference(None);
+            },
+            DENIED,
+            "v2 v2 v1",
+        ),
+    ];
+    for (edit, reason, tags) in attempts {
+        let mut sim = failing_in_production();
+        sim.run_for(5);
+        edit(&mut sim);
+        sim.run_for(600);
+        sim.assert_fleet(reason, tags);
+    }
+}
+
+#[test]
+fn rule_59_expedite_needs_every_matching_policy() {
+    let strategy = stages(&[("dev", "soak: 1h"), ("prod", "steps: [{setWeight: 50, pause: 1h}]")]);
+    let mut sim = referencing("dev1 prod1 prod2", &format!("onNewRevision: Queue, {strategy}"));
+    let lenient = on_label("env", "prod", Policy { allow_expedite: true, ..requires_standard() });
+    sim.set_policies([lenient.clone(), on_label("env", "prod", policy("strict"))]);
+    sim.settle();
+    let action = sim.submit_action(Expedite);
+    sim.run_for(5);
+    sim.assert_fleet("Pause", "v2 v2 v1");
+    assert!(sim.outcome_of(&action).contains("allowExpedite is not set in policy strict"));
+
+    let mut queued = sim.clone();
+    queued.release_image("v3");
+    queued.apply_action(Expedite, "v3");
+    queued.assert_fleet("Pause", "v2 v2 v1");
+
+    sim.set_policies([lenient]);
+    assert_settles(&mut sim, "done", "v2 v2 v2");
 }
 
 #[test]

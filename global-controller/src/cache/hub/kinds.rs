@@ -245,8 +245,7 @@ impl CachedKind for AnalysisTemplate {
     }
 
     fn put(cache: &mut HubCache, object: Self) -> Vec<Notification> {
-        let notifications =
-            [cache.templates.notify_users(&object.name), cache.policies.notify_template_users(&object.name)].concat();
+        let notifications = cache.templates.notify_users(&object.name);
         cache.templates.current.insert(object.name.clone(), Arc::new(object));
         notifications
     }
@@ -254,7 +253,7 @@ impl CachedKind for AnalysisTemplate {
     fn remove(cache: &mut HubCache, deleted: &ObjectMeta) -> Vec<Notification> {
         let (name, _) = name_and_uid(deleted);
         cache.templates.current.remove(&name);
-        [cache.templates.notify_users(&name), cache.policies.notify_template_users(&name)].concat()
+        cache.templates.notify_users(&name)
     }
 
     fn contact_times(cache: &mut HubCache) -> &mut ContactTimes {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crds::{AUTHOR_ANNOTATION, FREEZE_LABEL, RolloutPolicy};
 use kube::ResourceExt as _;
 use kube::api::ObjectMeta;
-use rollout_core::{FieldLimit, JsonSize, Policies, Policy, Problem, ProblemScope, TimeDelta, Timestamp};
+use rollout_core::{FieldLimit, JsonSize, Policies, Policy, Problem, TimeDelta, Timestamp};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
@@ -24,16 +24,11 @@ const LOOKBACK: TimeDelta = TimeDelta::from_mins(1);
 /// Maximum length of a freeze's author in messages.
 const MAX_AUTHOR_CHARS: usize = 256;
 
-/// The analysis of a policy with its templates, or why it cannot be used.
-pub(crate) type ResolvedAnalysis = Result<Arc<rollout_core::RequiredAnalysis>, Box<Problem>>;
-
 /// A cached policy.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HubPolicy {
     pub policy: Arc<Policy>,
-    pub uid: String,
     calendar: Arc<Calendar>,
-    analysis: Option<Arc<crds::PolicyAnalysis>>,
     /// The time at which the closed periods were computed.
     computed_at: Timestamp,
 }
@@ -66,14 +61,7 @@ impl HubPolicy {
             ..Policy::default()
         };
         let calendar = Arc::new(Calendar::parse(&object.spec.windows)?);
-        Ok(Self {
-            policy: Arc::new(policy),
-            calendar,
-            uid: metadata.uid.clone().unwrap_or_default(),
-            analysis: object.spec.analysis.map(Arc::new),
-            ..Self::default()
-        }
-        .extended(clock::now()))
+        Ok(Self { policy: Arc::new(policy), calendar, ..Self::default() }.extended(clock::now()))
     }
 
     /// Returns a policy that blocks whatever the unreadable one might select.
@@ -112,10 +100,6 @@ fn parse_field<T: DeserializeOwned>(json: Option<&RawValue>) -> Option<T> {
 pub(crate) struct PolicyIndex {
     objects: BTreeMap<String, Arc<HubPolicy>>,
     current: Policies,
-    /// The latest resolution of each analysis. It follows an edit with a short delay, as the watch does.
-    analyses: BTreeMap<String, ResolvedAnalysis>,
-    /// Whether all policies have been resolved at some time.
-    was_resolved: bool,
 }
 
 impl PolicyIndex {
@@ -155,52 +139,8 @@ impl PolicyIndex {
         self.put(objects)
     }
 
-    /// Returns the unresolved analysis of each policy that has one.
-    pub fn analysis_specs(&self) -> impl Iterator<Item = (&String, &Arc<crds::PolicyAnalysis>)> {
-        self.objects.iter().filter_map(|(name, object)| Some((name, object.analysis.as_ref()?)))
-    }
-
-    /// Returns a notification if a policy references the template.
-    pub(super) fn notify_template_users(&self, template: &str) -> Vec<Notification> {
-        let mut references = self.analysis_specs().flat_map(|(_, spec)| &spec.templates);
-        references.any(|one| one.template_name == template).then_some(Notification::Policies).into_iter().collect()
-    }
-
-    /// Returns whether a policy of the first list still lacks its analysis, so that a decision would report it as
-    /// unreadable.
-    pub(super) fn is_starting(&self) -> bool {
-        !self.was_resolved && self.analysis_specs().any(|(name, _)| !self.analyses.contains_key(name))
-    }
-
-    pub fn set_analyses(&mut self, analyses: BTreeMap<String, ResolvedAnalysis>) -> Vec<Notification> {
-        if analyses == self.analyses {
-            return Vec::new();
-        }
-        let resync = self.is_starting().then_some(Notification::Everything);
-        self.analyses = analyses;
-        self.publish().into_iter().chain(resync).collect()
-    }
-
-    fn with_analysis(&self, HubPolicy { policy, analysis, .. }: &HubPolicy) -> Arc<Policy> {
-        if analysis.is_none() {
-            return Arc::clone(policy);
-        }
-        // Until its analysis is known, a policy blocks updates. Otherwise they would go unmeasured.
-        let unresolved = || Problem {
-            field: "spec.analysis".to_owned(),
-            value: String::new(),
-            message: "the templates are being resolved".to_owned(),
-            scope: ProblemScope::Field,
-        };
-        match self.analyses.get(&policy.name).cloned().unwrap_or_else(|| Err(unresolved().into())) {
-            Ok(analysis) => Arc::new(Policy { analysis: Some(analysis), ..Policy::clone(policy) }),
-            Err(problem) => Arc::new(Policy { problem: Some(*problem), ..Policy::clone(policy) }),
-        }
-    }
-
     fn publish(&mut self) -> Vec<Notification> {
-        self.current = self.objects.values().map(|object| self.with_analysis(object)).collect();
-        self.was_resolved = !self.is_starting();
+        self.current = self.objects.values().map(|object| Arc::clone(&object.policy)).collect();
         vec![Notification::Policies]
     }
 }

@@ -132,15 +132,6 @@ fn rule_73_unreadable_policy_keeps_the_readable_parts_of_its_selection() {
 }
 
 #[test]
-fn rule_76_new_policy_blocks_updates_until_its_analysis_is_resolved() {
-    let mut index = PolicyIndex::default();
-    index.put([parse(&json!({})).unwrap()]);
-    assert_eq!(index.current().0[0].problem, None);
-    index.put([parse(&json!({"analysis": {"templates": [{"templateName": "slo"}]}})).unwrap()]);
-    assert_eq!(index.current().0[0].problem.as_ref().unwrap().field, "spec.analysis");
-}
-
-#[test]
 fn rule_61_policy_change_affects_only_the_rollouts_that_it_matches() {
     let (caches, mut tracker) = (unsynced_caches(), ChangeTracker::default());
     let names = ["east", "west"].map(str::to_owned);

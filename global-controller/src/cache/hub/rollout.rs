@@ -426,7 +426,7 @@ fn invalid_promql(desired: &DesiredState) -> Vec<Option<DesiredState>> {
 }
 
 /// Returns the errors in the addresses, conditions and queries of the analysis at `field`.
-pub(crate) fn syntax_problems(field: &str, analysis: &Analysis, gates: &GateSettings) -> Vec<Problem> {
+fn syntax_problems(field: &str, analysis: &Analysis, gates: &GateSettings) -> Vec<Problem> {
     let mut problems = analysis_problems(field, analysis);
     if gates.is_promql(analysis) {
         problems.extend(promql::validate_queries(field, analysis));

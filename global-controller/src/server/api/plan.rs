@@ -40,8 +40,8 @@ use crate::analysis::backtest::{self, MAX_MEASUREMENTS, MAX_MEMBERS};
 use crate::analysis::{PLAN_TENANT, run_requests};
 use crate::cache::Caches;
 use crate::cache::hub::HubRollout;
+use crate::cache::hub::policies::HubPolicy;
 use crate::cache::hub::raw_object::check_spec_size;
-use crate::cache::policy_analysis::preview_policies;
 use crate::common::clock;
 use crate::context::Context;
 use crate::server::ErrorResponse;
@@ -381,7 +381,7 @@ fn preview_rollout(
         return Err((StatusCode::UNPROCESSABLE_ENTITY, message));
     }
     let mut snapshot = caches.snapshot_with(&uid, Some(&object), &members);
-    snapshot.inputs.hub.policies = preview_policies(caches, &policies, templates.iter().map(read_template).collect())
+    snapshot.inputs.hub.policies = preview_policies(caches, &policies)
         .map_err(|message| (StatusCode::UNPROCESSABLE_ENTITY, message))?
         .effective_at(snapshot.inputs.now);
     let response = preview(&snapshot.state, rollout, &snapshot.inputs);
@@ -389,6 +389,18 @@ fn preview_rollout(
     let preflight = PlanPreflight::of(&response, &snapshot.state, rollout, &snapshot.inputs);
     let transitions = if diff { transitions(&snapshot.state, rollout, &snapshot.inputs) } else { BTreeMap::new() };
     Ok(Preview { response, preflight, transitions, agent_check, gates: gates.unwrap_or_default() })
+}
+
+/// Returns the policies as they would be if the `applied` ones were on the hub. The error describes an unreadable one.
+fn preview_policies(caches: &Caches, applied: &[crds::RolloutPolicy]) -> Result<rollout_core::Policies, String> {
+    let mut parsed = Vec::new();
+    for policy in applied {
+        let result = HubPolicy::parse(&policy.metadata, &serde_json::json!(policy.spec).to_string());
+        parsed.push(result.map_err(|problem| format!("RolloutPolicy {}: {problem}", policy.name_any()))?);
+    }
+    let mut index = caches.hub.read().policies.clone();
+    index.put(parsed);
+    Ok(index.current().clone())
 }
 
 /// Resolves a rollout as for a new run, as if the `applied` templates and the `strategies` were on the hub.

@@ -4,14 +4,13 @@ use crds::Revision;
 
 use super::{ActionProgress, ActionResult, check_not_before_store_loss, format_author, target_run};
 use crate::action_checks::retry::{
-    RetryEffect, RetryEvidence, RetrySpec, blocked_members, can_restart_gate, check_retry, inconclusive_members,
-    is_blocked_by_policy,
+    RetryEffect, RetrySpec, blocked_members, can_restart_gate, check_retry, is_blocked_by_policy,
 };
 use crate::action_checks::{check_not_deleted, evaluate_gate};
 use crate::analysis::GateEvaluation;
 use crate::common::format;
 use crate::decide::draft::Draft;
-use crate::decide::{build_assignment, gate, verify};
+use crate::decide::{build_assignment, gate};
 use crate::holds::may_follow_spec;
 use crate::planning::next_run::{NextRun, next_run};
 use crate::{ActionInfo, Cause, EventKind, Outage, RevisionEvent, RunId, RunPhase};
@@ -25,10 +24,8 @@ pub(super) fn handle_retry(draft: &mut Draft<'_>, action: &ActionInfo) -> Action
     spec.check_wanted(revision, &draft.state, inputs)?;
     check_not_before_store_loss(draft, action)?;
     let gate = evaluate_gate(revision, &draft.state, inputs);
-    let has_inconclusive_members = !inconclusive_members(&draft.state, inputs).is_empty();
-    let evidence = RetryEvidence { gate: gate.as_ref(), has_inconclusive_members };
-    let effect = check_retry(revision, spec, evidence, draft.view())?;
-    let Some(description) = apply_effect(draft, revision, effect) else { return Ok(ActionProgress::Pending) };
+    let effect = check_retry(revision, spec, gate.as_ref(), draft.view())?;
+    let description = apply_effect(draft, revision, effect);
     draft.state.header.rebuilt_at = None;
     let live = draft.state.live_runs().find(|run| run.revision == *revision);
     let id = live.map_or(RunId::starting_with(named_number), |run| run.id);
@@ -38,29 +35,25 @@ pub(super) fn handle_retry(draft: &mut Draft<'_>, action: &ActionInfo) -> Action
     Ok(ActionProgress::Applied(description))
 }
 
-/// Applies the effect of a retry and describes it. Returns `None` if the transaction has no room for it.
-fn apply_effect(draft: &mut Draft<'_>, revision: &Revision, effect: RetryEffect) -> Option<String> {
+/// Applies the effect of a retry and describes it.
+fn apply_effect(draft: &mut Draft<'_>, revision: &Revision, effect: RetryEffect) -> String {
     let now = draft.inputs.now;
     match effect {
-        RetryEffect::LiftQuarantine => Some(lift_quarantine(draft, revision)),
-        RetryEffect::RestartRequiredAnalysis => {
-            let restarted = verify::restart_inconclusive(draft);
-            if restarted.is_empty() {
-                return None;
-            }
-            Some(format!("The required analysis restarts on {}.", format::named_clusters(&restarted)))
+        RetryEffect::LiftQuarantine => lift_quarantine(draft, revision),
+        RetryEffect::RestartStage(id) => {
+            let description = draft.update_run(id, |run, _| {
+                run.enter_stage(run.stage_index);
+                format!("The run restarts from its first step{}.", format::in_stage(run.stage_name()))
+            });
+            description.unwrap_or_default()
         }
-        RetryEffect::RestartStage(id) => draft.update_run(id, |run, _| {
-            run.enter_stage(run.stage_index);
-            format!("The run restarts from its first step{}.", format::in_stage(run.stage_name()))
-        }),
         RetryEffect::RestartWindow(id) => {
             draft.update_run(id, |run, _| run.gating.measured_since = now);
-            Some("The measurements of the rollback window restart.".to_owned())
+            "The measurements of the rollback window restart.".to_owned()
         }
         RetryEffect::RetryRun { id, description } => {
             draft.update_run(id, |run, _| run.retry_requested_at = Some(now));
-            Some(description)
+            description
         }
     }
 }
@@ -154,7 +147,6 @@ fn forget_failures(draft: &mut Draft<'_>, id: RunId) {
         record.stage = None;
     }
     draft.update_run(id, |run, state| {
-        run.gating.policy_failure = None;
         run.stages.iter_mut().for_each(|stage| stage.failures = 0);
         run.count_failures(state, inputs);
     });

@@ -64,9 +64,8 @@ pub enum Event {
     /// Rolls back the accepted revision.
     Rollback,
     RollbackVersion(Version),
-    /// This policy and the next two select the prod members.
+    /// This policy and the next one select the prod members.
     Freeze(bool),
-    RequireAnalysis(bool),
     RequireStrategy(bool),
     Join(&'static str),
     Leave(&'static str),
@@ -125,7 +124,6 @@ fn setting() -> impl Strategy<Value = Event> {
         3 => enabled.prop_map(Pipeline),
         4 => enabled.prop_map(RollbackWindow),
         4 => enabled.prop_map(Tolerate),
-        3 => enabled.prop_map(RequireAnalysis),
         1 => any::<bool>().prop_map(RequireStrategy),
         2 => Just(SmallBatches),
         1 => Just(CheckDecisions),

@@ -1,14 +1,13 @@
 //! Applies events to a simulated fleet, and shows every status and every change on a member to the oracle.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use crds::{ActionKind, Binding, CheckOperation, Intent, Phase, QueryResult, Revision, Verdict};
-use rollout_core::{AnalysisTemplate, Policy, QueryTarget, Reachability, Timestamp, resolve_policy_analysis};
+use rollout_core::{Policy, QueryTarget, Reachability, Timestamp};
 
 use super::event::{CLUSTERS, Event, PayloadKind, Plan, UNREADY, Version, WITH_SIDECAR};
 use super::oracle::{Canary, Member, Oracle, Restrictions};
-use crate::simulation::metrics::{configured, of_thousand, single_value};
+use crate::simulation::metrics::{configured, of_thousand};
 use crate::simulation::policies::{freeze, on_label, policy};
 use crate::simulation::stages::APPROVAL;
 use crate::simulation::{Agent, Simulation, Spec, secs, strategies};
@@ -146,11 +145,6 @@ impl Fleet {
                 self.restrictions.is_frozen = frozen;
                 self.set_policy(freeze(), frozen);
             }
-            Event::RequireAnalysis(required) => {
-                self.restrictions.needs_analysis = required;
-                self.oracle.failing.retain(|_| required);
-                self.set_policy(analysis_policy(), required);
-            }
             Event::RequireStrategy(required) => {
                 let allowed_strategies = ["standard".to_owned()].into();
                 self.set_policy(Policy { allowed_strategies, ..policy("strategy") }, required);
@@ -160,7 +154,6 @@ impl Fleet {
             Event::Select(cluster, value) => self.sim.set_label(&self.names[cluster], "selected", &value.to_string()),
             Event::Relabel(cluster, stage) => {
                 self.restrictions.needs_approval = false;
-                self.oracle.failing.retain(|(other, _)| other != cluster);
                 self.sim.set_label(&self.names[cluster], "env", stage);
             }
             Event::Rename(cluster) => self.rename(cluster),
@@ -297,7 +290,6 @@ impl Fleet {
         if self.sim.members.get(name.as_str()).is_some_and(|member| !member.uploaded) {
             return false;
         }
-        self.oracle.failing.retain(|(other, _)| other != cluster);
         self.oracle.cut_off.insert(cluster.to_owned());
         self.oracle.unregistered.insert(cluster.to_owned());
         self.sim.delete_member(&name);
@@ -477,7 +469,6 @@ impl Fleet {
             let is_degraded = member.version.is_some_and(|version| self.oracle.degraded.contains(&version));
             let errors = if is_degraded { 100.0 } else { 0.0 };
             self.sim.stub_metric("success-rate", Some(&member.name), of_thousand(1000.0 - errors));
-            self.sim.stub_metric("policy.analysis.slo.errors", Some(&member.name), single_value(errors));
             self.sim.stub_metric(
                 "smoke",
                 Some(&member.name),
@@ -507,15 +498,4 @@ fn initial_stage(cluster: &str) -> &str {
 
 fn parse_version(image: &str) -> Option<Version> {
     image.trim_start_matches(|letter: char| !letter.is_numeric()).parse().ok()
-}
-
-fn analysis_policy() -> Policy {
-    let query = r#"errors{cluster="{{cluster}}"}"#;
-    let spec = serde_json::json!({
-        "interval": 30, "metrics": [{"name": "errors", "failureLimit": 0, "query": query, "condition": "value < 1"}],
-    });
-    let templates = [("slo".to_owned(), Arc::new(AnalysisTemplate::new("slo".to_owned(), 1, &spec.to_string())))];
-    let analysis = crds::yaml::from_str("{templates: [{templateName: slo}], minDuration: 30}").unwrap();
-    let resolved = resolve_policy_analysis("analysis", &analysis, &templates.into(), &configured(), &|_, _| Vec::new());
-    Policy { analysis: Some(Arc::new(resolved.unwrap())), ..policy("analysis") }
 }

@@ -42,7 +42,6 @@ impl Member {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Restrictions {
     pub is_frozen: bool,
-    pub needs_analysis: bool,
     /// Whether every plan so far has had an approval before prod, and no member has changed its stage.
     pub needs_approval: bool,
 }
@@ -53,16 +52,12 @@ pub struct Oracle {
     pub approved: BTreeSet<Version>,
     /// The versions that fail their metrics.
     pub degraded: BTreeSet<Version>,
-    /// The degraded versions that each cluster got while a policy required an analysis.
-    pub failing: BTreeSet<(String, Version)>,
     /// The clusters that were disconnected or deleted, and have not reported without a pod canary since.
     pub cut_off: BTreeSet<String>,
     /// The clusters whose member was deleted, until their next update. They keep their last known state, even a pod canary.
     pub unregistered: BTreeSet<String>,
     /// The versions that each cluster ran while they were accepted, since its workload was last absent.
     served: BTreeSet<(String, Version)>,
-    /// The catch-ups that may not have passed a required analysis. Until then, they are no previous state (rule 76).
-    unverified: BTreeSet<(String, Version)>,
     /// The version that each cluster was last seen with, even if its member has been deleted.
     last_seen: BTreeMap<String, Version>,
     /// The deselected or deleted clusters whose version was replaced by a later success. The rollout has no duty to them.
@@ -122,9 +117,6 @@ impl Oracle {
                     .any(|run| Some(&run.revision) == status.accepted_revision.as_ref() && run.stage == member.stage);
                 if accepted.is_some() && member.version == accepted && !is_named(status, member) && !is_on_trial {
                     self.served.insert(key.clone());
-                    if status.runs.is_empty() && status.phase == Some(Phase::Succeeded) {
-                        self.unverified.remove(&key);
-                    }
                 }
                 self.returned.extend(self.abandoned.take(&key));
             } else if self.abandoned.contains(&key) {
@@ -207,11 +199,7 @@ impl Oracle {
                 && before.is_none_or(|version| !self.uninstalled.contains(&version));
             assert!(!(has_served && has_predecessor), "a rollback removed the workload: {member:?}");
             let served: Vec<_> = self.served.extract_if(.., |(cluster, _)| *cluster == member.cluster).collect();
-            let is_good = |key: &(String, Version)| {
-                // Only a selected member can fall back to the accepted revision.
-                let is_available = member.is_selected || !self.unverified.contains(key);
-                is_available && Some(key.1) != before && !self.is_quarantined(status, Some(key.1))
-            };
+            let is_good = |key: &(String, Version)| Some(key.1) != before && !self.is_quarantined(status, Some(key.1));
             assert!(!served.iter().any(is_good), "a rollback removed a workload that had a good revision: {member:?}");
             return;
         };
@@ -221,16 +209,10 @@ impl Oracle {
         }
         assert!(!self.is_quarantined(status, Some(version)), "a quarantined revision was delivered: {member:?}");
         if member.stage == "prod" {
-            if restrictions.needs_analysis && self.version_of(status.accepted_revision.as_ref()) == Some(version) {
-                self.unverified.insert((member.cluster.clone(), version));
-            }
             assert!(!restrictions.is_frozen, "a frozen member was updated: {member:?}");
             let is_approved = !restrictions.needs_approval || self.approved.contains(&version);
             assert!(is_approved, "a member was updated without an approval: {member:?}");
             assert!(!restrictions.needs_approval || was_tested, "a revision skipped a stage: {member:?}");
-            if restrictions.needs_analysis && self.degraded.contains(&version) {
-                self.failing.insert((member.cluster.clone(), version));
-            }
         }
     }
 
@@ -315,9 +297,6 @@ impl Oracle {
                 status.phase != Some(Phase::Succeeded) || has_own_variant,
                 "a member keeps another variant: {member:?}"
             );
-            let has_failed =
-                member.version.is_some_and(|version| self.failing.contains(&(member.cluster.clone(), version)));
-            assert!(!has_failed, "a member keeps a revision that fails the required analysis: {member:?}");
         }
     }
 

@@ -61,14 +61,6 @@ fn rule_57_rollback_rejects_a_run_in_progress_and_can_be_repeated() {
 }
 
 #[test]
-fn rule_76_store_loss_during_a_catch_up_keeps_the_required_analysis() {
-    let mut fleet = Fleet::run(Images, &[RequireAnalysis(true), Release(2), Finish, Degrade(2)]);
-    fleet.then(&[Join("prod3"), Wait(5), LoseStore, Finish]);
-    assert_eq!(fleet.versions(), "2221");
-    assert_eq!(fleet.sim.condition("Ready").status, Some(false));
-}
-
-#[test]
 fn rule_55_failure_in_a_skipped_stage_affects_only_its_members() {
     let mut fleet = Fleet::run(Images, &[SetPlan(Plan::Stages), Release(2), Finish, Degrade(2), Join("edge1"), Finish]);
     assert_fleet(&fleet, Phase::Failed, "2122");
@@ -508,7 +500,6 @@ fn shrunk_scenarios_satisfy_the_oracle() {
         (
             Variants,
             &[
-                RequireAnalysis(true),
                 Release(2),
                 Finish,
                 SetPlan(Plan::SlowStages),
