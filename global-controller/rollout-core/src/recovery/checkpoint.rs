@@ -10,12 +10,10 @@ use crds::{ClusterScopeRolloutStatus, Revision, StagePhase};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Acceptance, Cause, ContentId, ContentProgress, Coverage, Effect, Failure, Inputs, MemberName, Payload, Pipeline,
+    Acceptance, Cause, ContentId, ContentProgress, Coverage, Effect, Failure, Inputs, Payload, Pipeline,
     QueryEvidence, Revisions, RolloutState, Run, RunId, RunNumber, RunPhase, Stage, StageName, Timestamp,
 };
 
-/// The maximum number of unverified members that are listed. A full list stands for all members.
-const MAX_UNVERIFIED: usize = 64;
 /// The maximum number of entries in each set of a run's contents, which keeps them below half of the checkpoint's 64 KiB.
 /// Content that is omitted goes through the steps again.
 const MAX_CONTENTS: usize = 40;
@@ -29,9 +27,6 @@ pub(crate) struct Checkpoint {
     pub revisions: Revisions,
     #[serde(skip_serializing_if = "crate::gate::sample::is_default")]
     pub rolled_back_images: crate::RolledBackImages,
-    /// The members that have yet to pass the analysis of a policy with the accepted revision.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    unverified: BTreeSet<MemberName>,
 }
 
 /// What remains of a run. The fields are those of [`Run`], unless they are described.
@@ -64,8 +59,6 @@ pub(crate) struct SavedRun {
     acceptance: Option<Acceptance>,
     #[serde(skip_serializing_if = "Option::is_none")]
     failure: Option<Failure>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    policy_failure: Option<String>,
 }
 
 /// The name, the phase and the failures of a stage, whether it has an `approvalBefore`, and whether any approval is pending.
@@ -81,7 +74,7 @@ fn pipeline_version(pipeline: &Pipeline) -> String {
 
 impl Checkpoint {
     /// Returns the value of `status.checkpoint`. It is empty before the first run.
-    pub fn encode(state: &RolloutState, inputs: &Inputs) -> String {
+    pub fn encode(state: &RolloutState) -> String {
         let header = &state.header;
         if header.runs_started == RunNumber::NONE {
             return String::new();
@@ -90,7 +83,6 @@ impl Checkpoint {
             runs: state.runs.iter().map(SavedRun::of).collect(),
             revisions: header.revisions.clone(),
             rolled_back_images: header.rolled_back_images.clone(),
-            unverified: unverified_members(state, inputs),
         };
         serde_json::to_string(&checkpoint).unwrap_or_default()
     }
@@ -99,31 +91,8 @@ impl Checkpoint {
     pub fn decode(status: &ClusterScopeRolloutStatus) -> Self {
         serde_json::from_str(&status.checkpoint).unwrap_or_default()
     }
-
-    /// Returns whether a member may have yet to pass the analysis of a policy with the accepted revision.
-    pub fn is_unverified(&self, name: &MemberName) -> bool {
-        self.unverified.len() >= MAX_UNVERIFIED || self.unverified.contains(name)
-    }
 }
 
-/// The status lags, so a member is listed from before it is assigned the revision.
-fn unverified_members(state: &RolloutState, inputs: &Inputs) -> BTreeSet<MemberName> {
-    let Some(accepted) = state.accepted_run() else { return BTreeSet::new() };
-    if inputs.hub.policies.0.iter().all(|policy| policy.analysis.is_none()) {
-        return BTreeSet::new();
-    }
-    let recovery = inputs.recovery.as_deref();
-    let published = recovery.map(|recovery| Checkpoint::decode(&recovery.status)).unwrap_or_default();
-    let unverified = state.plan.iter().filter(|name| match state.members.get(*name) {
-        Some(record) if record.content.revision() == Some(&accepted.revision) => record.is_unverified(),
-        Some(record) => record.run == accepted.id,
-        None if !inputs.has_uploaded(name) || recovery.is_some_and(|one| one.assignments.contains_key(*name)) => {
-            published.is_unverified(name)
-        }
-        None => false,
-    });
-    unverified.collect::<BTreeSet<_>>().into_iter().take(MAX_UNVERIFIED).cloned().collect()
-}
 
 fn truncate(contents: &BTreeSet<ContentId>) -> BTreeSet<ContentId> {
     contents.iter().copied().take(MAX_CONTENTS).collect()
@@ -149,7 +118,6 @@ impl SavedRun {
             effect,
             failure,
             acceptance,
-            gating,
             // These come from the spec or from the members, or are lost on purpose.
             payload: _,
             admitted: _,
@@ -159,6 +127,7 @@ impl SavedRun {
             on_conflict: _,
             previous_namespaces: _,
             rollback_check: _,
+            gating: _,
             first_failure: _,
             retry_requested_at: _,
         } = run;
@@ -199,7 +168,6 @@ impl SavedRun {
             expedited_by: expedited_by.clone(),
             acceptance: *acceptance,
             failure,
-            policy_failure: gating.policy_failure.clone(),
         }
     }
 
@@ -241,7 +209,6 @@ impl SavedRun {
         run.expedited_by.clone_from(&self.expedited_by);
         run.acceptance = self.acceptance;
         run.failure.clone_from(&self.failure);
-        run.gating.policy_failure.clone_from(&self.policy_failure);
         run.gating.measured_since = inputs.now;
         run.gating.defaults = Some(inputs.gates.current_defaults());
         run.gating.gate = run.build_gate(run.stage_index);

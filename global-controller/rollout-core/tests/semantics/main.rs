@@ -71,7 +71,6 @@ mod reachability;
 mod recreation;
 mod released_members;
 mod reports;
-mod required_analysis;
 mod required_strategy;
 mod restored_hub;
 mod revert;
