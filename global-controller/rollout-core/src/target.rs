@@ -258,16 +258,9 @@ impl<'a> Member<'a> {
 
     /// Returns whether untested content keeps the member from catching up in its stage, which has this index (rule 80).
     fn awaits_steps(&self, run: &Run, index: usize) -> bool {
-        let Some(content) = run.untested_content(self.name, self.state, self.inputs) else { return false };
-        // If the stage was repeated for this content and has failed, a fallback would only be rolled back again.
-        let has_failed =
-            run.is_rolled_back() && (run.admitted.contains(self.name) || run.contents.planned.contains(&content));
-        let is_fallback = self.rejected.is_some_and(|rejected| *rejected != run.revision)
-            && run.pipeline.stage_at(index).approvals().next().is_none()
-            && !has_failed;
-        // Such a member gets no assignment, and the status lists it as deferred.
+        // An unavailable member gets no assignment anyway. It is admitted so that the status lists it as deferred.
         let is_deferred = run.stage_at(index).has_succeeded() && !self.inputs.is_available(self.name);
-        !is_fallback && !is_deferred
+        !is_deferred && run.untested_content(self.name, self.state, self.inputs).is_some()
     }
 
     /// Returns whether the spec lets the member catch up. It may have gained stages that the accepted run does not know.

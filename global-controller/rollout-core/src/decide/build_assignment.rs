@@ -156,11 +156,7 @@ fn restore_dropped_images(spec: &mut RolloutAssignmentSpec, state: &RolloutState
 pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observed: &WorkloadObservation) {
     let since = draft.inputs.now;
     let stage = run.stages.get(draft.inputs.stage_of(run, name, draft.state.members.get(name)));
-    // A member that falls back from a rejected v3 to v2 may get a variant of v2 that no member has passed. It has
-    // nothing better to return to, so the content is not recorded as untested, and no step judges it later.
     let content = run.untested_content(name, &draft.state, draft.inputs);
-    let is_fallback = content.is_some() && !run.admitted.contains(name);
-    draft.needs_replan |= is_fallback;
     let pod_limit = choose_pod_limit(draft, run, name);
     repeat_pause(draft, run, name);
     record_update(draft, run, name, observed);
@@ -168,7 +164,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observe
         record.pod_canary = pod_limit.clone().map(PodCanary::new).map(Box::new);
         record.phase = MemberPhase::Applying { since };
         record.assigned_at = Some(since);
-        record.untested_content = if is_fallback { None } else { content };
+        record.untested_content = content;
         record.stage = stage.map(|stage| stage.name.clone());
         record.policy = run.apply_policy(record);
         record.outage = Outage::None;

@@ -29,9 +29,6 @@ pub(super) fn record_reports(draft: &mut Draft<'_>) {
 /// Returns `false` if the member's record must change, but the transaction is full.
 fn record_report(draft: &mut Draft<'_>, name: &MemberName) -> bool {
     let inputs = draft.inputs;
-    if !inherit::replace_outdated_previous(draft, name) {
-        return false;
-    }
     update_rollback_check(draft, name);
     let Some(record) = draft.state.members.get(name) else { return true };
     let next = observe_member(name, record, &draft.state, inputs);

@@ -66,9 +66,13 @@ pub(crate) fn describe_remaining(
 ) -> MemberProblem {
     let RolloutView { state, inputs, .. } = view;
     let block = state.accepted_run().and_then(|run| inputs.policy_block(run, name, state.members.get(name)));
+    let has_untested_fallback = state.accepted_run().is_some_and(|run| run.untested_content(name, state, inputs).is_some());
     let cause = match (category, block) {
         (RollbackCategory::NoTarget, _) if !inputs.is_selected(name) => {
             "it is deselected, and has not confirmed its withdrawal; reconnect its agent, or delete its MemberCluster".to_owned()
+        }
+        (RollbackCategory::NoTarget, _) if has_untested_fallback => {
+            "no cluster has passed its variant or overrides of the accepted revision; set the spec to a working revision, so that steps test them".to_owned()
         }
         (RollbackCategory::NoTarget, _) => {
             "it has no earlier state to restore, and cannot get an accepted revision; set the spec to a working revision"
