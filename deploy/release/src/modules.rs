@@ -2,6 +2,8 @@
 //!
 //! A module imports everything that its descendants import. A parent and its own child may import each other. Named
 //! re-exports are followed to the module that defines the item. Code under `#[cfg(test)]` is ignored.
+//!
+//! A method call needs no import, so it could hide a cycle. In the layered crate, each type therefore has its methods in its own layer.
 
 mod tree;
 
@@ -13,6 +15,9 @@ use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;
 
 use tree::{ItemPath, ModuleTree};
+
+/// The crate whose top-level modules are layers.
+const LAYERED_CRATE: &str = "global-controller/rollout-core";
 
 /// For each module, the siblings that it imports, with a description of each import.
 type Graph = BTreeMap<ItemPath, BTreeMap<ItemPath, BTreeSet<String>>>;
@@ -38,7 +43,7 @@ pub(crate) fn workspace_members(repository: &Path) -> Result<Vec<String>> {
 ///
 /// # Errors
 ///
-/// Lists each cycle with the imports that form it.
+/// Lists each cycle with the imports that form it, or each dependency between layers that no import shows.
 pub fn check(repository: &Path) -> Result<usize> {
     let (mut modules, mut report) = (0, Vec::new());
     for member in &workspace_members(repository)? {
@@ -47,10 +52,36 @@ pub fn check(repository: &Path) -> Result<usize> {
             let tree = ModuleTree::load(repository, root)?;
             modules += tree.module_count();
             report.extend(describe_cycles(member, &sibling_graph(&tree)));
+            if member == LAYERED_CRATE {
+                let hidden = find_hidden_dependencies(&tree);
+                ensure!(hidden.is_empty(), "imports do not show the layers\n{}", hidden.join("\n"));
+            }
         }
     }
     ensure!(report.is_empty(), "modules import each other in a cycle\n{}", report.join("\n"));
     Ok(modules)
+}
+
+/// Describes each import through the crate root, and each `impl` block outside the layer of its type.
+fn find_hidden_dependencies(tree: &ModuleTree) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (import, item) in tree.resolved_imports() {
+        if let [root, name, ..] = import.path.as_slice()
+            && root == "crate"
+            && item.first() != Some(name)
+        {
+            lines.push(format!("{}: import {name} from the module that owns it: {}", import.location, item.join("::")));
+        }
+    }
+    for methods in &tree.methods {
+        let owners: Vec<_> = tree.types.iter().filter(|(name, _)| methods.type_names.contains(name)).collect();
+        if let Some((name, _)) = owners.first()
+            && owners.iter().all(|(_, module)| module.first() != methods.module.first())
+        {
+            lines.push(format!("{}: move these methods beside {name}, or make them functions", methods.location));
+        }
+    }
+    lines
 }
 
 /// Attributes each import to the two siblings at which the paths of the importer and the imported module diverge.
@@ -148,6 +179,22 @@ mod tests {
     fn re_exports_are_followed() {
         let source = "pub use a::A as Z; mod a { use crate::b::B; } mod b { use crate::Z; }";
         assert_eq!(cycles(source), ["a -> b -> a"]);
+    }
+
+    #[test]
+    fn dependencies_that_no_import_shows_are_found() {
+        for (layer, count) in [
+            ("use crate::A;", 1),
+            ("use crate::a::A; impl A { pub(crate) fn f() {} }", 1),
+            ("use crate::a::A; impl A { fn f() {} } impl Clone for A {}", 0),
+            ("struct B; impl crate::a::A<B> { pub fn f() -> impl Clone {} }", 0),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            fs::write(dir.path().join("lib.rs"), format!("pub use a::A; mod a {{ struct A; }} mod b {{ {layer} }}"))
+                .unwrap();
+            let tree = ModuleTree::load(dir.path(), Path::new("lib.rs")).unwrap();
+            assert_eq!(find_hidden_dependencies(&tree).len(), count, "{layer}");
+        }
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Rejects two forms that Clippy has no lint for: a `filter` that ignores its item, and a tuple as a function parameter.
+//! Rejects a tuple as a function parameter, which Clippy has no lint for.
 //!
 //! Only the outermost pattern and type of a parameter count, so `Vec<(A, B)>`, `Option<(A, B)>` and an extractor such
 //! as `Path((a, b))` are allowed. Type aliases are not resolved.
@@ -13,7 +13,6 @@ use crate::tokens::{is_word_char, tokenize};
 
 /// The workspace members that no release contains.
 const UNSHIPPED_MEMBERS: [&str; 3] = ["deploy/release", "e2e", "e2e/fuzz"];
-const FILTER_MESSAGE: &str = "`.filter(|_| ...)` hides a condition; write it as `if`, an early return or a let chain";
 const TUPLE_MESSAGE: &str = "a parameter of this function is a tuple; use separate parameters or a struct";
 
 /// Checks the build script and the `src` directory of every shipped crate. Returns the number of files checked.
@@ -34,7 +33,7 @@ pub fn check(repository: &Path) -> Result<usize> {
     for file in &files {
         let name = file.strip_prefix(repository)?.display();
         let source = fs::read_to_string(file).with_context(|| format!("failed to read {name}"))?;
-        report.extend(find_violations(&source).iter().map(|(line, message)| format!("{name}:{line}: {message}")));
+        report.extend(find_violations(&source).iter().map(|line| format!("{name}:{line}: {TUPLE_MESSAGE}")));
     }
     ensure!(report.is_empty(), "the code does not follow the style in CONTRIBUTING.md\n{}", report.join("\n"));
     Ok(files.len())
@@ -51,18 +50,18 @@ fn collect_rust_files(path: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
     Ok(())
 }
 
-/// Returns the line and the message of each violation.
-fn find_violations(source: &str) -> Vec<(usize, &'static str)> {
+/// Returns the line of each violation.
+fn find_violations(source: &str) -> Vec<usize> {
     let tokens = tokenize(source);
     let texts: Vec<&str> = tokens.iter().map(|token| token.text).collect();
     let mut violations = Vec::new();
     for (index, token) in tokens.iter().enumerate() {
-        let message = match &texts[index..] {
-            [".", "filter", "(", "|", "_", ..] | [".", "filter", "(", "move", "|", "_", ..] => FILTER_MESSAGE,
-            ["fn", name, rest @ ..] if name.starts_with(is_word_char) && has_tuple_parameter(rest) => TUPLE_MESSAGE,
-            _ => continue,
-        };
-        violations.push((token.line, message));
+        if let ["fn", name, rest @ ..] = &texts[index..]
+            && name.starts_with(is_word_char)
+            && has_tuple_parameter(rest)
+        {
+            violations.push(token.line);
+        }
     }
     violations
 }
@@ -124,16 +123,12 @@ mod tests {
             fs::write(path, "fn f(a: (A, B)) {\n    b.filter(|_| c)\n}").unwrap();
         }
         let report = check(dir.path()).unwrap_err().to_string();
-        assert_eq!(
-            report.lines().skip(1).collect::<Vec<_>>(),
-            [format!("x/src/a/b.rs:1: {TUPLE_MESSAGE}"), format!("x/src/a/b.rs:2: {FILTER_MESSAGE}")]
-        );
+        assert_eq!(report.lines().skip(1).collect::<Vec<_>>(), [format!("x/src/a/b.rs:1: {TUPLE_MESSAGE}")]);
     }
 
     #[test]
     fn each_spelling_is_rejected() {
         for source in [
-            "a.filter(\n    move |_| b)",
             "fn f(&self, (a, b): Alias);",
             "fn f(&(a, b): &Alias);",
             "fn f(\n    a: Map<A, B>,\n    b: &'a mut (a::A, B),\n);",

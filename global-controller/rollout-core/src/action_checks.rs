@@ -6,13 +6,13 @@ pub(crate) mod retry;
 
 use crds::{ActionKind, Revision};
 
-use crate::analysis::GateEvaluation;
-use crate::common::format;
+use crate::analysis::holds::GateHold;
+use crate::analysis::{Finding, GateEvaluation};
+use crate::common::{RunId, RunNumber, StageName, format};
+use crate::model::{DesiredState, Inputs, RollbackCheck, RolloutState, Run, RunPhase};
+use crate::planning::next_run::run_ahead_of_queue;
 use crate::recovery::is_store_behind;
-use crate::{
-    DesiredState, Finding, GateHold, Inputs, RollbackCheck, RolloutState, Run, RunId, RunNumber, RunPhase, StageName,
-    WaitingOn,
-};
+use crate::waiting::WaitingOn;
 
 /// The message for a rejected action: the reason, and what to do instead.
 pub(crate) struct Rejection(pub String);
@@ -179,7 +179,7 @@ pub(crate) fn check_expedite(
     let mut pipelined =
         state.active_runs().filter(|run| inputs.desired.rollout().is_some_and(|one| one.is_pipelined(run)));
     let earlier = pipelined.find(|run| run.revision == *revision);
-    if earlier.or(state.run_ahead_of_queue(inputs)).is_none_or(|run| run.revision != *revision) {
+    if earlier.or(run_ahead_of_queue(state, inputs)).is_none_or(|run| run.revision != *revision) {
         check_revision(revision, desired, "the spec")?;
     }
     let run = earlier.or(state.run()).filter(|run| run.revision == *revision);

@@ -27,12 +27,11 @@ pub(crate) mod verdict;
 pub(crate) mod warnings;
 pub(crate) mod window;
 
-use crds::{GateMode, Payload};
+use crds::Payload;
 
-use crate::model::claims::targets_of;
-use crate::{
-    Address, Analysis, GateSettings, MemberPhase, Pipeline, Rollout, RolloutState, Run, TemplateProblem, TimeDelta,
-};
+use crate::common::TimeDelta;
+use crate::gate::{Address, Analysis, GateSettings};
+use crate::model::{Pipeline, Rollout, RolloutState, Run, TemplateProblem, targets_of};
 
 pub(crate) use control_group::MAX_COMPARED;
 pub(crate) use preflight::{Finding, Preflight};
@@ -47,13 +46,6 @@ const UNDECIDED_GRACE: TimeDelta = TimeDelta::from_mins(15);
 /// Ends the description of a failure that holds an earlier run of a pipeline instead of rejecting it.
 const AMBIGUOUS_SUFFIX: &str =
     "; it names no cluster, so a later revision may be the cause. If it is not, roll this one back";
-
-impl GateSettings {
-    /// Returns how a pause ends in a run that has no gate.
-    pub(crate) fn mode_without_gate(&self, run: &Run) -> GateMode {
-        if run.is_timer_only() { GateMode::TimerOnly } else { self.when_unconfigured }
-    }
-}
 
 /// A list of sources in the controller configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -159,18 +151,10 @@ fn missing_source_of(analysis: &Analysis, payload: Option<&Payload>, settings: &
     })
 }
 
-impl RolloutState {
-    /// Returns whether metrics are currently being measured, by a gate or its preflight.
-    pub fn is_measured(&self) -> bool {
-        self.run().is_some_and(|run| run.recheck().is_some())
-            || self.measured_runs().any(|run| {
-                !AnalysisRun::of_stages(run).is_empty() || (run.gating.gate.is_some() && self.has_observed_members())
-            })
-    }
-
-    /// Returns whether a member is observed and waits for its update, so that it may need a preflight.
-    fn has_observed_members(&self) -> bool {
-        let mut observed = self.members.values().filter(|record| record.phase == MemberPhase::Observing);
-        observed.any(|record| self.live_runs().any(|run| run.id == record.run))
-    }
+/// Returns whether metrics are currently being measured, by a gate or its preflight.
+pub fn is_measured(state: &RolloutState) -> bool {
+    state.run().is_some_and(|run| run.recheck().is_some())
+        || state.measured_runs().any(|run| {
+            !AnalysisRun::of_stages(run).is_empty() || (run.gating.gate.is_some() && state.has_observed_members())
+        })
 }

@@ -31,11 +31,13 @@ mod window;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::common::MemberName;
 use crate::holds::may_roll_back;
+use crate::model::{Command, Decision, Inputs, RolloutState};
 use crate::planning::impact::{Impact, member_impact};
+use crate::planning::untested::untested_content;
 use crate::progress::tally::Tally;
 use crate::recovery::restore_payload;
-use crate::{Command, Decision, Inputs, MemberName, RolloutState};
 use draft::Draft;
 
 /// Decides what to do next.
@@ -216,7 +218,7 @@ fn changed_members(state: &RolloutState, before: &Inputs, inputs: &Inputs) -> Op
 /// Returns whether a stage may run again once the member is reachable (rule 80).
 fn can_repeat_stage(name: &MemberName, state: &RolloutState, inputs: &Inputs) -> bool {
     state.active_runs().chain(state.run()).any(|run| {
-        let Some(content) = run.untested_content(name, state, inputs) else { return false };
+        let Some(content) = untested_content(run, name, state, inputs) else { return false };
         let index = inputs.stage_of(run, name, state.members.get(name));
         let can_restart = run.is_retesting() || !run.contents.planned.contains(&content);
         run.stage_at(index).has_succeeded() || (index == run.stage_index && can_restart)

@@ -19,6 +19,20 @@ pub(crate) mod success_rate;
 pub(crate) mod template;
 pub(crate) mod wilson;
 
+pub use address::{Address, AddressError, Origin};
+pub use alerts::{AlertRule, LOST_ALERTS_PREFIX, ReceivedAlert, ReceivedAlerts, WatchdogRule};
+pub use baseline::Baseline;
+pub use check::{CheckTemplate, with_example_values};
+pub use comparison::Comparison;
+pub use condition::Condition;
+pub use conventions::{BuiltInQueries, Instrumentation, pod_name_pattern};
+pub use measure::Measurement;
+pub use ranges::QueryRanges;
+pub use sample::{CheckProgress, GateId, QueryEvidence, Sample, SampleKey, Samples, SeriesHistory};
+pub use sequential::{DropTest, Requests};
+pub use success_rate::{RateLimits, RateTest};
+pub use template::{MEMBER_MARK, MemberPattern, Query, QueryTarget, Template, TemplateError};
+
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +41,8 @@ use serde::{Deserialize, Serialize};
 
 use baseline::Discovery;
 
-use crate::{Address, AlertRule, CheckTemplate, Condition, Instrumentation, Origin, QueryTarget, Template, TimeDelta};
+use crate::common::TimeDelta;
+use crate::model::Run;
 
 /// The name of the metric defined by `analysis.successRate` or by the controller configuration.
 pub const SUCCESS_RATE: &str = "success-rate";
@@ -46,6 +61,9 @@ const RESTART_WINDOW_SECONDS: u32 = 1800;
 
 /// The maximum number of metrics in an analysis, in addition to the success rate.
 pub const MAX_METRICS: usize = 16;
+
+/// The maximum number of workloads that a success rate measures. Each has a series on every member.
+pub(crate) const MAX_WORKLOADS: usize = 32;
 
 /// The default `failureLimit` of queries and web checks. One bad scrape can be seen by two measurements.
 const DEFAULT_FAILURE_LIMIT: u32 = 2;
@@ -161,6 +179,11 @@ impl GateSettings {
             source: self.sources.first().cloned().unwrap_or_default(),
             success_rate: self.success_rate.clone(),
         }
+    }
+
+    /// Returns how a pause ends in a run that has no gate.
+    pub(crate) fn mode_without_gate(&self, run: &Run) -> GateMode {
+        if run.is_timer_only() { GateMode::TimerOnly } else { self.when_unconfigured }
     }
 }
 

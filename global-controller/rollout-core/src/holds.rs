@@ -13,19 +13,20 @@ use crds::{GateMode, RollbackMode};
 
 use crate::analysis::holds::{GateHold, HeldGate, find_gate_hold, find_stopped_member};
 use crate::analysis::{GateEvaluation, find_blocked_jobs, find_step_delay, missing_source, missing_source_in_run};
+use crate::common::{MemberName, RunId, RunNumber, ShortList, TimeDelta, Timestamp};
+use crate::model::{DesiredState, Inputs, MemberPhase, RollbackCheck, Rollout, RolloutState, Run, RunPhase};
 use crate::planning::approvals::has_irreplaceable_member;
 use crate::planning::claims::ClaimAvailability;
 use crate::planning::dependencies::{dependency_wait, stage_dependency_wait};
+use crate::planning::image_holds::{find_rolled_back_image, held_images};
 use crate::planning::next_run::{NextRun, next_run};
+use crate::planning::promotion::find_occupant;
+use crate::planning::selection::select_members;
 use crate::progress::category::Category;
 use crate::progress::view::{RolloutView, RunView};
-use crate::recovery::hub::missing_hold_end;
+use crate::recovery::hub::{detect_hub_restore, is_missing, missing_hold_end};
 use crate::recovery::is_store_behind;
-use crate::{
-    DesiredState, Inputs, MemberName, MemberPhase, PayloadDescription, RollbackCheck, Rollout, RolloutState, Run,
-    RunId, RunNumber, RunPhase, ShortList, TimeDelta, Timestamp, WaitingOn, detect_hub_restore, is_missing,
-    select_members,
-};
+use crate::waiting::{PayloadDescription, WaitingOn};
 
 /// The time without a response after which a watch is stale.
 const STALE_AFTER: TimeDelta = TimeDelta::from_secs(30);
@@ -81,7 +82,7 @@ pub(crate) fn may_start(
         return Err(WaitingOn::NeedsRetry {
             is_quarantined: state.header.revisions.is_quarantined(&payload.revision),
             payload: PayloadDescription::of(&payload.revision, &payload.content),
-            cause: run.map(crate::Run::describe_failure).unwrap_or_default(),
+            cause: run.map(Run::describe_failure).unwrap_or_default(),
         });
     }
     check_rejections(RunId::MAX, next.revision(), next.payload(), state, inputs)?;
@@ -125,7 +126,7 @@ pub(crate) fn may_enter_stage(run: &Run, state: &RolloutState, inputs: &Inputs) 
     if !run.admitted.is_empty() {
         return Ok(());
     }
-    if let Some(occupant) = state.find_occupant(run, inputs) {
+    if let Some(occupant) = find_occupant(state, run, inputs) {
         return Err(WaitingOn::StageBusy { stage: occupant.stage_name().clone(), occupant: occupant.revision_name() });
     }
     stage_dependency_wait(run, state, inputs).map_or(Ok(()), |wait| Err(WaitingOn::Dependency(wait)))
@@ -262,15 +263,15 @@ fn check_rejections(
             rolled_back: 0,
             updated: 0,
             has_next_revision: true,
-            held_images: state.held_images(inputs),
+            held_images: held_images(state, inputs),
         });
     }
     match state.header.revisions.held_by(revision) {
         Some(rejected) => Err(WaitingOn::EarlierRevisionRejected {
             revision: revision.clone(),
             rejected: rejected.clone(),
-            image: state.find_rolled_back_image(payload),
-            held_images: state.held_images(inputs),
+            image: find_rolled_back_image(state, payload),
+            held_images: held_images(state, inputs),
         }),
         None => Ok(()),
     }

@@ -22,6 +22,9 @@
 //! | `decide` | The phases of a decision |
 //! | `lint`, `preview` | Invariant checks and dry runs |
 //!
+//! A file imports from the owning module, never from this root, and a type's methods are in the type's own module. Its imports
+//! therefore show all that it depends on, and `make verify` checks that they form no cycle.
+//!
 //! "Rule 19" in a comment and `rule_19_…` in a test name refer to the rules in `docs/development/rules.md`.
 //!
 //! These terms are used throughout the crate:
@@ -53,69 +56,16 @@ mod waiting;
 
 pub use analysis::curve::{CompletedMeasurement, build_round};
 pub use analysis::holds::GateHold;
-pub use analysis::live_images::{ImageLookup, image_lookups};
+pub use analysis::live_images::{ImageLookup, image_lookups, unreached_images};
 pub use analysis::preflight::Finding;
 pub use analysis::request::{DueMeasurements, MeasurementRequest};
 pub use analysis::schedule::measurements_due;
-pub use analysis::{MissingSource, SourceKind};
-pub use common::diagnosis::Diagnosis;
-pub use common::format::named_clusters;
-pub use common::names::{MemberMap, MemberName, RolloutName, StageName};
-pub use common::run_id::{RunId, RunNumber};
-pub use common::short_list::{MAX_CLUSTERS_IN_STATUS, ShortList};
-pub use common::time::{TimeDelta, Timestamp};
+pub use analysis::{MissingSource, SourceKind, is_measured};
+pub use common::*;
 pub use decide::{Decider, decide};
-pub use gate::address::{Address, AddressError, Origin};
-pub use gate::alerts::{AlertRule, LOST_ALERTS_PREFIX, ReceivedAlert, ReceivedAlerts, WatchdogRule};
-pub use gate::baseline::Baseline;
-pub use gate::check::{CheckTemplate, with_example_values};
-pub use gate::comparison::Comparison;
-pub use gate::condition::Condition;
-pub use gate::conventions::{BuiltInQueries, Instrumentation, pod_name_pattern};
-pub use gate::measure::Measurement;
-pub use gate::ranges::QueryRanges;
-pub use gate::sample::{CheckProgress, GateId, QueryEvidence, Sample, SampleKey, Samples, SeriesHistory};
-pub use gate::sequential::{DropTest, Requests};
-pub use gate::success_rate::{RateLimits, RateTest};
-pub use gate::template::{MEMBER_MARK, MemberPattern, Query, QueryTarget, Template, TemplateError};
-pub use gate::{
-    Analysis, AnalysisSchedule, BuiltIn, DefaultRate, Gate, GateDefaults, GateSettings, MAX_METRICS, MEAN_DURATION,
-    MaxSlowdown, Metric, MetricSource, RateRule, Rule, SUCCESS_RATE, SUCCESS_RATE_DROP,
-};
+pub use gate::*;
 pub use lint::{lint, lint_decision};
-pub use model::actions::{ActionInfo, ActionLog, ActionMismatch, HandledAction, check_action_target};
-pub use model::alerts::{AlertKey, AlertKind, Alerts, RaisedAlert, Severity};
-pub use model::authors::{MAX_AUTHOR_CHARS, Provenance, RevisionOrigin, RunAction, RunAuthors};
-pub use model::claim_table::{Claim, ClaimTable, MemberClaims};
-pub use model::claims::{Claims, claim_of, targets, targets_of};
-pub use model::cluster_content::{ClusterContent, RestorePoint, UpdateStatus};
-pub use model::content_progress::{ContentId, ContentProgress};
-pub use model::decision::{Command, Decision, Event, EventKind, MIN_BATCH_SIZE};
-pub use model::dependencies::{Dependencies, DependencyInfo, Prerequisites};
-pub use model::failure_rules::FailureRules;
-pub use model::history::{History, MAX_PAST_RUNS, RunHistoryEntry};
-pub use model::hub::{HubInfo, HubMember, HubRestore, MemberInfo, Reachability, SeenSpec, SpecHash};
-pub use model::inputs::{DesiredState, Inputs, Recovery};
-pub use model::manifests;
-pub use model::member::{AssignmentPolicy, MemberPhase, MemberRecord, Outage};
-pub use model::pipeline::{Pipeline, Stage, Step, Weight, WeightError};
-pub use model::pod_canary::PodCanary;
-pub use model::policy::{ClosedPeriod, Policies, Policy};
-pub use model::problem::{Problem, ProblemScope};
-pub use model::retained::{PayloadKind, RetainedState, RetainedStates};
-pub use model::revisions::{Quarantine, RevisionEvent, Revisions, Standing};
-pub use model::rolled_back_images::{RolledBackImage, RolledBackImages};
-pub use model::rollout::{OnConflict, Payload, Rollout};
-pub use model::run::{Acceptance, Cause, Clock, Effect, Failure, GateProgress, RollbackCheck, Run, RunPhase, Waivers};
-pub use model::size::{FIELDS_LIMIT, FieldLimit, JsonSize, MANIFESTS_LIMIT, OVERRIDES_LIMIT, STAGES_LIMIT};
-pub use model::stability::Stability;
-pub use model::stage_progress::StageProgress;
-pub use model::state::{Header, RolloutState};
-pub use model::strategy::{Coverage, NamedStrategy, strategy_key};
-pub use model::target::{Target, TargetError};
-pub use model::templates::{
-    AnalysisTemplate, AnalysisTemplates, Resolution, TemplateProblem, TemplateReferences, TemplateVersion,
-};
+pub use model::*;
 pub use persistent_map::{Map, MapEntry};
 pub use planning::claims::{Contender, live_targets, reserved_by_older};
 pub use planning::dependencies::DependencyWait;

@@ -7,16 +7,18 @@ use std::sync::Arc;
 
 use crds::{ActionKind, ActionOutcome, Intent, OnDrift, Revision, RolloutAssignmentSpec};
 
-use crate::common::format;
-use crate::model::claims::targets_of;
+use crate::common::{MemberName, format};
+use crate::model::{
+    Claims, Command, Decision, History, Inputs, MAX_PAST_RUNS, MemberPhase, MemberRecord, RolloutState, Run, RunPhase,
+    UpdateStatus, targets_of,
+};
+use crate::planning::policy::policy_block;
 use crate::planning::promotion::MAX_ACTIVE_RUNS;
 use crate::progress::category::Category;
 use crate::progress::tally::Tally;
 use crate::progress::view::{RolloutView, RunView};
-use crate::{
-    Claims, Command, Decision, History, Inputs, MAX_PAST_RUNS, MemberName, MemberPhase, MemberRecord, RolloutState,
-    Run, RunPhase, UpdateStatus, detect_hub_restore, is_recovering,
-};
+use crate::recovery::hub::detect_hub_restore;
+use crate::recovery::is_recovering;
 
 /// The descriptions of violated invariants.
 #[derive(Default)]
@@ -202,7 +204,7 @@ fn lint_assignments(decision: &Decision, inputs: &Inputs, tally: Option<&Tally>,
             .or_insert_with(|| claims.holds_all(&state.header.uid, member, &targets_of(&run.payload)));
         violations.require(*holds_claims, || format!("{member} is assigned {intent_name} without a claim"));
         if *intent == Intent::Apply {
-            let block = inputs.policy_block(run, member, state.members.get(member));
+            let block = policy_block(run, member, state.members.get(member), inputs);
             violations
                 .0
                 .extend(block.map(|block| format!("{member} is assigned Apply despite a policy ({})", block.reason())));

@@ -35,3 +35,36 @@ pub(crate) mod strategy;
 pub(crate) mod target;
 pub(crate) mod templates;
 pub(crate) mod variables;
+
+pub use actions::{ActionInfo, ActionLog, ActionMismatch, HandledAction, check_action_target};
+pub use alerts::{AlertKey, AlertKind, Alerts, RaisedAlert, Severity};
+pub use authors::{MAX_AUTHOR_CHARS, Provenance, RevisionOrigin, RunAction, RunAuthors};
+pub use claim_table::{Claim, ClaimTable, MemberClaims};
+pub use claims::{Claims, claim_of, targets, targets_of};
+pub use cluster_content::{ClusterContent, RestorePoint, UpdateStatus};
+pub use content_progress::{ContentId, ContentProgress};
+pub use decision::{Command, Decision, Event, EventKind, MIN_BATCH_SIZE};
+pub use dependencies::{Dependencies, DependencyInfo, Prerequisites};
+pub use failure_rules::FailureRules;
+pub use history::{History, MAX_PAST_RUNS, RunHistoryEntry};
+pub use hub::{HubInfo, HubMember, HubRestore, MemberInfo, Reachability, SeenSpec, SpecHash};
+pub use inputs::{DesiredState, Inputs, Recovery};
+pub use member::{AssignmentPolicy, MemberPhase, MemberRecord, Outage};
+pub use pipeline::{Pipeline, Stage, Step, Weight, WeightError};
+pub use pod_canary::PodCanary;
+pub use policy::{ClosedPeriod, Policies, Policy};
+pub use problem::{Problem, ProblemScope};
+pub use retained::{PayloadKind, RetainedState, RetainedStates};
+pub use revisions::{Quarantine, RevisionEvent, Revisions, Standing};
+pub use rolled_back_images::{RolledBackImage, RolledBackImages};
+pub use rollout::{OnConflict, Payload, Rollout};
+pub use run::{Acceptance, Cause, Clock, Effect, Failure, GateProgress, RollbackCheck, Run, RunPhase, Waivers};
+pub use size::{FIELDS_LIMIT, FieldLimit, JsonSize, MANIFESTS_LIMIT, OVERRIDES_LIMIT, STAGES_LIMIT};
+pub use stability::Stability;
+pub use stage_progress::StageProgress;
+pub use state::{Header, RolloutState};
+pub use strategy::{Coverage, NamedStrategy, strategy_key};
+pub use target::{Target, TargetError};
+pub use templates::{
+    AnalysisTemplate, AnalysisTemplates, Resolution, TemplateProblem, TemplateReferences, TemplateVersion,
+};

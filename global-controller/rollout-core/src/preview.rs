@@ -19,17 +19,20 @@ use crds::{
 
 use crate::analysis::missing_source;
 use crate::analysis::warnings::readiness_probe_warning;
-use crate::common::format;
+use crate::common::{MemberName, Timestamp, format};
+use crate::gate::{AlertRule, Metric, Rule};
 use crate::holds::{may_follow_spec, may_start};
 use crate::model::content::MemberContent;
 use crate::model::manifests::patch_for;
+use crate::model::{DesiredState, Inputs, Payload, Prerequisites, Rollout, RolloutState, Run, RunPhase};
 use crate::planning::approvals::order_canaries_first;
 use crate::planning::dependencies::prerequisites;
-use crate::planning::next_run::{NextRun, build_run, next_run};
-use crate::{
-    DesiredState, Inputs, MemberName, Metric, Payload, Prerequisites, Rollout, RolloutState, Rule, Run, Timestamp,
-    WaitingOn, select_members,
-};
+use crate::planning::image_holds::hold_for_rolled_back_image;
+use crate::planning::next_run::{NextRun, build_run, next_run, protect, run_ahead_of_queue};
+use crate::planning::policy::previous_namespaces;
+use crate::planning::selection::select_members;
+use crate::planning::stages::admit;
+use crate::waiting::WaitingOn;
 
 pub use backtest::{BacktestOutcome, GateBacktest};
 pub use preflight::PlanPreflight;
@@ -65,7 +68,7 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
         return plan;
     }
     plan.notes.extend(rollout.hooks.plan_notes());
-    let waves = plan_waves(rollout, payload, &members, state.previous_namespaces(inputs), inputs);
+    let waves = plan_waves(rollout, payload, &members, previous_namespaces(state, inputs), inputs);
     let mut offsets = Vec::new();
     for wave in &waves {
         offsets.push(plan.min_duration_seconds);
@@ -84,7 +87,7 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
         policies::add_policies(run, &members, inputs, &mut plan);
         policies::estimate_starts(run, &offsets, inputs, &mut plan);
     }
-    if let Some(run) = state.run_ahead_of_queue(&with_rollout(inputs, rollout)) {
+    if let Some(run) = run_ahead_of_queue(state, &with_rollout(inputs, rollout)) {
         plan.notes.push(format!("the revision is queued until run {} ends", run.number));
     }
     plan.notes.extend(strategy_notes(state, rollout, &waves, inputs));
@@ -154,7 +157,7 @@ fn plan_waves(
     let state = RolloutState::new(&rollout.name, &rollout.uid);
     let mut run = build_run(NextRun::New(payload), rollout, members, &state, inputs);
     run.previous_namespaces = previous_namespaces;
-    run.protect(members, &state, inputs);
+    protect(&mut run, members, &state, inputs);
     let mut waves = Vec::new();
     for index in 0..run.stages.len() {
         run.enter_stage(index);
@@ -170,7 +173,8 @@ fn plan_waves(
                 run.step = stage.steps.len();
             }
             let start = run.admitted.len();
-            let end = start + run.admit(run.step_size(), members, &state, inputs);
+            let size = run.step_size();
+            let end = start + admit(&mut run, size, members, &state, inputs);
             let pods = stage.steps.get(step).and_then(|step| step.pods);
             let promoted =
                 if previous_pods.is_some() && pods != previous_pods { start.saturating_sub(fully_updated) } else { 0 };
@@ -346,8 +350,8 @@ fn reason_blocking_start(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &
     let inputs = &Inputs { hub_fresh: true, ..planned };
     // A plan shows what remains after a rollback, and after the wait for dependencies that are applied at the same time.
     let mut settled = state.clone();
-    settled.hold_for_rolled_back_image(payload);
-    settled.runs.retain(|run| run.phase != crate::RunPhase::RollingBack);
+    hold_for_rolled_back_image(&mut settled, payload);
+    settled.runs.retain(|run| run.phase != RunPhase::RollingBack);
     settled.header.prerequisites =
         prerequisites(state, rollout, inputs).map(|one| Prerequisites { not_before: Timestamp::EPOCH, ..one });
     may_start(NextRun::New(payload), rollout, &settled, inputs).err()
@@ -423,7 +427,7 @@ impl Wave {
     }
 }
 
-fn planned_alerts(rule: &crate::AlertRule) -> PlannedMetric {
+fn planned_alerts(rule: &AlertRule) -> PlannedMetric {
     let labels: Vec<String> = rule.labels.iter().map(|(key, value)| format!("{key}=\"{value}\"")).collect();
     let criteria = format!("no alert with {} is firing", format::list(&labels));
     PlannedMetric {

@@ -2,7 +2,7 @@
 
 pub(crate) mod category;
 pub(crate) mod crashes;
-mod pod_canary;
+pub(crate) mod pod_canary;
 pub(crate) mod reports;
 pub(crate) mod rollback;
 pub(crate) mod tally;

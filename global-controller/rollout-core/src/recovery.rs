@@ -14,11 +14,12 @@ use crds::{
     RolloutAssignment, RolloutAssignmentSpec, WorkloadPayload,
 };
 
-use crate::planning::promotion::MAX_ACTIVE_RUNS;
-use crate::{
-    Cause, Failure, Inputs, Payload, Pipeline, Recovery, RevisionEvent, RolloutState, Run, RunId, RunNumber, RunPhase,
-    Stage, StageName, select_members,
+use crate::common::{RunId, RunNumber, StageName};
+use crate::model::{
+    Cause, Failure, Inputs, Payload, Pipeline, Recovery, RevisionEvent, RolloutState, Run, RunPhase, Stage,
 };
+use crate::planning::promotion::MAX_ACTIVE_RUNS;
+use crate::planning::selection::select_members;
 
 use checkpoint::{Checkpoint, SavedRun};
 pub(crate) use member::{AdoptedMember, adopt_member};

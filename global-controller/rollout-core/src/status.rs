@@ -21,19 +21,19 @@ use crds::{
 use crate::analysis::GateEvaluation;
 use crate::analysis::warnings::gate_warnings;
 use crate::analysis::window::window_result;
-use crate::common::format;
+use crate::common::{MemberName, RolloutName, StageName, Timestamp, format};
+use crate::gate::QueryEvidence;
 use crate::holds::rollback::incomplete_rollback;
 use crate::holds::{may_enter_stage, may_observe};
-use crate::progress::reports::member_problem;
+use crate::model::{Cause, Inputs, MemberPhase, RolloutState, Run, RunPhase, StageProgress, strategy_key};
+use crate::planning::next_run::{current_run, queued_revision};
+use crate::planning::selection::select_members;
+use crate::progress::reports::{MemberProblem, member_problem};
 use crate::progress::rollback::RollbackCategory;
 use crate::progress::tally::Tally;
 use crate::progress::view::{RolloutView, RunView};
 use crate::recovery::checkpoint::Checkpoint;
-use crate::waiting::CommandTarget;
-use crate::{
-    Cause, Inputs, MemberName, MemberPhase, MemberProblem, QueryEvidence, RolloutName, RolloutState, Run, RunPhase,
-    StageName, StageProgress, Timestamp, WaitingOn, select_members, strategy_key,
-};
+use crate::waiting::{CommandTarget, WaitingOn};
 use actions::AvailableActions;
 use version::summarize_version;
 
@@ -221,7 +221,7 @@ impl StatusView<'_> {
     }
 
     fn queued_revision(&self) -> Option<&Revision> {
-        self.state().queued_revision(self.inputs())
+        queued_revision(self.state(), self.inputs())
     }
 
     /// Describes a wait, and suggests only the actions that `run` allows.
@@ -405,7 +405,7 @@ impl StatusView<'_> {
     }
 
     fn current_run(&self) -> Option<&Run> {
-        self.state().current_run(self.inputs())
+        current_run(self.state(), self.inputs())
     }
 
     /// Returns whether the desired revision was rolled out successfully.

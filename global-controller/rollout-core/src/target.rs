@@ -5,10 +5,11 @@
 
 use crds::Revision;
 
-use crate::{
-    ClusterContent, Inputs, MemberName, MemberPhase, MemberRecord, RolloutState, Run, RunPhase, Standing, Timestamp,
-    targets_of,
+use crate::common::{MemberName, Timestamp};
+use crate::model::{
+    ClusterContent, Inputs, MemberPhase, MemberRecord, RolloutState, Run, RunPhase, Standing, targets_of,
 };
+use crate::planning::untested::untested_content;
 
 /// What a member should run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -260,7 +261,7 @@ impl<'a> Member<'a> {
     fn awaits_steps(&self, run: &Run, index: usize) -> bool {
         // An unavailable member gets no assignment anyway. It is admitted so that the status lists it as deferred.
         let is_deferred = run.stage_at(index).has_succeeded() && !self.inputs.is_available(self.name);
-        !is_deferred && run.untested_content(self.name, self.state, self.inputs).is_some()
+        !is_deferred && untested_content(run, self.name, self.state, self.inputs).is_some()
     }
 
     /// Returns whether the spec lets the member catch up. It may have gained stages that the accepted run does not know.

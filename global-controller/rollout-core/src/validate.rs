@@ -24,10 +24,10 @@ use crds::{
     RevisionInfo, SelectorOperator, SelectorRequirement, is_dns_label, truncate_middle, version_of_images,
 };
 
+use crate::common::{MemberName, RolloutName, Timestamp};
 use crate::model::content::is_valid_image;
-use crate::{
-    FailureRules, FieldLimit, JsonSize, MAX_PAST_RUNS, MemberName, OnConflict, Payload, Problem, ProblemScope, Rollout,
-    RolloutName, Timestamp,
+use crate::model::{
+    FailureRules, FieldLimit, JsonSize, MAX_PAST_RUNS, OnConflict, Payload, Problem, ProblemScope, Rollout,
 };
 
 /// The maximum number of named targets. Larger fleets select by label.

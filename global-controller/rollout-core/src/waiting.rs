@@ -14,16 +14,16 @@ use std::collections::BTreeMap;
 
 use crds::{PlanResponse, PodCanaryStatus, Reason, Revision, Verdict, WaitingOnStatus};
 
-use crate::common::format;
-use crate::{
-    DependencyWait, Diagnosis, Finding, GateHold, Inputs, MemberName, MemberProblem, MissingSource, Opening,
-    PolicyBlock, Problem, RolloutName, RolloutState, Run, RunNumber, ShortList, StageName, TemplateProblem, TimeDelta,
-    Timestamp,
+use crate::analysis::holds::GateHold;
+use crate::analysis::{Finding, MissingSource};
+use crate::common::{
+    Diagnosis, MemberName, RolloutName, RunNumber, ShortList, StageName, TimeDelta, Timestamp, format,
 };
+use crate::model::{Inputs, Problem, RolledBackImage, RolloutState, Run, TemplateProblem};
+use crate::planning::dependencies::DependencyWait;
+use crate::planning::policy::{Opening, PolicyBlock};
+use crate::progress::reports::MemberProblem;
 pub(crate) use steps::CommandTarget;
-
-/// The text shown for a member whose agent has not reported on its assignment.
-pub(crate) const NO_REPORT_YET: &str = "assignment sent, no report yet";
 
 /// The reason a rollout is waiting.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -124,7 +124,7 @@ pub enum WaitingOn {
         /// The rejected revision.
         rejected: Revision,
         /// An image of the waiting revision that a user has rolled back.
-        image: Option<crate::RolledBackImage>,
+        image: Option<RolledBackImage>,
         /// The rolled-back images of all held revisions, which `resume` would allow.
         held_images: Vec<String>,
     },

@@ -125,7 +125,7 @@ impl RoundScheduler {
         let is_measured = |uid: &String| {
             let mirror = self.measurer.caches.mirror.read();
             // The checks of a closed gate are still canceled.
-            mirror.rollout(uid).is_some_and(|stored| stored.state.is_measured())
+            mirror.rollout(uid).is_some_and(|stored| rollout_core::is_measured(&stored.state))
                 || mirror.samples(uid).values().any(|sample| sample.check.is_some())
         };
         let (open, closed): (Vec<String>, Vec<String>) = uids.into_iter().partition(is_measured);

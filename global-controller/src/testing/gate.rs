@@ -150,7 +150,7 @@ fn run_until_pause(caches: &Caches) -> (RolloutState, Inputs) {
             inputs.samples.extend(samples);
         }
     }
-    assert!(state.is_measured(), "no gate is open: {state:?}, {:?}", inputs.desired);
+    assert!(rollout_core::is_measured(&state), "no gate is open: {state:?}, {:?}", inputs.desired);
     (state, inputs)
 }
 

@@ -96,7 +96,9 @@ pub fn plan_image_step(assignment: &Assignment, live: Option<&Workload>) -> Imag
     let inherits_previous = inherits_previous(assignment, workload);
     let is_first_rollback = assignment.spec.intent == Intent::Rollback && assignment.applied_hash().is_none();
     if inherits_previous == Some(false) && is_first_rollback {
-        let message = format!("nothing was restored: {target} was changed after a deleted rollout updated it; check it, then retry or change the spec");
+        let message = format!(
+            "nothing was restored: {target} was changed after a deleted rollout updated it; check it, then retry or change the spec"
+        );
         return report(ReportOutcome::PreviousChanged, message);
     }
     let live_images = workload.images();

@@ -21,9 +21,19 @@ pub(super) struct Import {
     /// The file and line.
     pub(super) location: String,
     /// The path as written.
-    path: ItemPath,
+    pub(super) path: ItemPath,
     /// The name that a `use` declaration binds.
     binding: Option<String>,
+}
+
+/// An inherent `impl` block with a method that the whole crate can call.
+pub(super) struct Methods {
+    /// The module that contains the block.
+    pub(super) module: ItemPath,
+    /// The file and line.
+    pub(super) location: String,
+    /// The names in the type, such as `Vec` and `Run` in `Vec<Run>`.
+    pub(super) type_names: Vec<String>,
 }
 
 /// The modules and imports of one crate, without its test code.
@@ -31,12 +41,16 @@ pub(super) struct ModuleTree<'a> {
     repository: &'a Path,
     modules: BTreeSet<ItemPath>,
     imports: Vec<Import>,
+    pub(super) methods: Vec<Methods>,
+    /// The name of each struct and enum, with the module that defines it.
+    pub(super) types: Vec<(String, ItemPath)>,
 }
 
 impl<'a> ModuleTree<'a> {
     /// Loads the crate whose root file is `root`, relative to `repository`.
     pub(super) fn load(repository: &'a Path, root: &Path) -> Result<Self> {
-        let mut tree = Self { repository, modules: BTreeSet::new(), imports: Vec::new() };
+        let mut tree =
+            Self { repository, modules: BTreeSet::new(), imports: Vec::new(), methods: Vec::new(), types: Vec::new() };
         tree.load_file(root, root.parent().unwrap_or(root), &[])?;
         Ok(tree)
     }
@@ -122,10 +136,36 @@ impl<'a> ModuleTree<'a> {
                         binding: name.filter(|_| is_use),
                     }));
                 }
+                ["struct" | "enum", name, ..] => {
+                    self.types.push((name.to_owned(), module.to_vec()));
+                    tokens = &tokens[2..];
+                }
+                ["impl", ..] => {
+                    self.scan_impl(tokens, file, module);
+                    tokens = &tokens[1..];
+                }
                 _ => tokens = &tokens[1..],
             }
         }
         Ok(())
+    }
+
+    /// Records the `impl` block at the start of `tokens`, unless it implements a trait or its methods stay within the parent module.
+    fn scan_impl(&mut self, tokens: &[Token<'_>], file: &Path, module: &[String]) {
+        let texts: Vec<&str> = tokens[..item_len(tokens)].iter().map(|token| token.text).collect();
+        let header: Vec<&str> = texts.iter().copied().take_while(|text| *text != "{").collect();
+        let is_exported = (0..texts.len()).any(|index| match texts[index..] {
+            ["pub", "(", "super", ..] => module.len() == 1,
+            ["pub", ..] => true,
+            _ => false,
+        });
+        if is_exported && !header.contains(&"for") {
+            self.methods.push(Methods {
+                module: module.to_vec(),
+                location: format!("{}:{}", file.display(), tokens[0].line),
+                type_names: header.into_iter().map(str::to_owned).collect(),
+            });
+        }
     }
 }
 

@@ -5,10 +5,12 @@ use crds::{Revision, RollbackMode};
 use super::{Rejection, check_revision};
 use crate::analysis::GateEvaluation;
 use crate::analysis::window::window_failure;
-use crate::common::format;
+use crate::common::{MemberName, RunId, format};
+use crate::model::{Inputs, MemberPhase, Rollout, RolloutState, RunPhase};
+use crate::planning::next_run::run_ahead_of_queue;
+use crate::planning::policy::policy_block;
 use crate::progress::category::Category;
 use crate::progress::view::{RolloutView, RunView};
-use crate::{Inputs, MemberName, MemberPhase, Rollout, RolloutState, RunId, RunPhase};
 
 /// What a `Retry` action does.
 pub(crate) enum RetryEffect {
@@ -48,7 +50,7 @@ impl<'a> RetrySpec<'a> {
         if runs.any(|run| run.is_accepted() || self.rollout.is_pipelined(run)) {
             return Ok(());
         }
-        match state.run_ahead_of_queue(inputs) {
+        match run_ahead_of_queue(state, inputs) {
             Some(run) => check_revision(revision, &run.revision, "the run"),
             None => check_revision(revision, self.desired, "spec.workload"),
         }
@@ -167,5 +169,5 @@ pub(crate) fn blocked_members(view: RunView<'_>) -> Vec<MemberName> {
 
 /// Returns whether a policy keeps a retry from applying the revision to a member again.
 pub(crate) fn is_blocked_by_policy(RunView { run, rollout }: RunView<'_>, name: &MemberName) -> bool {
-    rollout.inputs.policy_block(run, name, rollout.state.members.get(name)).is_some()
+    policy_block(run, name, rollout.state.members.get(name), rollout.inputs).is_some()
 }

@@ -4,12 +4,11 @@ use std::ops::Range;
 
 use crds::{MetricConvention, QueryResult, Revision};
 
+use crate::common::{MemberName, TimeDelta, Timestamp};
 use crate::gate::baseline::{BASELINE_SECONDS, BaselinePeriod, COMPARABLE_FOR, Discovery};
 use crate::gate::measure::parse_request_counts;
-use crate::{
-    Baseline, ClusterContent, Condition, Inputs, Instrumentation, MemberName, RolloutState, Run, Sample, SampleKey,
-    TimeDelta, Timestamp, UpdateStatus,
-};
+use crate::gate::{Baseline, Condition, Instrumentation, Sample, SampleKey};
+use crate::model::{ClusterContent, Inputs, RolloutState, Run, UpdateStatus};
 
 /// The metric name in the keys of preflight samples. It is not a DNS label, so no metric has it.
 pub(crate) const PREFLIGHT_SERIES: &str = "_preflight";

@@ -8,7 +8,9 @@ use crds::{Check, CheckOperation};
 
 use super::AnalysisRun;
 use super::request::{DueMeasurements, MeasurementRequest, RequestPurpose};
-use crate::{GateId, Inputs, Query, QueryTarget, RolloutState, SampleKey, TimeDelta};
+use crate::common::TimeDelta;
+use crate::gate::{GateId, Query, QueryTarget, SampleKey};
+use crate::model::{Inputs, RolloutState};
 
 /// The delay before a cancellation is repeated, or an unreachable member is considered again.
 const RETRY_DELAY: TimeDelta = TimeDelta::from_secs(10);

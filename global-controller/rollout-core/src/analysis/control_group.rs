@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::common::{MemberName, Timestamp};
 use crate::gate::comparison::{Group, GroupMember};
-use crate::{Inputs, MemberName, RolloutState, Run, Timestamp};
+use crate::model::{Inputs, MemberRecord, RolloutState, Run};
 
 /// The maximum number of members per group, taken from either side of the wave boundary in plan order. More members
 /// would make each measurement more expensive but barely speed up the test.
@@ -66,7 +67,7 @@ pub(super) fn unchanged_members<'a>(
 ) -> Vec<&'a MemberName> {
     /// The median of five ignores two clusters that have problems of their own.
     const COUNT: usize = 5;
-    let is_unchanged = |record: &crate::MemberRecord| {
+    let is_unchanged = |record: &MemberRecord| {
         record.assigned_at.is_none_or(|at| at < since) && record.content.revision() != Some(&run.revision)
     };
     let unchanged = state.plan.iter().filter(|name| state.members.get(*name).is_none_or(is_unchanged));

@@ -11,7 +11,7 @@ use super::request::MeasurementRequest;
 use crate::gate::baseline::{DurationMeasurement, median};
 use crate::gate::measure::parse_request_counts;
 use crate::gate::sample::CheckPhase;
-use crate::{Rule, Sample, SampleKey};
+use crate::gate::{Rule, Sample, SampleKey};
 
 /// The maximum number of per-member values that a round stores for each metric.
 const MAX_MEMBERS: usize = 100;

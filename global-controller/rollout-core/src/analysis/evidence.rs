@@ -6,13 +6,11 @@ use crds::{QueryResult, Verdict};
 
 use super::request::{MeasurementRequest, QueryRole};
 use super::series::PodScope;
-use crate::common::format;
+use crate::common::{TimeDelta, Timestamp, format};
 use crate::gate::baseline::{BaselinePeriod, DurationMeasurement, Responses, Slowness, TrafficFinding, median};
 use crate::gate::measure::{format_failures, format_number, format_rate, parse_request_counts};
 use crate::gate::success_rate::BURST_DURATION;
-use crate::{
-    Instrumentation, Measurement, Metric, RateLimits, RateTest, Requests, SeriesHistory, Template, TimeDelta, Timestamp,
-};
+use crate::gate::{Instrumentation, Measurement, Metric, RateLimits, RateTest, Requests, SeriesHistory, Template};
 
 /// The share of the members that may be slow for a while, some time after their update. In a large fleet, one always does.
 const ROUTINE_SLOW_SHARE: f64 = 0.05;

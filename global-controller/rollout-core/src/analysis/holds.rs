@@ -11,9 +11,11 @@ use super::baselines::find_preflight;
 use super::run::Subject;
 use super::series::{PodScope, Series};
 use super::verdict::GateEvaluation;
+use crate::common::MemberName;
 use crate::gate::baseline::TrafficFinding;
 use crate::gate::measure::format_failures;
-use crate::{Inputs, MemberName, MemberRecord, RolloutState, Run, Sample, SampleKey};
+use crate::gate::{Sample, SampleKey};
+use crate::model::{Inputs, MemberRecord, RolloutState, Run};
 
 /// Why a gate holds a run until the evidence changes or a user resumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

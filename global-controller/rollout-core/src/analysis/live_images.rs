@@ -7,8 +7,10 @@ use std::collections::BTreeMap;
 
 use crds::{AssignedWorkload, Verdict, WorkloadKind};
 
+use crate::common::MemberName;
+use crate::gate::{GateId, Measurement, Sample, SampleKey};
 use crate::model::placeholders::{has_namespace, list_workloads};
-use crate::{GateId, Inputs, Measurement, MemberName, RolloutState, Run, RunPhase, Sample, SampleKey};
+use crate::model::{Inputs, RolloutState, Run};
 
 /// The metric name in the keys of these samples. It is not a DNS label, so no metric has it.
 pub(crate) const SERIES: &str = "_images";
@@ -20,16 +22,6 @@ pub struct ImageLookup {
     pub member: MemberName,
     /// The workload to read. It lists no images, so that it reveals nothing about the revision.
     pub workload: AssignedWorkload,
-}
-
-impl RolloutState {
-    /// Returns whether some planned members have not been reached, and are not about to be.
-    pub fn has_unreached_members(&self) -> bool {
-        let is_waiting =
-            self.runs.iter().any(|run| run.phase.clock().is_some() || run.phase == RunPhase::AwaitingApproval);
-        let has_stopped = self.run().is_some_and(Run::is_finished);
-        (is_waiting || has_stopped) && !self.header.deleting && self.members.len() < self.plan.len()
-    }
 }
 
 /// Returns a lookup for each reachable member of the plan that has no assignment. For manifests, it reads the first workload.
@@ -74,13 +66,11 @@ impl ImageLookup {
     }
 }
 
-impl Inputs {
-    /// Returns the images of a member without an assignment, by container. `None` if they or the workload have not been found.
-    pub fn unreached_images(&self, member: &MemberName) -> Option<BTreeMap<String, String>> {
-        if self.assignments.contains_key(member) {
-            return None;
-        }
-        let sample = self.samples.get(&SampleKey::new(SERIES, Some(member)))?;
-        serde_json::from_str(&sample.detail).ok()
+/// Returns the images of a member without an assignment, by container. `None` if they or the workload have not been found.
+pub fn unreached_images(member: &MemberName, inputs: &Inputs) -> Option<BTreeMap<String, String>> {
+    if inputs.assignments.contains_key(member) {
+        return None;
     }
+    let sample = inputs.samples.get(&SampleKey::new(SERIES, Some(member)))?;
+    serde_json::from_str(&sample.detail).ok()
 }

@@ -12,16 +12,15 @@ use super::control_group::{MAX_COMPARED, control_group_candidates};
 use super::missing_source_in_run;
 use super::request::{DueMeasurements, MeasurementRequest, PreflightCheck, PreflightMetric, QueryRole, RequestPurpose};
 use super::series::series_name;
+use crate::common::{Diagnosis, MemberName, TimeDelta, Timestamp};
 use crate::gate::baseline::Discovery;
+use crate::gate::{AlertRule, Baseline, Condition, Gate, GateId, Metric, Query, Rule, Sample, SampleKey, Template};
 use crate::model::placeholders::QueryScope;
+use crate::model::{Inputs, MemberPhase, MemberRecord, RolloutState, Run};
 use crate::progress::category::Category;
 use crate::progress::reports::current_report;
 use crate::progress::tally::Tally;
 use crate::progress::view::{RolloutView, RunView};
-use crate::{
-    AlertRule, Baseline, Condition, Gate, GateId, Inputs, MemberName, MemberPhase, Metric, Query, RolloutState, Rule,
-    Run, Sample, Template, TimeDelta, Timestamp,
-};
 
 pub(crate) const SERIES: &str = PREFLIGHT_SERIES;
 /// The number of members on which a run looks for request metrics before it holds.
@@ -122,7 +121,7 @@ impl<'a> Preflight<'a> {
     }
 
     /// Returns a message if a placeholder has no value for a member of the control group.
-    pub fn find_unresolved_control(&self) -> Option<crate::Diagnosis> {
+    pub fn find_unresolved_control(&self) -> Option<Diagnosis> {
         if !self.is_awaited || !self.gate.metrics.iter().any(|metric| metric.rule.is_comparison()) {
             return None;
         }
@@ -179,7 +178,7 @@ impl<'a> Preflight<'a> {
         if !self.next_members(view, usize::MAX).all(lacks_metrics) {
             return None;
         }
-        let has_metrics = |(key, sample): (&crate::SampleKey, &Sample)| {
+        let has_metrics = |(key, sample): (&SampleKey, &Sample)| {
             let is_complete_preflight = key.metric == SERIES && !sample.preflight_hash.is_empty();
             let has_series = sample.baselines.values().any(|baseline| baseline.discovery.is_confirmed);
             // A workload that is listed in `successRate.workloads` needs series of its own.
@@ -191,7 +190,7 @@ impl<'a> Preflight<'a> {
 
     /// Returns the members of later steps that have not been searched for request metrics yet.
     fn unsearched_members(&self) -> impl Iterator<Item = &'a MemberName> {
-        let is_updating = |record: &crate::MemberRecord| {
+        let is_updating = |record: &MemberRecord| {
             record.phase.is_assigned() && self.state.active_runs().any(|run| run.id == record.run)
         };
         self.state.plan.iter().take(MAX_SEARCHED).filter(move |name| {

@@ -2,7 +2,7 @@
 //! whole cluster (rule 90).
 
 use super::AnalysisRun;
-use crate::Run;
+use crate::model::Run;
 
 /// A canary is quiet if it is expected to get fewer requests in its pause. With the default minimum, the error budget of this
 /// many is one failure.

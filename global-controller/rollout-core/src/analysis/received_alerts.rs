@@ -10,11 +10,10 @@ use crds::{ObjectRef, Verdict};
 
 use super::run::Subject;
 use super::{AMBIGUOUS_SUFFIX, AnalysisRun};
-use crate::common::format;
-use crate::{
-    AlertKind, AlertRule, Inputs, LOST_ALERTS_PREFIX, MemberName, ReceivedAlert, RolloutState, Run, TimeDelta,
-    Timestamp, WatchdogRule,
-};
+use crate::common::{MemberName, TimeDelta, Timestamp, format};
+use crate::gate::{AlertRule, LOST_ALERTS_PREFIX, ReceivedAlert, WatchdogRule};
+use crate::model::{AlertKind, Inputs, Outage, RolloutState, Run};
+use crate::planning::withholding::is_withheld;
 
 /// The label that contains the alert name.
 const ALERTNAME: &str = "alertname";
@@ -161,7 +160,7 @@ fn stage_alert_failure(
         .filter(|(name, record)| {
             inputs.stage_of(run, name, Some(record)) == stage && run.counts_for(subject, stage, record)
         })
-        .filter(|(name, record)| record.outage != crate::Outage::Withheld && !inputs.is_withheld(run, name, record))
+        .filter(|(name, record)| record.outage != Outage::Withheld && !is_withheld(run, name, record, inputs))
         .map(|(name, record)| (name, record.assigned_at.unwrap_or(Timestamp::EPOCH)))
         .collect();
     // An edit in the rollback window starts a successor, which must not hide an alert.

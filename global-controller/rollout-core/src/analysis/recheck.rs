@@ -9,9 +9,11 @@ use super::AnalysisRun;
 use super::baselines::find_preflight;
 use super::request::{DueMeasurements, MeasurementRequest, QueryRole, RequestPurpose, SeriesContext};
 use super::series::PodScope;
+use crate::common::{TimeDelta, Timestamp};
+use crate::gate::{GateId, Metric, Sample, SampleKey};
 use crate::model::placeholders::QueryScope;
 use crate::model::run::Recheck;
-use crate::{GateId, Inputs, Metric, RolloutState, Run, Sample, SampleKey, TimeDelta, Timestamp};
+use crate::model::{ClusterContent, Inputs, RolloutState, Run};
 
 /// The metric name in the key of the sample. It is not a DNS label, so no metric has it.
 pub(super) const SERIES: &str = "_recheck";
@@ -60,8 +62,8 @@ impl<'a> ActiveRecheck<'a> {
         let recheck = run.recheck()?;
         let metric = run.gating.gate.as_ref()?.metrics.iter().find(|metric| metric.name == recheck.metric)?;
         let restored_at = match state.members.get(&recheck.member)?.content {
-            crate::ClusterContent::At { since, .. } | crate::ClusterContent::Restored { since } => since,
-            crate::ClusterContent::Changing { .. } | crate::ClusterContent::Untouched => return None,
+            ClusterContent::At { since, .. } | ClusterContent::Restored { since } => since,
+            ClusterContent::Changing { .. } | ClusterContent::Untouched => return None,
         };
         let gate = GateId { run: run.number, step: run.step, started_at: restored_at };
         let key = SampleKey::new(SERIES, Some(&recheck.member));

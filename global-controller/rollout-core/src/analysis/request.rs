@@ -4,14 +4,16 @@ use crds::{Check, QueryResult, Revision, Verdict};
 
 use super::baselines::BaselineProbe;
 use super::series::PodScope;
+use crate::common::{RunId, StageName, TimeDelta, Timestamp};
 use crate::gate::baseline::{BaselinePeriod, Discovery, ObservedPods, TrafficFinding};
 use crate::gate::comparison::{COMPARISON_REQUIREMENT, ComparisonLimits, GroupMember};
 use crate::gate::measure::{format_number, parse_request_counts};
 use crate::gate::sample::{CheckPhase, RECOVERY_PASSES};
-use crate::{
-    CheckProgress, GateId, Measurement, Metric, Query, RateLimits, Requests, Rule, Run, RunId, Sample, SampleKey,
-    Samples, SeriesHistory, StageName, Template, TimeDelta, Timestamp,
+use crate::gate::{
+    CheckProgress, GateId, Measurement, Metric, Query, RateLimits, Requests, Rule, Sample, SampleKey, Samples,
+    SeriesHistory, Template,
 };
+use crate::model::Run;
 
 /// Ends the evidence of a ratio that is empty although its denominator is not.
 const EMPTY_NUMERATOR: &str =

@@ -6,7 +6,9 @@
 
 use std::borrow::Cow;
 
-use crate::{Gate, GateId, MemberName, MemberRecord, Metric, Run, RunPhase, TimeDelta, Timestamp};
+use crate::common::{MemberName, TimeDelta, Timestamp};
+use crate::gate::{Gate, GateId, Metric};
+use crate::model::{MemberRecord, Run, RunPhase};
 
 /// The time after which a pause, or its hold, is likely to contain a blip that the revision did not cause.
 const LONG_PAUSE: TimeDelta = TimeDelta::from_hours(1);

@@ -11,16 +11,16 @@ use super::control_group::{compared_members, unchanged_members};
 use super::request::{DueMeasurements, MeasurementRequest, QueryRole, RequestPurpose, SeriesContext};
 use super::series::{PodScope, Series};
 use super::{live_images, preflight, quiet, recheck};
+use crate::common::{MemberName, TimeDelta, Timestamp};
 use crate::gate::baseline::{BASELINE_SECONDS, Discovery, ObservedPods};
 use crate::gate::comparison::GroupMember;
 use crate::gate::ranges::Timing;
 use crate::gate::sample::CheckPhase;
+use crate::gate::{GateId, Metric, Query, QueryRanges, Rule, Sample, SampleKey, Template};
 use crate::model::placeholders::QueryScope;
 use crate::model::pod_canary::MeasuredCanary;
-use crate::{
-    GateId, Inputs, MemberName, Metric, Query, QueryRanges, RolloutState, Rule, Run, Sample, SampleKey, Template,
-    TimeDelta, Timestamp,
-};
+use crate::model::{Inputs, RolloutState, Run};
+use crate::planning::policy::next_policy_edge;
 
 /// The lowest limit of `{{window}}`. It covers two scrapes at the default interval of Prometheus.
 const MIN_WINDOW_SECONDS: u32 = 120;
@@ -100,7 +100,7 @@ fn add_series(
             continue;
         }
         if let Some(member) = active.find_blocked_job(&series, inputs) {
-            inputs.next_policy_edge(active.run, member).into_iter().for_each(|edge| due.wake_at(edge));
+            next_policy_edge(active.run, member, inputs).into_iter().for_each(|edge| due.wake_at(edge));
             continue;
         }
         let Some(at) = due_at(active, &series) else { continue };

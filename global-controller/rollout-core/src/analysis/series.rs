@@ -7,12 +7,12 @@ use crds::MeasuredWorkload;
 use super::baselines::{find_baseline, find_preflight};
 use super::quiet::{MIN_TIMED_REQUESTS, QUIET_REQUESTS, find_quiet_pause};
 use super::{AnalysisRun, control_group};
-use crate::common::format;
+use crate::common::{MemberName, Timestamp, format};
 use crate::gate::baseline::{BaselinePeriod, COMPARABLE_FOR, Discovery};
+use crate::gate::{Metric, Sample, SampleKey, Template};
 use crate::model::pod_canary::MeasuredCanary;
-use crate::{
-    Inputs, MemberName, MemberPhase, MemberRecord, Metric, RolloutState, Run, Sample, SampleKey, Template, Timestamp,
-};
+use crate::model::{Inputs, MemberPhase, MemberRecord, RolloutState, Run};
+use crate::planning::policy::policy_block;
 
 /// Ends the `metric` in the key of a series that measures only the canary pods.
 const CANARY_SUFFIX: &str = ":canary";
@@ -273,7 +273,7 @@ impl<'a> AnalysisRun<'a> {
             return None;
         }
         let member = series.key.member.as_ref()?;
-        let block = inputs.policy_block(self.run, member, None)?;
+        let block = policy_block(self.run, member, None, inputs)?;
         (block.is_freeze() || self.run.is_successor()).then_some(member)
     }
 

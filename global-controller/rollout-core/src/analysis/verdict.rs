@@ -8,11 +8,13 @@ use super::received_alerts::alert_failure;
 use super::run::Subject;
 use super::series::{PodScope, Series, format_workload};
 use super::{AMBIGUOUS_SUFFIX, AnalysisRun, UNDECIDED_GRACE};
+use crate::common::Timestamp;
 use crate::gate::baseline::TrafficFinding;
 use crate::gate::comparison::{ComparisonLimits, ControlHealth};
 use crate::gate::sample::CheckPhase;
+use crate::gate::{Comparison, QueryEvidence, Sample};
+use crate::model::{Clock, Inputs, RolloutState, Run, RunPhase};
 use crate::progress::crashes::find_recent_crash;
-use crate::{Clock, Comparison, Inputs, QueryEvidence, RolloutState, Run, RunPhase, Sample, Timestamp};
 
 /// The number of intervals after which a sample is too old to pass a gate.
 const STALE_INTERVALS: i64 = 3;

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use crds::Verdict;
 
 use super::preflight::SERIES;
-use crate::common::format;
-use crate::{Diagnosis, Gate, Inputs, MemberName, QueryRanges, Run, Sample, Samples, Step};
+use crate::common::{Diagnosis, MemberName, format};
+use crate::gate::{Gate, QueryRanges, Sample, Samples};
+use crate::model::{Inputs, Run, Step};
 
 /// The maximum number of warnings, as set by the status schema.
 const MAX_WARNINGS: usize = 8;

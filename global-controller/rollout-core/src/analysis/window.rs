@@ -7,8 +7,9 @@ use super::holds::find_series_hold;
 use super::received_alerts::alert_failure;
 use super::run::Subject;
 use super::verdict::GateEvaluation;
+use crate::gate::QueryEvidence;
+use crate::model::{Inputs, RolloutState, Run};
 use crate::progress::crashes::find_crash_loop;
-use crate::{Inputs, QueryEvidence, RolloutState, Run};
 
 /// A container, an alert or a series that has failed in the rollback window.
 pub(crate) struct WindowFailure {

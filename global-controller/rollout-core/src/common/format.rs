@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 pub(crate) use crds::truncate_middle;
 use crds::{Content, Counts, FieldsPayload, Payload};
 
-use crate::{MemberName, StageName, Timestamp};
+use crate::common::{MemberName, StageName, Timestamp};
 
 /// The maximum number of names in a message. Ten names of 63 characters fit within the limit of 1024 characters.
 pub(crate) const MAX_NAMES: usize = 10;
@@ -88,6 +88,21 @@ pub(crate) fn partial_suffix(clusters: &[&MemberName]) -> String {
         0 => String::new(),
         count => format!("; {count} partially updated (a partition keeps older pods): {}", list(clusters)),
     }
+}
+
+/// The length of a list in a message. Further entries are counted there, and listed in the details.
+const MAX_LIST_CHARS: usize = 150;
+
+/// Returns the entries that a message has room for: the first, and more if they are short.
+pub(crate) fn fit_list<T: AsRef<str>>(entries: &[T]) -> &[T] {
+    let mut length = 0;
+    for (index, entry) in entries.iter().enumerate() {
+        length += entry.as_ref().len() + ", ".len();
+        if index == MAX_NAMES || (index > 0 && length > MAX_LIST_CHARS) {
+            return &entries[..index];
+        }
+    }
+    entries
 }
 
 /// Formats the workload as "Deployment shop/checkout" or "5 objects".

@@ -1,5 +1,7 @@
 //! A list that keeps its first items and counts the rest.
 
+use crate::common::{MemberName, format};
+
 /// The first items of a list, and its total length. Messages name only a few of a fleet's thousands of members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShortList<T> {
@@ -49,3 +51,10 @@ impl<T> Default for ShortList<T> {
 
 /// The maximum number of members listed in a status, regardless of fleet size.
 pub const MAX_CLUSTERS_IN_STATUS: usize = 50;
+
+impl ShortList<MemberName> {
+    /// Formats the members as "cluster m1" or "14 clusters (a, b and 12 more)".
+    pub(crate) fn format_clusters(&self) -> String {
+        format::named_clusters_of(format::fit_list(&self.first), self.total)
+    }
+}

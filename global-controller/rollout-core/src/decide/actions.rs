@@ -17,7 +17,8 @@ use super::authors::record_action;
 use super::draft::Draft;
 use crate::action_checks::{Rejection, RestoredHub};
 use crate::common::format::{MAX_MESSAGE_CHARS, truncate_middle};
-use crate::{ActionInfo, HandledAction, Run, RunNumber, Timestamp, check_action_target};
+use crate::common::{RunNumber, Timestamp};
+use crate::model::{ActionInfo, EventKind, HandledAction, Run, check_action_target};
 
 pub(super) use approve::approve_step;
 pub(super) use retry::apply_retries;
@@ -127,7 +128,7 @@ fn record_outcome(draft: &mut Draft<'_>, action: &ActionInfo, outcome: ActionOut
     let message = truncate_middle(message, MAX_MESSAGE_CHARS);
     if outcome == ActionOutcome::Rejected {
         let text = format!("{} by {} rejected. {message}", action.spec.action.as_str(), action.spec.user);
-        draft.emit_event(crate::EventKind::Normal, "ActionRejected", &text);
+        draft.emit_event(EventKind::Normal, "ActionRejected", &text);
     }
     let at = draft.inputs.now;
     let unpublished = &draft.inputs.actions;

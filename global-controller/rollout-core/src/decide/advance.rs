@@ -7,14 +7,17 @@ use crds::{IMPLICIT_STAGE, Reason, StagePhase};
 use super::draft::Draft;
 use super::{actions, gate, window};
 use crate::analysis::GateEvaluation;
-use crate::common::format;
+use crate::common::{MemberName, RunId, RunNumber, format};
 use crate::holds::members::check_canary_removals;
 use crate::holds::{may_advance, may_end_phase, may_enter_stage, may_follow_spec};
+use crate::model::{Acceptance, Effect, EventKind, RevisionEvent, Rollout, Run, RunPhase};
+use crate::planning::promotion::find_replaced_run;
+use crate::planning::stages::{admit, count_members};
+use crate::planning::strategy::is_protected;
+use crate::planning::untested::{describe_untested, pass_stage, plan_contents};
 use crate::progress::category::Category;
 use crate::progress::view::RunView;
-use crate::{
-    Acceptance, Effect, EventKind, MemberName, RevisionEvent, Rollout, Run, RunId, RunNumber, RunPhase, WaitingOn,
-};
+use crate::waiting::WaitingOn;
 
 /// Each iteration ends a phase or a run, so the number of steps bounds the loops.
 pub(super) fn advance_runs(draft: &mut Draft<'_>) {
@@ -24,7 +27,7 @@ pub(super) fn advance_runs(draft: &mut Draft<'_>) {
     if may_follow_spec(&draft.state, draft.inputs).is_err() {
         return;
     }
-    while let Some((id, replacement)) = draft.state.find_replaced_run(draft.inputs)
+    while let Some((id, replacement)) = find_replaced_run(&draft.state, draft.inputs)
         && let Some(replacement) = draft.state.find_run(replacement).cloned()
     {
         supersede(draft, id, &replacement);
@@ -114,7 +117,7 @@ fn find_replacement(view: RunView<'_>, rollout: &Rollout) -> Option<(MemberName,
     let was_updated =
         state.members.get(canary).is_some_and(|record| state.is_updated(record) && !state.has_passed_with(record));
     let is_protected = !run.pending_approvals(run.stage_index).is_empty()
-        && state.plan.iter().any(|one| inputs.is_protected(run, one));
+        && state.plan.iter().any(|one| is_protected(run, one, inputs));
     if is_named || has_priorities || was_updated || is_protected {
         return None;
     }
@@ -149,8 +152,8 @@ pub(super) fn start_next_stage(draft: &mut Draft<'_>, id: RunId) -> bool {
     let inputs = draft.inputs;
     let stage = draft.update_run(id, |run, state| {
         run.enter_stage(index);
-        run.count_members(&state.plan, state, inputs);
-        run.plan_contents(state, inputs);
+        count_members(run, &state.plan, state, inputs);
+        plan_contents(run, state, inputs);
         may_enter_stage(run, state, inputs).ok().map(|()| run.stage().clone())
     });
     if draft.state.find_run(id).is_some_and(|run| run.stage().is_repeated) {
@@ -166,11 +169,11 @@ pub(super) fn start_next_stage(draft: &mut Draft<'_>, id: RunId) -> bool {
 /// Restarts the current stage if it has gained untested content since its first step (rule 80).
 pub(super) fn restart_for_untested_content(draft: &mut Draft<'_>, id: RunId) {
     let inputs = draft.inputs;
-    if draft.update_run(id, |run, state| run.plan_contents(state, inputs)) == Some(true) {
+    if draft.update_run(id, |run, state| plan_contents(run, state, inputs)) == Some(true) {
         draft.update_run(id, |run, state| {
             run.enter_stage(run.stage_index);
-            run.count_members(&state.plan, state, inputs);
-            run.plan_contents(state, inputs);
+            count_members(run, &state.plan, state, inputs);
+            plan_contents(run, state, inputs);
         });
         report_restart(draft, id);
         start_step(draft, id, 1);
@@ -179,7 +182,7 @@ pub(super) fn restart_for_untested_content(draft: &mut Draft<'_>, id: RunId) {
 
 fn report_restart(draft: &mut Draft<'_>, id: RunId) {
     let Some(run) = draft.state.find_run(id) else { return };
-    let Some(cause) = run.describe_untested(run.stage_index, &draft.state, draft.inputs) else { return };
+    let Some(cause) = describe_untested(run, run.stage_index, &draft.state, draft.inputs) else { return };
     let message = format!("Steps restarted{}: {cause}", format::in_stage(run.stage_name()));
     draft.emit_run_event(id, EventKind::Normal, "StageRestarted", &message);
 }
@@ -212,7 +215,7 @@ pub(super) fn start_step(draft: &mut Draft<'_>, id: RunId, min_members: usize) {
         may_enter_stage(run, state, inputs).ok()?;
         let before = run.admitted.len();
         let size = Some(run.step_size()).filter(|size| *size > 0)?;
-        let added = run.admit(size.max(min_members), &state.plan, state, inputs);
+        let added = admit(run, size.max(min_members), &state.plan, state, inputs);
         // After an explicit step to 100%, only members that joined during that step are left to update.
         let is_continued = min_members > 1 || (run.is_past_steps() && !run.stage_spec().has_implicit_step());
         let is_silent = (is_continued && run.admitted.len() == before) || state.header.rebuilt_at.is_some();
@@ -284,7 +287,7 @@ fn finish_step(draft: &mut Draft<'_>, id: RunId) {
     }
     let name = run.stage_name().clone();
     let inputs = draft.inputs;
-    draft.update_run(id, |run, state| run.pass_stage(state, inputs));
+    draft.update_run(id, |run, state| pass_stage(run, state, inputs));
     draft.needs_replan = true;
     draft.discard_tally();
     if !name.is_empty() {

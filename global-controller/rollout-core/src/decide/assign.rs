@@ -6,14 +6,15 @@ use super::domains::DomainLimits;
 use super::draft::Draft;
 use super::{build_assignment, release};
 use crate::analysis::Preflight;
-use crate::common::format;
+use crate::common::{MemberName, RunId, format};
 use crate::holds::{may_follow_spec, may_observe, may_update};
+use crate::model::{Effect, EventKind, MemberPhase, RollbackCheck, Run, UpdateStatus};
+use crate::planning::untested::untested_content;
 use crate::progress::category::Category;
 use crate::progress::reports::current_report;
 use crate::progress::tally::Group;
 use crate::progress::upkeep::{Upkeep, changed_policy};
 use crate::progress::view::RunView;
-use crate::{Effect, EventKind, MemberName, MemberPhase, RollbackCheck, Run, RunId, UpdateStatus};
 
 /// Corrects the assignments that are out of date, and releases the members that have left.
 pub(super) fn maintain_assignments(draft: &mut Draft<'_>) {
@@ -149,7 +150,7 @@ fn limit_unchecked_content(view: RunView<'_>) -> impl FnMut(&&MemberName) -> boo
         );
     }
     move |name| {
-        let content = run.untested_content(name, rollout.state, rollout.inputs);
+        let content = untested_content(run, name, rollout.state, rollout.inputs);
         content.is_none_or(|content| !unchecked.contains(&content) || started.insert(content))
     }
 }

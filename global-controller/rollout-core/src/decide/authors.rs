@@ -2,9 +2,10 @@
 
 use crds::{ActionKind, Author, RolloutActionSpec, RunOutcome, truncate_middle};
 
+use crate::common::Timestamp;
 use crate::model::authors::MAX_RUN_ACTIONS;
-use crate::{
-    Inputs, MAX_AUTHOR_CHARS, Provenance, RevisionOrigin, RolloutState, RunAction, RunHistoryEntry, Timestamp,
+use crate::model::{
+    Inputs, MAX_AUTHOR_CHARS, Provenance, RevisionOrigin, RolloutState, Run, RunAction, RunHistoryEntry,
 };
 
 /// Records an applied action with the run that it names.
@@ -29,7 +30,7 @@ pub(super) fn record_action(state: &mut RolloutState, action: &RolloutActionSpec
 /// Records the origin of the spec's revision, and the authors of a run that this decision started or reverted.
 pub(super) fn record_authors(state: &mut RolloutState, before: &RolloutState, inputs: &Inputs) {
     track_origin(state, inputs);
-    let is_reverted = |state: &RolloutState| state.run().is_some_and(crate::Run::is_reverted);
+    let is_reverted = |state: &RolloutState| state.run().is_some_and(Run::is_reverted);
     let starts_revert = is_reverted(state) && !is_reverted(before);
     let accepted = state.accepted_revision().cloned();
     let RolloutState { header, history, .. } = state;

@@ -11,14 +11,16 @@ use crds::{
 
 use super::draft::Draft;
 use crate::analysis::AnalysisRun;
+use crate::common::{MemberName, RunId};
 use crate::model::content::MemberContent;
-use crate::model::decision::{Command, EventKind};
+use crate::model::{
+    AssignmentPolicy, ClusterContent, Command, EventKind, Inputs, MemberPhase, MemberRecord, Outage, PodCanary,
+    Reachability, RestorePoint, RevisionEvent, RolloutState, Run, RunPhase, UpdateStatus,
+};
+use crate::planning::untested::{unplan_content, untested_content};
+use crate::progress::pod_canary::plan_pod_canary;
 use crate::progress::rollback::convert_to_rollback;
 use crate::target::rejected_revision;
-use crate::{
-    AssignmentPolicy, ClusterContent, MemberName, MemberPhase, Outage, PodCanary, Reachability, RestorePoint,
-    RevisionEvent, RolloutState, Run, RunId, RunPhase, UpdateStatus,
-};
 
 /// Assigns `Observe`. The state that the agent reports becomes the member's previous state when it is updated, unless the
 /// member keeps an earlier one.
@@ -68,7 +70,7 @@ fn keeps_previous(draft: &Draft<'_>, run: &Run, name: &MemberName) -> bool {
 }
 
 /// Returns whether a member already runs the content that it gets from the accepted `run`.
-fn is_confirmation(run: &Run, name: &MemberName, record: &crate::MemberRecord, inputs: &crate::Inputs) -> bool {
+fn is_confirmation(run: &Run, name: &MemberName, record: &MemberRecord, inputs: &Inputs) -> bool {
     record.content.converged_revision() == Some(&run.revision) && inputs.has_run_content(run, name, record)
 }
 
@@ -114,9 +116,9 @@ fn record_update(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observed: 
 fn is_applied_by_hand(
     run: &Run,
     name: &MemberName,
-    record: &crate::MemberRecord,
+    record: &MemberRecord,
     observed: &WorkloadObservation,
-    inputs: &crate::Inputs,
+    inputs: &Inputs,
 ) -> bool {
     // If v3 changes only an override or a variant of other members, this member's content is still that of the accepted v2.
     let has_overrides = !run.payload.overrides_for(name, inputs.labels_of(name)).is_empty();
@@ -156,7 +158,7 @@ fn restore_dropped_images(spec: &mut RolloutAssignmentSpec, state: &RolloutState
 pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observed: &WorkloadObservation) {
     let since = draft.inputs.now;
     let stage = run.stages.get(draft.inputs.stage_of(run, name, draft.state.members.get(name)));
-    let content = run.untested_content(name, &draft.state, draft.inputs);
+    let content = untested_content(run, name, &draft.state, draft.inputs);
     let pod_limit = choose_pod_limit(draft, run, name);
     repeat_pause(draft, run, name);
     record_update(draft, run, name, observed);
@@ -196,7 +198,7 @@ fn repeat_pause(draft: &mut Draft<'_>, run: &Run, name: &MemberName) {
 
 /// Returns the pod limit of an update. Emits an Event if the step has one that cannot apply.
 fn choose_pod_limit(draft: &mut Draft<'_>, run: &Run, name: &MemberName) -> Option<PodLimit> {
-    match run.plan_pod_canary(name, &draft.state, draft.inputs)? {
+    match plan_pod_canary(run, name, &draft.state, draft.inputs)? {
         Ok(limit) => Some(limit),
         Err(reason) => {
             let message = format!("Updating all pods of cluster {name}: {reason}");
@@ -298,7 +300,7 @@ pub(super) fn replan(draft: &mut Draft<'_>, name: &MemberName) {
     let inputs = draft.inputs;
     draft.needs_replan = true;
     if draft.state.find_run(id).is_some_and(|run| run.admitted.contains(name)) {
-        draft.update_run(id, |run, state| run.unplan_content(name, state, inputs));
+        draft.update_run(id, |run, state| unplan_content(run, name, state, inputs));
     }
 }
 

@@ -9,12 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use crds::Intent;
 
 use super::draft::Draft;
-use crate::model::claims::{claim_of, targets, targets_of};
-use crate::model::decision::{Command, EventKind};
-use crate::planning::claims::ClaimAvailability;
-use crate::{
-    Claims, MemberName, MemberPhase, Rollout, RolloutName, RolloutState, RunNumber, RunPhase, Target, WaitingOn,
+use crate::common::{MemberName, RolloutName, RunNumber};
+use crate::model::{
+    Claims, Command, EventKind, MemberPhase, Rollout, RolloutState, RunPhase, Target, claim_of, targets, targets_of,
 };
+use crate::planning::claims::ClaimAvailability;
+use crate::waiting::WaitingOn;
 
 /// The maximum number of conflicting rollouts that get an Event and are recorded. Others appear only in the status.
 const MAX_REPORTED_CONFLICTS: usize = 16;

@@ -5,9 +5,8 @@ use crds::{Intent, RolloutAssignmentSpec};
 
 use super::draft::Draft;
 use super::{build_assignment, claims, inherit, release};
-use crate::common::format;
-use crate::model::decision::{Command, EventKind};
-use crate::{MemberName, MemberPhase};
+use crate::common::{MemberName, format};
+use crate::model::{Command, EventKind, MemberPhase};
 
 /// Records that the rollout is being deleted.
 pub(super) fn begin_deletion(draft: &mut Draft<'_>) {

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 
 use crds::IntOrPercent;
 
+use crate::common::MemberName;
+use crate::model::Inputs;
 use crate::progress::category::Category;
 use crate::progress::view::RunView;
-use crate::{Inputs, MemberName};
 
 /// The number of updating members in each domain, and the limit.
 pub(super) struct DomainLimits<'a> {

@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use crds::Reason;
 
 use crate::common::format::{MAX_MESSAGE_CHARS, truncate_middle};
-use crate::model::decision::{Command, Event, EventKind};
+use crate::common::{MemberName, RunId};
+use crate::model::{Command, Event, EventKind, Inputs, MemberRecord, RolloutState, Run};
 use crate::progress::tally::{Group, Tally};
 use crate::progress::view::{RolloutView, RunView};
-use crate::{Inputs, MemberName, MemberRecord, RolloutState, Run, RunId};
 
 /// The maximum number of failed pods in the record of a decision. A bad revision fails alike on most members.
 const MAX_EVIDENCE: usize = 5;

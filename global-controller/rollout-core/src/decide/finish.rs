@@ -6,11 +6,12 @@ use crds::Reason;
 use super::draft::Draft;
 use super::{authors, history, rollback, start};
 use crate::analysis::AnalysisRun;
-use crate::model::decision::{Decision, EventKind};
+use crate::common::{RunId, Timestamp};
+use crate::model::{Decision, EventKind, RolloutState};
 use crate::recovery::hub::missing_hold_end;
 use crate::status::alerts;
 use crate::status::reason::{catch_up_hold, earlier_hold, select_reason};
-use crate::{RolloutState, RunId, Timestamp, WaitingOn};
+use crate::waiting::WaitingOn;
 
 /// Completes the draft, and returns the decision. `before` is the state that it started from.
 pub(super) fn finish_decision(draft: &mut Draft<'_>, before: &RolloutState) -> Decision {

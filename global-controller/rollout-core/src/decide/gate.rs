@@ -2,8 +2,8 @@
 
 use super::draft::Draft;
 use crate::analysis::GateEvaluation;
-use crate::common::format;
-use crate::{Clock, EventKind, RunId, RunPhase, TimeDelta};
+use crate::common::{RunId, TimeDelta, format};
+use crate::model::{Clock, EventKind, RunPhase};
 
 /// Stops the timer while the rollout is paused or its spec is unusable, and restarts the pause if its evidence no longer counts.
 pub(super) fn sync_gate(draft: &mut Draft<'_>) {

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use crds::{Revision, RunOutcome};
 
-use crate::common::format;
+use crate::common::{RunNumber, Timestamp, format};
 use crate::model::history::MAX_PAYLOADS_PER_DECISION;
-use crate::{Effect, History, MAX_PAST_RUNS, MemberPhase, RolloutState, Run, RunNumber, RunPhase};
+use crate::model::{Effect, History, MAX_PAST_RUNS, MemberPhase, RolloutState, Run, RunPhase};
 
 /// The maximum length of a run's end reason. A hundred of them stay far below the transaction size limit.
 const MAX_REASON_CHARS: usize = 256;
@@ -19,7 +19,7 @@ pub(super) fn update_history(
     state: &mut RolloutState,
     before: &RolloutState,
     history_limit: Option<usize>,
-    now: crate::Timestamp,
+    now: Timestamp,
 ) -> bool {
     let RolloutState { header, runs, history, .. } = state;
     for run in runs.iter().filter(|run| run.number == header.runs_started || run.is_progressing()) {
@@ -54,7 +54,7 @@ pub(super) fn update_history(
 }
 
 /// Closes earlier runs that have no recorded outcome.
-fn close_superseded_runs(history: &mut History, before: Option<&Run>, runs: &[Run], now: crate::Timestamp) {
+fn close_superseded_runs(history: &mut History, before: Option<&Run>, runs: &[Run], now: Timestamp) {
     for entry in history.runs.iter_mut().filter(|entry| entry.outcome.is_none()) {
         let mut later = runs.iter().filter(|run| run.number > entry.number);
         let Some(run) = later.clone().find(|run| run.evaluates_members()).or(later.next_back()) else { continue };

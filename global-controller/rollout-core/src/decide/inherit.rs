@@ -5,20 +5,13 @@
 
 use std::collections::BTreeSet;
 
-use crds::{
-    DeletedRollout, Fence, PreviousState, PreviousStateOrigin, ReportOutcome, RolloutAssignmentSpec, Scopes,
-    WorkloadObservation,
-};
+use crds::{DeletedRollout, PreviousState, PreviousStateOrigin, Scopes, WorkloadObservation};
 
 use super::draft::Draft;
-use crate::common::format;
-use crate::model::claims::targets_of;
-use crate::model::decision::{Command, EventKind};
-use crate::progress::reports::rollback_report;
-use crate::progress::rollback::convert_to_rollback;
-use crate::{
-    ClusterContent, MemberName, MemberPhase, MemberRecord, PayloadKind, RestorePoint, RetainedState, Run, Target,
-    UpdateStatus,
+use crate::common::{MemberName, format};
+use crate::model::{
+    ClusterContent, Command, EventKind, MemberPhase, MemberRecord, PayloadKind, RestorePoint, RetainedState, Run,
+    Target, UpdateStatus, targets_of,
 };
 
 /// The maximum number of deleted rollouts in [`PreviousStateOrigin::rollouts`], as set by the schema. A rollout is added to an
@@ -144,4 +137,3 @@ pub(super) fn verify_inherited(record: &mut MemberRecord, observed: &WorkloadObs
         previous.images.extend(unassigned.map(|(container, image)| (container.clone(), image.clone())));
     }
 }
-

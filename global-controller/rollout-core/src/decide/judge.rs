@@ -5,12 +5,13 @@ use crds::{ReportOutcome, RollbackMode};
 
 use super::draft::Draft;
 use super::{build_assignment, reject};
-use crate::analysis::GateEvaluation;
-use crate::analysis::recheck::{self, RecheckResult};
-use crate::common::format;
+use crate::analysis::recheck::RecheckResult;
+use crate::analysis::{GateEvaluation, recheck};
+use crate::common::{RunId, format};
+use crate::model::{Cause, EventKind};
 use crate::progress::category::{Category, describe_unhealthy};
+use crate::progress::reports::MemberProblem;
 use crate::progress::view::RunView;
-use crate::{Cause, EventKind, MemberProblem, RunId};
 
 /// The maximum length of the stored cause of the first member failure.
 const MAX_CAUSE_CHARS: usize = 360;

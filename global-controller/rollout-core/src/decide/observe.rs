@@ -4,14 +4,14 @@ use crds::{Intent, PodState, ReportOutcome, RolloutAssignmentSpec, RolloutAssign
 
 use super::draft::Draft;
 use super::inherit;
-use crate::common::format;
-use crate::model::decision::EventKind;
+use crate::common::{MemberName, TimeDelta, Timestamp, format};
+use crate::model::{
+    EventKind, Inputs, MemberPhase, MemberRecord, Outage, Reachability, RollbackCheck, RolloutState, Run, RunPhase,
+    Stability, UpdateStatus,
+};
+use crate::planning::withholding::is_withheld;
 use crate::progress::reports::{current_report, proves_health, rollback_report};
 use crate::progress::rollback::proves_rollback;
-use crate::{
-    Inputs, MemberName, MemberPhase, MemberRecord, Outage, Reachability, RollbackCheck, RolloutState, Run, RunPhase,
-    Stability, TimeDelta, Timestamp, UpdateStatus,
-};
 
 /// Records what the unobserved members have reported, as far as that fits in the transaction.
 pub(super) fn record_reports(draft: &mut Draft<'_>) {
@@ -332,7 +332,7 @@ fn record_reachability(next: &mut MemberRecord, name: &MemberName, run: Option<&
         return;
     }
     let reachability = inputs.reachability(name);
-    if reachability == Reachability::Reachable && run.is_some_and(|run| inputs.is_withheld(run, name, next)) {
+    if reachability == Reachability::Reachable && run.is_some_and(|run| is_withheld(run, name, next, inputs)) {
         next.outage = Outage::Withheld;
         return;
     }

@@ -7,15 +7,16 @@ use crds::{IfMissing, ReportOutcome};
 
 use super::draft::Draft;
 use super::{advance, claims, inherit};
-use crate::common::format;
+use crate::common::{MemberName, RunId, format};
+use crate::model::{
+    ClusterContent, EventKind, Inputs, MemberPhase, Rollout, RolloutState, Run, RunPhase, UpdateStatus,
+};
 use crate::planning::dependencies::run_prerequisites;
 use crate::planning::selection::select_members_for;
+use crate::planning::stages::{admit, count_members};
 use crate::planning::strategy::{coverage_after, protect_stages};
-use crate::progress::reports::{current_report, member_problem};
-use crate::{
-    ClusterContent, EventKind, Inputs, MemberName, MemberPhase, MemberProblem, Rollout, RolloutState, Run, RunPhase,
-    UpdateStatus,
-};
+use crate::planning::untested::is_evidence;
+use crate::progress::reports::{MemberProblem, current_report, member_problem};
 
 /// Syncs the plan, which was `before` at the start of the decision. Returns whether it stays current until the spec, a policy,
 /// a claim or a member's labels change.
@@ -40,7 +41,7 @@ pub(super) fn sync_plan(draft: &mut Draft<'_>, rollout: &Rollout, before: &Arc<V
         draft.update_run(id, |run, state| {
             run.follow_settings(rollout);
             run.prerequisites = run_prerequisites(run, state, rollout, inputs);
-            run.count_members(&state.plan, state, inputs);
+            count_members(run, &state.plan, state, inputs);
             if run.evaluates_members() {
                 sync_policies(run, state, inputs);
                 run.coverage = coverage_after(run, before, &selected, rollout, state, inputs);
@@ -126,14 +127,14 @@ fn sync_skips(draft: &mut Draft<'_>, skips_members: bool) -> Vec<MemberProblem> 
 
 /// Admits the first members of a stage that has become free, or replaces those that the current step has lost. It had `admitted`
 /// members before.
-fn refill_step(draft: &mut Draft<'_>, id: crate::RunId, admitted: usize, has_skipped: bool) {
+fn refill_step(draft: &mut Draft<'_>, id: RunId, admitted: usize, has_skipped: bool) {
     let inputs = draft.inputs;
     if draft.state.find_run(id).is_none_or(|run| run.step_number() == 0) {
         return;
     }
     draft.update_run(id, |run, state| {
         if has_skipped && run.phase == RunPhase::Updating {
-            run.admit(run.step_size().min(admitted), &state.plan, state, inputs);
+            admit(run, run.step_size().min(admitted), &state.plan, state, inputs);
         }
     });
     replace_lost_evidence(draft, id);
@@ -154,7 +155,7 @@ fn report_skips(draft: &mut Draft<'_>, skipped: &[MemberProblem]) {
 
 /// Repeats the step with the next members if all its members have left or failed, because their evidence says nothing about the
 /// others. A recovered run has forgotten its members, and admits them again.
-fn replace_lost_evidence(draft: &mut Draft<'_>, id: crate::RunId) {
+fn replace_lost_evidence(draft: &mut Draft<'_>, id: RunId) {
     let inputs = draft.inputs;
     let state = &draft.state;
     let Some(run) = state.find_run(id) else { return };
@@ -168,7 +169,7 @@ fn replace_lost_evidence(draft: &mut Draft<'_>, id: crate::RunId) {
     let in_stage =
         state.plan.iter().filter(|name| inputs.stage_of(run, name, state.members.get(*name)) == run.stage_index);
     let has_evidence = in_stage
-        .filter(|name| run.is_evidence(name, state, inputs))
+        .filter(|name| is_evidence(run, name, state, inputs))
         .any(|name| state.phase_in(run, name).is_assigned() || !inputs.has_uploaded(name));
     let min_members = run.admitted.len() + 1;
     draft.update_run(id, |run, _| {

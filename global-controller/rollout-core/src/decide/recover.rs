@@ -9,14 +9,11 @@ use crds::{Fence, RolloutAssignment};
 
 use super::draft::Draft;
 use super::{deletion, release};
-use crate::model::decision::{Command, EventKind};
-use crate::recovery::checkpoint::Checkpoint;
-use crate::recovery::hub::missing_hold_end;
+use crate::common::{MemberName, RunNumber, Timestamp};
+use crate::model::{Claim, Command, EventKind, Recovery, RevisionEvent, RunPhase, SeenSpec, Target};
+use crate::planning::stages::count_members;
+use crate::recovery::hub::{detect_hub_restore, is_missing, missing_hold_end};
 use crate::recovery::{AdoptedMember, adopt_member, adopt_state, is_outdated, needs_adoption, recover_payloads};
-use crate::{
-    Claim, MemberName, Recovery, RevisionEvent, RunNumber, RunPhase, SeenSpec, Target, Timestamp, detect_hub_restore,
-    is_missing,
-};
 
 /// Returns `Break` if the decision must do nothing else.
 pub(super) fn recover_records(draft: &mut Draft<'_>) -> ControlFlow<()> {
@@ -101,7 +98,6 @@ fn undo_deletion(draft: &mut Draft<'_>) {
 /// Returns `true` if recovery is in progress, in which case the decision does nothing else and sets `has_more`.
 fn adopt_after_store_loss(draft: &mut Draft<'_>) -> bool {
     let Some(recovery) = draft.inputs.recovery.as_deref() else { return false };
-    let checkpoint = std::cell::LazyCell::new(|| Checkpoint::decode(&recovery.status));
     if needs_adoption(&draft.state, recovery) {
         draft.state = adopt_state(&draft.state, recovery, draft.inputs);
         emit_adopted_event(draft);
@@ -125,7 +121,7 @@ fn adopt_after_store_loss(draft: &mut Draft<'_>) -> bool {
         let inputs = draft.inputs;
         for id in draft.live_run_ids() {
             draft.update_run(id, |run, state| {
-                run.count_members(&state.plan, state, inputs);
+                count_members(run, &state.plan, state, inputs);
                 run.count_failures(state, inputs);
             });
         }
@@ -159,7 +155,8 @@ fn adopt_upload(draft: &mut Draft<'_>, name: &MemberName, assignment: &RolloutAs
     }
     draft.push_command(Command::DeleteUpload { member: name.clone() });
     recover_payloads(&mut draft.state, assignment);
-    let Some(AdoptedMember { record, assignment: mut reissued }) = adopt_member(name, assignment, &draft.state, draft.inputs)
+    let Some(AdoptedMember { record, assignment: mut reissued }) =
+        adopt_member(name, assignment, &draft.state, draft.inputs)
     else {
         return;
     };

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use crds::Revision;
 
 use super::draft::Draft;
-use crate::common::format;
-use crate::{Cause, EventKind, Failure, RevisionEvent, RunId, RunPhase};
+use crate::common::{RunId, format};
+use crate::model::{Cause, EventKind, Failure, RevisionEvent, RunPhase};
 
 /// Rejects a run, and returns a description of the effect. `message` is a lowercase fragment that describes the cause.
 ///

@@ -4,9 +4,9 @@ use crds::{CLUSTER_PLACEHOLDER, Intent, Payload, ReportOutcome, Revision};
 
 use super::build_assignment;
 use super::draft::Draft;
-use crate::common::format;
-use crate::model::decision::{Command, EventKind};
-use crate::{Inputs, MemberName, MemberPhase, PayloadDescription, RunId, RunPhase};
+use crate::common::{MemberName, RunId, format};
+use crate::model::{Command, EventKind, Inputs, MemberPhase, RunPhase};
+use crate::waiting::PayloadDescription;
 
 /// The maximum number of objects that the Event of a release names.
 const MAX_OBJECTS: usize = 10;

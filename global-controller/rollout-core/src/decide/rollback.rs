@@ -4,14 +4,14 @@ use crds::Reason;
 
 use super::build_assignment;
 use super::draft::Draft;
-use crate::common::format;
+use crate::common::{MemberName, RunId, Timestamp, format};
 use crate::holds::may_update;
+use crate::model::{EventKind, RevisionEvent, RolloutState, Run, RunPhase};
 use crate::progress::category::Category;
 use crate::progress::rollback::RollbackCategory;
 use crate::progress::tally::Group;
 use crate::progress::view::RolloutView;
 use crate::target::rejected_revision;
-use crate::{EventKind, MemberName, RevisionEvent, RolloutState, Run, RunId, RunPhase, Timestamp};
 
 /// Assigns the rollbacks that are due, within `rollback.maxConcurrency`. Unreachable members take no slot.
 pub(super) fn assign_rollbacks(draft: &mut Draft<'_>) {

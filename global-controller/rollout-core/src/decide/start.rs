@@ -6,18 +6,20 @@ use crds::Reason;
 
 use super::draft::Draft;
 use super::{advance, reject};
-use crate::common::format;
+use crate::common::{RunId, format};
 use crate::holds::{may_follow_spec, may_start};
+use crate::model::{Cause, Effect, EventKind, Inputs, MemberPhase, RevisionEvent, Rollout, RolloutState, Run};
 use crate::planning::dependencies::prerequisites;
-use crate::planning::next_run::{build_run, next_run};
+use crate::planning::image_holds::hold_for_rolled_back_image;
+use crate::planning::next_run::{build_run, next_run, queued_revision, run_ahead_of_queue, starvation_warning};
 use crate::planning::promotion::MAX_ACTIVE_RUNS;
-use crate::{Cause, Effect, EventKind, Inputs, MemberPhase, RevisionEvent, Rollout, RolloutState, Run, RunId};
+use crate::planning::untested::describe_untested;
 
 /// Returns whether the next decision would start a run or change the queue.
 pub(super) fn is_start_due(state: &RolloutState, inputs: &Inputs) -> bool {
     let Ok(rollout) = may_follow_spec(state, inputs) else { return false };
     // If a cluster leaves and its stage becomes empty, the run ahead of the queue can no longer finish.
-    if inputs.hub_fresh && state.header.queued.as_ref() != state.queued_revision(inputs) {
+    if inputs.hub_fresh && state.header.queued.as_ref() != queued_revision(state, inputs) {
         return true;
     }
     next_run(state, rollout, inputs).is_some_and(|next| may_start(next, rollout, state, inputs).is_ok())
@@ -34,9 +36,9 @@ pub(super) fn start_next_run(draft: &mut Draft<'_>) {
     reject_if_reverted(draft, rollout);
     // A queued revision is not held yet. Otherwise, resuming the run ahead of it would allow its images unnoticed.
     if let Some(payload) = &rollout.payload
-        && draft.state.run_ahead_of_queue(inputs).is_none()
+        && run_ahead_of_queue(&draft.state, inputs).is_none()
     {
-        draft.state.hold_for_rolled_back_image(payload);
+        hold_for_rolled_back_image(&mut draft.state, payload);
     }
     track_spec_revision(draft, rollout);
     let Some(next) = next_run(&draft.state, rollout, inputs) else { return };
@@ -74,7 +76,7 @@ fn reject_if_reverted(draft: &mut Draft<'_>, rollout: &Rollout) {
 fn track_spec_revision(draft: &mut Draft<'_>, rollout: &Rollout) {
     draft.state.header.prerequisites = prerequisites(&draft.state, rollout, draft.inputs);
     draft.state.header.expedited.take_if(|(revision, _)| Some(&*revision) != rollout.revision());
-    let queued = draft.state.queued_revision(draft.inputs);
+    let queued = queued_revision(&draft.state, draft.inputs);
     let replaced = std::mem::replace(&mut draft.state.header.queued, queued.cloned());
     let Some(queued) = queued.filter(|queued| replaced.as_ref() != Some(queued)) else { return };
     let suffix =
@@ -121,7 +123,7 @@ fn describe_start(run: &Run, state: &RolloutState, inputs: &Inputs) -> String {
         Some(_) if state.is_revert(&run.revision) => format!("confirming accepted revision {revision} on {total}"),
         Some(base) if base.is_accepted() && run.next_stage().is_some() => {
             let repeated = run.next_stage().filter(|index| run.stage_at(*index).has_succeeded());
-            let cause = repeated.and_then(|index| run.describe_untested(index, state, inputs));
+            let cause = repeated.and_then(|index| describe_untested(run, index, state, inputs));
             cause
                 .unwrap_or_else(|| format!("a stage that accepted revision {revision} has not passed now has clusters"))
         }
@@ -148,7 +150,7 @@ fn supersede_active_runs(draft: &mut Draft<'_>, next: &Run, rollout: &Rollout) {
         advance::supersede(draft, id, next);
     }
     draft.state.header.superseded_runs = count;
-    if let Some(warning) = draft.state.starvation_warning() {
+    if let Some(warning) = starvation_warning(&draft.state) {
         draft.emit_event(EventKind::Warning, "ClustersLeftBehind", &format!("No update reached {names}. {warning}."));
     }
 }

@@ -3,8 +3,9 @@
 use super::draft::Draft;
 use super::reject;
 use crate::analysis::window::{WindowFailure, window_failure, window_result};
-use crate::common::format;
-use crate::{Cause, EventKind, Metric, Run, TimeDelta};
+use crate::common::{TimeDelta, format};
+use crate::gate::Metric;
+use crate::model::{Cause, EventKind, Run};
 
 /// The time for the last measurement to arrive. It covers two query timeouts.
 const VERDICT_SECONDS: u32 = 60;

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use persistent_map::Map;
 use serde::{Deserialize, Serialize};
 
-use crate::{Map, Timestamp};
+use crate::common::Timestamp;
 
 /// Received alerts by fingerprint.
 pub type ReceivedAlerts = Map<ReceivedAlert>;

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::conventions::Instrumentation;
 use super::sequential::Requests;
-use crate::{TimeDelta, Timestamp};
+use crate::common::{TimeDelta, Timestamp};
 
 /// The longest period that a baseline covers. On the recorded traffic, longer ones were no better.
 pub(crate) const BASELINE_SECONDS: i64 = 600;

@@ -7,7 +7,7 @@
 //! ```
 
 use super::reads::{Read, reads};
-use crate::Template;
+use crate::gate::Template;
 
 /// The periods of time that a query reads.
 #[derive(Debug)]

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crds::{Check, QueryResult, Revision, Verdict};
+use persistent_map::Map;
 use serde::{Deserialize, Serialize};
 
 use super::baseline::{Baseline, Discovery, Slowness, TrafficTest};
@@ -10,8 +11,7 @@ use super::comparison::Comparison;
 use super::measure::Measurement;
 use super::success_rate::{Bursts, RateTest};
 use super::template::Query;
-use crate::common::format;
-use crate::{Map, MemberName, RunNumber, Timestamp};
+use crate::common::{MemberName, RunNumber, Timestamp, format};
 
 /// The maximum number of queries stored for display: both queries of a success rate, or the first two of a comparison.
 const MAX_STORED_QUERIES: usize = 2;

@@ -10,7 +10,7 @@ use crds::{Percentage, Verdict};
 use serde::{Deserialize, Serialize};
 
 use super::sequential::Requests;
-use crate::{TimeDelta, Timestamp};
+use crate::common::{TimeDelta, Timestamp};
 
 /// The intended chance that any series fails although its true rate meets the minimum.
 const FALSE_FAILURE_RATE: f64 = 0.01;

@@ -9,6 +9,9 @@ use crds::Check;
 use super::reads::requires_series;
 use super::serde_text::as_text;
 
+use crate::common::{Diagnosis, MemberName};
+use crate::gate::MAX_WORKLOADS;
+
 /// Replaces the member's name or label in [`MemberPattern::marked`], so that queries that differ only by member have
 /// equal text. Users cannot write it in a template, because unknown placeholders are rejected.
 pub const MEMBER_MARK: &str = "{{member}}";
@@ -120,6 +123,32 @@ pub(crate) enum UnresolvedPlaceholder {
     ForeignNamespace(String),
     /// A check uses this web source, which is not allowed for the namespaces of the payload.
     DeniedSource(String),
+}
+
+impl UnresolvedPlaceholder {
+    /// Describes what is missing on `member`, and how to supply it.
+    pub(crate) fn describe(&self, member: &MemberName) -> Diagnosis {
+        match self {
+            Self::Label(key) => Diagnosis::new(format!("cluster {member} has no value for label {key}")).with_remedy(
+                "Correct the query, or run",
+                Some(format!("kubectl label --overwrite membercluster {member} {key}=VALUE")),
+            ),
+            Self::ForeignNamespace(name) => Diagnosis::new(format!("the payload has no object in namespace {name}"))
+                .with_remedy("A Job or web check can only use a namespace of the payload", None),
+            Self::DeniedSource(source) => {
+                Diagnosis::new(format!("web source \"{source}\" is not allowed for the namespaces of the payload"))
+                    .with_remedy("Extend its namespaces in the controller configuration", None)
+            }
+            Self::Namespace => Diagnosis::new("{{namespace}} needs a payload with exactly one namespace")
+                .with_remedy("Write the namespace in the analysis", None),
+            Self::Pods => Diagnosis::new("the pods to measure cannot be derived from the payload").with_remedy(
+                &format!("List up to {MAX_WORKLOADS} workloads in spec.analysis.successRate.workloads (names over 56 characters need good and total), or set spec.analysis.timerOnly: true"),
+                None,
+            ),
+            Self::Workload => Diagnosis::new("{{workload}} needs a payload with exactly one workload")
+                .with_remedy("Write the name in the analysis", None),
+        }
+    }
 }
 
 /// The values to substitute for placeholders. An empty value is a missing one.

@@ -2,19 +2,20 @@
 
 use crds::RollbackMode;
 
+use crate::analysis::holds::GateHold;
 use crate::analysis::warnings::describe_preflight;
 use crate::analysis::{Finding, Preflight};
-use crate::common::format;
+use crate::common::{Diagnosis, MemberName, ShortList, Timestamp, format};
 use crate::model::stability::Instability;
+use crate::model::{Inputs, MemberPhase, Rollout, Run};
 use crate::planning::claims::ClaimAvailability;
+use crate::planning::selection::select_members;
 use crate::progress::category::{Category, describe_unhealthy, progress_deadline};
-use crate::progress::reports::{member_problem, rollback_problems};
+use crate::progress::pod_canary::find_canary_obstacle;
+use crate::progress::reports::{MemberProblem, member_problem, rollback_problems};
 use crate::progress::rollback::RollbackCategory;
 use crate::progress::view::{RolloutView, RunView};
-use crate::{
-    Diagnosis, GateHold, Inputs, MemberName, MemberPhase, MemberProblem, Rollout, Run, ShortList, Timestamp, WaitingOn,
-    select_members,
-};
+use crate::waiting::WaitingOn;
 
 /// Fails with `reason` if the list has any member.
 fn require_none<T>(members: ShortList<T>, reason: impl FnOnce(ShortList<T>) -> WaitingOn) -> Result<(), WaitingOn> {
@@ -85,7 +86,7 @@ pub(crate) fn check_obstacles(view: RunView<'_>) -> Result<(), WaitingOn> {
     require_none(view.problems(Category::Rejected), |members| WaitingOn::Rejected { members })?;
     require_none(view.names(Category::PodCanaryUnsupported), |members| {
         let obstacle =
-            members.first.first().and_then(|name| run.find_canary_obstacle(name, view.rollout.state, inputs));
+            members.first.first().and_then(|name| find_canary_obstacle(run, name, view.rollout.state, inputs));
         let obstacle = obstacle.map(|cause| cause.to_string()).unwrap_or_default();
         let obstacle = format::truncate_middle(&obstacle, format::MAX_MESSAGE_CHARS / 2);
         let text = format!("on {}: {obstacle}", members.format_clusters());

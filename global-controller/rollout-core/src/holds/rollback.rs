@@ -1,10 +1,15 @@
 //! Explains why members still have a rejected revision (rule 30).
 
-use crate::progress::reports::{member_problem, rollback_problems};
+use crate::common::{MemberName, ShortList};
+use crate::model::{Run, RunPhase};
+use crate::planning::image_holds::held_images;
+use crate::planning::policy::policy_block;
+use crate::planning::untested::untested_content;
+use crate::progress::reports::{MemberProblem, member_problem, rollback_problems};
 use crate::progress::rollback::RollbackCategory;
 use crate::progress::view::RolloutView;
 use crate::target::rejected_revision;
-use crate::{MemberName, MemberProblem, PayloadDescription, Run, RunPhase, ShortList, WaitingOn};
+use crate::waiting::{PayloadDescription, WaitingOn};
 
 /// Returns the waiting reason for a run that is rolling back, if there is one.
 pub(crate) fn rollback_in_progress(view: RolloutView<'_>) -> Option<WaitingOn> {
@@ -27,7 +32,7 @@ pub(crate) fn rollback_in_progress(view: RolloutView<'_>) -> Option<WaitingOn> {
         rolled_back,
         updated: view.rollback_total(),
         has_next_revision,
-        held_images: view.state.held_images(view.inputs),
+        held_images: held_images(view.state, view.inputs),
     })
 }
 
@@ -65,8 +70,9 @@ pub(crate) fn describe_remaining(
     name: &MemberName,
 ) -> MemberProblem {
     let RolloutView { state, inputs, .. } = view;
-    let block = state.accepted_run().and_then(|run| inputs.policy_block(run, name, state.members.get(name)));
-    let has_untested_fallback = state.accepted_run().is_some_and(|run| run.untested_content(name, state, inputs).is_some());
+    let block = state.accepted_run().and_then(|run| policy_block(run, name, state.members.get(name), inputs));
+    let has_untested_fallback =
+        state.accepted_run().is_some_and(|run| untested_content(run, name, state, inputs).is_some());
     let cause = match (category, block) {
         (RollbackCategory::NoTarget, _) if !inputs.is_selected(name) => {
             "it is deselected, and has not confirmed its withdrawal; reconnect its agent, or delete its MemberCluster".to_owned()

@@ -6,7 +6,7 @@ use crds::{ActionKind, ActionOutcome, RolloutActionSpec, Scopes};
 use serde::{Deserialize, Serialize};
 
 use crate::common::format::{MAX_MESSAGE_CHARS, truncate_middle};
-use crate::{RolloutName, Timestamp};
+use crate::common::{RolloutName, Timestamp};
 
 /// The maximum number of action outcomes that a rollout stores. Every decision writes the log, and this covers a day of
 /// user activity.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crds::{Reason, Revision};
 use serde::{Deserialize, Serialize};
 
-use crate::{RunNumber, StageName, Timestamp};
+use crate::common::{RunNumber, StageName, Timestamp};
 
 /// The maximum number of resolved alerts that are stored, so that the next leader can still send them. A run resolves
 /// only a few.

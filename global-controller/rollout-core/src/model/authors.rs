@@ -3,7 +3,7 @@
 use crds::{ActionKind, Author, Revision};
 use serde::{Deserialize, Serialize};
 
-use crate::Timestamp;
+use crate::common::Timestamp;
 
 /// The maximum length of a stored name or change cause. The history has a few for each of a hundred runs.
 pub const MAX_AUTHOR_CHARS: usize = 160;

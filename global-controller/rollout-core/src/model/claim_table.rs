@@ -11,7 +11,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{MemberMap, MemberName, RolloutName, Target, Timestamp};
+use crate::common::{MemberMap, MemberName, RolloutName, Timestamp};
+use crate::model::Target;
 
 /// A claim on one object in one member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -7,7 +7,8 @@
 use crds::Content;
 use serde::Serialize;
 
-use crate::{Claim, ClaimTable, MemberName, RetainedStates, Rollout, Target};
+use crate::common::MemberName;
+use crate::model::{Claim, ClaimTable, RetainedStates, Rollout, Target};
 
 /// The claims that a decision about one rollout depends on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -42,6 +43,14 @@ impl Claims {
 
     pub(crate) fn reservation(&self, member: &MemberName, target: &Target) -> Option<&Claim> {
         self.reserved.get(member)?.get(target)
+    }
+
+    /// Returns the claim or reservation of another rollout on one of `targets` in a member.
+    pub(crate) fn find_conflict(&self, uid: &str, member: &MemberName, targets: &[Target]) -> Option<&Claim> {
+        targets.iter().find_map(|target| {
+            let held = self.holder(member, target).filter(|claim| claim.uid != uid);
+            held.or_else(|| self.reservation(member, target))
+        })
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crds::{CopyOnWrite, PreviousState, PreviousStateOrigin, Revision};
 use serde::{Deserialize, Serialize};
 
-use crate::Timestamp;
+use crate::common::Timestamp;
 
 /// What a cluster runs, as far as one rollout knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

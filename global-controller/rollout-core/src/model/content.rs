@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use crds::{AssignedFields, AssignedManifests, AssignedWorkload, Content, Intent, Payload, Substitution, images_hash};
 
 use super::variables::resolve_variables;
-use crate::{Diagnosis, Inputs, MemberName, Run};
+use crate::common::{Diagnosis, MemberName};
+use crate::model::{Inputs, MemberRecord, Run};
 
 /// The maximum length of an image reference, in bytes.
 const MAX_IMAGE_BYTES: usize = 512;
@@ -136,5 +137,19 @@ impl Inputs {
         let content = run.payload.workload().map(|_| self.content_for(&run.payload, member));
         let Some(MemberContent::Workload(desired)) = content else { return false };
         desired.images.iter().all(|(container, image)| images.get(container) == Some(image))
+    }
+
+    /// Returns whether `run` is accepted, and the member has been healthy with exactly the content that it gets in that run.
+    /// Labels may have changed since, so that other overrides or values apply.
+    pub(crate) fn has_run_content(&self, run: &Run, member: &MemberName, record: &MemberRecord) -> bool {
+        if !run.is_accepted() {
+            return false;
+        }
+        // After a store loss, only the revision and the previous state are known.
+        let has_revision = record.content.converged_revision() == Some(&run.revision);
+        let previous = record.previous().filter(|one| one.healthy && one.revision.as_ref() == Some(&run.revision));
+        (run.payload.is_uniform() && has_revision)
+            || previous.is_some_and(|previous| self.runs_revision(run, member, &previous.images))
+            || record.accepted_hashes.contains(&self.content_for(&run.payload, member).hash())
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crds::Payload;
 use serde::{Deserialize, Serialize};
 
-use crate::MemberName;
+use crate::common::MemberName;
 
 /// Identifies content within one payload: the index of the variant, and a bit for each of the at most 32 overrides.
 /// Variables are not part of it.

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use crds::{Fence, Reason, RolloutAssignmentSpec};
 use serde::Serialize;
 
-use crate::{Claim, ClaimTable, Inputs, MemberName, RetainedState, RolloutState, RunNumber, Target, Timestamp};
+use crate::common::{MemberName, RunNumber, Timestamp};
+use crate::model::{Claim, ClaimTable, Inputs, RetainedState, RolloutState, Target};
 
 /// An [`Inputs::batch_size`] whose decisions fit in one transaction of any store backend.
 pub const MIN_BATCH_SIZE: usize = 30;

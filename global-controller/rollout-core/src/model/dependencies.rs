@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crds::Revision;
 use serde::{Deserialize, Serialize};
 
-use crate::{RolloutName, StageName, Timestamp};
+use crate::common::{RolloutName, StageName, Timestamp};
 
 /// The state of the rollouts in `dependsOn`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

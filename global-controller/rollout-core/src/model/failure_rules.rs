@@ -3,7 +3,7 @@
 use crds::{IntOrPercent, RollbackMode};
 use serde::{Deserialize, Serialize};
 
-use crate::TimeDelta;
+use crate::common::TimeDelta;
 
 /// What counts as a failure, how many failures are tolerated, and how they are handled.
 ///

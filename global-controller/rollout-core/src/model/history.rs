@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 use crds::{IfMissing, Payload, Revision, RunOutcome};
 use serde::{Deserialize, Serialize};
 
-use crate::{Run, RunAuthors, RunNumber, Timestamp};
+use crate::common::{RunNumber, Timestamp};
+use crate::model::{Run, RunAuthors};
 
 /// The upper bound of `revisionHistoryLimit`: the number of runs retained in addition to the latest.
 pub const MAX_PAST_RUNS: usize = 100;

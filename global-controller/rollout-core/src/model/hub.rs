@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use crds::Scopes;
 use serde::{Deserialize, Serialize};
 
-use crate::common::format;
-use crate::{Dependencies, MemberMap, MemberName, Policies, Problem, ProblemScope, Timestamp};
+use crate::common::{MemberMap, MemberName, Timestamp, format};
+use crate::model::{Dependencies, Policies, Problem, ProblemScope, Provenance};
 
 /// The state of the hub, other than the rollout object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -14,7 +14,7 @@ pub struct HubInfo {
     /// The hash of the rollout's spec, or `None` if the object no longer exists.
     pub spec: Option<SpecHash>,
     /// What the rollout's metadata says about the origin of its payload, or `None` if the object no longer exists.
-    pub provenance: Option<crate::Provenance>,
+    pub provenance: Option<Provenance>,
     /// Whether the removal of the object's finalizer was observed, regardless of who removed it.
     pub finalizer_removed: bool,
     /// Whether the object no longer exists, and another rollout has its name or changes one of its objects.

@@ -6,10 +6,9 @@ use std::sync::Arc;
 use crds::{ClusterScopeRolloutStatus, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus};
 
 use super::hub::{MemberInfo, Reachability};
-use crate::{
-    ActionInfo, Claims, GateSettings, HubInfo, MemberMap, MemberName, MemberPhase, MemberRecord, Problem,
-    ReceivedAlerts, Rollout, Run, Samples, Timestamp,
-};
+use crate::common::{MemberMap, MemberName, Timestamp};
+use crate::gate::{GateSettings, ReceivedAlerts, Samples};
+use crate::model::{ActionInfo, Claims, HubInfo, MemberPhase, MemberRecord, Problem, Rollout, Run};
 
 /// The inputs of a decision about one rollout, other than its state.
 ///
@@ -226,5 +225,10 @@ impl Inputs {
         let assignment = self.assignments.get(member)?;
         let report = self.reports.get(member)?;
         (report.fence == assignment.fence).then_some((assignment, report))
+    }
+
+    /// Returns whether a step could update and measure a member now.
+    pub(crate) fn is_available(&self, name: &MemberName) -> bool {
+        self.is_reachable(name) && self.has_uploaded(name) && !self.is_cordoned(name)
     }
 }

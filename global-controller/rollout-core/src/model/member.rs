@@ -6,10 +6,8 @@
 use crds::{CopyOnWrite, OnDeadline, OnDrift, PreviousState, PreviousStateOrigin, RolloutAssignmentSpec};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    ClusterContent, ContentId, OnConflict, PodCanary, RestorePoint, RunId, Stability, StageName, Timestamp,
-    UpdateStatus,
-};
+use crate::common::{RunId, StageName, Timestamp};
+use crate::model::{ClusterContent, ContentId, OnConflict, PodCanary, RestorePoint, Stability, UpdateStatus};
 
 /// The persisted state of one member in a rollout.
 // The flags are independent observations.

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use crds::{Approval, ClusterSelector, IntOrPercent, WaveOrder};
 use serde::{Deserialize, Serialize};
 
-use crate::{Analysis, MemberName, Resolution, StageName};
+use crate::common::{MemberName, StageName};
+use crate::gate::Analysis;
+use crate::model::Resolution;
 
 /// The stages that a revision passes through, with their order of members and their analysis.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

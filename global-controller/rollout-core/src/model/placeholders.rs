@@ -4,13 +4,12 @@ use crds::{
     CLUSTER_PLACEHOLDER, Check, CheckOperation, Content, MeasuredWorkload, ObjectRef, Payload, PodGroup, short_sha256,
 };
 
+use crate::common::{Diagnosis, MemberName};
 use crate::gate::baseline::Discovery;
-use crate::gate::conventions::{pod_group_pattern, pod_name_pattern};
+use crate::gate::conventions::pod_group_pattern;
 use crate::gate::template::{PlaceholderValues, UnresolvedPlaceholder};
-use crate::{Diagnosis, GateId, Inputs, MemberName, MemberRecord, Metric, Query, Rule, Run, Template};
-
-/// The maximum number of workloads that a success rate measures. Each has a series on every member.
-pub(crate) const MAX_WORKLOADS: usize = 32;
+use crate::gate::{GateId, MAX_WORKLOADS, Metric, Query, Rule, Template, pod_name_pattern};
+use crate::model::{Inputs, MemberRecord, Run};
 
 /// What the queries of a metric are rendered for.
 #[derive(Clone, Copy, Debug)]
@@ -169,32 +168,6 @@ impl Run {
             let unresolved = self.render_metric(metric, scope, inputs).err()?;
             Some(unresolved.describe(member).with_context(&format!("metric {} cannot be measured", metric.name)))
         })
-    }
-}
-
-impl UnresolvedPlaceholder {
-    /// Describes what is missing on `member`, and how to supply it.
-    pub(crate) fn describe(&self, member: &MemberName) -> Diagnosis {
-        match self {
-            Self::Label(key) => Diagnosis::new(format!("cluster {member} has no value for label {key}")).with_remedy(
-                "Correct the query, or run",
-                Some(format!("kubectl label --overwrite membercluster {member} {key}=VALUE")),
-            ),
-            Self::ForeignNamespace(name) => Diagnosis::new(format!("the payload has no object in namespace {name}"))
-                .with_remedy("A Job or web check can only use a namespace of the payload", None),
-            Self::DeniedSource(source) => {
-                Diagnosis::new(format!("web source \"{source}\" is not allowed for the namespaces of the payload"))
-                    .with_remedy("Extend its namespaces in the controller configuration", None)
-            }
-            Self::Namespace => Diagnosis::new("{{namespace}} needs a payload with exactly one namespace")
-                .with_remedy("Write the namespace in the analysis", None),
-            Self::Pods => Diagnosis::new("the pods to measure cannot be derived from the payload").with_remedy(
-                &format!("List up to {MAX_WORKLOADS} workloads in spec.analysis.successRate.workloads (names over 56 characters need good and total), or set spec.analysis.timerOnly: true"),
-                None,
-            ),
-            Self::Workload => Diagnosis::new("{{workload}} needs a payload with exactly one workload")
-                .with_remedy("Write the name in the analysis", None),
-        }
     }
 }
 

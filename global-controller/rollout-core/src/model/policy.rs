@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crds::ClusterSelector;
+use crds::{ClusterSelector, Content, Payload};
 
-use crate::{MemberName, Problem, Timestamp};
+use crate::common::{MemberName, Timestamp};
+use crate::model::{DesiredState, Inputs, Problem, RolloutState, Run};
 
 /// A parsed `RolloutPolicy`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -85,6 +86,11 @@ impl Policy {
         let edges = self.period_from(time).into_iter().flat_map(|period| [period.start, period.end]);
         edges.chain(self.horizon).filter(|edge| *edge > time && *edge < Timestamp::MAX).min()
     }
+
+    /// Returns whether a run changes or prunes an object in the policy's namespaces.
+    pub fn covers_run(&self, run: &Run) -> bool {
+        self.covers(run.affected_namespaces())
+    }
 }
 
 impl FromIterator<Arc<Policy>> for Policies {
@@ -115,4 +121,66 @@ impl Policies {
         };
         self.0.iter().filter_map(effective).collect()
     }
+
+    /// Returns the policies that apply when a run updates a member.
+    pub fn matching<'a>(
+        &'a self,
+        run: &'a Run,
+        member: &'a MemberName,
+        labels: &'a BTreeMap<String, String>,
+    ) -> impl Iterator<Item = &'a Arc<Policy>> + Clone {
+        self.0.iter().filter(move |policy| policy.selects(member, labels) && policy.covers_run(run))
+    }
+
+    /// Returns the policies whose namespaces a current run of a rollout, or its next one, can affect.
+    #[must_use]
+    pub fn relevant_to(&self, state: &RolloutState, desired: &DesiredState) -> Self {
+        if self.0.iter().all(|policy| policy.namespaces.is_empty()) {
+            return self.clone();
+        }
+        let next = desired.rollout().and_then(|rollout| rollout.payload.as_ref()).map(|payload| &payload.content);
+        let namespaces: BTreeSet<&str> = state
+            .runs
+            .iter()
+            .flat_map(Run::affected_namespaces)
+            .chain(next.into_iter().flat_map(namespaces_of))
+            .collect();
+        self.0.iter().filter(|policy| policy.covers(namespaces.iter().copied())).cloned().collect()
+    }
+}
+
+impl Inputs {
+    /// Returns the policies that apply when a run updates a member.
+    pub fn policies_for<'a>(
+        &'a self,
+        run: &'a Run,
+        member: &'a MemberName,
+    ) -> impl Iterator<Item = &'a Arc<Policy>> + Clone {
+        self.hub.policies.matching(run, member, self.labels_of(member))
+    }
+
+    /// Returns whether the run is expedited, and every policy that matches on the member allows that.
+    pub fn is_expedited(&self, run: &Run, member: &MemberName) -> bool {
+        run.expedited_by.is_some() && self.policies_for(run, member).all(|policy| policy.allow_expedite)
+    }
+}
+
+impl Run {
+    /// Returns the namespaces in which the run changes or prunes objects, as in [`namespaces_of`].
+    pub(crate) fn affected_namespaces(&self) -> impl Iterator<Item = &str> {
+        namespaces_of(&self.payload).chain(self.previous_namespaces.iter().map(String::as_str))
+    }
+}
+
+/// Returns the namespace of each object in a payload. It is empty for a cluster-scoped object and for an object on the
+/// hub that represents the member, because those can affect any namespace.
+pub(crate) fn namespaces_of(payload: &Payload) -> impl Iterator<Item = &str> {
+    let single = match &payload.content {
+        Content::Images(workload) => Some(workload.namespace.as_str()),
+        Content::Fields(_) if payload.is_on_hub() => Some(""),
+        Content::Fields(fields) => Some(fields.object.namespace.as_str()),
+        Content::Manifests(_) => None,
+    };
+    let objects = payload.manifests().into_iter().flat_map(|manifests| manifests.objects.iter());
+    single.into_iter().chain(objects.map(|object| object.namespace.as_str()))
 }

@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 
 use crds::{Content, PreviousState, PreviousStateOrigin};
+use persistent_map::Map;
 use serde::{Deserialize, Serialize};
 
-use crate::{Map, MemberMap, MemberName, Target, TimeDelta, Timestamp};
+use crate::common::{MemberMap, MemberName, TimeDelta, Timestamp};
+use crate::model::Target;
 
 /// How long a previous state is retained. A week covers a weekend between an uninstall and the next install, and a
 /// revision that has run for longer is unlikely to be the one that a user wants to leave.

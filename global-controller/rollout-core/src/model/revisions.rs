@@ -10,7 +10,7 @@
 use crds::Revision;
 use serde::{Deserialize, Serialize};
 
-use crate::Run;
+use crate::model::Run;
 
 /// The maximum number of quarantined revisions, and of other unaccepted ones. The oldest is evicted first.
 const MAX_REVISIONS: usize = 64;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crds::{Payload, Revision};
 use serde::{Deserialize, Serialize};
 
-use crate::JsonSize;
+use crate::model::JsonSize;
 
 /// The maximum size of all entries as JSON: an eighth of `status.checkpoint`, or about 50 rollbacks of one image.
 const MAX_BYTES: usize = 8 * 1024;

@@ -4,15 +4,15 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crds::{OnDrift, Revision};
+use crds::{OnDrift, Revision, StagePhase};
 use serde::{Deserialize, Serialize};
 
-use crate::common::format;
+use crate::common::{MemberName, RunId, RunNumber, StageName, TimeDelta, Timestamp, format};
 use crate::gate::baseline::Discovery;
-use crate::{
-    Analysis, AssignmentPolicy, ContentId, ContentProgress, Coverage, FailureRules, Gate, GateDefaults, MemberName,
-    MemberPhase, MemberRecord, OnConflict, Payload, Pipeline, Prerequisites, QueryEvidence, RunId, RunNumber, Stage,
-    StageName, StageProgress, Step, TimeDelta, Timestamp, Weight,
+use crate::gate::{Analysis, Gate, GateDefaults, Metric, QueryEvidence};
+use crate::model::{
+    AssignmentPolicy, ContentId, ContentProgress, Coverage, FailureRules, MemberPhase, MemberRecord, OnConflict,
+    Payload, Pipeline, Prerequisites, Rollout, Stage, StageProgress, Step, Weight,
 };
 
 /// One attempt to bring the fleet to a revision.
@@ -614,7 +614,7 @@ impl Run {
         let mut gate = Gate::of_analysis(analysis.unwrap_or(&Analysis::default()), self.gating.defaults.as_ref())?;
         // The hub's agent cannot see the pods, so Prometheus counts their restarts.
         if self.payload.is_on_hub() {
-            let restarts: Vec<_> = gate.metrics.iter().filter_map(crate::Metric::restart_metric).collect();
+            let restarts: Vec<_> = gate.metrics.iter().filter_map(Metric::restart_metric).collect();
             gate.metrics.extend(restarts);
         }
         Some(gate)
@@ -711,5 +711,50 @@ impl Run {
     /// Returns the policy of an `Observe` assignment, which also dry-runs the revision against the API server.
     pub(crate) fn observe_policy(&self) -> AssignmentPolicy {
         AssignmentPolicy { on_conflict: self.on_conflict, ..AssignmentPolicy::default() }
+    }
+
+    /// Makes a stage of a run that has not started wait for an approval.
+    pub(crate) fn add_approval_before(&mut self, index: usize) {
+        if let Some((stage, spec)) =
+            self.stages.get_mut(index).zip(Arc::make_mut(&mut self.pipeline).stages.get_mut(index))
+        {
+            spec.add_approval_before();
+            stage.phase = StagePhase::Pending;
+        }
+    }
+
+    /// Returns whether the current stage runs again for untested content, so that only some members are evidence.
+    pub(crate) fn is_retesting(&self) -> bool {
+        self.stage().is_repeated || !self.contents.late.is_empty()
+    }
+
+    /// Returns the content for which the current stage runs again.
+    pub(crate) fn retested_contents(&self) -> &BTreeSet<ContentId> {
+        if self.stage().is_repeated { &self.contents.planned } else { &self.contents.late }
+    }
+
+    /// Returns whether members may catch up to this accepted run in a stage of another pipeline. Every accepted revision has passed
+    /// `canary`.
+    pub(crate) fn is_open(&self, stage: &Stage) -> bool {
+        stage.name.is_empty() || stage.is_trivial() || self.has_passed(&stage.name)
+    }
+
+    /// Takes the settings that follow the spec while a run is in progress (rule 1).
+    pub(crate) fn follow_settings(&mut self, rollout: &Rollout) {
+        self.on_drift = rollout.on_drift;
+        self.on_conflict = rollout.on_conflict;
+        self.rules = self.rules.with_rollback_of(rollout.failures);
+        // The limits of a referenced strategy are pinned, and those that come with a queued revision are meant for it.
+        let is_inline = self.pipeline.strategy_name().is_none() && rollout.pipeline.strategy_name().is_none();
+        let is_ahead_of_spec = self.is_progressing() && rollout.revision() != Some(&self.revision);
+        if !is_inline || rollout.lacks_strategy() || is_ahead_of_spec {
+            return;
+        }
+        self.rules = rollout.failures;
+        for stage in &mut self.stages {
+            if let Some(spec) = rollout.pipeline.stage(&stage.name) {
+                stage.set_limits(spec);
+            }
+        }
     }
 }

@@ -3,7 +3,7 @@
 use crds::PodState;
 use serde::{Deserialize, Serialize};
 
-use crate::{TimeDelta, Timestamp};
+use crate::common::{TimeDelta, Timestamp};
 
 /// The number of recent pod failures at which a member fails at once. Two can be a coincidence.
 pub(crate) const MAX_POD_FAILURES: usize = 3;

@@ -7,13 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crds::{Reason, Revision};
+use persistent_map::Map;
 use serde::{Deserialize, Serialize};
 
 use super::alerts::Alerts;
-use crate::model::actions::ActionLog;
-use crate::{
-    History, Inputs, Map, MemberMap, MemberName, MemberPhase, MemberRecord, Prerequisites, RevisionEvent, Revisions,
-    RolloutName, Run, RunId, RunNumber, RunPhase, SeenSpec, StageName, Standing, Timestamp,
+use crate::common::{MemberMap, MemberName, RolloutName, RunId, RunNumber, StageName, Timestamp};
+use crate::model::{
+    ActionLog, Cause, History, Inputs, MemberPhase, MemberRecord, Prerequisites, RevisionEvent, RevisionOrigin,
+    Revisions, RolledBackImages, Run, RunPhase, SeenSpec, Standing, UpdateStatus,
 };
 
 /// The maximum number of superseded runs that are kept. Each has a copy of its payload and its pipeline.
@@ -59,7 +60,7 @@ pub struct Header {
     pub revisions: Revisions,
     /// The images that users have rolled back (rule 57).
     #[serde(skip_serializing_if = "crate::gate::sample::is_default")]
-    pub rolled_back_images: crate::RolledBackImages,
+    pub rolled_back_images: RolledBackImages,
     /// Whether the store was lost, and a selected member has not reported since (rule 42).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub awaits_reports: bool,
@@ -68,7 +69,7 @@ pub struct Header {
     pub queued: Option<Revision>,
     /// Who set the spec's revision, which may start its run much later.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub origin: Option<Box<crate::RevisionOrigin>>,
+    pub origin: Option<Box<RevisionOrigin>>,
     /// The spec's revision and the user who expedited it, until its run starts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expedited: Option<(Revision, String)>,
@@ -236,7 +237,7 @@ impl RolloutState {
     /// may be a shared outage (rule 90).
     pub fn needs_retry(&self, revision: &Revision) -> bool {
         let awaits_retry = |run: &Run| {
-            let is_unattributed = matches!(run.cause(), Some(crate::Cause::Unattributed(_)));
+            let is_unattributed = matches!(run.cause(), Some(Cause::Unattributed(_)));
             run.revision == *revision && is_unattributed && !run.is_accepted() && run.retry_requested_at.is_none()
         };
         self.header.revisions.is_quarantined(revision) || self.run().is_some_and(awaits_retry)
@@ -386,7 +387,7 @@ impl RolloutState {
     /// Returns whether a member has, or may have, an update that is not final. Its previous state is then kept through
     /// later updates.
     pub(crate) fn is_updated(&self, record: &MemberRecord) -> bool {
-        if record.updated() == crate::UpdateStatus::No || matches!(record.phase, MemberPhase::RolledBack { .. }) {
+        if record.updated() == UpdateStatus::No || matches!(record.phase, MemberPhase::RolledBack { .. }) {
             return false;
         }
         record.content.revisions().any(|revision| self.standing(revision).is_untrusted())
@@ -435,5 +436,24 @@ impl RolloutState {
     pub(crate) fn is_revert(&self, revision: &Revision) -> bool {
         let accepted = self.accepted_run().filter(|run| run.revision == *revision);
         accepted.is_some_and(|run| run.number < self.header.runs_started)
+    }
+
+    /// Returns whether a member is observed and waits for its update, so that it may need a preflight.
+    pub(crate) fn has_observed_members(&self) -> bool {
+        let mut observed = self.members.values().filter(|record| record.phase == MemberPhase::Observing);
+        observed.any(|record| self.live_runs().any(|run| run.id == record.run))
+    }
+
+    /// Returns whether the pipeline or the payload of a run was lost with the store.
+    pub(crate) fn is_lost(&self, run: &Run) -> bool {
+        run.pipeline.hash.is_empty() || !self.has_payload(run)
+    }
+
+    /// Returns whether some planned members have not been reached, and are not about to be.
+    pub fn has_unreached_members(&self) -> bool {
+        let is_waiting =
+            self.runs.iter().any(|run| run.phase.clock().is_some() || run.phase == RunPhase::AwaitingApproval);
+        let has_stopped = self.run().is_some_and(Run::is_finished);
+        (is_waiting || has_stopped) && !self.header.deleting && self.members.len() < self.plan.len()
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crds::short_sha256;
 use serde::{Deserialize, Serialize};
 
-use crate::{FieldLimit, JsonSize, NamedStrategy, Problem, strategy_key};
+use crate::model::{FieldLimit, JsonSize, NamedStrategy, Problem, strategy_key};
 
 /// The limit on the spec of a template. It equals that on the metrics of an inline analysis.
 const TEMPLATE_LIMIT: FieldLimit<'static> =

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use crds::{MAX_VARIABLES_BYTES, MEMBER_LABEL, Payload};
 
-use crate::{Diagnosis, JsonSize, MemberInfo, MemberName};
+use crate::common::{Diagnosis, MemberName};
+use crate::model::{JsonSize, MemberInfo};
 
 /// A part of a variable's template.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,11 +1,9 @@
 //! Keeps approvals in force when the pipeline is edited or another run supersedes a run (rule 9).
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use crds::StagePhase;
-
-use crate::{Inputs, MemberName, Pipeline, Rollout, RolloutState, Run, Step, UpdateStatus, Weight};
+use crate::common::MemberName;
+use crate::model::{Inputs, Pipeline, Rollout, RolloutState, Run, Step, UpdateStatus, Weight};
 
 /// Returns whether a member counts toward the share that the rollout may update without an approval: the pipeline has
 /// approvals, and the member was updated after the last success or rollback.
@@ -84,18 +82,6 @@ fn keeps_approvals(steps: &[Step], base: &Run, index: usize) -> bool {
 
 fn approval_positions(steps: &[Step]) -> impl Iterator<Item = usize> {
     steps.iter().enumerate().filter(|(_, step)| step.approval.is_some()).map(|(position, _)| position)
-}
-
-impl Run {
-    /// Makes a stage of a run that has not started wait for an approval.
-    pub(crate) fn add_approval_before(&mut self, index: usize) {
-        if let Some((stage, spec)) =
-            self.stages.get_mut(index).zip(Arc::make_mut(&mut self.pipeline).stages.get_mut(index))
-        {
-            spec.add_approval_before();
-            stage.phase = StagePhase::Pending;
-        }
-    }
 }
 
 /// Returns whether a new run must wait for a contested member: a [canary](is_canary), or one of the `selected` members

@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::selection::select_members;
-use crate::model::claims::targets_of;
-use crate::{
-    Claim, ClaimTable, Claims, MemberInfo, MemberMap, MemberName, Rollout, RolloutName, RolloutState, Target,
-    Timestamp, claim_of, targets,
+use crate::common::{MemberMap, MemberName, RolloutName, Timestamp};
+use crate::model::{
+    Claim, ClaimTable, Claims, MemberInfo, Rollout, RolloutState, Target, claim_of, targets, targets_of,
 };
 
 /// A rollout that could start if it acquired its claims.
@@ -64,16 +63,6 @@ impl ClaimAvailability {
 /// Returns the objects that members may receive whatever the spec is: those of the accepted run and the run in progress.
 pub fn live_targets(state: &RolloutState) -> Vec<Target> {
     state.live_runs().flat_map(|run| targets_of(&run.payload)).collect()
-}
-
-impl Claims {
-    /// Returns the claim or reservation of another rollout on one of `targets` in a member.
-    pub(crate) fn find_conflict(&self, uid: &str, member: &MemberName, targets: &[Target]) -> Option<&Claim> {
-        targets.iter().find_map(|target| {
-            let held = self.holder(member, target).filter(|claim| claim.uid != uid);
-            held.or_else(|| self.reservation(member, target))
-        })
-    }
 }
 
 /// Returns the claims that older, unstarted `contenders` are about to take.

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use crds::Revision;
 
-use crate::{
-    DependencyInfo, Inputs, Prerequisites, Rollout, RolloutName, RolloutState, Run, StageName, TimeDelta, Timestamp,
-};
+use crate::common::{RolloutName, StageName, TimeDelta, Timestamp};
+use crate::model::{DependencyInfo, Inputs, Prerequisites, Rollout, RolloutState, Run};
 
 /// How long after a payload a change to a dependency counts as part of the same release. `kubectl apply`, Helm and
 /// `GitOps` tools write the objects of one commit within seconds, in an order that users rarely control.

@@ -6,7 +6,7 @@ use crds::{Payload, Revision};
 
 use crate::model::content::MemberContent;
 use crate::model::rolled_back_images::Entry;
-use crate::{Inputs, RolledBackImage, RolloutState, Run};
+use crate::model::{Inputs, RolledBackImage, RolloutState, Run};
 
 /// The images of a run, by whether a member had them before it. An image can be in both sets.
 #[derive(Default)]
@@ -33,69 +33,67 @@ impl ObservedImages {
     }
 }
 
-impl RolloutState {
-    /// Records the images that a revision introduced, if a user's action has just quarantined it.
-    pub(crate) fn record_rolled_back_images(&mut self, revision: &Revision, inputs: &Inputs) {
-        if !self.header.revisions.is_quarantined(revision) {
-            return;
-        }
-        let run = self.runs.iter().rfind(|run| run.revision == *revision);
-        let Some(payload) = run.map(|run| &run.payload).or(self.history.payloads.get(revision)) else { return };
-        let observed = run.map(|run| ObservedImages::of(run, self, inputs)).unwrap_or_default();
-        let earlier = self.live_runs().filter(|other| other.is_accepted() || run.is_some_and(|run| other.id < run.id));
-        let earlier: Vec<&Run> = earlier.filter(|other| self.has_payload(other)).collect();
-        let version = payload.info.version.clone();
-        let mut entry = Entry { revision: revision.clone(), version, images: payload.images(), needs_all: false };
-        if !earlier.is_empty() {
-            let mut kept = &observed.unchanged - &observed.changed;
-            kept.extend(earlier.iter().flat_map(|other| other.payload.images()));
-            entry.images.retain(|image| !kept.contains(image));
-        } else if observed.changed.is_empty() && observed.unchanged.is_empty() {
-            entry.needs_all = true;
-        } else {
-            entry.images = observed.changed;
-        }
-        self.header.rolled_back_images.push(entry);
-        let later = self
-            .active_runs()
-            .map(|run| crate::Payload { revision: run.revision.clone(), content: run.payload.clone() });
-        for payload in later.collect::<Vec<_>>() {
-            self.hold_for_rolled_back_image(&payload);
-        }
+/// Records the images that a revision introduced, if a user's action has just quarantined it.
+pub(crate) fn record_rolled_back_images(state: &mut RolloutState, revision: &Revision, inputs: &Inputs) {
+    if !state.header.revisions.is_quarantined(revision) {
+        return;
     }
-
-    /// Returns the most recently rolled-back image of a payload. The images of the accepted revision do not count.
-    pub(crate) fn find_rolled_back_image(&self, payload: &Payload) -> Option<RolledBackImage> {
-        self.header.rolled_back_images.find(payload, self.accepted_run().map(|run| &run.payload)).pop()
+    let run = state.runs.iter().rfind(|run| run.revision == *revision);
+    let Some(payload) = run.map(|run| &run.payload).or(state.history.payloads.get(revision)) else { return };
+    let observed = run.map(|run| ObservedImages::of(run, state, inputs)).unwrap_or_default();
+    let earlier = state.live_runs().filter(|other| other.is_accepted() || run.is_some_and(|run| other.id < run.id));
+    let earlier: Vec<&Run> = earlier.filter(|other| state.has_payload(other)).collect();
+    let version = payload.info.version.clone();
+    let mut entry = Entry { revision: revision.clone(), version, images: payload.images(), needs_all: false };
+    if !earlier.is_empty() {
+        let mut kept = &observed.unchanged - &observed.changed;
+        kept.extend(earlier.iter().flat_map(|other| other.payload.images()));
+        entry.images.retain(|image| !kept.contains(image));
+    } else if observed.changed.is_empty() && observed.unchanged.is_empty() {
+        entry.needs_all = true;
+    } else {
+        entry.images = observed.changed;
     }
-
-    /// Returns the payloads of the revisions that wait for `resume`.
-    pub(crate) fn held_payloads<'a>(&'a self, inputs: &'a Inputs) -> impl Iterator<Item = &'a Payload> {
-        let submitted = inputs.desired.rollout().and_then(|rollout| rollout.payload.as_ref());
-        let started = self.runs.iter().map(|run| (&run.revision, &run.payload));
-        let all = started.chain(submitted.map(|payload| (&payload.revision, &payload.content)));
-        all.filter(move |(revision, _)| self.header.revisions.held_by(revision).is_some()).map(|(_, payload)| payload)
+    state.header.rolled_back_images.push(entry);
+    let later = state
+        .active_runs()
+        .map(|run| crate::model::Payload { revision: run.revision.clone(), content: run.payload.clone() });
+    for payload in later.collect::<Vec<_>>() {
+        hold_for_rolled_back_image(state, &payload);
     }
+}
 
-    /// Returns the rolled-back images of all held revisions, sorted. One `resume` allows them all.
-    pub(crate) fn held_images(&self, inputs: &Inputs) -> Vec<String> {
-        let accepted = self.accepted_run().map(|run| &run.payload);
-        let found = self.held_payloads(inputs).flat_map(|one| self.header.rolled_back_images.find(one, accepted));
-        found.map(|found| found.image).collect::<BTreeSet<_>>().into_iter().collect()
+/// Returns the most recently rolled-back image of a payload. The images of the accepted revision do not count.
+pub(crate) fn find_rolled_back_image(state: &RolloutState, payload: &Payload) -> Option<RolledBackImage> {
+    state.header.rolled_back_images.find(payload, state.accepted_run().map(|run| &run.payload)).pop()
+}
+
+/// Returns the payloads of the revisions that wait for `resume`.
+pub(crate) fn held_payloads<'a>(state: &'a RolloutState, inputs: &'a Inputs) -> impl Iterator<Item = &'a Payload> {
+    let submitted = inputs.desired.rollout().and_then(|rollout| rollout.payload.as_ref());
+    let started = state.runs.iter().map(|run| (&run.revision, &run.payload));
+    let all = started.chain(submitted.map(|payload| (&payload.revision, &payload.content)));
+    all.filter(move |(revision, _)| state.header.revisions.held_by(revision).is_some()).map(|(_, payload)| payload)
+}
+
+/// Returns the rolled-back images of all held revisions, sorted. One `resume` allows them all.
+pub(crate) fn held_images(state: &RolloutState, inputs: &Inputs) -> Vec<String> {
+    let accepted = state.accepted_run().map(|run| &run.payload);
+    let found = held_payloads(state, inputs).flat_map(|one| state.header.rolled_back_images.find(one, accepted));
+    found.map(|found| found.image).collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// Returns the rolled-back image for which a revision must wait. A quarantined revision waits for `retry` instead.
+pub(crate) fn find_blocking_image(state: &RolloutState, payload: &crate::model::Payload) -> Option<RolledBackImage> {
+    if state.header.revisions.is_quarantined(&payload.revision) {
+        return None;
     }
+    find_rolled_back_image(state, &payload.content).filter(|found| found.revision != payload.revision)
+}
 
-    /// Returns the rolled-back image for which a revision must wait. A quarantined revision waits for `retry` instead.
-    pub(crate) fn find_blocking_image(&self, payload: &crate::Payload) -> Option<RolledBackImage> {
-        if self.header.revisions.is_quarantined(&payload.revision) {
-            return None;
-        }
-        self.find_rolled_back_image(&payload.content).filter(|found| found.revision != payload.revision)
-    }
-
-    /// Makes a revision wait for `resume` if it has a rolled-back image.
-    pub(crate) fn hold_for_rolled_back_image(&mut self, payload: &crate::Payload) {
-        if let Some(found) = self.find_blocking_image(payload) {
-            self.header.revisions.hold(&payload.revision, &found.revision);
-        }
+/// Makes a revision wait for `resume` if it has a rolled-back image.
+pub(crate) fn hold_for_rolled_back_image(state: &mut RolloutState, payload: &crate::model::Payload) {
+    if let Some(found) = find_blocking_image(state, payload) {
+        state.header.revisions.hold(&payload.revision, &found.revision);
     }
 }

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use crds::{ClusterSelector, Payload};
 
-use crate::gate::Analysis;
+use crate::common::MemberName;
+use crate::gate::{Analysis, Template};
 use crate::model::variables::{Part, template_parts};
-use crate::{DesiredState, MemberInfo, MemberName, Pipeline, Policies, Rollout, RolloutState, Run};
+use crate::model::{DesiredState, MemberInfo, Pipeline, Policies, Rollout, RolloutState, Run};
 
 /// What a change to a member can change in a rollout, in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -129,7 +130,7 @@ fn pipeline_reads(Pipeline { stages, order, analysis, hash: _, resolution: _ }: 
 
 fn analysis_reads(analysis: &Analysis, key: &str) -> bool {
     let rate = analysis.success_rate.iter().flat_map(|rate| &rate.queries).flat_map(|(good, total)| [good, total]);
-    let reads = |query: &crate::Template| query.reads_label(key);
+    let reads = |query: &Template| query.reads_label(key);
     analysis.metrics.iter().any(|metric| metric.rule.any_template(reads)) || rate.into_iter().any(reads)
 }
 

@@ -6,10 +6,16 @@ use crds::{OnNewRevision, Revision, StagePhase};
 
 use super::approvals::inherit_approvals;
 use super::dependencies::dependency_wait;
+use super::image_holds::find_blocking_image;
+use super::policy::previous_namespaces;
 use super::promotion::MAX_ACTIVE_RUNS;
+use super::promotion::can_finish;
+use super::stages::count_members;
+use super::strategy::initial_coverage;
 use super::strategy::{needs_restart, protect_stages};
 use crate::analysis::GateEvaluation;
-use crate::{Coverage, Effect, Inputs, MemberName, Payload, Rollout, RolloutState, Run, RunPhase, Stage};
+use crate::common::MemberName;
+use crate::model::{Effect, Inputs, Payload, Rollout, RolloutState, Run, RunPhase};
 
 /// The number of consecutive superseded runs from which a rollout warns. Two are common while a user fixes a mistake.
 const SUPERSEDED_RUNS_WARNING: u32 = 3;
@@ -42,7 +48,7 @@ impl NextRun<'_> {
 /// Returns the run that the spec calls for, unless that is the latest run or is queued behind it.
 pub(crate) fn next_run<'a>(state: &'a RolloutState, rollout: &'a Rollout, inputs: &Inputs) -> Option<NextRun<'a>> {
     let payload = rollout.payload.as_ref()?;
-    if state.run_ahead_of_queue(inputs).is_some() {
+    if run_ahead_of_queue(state, inputs).is_some() {
         return None;
     }
     match state.live_runs().find(|run| run.revision == payload.revision) {
@@ -80,44 +86,10 @@ fn needs_successor(run: &Run, rollout: &Rollout, state: &RolloutState, inputs: &
                 .any(|name| state.phase_in(run, name).is_unassigned() && !run.is_open(rollout.stage_of(name, inputs))))
 }
 
-impl Rollout {
-    /// Returns a member's stage in the spec.
-    pub(crate) fn stage_of(&self, member: &MemberName, inputs: &Inputs) -> &Stage {
-        self.pipeline.stage_at(self.pipeline.position_of(member, inputs.labels_of(member)))
-    }
-}
-
-impl Run {
-    /// Returns whether members may catch up to this accepted run in a stage of another pipeline. Every accepted revision has passed
-    /// `canary`.
-    pub(crate) fn is_open(&self, stage: &Stage) -> bool {
-        stage.name.is_empty() || stage.is_trivial() || self.has_passed(&stage.name)
-    }
-
-    /// Gives a run that has not started the approvals that a required strategy implies (rule 75).
-    pub(crate) fn protect(&mut self, plan: &[MemberName], state: &RolloutState, inputs: &Inputs) {
-        for index in protect_stages(self, plan, state, inputs) {
-            self.add_approval_before(index);
-        }
-    }
-
-    /// Takes the settings that follow the spec while a run is in progress (rule 1).
-    pub(crate) fn follow_settings(&mut self, rollout: &Rollout) {
-        self.on_drift = rollout.on_drift;
-        self.on_conflict = rollout.on_conflict;
-        self.rules = self.rules.with_rollback_of(rollout.failures);
-        // The limits of a referenced strategy are pinned, and those that come with a queued revision are meant for it.
-        let is_inline = self.pipeline.strategy_name().is_none() && rollout.pipeline.strategy_name().is_none();
-        let is_ahead_of_spec = self.is_progressing() && rollout.revision() != Some(&self.revision);
-        if !is_inline || rollout.lacks_strategy() || is_ahead_of_spec {
-            return;
-        }
-        self.rules = rollout.failures;
-        for stage in &mut self.stages {
-            if let Some(spec) = rollout.pipeline.stage(&stage.name) {
-                stage.set_limits(spec);
-            }
-        }
+/// Gives a run that has not started the approvals that a required strategy implies (rule 75).
+pub(crate) fn protect(run: &mut Run, plan: &[MemberName], state: &RolloutState, inputs: &Inputs) {
+    for index in protect_stages(run, plan, state, inputs) {
+        run.add_approval_before(index);
     }
 }
 
@@ -145,8 +117,8 @@ pub(crate) fn build_run(
     run.rules = rollout.failures;
     run.follow_settings(rollout);
     run.gating.defaults = Some(inputs.gates.current_defaults());
-    run.coverage = Coverage::of(rollout);
-    run.previous_namespaces = state.previous_namespaces(inputs);
+    run.coverage = initial_coverage(rollout);
+    run.previous_namespaces = previous_namespaces(state, inputs);
     if let NextRun::Successor(base) = next {
         continue_from(base, &mut run);
         let is_restart = if base.is_accepted() {
@@ -160,12 +132,12 @@ pub(crate) fn build_run(
         if !is_restart {
             keep_passed_stages(base, &mut run, plan, state, inputs);
         }
-        run.count_members(plan, state, inputs);
+        count_members(&mut run, plan, state, inputs);
         run.count_failures(state, inputs);
         inherit_approvals(&mut run, base, state, inputs);
     }
-    run.count_members(plan, state, inputs);
-    run.protect(plan, state, inputs);
+    count_members(&mut run, plan, state, inputs);
+    protect(&mut run, plan, state, inputs);
     run
 }
 
@@ -232,57 +204,55 @@ fn keep_passed_stages(base: &Run, run: &mut Run, plan: &[MemberName], state: &Ro
     }
 }
 
-impl RolloutState {
-    /// Returns the run that the spec's revision is queued behind, if any (rule 56).
-    pub(crate) fn run_ahead_of_queue(&self, inputs: &Inputs) -> Option<&Run> {
-        let rollout = inputs.desired.rollout()?;
-        let revision = rollout.revision()?;
-        if self.live_runs().any(|run| run.revision == *revision) {
-            return None;
+/// Returns the run that the spec's revision is queued behind, if any (rule 56).
+pub(crate) fn run_ahead_of_queue<'a>(state: &'a RolloutState, inputs: &Inputs) -> Option<&'a Run> {
+    let rollout = inputs.desired.rollout()?;
+    let revision = rollout.revision()?;
+    if state.live_runs().any(|run| run.revision == *revision) {
+        return None;
+    }
+    let run = state.active_runs().next_back()?;
+    // A revision that would only go on hold must not stop a hotfix, or be released by a `resume` for it (rule 57).
+    if state.header.revisions.held_by(revision).is_none()
+        && find_blocking_image(state, rollout.payload.as_ref()?).is_some()
+    {
+        return can_finish(state, run, revision, inputs).then_some(run);
+    }
+    let must_wait = match rollout.on_new_revision_of(run) {
+        OnNewRevision::Supersede => false,
+        OnNewRevision::Queue => can_finish(state, run, revision, inputs),
+        OnNewRevision::Pipeline => {
+            state.active_runs().count() >= MAX_ACTIVE_RUNS && can_finish(state, run, revision, inputs)
         }
-        let run = self.active_runs().next_back()?;
-        // A revision that would only go on hold must not stop a hotfix, or be released by a `resume` for it (rule 57).
-        if self.header.revisions.held_by(revision).is_none()
-            && self.find_blocking_image(rollout.payload.as_ref()?).is_some()
-        {
-            return self.can_finish(run, revision, inputs).then_some(run);
-        }
-        let must_wait = match rollout.on_new_revision_of(run) {
-            OnNewRevision::Supersede => false,
-            OnNewRevision::Queue => self.can_finish(run, revision, inputs),
-            OnNewRevision::Pipeline => {
-                self.active_runs().count() >= MAX_ACTIVE_RUNS && self.can_finish(run, revision, inputs)
-            }
-        };
-        (must_wait && !self.skips_queue(run, rollout, inputs)).then_some(run)
-    }
+    };
+    (must_wait && !skips_queue(state, run, rollout, inputs)).then_some(run)
+}
 
-    fn skips_queue(&self, run: &Run, rollout: &Rollout, inputs: &Inputs) -> bool {
-        self.header.expedited.as_ref().is_some_and(|(revision, _)| Some(revision) == rollout.revision())
-            && dependency_wait(self, rollout, inputs).is_none()
-            && self.plan.iter().all(|name| inputs.policies_for(run, name).all(|policy| policy.allow_expedite))
-    }
+fn skips_queue(state: &RolloutState, run: &Run, rollout: &Rollout, inputs: &Inputs) -> bool {
+    state.header.expedited.as_ref().is_some_and(|(revision, _)| Some(revision) == rollout.revision())
+        && dependency_wait(state, rollout, inputs).is_none()
+        && state.plan.iter().all(|name| inputs.policies_for(run, name).all(|policy| policy.allow_expedite))
+}
 
-    /// Returns the spec's revision while it is queued.
-    pub(crate) fn queued_revision<'a>(&self, inputs: &'a Inputs) -> Option<&'a Revision> {
-        self.run_ahead_of_queue(inputs)?;
-        inputs.desired.rollout()?.revision()
-    }
+/// Returns the spec's revision while it is queued.
+pub(crate) fn queued_revision<'a>(state: &RolloutState, inputs: &'a Inputs) -> Option<&'a Revision> {
+    run_ahead_of_queue(state, inputs)?;
+    inputs.desired.rollout()?.revision()
+}
 
-    /// Returns the latest run, unless it is about to be replaced by a run of another revision or a second attempt.
-    pub(crate) fn current_run(&self, inputs: &Inputs) -> Option<&Run> {
-        let run = self.run().filter(|run| !self.awaits_rerun(run))?;
-        let Some(rollout) = inputs.desired.rollout() else { return Some(run) };
-        (rollout.revision() == Some(&run.revision) || self.run_ahead_of_queue(inputs).is_some()).then_some(run)
-    }
+/// Returns the latest run, unless it is about to be replaced by a run of another revision or a second attempt.
+pub(crate) fn current_run<'a>(state: &'a RolloutState, inputs: &Inputs) -> Option<&'a Run> {
+    let run = state.run().filter(|run| !state.awaits_rerun(run))?;
+    let Some(rollout) = inputs.desired.rollout() else { return Some(run) };
+    (rollout.revision() == Some(&run.revision) || run_ahead_of_queue(state, inputs).is_some()).then_some(run)
+}
 
-    /// Returns a warning if several runs in a row were superseded before they reached all members.
-    pub(crate) fn starvation_warning(&self) -> Option<String> {
-        let count = self.header.superseded_runs;
-        (count >= SUPERSEDED_RUNS_WARNING).then(|| {
-            format!(
-                "The last {count} runs were superseded before they reached all clusters. To let each run finish, set spec.rolloutStrategy.onNewRevision to Queue or Pipeline"
-            )
-        })
-    }
+/// Returns a warning if several runs in a row were superseded before they reached all members.
+pub(crate) fn starvation_warning(state: &RolloutState) -> Option<String> {
+    let count = state.header.superseded_runs;
+    (count >= SUPERSEDED_RUNS_WARNING).then(|| {
+        format!(
+            "The last {count} runs were superseded before they reached all clusters. To let each run finish, set spec.rolloutStrategy.onNewRevision to Queue or Pipeline"
+        )
+    })
 }

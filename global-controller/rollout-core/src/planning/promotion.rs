@@ -3,80 +3,60 @@
 //! A run *occupies* its stage from the time it admits a member there until it has passed. Until then it waits at the entry. Each
 //! stage keeps only its oldest and its newest run.
 
-use crds::OnNewRevision;
-
 use super::strategy::needs_restart;
-use crate::{Inputs, Rollout, RolloutState, Run, RunId};
+use crate::common::RunId;
+use crate::model::{Inputs, RolloutState, Run};
 
 /// The maximum number of runs in progress. Each has a copy of its payload and its pipeline. A further revision is queued.
 pub(crate) const MAX_ACTIVE_RUNS: usize = 8;
 
-impl Rollout {
-    /// Returns what happens to a run when the payload changes. A run pins the value of a referenced strategy.
-    pub(crate) fn on_new_revision_of(&self, run: &Run) -> OnNewRevision {
-        run.pipeline.resolution.strategy.as_ref().map_or(self.on_new_revision, |strategy| strategy.on_new_revision)
-    }
-
-    /// Returns whether a run continues while later ones start.
-    pub(crate) fn is_pipelined(&self, run: &Run) -> bool {
-        run.is_candidate() && self.on_new_revision_of(run) == OnNewRevision::Pipeline
-    }
+/// Returns whether it is worth waiting for a run before `next` starts. What would let the run continue usually arrives together
+/// with a new payload.
+pub(crate) fn can_finish(state: &RolloutState, run: &Run, next: &crds::Revision, inputs: &Inputs) -> bool {
+    let is_replaced =
+        state.header.revisions.held_by(&run.revision).is_some() && state.header.revisions.held_by(next).is_none();
+    let cannot_start = !run.has_assigned() && run.empty_stage().is_some();
+    let must_restart =
+        || inputs.desired.rollout().is_some_and(|rollout| needs_restart(run, rollout, &state.plan, state, inputs));
+    !is_replaced && !state.is_lost(run) && !cannot_start && !must_restart()
 }
 
-impl RolloutState {
-    /// Returns whether it is worth waiting for a run before `next` starts. What would let the run continue usually arrives together
-    /// with a new payload.
-    pub(crate) fn can_finish(&self, run: &Run, next: &crds::Revision, inputs: &Inputs) -> bool {
-        let is_replaced =
-            self.header.revisions.held_by(&run.revision).is_some() && self.header.revisions.held_by(next).is_none();
-        let cannot_start = !run.has_assigned() && run.empty_stage().is_some();
-        let must_restart =
-            || inputs.desired.rollout().is_some_and(|rollout| needs_restart(run, rollout, &self.plan, self, inputs));
-        !is_replaced && !self.is_lost(run) && !cannot_start && !must_restart()
-    }
+/// Returns the earlier runs in progress that a run has caught up with, oldest first. A stage that it does not know counts as its
+/// first.
+fn runs_caught_by<'a>(state: &'a RolloutState, run: &'a Run) -> impl Iterator<Item = (&'a Run, usize)> {
+    state.active_runs().filter(|other| other.id < run.id).filter_map(|other| {
+        let index = run.stages.iter().position(|stage| stage.name == *other.stage_name()).unwrap_or(0);
+        (index <= run.stage_index).then_some((other, index))
+    })
+}
 
-    /// Returns whether the pipeline or the payload of a run was lost with the store.
-    pub(crate) fn is_lost(&self, run: &Run) -> bool {
-        run.pipeline.hash.is_empty() || !self.has_payload(run)
+/// Returns the earlier run that keeps a run from entering its stage. An expedited run overtakes it.
+pub(crate) fn find_occupant<'a>(state: &'a RolloutState, run: &'a Run, inputs: &Inputs) -> Option<&'a Run> {
+    if run.stage().is_expedited {
+        return None;
     }
+    let mut caught = runs_caught_by(state, run).map(|(other, _)| other);
+    caught.find(|other| !other.admitted.is_empty() && can_finish(state, other, &run.revision, inputs))
+}
 
-    /// Returns the earlier runs in progress that a run has caught up with, oldest first. A stage that it does not know counts as its
-    /// first.
-    fn runs_caught_by<'a>(&'a self, run: &'a Run) -> impl Iterator<Item = (&'a Run, usize)> {
-        self.active_runs().filter(|other| other.id < run.id).filter_map(|other| {
-            let index = run.stages.iter().position(|stage| stage.name == *other.stage_name()).unwrap_or(0);
-            (index <= run.stage_index).then_some((other, index))
-        })
+/// Returns an earlier run that can no longer continue, and the run that replaces it.
+pub(crate) fn find_replaced_run(state: &RolloutState, inputs: &Inputs) -> Option<(RunId, RunId)> {
+    let latest = state.run()?;
+    if let Some(lost) = state.active_runs().find(|run| run.id < latest.id && state.is_lost(run)) {
+        return Some((lost.id, latest.id));
     }
-
-    /// Returns the earlier run that keeps a run from entering its stage. An expedited run overtakes it.
-    pub(crate) fn find_occupant<'a>(&'a self, run: &'a Run, inputs: &Inputs) -> Option<&'a Run> {
-        if run.stage().is_expedited {
-            return None;
-        }
-        let mut caught = self.runs_caught_by(run).map(|(other, _)| other);
-        caught.find(|other| !other.admitted.is_empty() && self.can_finish(other, &run.revision, inputs))
-    }
-
-    /// Returns an earlier run that can no longer continue, and the run that replaces it.
-    pub(crate) fn find_replaced_run(&self, inputs: &Inputs) -> Option<(RunId, RunId)> {
-        let latest = self.run()?;
-        if let Some(lost) = self.active_runs().find(|run| run.id < latest.id && self.is_lost(run)) {
-            return Some((lost.id, latest.id));
-        }
-        self.active_runs().filter(|run| !self.is_held(run)).find_map(|run| {
-            let is_blocked = self.find_occupant(run, inputs).is_some();
-            let mut caught = self.runs_caught_by(run).enumerate();
-            let (_, (replaced, _)) = caught.find(|(position, (other, index))| {
-                // If v2 awaits approval for a stage and v3 reaches the same stage, v2 can still be approved. Otherwise,
-                // frequent releases would replace each run before its approver could act.
-                let is_on_offer = *position == 0 && *index == run.stage_index && run.admitted.is_empty();
-                // A run can take the stage of one that has lost its payload, which may then get it back.
-                let is_displaced = !run.admitted.is_empty() && other.stage_name() == run.stage_name();
-                let is_occupant = is_blocked && !other.admitted.is_empty() && !is_displaced;
-                !(is_on_offer || is_occupant) || !self.can_finish(other, &run.revision, inputs)
-            })?;
-            Some((replaced.id, run.id))
-        })
-    }
+    state.active_runs().filter(|run| !state.is_held(run)).find_map(|run| {
+        let is_blocked = find_occupant(state, run, inputs).is_some();
+        let mut caught = runs_caught_by(state, run).enumerate();
+        let (_, (replaced, _)) = caught.find(|(position, (other, index))| {
+            // If v2 awaits approval for a stage and v3 reaches the same stage, v2 can still be approved. Otherwise,
+            // frequent releases would replace each run before its approver could act.
+            let is_on_offer = *position == 0 && *index == run.stage_index && run.admitted.is_empty();
+            // A run can take the stage of one that has lost its payload, which may then get it back.
+            let is_displaced = !run.admitted.is_empty() && other.stage_name() == run.stage_name();
+            let is_occupant = is_blocked && !other.admitted.is_empty() && !is_displaced;
+            !(is_on_offer || is_occupant) || !can_finish(state, other, &run.revision, inputs)
+        })?;
+        Some((replaced.id, run.id))
+    })
 }

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::WaveOrder;
 
-use crate::{MemberInfo, MemberMap, MemberName, Pipeline, Rollout};
+use crate::common::{MemberMap, MemberName};
+use crate::model::{MemberInfo, Pipeline, Rollout};
 
 /// The members that a rollout currently selects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

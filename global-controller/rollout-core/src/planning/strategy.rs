@@ -8,26 +8,28 @@ use std::sync::Arc;
 
 use super::approvals::order_canaries_first;
 use super::selection::order_members;
-use crate::{Coverage, Inputs, MemberName, Policy, Rollout, RolloutState, Run, Weight};
+use super::untested::is_evidence;
+use crate::common::MemberName;
+use crate::model::{Coverage, Inputs, Policy, Rollout, RolloutState, Run, Weight};
 
-impl Inputs {
-    /// Returns the policies that require a strategy for a member of the run.
-    fn strategy_policies<'a>(&'a self, run: &'a Run, member: &'a MemberName) -> impl Iterator<Item = &'a Arc<Policy>> {
-        self.policies_for(run, member).filter(|policy| !policy.allowed_strategies.is_empty())
-    }
-
-    /// Returns whether a policy requires a strategy for a member of the run.
-    pub(crate) fn is_protected(&self, run: &Run, member: &MemberName) -> bool {
-        self.strategy_policies(run, member).next().is_some()
-    }
+/// Returns the policies that require a strategy for a member of the run.
+fn strategy_policies<'a>(
+    run: &'a Run,
+    member: &'a MemberName,
+    inputs: &'a Inputs,
+) -> impl Iterator<Item = &'a Arc<Policy>> {
+    inputs.policies_for(run, member).filter(|policy| !policy.allowed_strategies.is_empty())
 }
 
-impl Coverage {
-    /// Returns the coverage of a run that starts at the beginning of the rollout's strategy, unless that is inline.
-    pub(crate) fn of(rollout: &Rollout) -> Option<Self> {
-        let strategy = rollout.pipeline.strategy_name()?.to_owned();
-        Some(Self { strategy, selection_hash: rollout.selection_hash(), is_partial: false })
-    }
+/// Returns whether a policy requires a strategy for a member of the run.
+pub(crate) fn is_protected(run: &Run, member: &MemberName, inputs: &Inputs) -> bool {
+    strategy_policies(run, member, inputs).next().is_some()
+}
+
+/// Returns the coverage of a run that starts at the beginning of the rollout's strategy, unless that is inline.
+pub(crate) fn initial_coverage(rollout: &Rollout) -> Option<Coverage> {
+    let strategy = rollout.pipeline.strategy_name()?.to_owned();
+    Some(Coverage { strategy, selection_hash: rollout.selection_hash(), is_partial: false })
 }
 
 /// Returns whether one of the `members` cannot be updated in `run`, but could be if the run followed the strategy of the spec
@@ -47,8 +49,8 @@ pub(crate) fn needs_restart(
     members.iter().any(|name| {
         let record = state.members.get(name);
         state.phase_in(run, name).is_unassigned()
-            && !inputs.strategy_policies(run, name).all(|policy| policy.allows_strategy(followed))
-            && inputs.strategy_policies(run, name).all(|policy| policy.allows_strategy(referenced))
+            && !strategy_policies(run, name, inputs).all(|policy| policy.allows_strategy(followed))
+            && strategy_policies(run, name, inputs).all(|policy| policy.allows_strategy(referenced))
             && !record.is_some_and(|record| inputs.has_run_content(run, name, record))
     })
 }
@@ -60,7 +62,7 @@ pub(crate) fn protect_stages(run: &mut Run, plan: &[MemberName], state: &Rollout
     let mut policies = vec![None; run.stages.len()];
     if run.pipeline.strategy_name().is_some() && run.is_progressing() {
         for name in plan {
-            if let Some(policy) = inputs.strategy_policies(run, name).next()
+            if let Some(policy) = strategy_policies(run, name, inputs).next()
                 && let Some(slot) = policies.get_mut(inputs.stage_of(run, name, state.members.get(name)))
             {
                 slot.get_or_insert_with(|| policy.name.clone());
@@ -102,7 +104,7 @@ fn has_own_members(
     let mut allowed = BTreeSet::new();
     for includes_all in [true, false] {
         let members = inputs.members.iter().filter(|(name, _)| {
-            inputs.stage_of(run, name, None) == index && (includes_all || inputs.is_protected(run, name))
+            inputs.stage_of(run, name, None) == index && (includes_all || is_protected(run, name, inputs))
         });
         let mut ordered = order_members(&run.pipeline, &BTreeSet::new(), members);
         ordered.truncate(weight.of(ordered.len()));
@@ -111,11 +113,15 @@ fn has_own_members(
     let mut planned = order_canaries_first(state, &run.pipeline, plan.to_vec(), inputs);
     planned.retain(|name| inputs.stage_of(run, name, state.members.get(name)) == index);
     planned.sort_by_key(|name| {
-        (!run.is_evidence(name, state, inputs), state.phase_in(run, name).is_unassigned(), !run.admitted.contains(name))
+        (
+            !is_evidence(run, name, state, inputs),
+            state.phase_in(run, name).is_unassigned(),
+            !run.admitted.contains(name),
+        )
     });
     let admitted = if index == run.stage_index { run.admitted.len() } else { 0 };
     planned.iter().take(weight.of(planned.len()).max(admitted)).any(|name| {
-        !allowed.contains(name) && inputs.is_protected(run, name) && !state.phase_in(run, name).is_assigned()
+        !allowed.contains(name) && is_protected(run, name, inputs) && !state.phase_in(run, name).is_assigned()
     })
 }
 
@@ -155,7 +161,7 @@ pub(crate) fn coverage_after(
     }
     // A claim or `ifMissing: Skip` keeps such a member out of the plan, and a tenant controls both.
     let planned: BTreeSet<&MemberName> = state.plan.iter().collect();
-    let has_omitted = selected.iter().any(|name| !planned.contains(name) && inputs.is_protected(run, name));
+    let has_omitted = selected.iter().any(|name| !planned.contains(name) && is_protected(run, name, inputs));
     let may_be_chosen = coverage.is_partial || coverage.selection_hash != selection_hash || run.is_progressing();
     Some(Coverage { selection_hash, is_partial: has_omitted && may_be_chosen, strategy: coverage.strategy.clone() })
 }
@@ -163,7 +169,7 @@ pub(crate) fn coverage_after(
 /// Returns whether a member may be protected, and its stage has already begun.
 fn is_late(run: &Run, name: &MemberName, inputs: &Inputs) -> bool {
     // An unreadable policy may turn out to require a strategy.
-    if !inputs.is_protected(run, name) && inputs.policies_for(run, name).all(|policy| policy.problem.is_none()) {
+    if !is_protected(run, name, inputs) && inputs.policies_for(run, name).all(|policy| policy.problem.is_none()) {
         return false;
     }
     let index = inputs.stage_of(run, name, None);

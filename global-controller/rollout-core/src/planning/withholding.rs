@@ -5,10 +5,14 @@
 use std::sync::Arc;
 
 use crds::{Intent, ReportOutcome, RolloutAssignmentSpec, RolloutAssignmentStatus};
+use persistent_map::Map;
 
-use crate::{
-    Claims, DesiredState, HubInfo, Inputs, Map, MemberInfo, MemberName, MemberPhase, MemberRecord, Outage, Policies,
-    ReceivedAlerts, RolloutState, Run, Samples, Timestamp, UpdateStatus,
+use super::policy::policy_block;
+use crate::common::{MemberName, Timestamp};
+use crate::gate::{ReceivedAlerts, Samples};
+use crate::model::{
+    Claims, DesiredState, HubInfo, Inputs, MemberInfo, MemberPhase, MemberRecord, Outage, Policies, RolloutState, Run,
+    UpdateStatus,
 };
 
 /// An assignment that a replica is about to send.
@@ -65,34 +69,32 @@ impl Delivery<'_> {
             leading_since: Timestamp::EPOCH,
             recovery: None,
         };
-        inputs.policy_block(run, name, self.record()).is_some()
+        policy_block(run, name, self.record(), &inputs).is_some()
     }
 }
 
-impl Inputs {
-    /// Returns whether a policy blocks an update that the run has assigned and the agent is not known to have started.
-    pub(crate) fn is_withheld(&self, run: &Run, member: &MemberName, record: &MemberRecord) -> bool {
-        matches!(run.phase_of(record), MemberPhase::Applying { .. })
-            && self.policy_block(run, member, Some(record)).is_some()
-            && self.assignments.get(member).is_some_and(|spec| !has_started(spec, self.reports.get(member), record))
-    }
+/// Returns whether a policy blocks an update that the run has assigned and the agent is not known to have started.
+pub(crate) fn is_withheld(run: &Run, member: &MemberName, record: &MemberRecord, inputs: &Inputs) -> bool {
+    matches!(run.phase_of(record), MemberPhase::Applying { .. })
+        && policy_block(run, member, Some(record), inputs).is_some()
+        && inputs.assignments.get(member).is_some_and(|spec| !has_started(spec, inputs.reports.get(member), record))
+}
 
-    /// Returns whether a reachable agent keeps retrying an update that a policy now blocks.
-    pub(crate) fn needs_recall(&self, run: &Run, member: &MemberName, record: &MemberRecord) -> bool {
-        self.is_withheld(run, member, record)
-            && self.is_reachable(member)
-            && self.reports.get(member).is_some_and(is_obstructed)
-    }
+/// Returns whether a reachable agent keeps retrying an update that a policy now blocks.
+pub(crate) fn needs_recall(run: &Run, member: &MemberName, record: &MemberRecord, inputs: &Inputs) -> bool {
+    is_withheld(run, member, record, inputs)
+        && inputs.is_reachable(member)
+        && inputs.reports.get(member).is_some_and(is_obstructed)
+}
 
-    /// Returns whether the agent applied the run's update just before it was recalled. The member must then be assigned
-    /// again, so that it is evaluated.
-    pub(crate) fn missed_recall(&self, run: &Run, member: &MemberName, record: &MemberRecord) -> bool {
-        let was_assigned = record.run == run.id && record.stage.is_some();
-        was_assigned
-            && self.report(member).is_some_and(|(spec, report)| {
-                spec.intent == Intent::Observe && run.has_issued(spec) && has_applied(spec, report)
-            })
-    }
+/// Returns whether the agent applied the run's update just before it was recalled. The member must then be assigned
+/// again, so that it is evaluated.
+pub(crate) fn missed_recall(run: &Run, member: &MemberName, record: &MemberRecord, inputs: &Inputs) -> bool {
+    let was_assigned = record.run == run.id && record.stage.is_some();
+    was_assigned
+        && inputs.report(member).is_some_and(|(spec, report)| {
+            spec.intent == Intent::Observe && run.has_issued(spec) && has_applied(spec, report)
+        })
 }
 
 /// Returns whether the agent is known to have acted on an `Apply` assignment, or on an earlier issue of it.

@@ -4,16 +4,19 @@
 use std::sync::Arc;
 
 use crds::Verdict;
+use persistent_map::Map;
 
 use crate::analysis::baselines::{PREFLIGHT_SERIES, preflight_key};
+use crate::analysis::request::{DueMeasurements, MeasurementRequest};
+use crate::analysis::schedule::measurements_due;
 use crate::analysis::series::series_name;
 use crate::analysis::{GateEvaluation, MAX_COMPARED};
+use crate::common::{MemberMap, MemberName, RolloutName, StageName, TimeDelta, Timestamp};
 use crate::gate::baseline::Discovery;
-use crate::{
-    Baseline, Claims, Clock, DesiredState, DueMeasurements, Gate, GateId, HubInfo, Inputs, Map, Measurement,
-    MeasurementRequest, MemberInfo, MemberMap, MemberName, MemberPhase, MemberRecord, Metric, Pipeline, Reachability,
-    ReceivedAlerts, RolloutName, RolloutState, Run, RunPhase, Sample, SampleKey, Samples, StageName, StageProgress,
-    Template, TimeDelta, Timestamp, measurements_due,
+use crate::gate::{Baseline, Gate, GateId, Measurement, Metric, ReceivedAlerts, Sample, SampleKey, Samples, Template};
+use crate::model::{
+    Claims, Clock, DesiredState, HubInfo, Inputs, MIN_BATCH_SIZE, MemberInfo, MemberPhase, MemberRecord, Pipeline,
+    Reachability, RolloutState, Run, RunPhase, StageProgress,
 };
 
 /// The maximum number of members retained beyond the step's wave, which is the maximum size of a control group.
@@ -266,7 +269,7 @@ impl GateBacktest {
 /// Returns inputs that contain only these members.
 fn minimal_inputs(members: MemberMap<MemberInfo>, inputs: &Inputs) -> Inputs {
     Inputs {
-        batch_size: crate::MIN_BATCH_SIZE,
+        batch_size: MIN_BATCH_SIZE,
         now: Timestamp::EPOCH,
         desired: DesiredState::Deleted { generation: 0 },
         members,

@@ -4,9 +4,10 @@ use crds::{IntOrPercent, PlanResponse, PlannedStep};
 
 use crate::analysis::baselines::{MIN_REQUESTS, preflight_key};
 use crate::analysis::quiet::QUIET_REQUESTS;
-use crate::common::format;
+use crate::common::{MemberName, TimeDelta, format};
 use crate::gate::baseline::BASELINE_SECONDS;
-use crate::{Inputs, MemberName, Metric, Rule, Run, TimeDelta};
+use crate::gate::{Metric, Rule};
+use crate::model::{Inputs, Run};
 
 /// The size of a workload that no agent has reported.
 const ASSUMED_REPLICAS: u32 = 10;

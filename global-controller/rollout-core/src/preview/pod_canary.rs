@@ -7,8 +7,11 @@ use crds::{Content, Payload, PlanResponse, WorkloadKind};
 use serde_json::Value;
 
 use super::Wave;
-use crate::common::format;
-use crate::{Diagnosis, Finding, Inputs, Rule, WaitingOn};
+use crate::analysis::Finding;
+use crate::common::{Diagnosis, RolloutName, format};
+use crate::gate::Rule;
+use crate::model::Inputs;
+use crate::waiting::WaitingOn;
 
 /// Warns of a payload that cannot have a pod canary, or else of the metrics that cannot measure one.
 pub(super) fn add_findings(payload: &Payload, waves: &[Wave], inputs: &Inputs, plan: &mut PlanResponse) {
@@ -19,7 +22,7 @@ pub(super) fn add_findings(payload: &Payload, waves: &[Wave], inputs: &Inputs, p
         let text = format!("on {}: {obstacle}", format::named_clusters(first.updated_members()));
         let hold = WaitingOn::Preflight { finding: Finding::PodCanaryUnsupported, diagnosis: Diagnosis::new(text) };
         hold.warn_of_hold(plan, inputs);
-        plan.needs_action.get_or_insert_with(|| hold.status(&crate::RolloutName::from(&plan.name), inputs));
+        plan.needs_action.get_or_insert_with(|| hold.status(&RolloutName::from(&plan.name), inputs));
         return;
     }
     let metrics = canaries.iter().filter_map(|wave| wave.run.gating.gate.as_ref()).flat_map(|gate| &gate.metrics);

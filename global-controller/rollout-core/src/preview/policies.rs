@@ -3,16 +3,19 @@
 use std::collections::BTreeMap;
 
 use crds::PlanResponse;
+use persistent_map::Map;
 
-use crate::common::format;
+use crate::common::{MemberName, RolloutName, StageName, TimeDelta, Timestamp, format};
+use crate::model::{Inputs, Run};
+use crate::planning::policy::{Opening, policy_block};
 use crate::status::policies::matched_policies;
-use crate::{Inputs, Map, MemberName, Opening, RolloutName, Run, StageName, TimeDelta, Timestamp, WaitingOn};
+use crate::waiting::WaitingOn;
 
 /// Lists the matching policies, and reports the members that they block now.
 pub(super) fn add_policies(run: &Run, members: &[MemberName], inputs: &Inputs, plan: &mut PlanResponse) {
     plan.policies = matched_policies(run, members, inputs).collect();
     let Some(waiting) = WaitingOn::for_policies(run, members, &Map::new(), inputs) else { return };
-    let is_held = |name: &MemberName| inputs.policy_block(run, name, None).is_some_and(|block| block.is_hold());
+    let is_held = |name: &MemberName| policy_block(run, name, None, inputs).is_some_and(|block| block.is_hold());
     let first_step = plan.steps.iter().find(|step| !step.adds.is_empty());
     if !waiting.is_hold() {
         let status = waiting.status(&RolloutName::from(&plan.name), inputs);

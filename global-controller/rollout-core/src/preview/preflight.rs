@@ -7,14 +7,14 @@ use crds::{PlanResponse, PlannedStep};
 
 use super::running_version::RunningVersion;
 use crate::analysis::preflight::SERIES;
+use crate::analysis::request::MeasurementRequest;
 use crate::analysis::warnings::{describe_preflight, gate_warnings};
 use crate::analysis::{Finding, MAX_COMPARED, Preflight, missing_source};
-use crate::common::format;
+use crate::common::{Diagnosis, MemberName, RolloutName, format};
+use crate::gate::{Baseline, Instrumentation, Query, QueryTarget, Samples};
+use crate::model::{Inputs, Rollout, RolloutState, Run};
 use crate::planning::next_run::{NextRun, build_run};
-use crate::{
-    Baseline, Diagnosis, Inputs, Instrumentation, MeasurementRequest, MemberName, Rollout, RolloutName, RolloutState,
-    Run, Samples, WaitingOn,
-};
+use crate::waiting::WaitingOn;
 
 /// The maximum number of members that a plan queries. They fit in one batched query.
 const MAX_QUERIED: usize = 100;
@@ -111,11 +111,11 @@ impl StagePreflight {
     }
 
     fn requests(&self) -> Vec<MeasurementRequest> {
-        let state = crate::RolloutState::new(&RolloutName::default(), "");
+        let state = RolloutState::new(&RolloutName::default(), "");
         let Some(preflight) = Preflight::of(&self.run, &state, &self.inputs) else {
             return Vec::new();
         };
-        let can_run = |query: &crate::Query| !matches!(&query.target, crate::QueryTarget::Member(name) if !self.inputs.is_reachable(&name.into()));
+        let can_run = |query: &Query| !matches!(&query.target, QueryTarget::Member(name) if !self.inputs.is_reachable(&name.into()));
         let pending = self.members.iter().take(self.queried).filter(|name| preflight.sample(name).is_none());
         let mut requests: Vec<_> = pending.filter_map(|name| preflight.request(name)).collect();
         requests.retain(|request| request.queries.iter().all(can_run));

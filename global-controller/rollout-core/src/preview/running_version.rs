@@ -5,11 +5,12 @@ use crds::Verdict;
 use crate::analysis::baselines::find_preflight;
 use crate::analysis::evidence::NO_BASELINE;
 use crate::analysis::preflight::WINDOW_SECONDS;
-use crate::analysis::request::RequestPurpose;
+use crate::analysis::request::{MeasurementRequest, RequestPurpose};
 use crate::analysis::series::{format_workload, series_name};
-use crate::common::format;
+use crate::common::{MemberName, format};
+use crate::gate::{GateId, Metric, Rule, SampleKey, Samples, Template};
 use crate::model::placeholders::QueryScope;
-use crate::{GateId, Inputs, MeasurementRequest, MemberName, Metric, Rule, Run, SampleKey, Samples, Template};
+use crate::model::{Inputs, Run};
 
 /// The measurements of one stage's gate on members that are not updated yet.
 pub(super) struct RunningVersion<'a> {

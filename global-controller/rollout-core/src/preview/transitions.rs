@@ -4,8 +4,11 @@ use std::collections::BTreeMap;
 
 use crds::{AssignedWorkload, Intent, ReportOutcome, Revision};
 
+use crate::analysis::live_images::unreached_images;
+use crate::common::MemberName;
 use crate::model::content::MemberContent;
-use crate::{Inputs, MemberName, MemberPhase, Rollout, RolloutState, UpdateStatus, select_members};
+use crate::model::{Inputs, MemberPhase, Rollout, RolloutState, UpdateStatus};
+use crate::planning::selection::select_members;
 
 const UNKNOWN: &str = "the hub has no record of what these clusters run, so the whole payload is shown; existing objects would be updated";
 const DRIFTED: &str = "these clusters have drifted; the diff is against what the rollout last applied";
@@ -70,7 +73,7 @@ pub fn transitions(state: &RolloutState, rollout: &Rollout, inputs: &Inputs) -> 
 
 /// Returns the live images of the containers in `workload`.
 fn reported_images(workload: &AssignedWorkload, member: &MemberName, inputs: &Inputs) -> Option<MemberContent> {
-    if let Some(mut images) = inputs.unreached_images(member) {
+    if let Some(mut images) = unreached_images(member, inputs) {
         images.retain(|container, _| workload.images.contains_key(container));
         return Some(MemberContent::Workload(AssignedWorkload { images, ..workload.clone() }));
     }

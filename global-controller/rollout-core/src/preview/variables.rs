@@ -3,9 +3,10 @@
 use crds::{Payload, PlanResponse, PlannedVariables};
 
 use crate::analysis::preflight::Finding;
-use crate::common::format;
+use crate::common::{MemberName, format};
+use crate::model::Inputs;
 use crate::model::variables::resolve_variables;
-use crate::{Inputs, MemberName, WaitingOn};
+use crate::waiting::WaitingOn;
 
 /// The maximum number of distinct sets of values in a plan. With `{{cluster}}`, every member has its own.
 const MAX_GROUPS: usize = 100;

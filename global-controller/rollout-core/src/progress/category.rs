@@ -2,13 +2,15 @@
 
 use crds::ReportOutcome;
 
+use super::pod_canary::find_canary_obstacle;
 use super::reports::current_report;
-use crate::common::format;
+use crate::common::{MemberName, RunId, TimeDelta, Timestamp, format};
 use crate::model::stability::{Instability, MAX_POD_FAILURES};
+use crate::model::{FailureRules, Inputs, MemberPhase, MemberRecord, Outage, Reachability, Run};
+use crate::planning::policy::{next_policy_edge, policy_block};
+use crate::planning::untested::untested_content;
+use crate::planning::withholding::is_withheld;
 use crate::target::{Member, MemberTarget};
-use crate::{
-    FailureRules, Inputs, MemberName, MemberPhase, MemberRecord, Outage, Reachability, Run, RunId, TimeDelta, Timestamp,
-};
 
 /// How long a member's report may take to arrive after its first heartbeat. Equal to the unreachable timeout.
 const REPORT_GRACE: TimeDelta = TimeDelta::from_secs(15);
@@ -127,7 +129,7 @@ fn needs_observe(member: &Member<'_>, run: &Run, phase: MemberPhase) -> bool {
         return false;
     }
     let is_waiting = !inputs.is_reachable(name) && !run.admitted.contains(name);
-    if is_waiting && run.untested_content(name, member.state, inputs).is_some() {
+    if is_waiting && untested_content(run, name, member.state, inputs).is_some() {
         return false;
     }
     // After a store loss, assigning before the agent's upload would overwrite what it holds. A policy can block a member for days,
@@ -136,7 +138,7 @@ fn needs_observe(member: &Member<'_>, run: &Run, phase: MemberPhase) -> bool {
         && !inputs.is_cordoned(name)
         && !inputs.is_agent_too_old(run, name)
         && inputs.find_variable_problem(&run.payload, name).is_none()
-        && inputs.policy_block(run, name, record).is_none()
+        && policy_block(run, name, record, inputs).is_none()
 }
 
 /// Returns the category of a member whose target is the revision of `run`, and the time at which it changes.
@@ -168,13 +170,13 @@ fn categorize(member: &Member<'_>, run: &Run) -> (Category, Option<Timestamp>) {
         return (category, due);
     }
     let is_next = matches!(category, Category::Ready | Category::NotRequested | Category::Observing)
-        || (inputs.is_reachable(name) && record.is_some_and(|record| inputs.is_withheld(run, name, record)));
-    let category = match inputs.policy_block(run, name, record) {
+        || (inputs.is_reachable(name) && record.is_some_and(|record| is_withheld(run, name, record, inputs)));
+    let category = match policy_block(run, name, record, inputs) {
         Some(block) if is_next && block.is_hold() => Category::PolicyHeld,
         Some(_) if is_next => Category::WindowClosed,
         _ => category,
     };
-    (category, due.into_iter().chain(inputs.next_policy_edge(run, name)).min())
+    (category, due.into_iter().chain(next_policy_edge(run, name, inputs)).min())
 }
 
 fn categorize_unassigned(member: &Member<'_>, run: &Run, phase: MemberPhase) -> Category {
@@ -193,7 +195,7 @@ fn categorize_unassigned(member: &Member<'_>, run: &Run, phase: MemberPhase) -> 
         Some(ReportOutcome::Rejected) => Category::Rejected,
         Some(ReportOutcome::ManagedByGitOps) => Category::ManagedByGitOps,
         _ if run.find_unresolved(name, record, inputs).is_some() => Category::PlaceholderUnresolved,
-        _ if run.find_canary_obstacle(name, member.state, inputs).is_some() => Category::PodCanaryUnsupported,
+        _ if find_canary_obstacle(run, name, member.state, inputs).is_some() => Category::PodCanaryUnsupported,
         Some(ReportOutcome::Observed) => Category::Ready,
         _ => Category::Observing,
     }
@@ -235,7 +237,7 @@ pub(super) fn next_observation(member: &Member<'_>) -> Option<Timestamp> {
     let run = member.state.find_run(record.run).filter(|run| run.evaluates_members())?;
     let ready_at = record.ready_since.map(|since| since + run.rules.min_ready());
     let is_applying = matches!(record.phase, MemberPhase::Applying { .. });
-    let edge = if is_applying { member.inputs.next_policy_edge(run, member.name) } else { None };
+    let edge = if is_applying { next_policy_edge(run, member.name, member.inputs) } else { None };
     ready_at.filter(|at| *at > member.inputs.now).into_iter().chain(edge).min()
 }
 

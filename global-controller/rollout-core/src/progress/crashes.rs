@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::reports::current_report;
-use crate::{Inputs, RolloutState, Run};
+use crate::model::{Inputs, RolloutState, Run};
 
 /// First crashes on no more than one of this many members are routine. In a large fleet, there is always one.
 const ROUTINE_MEMBERS_PER_CRASH: usize = 20;

@@ -3,8 +3,8 @@
 use crds::{AssignedManifests, ReportOutcome, RolloutAssignmentSpec, RolloutAssignmentStatus};
 
 use super::reports::confirms_applied;
+use crate::model::{MemberPhase, MemberRecord, Reachability, RestorePoint};
 use crate::target::{Member, MemberTarget};
-use crate::{MemberPhase, MemberRecord, Reachability, RestorePoint};
 
 /// The rollback category of an updated member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

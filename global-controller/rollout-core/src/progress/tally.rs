@@ -9,8 +9,9 @@ use std::sync::Arc;
 use super::category::{Category, Progress, assess_progress, next_observation};
 use super::rollback::{RollbackCategory, assess_rollback};
 use super::upkeep::{Upkeep, assess_upkeep};
+use crate::common::{MemberName, RunId, Timestamp};
+use crate::model::{Inputs, RolloutState};
 use crate::target::{Member, Selection};
-use crate::{Inputs, MemberName, RolloutState, RunId, Timestamp};
 
 /// A set of members. A member is in at most one group of each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,8 +2,11 @@
 
 use crds::{Intent, OnDrift};
 
-use crate::target::{Member, MemberTarget};
-use crate::{AssignmentPolicy, Inputs, MemberName, MemberPhase, MemberRecord, RolloutState, Run, RunPhase};
+use crate::common::MemberName;
+use crate::model::{AssignmentPolicy, Inputs, MemberPhase, MemberRecord, RolloutState, Run, RunPhase};
+use crate::planning::policy::policy_block;
+use crate::planning::withholding::needs_recall;
+use crate::target::{Member, MemberTarget, Selection};
 
 /// How a member's assignment is out of date.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,7 +31,7 @@ pub(super) fn assess_upkeep(member: &Member<'_>, target: MemberTarget<'_>) -> Op
     }
     if matches!(record.phase, MemberPhase::Applying { .. }) && inputs.assignments.contains_key(name) {
         let is_rejected = record.content.revision().is_some_and(|revision| state.standing(revision).is_rejected());
-        if is_rejected || state.live_runs().any(|run| inputs.needs_recall(run, name, record)) {
+        if is_rejected || state.live_runs().any(|run| needs_recall(run, name, record, inputs)) {
             return Some(Upkeep::Recall);
         }
     }
@@ -65,7 +68,7 @@ pub(crate) fn changed_policy(
         MemberPhase::Applying { .. } => {
             let run = updating_run(name, record, state, inputs)?;
             // A new fence makes the agent start over, even if it has rejected or reverted the update.
-            if inputs.policy_block(run, name, Some(record)).is_some() {
+            if policy_block(run, name, Some(record), inputs).is_some() {
                 return None;
             }
             (Intent::Apply, run.apply_policy(record))

@@ -3,10 +3,13 @@
 use std::collections::BTreeSet;
 
 use super::category::Category;
+use super::reports::MemberProblem;
 use super::reports::{current_report, member_problem, rollback_problems};
 use super::rollback::RollbackCategory;
 use super::tally::{Group, StageCounts, Tally};
-use crate::{ContentId, Inputs, MemberName, MemberProblem, RollbackCheck, RolloutState, Run, ShortList, Weight};
+use crate::common::{MemberName, ShortList};
+use crate::model::{ContentId, Inputs, RollbackCheck, RolloutState, Run, Weight};
+use crate::planning::untested::retested_content;
 
 /// A rollout's state and inputs, with the tally of its members.
 #[derive(Clone, Copy)]
@@ -171,7 +174,7 @@ impl<'a> RunView<'a> {
     pub fn admitted_evidence(&self) -> impl Iterator<Item = (ContentId, Category)> {
         let RolloutView { state, inputs, tally, .. } = self.rollout;
         self.run.admitted.iter().filter_map(move |name| {
-            Some((self.run.retested_content(name, state, inputs)?, tally.progress_of(name)?.category))
+            Some((retested_content(self.run, name, state, inputs)?, tally.progress_of(name)?.category))
         })
     }
 

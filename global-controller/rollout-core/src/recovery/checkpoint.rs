@@ -9,9 +9,11 @@ use std::sync::Arc;
 use crds::{ClusterScopeRolloutStatus, Revision, StagePhase};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    Acceptance, Cause, ContentId, ContentProgress, Coverage, Effect, Failure, Inputs, Payload, Pipeline,
-    QueryEvidence, Revisions, RolloutState, Run, RunId, RunNumber, RunPhase, Stage, StageName, Timestamp,
+use crate::common::{RunId, RunNumber, StageName, Timestamp};
+use crate::gate::QueryEvidence;
+use crate::model::{
+    Acceptance, Cause, ContentId, ContentProgress, Coverage, Effect, Failure, Inputs, Payload, Pipeline, Revisions,
+    RolledBackImages, RolloutState, Run, RunPhase, Stage, strategy_key,
 };
 
 /// The maximum number of entries in each set of a run's contents, which keeps them below half of the checkpoint's 64 KiB.
@@ -26,7 +28,7 @@ pub(crate) struct Checkpoint {
     pub runs: Vec<SavedRun>,
     pub revisions: Revisions,
     #[serde(skip_serializing_if = "crate::gate::sample::is_default")]
-    pub rolled_back_images: crate::RolledBackImages,
+    pub rolled_back_images: RolledBackImages,
 }
 
 /// What remains of a run. The fields are those of [`Run`], unless they are described.
@@ -67,8 +69,7 @@ struct SavedStage(StageName, StagePhase, usize, bool, bool);
 
 /// Identifies the stages and steps of a pipeline. Those of a referenced strategy can change under the same hash.
 fn pipeline_version(pipeline: &Pipeline) -> String {
-    let strategy =
-        pipeline.strategy_name().and_then(|name| pipeline.resolution.versions.get(&crate::strategy_key(name)));
+    let strategy = pipeline.strategy_name().and_then(|name| pipeline.resolution.versions.get(&strategy_key(name)));
     format!("{}{}", pipeline.hash, strategy.map_or("", |version| &version.hash))
 }
 
@@ -92,7 +93,6 @@ impl Checkpoint {
         serde_json::from_str(&status.checkpoint).unwrap_or_default()
     }
 }
-
 
 fn truncate(contents: &BTreeSet<ContentId>) -> BTreeSet<ContentId> {
     contents.iter().copied().take(MAX_CONTENTS).collect()

@@ -1,6 +1,7 @@
 //! Detects a hub that was restored from an older backup, and a rollout that is missing from the hub (rule 43).
 
-use crate::{DesiredState, Header, HubInfo, SpecHash, TimeDelta, Timestamp};
+use crate::common::{TimeDelta, Timestamp};
+use crate::model::{DesiredState, Header, HubInfo, SpecHash};
 
 /// How long a missing rollout stays on hold. An hour lets an operator react to the alert. Without a
 /// limit, the agents would keep correcting drift for a rollout that no user can edit or delete.

@@ -5,12 +5,13 @@ use crds::{
     RolloutAssignmentStatus,
 };
 
+use crate::common::{MemberName, RunId, RunNumber, Timestamp};
+use crate::model::{
+    AssignmentPolicy, ClusterContent, ContentId, Inputs, MemberPhase, MemberRecord, PodCanary, RestorePoint,
+    RolloutState, Run, RunPhase, UpdateStatus,
+};
 use crate::progress::reports::proves_health;
 use crate::progress::rollback::convert_to_rollback;
-use crate::{
-    AssignmentPolicy, ClusterContent, ContentId, Inputs, MemberName, MemberPhase, MemberRecord, PodCanary,
-    RestorePoint, RolloutState, Run, RunId, RunNumber, Timestamp, UpdateStatus,
-};
 
 /// A member as reconstructed from its uploaded assignment.
 #[derive(Clone, Debug, PartialEq)]
@@ -68,7 +69,7 @@ pub(crate) fn adopt_member(
         record.untested_content =
             content.filter(|one| !run.is_accepted() || is_from_successor || run.contents.planned.contains(one));
     }
-    if is_from_successor && run.phase != crate::RunPhase::Succeeded {
+    if is_from_successor && run.phase != RunPhase::Succeeded {
         record.assigned_at = Some(run.started_at);
     }
     // A member that is still being updated to an accepted revision is catching up, so it was assigned after the success.

@@ -10,8 +10,10 @@ use crate::action_checks::{
     check_rollback,
 };
 use crate::analysis::GateEvaluation;
+use crate::model::Run;
+use crate::planning::next_run::queued_revision;
 use crate::progress::view::RolloutView;
-use crate::{Run, WaitingOn};
+use crate::waiting::WaitingOn;
 
 /// The available actions of one rollout. Each revision is checked once, although the status may list it three times.
 pub(super) struct AvailableActions<'a> {
@@ -78,7 +80,7 @@ impl<'a> AvailableActions<'a> {
             };
         }
         // If v2 is quarantined, v3 has succeeded and the spec returns to v2, then v2 is what a user retries.
-        if state.queued_revision(inputs).is_none()
+        if queued_revision(state, inputs).is_none()
             && let Some(desired) = desired_revision(self.view)
         {
             actions.retain(|action| *action != ActionKind::Retry);

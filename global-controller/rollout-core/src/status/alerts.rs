@@ -11,17 +11,16 @@ use std::collections::BTreeMap;
 
 use crds::Verdict;
 
-use crate::common::format;
+use super::reason::{catch_up_hold, degraded_after_success, earlier_reasons, select_reason};
+use crate::common::{RolloutName, TimeDelta, Timestamp, format};
 use crate::holds::members::unreachable_reason;
 use crate::holds::rollback::incomplete_rollback;
+use crate::model::{AlertKey, AlertKind, Cause, Inputs, RaisedAlert, RolloutState, Run, RunPhase};
+use crate::planning::next_run::run_ahead_of_queue;
 use crate::progress::category::Category;
 use crate::progress::tally::Tally;
 use crate::progress::view::RolloutView;
-use crate::status::reason::{catch_up_hold, degraded_after_success, earlier_reasons, select_reason};
-use crate::{
-    AlertKey, AlertKind, Cause, Inputs, PayloadDescription, RaisedAlert, RolloutName, RolloutState, Run, RunPhase,
-    TimeDelta, Timestamp, WaitingOn,
-};
+use crate::waiting::{PayloadDescription, WaitingOn};
 
 /// How long a resolved alert continues to be sent. Alertmanager expires its notification log after
 /// five days.
@@ -244,7 +243,7 @@ pub(crate) fn run_alerts(state: &RolloutState, inputs: &Inputs) -> BTreeMap<Aler
 fn is_desired(run: &Run, state: &RolloutState, inputs: &Inputs) -> bool {
     match inputs.desired.rollout() {
         Some(rollout) if rollout.revision() == Some(&run.revision) => !state.awaits_rerun(run),
-        Some(_) => state.run_ahead_of_queue(inputs).is_some_and(|ahead| ahead.id == run.id),
+        Some(_) => run_ahead_of_queue(state, inputs).is_some_and(|ahead| ahead.id == run.id),
         None => !inputs.desired.is_deleted(),
     }
 }

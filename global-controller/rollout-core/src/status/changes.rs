@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use crds::{ActionKind, AppliedChange, Author, ChangeKind, ClusterChange, RunOutcome, truncate_middle};
 
-use crate::{Cause, MemberName, RolloutState, Run, RunHistoryEntry, RunNumber, Timestamp};
+use crate::common::{MemberName, RunNumber, Timestamp};
+use crate::model::{Cause, RolloutState, Run, RunHistoryEntry};
 
 /// Adds the author and the context to a change on `member`. `state` is that of the rollout with the change's UID. The
 /// author is unknown if its history no longer has the run.

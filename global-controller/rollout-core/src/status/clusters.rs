@@ -6,19 +6,19 @@ use std::collections::BTreeSet;
 use crds::{ClusterStatus, ReportOutcome};
 
 use super::StatusView;
-use crate::common::format;
+use crate::common::{MAX_CLUSTERS_IN_STATUS, MemberName, ShortList, format};
 use crate::holds::rollback::describe_remaining;
+use crate::model::{MemberPhase, MemberRecord, Run};
 use crate::planning::claims::ClaimAvailability;
+use crate::planning::selection::{MemberSelection, select_members};
+use crate::planning::untested::untested_content;
 use crate::progress::category::Category;
+use crate::progress::reports::{MemberProblem, NO_REPORT_YET};
 use crate::progress::rollback::RollbackCategory;
 use crate::progress::tally::Group;
 use crate::progress::view::RunView;
 use crate::target::{Member, Selection};
-use crate::waiting::NO_REPORT_YET;
-use crate::{
-    MAX_CLUSTERS_IN_STATUS, MemberName, MemberPhase, MemberProblem, MemberSelection, Run, ShortList, WaitingOn,
-    select_members,
-};
+use crate::waiting::WaitingOn;
 
 const NO_HEARTBEAT: &str = "No heartbeat received by the current leader yet";
 
@@ -204,7 +204,7 @@ fn add_members_behind(view: &StatusView<'_>, list: &mut ClusterList) {
         }
         if run.is_some() {
             list.add(&name, "Deferred", &format!("Not updated to accepted revision {} yet", accepted.revision.short()));
-        } else if let Some(content) = accepted.untested_content(&name, state, inputs) {
+        } else if let Some(content) = untested_content(accepted, &name, state, inputs) {
             let text = format!(
                 "No cluster has passed {}; the next run updates the cluster",
                 content.describe(&accepted.payload)
@@ -331,8 +331,7 @@ fn partial_message(view: &StatusView<'_>, name: &MemberName) -> String {
 
 /// Returns the message for a member that has rolled back. Members that are still rolling back are already listed.
 fn rolled_back_message(view: &StatusView<'_>, name: &MemberName) -> String {
-    let images =
-        view.state().members.get(name).and_then(crate::MemberRecord::previous).map(|previous| &previous.images);
+    let images = view.state().members.get(name).and_then(MemberRecord::previous).map(|previous| &previous.images);
     let images: Vec<String> =
         images.into_iter().flat_map(|images| images.iter()).map(|(name, image)| format!("{name}={image}")).collect();
     let suffix = if images.is_empty() { String::new() } else { format!(": {}", format::list(&images)) };

@@ -3,16 +3,19 @@
 
 use crds::Reason;
 
+use super::reason::degraded_after_success;
 use super::{ConditionSummary, StatusView};
 use crate::analysis::warnings::readiness_probe_warning;
-use crate::common::format;
+use crate::common::{MemberName, format};
 use crate::holds::rollback::incomplete_rollback;
 use crate::model::stability::Instability;
+use crate::model::{DesiredState, Effect, MemberPhase, Rollout, Run, RunPhase, StageProgress};
+use crate::planning::image_holds::find_blocking_image;
+use crate::planning::next_run::starvation_warning;
 use crate::progress::category::Category;
 use crate::progress::crashes::find_recent_crash;
-use crate::progress::reports::member_problem;
-use crate::status::reason::degraded_after_success;
-use crate::{DesiredState, Effect, MemberName, MemberPhase, MemberProblem, Rollout, Run, RunPhase, WaitingOn};
+use crate::progress::reports::{MemberProblem, member_problem};
+use crate::waiting::WaitingOn;
 
 /// The maximum number of excluded hooks that the `Accepted` condition names. Typical names then fit in its message.
 const MAX_LISTED_HOOKS: usize = 12;
@@ -44,7 +47,7 @@ fn accepted_condition(view: &StatusView<'_>) -> ConditionSummary {
             let hooks = rollout.hooks.describe_excluded(MAX_LISTED_HOOKS).map(|text| format::capitalize(&text));
             let parts = ["Spec is valid".to_owned()]
                 .into_iter()
-                .chain(view.state().starvation_warning())
+                .chain(starvation_warning(view.state()))
                 .chain(rollout.pipeline.resolution.warnings.iter().map(|text| format::capitalize(text)))
                 .chain(hooks)
                 .chain(unmeasured)
@@ -69,7 +72,7 @@ fn ready_condition(view: &StatusView<'_>) -> ConditionSummary {
         let name = view.name();
         let queued = queued.short();
         let payload = view.inputs().desired.rollout().and_then(|rollout| rollout.payload.as_ref());
-        let next = match payload.and_then(|payload| view.state().find_blocking_image(payload)) {
+        let next = match payload.and_then(|payload| find_blocking_image(view.state(), payload)) {
             Some(found) => format!("It then goes on hold, because a user rolled back image {}.", found.image),
             None => format!(
                 "To start it now, abort that run, or run: kubectl clusterrollout expedite {name} --revision {queued} --reason REASON"
@@ -201,11 +204,7 @@ fn run_degraded_condition(view: &StatusView<'_>) -> ConditionSummary {
             let text = format!(
                 "Update failed on {}{names}, {} allowed by maxFailures",
                 format::clusters(run.failures()),
-                run.stages
-                    .iter()
-                    .filter(|stage| stage.failures > 0)
-                    .map(crate::StageProgress::failure_limit)
-                    .sum::<usize>()
+                run.stages.iter().filter(|stage| stage.failures > 0).map(StageProgress::failure_limit).sum::<usize>()
             );
             condition("Degraded", Some(true), "MembersFailed", &text)
         }

@@ -8,11 +8,9 @@ use crds::{Reason, Revision};
 use serde::{Deserialize, Serialize};
 
 use super::alerts::format_description;
-use crate::common::format;
-use crate::{
-    AlertKind, Cause, Command, Decision, Event, Failure, PayloadDescription, RaisedAlert, RolloutState, Run, RunNumber,
-    StageName, TimeDelta, Timestamp, targets_of,
-};
+use crate::common::{RunNumber, StageName, TimeDelta, Timestamp, format};
+use crate::model::{AlertKind, Cause, Command, Decision, Event, Failure, RaisedAlert, RolloutState, Run, targets_of};
+use crate::waiting::PayloadDescription;
 
 /// A hold that returns within this time after it ended is flapping, and is not reported again.
 const FLAPPING_PERIOD: TimeDelta = TimeDelta::from_mins(10);

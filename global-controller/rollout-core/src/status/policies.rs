@@ -2,8 +2,8 @@
 
 use crds::MatchedPolicy;
 
-use crate::common::format;
-use crate::{Inputs, MemberName, Policy, Run};
+use crate::common::{MemberName, format};
+use crate::model::{Inputs, Policy, Run};
 
 /// The maximum number of policies in a status, as set by the schema.
 pub(super) const MAX_POLICIES_IN_STATUS: usize = 32;

@@ -6,16 +6,19 @@
 use std::collections::BTreeSet;
 
 use crate::analysis::window::window_failure;
+use crate::common::{MemberName, ShortList};
 use crate::holds::members::{
     check_claims, check_deadlines, check_obstacles, check_policies, check_updates, no_members,
 };
 use crate::holds::rollback::{incomplete_rollback, rollback_in_progress};
 use crate::holds::{may_end_phase, may_follow_spec, may_observe, may_start};
-use crate::planning::next_run::next_run;
+use crate::model::{Inputs, MemberPhase, Rollout, RolloutState, Run};
+use crate::planning::next_run::{current_run, next_run};
+use crate::planning::selection::select_members;
 use crate::progress::category::Category;
 use crate::progress::tally::Tally;
 use crate::progress::view::{RolloutView, RunView};
-use crate::{Inputs, MemberName, MemberPhase, Rollout, RolloutState, Run, ShortList, WaitingOn, select_members};
+use crate::waiting::WaitingOn;
 
 /// Returns the reason the rollout is waiting, or `None` if it is done.
 pub fn waiting_on(state: &RolloutState, inputs: &Inputs) -> Option<WaitingOn> {
@@ -124,7 +127,7 @@ pub(crate) fn run_reason(view: RunView<'_>) -> WaitingOn {
 
 /// Returns the runs in progress that the rollout's own reason does not describe, each with what only it waits for.
 pub(crate) fn earlier_reasons(view: RolloutView<'_>) -> Vec<(&Run, WaitingOn)> {
-    let current = view.state.current_run(view.inputs).map(|run| run.id);
+    let current = current_run(view.state, view.inputs).map(|run| run.id);
     let earlier = view.state.active_runs().filter(|run| Some(run.id) != current);
     let reasons = earlier.filter_map(|run| match may_observe(view.of(run)) {
         Ok(_) => Some((run, run_reason(view.of(run)))),

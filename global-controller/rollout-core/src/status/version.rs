@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use crds::{Phase, Revision, version_of_images};
 
-use crate::{Inputs, MemberName, RolloutState, Run, RunPhase};
+use crate::common::MemberName;
+use crate::model::{Inputs, RolloutState, Run, RunPhase};
 
 /// Returns `status.versionSummary`.
 pub(super) fn summarize_version(run: &Run, phase: Phase, state: &RolloutState, inputs: &Inputs) -> String {

@@ -7,15 +7,14 @@ use std::str::FromStr;
 use super::Problems;
 use super::checks::check_provider;
 use crate::common::format;
-use crate::gate::CONTAINER_RESTARTS;
 use crate::gate::comparison::COMPARISON_REQUIREMENT;
 use crate::gate::template::find_variable;
-use crate::model::placeholders::MAX_WORKLOADS;
-use crate::{
-    Address, AlertRule, Analysis, AnalysisSchedule, Condition, FieldLimit, JsonSize, MAX_METRICS, MEAN_DURATION,
-    Metric, MetricSource, QueryRanges, RateRule, Rule, SUCCESS_RATE, SUCCESS_RATE_DROP, Stage, Step, Template,
+use crate::gate::{
+    Address, AlertRule, Analysis, AnalysisSchedule, CONTAINER_RESTARTS, Condition, MAX_METRICS, MAX_WORKLOADS,
+    MEAN_DURATION, Metric, MetricSource, QueryRanges, RateRule, Rule, SUCCESS_RATE, SUCCESS_RATE_DROP, Template,
     WatchdogRule,
 };
+use crate::model::{FieldLimit, JsonSize, Stage, Step};
 
 /// The maximum number of labels in an alert matcher.
 const MAX_MATCH_LABELS: usize = 16;

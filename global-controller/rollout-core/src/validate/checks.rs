@@ -3,8 +3,9 @@
 use crds::{CheckSpec, JobCheck, JobMetric, Payload, ServiceUrl, WebCheck, WebMetric};
 
 use super::Problems;
+use crate::gate::with_example_values;
 use crate::model::placeholders::has_namespace;
-use crate::{FieldLimit, JsonSize, Pipeline, with_example_values};
+use crate::model::{FieldLimit, JsonSize, Pipeline};
 
 /// The maximum size of a Job. The leader renders one copy for each member of a stage.
 const MAX_JOB_SIZE: JsonSize = JsonSize::kibibytes(8, 384);

@@ -12,10 +12,10 @@ use super::manifests::{MAX_NAME_BYTES, check_manifest};
 use super::variables::check_manifest_variables;
 use super::variants::{variant_names, variants_of};
 use crate::common::format;
+use crate::gate::MAX_WORKLOADS;
 use crate::model::hooks::HookSummary;
 use crate::model::manifests::{OBJECT_LIMIT, apply_patch};
-use crate::model::placeholders::MAX_WORKLOADS;
-use crate::{FieldLimit, JsonSize, MANIFESTS_LIMIT, Problem, ProblemScope, Target};
+use crate::model::{FieldLimit, JsonSize, MANIFESTS_LIMIT, Problem, ProblemScope, Target};
 
 /// The limit on the objects of an artifact, with patches. Only one of them is parsed at a time.
 const ARTIFACT_LIMIT: FieldLimit<'static> = FieldLimit {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crds::{ClusterScopeRolloutSpec, Override, PatchOp};
 
 use super::{Problems, check_images, check_selector};
-use crate::{JsonSize, OVERRIDES_LIMIT};
+use crate::model::{JsonSize, OVERRIDES_LIMIT};
 
 /// The maximum number of overrides.
 const MAX_OVERRIDES: usize = 32;

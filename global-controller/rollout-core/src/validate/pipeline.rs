@@ -6,7 +6,8 @@ use crds::{IMPLICIT_STAGE, RolloutStrategySpec};
 
 use super::analysis::{check_analysis, check_ranges};
 use super::{Problems, check_budget, check_concurrency, check_targets};
-use crate::{JsonSize, MemberName, Pipeline, STAGES_LIMIT, Stage, StageName, Step, TemplateReferences, Weight};
+use crate::common::{MemberName, StageName};
+use crate::model::{JsonSize, Pipeline, STAGES_LIMIT, Stage, Step, TemplateReferences, Weight};
 
 /// The maximum number of stages in the spec.
 const MAX_STAGES: usize = 16;

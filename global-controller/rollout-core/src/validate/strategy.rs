@@ -11,7 +11,7 @@ use super::pipeline::{StrategySource, check_pipeline};
 use super::templates::{RESOLVED_LIMIT, SyntaxCheck, resolve_templates};
 use super::{Problems, check_budget, check_concurrency};
 use crate::model::templates::StrategyReference;
-use crate::{
+use crate::model::{
     AnalysisTemplates, FailureRules, JsonSize, NamedStrategy, Pipeline, Problem, ProblemScope, Rollout,
     TemplateProblem, TemplateReferences, strategy_key,
 };

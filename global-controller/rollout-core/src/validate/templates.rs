@@ -13,10 +13,11 @@ use super::Problems;
 use super::analysis::{check_analysis, check_ranges};
 use super::arguments::Substitution;
 use super::checks::check_placement;
+use crate::gate::{Analysis, MAX_METRICS};
 use crate::model::pipeline::{analysis_path, template_path};
-use crate::{
-    Analysis, AnalysisTemplate, AnalysisTemplates, FieldLimit, JsonSize, MAX_METRICS, Pipeline, Problem, Resolution,
-    Rollout, TemplateProblem, TemplateReferences,
+use crate::model::{
+    AnalysisTemplate, AnalysisTemplates, FieldLimit, JsonSize, Pipeline, Problem, Resolution, Rollout, TemplateProblem,
+    TemplateReferences,
 };
 
 /// The maximum number of templates in one analysis.

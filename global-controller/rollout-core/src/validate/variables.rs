@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::Problems;
 use crate::model::variables::parse_template;
-use crate::{FieldLimit, JsonSize};
+use crate::model::{FieldLimit, JsonSize};
 
 const FIELD: &str = "spec.substitute";
 /// The fields that admission and claims depend on.

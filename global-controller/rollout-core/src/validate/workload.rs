@@ -4,7 +4,7 @@ use crds::{CLUSTER_PLACEHOLDER, FieldValue, PathSegment, Workload, WorkloadKind,
 
 use super::{Problems, check_images, manifests};
 use crate::model::manifests::{MAX_DEPTH, depth};
-use crate::{FIELDS_LIMIT, JsonSize};
+use crate::model::{FIELDS_LIMIT, JsonSize};
 
 /// The maximum length of an object name, in bytes.
 const MAX_NAME_BYTES: usize = 253;

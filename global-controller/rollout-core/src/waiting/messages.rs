@@ -8,15 +8,14 @@ use std::collections::BTreeMap;
 use crds::{Payload, PodCanaryStatus, ReportOutcome, Revision, Verdict};
 
 use super::policy::format_block;
-use super::{NO_REPORT_YET, PayloadDescription, WaitingOn};
-use crate::common::format;
-use crate::{
-    Address, DependencyWait, Finding, MemberName, MemberProblem, MissingSource, RolloutName, RunNumber, ShortList,
-    SourceKind, StageName, TemplateProblem, Timestamp,
-};
-
-/// The length of a list in a message. Further entries are counted there, and listed in the details.
-const MAX_LIST_CHARS: usize = 150;
+use super::{PayloadDescription, WaitingOn};
+use crate::analysis::holds::GateHold;
+use crate::analysis::{Finding, MissingSource, SourceKind};
+use crate::common::{MemberName, RolloutName, RunNumber, ShortList, StageName, Timestamp, format};
+use crate::gate::Address;
+use crate::model::{Problem, RolloutState, TemplateProblem};
+use crate::planning::dependencies::DependencyWait;
+use crate::progress::reports::MemberProblem;
 
 impl WaitingOn {
     /// Returns the human-readable message, at most 1024 characters long.
@@ -286,12 +285,12 @@ fn format_dependency(wait: &DependencyWait) -> String {
     }
 }
 
-fn format_gate_hold(hold: crate::GateHold, text: &str) -> String {
+fn format_gate_hold(hold: GateHold, text: &str) -> String {
     let summary = match hold {
-        crate::GateHold::TrafficDropped => "Traffic dropped with the update",
-        crate::GateHold::PodCanaryNoTraffic => "Too few requests reach the canary pods",
-        crate::GateHold::SlowerThanBaseline => "Slower than before the update",
-        crate::GateHold::EarlierStageFailing => "Failing only in an earlier stage",
+        GateHold::TrafficDropped => "Traffic dropped with the update",
+        GateHold::PodCanaryNoTraffic => "Too few requests reach the canary pods",
+        GateHold::SlowerThanBaseline => "Slower than before the update",
+        GateHold::EarlierStageFailing => "Failing only in an earlier stage",
     };
     format!("{summary}: {text}.")
 }
@@ -372,7 +371,7 @@ fn format_catch_up_held(
     members: &ShortList<MemberName>,
     pending: usize,
 ) -> String {
-    let names = format::list_of(fit_list(&members.first), members.total);
+    let names = format::list_of(format::fit_list(&members.first), members.total);
     let names = if members.is_empty() { String::new() } else { format!(" ({names})") };
     let waiting = if pending == 0 { "further clusters".to_owned() } else { format::clusters(pending) };
     format!(
@@ -413,7 +412,7 @@ fn format_missing_source(source: &MissingSource) -> String {
     }
 }
 
-fn format_invalid(problems: &[crate::Problem]) -> String {
+fn format_invalid(problems: &[Problem]) -> String {
     use crate::{Problem, ProblemScope};
     match problems {
         [Problem { value, message, scope: ProblemScope::Registry, .. }] => {
@@ -529,7 +528,7 @@ impl PayloadDescription {
     }
 
     /// Returns [`Self::revision_with_content`] of a revision whose payload the history may no longer have.
-    pub(crate) fn format_revision(revision: &Revision, state: &crate::RolloutState) -> String {
+    pub(crate) fn format_revision(revision: &Revision, state: &RolloutState) -> String {
         match state.history.payloads.get(revision) {
             Some(payload) => Self::of(revision, payload).revision_with_content(),
             None => revision.short().to_owned(),
@@ -539,115 +538,6 @@ impl PayloadDescription {
     /// Returns the short revision followed by its content, if known: "ccaf0e5 (app=shop:v3)".
     pub(crate) fn revision_with_content(&self) -> String {
         if self.content.is_empty() { self.revision.clone() } else { format!("{} ({})", self.revision, self.content) }
-    }
-}
-
-impl ShortList<MemberProblem> {
-    pub(super) fn all_report(&self, outcome: ReportOutcome) -> bool {
-        self.first.iter().all(|member| member.outcome == Some(outcome))
-    }
-
-    /// Formats the members as "cluster m1" or "3 clusters".
-    pub(crate) fn subject(&self) -> String {
-        match self.first.as_slice() {
-            [one] if self.total == 1 => format!("cluster {}", one.name),
-            _ => format::clusters(self.total),
-        }
-    }
-
-    /// Formats the causes that follow [`Self::subject`]. Names are included only if there are several members.
-    pub(crate) fn format_causes(&self) -> String {
-        match self.first.as_slice() {
-            [one] if self.total == 1 => one.format_cause(format::MAX_PROBLEMS * format::MAX_PROBLEM_CHARS),
-            _ => self.format_names_with_causes(),
-        }
-    }
-
-    /// Formats the reports that follow [`Self::subject`]. Names are included only if there are several members.
-    fn format_reports(&self) -> String {
-        match self.first.as_slice() {
-            [one] if self.total == 1 => one.format_report(),
-            _ => self.format_each(MemberProblem::format_with_report_within),
-        }
-    }
-
-    /// Formats each name with its cause: "m1 (image not found), m2 (quota exceeded) and 3 more".
-    fn format_names_with_causes(&self) -> String {
-        self.format_each(|member, max_chars| format!("{} ({})", member.name, member.format_cause(max_chars)))
-    }
-
-    /// Formats the names of members that are rolling back, with a cause for each member that is blocked.
-    fn format_rolling_back(&self) -> String {
-        self.format_each(|member, max_chars| match member.cause.as_str() {
-            "" => member.name.to_string(),
-            cause => format!("{} ({})", member.name, crds::shorten_message(cause, max_chars)),
-        })
-    }
-
-    /// Formats the first few members and counts the rest. The closure receives the character budget of one member.
-    fn format_each(&self, format_member: impl Fn(&MemberProblem, usize) -> String) -> String {
-        let first = self.first.iter().take(format::MAX_PROBLEMS);
-        let entries: Vec<String> = first.map(|member| format_member(member, 2 * format::MAX_PROBLEM_CHARS)).collect();
-        format::list_of(fit_list(&entries), self.total)
-    }
-}
-
-/// Returns the entries that a message has room for: the first, and more if they are short.
-pub(super) fn fit_list<T: AsRef<str>>(entries: &[T]) -> &[T] {
-    let mut length = 0;
-    for (index, entry) in entries.iter().enumerate() {
-        length += entry.as_ref().len() + ", ".len();
-        if index == format::MAX_NAMES || (index > 0 && length > MAX_LIST_CHARS) {
-            return &entries[..index];
-        }
-    }
-    entries
-}
-
-impl ShortList<MemberName> {
-    /// Formats the members as "cluster m1" or "14 clusters (a, b and 12 more)".
-    pub(crate) fn format_clusters(&self) -> String {
-        format::named_clusters_of(fit_list(&self.first), self.total)
-    }
-}
-
-impl MemberProblem {
-    /// Returns the cause of the delay or failure, falling back to the agent's message.
-    pub(crate) fn cause(&self) -> &str {
-        if self.cause.is_empty() { &self.message } else { &self.cause }
-    }
-
-    /// Formats the cause in at most `max_chars` characters, falling back to the reported outcome.
-    fn format_cause(&self, max_chars: usize) -> String {
-        match (self.outcome, self.cause()) {
-            (None, "") => NO_REPORT_YET.to_owned(),
-            (Some(ReportOutcome::Healthy), _) => "healthy, waiting for minReadySeconds".to_owned(),
-            (Some(outcome), "") => outcome.as_str().to_owned(),
-            (_, cause) => crds::shorten_message(cause.trim_end_matches('.'), max_chars),
-        }
-    }
-
-    /// Formats the member with its latest report: "m1 (Rejected: no such kind)".
-    pub(crate) fn format_with_report(&self) -> String {
-        self.format_with_report_within(format::MAX_PROBLEMS * format::MAX_PROBLEM_CHARS)
-    }
-
-    fn format_with_report_within(&self, max_chars: usize) -> String {
-        format!("{} ({})", self.name, self.format_report_within(max_chars))
-    }
-
-    /// Formats the latest report without the member's name: "Rejected: no such kind".
-    pub(crate) fn format_report(&self) -> String {
-        self.format_report_within(format::MAX_PROBLEMS * format::MAX_PROBLEM_CHARS)
-    }
-
-    fn format_report_within(&self, max_chars: usize) -> String {
-        let message = crds::shorten_message(self.message.trim_end_matches('.'), max_chars);
-        match self.outcome {
-            None => NO_REPORT_YET.to_owned(),
-            Some(outcome) if message.is_empty() => outcome.as_str().to_owned(),
-            Some(outcome) => format!("{}: {message}", outcome.as_str()),
-        }
     }
 }
 

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::WaitingOn;
-use crate::common::format;
-use crate::{Inputs, MemberMap, MemberName, MemberRecord, Opening, PolicyBlock, Run, ShortList};
+use crate::common::{MemberMap, MemberName, ShortList, format};
+use crate::model::{Inputs, MemberRecord, Run};
+use crate::planning::policy::{Opening, PolicyBlock, policy_block};
 
 impl WaitingOn {
     /// Returns the most relevant reason why policies block some of these members: a hold, or else a freeze, or else the
@@ -19,7 +20,7 @@ impl WaitingOn {
         let mut openings = BTreeMap::new();
         let mut waits = Vec::new();
         for name in names {
-            let Some(block) = inputs.policy_block(run, name, records.get(name)) else { continue };
+            let Some(block) = policy_block(run, name, records.get(name), inputs) else { continue };
             let rank = if let PolicyBlock::Closed(policy) = &block {
                 let policies: Vec<_> = inputs.policies_for(run, name).collect();
                 let key: Vec<&String> = policies.iter().map(|policy| &policy.name).collect();

@@ -3,9 +3,9 @@
 use crds::WaitingOnStatus;
 
 use super::WaitingOn;
-use super::messages::fit_list;
-use crate::common::format;
-use crate::{Inputs, MemberName, MemberProblem, RolloutName, ShortList};
+use crate::common::{MemberName, RolloutName, ShortList, format};
+use crate::model::Inputs;
+use crate::progress::reports::MemberProblem;
 
 /// The length of the part about blocked members. The rest of a message is left for the reason.
 const MAX_PROBLEM_CHARS: usize = format::MAX_MESSAGE_CHARS * 2 / 3;
@@ -54,7 +54,7 @@ impl WaitingOn {
             | Self::ClusterMismatch { members, .. }
             | Self::Policy { members, .. }
             | Self::AgentTooOld { members, .. } => {
-                let omitted = &members.first[fit_list(&members.first).len()..];
+                let omitted = &members.first[format::fit_list(&members.first).len()..];
                 omitted.chunks(format::MAX_NAMES).map(|names| format!("Also: {}", format::list(names))).collect()
             }
             _ => Vec::new(),

@@ -4,10 +4,13 @@ use crds::ActionKind::{Abort, Resume, Retry};
 use crds::{ActionKind, NextStep, ReportOutcome, Revision, Verdict};
 
 use super::WaitingOn;
+use crate::analysis::holds::GateHold;
+use crate::analysis::{Finding, MissingSource, SourceKind};
+use crate::common::RolloutName;
 use crate::common::diagnosis::next_step;
-use crate::{
-    DependencyWait, Finding, GateHold, MissingSource, PolicyBlock, Problem, ProblemScope, RolloutName, TemplateProblem,
-};
+use crate::model::{Problem, ProblemScope, TemplateProblem};
+use crate::planning::dependencies::DependencyWait;
+use crate::planning::policy::PolicyBlock;
 
 const SHOW_LABELS: &str = "kubectl get memberclusters --show-labels";
 const WITHOUT_REQUESTS: &str =
@@ -266,7 +269,7 @@ fn fix_source(source: &MissingSource) -> String {
     match source {
         MissingSource::Unknown { kind, name, configured } => {
             let verb = if name.is_empty() || configured.is_empty() { "Add" } else { "Use one of them, or add" };
-            let section = if matches!(kind, crate::SourceKind::Web) { "web" } else { "prometheus" };
+            let section = if matches!(kind, SourceKind::Web) { "web" } else { "prometheus" };
             format!("{verb} it to {section}.sources in the controller configuration")
         }
         MissingSource::NotForNamespace { .. } => {

@@ -46,7 +46,11 @@ fn rule_29_failure_during_a_wave_rolls_back_immediately() {
     sim.agents.get_mut("m2").unwrap().never_healthy = false;
     sim.settle();
     assert_eq!((sim.phase(), sim.applied_members().len()), (Phase::RolledBack, 0));
-    assert_eq!((sim.due_measurements().next_at, sim.state.is_measured()), (None, false), "measuring stops");
+    assert_eq!(
+        (sim.due_measurements().next_at, rollout_core::is_measured(&sim.state)),
+        (None, false),
+        "measuring stops"
+    );
 }
 
 #[test]

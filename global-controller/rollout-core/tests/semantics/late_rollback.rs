@@ -201,7 +201,7 @@ fn rule_58_missing_data_never_rolls_back_and_the_window_ends_on_time() {
     sim.run_for(59);
     assert_eq!(sim.status.gate.as_ref().unwrap().verdict, Some(Verdict::NoData));
     assert_eq!(events(&sim.run_for(1), "RollbackWindowEnded").len(), 1);
-    assert!(!sim.state.is_measured() && !sim.state.watches_alerts());
+    assert!(!rollout_core::is_measured(&sim.state) && !sim.state.watches_alerts());
     sim.apply_action(Rollback, "v3");
 }
 

@@ -481,7 +481,7 @@ fn rule_34_deleted_rollout_is_not_measured() {
     sim.run_for(5);
     sim.deleted = true;
     sim.decide();
-    assert_eq!((sim.due_measurements().next_at, sim.state.is_measured()), (None, false));
+    assert_eq!((sim.due_measurements().next_at, rollout_core::is_measured(&sim.state)), (None, false));
 }
 
 #[test]

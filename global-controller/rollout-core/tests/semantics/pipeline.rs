@@ -123,11 +123,17 @@ fn rule_81_member_that_no_run_has_reached_shows_its_images() {
     assert_eq!((lookup.member.as_str(), lookup.workload.images.len()), ("eu1", 0));
     sim.samples.extend(lookup.record(r#"{"app":"shop:v1"}"#, &sim.state, &sim.inputs()));
     sim.run_for(40);
-    assert_eq!(sim.inputs().unreached_images(&"eu1".into()), Some([("app".into(), "shop:v1".into())].into()));
+    assert_eq!(
+        rollout_core::unreached_images(&"eu1".into(), &sim.inputs()),
+        Some([("app".into(), "shop:v1".into())].into())
+    );
     assert_eq!(lookup.record(r#"{"app":"shop:v1"}"#, &sim.state, &sim.inputs()), None);
     sim.apply_action(Approve, "v2");
     sim.run_for(20);
-    assert_eq!((sim.state.has_unreached_members(), sim.inputs().unreached_images(&"eu1".into())), (false, None));
+    assert_eq!(
+        (sim.state.has_unreached_members(), rollout_core::unreached_images(&"eu1".into(), &sim.inputs())),
+        (false, None)
+    );
 }
 
 #[test]

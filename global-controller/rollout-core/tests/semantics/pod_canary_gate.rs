@@ -184,7 +184,7 @@ fn rule_90_errors_that_outlast_the_canary_are_reported_once() {
         }
         assert_eq!(events(&lines, "ErrorsAfterRollback").len(), usize::from(is_lasting), "{lines:#?}");
         assert_eq!(sim.message().contains("the damage is lasting"), is_lasting, "{}", sim.message());
-        assert!(!sim.state.is_measured());
+        assert!(!rollout_core::is_measured(&sim.state));
     }
 }
 
@@ -368,7 +368,7 @@ fn rule_90_errors_from_before_the_canary_are_no_lasting_damage() {
     let mut sim = rollout(README_STEPS, usual);
     sim.serve(600, beside_new_pods(usual, busy().failing(1.0)));
     assert_pods(&sim, "Quarantined", UNCHANGED);
-    assert!(!sim.message().contains("lasting") && !sim.state.is_measured(), "{}", sim.message());
+    assert!(!sim.message().contains("lasting") && !rollout_core::is_measured(&sim.state), "{}", sim.message());
 }
 
 #[test]

@@ -112,7 +112,7 @@ impl RolloutImages {
     }
 
     fn add_images(&mut self, snapshot: &Snapshot, member: &MemberName, payloads: &Payloads<'_>) {
-        let unreached = snapshot.inputs.unreached_images(member);
+        let unreached = rollout_core::unreached_images(member, &snapshot.inputs);
         let mut running: BTreeSet<&String> = unreached.iter().flat_map(BTreeMap::values).collect();
         if let Some(observed) = last_observation(snapshot, member) {
             running.extend(observed.images.values().chain(observed.rewritten.values()));

@@ -63,7 +63,7 @@ impl<'a> Placement<'a> {
         let variable_problem = run
             .and_then(|run| snapshot.inputs.find_variable_problem(&run.payload, member))
             .map(|problem| problem.text_with_remedy());
-        let unreached_images = snapshot.inputs.unreached_images(member);
+        let unreached_images = rollout_core::unreached_images(member, &snapshot.inputs);
         let placement = Self {
             name: member,
             member,

@@ -6,11 +6,10 @@ use crds::{QueryResult, Verdict};
 use crate::analysis::quiet::{MIN_TIMED_REQUESTS, QUIET_REQUESTS};
 use crate::analysis::request::{MeasurementRequest, QueryRole, SeriesContext};
 use crate::analysis::series::PodScope;
-use crate::common::format;
+use crate::common::{TimeDelta, format};
 use crate::gate::baseline::{BaselinePeriod, DurationMeasurement, ObservedPods, median};
 use crate::gate::measure::{format_failures, format_rate, parse_request_counts};
-use crate::gate::wilson;
-use crate::{Measurement, Metric, RateLimits, Requests, SeriesHistory, TimeDelta};
+use crate::gate::{Measurement, Metric, RateLimits, Requests, SeriesHistory, wilson};
 
 /// How many times the error rate of the old pods, or of the baseline, a series may have from the same cause. Pods are
 /// scraped at different times, so one of them can show more of an outage that has just begun.

@@ -4,9 +4,8 @@
 //! The handler changes the [`Draft`], the decision under construction.
 
 use super::{ActionProgress, ActionResult, check_rollout, format_author};
-use crate::ActionInfo;
 use crate::decide::draft::Draft;
-use crate::model::decision::{Command, EventKind};
+use crate::model::{ActionInfo, Command, EventKind};
 
 pub(super) fn handle_accept_hub(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
     check_rollout(draft, action)?;

@@ -7,11 +7,10 @@ use super::{
     remaining_capacity, target_run, was_created_before,
 };
 use crate::action_checks::{Rejection, check_approve, check_not_deleted, check_revision};
-use crate::common::format;
+use crate::common::{RunId, StageName, format};
 use crate::decide::authors::record_action;
 use crate::decide::draft::Draft;
-use crate::model::decision::EventKind;
-use crate::{ActionInfo, Run, RunId, StageName};
+use crate::model::{ActionInfo, EventKind, Run};
 
 /// Checks that an approval can still apply. A valid approval stays pending while the step waits for anything else, so
 /// it is neither lost nor applied early.

@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 
 use super::{ActionProgress, ActionResult, check_rollout, format_reason};
 use crate::action_checks::{check_expedite, check_not_deleted, evaluate_gate};
-use crate::common::format;
+use crate::common::{RunNumber, Timestamp, format};
 use crate::decide::draft::Draft;
-use crate::model::decision::EventKind;
-use crate::{ActionInfo, RunNumber, Timestamp, select_members};
+use crate::model::{ActionInfo, EventKind, Run};
+use crate::planning::image_holds::find_blocking_image;
+use crate::planning::policy::previous_namespaces;
+use crate::planning::selection::select_members;
 
 pub(super) fn handle_expedite(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
     check_not_deleted(draft.inputs)?;
@@ -19,7 +21,7 @@ pub(super) fn handle_expedite(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
     let mut effect = describe_effect(draft);
     if let Some(payload) = draft.inputs.desired.rollout().and_then(|rollout| rollout.payload.as_ref())
         && payload.revision == *revision
-        && let Some(found) = draft.state.find_blocking_image(payload)
+        && let Some(found) = find_blocking_image(&draft.state, payload)
     {
         effect = format!("It still waits for resume, because image {} was rolled back. {effect}", found.image);
     }
@@ -43,9 +45,9 @@ fn describe_effect(draft: &Draft<'_>) -> String {
     if let Some(rollout) = inputs.desired.rollout()
         && let Some(payload) = &rollout.payload
     {
-        let run = crate::Run {
-            previous_namespaces: draft.state.previous_namespaces(inputs),
-            ..crate::Run::new(RunNumber::NONE, payload.clone(), std::sync::Arc::default(), Timestamp::EPOCH)
+        let run = Run {
+            previous_namespaces: previous_namespaces(&draft.state, inputs),
+            ..Run::new(RunNumber::NONE, payload.clone(), std::sync::Arc::default(), Timestamp::EPOCH)
         };
         for name in select_members(rollout, &inputs.members).members {
             for policy in inputs.policies_for(&run, &name).filter(|policy| !policy.allow_expedite) {

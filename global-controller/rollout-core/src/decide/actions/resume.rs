@@ -3,12 +3,14 @@
 
 use super::{ActionProgress, ActionResult, check_not_before_store_loss, check_rollout, format_author, target_run};
 use crate::action_checks::{ResumeEffect, Waiver, check_not_deleted, check_resume, check_revision};
-use crate::common::format;
+use crate::analysis::holds::GateHold;
+use crate::common::{RunId, RunNumber, Timestamp, format};
 use crate::decide::draft::Draft;
 use crate::holds::may_end_phase;
-use crate::model::decision::EventKind;
 use crate::model::run::UpdatedBefore;
-use crate::{ActionInfo, GateHold, RollbackCheck, Run, RunId, RunNumber, Timestamp, WaitingOn};
+use crate::model::{ActionInfo, EventKind, RollbackCheck, Run};
+use crate::planning::image_holds::{held_images, held_payloads};
+use crate::waiting::WaitingOn;
 
 pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
     check_not_deleted(draft.inputs)?;
@@ -31,7 +33,7 @@ pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> Actio
             (format!("Run {number}"), effect.to_owned())
         }
         ResumeEffect::ReleaseRevisions { rejected } => {
-            let effect = match draft.state.held_images(draft.inputs).as_slice() {
+            let effect = match held_images(&draft.state, draft.inputs).as_slice() {
                 [] => format!("The revisions that were submitted after {} continue.", rejected.short()),
                 [image] => format!("Rolled-back image {image} is allowed again, and the held revisions continue."),
                 images => format!(
@@ -56,7 +58,7 @@ pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> Actio
 /// Ends the holds of all revisions, and allows their images in later revisions too.
 fn release_revisions(draft: &mut Draft<'_>) {
     let mut images = std::mem::take(&mut draft.state.header.rolled_back_images);
-    for payload in draft.state.held_payloads(draft.inputs) {
+    for payload in held_payloads(&draft.state, draft.inputs) {
         images.allow(payload);
     }
     draft.state.header.rolled_back_images = images;

@@ -8,12 +8,12 @@ use crate::action_checks::retry::{
 };
 use crate::action_checks::{check_not_deleted, evaluate_gate};
 use crate::analysis::GateEvaluation;
-use crate::common::format;
+use crate::common::{RunId, Timestamp, format};
 use crate::decide::draft::Draft;
 use crate::decide::{build_assignment, gate};
 use crate::holds::may_follow_spec;
+use crate::model::{ActionInfo, Cause, EventKind, Outage, RevisionEvent};
 use crate::planning::next_run::{NextRun, next_run};
-use crate::{ActionInfo, Cause, EventKind, Outage, RevisionEvent, RunId};
 
 pub(super) fn handle_retry(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
     let inputs = draft.inputs;
@@ -97,7 +97,7 @@ pub(in crate::decide) fn apply_retries(draft: &mut Draft<'_>) {
 
 /// Restarts a failed gate, and reissues the assignments of blocked members with a full progress deadline. The new
 /// assignment fence makes each agent start over.
-fn restart_blocked_members(draft: &mut Draft<'_>, id: RunId, requested_at: crate::Timestamp) {
+fn restart_blocked_members(draft: &mut Draft<'_>, id: RunId, requested_at: Timestamp) {
     let now = draft.inputs.now;
     let Some(view) = draft.run_view(id) else { return };
     let mut members = blocked_members(view);

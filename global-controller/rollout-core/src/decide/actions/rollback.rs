@@ -7,11 +7,15 @@ use super::{
 use crate::action_checks::{
     AbortEffect, Rejection, RollbackEffect, check_abort, check_not_deleted, check_revision, check_rollback,
 };
+use crate::common::{RunId, RunNumber};
 use crate::decide::draft::Draft;
 use crate::decide::reject::{quarantine, reject, reject_accepted};
 use crate::holds::may_end_phase;
+use crate::model::{ActionInfo, Cause, EventKind};
+use crate::planning::image_holds::record_rolled_back_images;
 use crate::progress::view::RolloutView;
-use crate::{ActionInfo, Cause, EventKind, RunId, RunNumber, WaitingOn, waiting_on};
+use crate::status::reason::waiting_on;
+use crate::waiting::WaitingOn;
 
 /// The maximum length of the stored description of the run's problem.
 const MAX_PROBLEM_CHARS: usize = 360;
@@ -58,7 +62,7 @@ pub(super) fn handle_rollback(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
     draft.state.header.rebuilt_at = None;
     let message = format!("requested {}", format_author(action));
     let effect = reject_accepted(draft, id, Cause::User(action.spec.user.clone()), &message);
-    draft.state.record_rolled_back_images(revision, draft.inputs);
+    record_rolled_back_images(&mut draft.state, revision, draft.inputs);
     Ok(ActionProgress::Applied(effect))
 }
 
@@ -66,7 +70,7 @@ pub(super) fn handle_rollback(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
 fn reject_without_run(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionProgress {
     let revision = &action.spec.revision;
     quarantine(draft, revision);
-    draft.state.record_rolled_back_images(revision, draft.inputs);
+    record_rolled_back_images(&mut draft.state, revision, draft.inputs);
     draft.state.header.rebuilt_at = None;
     let effect = format!("Revision {} is quarantined, and its clusters are being rolled back.", revision.short());
     draft.emit_event(
@@ -93,7 +97,7 @@ fn abort(draft: &mut Draft<'_>, id: RunId, action: &ActionInfo) -> ActionProgres
     let message = format!("aborted by {user}{}{}", format_reason(action), problem.unwrap_or_default());
     draft.state.header.rebuilt_at = None;
     let effect = reject(draft, id, Cause::User(user.clone()), &message);
-    draft.state.record_rolled_back_images(&action.spec.revision, draft.inputs);
+    record_rolled_back_images(&mut draft.state, &action.spec.revision, draft.inputs);
     draft.emit_run_event(
         id,
         EventKind::Warning,
