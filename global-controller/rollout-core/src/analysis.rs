@@ -27,7 +27,7 @@ pub(crate) mod verdict;
 pub(crate) mod warnings;
 pub(crate) mod window;
 
-use crds::Payload;
+use crds::{GateMode, Payload};
 
 use crate::common::TimeDelta;
 use crate::gate::{Address, Analysis, GateSettings};
@@ -157,4 +157,9 @@ pub fn is_measured(state: &RolloutState) -> bool {
         || state.measured_runs().any(|run| {
             !AnalysisRun::of_stages(run).is_empty() || (run.gating.gate.is_some() && state.has_observed_members())
         })
+}
+
+/// Returns how a pause ends in a run that has no gate.
+pub(crate) fn mode_without_gate(run: &Run, settings: &GateSettings) -> GateMode {
+    if run.is_timer_only() { GateMode::TimerOnly } else { settings.when_unconfigured }
 }

@@ -10,6 +10,7 @@ mod advance;
 mod assign;
 mod authors;
 mod build_assignment;
+pub(crate) mod build_run;
 mod claims;
 mod deletion;
 mod domains;

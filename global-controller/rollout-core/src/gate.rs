@@ -42,7 +42,6 @@ use serde::{Deserialize, Serialize};
 use baseline::Discovery;
 
 use crate::common::TimeDelta;
-use crate::model::Run;
 
 /// The name of the metric defined by `analysis.successRate` or by the controller configuration.
 pub const SUCCESS_RATE: &str = "success-rate";
@@ -179,11 +178,6 @@ impl GateSettings {
             source: self.sources.first().cloned().unwrap_or_default(),
             success_rate: self.success_rate.clone(),
         }
-    }
-
-    /// Returns how a pause ends in a run that has no gate.
-    pub(crate) fn mode_without_gate(&self, run: &Run) -> GateMode {
-        if run.is_timer_only() { GateMode::TimerOnly } else { self.when_unconfigured }
     }
 }
 

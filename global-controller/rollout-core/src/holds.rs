@@ -12,7 +12,9 @@ pub(crate) mod rollback;
 use crds::{GateMode, RollbackMode};
 
 use crate::analysis::holds::{GateHold, HeldGate, find_gate_hold, find_stopped_member};
-use crate::analysis::{GateEvaluation, find_blocked_jobs, find_step_delay, missing_source, missing_source_in_run};
+use crate::analysis::{
+    GateEvaluation, find_blocked_jobs, find_step_delay, missing_source, missing_source_in_run, mode_without_gate,
+};
 use crate::common::{MemberName, RunId, RunNumber, ShortList, TimeDelta, Timestamp};
 use crate::model::{DesiredState, Inputs, MemberPhase, RollbackCheck, Rollout, RolloutState, Run, RunPhase};
 use crate::planning::approvals::has_irreplaceable_member;
@@ -23,6 +25,7 @@ use crate::planning::next_run::{NextRun, next_run};
 use crate::planning::promotion::find_occupant;
 use crate::planning::selection::select_members;
 use crate::progress::category::Category;
+use crate::progress::pod_canary::first_pod_canary;
 use crate::progress::view::{RolloutView, RunView};
 use crate::recovery::hub::{detect_hub_restore, is_missing, missing_hold_end};
 use crate::recovery::is_store_behind;
@@ -144,7 +147,7 @@ pub(crate) fn may_observe(view: RunView<'_>) -> Result<&Rollout, WaitingOn> {
         let id = if run.is_accepted() { RunId::MAX } else { run.id };
         check_rejections(id, &run.revision, &run.payload, state, inputs)?;
         let is_replaced = next_run(state, rollout, inputs).is_some_and(|next| match next {
-            NextRun::New(_) => !rollout.is_pipelined(run) || state.is_lost(run),
+            NextRun::New(_) => !run.is_pipelined(rollout) || state.is_lost(run),
             NextRun::Successor(base) => base.id <= run.id,
         });
         if rollout.payload.is_none() || is_replaced {
@@ -235,7 +238,7 @@ pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
             let blocked = WaitingOn::for_policies(run, &find_blocked_jobs(run, state, inputs), &state.members, inputs);
             return Err(blocked.unwrap_or_else(|| gate_reason(run, &gate, inputs.now)));
         }
-        None if run.phase.clock().is_some() && inputs.gates.mode_without_gate(run) == GateMode::Hold => {
+        None if run.phase.clock().is_some() && mode_without_gate(run, &inputs.gates) == GateMode::Hold => {
             return Err(WaitingOn::GateUnconfigured);
         }
         _ => {}
@@ -300,7 +303,7 @@ fn check_timer(view: RunView<'_>) -> Result<(), WaitingOn> {
     if run.is_past_steps() {
         return Err(WaitingOn::Soak { until, members });
     }
-    Err(WaitingOn::Pause { until, members, canary: run.first_pod_canary(view.rollout.state) })
+    Err(WaitingOn::Pause { until, members, canary: first_pod_canary(run, view.rollout.state) })
 }
 
 /// Returns the waiting reason for a gate that has failed or whose timer has expired.

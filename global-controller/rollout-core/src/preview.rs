@@ -20,6 +20,7 @@ use crds::{
 use crate::analysis::missing_source;
 use crate::analysis::warnings::readiness_probe_warning;
 use crate::common::{MemberName, Timestamp, format};
+use crate::decide::build_run::{build_run, protect};
 use crate::gate::{AlertRule, Metric, Rule};
 use crate::holds::{may_follow_spec, may_start};
 use crate::model::content::MemberContent;
@@ -28,7 +29,7 @@ use crate::model::{DesiredState, Inputs, Payload, Prerequisites, Rollout, Rollou
 use crate::planning::approvals::order_canaries_first;
 use crate::planning::dependencies::prerequisites;
 use crate::planning::image_holds::hold_for_rolled_back_image;
-use crate::planning::next_run::{NextRun, build_run, next_run, protect, run_ahead_of_queue};
+use crate::planning::next_run::{NextRun, next_run, run_ahead_of_queue};
 use crate::planning::policy::previous_namespaces;
 use crate::planning::selection::select_members;
 use crate::planning::stages::admit;

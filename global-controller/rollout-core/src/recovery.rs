@@ -176,7 +176,7 @@ fn adopt_later_run(state: &mut RolloutState, recovery: &Recovery, inputs: &Input
 fn supersede_runs(state: &mut RolloutState, id: RunId, inputs: &Inputs) {
     let has_room = state.active_runs().count() < MAX_ACTIVE_RUNS;
     for run in state.runs.iter_mut().filter(|run| run.is_progressing()) {
-        if !(has_room && run.id < id && inputs.desired.rollout().is_some_and(|rollout| rollout.is_pipelined(run))) {
+        if !(has_room && run.id < id && inputs.desired.rollout().is_some_and(|rollout| run.is_pipelined(rollout))) {
             run.supersede(inputs.now);
         }
     }

@@ -18,9 +18,9 @@ use crds::{
     Verdict, WaitingOnStatus, micro_time_from_millis,
 };
 
-use crate::analysis::GateEvaluation;
 use crate::analysis::warnings::gate_warnings;
 use crate::analysis::window::window_result;
+use crate::analysis::{GateEvaluation, mode_without_gate};
 use crate::common::{MemberName, RolloutName, StageName, Timestamp, format};
 use crate::gate::QueryEvidence;
 use crate::holds::rollback::incomplete_rollback;
@@ -556,7 +556,7 @@ impl StatusView<'_> {
     fn unmeasured_gate_status(&self) -> GateStatus {
         let run = self.state().run();
         let settings = &self.inputs().gates;
-        let mode = run.map_or(settings.when_unconfigured, |run| settings.mode_without_gate(run));
+        let mode = run.map_or(settings.when_unconfigured, |run| mode_without_gate(run, settings));
         let message = match mode {
             _ if run.is_some_and(Run::is_timer_only) => {
                 "No metrics were checked. Pauses end on their timer (analysis.timerOnly)."

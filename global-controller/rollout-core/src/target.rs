@@ -267,7 +267,7 @@ impl<'a> Member<'a> {
     /// Returns whether the spec lets the member catch up. It may have gained stages that the accepted run does not know.
     fn is_open_in_spec(&self, accepted: &Run) -> bool {
         let Some(rollout) = self.inputs.desired.rollout() else { return true };
-        let stage = rollout.stage_of(self.name, self.inputs);
+        let stage = self.inputs.stage_in_spec(rollout, self.name);
         accepted.is_open(stage)
             || (self.rejected.is_some() && stage.approvals().next().is_none())
             || self.record.is_some_and(|record| self.inputs.has_run_content(accepted, self.name, record))

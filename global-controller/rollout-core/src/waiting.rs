@@ -22,6 +22,7 @@ use crate::common::{
 use crate::model::{Inputs, Problem, RolledBackImage, RolloutState, Run, TemplateProblem};
 use crate::planning::dependencies::DependencyWait;
 use crate::planning::policy::{Opening, PolicyBlock};
+use crate::progress::pod_canary::first_pod_canary;
 use crate::progress::reports::MemberProblem;
 pub(crate) use steps::CommandTarget;
 
@@ -422,7 +423,7 @@ impl WaitingOn {
             members,
             revision: run.revision.clone(),
             untested,
-            canary: run.first_pod_canary(state),
+            canary: first_pod_canary(run, state),
         }
     }
 

@@ -73,7 +73,7 @@ impl ChangeTracker {
         let selected = self.members.filtered(|name, info| changed.0.iter().any(|one| one.selects(name, &info.labels)));
         let mut uids = Vec::new();
         visit_rollouts(caches, |uid, state, desired| {
-            if !changed.relevant_to(state, desired).is_empty()
+            if !rollout_core::relevant_policies(&changed, state, desired).is_empty()
                 && selected.iter().any(|(name, info)| involves_member(state, desired, name, info))
             {
                 uids.push(uid);

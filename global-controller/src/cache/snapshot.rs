@@ -120,7 +120,7 @@ impl Caches {
                 scopes,
                 member: hub_member,
                 dependencies,
-                policies: policies.relevant_to(&state, &desired).effective_at(clock::now()),
+                policies: rollout_core::relevant_policies(&policies, &state, &desired).effective_at(clock::now()),
             },
             recovery: mirror.recovery.map(|recovery| {
                 let (status, is_current) = hub_status(object);

@@ -47,7 +47,7 @@ impl<'a> RetrySpec<'a> {
     /// Checks that the spec still calls for a revision.
     pub fn check_wanted(self, revision: &Revision, state: &RolloutState, inputs: &Inputs) -> Result<(), Rejection> {
         let mut runs = state.live_runs().filter(|run| run.revision == *revision);
-        if runs.any(|run| run.is_accepted() || self.rollout.is_pipelined(run)) {
+        if runs.any(|run| run.is_accepted() || self.run.is_pipelined(rollout)) {
             return Ok(());
         }
         match run_ahead_of_queue(state, inputs) {

@@ -189,7 +189,7 @@ fn find_firing_alerts(
             alert.labels.get(&rule.cluster_label).filter(|name| started_after_assignment(&MemberName::from(*name)));
         // In a pipeline, an alert on a member concerns only the run that has updated it.
         let is_of_other_run = rule.names_member(alert, inputs)
-            && inputs.desired.rollout().is_some_and(|rollout| rollout.is_pipelined(run));
+            && inputs.desired.rollout().is_some_and(|rollout| run.is_pipelined(rollout));
         let names_rollout = !state.is_overtaken(run)
             && !run.is_masked(subject)
             && !is_of_other_run

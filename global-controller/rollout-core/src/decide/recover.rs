@@ -11,7 +11,7 @@ use super::draft::Draft;
 use super::{deletion, release};
 use crate::common::{MemberName, RunNumber, Timestamp};
 use crate::model::{Claim, Command, EventKind, Recovery, RevisionEvent, RunPhase, SeenSpec, Target};
-use crate::planning::stages::count_members;
+use crate::planning::stages::{count_failures, count_members};
 use crate::recovery::hub::{detect_hub_restore, is_missing, missing_hold_end};
 use crate::recovery::{AdoptedMember, adopt_member, adopt_state, is_outdated, needs_adoption, recover_payloads};
 
@@ -122,7 +122,7 @@ fn adopt_after_store_loss(draft: &mut Draft<'_>) -> bool {
         for id in draft.live_run_ids() {
             draft.update_run(id, |run, state| {
                 count_members(run, &state.plan, state, inputs);
-                run.count_failures(state, inputs);
+                count_failures(run, state, inputs);
             });
         }
     } else if draft.state.header.awaits_reports {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crds::Reason;
 
+use super::build_run::build_run;
 use super::draft::Draft;
 use super::{advance, reject};
 use crate::common::{RunId, format};
@@ -11,7 +12,7 @@ use crate::holds::{may_follow_spec, may_start};
 use crate::model::{Cause, Effect, EventKind, Inputs, MemberPhase, RevisionEvent, Rollout, RolloutState, Run};
 use crate::planning::dependencies::prerequisites;
 use crate::planning::image_holds::hold_for_rolled_back_image;
-use crate::planning::next_run::{build_run, next_run, queued_revision, run_ahead_of_queue, starvation_warning};
+use crate::planning::next_run::{next_run, queued_revision, run_ahead_of_queue, starvation_warning};
 use crate::planning::promotion::MAX_ACTIVE_RUNS;
 use crate::planning::untested::describe_untested;
 
@@ -138,7 +139,7 @@ fn describe_start(run: &Run, state: &RolloutState, inputs: &Inputs) -> String {
 /// Ends the runs in progress that do not continue in a pipeline, and counts the runs that left members behind.
 fn supersede_active_runs(draft: &mut Draft<'_>, next: &Run, rollout: &Rollout) {
     let count = std::mem::take(&mut draft.state.header.superseded_runs);
-    let mut ended: Vec<&Run> = draft.state.active_runs().filter(|run| !rollout.is_pipelined(run)).collect();
+    let mut ended: Vec<&Run> = draft.state.active_runs().filter(|run| !run.is_pipelined(rollout)).collect();
     if ended.is_empty() && draft.state.active_runs().count() >= MAX_ACTIVE_RUNS {
         ended.extend(draft.state.active_runs().next_back());
     }

@@ -4,9 +4,8 @@
 use crds::Revision;
 use serde::{Deserialize, Serialize};
 
-use super::conventions::Instrumentation;
-use super::sequential::Requests;
 use crate::common::{TimeDelta, Timestamp};
+use crate::gate::{Instrumentation, Requests};
 
 /// The longest period that a baseline covers. On the recorded traffic, longer ones were no better.
 pub(crate) const BASELINE_SECONDS: i64 = 600;

@@ -11,10 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use crds::{Percentage, QueryResult, Verdict};
 use serde::{Deserialize, Serialize};
 
-use super::measure::{Measurement, format_rate, parse_request_counts};
-use super::sequential::{DropTest, Requests};
+use super::measure::{format_rate, parse_request_counts};
 use super::{Rule, wilson};
 use crate::common::{MemberName, TimeDelta, Timestamp};
+use crate::gate::{DropTest, Measurement, Requests};
 
 /// The requirement for a query that is used in a comparison, as stated in messages.
 pub(crate) const COMPARISON_REQUIREMENT: &str = "must use {{window}} and either {{cluster}} or {{labels.KEY}}, and must not use {{revision}}, when analysis.compare is set";

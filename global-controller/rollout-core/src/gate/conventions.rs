@@ -11,7 +11,7 @@ use std::sync::OnceLock;
 use crds::{MeasuredFrom, MeasuredWorkload, MetricConvention, PodGroup, QueryResult};
 
 use super::serde_text::as_text;
-use super::template::Template;
+use crate::gate::Template;
 use table::{ROWS, Row};
 
 /// All conventions. If several count a workload's requests, the earlier one is preferred, because an application knows

@@ -3,9 +3,7 @@
 use crds::{QueryResult, Verdict};
 
 use super::Rule;
-use super::condition::Condition;
-use super::sequential::Requests;
-use super::success_rate::{RateLimits, RateTest};
+use crate::gate::{Condition, RateLimits, RateTest, Requests};
 
 /// The maximum factor by which extrapolation can make the `good` count exceed the `total` count.
 const MAX_EXTRAPOLATION_FACTOR: f64 = 1.1;

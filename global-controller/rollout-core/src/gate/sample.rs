@@ -6,12 +6,10 @@ use crds::{Check, QueryResult, Revision, Verdict};
 use persistent_map::Map;
 use serde::{Deserialize, Serialize};
 
-use super::baseline::{Baseline, Discovery, Slowness, TrafficTest};
-use super::comparison::Comparison;
-use super::measure::Measurement;
-use super::success_rate::{Bursts, RateTest};
-use super::template::Query;
+use super::baseline::{Discovery, Slowness, TrafficTest};
+use super::success_rate::Bursts;
 use crate::common::{MemberName, RunNumber, Timestamp, format};
+use crate::gate::{Baseline, Comparison, Measurement, Query, RateTest};
 
 /// The maximum number of queries stored for display: both queries of a success rate, or the first two of a comparison.
 const MAX_STORED_QUERIES: usize = 2;

@@ -9,8 +9,8 @@
 use crds::{Percentage, Verdict};
 use serde::{Deserialize, Serialize};
 
-use super::sequential::Requests;
 use crate::common::{TimeDelta, Timestamp};
+use crate::gate::Requests;
 
 /// The intended chance that any series fails although its true rate meets the minimum.
 const FALSE_FAILURE_RATE: f64 = 0.01;

@@ -8,7 +8,6 @@ use crds::Check;
 
 use super::reads::requires_series;
 use super::serde_text::as_text;
-
 use crate::common::{Diagnosis, MemberName};
 use crate::gate::MAX_WORKLOADS;
 

@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use crds::{ClusterScopeRolloutStatus, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus};
 
-use super::hub::{MemberInfo, Reachability};
 use crate::common::{MemberMap, MemberName, Timestamp};
 use crate::gate::{GateSettings, ReceivedAlerts, Samples};
-use crate::model::{ActionInfo, Claims, HubInfo, MemberPhase, MemberRecord, Problem, Rollout, Run};
+use crate::model::{
+    ActionInfo, Claims, HubInfo, MemberInfo, MemberPhase, MemberRecord, Policy, Problem, Reachability, Rollout, Run,
+    Stage,
+};
 
 /// The inputs of a decision about one rollout, other than its state.
 ///
@@ -230,5 +232,24 @@ impl Inputs {
     /// Returns whether a step could update and measure a member now.
     pub(crate) fn is_available(&self, name: &MemberName) -> bool {
         self.is_reachable(name) && self.has_uploaded(name) && !self.is_cordoned(name)
+    }
+
+    /// Returns a member's stage in the spec.
+    pub(crate) fn stage_in_spec<'a>(&self, rollout: &'a Rollout, member: &MemberName) -> &'a Stage {
+        rollout.pipeline.stage_at(rollout.pipeline.position_of(member, self.labels_of(member)))
+    }
+
+    /// Returns the policies that apply when a run updates a member.
+    pub fn policies_for<'a>(
+        &'a self,
+        run: &'a Run,
+        member: &'a MemberName,
+    ) -> impl Iterator<Item = &'a Arc<Policy>> + Clone {
+        self.hub.policies.matching(run, member, self.labels_of(member))
+    }
+
+    /// Returns whether the run is expedited, and every policy that matches on the member allows that.
+    pub fn is_expedited(&self, run: &Run, member: &MemberName) -> bool {
+        run.expedited_by.is_some() && self.policies_for(run, member).all(|policy| policy.allow_expedite)
     }
 }

@@ -3,7 +3,7 @@
 use crds::{Manifest, ManifestBundle, ObjectRef, Override, PatchOperation};
 use serde_json::Value;
 
-use super::size::JsonSize;
+use crate::model::JsonSize;
 
 /// The maximum nesting depth. JSON parsers stop at 128 levels, and an assignment adds a few levels of its own.
 pub(crate) const MAX_DEPTH: usize = 64;

@@ -3,9 +3,6 @@
 use crds::{CanaryPods, IntOrPercent, MeasuredWorkload, PodCanaryStatus, PodLimit, truncate_middle};
 use serde::{Deserialize, Serialize};
 
-use crate::common::MemberName;
-use crate::model::{MemberRecord, RolloutState, Run};
-
 /// A member's update that is held at a limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -77,34 +74,4 @@ pub(crate) struct MeasuredCanary {
     pub limit: IntOrPercent,
     /// Whether there are old pods, and they use nothing that the revision has changed.
     pub has_control_group: bool,
-}
-
-impl Run {
-    /// Returns whether an approval comes before any step that updates all pods of the current step's members (rule 9).
-    pub(crate) fn guards_pods(&self) -> bool {
-        let steps = self.unapproved_steps(self.stage_index);
-        !steps.is_empty() && steps.iter().all(|step| step.pods.is_some())
-    }
-
-    /// Returns whether the current step may update more pods of a member than its canary has.
-    pub(crate) fn promotes(&self, name: &MemberName, record: &MemberRecord) -> bool {
-        let Some(canary) = &record.pod_canary else { return false };
-        let has_enough = self.step_pods().is_some_and(|pods| pods <= canary.limit.pods);
-        self.is_progressing() && self.admitted.contains(name) && !has_enough
-    }
-
-    /// Returns the first pod canary of the current step, which stands for all in a message.
-    pub(crate) fn first_pod_canary(&self, state: &RolloutState) -> Option<Box<PodCanaryStatus>> {
-        self.step_pods()?;
-        let first = self
-            .admitted
-            .iter()
-            .find_map(|name| state.members.get(name)?.pod_canary.as_ref()?.to_status(name.as_str()).next());
-        first.map(Box::new)
-    }
-
-    /// Returns `pods` of the current step.
-    pub fn step_pods(&self) -> Option<IntOrPercent> {
-        if self.is_progressing() { self.current_step()?.pods } else { None }
-    }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crds::{ClusterSelector, Content, Payload};
 
 use crate::common::{MemberName, Timestamp};
-use crate::model::{DesiredState, Inputs, Problem, RolloutState, Run};
+use crate::model::{Problem, Run};
 
 /// A parsed `RolloutPolicy`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -130,38 +130,6 @@ impl Policies {
         labels: &'a BTreeMap<String, String>,
     ) -> impl Iterator<Item = &'a Arc<Policy>> + Clone {
         self.0.iter().filter(move |policy| policy.selects(member, labels) && policy.covers_run(run))
-    }
-
-    /// Returns the policies whose namespaces a current run of a rollout, or its next one, can affect.
-    #[must_use]
-    pub fn relevant_to(&self, state: &RolloutState, desired: &DesiredState) -> Self {
-        if self.0.iter().all(|policy| policy.namespaces.is_empty()) {
-            return self.clone();
-        }
-        let next = desired.rollout().and_then(|rollout| rollout.payload.as_ref()).map(|payload| &payload.content);
-        let namespaces: BTreeSet<&str> = state
-            .runs
-            .iter()
-            .flat_map(Run::affected_namespaces)
-            .chain(next.into_iter().flat_map(namespaces_of))
-            .collect();
-        self.0.iter().filter(|policy| policy.covers(namespaces.iter().copied())).cloned().collect()
-    }
-}
-
-impl Inputs {
-    /// Returns the policies that apply when a run updates a member.
-    pub fn policies_for<'a>(
-        &'a self,
-        run: &'a Run,
-        member: &'a MemberName,
-    ) -> impl Iterator<Item = &'a Arc<Policy>> + Clone {
-        self.hub.policies.matching(run, member, self.labels_of(member))
-    }
-
-    /// Returns whether the run is expedited, and every policy that matches on the member allows that.
-    pub fn is_expedited(&self, run: &Run, member: &MemberName) -> bool {
-        run.expedited_by.is_some() && self.policies_for(run, member).all(|policy| policy.allow_expedite)
     }
 }
 

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::hooks::HookSummary;
 use crate::common::{MemberName, RolloutName, Timestamp};
-use crate::model::{FailureRules, Inputs, Pipeline, Run, Stage, TemplateProblem, TemplateReferences};
+use crate::model::{FailureRules, Pipeline, TemplateProblem, TemplateReferences};
 
 /// A validated rollout spec. Created only by [`crate::validate`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,21 +111,6 @@ impl Rollout {
         pausing
             .all(|index| pipeline.analysis_of(index).is_some_and(|analysis| analysis.timer_only))
             .then_some("Only health is checked during pauses, because analysis.timerOnly is set")
-    }
-
-    /// Returns what happens to a run when the payload changes. A run pins the value of a referenced strategy.
-    pub(crate) fn on_new_revision_of(&self, run: &Run) -> OnNewRevision {
-        run.pipeline.resolution.strategy.as_ref().map_or(self.on_new_revision, |strategy| strategy.on_new_revision)
-    }
-
-    /// Returns whether a run continues while later ones start.
-    pub(crate) fn is_pipelined(&self, run: &Run) -> bool {
-        run.is_candidate() && self.on_new_revision_of(run) == OnNewRevision::Pipeline
-    }
-
-    /// Returns a member's stage in the spec.
-    pub(crate) fn stage_of(&self, member: &MemberName, inputs: &Inputs) -> &Stage {
-        self.pipeline.stage_at(self.pipeline.position_of(member, inputs.labels_of(member)))
     }
 }
 

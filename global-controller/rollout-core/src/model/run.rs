@@ -1,10 +1,12 @@
 //! A run takes one revision through one immutable pipeline.
 
+mod position;
+
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crds::{OnDrift, Revision, StagePhase};
+use crds::{OnDrift, OnNewRevision, Revision, StagePhase};
 use serde::{Deserialize, Serialize};
 
 use crate::common::{MemberName, RunId, RunNumber, StageName, TimeDelta, Timestamp, format};
@@ -451,6 +453,16 @@ impl Run {
             MemberPhase::Skipped if record.run > self.id => record.phase,
             _ => MemberPhase::Planned,
         }
+    }
+
+    /// Returns what happens to the run when the payload changes. A run pins the value of a referenced strategy.
+    pub(crate) fn on_new_revision(&self, rollout: &Rollout) -> OnNewRevision {
+        self.pipeline.resolution.strategy.as_ref().map_or(rollout.on_new_revision, |strategy| strategy.on_new_revision)
+    }
+
+    /// Returns whether the run continues while later ones start.
+    pub(crate) fn is_pipelined(&self, rollout: &Rollout) -> bool {
+        self.is_candidate() && self.on_new_revision(rollout) == OnNewRevision::Pipeline
     }
 
     /// Returns whether a member fails if it stops being healthy.

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::problem::{Problem, ProblemScope};
+use crate::model::{Problem, ProblemScope};
 
 /// The limit on the manifests that one member receives. As JSON, they must fit in one API object together with the
 /// member's stored previous state. The parsed size is 42 times as much; a CRD without descriptions takes about 20 times.

@@ -10,10 +10,9 @@ use crds::{Reason, Revision};
 use persistent_map::Map;
 use serde::{Deserialize, Serialize};
 
-use super::alerts::Alerts;
 use crate::common::{MemberMap, MemberName, RolloutName, RunId, RunNumber, StageName, Timestamp};
 use crate::model::{
-    ActionLog, Cause, History, Inputs, MemberPhase, MemberRecord, Prerequisites, RevisionEvent, RevisionOrigin,
+    ActionLog, Alerts, Cause, History, Inputs, MemberPhase, MemberRecord, Prerequisites, RevisionEvent, RevisionOrigin,
     Revisions, RolledBackImages, Run, RunPhase, SeenSpec, Standing, UpdateStatus,
 };
 

@@ -43,7 +43,7 @@ pub(crate) fn run_prerequisites(
     rollout: &Rollout,
     inputs: &Inputs,
 ) -> Option<Prerequisites> {
-    if rollout.depends_on.is_empty() || !rollout.is_pipelined(run) {
+    if rollout.depends_on.is_empty() || !run.is_pipelined(rollout) {
         return None;
     }
     let recorded = run.prerequisites.iter().chain(&state.header.prerequisites).find(|one| one.revision == run.revision);

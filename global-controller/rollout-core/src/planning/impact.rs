@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crds::{ClusterSelector, Payload};
 
+use super::policy::relevant_policies;
 use crate::common::MemberName;
 use crate::gate::{Analysis, Template};
 use crate::model::variables::{Part, template_parts};
@@ -35,7 +36,7 @@ pub fn member_impact(
     let changes_policies = |before: &MemberInfo, after: &MemberInfo| {
         let changed =
             policies.0.iter().filter(|one| one.selects(name, &before.labels) != one.selects(name, &after.labels));
-        before.labels != after.labels && !changed.cloned().collect::<Policies>().relevant_to(state, desired).is_empty()
+        before.labels != after.labels && !relevant_policies(&changed.cloned().collect(), state, desired).is_empty()
     };
     let impact = match (before, after) {
         (Some(before), Some(after)) if changes_policies(before, after) => Impact::Plan,

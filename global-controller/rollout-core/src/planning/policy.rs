@@ -5,12 +5,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crds::Reason;
+use crds::{Intent, Reason, RolloutAssignmentSpec, RolloutAssignmentStatus};
 
-use super::withholding::missed_recall;
 use crate::common::{MemberName, Timestamp};
 use crate::model::policy::namespaces_of;
-use crate::model::{Inputs, MemberRecord, Policy, RolloutState, Run, RunPhase};
+use crate::model::{DesiredState, Inputs, MemberRecord, Policies, Policy, RolloutState, Run, RunPhase};
 
 /// Why a policy keeps a run from updating a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,4 +127,43 @@ pub(crate) fn previous_namespaces(state: &RolloutState, inputs: &Inputs) -> BTre
     let left =
         claimed.map(|target| target.namespace.as_str()).filter(|name| latest.previous_namespaces.contains(*name));
     earlier.flat_map(namespaces_of).chain(left).map(str::to_owned).collect()
+}
+
+/// Returns whether the agent applied the run's update just before it was recalled. The member must then be assigned
+/// again, so that it is evaluated.
+pub(crate) fn missed_recall(run: &Run, member: &MemberName, record: &MemberRecord, inputs: &Inputs) -> bool {
+    let was_assigned = record.run == run.id && record.stage.is_some();
+    was_assigned
+        && inputs.report(member).is_some_and(|(spec, report)| {
+            spec.intent == Intent::Observe && run.has_issued(spec) && has_applied(spec, report)
+        })
+}
+
+pub(super) fn has_applied(spec: &RolloutAssignmentSpec, report: &RolloutAssignmentStatus) -> bool {
+    report.applied_hash.is_some() && report.applied_hash == spec.content_hash()
+}
+
+/// Returns whether a policy requires a strategy for a member of the run.
+pub(crate) fn is_protected(run: &Run, member: &MemberName, inputs: &Inputs) -> bool {
+    strategy_policies(run, member, inputs).next().is_some()
+}
+
+/// Returns the policies that require a strategy for a member of the run.
+pub(super) fn strategy_policies<'a>(
+    run: &'a Run,
+    member: &'a MemberName,
+    inputs: &'a Inputs,
+) -> impl Iterator<Item = &'a Arc<Policy>> {
+    inputs.policies_for(run, member).filter(|policy| !policy.allowed_strategies.is_empty())
+}
+
+/// Returns the policies whose namespaces a current run of a rollout, or its next one, can affect.
+pub fn relevant_policies(policies: &Policies, state: &RolloutState, desired: &DesiredState) -> Policies {
+    if policies.0.iter().all(|policy| policy.namespaces.is_empty()) {
+        return policies.clone();
+    }
+    let next = desired.rollout().and_then(|rollout| rollout.payload.as_ref()).map(|payload| &payload.content);
+    let namespaces: BTreeSet<&str> =
+        state.runs.iter().flat_map(Run::affected_namespaces).chain(next.into_iter().flat_map(namespaces_of)).collect();
+    policies.0.iter().filter(|policy| policy.covers(namespaces.iter().copied())).cloned().collect()
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crds::StagePhase;
 
 use super::approvals::is_canary;
-use super::untested::{find_missing_canaries, is_evidence, needs_steps};
+use super::untested::{find_missing_canaries, is_evidence, needs_steps, untested_members};
 use crate::common::MemberName;
 use crate::model::{Inputs, RolloutState, Run};
 
@@ -77,4 +77,29 @@ pub(crate) fn admit(run: &mut Run, size: usize, plan: &[MemberName], state: &Rol
         count_members(run, plan, state, inputs);
     }
     added
+}
+
+/// Marks the current stage as succeeded, and the content that its members run as passed.
+pub(crate) fn pass_stage(run: &mut Run, state: &RolloutState, inputs: &Inputs) {
+    for (name, content) in untested_members(run, run.stage_index, state, inputs) {
+        if state.phase_in(run, name).is_assigned() && inputs.is_reachable(name) {
+            run.contents.passed.insert(content);
+        }
+    }
+    run.contents.planned.clear();
+    run.contents.late.clear();
+    if let Some(stage) = run.stages.get_mut(run.stage_index) {
+        stage.phase = StagePhase::Succeeded;
+        stage.is_repeated = false;
+    }
+    count_members(run, &state.plan, state, inputs);
+}
+
+/// Raises the failures of each stage to the number of its members whose records show a failure in the run.
+pub(crate) fn count_failures(run: &mut Run, state: &RolloutState, inputs: &Inputs) {
+    let failed = state.members.iter().filter(|(_, record)| record.failed_in == Some(run.id));
+    let stages: Vec<usize> = failed.map(|(name, record)| inputs.stage_of(run, name, Some(record))).collect();
+    for (index, stage) in run.stages.iter_mut().enumerate() {
+        stage.failures = stage.failures.max(stages.iter().filter(|other| **other == index).count());
+    }
 }

@@ -4,27 +4,13 @@
 //! members, so these functions compare the plan with all members of the hub.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use super::approvals::order_canaries_first;
+use super::policy::{is_protected, strategy_policies};
 use super::selection::order_members;
 use super::untested::is_evidence;
 use crate::common::MemberName;
-use crate::model::{Coverage, Inputs, Policy, Rollout, RolloutState, Run, Weight};
-
-/// Returns the policies that require a strategy for a member of the run.
-fn strategy_policies<'a>(
-    run: &'a Run,
-    member: &'a MemberName,
-    inputs: &'a Inputs,
-) -> impl Iterator<Item = &'a Arc<Policy>> {
-    inputs.policies_for(run, member).filter(|policy| !policy.allowed_strategies.is_empty())
-}
-
-/// Returns whether a policy requires a strategy for a member of the run.
-pub(crate) fn is_protected(run: &Run, member: &MemberName, inputs: &Inputs) -> bool {
-    strategy_policies(run, member, inputs).next().is_some()
-}
+use crate::model::{Coverage, Inputs, Rollout, RolloutState, Run, Weight};
 
 /// Returns the coverage of a run that starts at the beginning of the rollout's strategy, unless that is inline.
 pub(crate) fn initial_coverage(rollout: &Rollout) -> Option<Coverage> {

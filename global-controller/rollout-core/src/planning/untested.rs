@@ -2,10 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crds::StagePhase;
-
-use super::stages::count_members;
-use super::strategy::is_protected;
+use super::policy::is_protected;
 use crate::common::MemberName;
 use crate::model::{ContentId, Inputs, RolloutState, Run};
 
@@ -87,7 +84,7 @@ pub(crate) fn find_missing_canaries<'a>(
 }
 
 /// Returns the members that [need the steps](needs_steps) of a stage, each with its content.
-fn untested_members<'a>(
+pub(super) fn untested_members<'a>(
     run: &Run,
     index: usize,
     state: &'a RolloutState,
@@ -124,22 +121,6 @@ pub(crate) fn unplan_content(run: &mut Run, name: &MemberName, state: &RolloutSt
     if run.contents.planned.contains(&content) && records.all(|record| run.untested_update(record) != Some(content)) {
         run.contents.planned.remove(&content);
     }
-}
-
-/// Marks the current stage as succeeded, and the content that its members run as passed.
-pub(crate) fn pass_stage(run: &mut Run, state: &RolloutState, inputs: &Inputs) {
-    for (name, content) in untested_members(run, run.stage_index, state, inputs) {
-        if state.phase_in(run, name).is_assigned() && inputs.is_reachable(name) {
-            run.contents.passed.insert(content);
-        }
-    }
-    run.contents.planned.clear();
-    run.contents.late.clear();
-    if let Some(stage) = run.stages.get_mut(run.stage_index) {
-        stage.phase = StagePhase::Succeeded;
-        stage.is_repeated = false;
-    }
-    count_members(run, &state.plan, state, inputs);
 }
 
 /// Explains why the stage with this index runs again.

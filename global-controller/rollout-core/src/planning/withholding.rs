@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crds::{Intent, ReportOutcome, RolloutAssignmentSpec, RolloutAssignmentStatus};
 use persistent_map::Map;
 
-use super::policy::policy_block;
+use super::policy::{has_applied, policy_block};
 use crate::common::{MemberName, Timestamp};
 use crate::gate::{ReceivedAlerts, Samples};
 use crate::model::{
@@ -87,16 +87,6 @@ pub(crate) fn needs_recall(run: &Run, member: &MemberName, record: &MemberRecord
         && inputs.reports.get(member).is_some_and(is_obstructed)
 }
 
-/// Returns whether the agent applied the run's update just before it was recalled. The member must then be assigned
-/// again, so that it is evaluated.
-pub(crate) fn missed_recall(run: &Run, member: &MemberName, record: &MemberRecord, inputs: &Inputs) -> bool {
-    let was_assigned = record.run == run.id && record.stage.is_some();
-    was_assigned
-        && inputs.report(member).is_some_and(|(spec, report)| {
-            spec.intent == Intent::Observe && run.has_issued(spec) && has_applied(spec, report)
-        })
-}
-
 /// Returns whether the agent is known to have acted on an `Apply` assignment, or on an earlier issue of it.
 fn has_started(spec: &RolloutAssignmentSpec, report: Option<&RolloutAssignmentStatus>, record: &MemberRecord) -> bool {
     match report {
@@ -114,10 +104,6 @@ fn has_started(spec: &RolloutAssignmentSpec, report: Option<&RolloutAssignmentSt
 
 fn has_healthy_canary(report: &RolloutAssignmentStatus) -> bool {
     report.workload.as_ref().is_some_and(|observed| observed.healthy && !observed.canaries.is_empty())
-}
-
-fn has_applied(spec: &RolloutAssignmentSpec, report: &RolloutAssignmentStatus) -> bool {
-    report.applied_hash.is_some() && report.applied_hash == spec.content_hash()
 }
 
 /// Returns whether the agent could apply nothing, and will apply the assignment as soon as it can.

@@ -11,9 +11,10 @@ use crate::analysis::request::MeasurementRequest;
 use crate::analysis::warnings::{describe_preflight, gate_warnings};
 use crate::analysis::{Finding, MAX_COMPARED, Preflight, missing_source};
 use crate::common::{Diagnosis, MemberName, RolloutName, format};
+use crate::decide::build_run::build_run;
 use crate::gate::{Baseline, Instrumentation, Query, QueryTarget, Samples};
 use crate::model::{Inputs, Rollout, RolloutState, Run};
-use crate::planning::next_run::{NextRun, build_run};
+use crate::planning::next_run::NextRun;
 use crate::waiting::WaitingOn;
 
 /// The maximum number of members that a plan queries. They fit in one batched query.

@@ -71,3 +71,13 @@ pub(crate) fn find_canary_obstacle<'a>(
     };
     (!is_accepted).then_some(cause)
 }
+
+/// Returns the first pod canary of the current step, which stands for all in a message.
+pub(crate) fn first_pod_canary(run: &Run, state: &RolloutState) -> Option<Box<PodCanaryStatus>> {
+    run.step_pods()?;
+    let first = run
+        .admitted
+        .iter()
+        .find_map(|name| state.members.get(name)?.pod_canary.as_ref()?.to_status(name.as_str()).next());
+    first.map(Box::new)
+}

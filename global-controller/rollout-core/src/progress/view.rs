@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::category::Category;
-use super::reports::MemberProblem;
-use super::reports::{current_report, member_problem, rollback_problems};
+use super::reports::{MemberProblem, current_report, member_problem, rollback_problems};
 use super::rollback::RollbackCategory;
 use super::tally::{Group, StageCounts, Tally};
 use crate::common::{MemberName, ShortList};

@@ -211,7 +211,7 @@ fn add_members_behind(view: &StatusView<'_>, list: &mut ClusterList) {
             );
             list.add(&name, "StageNotReached", &text);
         } else {
-            let stage = &rollout.stage_of(&name, inputs).name;
+            let stage = &inputs.stage_in_spec(rollout, &name).name;
             let text = format!("The accepted revision has not passed stage {stage}; the next run updates the cluster");
             list.add(&name, "StageNotReached", &text);
         }

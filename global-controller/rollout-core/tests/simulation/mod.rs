@@ -295,7 +295,7 @@ impl Simulation {
 
     pub fn inputs(&self) -> Inputs {
         let (desired, mut hub) = (self.desired(), self.hub.facts());
-        hub.policies = hub.policies.relevant_to(&self.state, &desired).effective_at(self.now);
+        hub.policies = rollout_core::relevant_policies(&hub.policies, &self.state, &desired).effective_at(self.now);
         Inputs {
             batch_size: self.batch_size,
             now: self.now,

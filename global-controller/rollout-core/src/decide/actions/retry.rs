@@ -14,6 +14,7 @@ use crate::decide::{build_assignment, gate};
 use crate::holds::may_follow_spec;
 use crate::model::{ActionInfo, Cause, EventKind, Outage, RevisionEvent};
 use crate::planning::next_run::{NextRun, next_run};
+use crate::planning::stages::count_failures;
 
 pub(super) fn handle_retry(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
     let inputs = draft.inputs;
@@ -143,7 +144,7 @@ fn forget_failures(draft: &mut Draft<'_>, id: RunId) {
     }
     draft.update_run(id, |run, state| {
         run.stages.iter_mut().for_each(|stage| stage.failures = 0);
-        run.count_failures(state, inputs);
+        count_failures(run, state, inputs);
     });
     // The members may have moved to other stages or variants since they failed.
     draft.needs_replan |= draft.state.find_run(id).is_some_and(|run| run.stages.len() > 1 || !run.payload.is_uniform());

@@ -1,0 +1,87 @@
+//! Moves a run between its stages, and says what its current step covers.
+
+use std::sync::Arc;
+
+use crds::{IntOrPercent, StagePhase};
+
+use super::{Run, RunPhase};
+use crate::common::{MemberName, Timestamp};
+use crate::model::{MemberRecord, StageProgress};
+
+impl Run {
+    /// Moves the run to the first step of a stage. If the current stage has not succeeded, it is pending again.
+    pub(crate) fn enter_stage(&mut self, index: usize) {
+        self.leave_stage();
+        if let Some(stage) = self.stages.get_mut(index) {
+            stage.is_repeated = stage.has_succeeded();
+            stage.phase = StagePhase::Progressing;
+        }
+        self.stage_index = index;
+        self.step = 0;
+        self.phase = RunPhase::Updating;
+        self.gating.gate = self.build_gate(index);
+    }
+
+    /// Forgets the position in the current stage.
+    pub(crate) fn leave_stage(&mut self) {
+        self.admitted = Arc::default();
+        for stage in self.stages.iter_mut().filter(|stage| stage.phase == StagePhase::Progressing) {
+            stage.phase = if stage.is_repeated { StagePhase::Succeeded } else { StagePhase::Pending };
+            stage.is_repeated = false;
+        }
+    }
+
+    /// Ends the run without a verdict.
+    pub(crate) fn supersede(&mut self, now: Timestamp) {
+        self.leave_stage();
+        self.phase = RunPhase::Superseded;
+        self.finished_at = Some(now);
+    }
+
+    /// Returns the first stage that is not skipped, and has not succeeded or has untested content.
+    pub(crate) fn next_stage(&self) -> Option<usize> {
+        let mut remaining = (0..self.stages.len())
+            .filter(|index| !self.stage_at(*index).has_succeeded() || self.stage_at(*index).untested > 0);
+        remaining.find(|index| self.stage_at(*index).members > 0 || self.holds_if_empty(*index))
+    }
+
+    /// Returns the empty stage that holds the run: any stage before the first change, and later the current one.
+    pub(crate) fn empty_stage(&self) -> Option<&StageProgress> {
+        let mut checked = (0..self.stages.len()).filter(|index| !self.has_assigned() || *index == self.stage_index);
+        let index = checked.find(|index| self.stage_at(*index).members == 0 && self.holds_if_empty(*index))?;
+        self.stages.get(index)
+    }
+
+    /// Skipping such a stage would hide a wrong selector, bypass an approval, or continue without any evidence.
+    pub(crate) fn holds_if_empty(&self, index: usize) -> bool {
+        let stage = self.stage_at(index);
+        let is_required = !self.pipeline.stage_at(index).optional
+            && matches!(stage.phase, StagePhase::Pending | StagePhase::Progressing)
+            && !self.is_accepted();
+        let is_needed = !self.has_passed_any() || !self.pending_approvals(index).is_empty();
+        stage.required_by.is_some() || (is_required && is_needed)
+    }
+
+    /// Returns the number of the current stage's members that the current step covers.
+    pub(crate) fn step_size(&self) -> usize {
+        self.weight().of(self.stage().step_members())
+    }
+
+    /// Returns whether an approval comes before any step that updates all pods of the current step's members (rule 9).
+    pub(crate) fn guards_pods(&self) -> bool {
+        let steps = self.unapproved_steps(self.stage_index);
+        !steps.is_empty() && steps.iter().all(|step| step.pods.is_some())
+    }
+
+    /// Returns whether the current step may update more pods of a member than its canary has.
+    pub(crate) fn promotes(&self, name: &MemberName, record: &MemberRecord) -> bool {
+        let Some(canary) = &record.pod_canary else { return false };
+        let has_enough = self.step_pods().is_some_and(|pods| pods <= canary.limit.pods);
+        self.is_progressing() && self.admitted.contains(name) && !has_enough
+    }
+
+    /// Returns `pods` of the current step.
+    pub fn step_pods(&self) -> Option<IntOrPercent> {
+        if self.is_progressing() { self.current_step()?.pods } else { None }
+    }
+}
