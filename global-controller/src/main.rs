@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 use global_controller::cli;
 
-/// Unlike the system allocator, mimalloc returns the memory that a busy period has freed (ADR 62).
+/// Unlike the system allocator, mimalloc returns the memory that a busy period has freed.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,4 +1,6 @@
-//! Gives each context in a kubeconfig directory the name of a member (ADR 55). No I/O.
+//! Gives each context in a kubeconfig directory the name of a member. No I/O.
+//!
+//! The cluster ID cannot identify a context, because it is unknown until the cluster answers.
 //!
 //! The members on the hub are the only memory, so names are the same after a restart.
 

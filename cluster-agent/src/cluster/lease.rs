@@ -1,5 +1,8 @@
 //! Leader election through the Lease `cluster-agent`. Of all agent pods in a member, only the holder reconciles,
 //! reports and registers.
+//!
+//! Rule 15 needs a check, immediately before each write, that the Lease is still held by the local monotonic clock.
+//! `kube-lease-manager` has no such check.
 
 pub mod decision;
 

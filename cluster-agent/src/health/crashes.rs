@@ -1,7 +1,7 @@
 //! Follows the restart counts of a revision's containers, ready or not (rule 28).
 //!
 //! A workload's status shows a crash briefly or not at all. The counts are kept in memory. After a restart, the agent
-//! starts again from what the pods show ([ADR 83](../../../docs/adr/0083-container-restarts.md)).
+//! starts again from what the pods show.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Lets other tasks use the open assignment stream instead of sending periodic requests (ADR 64).
+//! Lets other tasks use the open assignment stream instead of sending periodic requests.
 
 use std::convert::Infallible;
 use std::time::Duration;

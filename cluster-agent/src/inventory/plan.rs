@@ -2,6 +2,8 @@
 //!
 //! The [`Owner`] that is recorded on a member keeps the name, whether its object is usable, unusable or gone. A name
 //! that no member has goes to the oldest object, except for the name of the hub's own member.
+//!
+//! If a deleted object lost its name, another team's cluster would inherit the member and its payloads in any migration.
 
 use std::collections::{BTreeMap, BTreeSet};
 

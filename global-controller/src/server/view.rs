@@ -1,4 +1,4 @@
-//! The pages of the dashboard, computed on demand from the caches of any replica (ADR 63).
+//! The pages of the dashboard, computed on demand from the caches of any replica.
 //!
 //! Nothing runs without a client. Clients that watch the same page share one [`Feed`], and all pages share one thread
 //! and a time budget.

@@ -6,7 +6,7 @@
 //!
 //! Alerts are derived from committed state, so every leader sends the same ones. A firing alert is resent
 //! periodically. A resolved alert is sent until each receiver has accepted it, and once more by the next leader.
-//! An alert from a former leader that is not resent expires on its own (ADR 17).
+//! An alert from a former leader that is not resent expires on its own.
 
 mod active;
 mod endpoint;

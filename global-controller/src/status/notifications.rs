@@ -1,4 +1,4 @@
-//! Delivers notifications to webhooks and Slack. Runs on the leader (rule 71, ADR 17).
+//! Delivers notifications to webhooks and Slack. Runs on the leader (rule 71).
 //!
 //! ```text
 //! decision ─same txn─▶ outbox in the store ─▶ mirror ─▶ Schedule ─▶ Sender ─POST─▶ receiver

@@ -1,7 +1,7 @@
 //! Conditions over JSON from any server, such as the `successCondition` of a web check.
 //!
 //! A condition has the bounds of a health check. It differs from standard CEL where that would give a verdict without
-//! evidence (ADR 72):
+//! evidence (rule 69):
 //!
 //! - A macro over an empty list or map is an error, so `[].all(…)` is neither true nor false.
 //! - JSON has one number type, so arithmetic accepts integers with doubles, and `5 / 100` is 0.05 instead of 0.

@@ -19,6 +19,7 @@ pub const KUBECTL_CLIENT: &str = "kubectl-client-side-apply";
 pub const HELM: &str = "helm";
 
 /// The time of an entry that was handed over. The API server replaces it when the new owner changes the object.
+/// Until then, a recreated rollout takes the fields back without `forceConflicts`. An annotation would stay forever.
 const HANDOVER_TIME: &str = "1970-01-01T00:00:00Z";
 /// The API server's limit for all annotations of an object.
 const MAX_ANNOTATION_BYTES: usize = 256 * 1024;

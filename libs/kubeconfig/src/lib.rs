@@ -1,7 +1,7 @@
 //! Reads kubeconfigs and connects to API servers as kubectl does. Every binary builds its clients here.
 //!
 //! `kube` supplies the types and the request layers. Its own loader and TLS setup reject kubeconfigs that kubectl
-//! accepts, and its errors quote credentials (ADR 55).
+//! accepts, and its errors quote credentials.
 
 mod client;
 mod context;

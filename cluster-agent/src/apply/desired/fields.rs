@@ -1,4 +1,6 @@
 //! Field patches: rollouts that set individual fields of an existing object instead of a full manifest. No I/O.
+//!
+//! The fields are written with a JSON patch. Server-side apply would replace a whole list that a CRD marks as atomic.
 
 use std::collections::BTreeMap;
 

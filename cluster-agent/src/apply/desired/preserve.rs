@@ -86,6 +86,8 @@ fn keep_replicas(earlier: &mut Value, live: &Value) {
     }
 }
 
+/// Widens a saved CRD until it accepts the objects of both revisions. The older schema alone would drop the fields that
+/// users have set since, and leaving the CRD unchanged would keep a bad validation rule or default.
 fn widen_versions(saved: &mut Value, live: &Value) {
     let Some(versions) = saved.pointer_mut("/spec/versions").and_then(Value::as_array_mut) else { return };
     let saved_count = versions.len();

@@ -1,6 +1,8 @@
 //! Restarts the workloads whose `ConfigMap`s a revision changes, with an annotation in their pod template (rule 84).
 //!
 //! The restarts are stored with the change, because the old content is gone once a `ConfigMap` is written.
+//!
+//! The annotation is set only on a change. A permanent checksum would restart every workload at its adoption.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Fetches manifests from the hub, and keeps them in the member (ADR 66).
+//! Fetches manifests from the hub, and keeps them in the member (ADR 65).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

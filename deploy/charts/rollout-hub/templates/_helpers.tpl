@@ -94,7 +94,7 @@ containers:
 - name: {{ .name }}
   image: {{ include "rollout-hub.agentImage" .root | quote }}
   env:
-  # Otherwise, glibc keeps the memory of a large reconcile once for each thread that ran it (ADR 66).
+  # Otherwise, glibc keeps the memory of a large reconcile once for each thread that ran it.
   - name: MALLOC_ARENA_MAX
     value: "1"
   - name: POD_NAME

@@ -1,5 +1,6 @@
 {{- include "rollout-hub.completeValues" . -}}
 {{- /* Policies that keep the ServiceAccounts on the hub from gaining each other's permissions. */ -}}
+{{- /* Rules spell out defaults such as scope. Their list is atomic, so a client-side diff would otherwise never be empty. */ -}}
 {{- $name := include "rollout-hub.name" . }}
 {{- $account := printf "system:serviceaccount:%s:" .Values.namespace }}
 {{- /* rollout-system is always reserved: a member's default manifests would replace the policies of an agent there. */ -}}

@@ -77,7 +77,7 @@ containers:
   {{- end }}
   {{- end }}
   env:
-  # Otherwise, glibc keeps the memory of a large reconcile once for each thread that ran it (ADR 66).
+  # Otherwise, glibc keeps the memory of a large reconcile once for each thread that ran it.
   - name: MALLOC_ARENA_MAX
     value: "1"
   - name: POD_NAME

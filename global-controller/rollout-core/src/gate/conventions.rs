@@ -1,7 +1,7 @@
 //! The built-in queries of the default gate, and the pod names by which they select a workload (rule 26).
 //!
 //! Prometheus Operator adds `namespace` and `pod` to every series that it scrapes from a pod. No other label identifies
-//! a workload without extra relabeling ([ADR 81](../../../../docs/adr/0081-default-gate.md)).
+//! a workload without extra relabeling ([ADR 90](../../../../docs/adr/0090-baseline.md)).
 
 mod table;
 

@@ -1,4 +1,4 @@
-//! What a cluster runs, and what a rollback would restore on it (ADR 94).
+//! What a cluster runs, and what a rollback would restore on it (ADR 86).
 
 use std::collections::BTreeSet;
 

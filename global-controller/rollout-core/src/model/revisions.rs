@@ -1,4 +1,4 @@
-//! One record per revision, which says whether clusters may keep it (ADR 94).
+//! One record per revision, which says whether clusters may keep it (ADR 86).
 //!
 //! ```text
 //! Submitted ─▶ InProgress ─▶ Accepted ◀─▶ Replaced

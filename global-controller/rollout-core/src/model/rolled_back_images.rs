@@ -1,4 +1,4 @@
-//! The images that users have rolled back. A later revision with one of them waits for `resume` (rule 57, ADR 96).
+//! The images that users have rolled back. A later revision with one of them waits for `resume` (rule 57).
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Records which images a user has rolled back, and holds the revisions that still have one (rule 57, ADR 96).
+//! Records which images a user has rolled back, and holds the revisions that still have one (rule 57).
 
 use std::collections::BTreeSet;
 

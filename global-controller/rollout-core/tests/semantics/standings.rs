@@ -1,4 +1,4 @@
-//! The standing of each revision (ADR 94).
+//! The standing of each revision (ADR 86).
 
 use crds::ActionKind::{Abort, Rollback};
 use crds::Revision;

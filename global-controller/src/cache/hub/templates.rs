@@ -1,4 +1,4 @@
-//! The hub's analysis templates and strategies, and the rollouts that were resolved with them (ADR 73).
+//! The hub's analysis templates and strategies, and the rollouts that were resolved with them (ADR 77).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Serves the manifests of a payload to the members that are assigned it (ADR 66).
+//! Serves the manifests of a payload to the members that are assigned it (ADR 65).
 
 use std::sync::Arc;
 

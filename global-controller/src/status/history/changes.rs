@@ -20,6 +20,7 @@ use crate::common::clock;
 use crate::common::records::decode;
 
 /// The number of partitions, which is part of the stored format. With 10,000 members, a query reads the records of ten.
+/// A partition per member would add 10,000 index entries to every sealed file.
 const PARTITIONS: u16 = 1_024;
 /// The maximum size of the records that one query decodes: more than twice that of 5,000 typical changes.
 const MAX_DECODED_BYTES: usize = 8 << 20;

@@ -1,4 +1,4 @@
-//! Child processes that never outlive this process, however it exits (ADR 6).
+//! Child processes that never outlive this process, however it exits.
 
 use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
