@@ -67,8 +67,9 @@ const WITHOUT_PROMETHEUS: [(&str, Check); 16] = [
     ("agentless.yaml", Check::Agentless),
 ];
 
-const WITH_PROMETHEUS: [(&str, Check); 10] = [
+const WITH_PROMETHEUS: [(&str, Check); 11] = [
     ("analysis-template.yaml", Check::Image),
+    ("annotated.yaml", Check::Approval),
     ("baseline.yaml", Check::Image),
     ("canary.yaml", Check::Image),
     ("control-group.yaml", Check::Image),
@@ -277,6 +278,8 @@ fn adapt_rollout(manifest: &str, name: &str, image: &str, pause_seconds: u32) ->
         ("/spec/workload/images/app", json!(image)),
         ("/spec/workload/namespace", json!("shop")),
         ("/spec/analysis/interval", json!(5)),
+        ("/spec/analysis/initialDelay", json!(0)),
+        ("/spec/rolloutStrategy/canary/soakSeconds", json!(pause_seconds)),
         ("/spec/dependsOn/0/name", json!(DEPENDENCY)),
         ("/spec/rolloutStrategy/stages/0/soak", json!(pause_seconds)),
     ];
