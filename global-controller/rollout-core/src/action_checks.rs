@@ -177,7 +177,7 @@ pub(crate) fn check_expedite(
         return Err(Rejection("The spec is invalid or has no payload. Fix it before expediting.".to_owned()));
     };
     let mut pipelined =
-        state.active_runs().filter(|run| inputs.desired.rollout().is_some_and(|one| one.is_pipelined(run)));
+        state.active_runs().filter(|run| inputs.desired.rollout().is_some_and(|one| run.is_pipelined(one)));
     let earlier = pipelined.find(|run| run.revision == *revision);
     if earlier.or(run_ahead_of_queue(state, inputs)).is_none_or(|run| run.revision != *revision) {
         check_revision(revision, desired, "the spec")?;

@@ -1,6 +1,6 @@
 //! Decides how many pods of a member a step updates (rule 89).
 
-use crds::PodLimit;
+use crds::{PodCanaryStatus, PodLimit};
 
 use super::reports::current_report;
 use crate::common::MemberName;
