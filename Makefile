@@ -38,10 +38,10 @@ demo: ## Run a live rollout across real local clusters (ONCE=1 exits afterward)
 test: ## Run the unit and semantics tests, and about a dozen journeys on real API servers (10 minutes once built)
 	@scripts/test $(FILTER)
 
-test-e2e: ## Run the other tests of CI: the store's fault tests, a browser, and features on real API servers (30 minutes)
+test-e2e: ## Run the other tests of CI: the store's fault tests, a browser, and features on real API servers (20 to 30 minutes)
 	@scripts/test-e2e $(FILTER)
 
-test-long: ## Run the slow tests: large fleets, CA rotation, model checks, random scenarios and fuzzing
+test-long: ## Run the slow tests: large fleets, CA rotation, model checks, random scenarios and fuzzing (SEED=random explores)
 	scripts/test-long $(FILTER)
 
 test-real: ## Install a release on a real kubelet, in a QEMU guest or in DISPOSABLE_CONTEXT, and roll out real containers
@@ -101,7 +101,7 @@ bases: ## Regenerate the Kustomize bases deploy/hub and deploy/member, and the g
 	$(TARGET)/debug/bases
 
 fuzz: ## Fuzz the parsers of untrusted input and CEL evaluation (SECONDS per target, default 60)
-	scripts/fuzz $(or $(SECONDS),60) $(ARGS)
+	scripts/fuzz $(or $(SECONDS),60)s $(ARGS)
 
 deny: ## Check the advisories, licenses and sources of dependencies (needs cargo-deny and network access)
 	@$(CARGO) deny --version >/dev/null 2>&1 || { \

@@ -18,7 +18,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-long, test-others, test-release, fuzz SECONDS=600, deny]
+        # A run with SEED=random prints the seed that repeats it. test-e2e has the Raft simulation.
+        target: [test-long SEED=random, test-e2e SEED=random, test-others, test-release, fuzz SECONDS=600, deny]
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:

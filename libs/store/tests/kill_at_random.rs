@@ -1,20 +1,20 @@
 //! Kills replicas with SIGKILL at random while clients write through all of them, then audits every write.
 //!
-//! `KILL_SECONDS` sets the duration (default 20s). `KILL_SEED` reproduces the kill schedule.
+//! `KILL_ROUNDS` sets the number of kills, about one per second. `SEED` chooses their victims and intervals.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod common;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use common::ledger::Ledger;
 use common::process_cluster::{ProcessCluster, ProcessClusterConfig};
 use common::protocol::{PARTITION, Request, Response};
 use common::{clients, eventually};
 
-const DEFAULT_SECONDS: u64 = 20;
+const DEFAULT_ROUNDS: u64 = 18;
 /// Together with the burst and the restart, this gives about one kill per second.
 const KILL_INTERVAL: Duration = Duration::from_millis(800);
 /// Duration of the write burst before each kill.
@@ -36,14 +36,14 @@ enum Victims {
 async fn killing_random_replicas_loses_and_duplicates_no_write() {
     common::replica::run_if_replica_process().await;
     let test = "killing_random_replicas_loses_and_duplicates_no_write";
-    kill_replicas_under_load(test, test_duration(), Victims::One).await;
+    kill_replicas_under_load(test, Victims::One).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn killing_all_replicas_loses_and_duplicates_no_write() {
     common::replica::run_if_replica_process().await;
     let test = "killing_all_replicas_loses_and_duplicates_no_write";
-    kill_replicas_under_load(test, test_duration(), Victims::All).await;
+    kill_replicas_under_load(test, Victims::All).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -53,8 +53,7 @@ async fn killing_replicas_during_sealing_loses_no_journal_record() {
     const RECORDS: u64 = 1_500;
     common::replica::run_if_replica_process().await;
     let test = "killing_replicas_during_sealing_loses_no_journal_record";
-    let mut random = Random(seed() | 1);
-    println!("KILL_SEED={} chooses the victims", random.0);
+    let mut random = seeded_random();
     let cluster =
         ProcessCluster::new(&ProcessClusterConfig { cluster: "test", test, snapshot_entries: 200, traced: false });
     cluster.start_all().await;
@@ -91,20 +90,18 @@ async fn killing_replicas_during_sealing_loses_no_journal_record() {
     assert!(sealed > 1, "too few journal files were sealed");
 }
 
-fn test_duration() -> Duration {
-    let given = std::env::var("KILL_SECONDS").ok().map(|text| text.parse().expect("KILL_SECONDS must be a number"));
-    Duration::from_secs(given.unwrap_or(DEFAULT_SECONDS))
+fn read_number(name: &str) -> Option<u64> {
+    let text = std::env::var(name).ok()?;
+    Some(text.parse().unwrap_or_else(|_| panic!("{name} is not a number: '{text}'")))
 }
 
-fn seed() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_nanos();
-    let given = std::env::var("KILL_SEED").ok().map(|text| text.parse().expect("KILL_SEED must be a number"));
-    given.unwrap_or(u64::try_from(now & u128::from(u64::MAX)).unwrap())
+fn seeded_random() -> Random {
+    // The generator must not start at zero, and needs high bits to vary its first numbers.
+    Random(read_number("SEED").unwrap_or(0) ^ 0x9e37_79b9_7f4a_7c15)
 }
 
-async fn kill_replicas_under_load(test: &'static str, duration: Duration, victims: Victims) {
-    let mut random = Random(seed() | 1);
-    println!("KILL_SEED={} chooses the victims", random.0);
+async fn kill_replicas_under_load(test: &'static str, victims: Victims) {
+    let mut random = seeded_random();
     let cluster = ProcessCluster::new(&ProcessClusterConfig {
         cluster: "test",
         test,
@@ -115,8 +112,8 @@ async fn kill_replicas_under_load(test: &'static str, duration: Duration, victim
     cluster.leader(|_, _| true).await;
     let ledger = Arc::new(Ledger::new());
     let clients = clients::start(&cluster, &ledger, WRITERS, COUNTERS);
-    let (end, mut kills) = (Instant::now() + duration, 0);
-    while Instant::now() < end {
+    let mut kills = 0;
+    for _ in 0..read_number("KILL_ROUNDS").unwrap_or(DEFAULT_ROUNDS) {
         // Add jitter, so that kills do not synchronize with any periodic activity.
         tokio::time::sleep(KILL_INTERVAL.mul_f64(0.7 + 0.6 * random.fraction())).await;
         clients.full_speed(true);

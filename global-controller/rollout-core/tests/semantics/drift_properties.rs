@@ -3,7 +3,6 @@
 use crds::{ActionKind, Intent, OnDrift, Phase, ReportOutcome};
 use proptest::prelude::*;
 use proptest::sample::select;
-use proptest::test_runner::RngSeed;
 use rollout_core::{MemberPhase, Reachability, RunPhase};
 
 use crate::drift::cause_drift;
@@ -116,12 +115,7 @@ fn check_drift_policy(sim: &Simulation) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 24,
-        failure_persistence: None,
-        rng_seed: RngSeed::Fixed(0x5eed),
-        ..ProptestConfig::default()
-    })]
+    #![proptest_config(crate::simulation::scenarios::config(24))]
 
     #[test]
     fn rule_22_assignments_always_have_the_correct_drift_policy_and_the_run_finishes(

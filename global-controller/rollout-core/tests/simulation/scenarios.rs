@@ -2,7 +2,6 @@
 
 use proptest::prelude::*;
 use proptest::sample::select;
-use proptest::test_runner::RngSeed;
 
 /// Returns the name of the member with this number.
 pub fn name(number: usize) -> String {
@@ -14,14 +13,9 @@ pub fn image(number: u8) -> String {
     if number > 4 { format!("bad{number}") } else { format!("v{number}") }
 }
 
-/// Returns a configuration with `cases` cases and a fixed seed, so that results depend only on the code.
-///
-/// To search for new bugs, set `PROPTEST_CASES` above its default of 256. That scales the number of cases
-/// proportionally and uses a random seed.
+/// Returns a configuration with `cases` cases, unless `PROPTEST_CASES` is set. The seed is in `.cargo/config.toml`.
 pub fn config(cases: u32) -> ProptestConfig {
-    let default = ProptestConfig::default();
-    let rng_seed = if default.cases == 256 { RngSeed::Fixed(0x5eed) } else { default.rng_seed };
-    ProptestConfig { cases: cases * default.cases / 256, failure_persistence: None, rng_seed, ..default }
+    ProptestConfig { cases, failure_persistence: None, ..ProptestConfig::default() }
 }
 
 /// Returns a strategy that selects one of these values for a spec field.

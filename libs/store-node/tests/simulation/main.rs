@@ -1,7 +1,7 @@
 //! Deterministic simulation of the replicated store. Each seed runs a fault phase, after which the cluster must heal.
 //!
-//! `SIMULATION_SEEDS` sets the number of seeds per cluster size. `SIMULATION_SEED` and `SIMULATION_NODES` select a
-//! single run.
+//! `SEED` sets the first seed, and `SIMULATION_SEEDS` the number of seeds per cluster size. `SIMULATION_SEED` and
+//! `SIMULATION_NODES` select a single run.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
@@ -41,7 +41,8 @@ fn run_seeds(nodes: u64) {
     let (mut crashes, mut torn, mut partitions, mut snapshots, mut elections) = (0, 0, 0, 0, 0);
     let mut changes = 0;
     let (mut events, mut operations, mut acknowledged, mut unknown) = (0, 0, 0, 0);
-    for seed in 0..seeds {
+    let first = env_number("SEED").unwrap_or(0);
+    for seed in first..first + seeds {
         let report = run(Options::new(seed, nodes)).unwrap_or_else(|failure| panic!("{}", format_failure(&failure)));
         crashes += report.counts.crashes;
         torn += report.counts.torn_writes;

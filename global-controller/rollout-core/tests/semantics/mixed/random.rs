@@ -1,58 +1,87 @@
-//! Searches fresh random scenarios for failures.
+//! Searches generated scenarios for failures.
+//!
+//! A scenario depends only on `SEED` and on its number, so two runs check the same scenarios on any number of cores.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use proptest::strategy::{Strategy, ValueTree};
-use proptest::test_runner::TestRunner;
+use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 
 use super::event::{Event, PayloadKind, scenario};
 use super::fleet::Fleet;
 
+/// The default of `SCENARIOS`.
+const DEFAULT_SCENARIOS: u64 = 1_000;
 /// The number of scenarios that are shrunk for each kind of failure.
 const EXAMPLES: usize = 3;
 
-/// Runs for `SCENARIO_SECONDS`, and for at least `SCENARIOS` scenarios. Add each failure that it prints to `regressions.rs`.
+/// Lists every scenario that fails. Add the shrunk ones to `regressions.rs`.
 #[test]
 #[ignore = "make test-long"]
-fn fresh_scenarios_satisfy_the_oracle() {
-    let seconds = std::env::var("SCENARIO_SECONDS").map_or(300, |text| text.parse().unwrap());
-    let min_count: usize = std::env::var("SCENARIOS").map_or(0, |text| text.parse().unwrap());
-    let end = Instant::now() + Duration::from_secs(seconds);
-    let count = AtomicUsize::new(0);
+fn generated_scenarios_satisfy_the_oracle() {
+    let seed = read_number("SEED").unwrap_or(0);
+    let count = read_number("SCENARIOS").unwrap_or(DEFAULT_SCENARIOS);
+    let failures = search(seed, count);
+    let mut counts = BTreeMap::new();
+    let mut report = Vec::new();
+    for (number, failure) in &failures {
+        report.push(format!("scenario {number}: {:.300}", failure.replace('\n', " ")));
+        let seen = counts.entry(headline(failure)).or_insert(0);
+        *seen += 1;
+        if *seen <= EXAMPLES {
+            let (kind, events) = generate(seed, *number);
+            let events = shrink(kind, events, &headline(failure));
+            // Prints the log of the shrunk scenario.
+            find_failure(kind, &[&[Event::Log], &events[..]].concat());
+            report.push(format!("    shrunk: ({kind:?}, &{events:?}),"));
+        }
+    }
+    assert!(
+        failures.is_empty(),
+        "{} scenarios failed with SEED={seed} SCENARIOS={count}: {counts:?}\n{}",
+        failures.len(),
+        report.join("\n")
+    );
+}
+
+fn read_number(name: &str) -> Option<u64> {
+    let text = std::env::var(name).ok()?;
+    Some(text.parse().unwrap_or_else(|_| panic!("{name} is not a number: '{text}'")))
+}
+
+/// Runs `count` scenarios on all cores, and returns the failures by scenario number.
+fn search(seed: u64, count: u64) -> BTreeMap<u64, String> {
+    let next = AtomicU64::new(0);
     let failures = Mutex::new(BTreeMap::new());
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
             scope.spawn(|| {
-                let mut runner = TestRunner::default();
-                while Instant::now() < end || count.load(Ordering::Relaxed) < min_count {
-                    if count.fetch_add(1, Ordering::Relaxed) % 1000 == 999 {
-                        println!("{count:?} scenarios started");
+                loop {
+                    let number = next.fetch_add(1, Ordering::Relaxed);
+                    if number >= count {
+                        break;
                     }
-                    check_fresh_scenario(&mut runner, &failures);
+                    if number.is_multiple_of(1000) {
+                        println!("starting scenario {number} of {count}");
+                    }
+                    let (kind, events) = generate(seed, number);
+                    if let Some(failure) = find_failure(kind, &events) {
+                        println!("scenario {number} failed: {}", headline(&failure));
+                        failures.lock().unwrap().insert(number, failure);
+                    }
                 }
             });
         }
     });
-    println!("{count:?} scenarios");
-    let failures = failures.into_inner().unwrap();
-    assert!(failures.is_empty(), "failures by kind: {failures:?}");
+    failures.into_inner().unwrap()
 }
 
-fn check_fresh_scenario(runner: &mut TestRunner, failures: &Mutex<BTreeMap<String, usize>>) {
-    let (kind, events) = scenario().new_tree(runner).unwrap().current();
-    let Some(failure) = find_failure(kind, &events) else { return };
-    // The lock also keeps the logs of two failures apart.
-    let mut failures = failures.lock().unwrap();
-    let seen = failures.entry(headline(&failure)).or_default();
-    *seen += 1;
-    if *seen <= EXAMPLES {
-        let events = shrink(kind, events, &headline(&failure));
-        let failure = find_failure(kind, &[&[Event::Log], &events[..]].concat()).unwrap_or_default().replace('\n', " ");
-        println!("FAILED ({kind:?}, &{events:?}), // {failure:.300}");
-    }
+fn generate(seed: u64, number: u64) -> (PayloadKind, Vec<Event>) {
+    let key = [seed, number, 0, 0].map(u64::to_le_bytes);
+    let random = TestRng::from_seed(RngAlgorithm::ChaCha, key.as_flattened());
+    scenario().new_tree(&mut TestRunner::new_with_rng(Config::default(), random)).unwrap().current()
 }
 
 fn find_failure(kind: PayloadKind, events: &[Event]) -> Option<String> {
