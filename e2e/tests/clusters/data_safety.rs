@@ -4,6 +4,7 @@ use crds::deletion::{ALLOW_DATA_LOSS_ANNOTATION, FORCE_ANNOTATION};
 use crds::{Phase, ReportOutcome};
 use serde_json::{Value, json};
 
+use crate::common::shared::Group;
 use crate::common::{
     EAST, apply, member_kubectl, rollout_of, shared, wait_for_output, wait_for_phase, wait_for_status,
 };
@@ -104,73 +105,76 @@ fn rule_20_owners_of_volume_claims_and_the_fields_of_users_survive() {
     });
 }
 
+static DELETIONS: Group = Group::new(&shared::ONE);
+
 #[test]
-fn rule_20_deletions_do_not_cascade_and_the_status_names_what_stays() {
-    shared::ONE.run(async |playground| {
-        tokio::join!(
-            dropped_objects_that_stay_are_named(Release { playground, name: "data-named" }),
-            replaced_stateful_set_keeps_its_pods(Release { playground, name: "data-resized" }),
-            replacement_keeps_the_live_replica_count(Release { playground, name: "data-count" }),
-        );
+fn rule_20_dropped_objects_that_stay_are_named() {
+    DELETIONS.run(async |playground| {
+        let release = Release { playground, name: "data-named" };
+        release.kubectl(&["create", "namespace", release.name]).await;
+        release.kubectl(&["create", "configmap", "foreign", "--from-literal=value=one"]).await;
+        let other_release = ["meta.helm.sh/release-name=other", "meta.helm.sh/release-namespace=data-named"];
+        release.kubectl(&[&["annotate", "configmap/foreign"][..], &other_release].concat()).await;
+        let definition = crd(&json!({"size": {"type": "string"}}));
+        let settings = hook(config("hook", "one"), "pre-install,pre-upgrade");
+        let first = [definition.clone(), database("owner"), config("foreign", "one"), config("used", "one"), settings];
+        release.roll_out(&first, 1, Phase::Succeeded).await;
+        release.create_owned(object("v1", "Secret", "password", json!({})), &database("owner")).await;
+        release.kubectl(&["create", "deployment", "neighbor", "--image=app", "--replicas=0"]).await;
+        release.kubectl(&["set", "env", "deployment/neighbor", "--from=configmap/used"]).await;
+        release.roll_out(&[definition, database("added"), database("written")], 2, Phase::Succeeded).await;
+        for name in ["owner", "foreign", "used", "hook"] {
+            release.wait_for_caveat(&format!("data-named/{name}")).await;
+        }
+        let claim = object("v1", "PersistentVolumeClaim", "data", json!({"spec": claim_spec()}));
+        release.create_owned(claim, &database("written")).await;
+        release.roll_back().await;
+        release.wait_for_report(ReportOutcome::Progressing, "data-named/written was retained").await;
+        assert_eq!(release.get("databases,secrets", ".items[*].metadata.name").await, "owner written password");
+        release.kubectl(&["delete", "database/written"]).await;
     });
 }
 
-async fn dropped_objects_that_stay_are_named(release: Release<'_>) {
-    release.kubectl(&["create", "namespace", release.name]).await;
-    release.kubectl(&["create", "configmap", "foreign", "--from-literal=value=one"]).await;
-    let other_release = ["meta.helm.sh/release-name=other", "meta.helm.sh/release-namespace=data-named"];
-    release.kubectl(&[&["annotate", "configmap/foreign"][..], &other_release].concat()).await;
-    let definition = crd(&json!({"size": {"type": "string"}}));
-    let settings = hook(config("hook", "one"), "pre-install,pre-upgrade");
-    let first = [definition.clone(), database("owner"), config("foreign", "one"), config("used", "one"), settings];
-    release.roll_out(&first, 1, Phase::Succeeded).await;
-    release.create_owned(object("v1", "Secret", "password", json!({})), &database("owner")).await;
-    release.kubectl(&["create", "deployment", "neighbor", "--image=app", "--replicas=0"]).await;
-    release.kubectl(&["set", "env", "deployment/neighbor", "--from=configmap/used"]).await;
-    release.roll_out(&[definition, database("added"), database("written")], 2, Phase::Succeeded).await;
-    for name in ["owner", "foreign", "used", "hook"] {
-        release.wait_for_caveat(&format!("data-named/{name}")).await;
-    }
-    let claim = object("v1", "PersistentVolumeClaim", "data", json!({"spec": claim_spec()}));
-    release.create_owned(claim, &database("written")).await;
-    release.roll_back().await;
-    release.wait_for_report(ReportOutcome::Progressing, "data-named/written was retained").await;
-    assert_eq!(release.get("databases,secrets", ".items[*].metadata.name").await, "owner written password");
-    release.kubectl(&["delete", "database/written"]).await;
+#[test]
+fn rule_20_replaced_stateful_set_keeps_its_pods() {
+    DELETIONS.run(async |playground| {
+        let release = Release { playground, name: "data-resized" };
+        let mut ledger = annotate(deployment("v1"), FORCE_ANNOTATION, "enabled");
+        ledger["kind"] = json!("StatefulSet");
+        ledger["spec"]["replicas"] = json!(2);
+        // The scheduler would wait for a volume.
+        ledger["spec"]["template"]["spec"]["nodeName"] = json!(release.get("nodes", ".items[0].metadata.name").await);
+        ledger["spec"]["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": claim_spec()}]);
+        release.roll_out(&[ledger.clone()], 1, Phase::Succeeded).await;
+        let pods = release.get("pods", ".items[*].metadata.uid").await;
+        ledger["spec"]["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"] = json!("2Gi");
+        release.roll_out(&[ledger], 2, Phase::Succeeded).await;
+        assert_eq!(release.get("pods", ".items[*].metadata.uid").await, pods);
+        release.wait_for_caveat(r#"data-app-0 has size "1Gi", but its template has "2Gi""#).await;
+        release.roll_back().await;
+        release.wait_for_run(2, Phase::RolledBack).await;
+        assert_eq!(release.get("statefulset/app", "..requests.storage").await, "1Gi");
+        assert_eq!(release.get("pods", ".items[*].metadata.uid").await, pods);
+        release.roll_out(&[config("app", "one")], 3, Phase::Succeeded).await;
+        release.wait_for_caveat("not pruned: PersistentVolumeClaim data-resized/data-app-0").await;
+    });
 }
 
-async fn replaced_stateful_set_keeps_its_pods(release: Release<'_>) {
-    let mut ledger = annotate(deployment("v1"), FORCE_ANNOTATION, "enabled");
-    ledger["kind"] = json!("StatefulSet");
-    ledger["spec"]["replicas"] = json!(2);
-    // The scheduler would wait for a volume.
-    ledger["spec"]["template"]["spec"]["nodeName"] = json!(release.get("nodes", ".items[0].metadata.name").await);
-    ledger["spec"]["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": claim_spec()}]);
-    release.roll_out(&[ledger.clone()], 1, Phase::Succeeded).await;
-    let pods = release.get("pods", ".items[*].metadata.uid").await;
-    ledger["spec"]["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"] = json!("2Gi");
-    release.roll_out(&[ledger], 2, Phase::Succeeded).await;
-    assert_eq!(release.get("pods", ".items[*].metadata.uid").await, pods);
-    release.wait_for_caveat(r#"data-app-0 has size "1Gi", but its template has "2Gi""#).await;
-    release.roll_back().await;
-    release.wait_for_run(2, Phase::RolledBack).await;
-    assert_eq!(release.get("statefulset/app", "..requests.storage").await, "1Gi");
-    assert_eq!(release.get("pods", ".items[*].metadata.uid").await, pods);
-    release.roll_out(&[config("app", "one")], 3, Phase::Succeeded).await;
-    release.wait_for_caveat("not pruned: PersistentVolumeClaim data-resized/data-app-0").await;
-}
-
-async fn replacement_keeps_the_live_replica_count(release: Release<'_>) {
-    let mut app = annotate(deployment("v1"), FORCE_ANNOTATION, "enabled");
-    app["spec"]["template"]["metadata"]["labels"]["tier"] = json!("web");
-    release.roll_out(&[app.clone()], 1, Phase::Succeeded).await;
-    release.kubectl(&["scale", "deployment/app", "--replicas=2"]).await;
-    app["spec"]["selector"]["matchLabels"]["tier"] = json!("web");
-    release.roll_out(&[app], 2, Phase::Succeeded).await;
-    release.kubectl(&["scale", "deployment/app", "--current-replicas=2", "--replicas=3"]).await;
-    release.roll_back().await;
-    release.wait_for_run(2, Phase::RolledBack).await;
-    assert_eq!(release.get("deployment/app", ".spec.replicas").await, "3");
+#[test]
+fn rule_20_replacement_keeps_the_live_replica_count() {
+    DELETIONS.run(async |playground| {
+        let release = Release { playground, name: "data-count" };
+        let mut app = annotate(deployment("v1"), FORCE_ANNOTATION, "enabled");
+        app["spec"]["template"]["metadata"]["labels"]["tier"] = json!("web");
+        release.roll_out(&[app.clone()], 1, Phase::Succeeded).await;
+        release.kubectl(&["scale", "deployment/app", "--replicas=2"]).await;
+        app["spec"]["selector"]["matchLabels"]["tier"] = json!("web");
+        release.roll_out(&[app], 2, Phase::Succeeded).await;
+        release.kubectl(&["scale", "deployment/app", "--current-replicas=2", "--replicas=3"]).await;
+        release.roll_back().await;
+        release.wait_for_run(2, Phase::RolledBack).await;
+        assert_eq!(release.get("deployment/app", ".spec.replicas").await, "3");
+    });
 }
 
 #[test]

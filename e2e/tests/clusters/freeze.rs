@@ -22,13 +22,12 @@ spec: {namespaces: [payments]}
 ";
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_77_freeze_withholds_updates_while_a_failing_member_rolls_back() {
     shared::THREE.run(async |playground| {
         let (hub, plugin) = (playground.kubectl(), playground.plugin());
-        let setup = [EXAMPLE, TENANT_ROLES, ORDINARY].join("---\n");
-        apply(playground, &setup).await;
+        create_roles_and_policies(playground).await;
         assign_to_disconnected_member(playground).await;
-        check_admission(playground).await;
 
         // The failure of the first member frees the slot for the second.
         let strategy =
@@ -40,7 +39,6 @@ fn rule_77_freeze_withholds_updates_while_a_failing_member_rolls_back() {
         .await;
         let frozen = run(&plugin, COMMANDER, "freeze --all -n shop --for=1h --reason=INC-7", "").await;
         assert_contains_all(&frozen.stdout, &["all clusters (3) in namespace shop", "(in 60m)"]);
-        check_tenant(playground, frozen.stdout.split(' ').next().unwrap()).await;
 
         playground.start_part(&format!("{MARS}/agent")).await.unwrap();
         let status = wait_for_reason(playground, "undelivered", "Frozen").await;
@@ -53,7 +51,7 @@ fn rule_77_freeze_withholds_updates_while_a_failing_member_rolls_back() {
         assert_eq!(assignment(playground, MARS, "undelivered").await.unwrap().spec.intent, Intent::Observe);
         assert_eq!(members_with(playground, V1).await.len(), 3);
 
-        hub.ok(&["delete", "csro", "failing", "during-freeze"]).await.unwrap();
+        hub.ok(&["delete", "csro", "failing"]).await.unwrap();
         let first = run(&plugin, COMMANDER, "unfreeze -l env==prod", "").await;
         assert_contains_all(&first.stdout, &["freeze-audit deleted", "remain", "ines", "INC-7"]);
         assert!(run(&plugin, COMMANDER, "unfreeze --all", "").await.success);
@@ -63,8 +61,27 @@ fn rule_77_freeze_withholds_updates_while_a_failing_member_rolls_back() {
             hub.ok(&["get", "ropol", "-o=jsonpath={.items[*].metadata.name}"]).await.unwrap(),
             "freeze-in-name-only"
         );
-        hub.ok_with_input(&["delete", "--ignore-not-found", "-f", "-"], &setup).await.unwrap();
+        delete_roles_and_policies(playground).await;
     });
+}
+
+fn roles_and_policies() -> String {
+    [EXAMPLE, TENANT_ROLES, ORDINARY].join("---\n")
+}
+
+async fn create_roles_and_policies(playground: &Playground) {
+    apply(playground, &roles_and_policies()).await;
+    let plugin = playground.plugin();
+    eventually("the commander to list freezes", || async {
+        let output = run(&plugin, COMMANDER, "freeze --list", "").await;
+        Ok(if output.stdout.contains("Annual audit") { Ok(()) } else { Err(output.stderr) })
+    })
+    .await;
+}
+
+async fn delete_roles_and_policies(playground: &Playground) {
+    let delete = ["delete", "--ignore-not-found", "-f", "-"];
+    playground.kubectl().ok_with_input(&delete, &roles_and_policies()).await.unwrap();
 }
 
 async fn run(tool: &Kubectl, user: &str, command: &str, input: &str) -> Output {
@@ -92,61 +109,68 @@ async fn assign_to_disconnected_member(playground: &Playground) {
     .await;
 }
 
-async fn check_admission(playground: &Playground) {
-    let (hub, plugin) = (playground.kubectl(), playground.plugin());
-    eventually("the commander to list freezes", || async {
-        let output = run(&plugin, COMMANDER, "freeze --list", "").await;
-        Ok(if output.stdout.contains("Annual audit") { Ok(()) } else { Err(output.stderr) })
-    })
-    .await;
-    for (command, error) in [
-        ("freeze -l env=prd --reason=x", "no cluster matches"),
-        ("freeze --all --until=2020-01-01T00:00:00Z --reason=x", "the end must be after"),
-        ("freeze --all --reason=", "a value is required"),
-        ("unfreeze freeze-in-name-only", "no freeze is named"),
-        ("unfreeze -l env=qa", "no freeze has exactly"),
-    ] {
-        assert_fails(&run(&plugin, COMMANDER, command, "").await, &[error]);
-    }
-    let anonymous = EXAMPLE.rsplit("---\n").next().unwrap().replace("freeze-audit", "freeze-other");
-    let signed = anonymous.replace("  labels:", "  annotations: {rollout.example.com/author: ines}\n  labels:");
-    for (manifest, error) in [
-        (anonymous, "your own username"),
-        (signed.replace("ines", "bob"), "your own username"),
-        (signed.replace("Annual audit", "''"), "with the reason"),
-        (signed.replace("Deny", "Allow"), "exactly one window"),
-        (format!("{signed}  allowedStrategies: [mine]\n"), "exactly one window"),
-        (signed.replace("freeze-other", "prod"), "must start with freeze-"),
-        (signed.replace("\"true\"", "\"false\""), "not a freeze"),
-    ] {
-        assert_fails(&run(&hub, COMMANDER, "create --validate=false -f -", &manifest).await, &[error]);
-    }
-    for (user, command, error) in [
-        (COMMANDER, "delete ropol freeze-in-name-only", "not a freeze"),
-        (COMMANDER, "label ropol freeze-in-name-only rollout.example.com/freeze=true", "cannot patch"),
-        ("", "annotate ropol freeze-audit rollout.example.com/author=ines", "your own username"),
-    ] {
-        assert_fails(&run(&hub, user, command, "").await, &[error]);
-    }
+#[test]
+fn rule_77_commander_can_write_only_signed_freezes() {
+    shared::THREE.run(async |playground| {
+        create_roles_and_policies(playground).await;
+        let (hub, plugin) = (playground.kubectl(), playground.plugin());
+        for (command, error) in [
+            ("freeze -l env=prd --reason=x", "no cluster matches"),
+            ("freeze --all --until=2020-01-01T00:00:00Z --reason=x", "the end must be after"),
+            ("freeze --all --reason=", "a value is required"),
+            ("unfreeze freeze-in-name-only", "no freeze is named"),
+            ("unfreeze -l env=qa", "no freeze has exactly"),
+        ] {
+            assert_fails(&run(&plugin, COMMANDER, command, "").await, &[error]);
+        }
+        let anonymous = EXAMPLE.rsplit("---\n").next().unwrap().replace("freeze-audit", "freeze-other");
+        let signed = anonymous.replace("  labels:", "  annotations: {rollout.example.com/author: ines}\n  labels:");
+        for (manifest, error) in [
+            (anonymous, "your own username"),
+            (signed.replace("ines", "bob"), "your own username"),
+            (signed.replace("Annual audit", "''"), "with the reason"),
+            (signed.replace("Deny", "Allow"), "exactly one window"),
+            (format!("{signed}  allowedStrategies: [mine]\n"), "exactly one window"),
+            (signed.replace("freeze-other", "prod"), "must start with freeze-"),
+            (signed.replace("\"true\"", "\"false\""), "not a freeze"),
+        ] {
+            assert_fails(&run(&hub, COMMANDER, "create --validate=false -f -", &manifest).await, &[error]);
+        }
+        for (user, command, error) in [
+            (COMMANDER, "delete ropol freeze-in-name-only", "not a freeze"),
+            (COMMANDER, "label ropol freeze-in-name-only rollout.example.com/freeze=true", "cannot patch"),
+            ("", "annotate ropol freeze-audit rollout.example.com/author=ines", "your own username"),
+        ] {
+            assert_fails(&run(&hub, user, command, "").await, &[error]);
+        }
+        delete_roles_and_policies(playground).await;
+    });
 }
 
-/// A tenant can neither change a freeze nor get past it with a new rollout.
-async fn check_tenant(playground: &Playground, freeze: &str) {
-    let hub = playground.kubectl();
-    let edit = format!(r#"patch ropol {freeze} --type=merge -p {{"spec":{{"allowExpedite":true}}}}"#);
-    for command in [&format!("delete ropol {freeze}"), &edit] {
-        assert_fails(&run(&hub, TENANT, command, "").await, &["forbidden"]);
-    }
-    // An administrator cannot change it in the commander's name.
-    assert_fails(&run(&hub, "", &edit, "").await, &["your own username"]);
-    let payload = "workload: {kind: StatefulSet, namespace: shop, name: ledger, images: {app: 'ledger:v2'}}";
-    let manifest = rollout_of(
-        "during-freeze",
-        &format!("targetClusters: [{EAST}]"),
-        payload,
-        "{canary: {steps: [{setWeight: 100}]}}",
-    );
-    let created = run(&hub, TENANT, "create --validate=false -f -", &manifest).await;
-    assert!(created.success, "{created:?}");
-    assert_eq!(wait_for_reason(playground, "during-freeze", "Frozen").await.counts.assigned, 0);
+#[test]
+fn rule_77_tenant_can_neither_change_a_freeze_nor_get_past_it() {
+    shared::THREE.run(async |playground| {
+        create_roles_and_policies(playground).await;
+        let frozen = run(&playground.plugin(), COMMANDER, "freeze --all -n shop --for=1h --reason=INC-7", "").await;
+        assert!(frozen.success, "{frozen:?}");
+        let freeze = frozen.stdout.split(' ').next().unwrap();
+        let hub = playground.kubectl();
+        let edit = format!(r#"patch ropol {freeze} --type=merge -p {{"spec":{{"allowExpedite":true}}}}"#);
+        for command in [&format!("delete ropol {freeze}"), &edit] {
+            assert_fails(&run(&hub, TENANT, command, "").await, &["forbidden"]);
+        }
+        // An administrator cannot change it in the commander's name.
+        assert_fails(&run(&hub, "", &edit, "").await, &["your own username"]);
+        let payload = "workload: {kind: StatefulSet, namespace: shop, name: ledger, images: {app: 'ledger:v2'}}";
+        let manifest = rollout_of(
+            "during-freeze",
+            &format!("targetClusters: [{EAST}]"),
+            payload,
+            "{canary: {steps: [{setWeight: 100}]}}",
+        );
+        let created = run(&hub, TENANT, "create --validate=false -f -", &manifest).await;
+        assert!(created.success, "{created:?}");
+        assert_eq!(wait_for_reason(playground, "during-freeze", "Frozen").await.counts.assigned, 0);
+        delete_roles_and_policies(playground).await;
+    });
 }

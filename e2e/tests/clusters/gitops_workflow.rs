@@ -5,6 +5,7 @@ use e2e::assets::Tool;
 use e2e::kubectl::{Kubectl, Output};
 use e2e::playground::Playground;
 
+use crate::common::shared::Group;
 use crate::common::{
     BAD, EAST, V2, V3, WEST, apply, assert_contains_all, assert_fails, assets, controllers, kubectl_on, members_with,
     rollout, rollout_of, shared, status, wait_for_phase, wait_for_reason,
@@ -16,13 +17,13 @@ fn targets() -> String {
     format!("targetClusters: [{EAST}, {WEST}]")
 }
 
-#[test]
-fn rule_52_revert_restores_images_and_manifests_without_approval() {
-    shared::TWO.run(async |playground| {
-        tokio::join!(revert_images(playground), revert_manifests(playground));
-        let deleted = ["delete", "configmap", "-n", "shop", "revert-kept", "revert-pruned"];
-        tokio::join!(kubectl_on(playground, EAST, &deleted), kubectl_on(playground, WEST, &deleted));
-    });
+static HELM: Group = Group::new(&shared::TWO).with_clean_up(|playground| Box::pin(delete_config_maps(playground)));
+
+static REVERTS: Group = Group::new(&shared::TWO).with_clean_up(|playground| Box::pin(delete_config_maps(playground)));
+
+async fn delete_config_maps(playground: &Playground) {
+    let delete = ["delete", "configmap", "-n", "shop", "--ignore-not-found", "revert-kept", "revert-pruned", "hooks"];
+    tokio::join!(kubectl_on(playground, EAST, &delete), kubectl_on(playground, WEST, &delete));
 }
 
 /// Rolls out `accepted`, and then `reverted` up to its approval.
@@ -41,18 +42,22 @@ async fn wait_until_ready(playground: &Playground, name: &str) {
     assert_eq!((status.phase, status.quarantined_revisions), (Some(Phase::Succeeded), Vec::new()));
 }
 
-async fn revert_images(playground: &Playground) {
-    let manifest = |image| rollout("checkout", &targets(), image, APPROVAL);
-    stop_midway(playground, "checkout", &manifest(V2), &manifest(V3)).await;
-    assert_eq!(members_with(playground, V3).await, [EAST]);
-    apply(playground, &manifest(V2)).await;
-    wait_until_ready(playground, "checkout").await;
-    assert_eq!(members_with(playground, V2).await, [EAST, WEST]);
-    let url = controllers::dashboard_url(playground);
-    let json = playground.plugin().ok(&["history", "checkout", "-o", "json", "--controller", &url]).await.unwrap();
-    let history: RolloutHistory = serde_json::from_str(&json).unwrap();
-    let outcomes: Vec<_> = history.runs.iter().filter_map(|run| run.outcome).collect();
-    assert_eq!(outcomes, [RunOutcome::Succeeded, RunOutcome::Reverted, RunOutcome::Succeeded]);
+#[test]
+#[ignore = "make test-long"]
+fn rule_52_revert_restores_images_without_approval() {
+    REVERTS.run(async |playground| {
+        let manifest = |image| rollout("checkout", &targets(), image, APPROVAL);
+        stop_midway(playground, "checkout", &manifest(V2), &manifest(V3)).await;
+        assert_eq!(members_with(playground, V3).await, [EAST]);
+        apply(playground, &manifest(V2)).await;
+        wait_until_ready(playground, "checkout").await;
+        assert_eq!(members_with(playground, V2).await, [EAST, WEST]);
+        let url = controllers::dashboard_url(playground);
+        let json = playground.plugin().ok(&["history", "checkout", "-o", "json", "--controller", &url]).await.unwrap();
+        let history: RolloutHistory = serde_json::from_str(&json).unwrap();
+        let outcomes: Vec<_> = history.runs.iter().filter_map(|run| run.outcome).collect();
+        assert_eq!(outcomes, [RunOutcome::Succeeded, RunOutcome::Reverted, RunOutcome::Succeeded]);
+    });
 }
 
 fn config_map(name: &str, value: &str) -> String {
@@ -62,27 +67,22 @@ fn config_map(name: &str, value: &str) -> String {
 }
 
 /// The reverted revision changes one object, prunes one and creates one. The rollout is paused before the revert.
-async fn revert_manifests(playground: &Playground) {
-    let manifest = |value, other| {
-        let objects = format!("manifests: [{}, {}]", config_map("revert-kept", value), config_map(other, value));
-        rollout_of("objects", &targets(), &objects, APPROVAL)
-    };
-    let accepted = manifest("one", "revert-pruned");
-    stop_midway(playground, "objects", &accepted, &manifest("two", "revert-created")).await;
-    playground.plugin().ok(&["pause", "objects"]).await.unwrap();
-    apply(playground, &accepted).await;
-    wait_until_ready(playground, "objects").await;
-    let names = ["revert-kept", "revert-pruned", "revert-created"];
-    let get = ["get", "configmap", "-n", "shop", "--ignore-not-found", "-o", "jsonpath={.items[*].data.value}"];
-    assert_eq!(kubectl_on(playground, EAST, &[&get[..], &names].concat()).await, "one one");
-}
-
 #[test]
-fn rule_03_and_48_helm_waits_for_success_and_delete_hooks_never_run() {
-    shared::TWO.run(async |playground| {
-        tokio::join!(helm_fails_with_a_bad_rollout(playground), delete_hook_is_excluded(playground));
-        let deleted = ["delete", "configmap", "-n", "shop", "hooks"];
-        tokio::join!(kubectl_on(playground, EAST, &deleted), kubectl_on(playground, WEST, &deleted));
+#[ignore = "make test-long"]
+fn rule_52_revert_restores_manifests_without_approval() {
+    REVERTS.run(async |playground| {
+        let manifest = |value, other| {
+            let objects = format!("manifests: [{}, {}]", config_map("revert-kept", value), config_map(other, value));
+            rollout_of("objects", &targets(), &objects, APPROVAL)
+        };
+        let accepted = manifest("one", "revert-pruned");
+        stop_midway(playground, "objects", &accepted, &manifest("two", "revert-created")).await;
+        playground.plugin().ok(&["pause", "objects"]).await.unwrap();
+        apply(playground, &accepted).await;
+        wait_until_ready(playground, "objects").await;
+        let names = ["revert-kept", "revert-pruned", "revert-created"];
+        let get = ["get", "configmap", "-n", "shop", "--ignore-not-found", "-o", "jsonpath={.items[*].data.value}"];
+        assert_eq!(kubectl_on(playground, EAST, &[&get[..], &names].concat()).await, "one one");
     });
 }
 
@@ -96,28 +96,34 @@ async fn helm_install(playground: &Playground, release: &str, manifest: &str, ti
     helm.run(&["install", release, chart.to_str().unwrap(), "--wait", "--timeout", timeout]).await.unwrap()
 }
 
-async fn helm_fails_with_a_bad_rollout(playground: &Playground) {
-    let strategy = "{progressDeadlineSeconds: 5, minReadySeconds: 0, canary: {steps: [{setWeight: 50}]}}";
-    let manifest = rollout("bad", &targets(), BAD, strategy);
-    assert_fails(&helm_install(playground, "bad", &manifest, "8s").await, &["ClusterScopeRollout", "bad"]);
+#[test]
+fn rule_48_helm_fails_with_a_bad_rollout() {
+    HELM.run(async |playground| {
+        let strategy = "{progressDeadlineSeconds: 5, minReadySeconds: 0, canary: {steps: [{setWeight: 50}]}}";
+        let manifest = rollout("bad", &targets(), BAD, strategy);
+        assert_fails(&helm_install(playground, "bad", &manifest, "8s").await, &["ClusterScopeRollout", "bad"]);
+    });
 }
 
-async fn delete_hook_is_excluded(playground: &Playground) {
-    let job = "{apiVersion: batch/v1, kind: Job,
-        metadata: {namespace: shop, name: wipe-volumes, annotations: {helm.sh/hook: pre-delete}},
-        spec: {template: {spec: {restartPolicy: Never, containers: [{name: wipe, image: 'registry.example.com/wipe:v1'}]}}}}";
-    let objects = format!("manifests: [{}, {job}]", config_map("hooks", "one"));
-    let manifest = rollout_of("hooks", &targets(), &objects, "{canary: {steps: [{setWeight: 50}]}}");
-    let output = helm_install(playground, "hooks", &manifest, "50s").await;
-    assert!(output.success, "{}", output.stderr);
-    let status = status(playground, "hooks").await.unwrap();
-    assert_eq!(status.phase, Some(Phase::Succeeded), "Helm returned before the rollout succeeded");
-    let get = ["get", "job", "-n", "shop", "wipe-volumes", "--ignore-not-found"];
-    assert_eq!(kubectl_on(playground, EAST, &get).await, "");
-    let (file, url) =
-        (playground.dir().join("chart-hooks/templates/rollout.yaml"), controllers::dashboard_url(playground));
-    let plan = playground.plugin().ok(&["plan", "-f", file.to_str().unwrap(), "--controller", &url]).await.unwrap();
-    for text in [&plan, &status.conditions[0].message] {
-        assert_contains_all(text, &["not applied: Job shop/wipe-volumes"]);
-    }
+#[test]
+fn rule_03_and_48_helm_installs_a_rollout_without_its_delete_hook() {
+    HELM.run(async |playground| {
+        let job = "{apiVersion: batch/v1, kind: Job,
+            metadata: {namespace: shop, name: wipe-volumes, annotations: {helm.sh/hook: pre-delete}},
+            spec: {template: {spec: {restartPolicy: Never, containers: [{name: wipe, image: 'registry.example.com/wipe:v1'}]}}}}";
+        let objects = format!("manifests: [{}, {job}]", config_map("hooks", "one"));
+        let manifest = rollout_of("hooks", &targets(), &objects, "{canary: {steps: [{setWeight: 50}]}}");
+        let output = helm_install(playground, "hooks", &manifest, "50s").await;
+        assert!(output.success, "{}", output.stderr);
+        let status = status(playground, "hooks").await.unwrap();
+        assert_eq!(status.phase, Some(Phase::Succeeded), "Helm returned before the rollout succeeded");
+        let get = ["get", "job", "-n", "shop", "wipe-volumes", "--ignore-not-found"];
+        assert_eq!(kubectl_on(playground, EAST, &get).await, "");
+        let (file, url) =
+            (playground.dir().join("chart-hooks/templates/rollout.yaml"), controllers::dashboard_url(playground));
+        let plan = playground.plugin().ok(&["plan", "-f", file.to_str().unwrap(), "--controller", &url]).await.unwrap();
+        for text in [&plan, &status.conditions[0].message] {
+            assert_contains_all(text, &["not applied: Job shop/wipe-volumes"]);
+        }
+    });
 }

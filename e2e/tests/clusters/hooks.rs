@@ -6,6 +6,7 @@ use e2e::kubectl::Kubectl;
 use e2e::playground::Playground;
 use serde_json::{Value, json};
 
+use crate::common::shared::Group;
 use crate::common::{
     EAST, apply, assert_contains_all, assets, assignment, eventually, kubectl_on, member_kubectl, rollout_of, shared,
     wait_for_describe, wait_for_output, wait_for_reason, wait_for_run,
@@ -168,60 +169,67 @@ fn rule_64_hooks_run_once_in_order_and_never_in_a_rollback() {
     });
 }
 
+static HOOKS: Group = Group::new(&shared::ONE);
+
 #[test]
 #[ignore = "make test-long"]
-fn rule_64_hooks_need_permission_and_evidence() {
-    shared::ONE.run(async |playground| {
-        tokio::join!(
-            failed_installation_is_repeated(Release { playground, name: "hooks-install" }),
-            deleted_pod_fails_until_retried(Release { playground, name: "hooks-pod" }),
-            post_hooks_wait_for_objects(Release { playground, name: "hooks-wait" }),
-        );
+fn rule_64_failed_installation_is_repeated() {
+    HOOKS.run(async |playground| {
+        let release = Release { playground, name: "hooks-install" };
+        let revision = |verb: &str, tag: &str| {
+            let job = annotate(job("install", "pre-install", tag), "helm.sh/hook-delete-policy", "hook-failed");
+            [vec![config("app", "one"), job], account(verb)].concat()
+        };
+        release.apply(&revision("escalate", "v1"), "").await;
+        release.wait_for_report(ReportOutcome::Rejected, "the verb 'escalate'").await;
+        assert_eq!(release.get("namespace/hooks-install", ".kind").await, "");
+        release.roll_out(&revision("get", "fails"), 2, Phase::RolledBack).await;
+        assert_eq!(release.get("jobs,roles", ".items[*].kind").await, "");
+        release.roll_out(&revision("get", "v1"), 3, Phase::Succeeded).await;
+        release.wait_for_jobs("install install").await;
     });
 }
 
-async fn failed_installation_is_repeated(release: Release<'_>) {
-    let revision = |verb: &str, tag: &str| {
-        let job = annotate(job("install", "pre-install", tag), "helm.sh/hook-delete-policy", "hook-failed");
-        [vec![config("app", "one"), job], account(verb)].concat()
-    };
-    release.apply(&revision("escalate", "v1"), "").await;
-    release.wait_for_report(ReportOutcome::Rejected, "the verb 'escalate'").await;
-    assert_eq!(release.get("namespace/hooks-install", ".kind").await, "");
-    release.roll_out(&revision("get", "fails"), 2, Phase::RolledBack).await;
-    assert_eq!(release.get("jobs,roles", ".items[*].kind").await, "");
-    release.roll_out(&revision("get", "v1"), 3, Phase::Succeeded).await;
-    release.wait_for_jobs("install install").await;
+#[test]
+#[ignore = "make test-long"]
+fn rule_64_deleted_pod_fails_until_retried() {
+    HOOKS.run(async |playground| {
+        let release = Release { playground, name: "hooks-pod" };
+        let pod = hook(object("v1", "Pod", "check", json!({"spec": pod_spec("v1", "Never")})), PRE);
+        release.apply(&[config("app", "one"), pod], MANUAL).await;
+        release.wait_for_report(ReportOutcome::Progressing, "Pod hooks-pod/check: running").await;
+        release.kubectl(&["delete", "pod/check"]).await;
+        let status = wait_for_reason(release.playground, release.name, "ProgressDeadlineExceeded").await;
+        assert_contains_all(&status.waiting_on.unwrap().message, &["A hook failed", "deleted before its result"]);
+        release.playground.plugin().ok(&["retry", release.name, "--reason", "deleted by mistake"]).await.unwrap();
+        release.wait_for("pod/check", ".status.phase", "Running").await;
+        release
+            .kubectl(&["patch", "pod/check", "--subresource=status", "-p", r#"{"status":{"phase":"Succeeded"}}"#])
+            .await;
+        release.wait_for_run(1, Phase::Succeeded).await;
+    });
 }
 
-async fn deleted_pod_fails_until_retried(release: Release<'_>) {
-    let pod = hook(object("v1", "Pod", "check", json!({"spec": pod_spec("v1", "Never")})), PRE);
-    release.apply(&[config("app", "one"), pod], MANUAL).await;
-    release.wait_for_report(ReportOutcome::Progressing, "Pod hooks-pod/check: running").await;
-    release.kubectl(&["delete", "pod/check"]).await;
-    let status = wait_for_reason(release.playground, release.name, "ProgressDeadlineExceeded").await;
-    assert_contains_all(&status.waiting_on.unwrap().message, &["A hook failed", "deleted before its result"]);
-    release.playground.plugin().ok(&["retry", release.name, "--reason", "deleted by mistake"]).await.unwrap();
-    release.wait_for("pod/check", ".status.phase", "Running").await;
-    release.kubectl(&["patch", "pod/check", "--subresource=status", "-p", r#"{"status":{"phase":"Succeeded"}}"#]).await;
-    release.wait_for_run(1, Phase::Succeeded).await;
-}
+#[test]
+#[ignore = "make test-long"]
+fn rule_64_post_hooks_wait_for_objects() {
+    HOOKS.run(async |playground| {
+        let release = Release { playground, name: "hooks-wait" };
+        let seed = job("seed", "post-install,post-upgrade", "v1");
+        release.apply(&[deployment("never-ready"), seed.clone()], "").await;
+        release.wait_for_report(ReportOutcome::Progressing, "post-install hooks are waiting").await;
+        assert_eq!(release.get("job/seed", ".kind").await, "");
+        release.apply(&[deployment("never-ready"), annotate(seed, "rollout.example.com/hook-wait", "false")], "").await;
+        release.wait_for_jobs("seed").await;
 
-async fn post_hooks_wait_for_objects(release: Release<'_>) {
-    let seed = job("seed", "post-install,post-upgrade", "v1");
-    release.apply(&[deployment("never-ready"), seed.clone()], "").await;
-    release.wait_for_report(ReportOutcome::Progressing, "post-install hooks are waiting").await;
-    assert_eq!(release.get("job/seed", ".kind").await, "");
-    release.apply(&[deployment("never-ready"), annotate(seed, "rollout.example.com/hook-wait", "false")], "").await;
-    release.wait_for_jobs("seed").await;
-
-    // The deadline covers a hook that never finishes.
-    release.apply(&[deployment("v1"), job("stuck", PRE, "never-ready")], "").await;
-    release.wait_for_report(ReportOutcome::Progressing, "pre-upgrade hook Job hooks-wait/stuck").await;
-    let patch = r#"{"spec":{"rolloutStrategy":{"progressDeadlineSeconds":5,"minReadySeconds":0}}}"#;
-    release.playground.kubectl().ok(&["patch", "csro", release.name, "--type=merge", "-p", patch]).await.unwrap();
-    release.wait_for_run(3, Phase::RolledBack).await;
-    assert_eq!(release.get("deployments,jobs", ".items[*].metadata.name").await, "seed stuck");
+        // The deadline covers a hook that never finishes.
+        release.apply(&[deployment("v1"), job("stuck", PRE, "never-ready")], "").await;
+        release.wait_for_report(ReportOutcome::Progressing, "pre-upgrade hook Job hooks-wait/stuck").await;
+        let patch = r#"{"spec":{"rolloutStrategy":{"progressDeadlineSeconds":5,"minReadySeconds":0}}}"#;
+        release.playground.kubectl().ok(&["patch", "csro", release.name, "--type=merge", "-p", patch]).await.unwrap();
+        release.wait_for_run(3, Phase::RolledBack).await;
+        assert_eq!(release.get("deployments,jobs", ".items[*].metadata.name").await, "seed stuck");
+    });
 }
 
 #[test]

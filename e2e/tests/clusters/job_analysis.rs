@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::common::agent_token::StolenToken;
 use crate::common::agent_token::Write::{Create, Delete, Patch};
+use crate::common::shared::Group;
 use crate::common::{
     EAST, V1, V2, V3, WEST, apply, assert_contains_all, assets, controllers, eventually, label_member, member_kubectl,
     members_with, rollout_of, shared, wait_for_output, wait_for_phase, wait_for_reason, wait_for_run, wait_for_status,
@@ -157,28 +158,7 @@ async fn plan(playground: &Playground, manifest: &str) -> String {
     output.stdout
 }
 
-#[test]
-fn rule_68_jobs_pass_fail_or_hold_and_run_exactly_once() {
-    shared::REPLICATED.run(async |playground| {
-        let (failed, ..) = tokio::join!(
-            Box::pin(failure_rolls_back(playground)),
-            Box::pin(example_tests_staging_before_production(playground)),
-            Box::pin(timeout_holds(playground)),
-            Box::pin(eviction_holds_until_retry(playground)),
-            Box::pin(abort_cancels_a_job_that_cannot_start(playground)),
-            Box::pin(deleted_job_is_not_repeated(playground)),
-            Box::pin(preflight_only_dry_runs(playground)),
-            Box::pin(agent_and_admission_policy_restrict_the_same_pods(playground)),
-        );
-        assert_check_is_shown(playground, failed.name, "exit code 1").await;
-        let kept = failed.job_uids().await;
-        job_survives_its_agent_and_the_leader(playground).await;
-        assert!(!kept.is_empty() && failed.job_uids().await == kept, "the failed Job is kept");
-        // The restarted agent did not create the Job, and the next run has none.
-        apply(playground, &failed.manifest(V3, None)).await;
-        failed.wait_for_cleanup().await;
-    });
-}
+static JOBS: Group = Group::new(&shared::REPLICATED);
 
 #[test]
 fn rule_68_sidecar_does_not_delay_a_verdict_or_a_retry() {
@@ -229,153 +209,198 @@ async fn sidecar_job_passes(playground: &Playground, name: &str, fields: &str, e
     scenario.wait_for_cleanup().await;
 }
 
-async fn failure_rolls_back(playground: &Playground) -> Scenario<'_> {
-    let spec = job("fails", "ttlSecondsAfterFinished: 0", "restartPolicy: OnFailure");
-    let scenario = Scenario::start(playground, "job-fails", &spec).await;
-    let status = wait_for_phase(playground, scenario.name, Phase::RolledBack).await;
-    let pod = scenario.run(&["get", "pods", "-l=job-name", "-o=jsonpath={.items[0].metadata.name}"]).await;
-    let evidence = ["metric smoke failed", "exit code 1", &format!("kubectl logs -n job-fails {pod} -c test")];
-    assert_contains_all(&format!("{status:?}"), &evidence);
-    eventually("the history to keep the pod", || async {
-        let text = playground.plugin().ok(&["history", scenario.name, "--run", "1"]).await?;
-        Ok(if text.contains(&format!("Pod job-fails/{pod}")) { Ok(()) } else { Err(text) })
-    })
-    .await;
-    assert_contains_all(&playground.plugin().ok(&["history", scenario.name]).await.unwrap(), &evidence);
-    scenario
-}
-
-async fn example_tests_staging_before_production(playground: &Playground) {
-    let example =
-        include_str!("../../../examples/job-analysis.yaml").replacen("name: checkout", "name: job-example", 1);
-    label_member(playground, EAST, "env=staging").await;
-    let planned = plan(playground, &example).await;
-    assert_contains_all(&planned, &["smoke-test", "Job in namespace"]);
-    assert!(!planned.contains("would not start"), "{planned}");
-
-    apply(playground, &example.replace(": 5m", ": 5s").replace("tests:v3", "tests:never-ready")).await;
-    let staging = Scenario { playground, member: EAST, name: "shop", kubectl: member_kubectl(playground, EAST) };
-    let get = ["get", "pods", "-n", "shop", "-l=rollout.example.com/analysis=job-example"];
-    let state = [&get[..], &["-o=jsonpath={..phase} {..args[0]}"]].concat();
-    wait_for_output(&staging.kubectl, &state, "Running --url=http://checkout.shop").await;
-    assert_eq!(members_with(playground, V2).await, [EAST]);
-    staging.complete(&staging.run(&[&get[..], &["-o=jsonpath={.items[0].metadata.name}"]].concat()).await).await;
-    wait_for_phase(playground, "job-example", Phase::Succeeded).await;
-    assert_eq!(members_with(playground, V2).await, [EAST, WEST]);
-    staging.wait_for_cleanup().await;
-    label_member(playground, EAST, "env=prod").await;
-    eventually("the history to show the Job", || async {
-        let text = playground.plugin().ok(&["history", "job-example", "--run", "1"]).await?;
-        Ok(if text.contains("Pass on cluster prod-us-east: Job shop/rollout-analysis-smoke-test") {
-            Ok(())
-        } else {
-            Err(text)
+#[test]
+fn rule_68_failure_rolls_back() {
+    JOBS.run(async |playground| {
+        let spec = job("fails", "ttlSecondsAfterFinished: 0", "restartPolicy: OnFailure");
+        let scenario = Scenario::start(playground, "job-fails", &spec).await;
+        let status = wait_for_phase(playground, scenario.name, Phase::RolledBack).await;
+        let pod = scenario.run(&["get", "pods", "-l=job-name", "-o=jsonpath={.items[0].metadata.name}"]).await;
+        let evidence = ["metric smoke failed", "exit code 1", &format!("kubectl logs -n job-fails {pod} -c test")];
+        assert_contains_all(&format!("{status:?}"), &evidence);
+        eventually("the history to keep the pod", || async {
+            let text = playground.plugin().ok(&["history", scenario.name, "--run", "1"]).await?;
+            Ok(if text.contains(&format!("Pod job-fails/{pod}")) { Ok(()) } else { Err(text) })
         })
-    })
-    .await;
+        .await;
+        assert_contains_all(&playground.plugin().ok(&["history", scenario.name]).await.unwrap(), &evidence);
+        assert_check_is_shown(playground, scenario.name, "exit code 1").await;
+    });
 }
 
-async fn timeout_holds(playground: &Playground) {
-    let scenario =
-        Scenario::start(playground, "job-timeout", &job(KEEPS_RUNNING, "activeDeadlineSeconds: 3", "")).await;
-    scenario.wait_for_hold("GateInconclusive", "exceeded its deadline of 3s").await;
-    playground.kubectl().ok(&["delete", "csro", scenario.name]).await.unwrap();
-    scenario.wait_for_cleanup().await;
+#[test]
+fn rule_68_example_tests_staging_before_production() {
+    JOBS.run(async |playground| {
+        let example =
+            include_str!("../../../examples/job-analysis.yaml").replacen("name: checkout", "name: job-example", 1);
+        label_member(playground, EAST, "env=staging").await;
+        let planned = plan(playground, &example).await;
+        assert_contains_all(&planned, &["smoke-test", "Job in namespace"]);
+        assert!(!planned.contains("would not start"), "{planned}");
+
+        apply(playground, &example.replace(": 5m", ": 5s").replace("tests:v3", "tests:never-ready")).await;
+        let staging = Scenario { playground, member: EAST, name: "shop", kubectl: member_kubectl(playground, EAST) };
+        let get = ["get", "pods", "-n", "shop", "-l=rollout.example.com/analysis=job-example"];
+        let state = [&get[..], &["-o=jsonpath={..phase} {..args[0]}"]].concat();
+        wait_for_output(&staging.kubectl, &state, "Running --url=http://checkout.shop").await;
+        assert_eq!(members_with(playground, V2).await, [EAST]);
+        staging.complete(&staging.run(&[&get[..], &["-o=jsonpath={.items[0].metadata.name}"]].concat()).await).await;
+        wait_for_phase(playground, "job-example", Phase::Succeeded).await;
+        assert_eq!(members_with(playground, V2).await, [EAST, WEST]);
+        staging.wait_for_cleanup().await;
+        label_member(playground, EAST, "env=prod").await;
+        eventually("the history to show the Job", || async {
+            let text = playground.plugin().ok(&["history", "job-example", "--run", "1"]).await?;
+            Ok(if text.contains("Pass on cluster prod-us-east: Job shop/rollout-analysis-smoke-test") {
+                Ok(())
+            } else {
+                Err(text)
+            })
+        })
+        .await;
+    });
 }
 
-async fn eviction_holds_until_retry(playground: &Playground) {
-    let scenario = Scenario::start(playground, "job-evicted", &job(KEEPS_RUNNING, "", "")).await;
-    let pod = scenario.wait_for_pod().await;
-    let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}}).to_string();
-    let path = format!("/api/v1/namespaces/job-evicted/pods/{pod}/eviction");
-    scenario.kubectl.ok_with_input(&["create", "--raw", &path, "-f", "-"], &eviction).await.unwrap();
-    scenario.wait_for_hold("GateInconclusive", "has no result").await;
-    scenario.act("retry").await;
-    scenario.complete(&scenario.wait_for_pod().await).await;
-    wait_for_run(playground, scenario.name, 1, Phase::Succeeded).await;
+#[test]
+fn rule_68_timeout_holds() {
+    JOBS.run(async |playground| {
+        let scenario =
+            Scenario::start(playground, "job-timeout", &job(KEEPS_RUNNING, "activeDeadlineSeconds: 3", "")).await;
+        scenario.wait_for_hold("GateInconclusive", "exceeded its deadline of 3s").await;
+        playground.kubectl().ok(&["delete", "csro", scenario.name]).await.unwrap();
+        scenario.wait_for_cleanup().await;
+    });
 }
 
-async fn abort_cancels_a_job_that_cannot_start(playground: &Playground) {
-    let scenario = Scenario::start(playground, "job-aborted", &job("v1", "", "nodeSelector: {pool: absent}")).await;
-    let has_cause = |status: &crds::ClusterScopeRolloutStatus| format!("{status:?}").contains("cannot be scheduled");
-    wait_for_status(playground, scenario.name, "to report why its Job cannot start", has_cause).await;
-    scenario.act("abort").await;
-    scenario.wait_for_cleanup().await;
+#[test]
+fn rule_68_eviction_holds_until_retry() {
+    JOBS.run(async |playground| {
+        let scenario = Scenario::start(playground, "job-evicted", &job(KEEPS_RUNNING, "", "")).await;
+        let pod = scenario.wait_for_pod().await;
+        let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}}).to_string();
+        let path = format!("/api/v1/namespaces/job-evicted/pods/{pod}/eviction");
+        scenario.kubectl.ok_with_input(&["create", "--raw", &path, "-f", "-"], &eviction).await.unwrap();
+        scenario.wait_for_hold("GateInconclusive", "has no result").await;
+        scenario.act("retry").await;
+        scenario.complete(&scenario.wait_for_pod().await).await;
+        wait_for_run(playground, scenario.name, 1, Phase::Succeeded).await;
+    });
+}
+
+#[test]
+fn rule_68_abort_cancels_a_job_that_cannot_start() {
+    JOBS.run(async |playground| {
+        let scenario = Scenario::start(playground, "job-aborted", &job("v1", "", "nodeSelector: {pool: absent}")).await;
+        let has_cause =
+            |status: &crds::ClusterScopeRolloutStatus| format!("{status:?}").contains("cannot be scheduled");
+        wait_for_status(playground, scenario.name, "to report why its Job cannot start", has_cause).await;
+        scenario.act("abort").await;
+        scenario.wait_for_cleanup().await;
+    });
 }
 
 /// The replacement has the name and the metadata of the analysis Job, and completes.
-async fn deleted_job_is_not_repeated(playground: &Playground) {
-    let scenario = Scenario::start(playground, "job-replaced", &job(KEEPS_RUNNING, "", "")).await;
-    scenario.wait_for_pod().await;
-    let mut list: Value = serde_json::from_str(&scenario.run(&["get", "jobs", "-o=json"]).await).unwrap();
-    list["items"][0]["spec"] = crds::yaml::from_str(&job("v1", "", "restartPolicy: Never")).unwrap();
-    scenario
-        .kubectl
-        .ok_with_input(&["replace", "--force", "--validate=false", "-f", "-"], &list.to_string())
-        .await
-        .unwrap();
-    let foreign = scenario.job_uids().await;
-    scenario.wait_for_hold("GateInconclusive", "was deleted").await;
-    // The hub cancels the first check before it starts the second.
-    scenario.act("retry").await;
-    scenario.wait_for_pod().await;
-    playground.kubectl().ok(&["delete", "csro", scenario.name]).await.unwrap();
-    let get = ["get", "jobs", "-n", scenario.name, "-o=jsonpath={.items[*].metadata.uid}"];
-    wait_for_output(&scenario.kubectl, &get, &foreign).await;
+#[test]
+fn rule_68_deleted_job_is_not_repeated() {
+    JOBS.run(async |playground| {
+        let scenario = Scenario::start(playground, "job-replaced", &job(KEEPS_RUNNING, "", "")).await;
+        scenario.wait_for_pod().await;
+        let mut list: Value = serde_json::from_str(&scenario.run(&["get", "jobs", "-o=json"]).await).unwrap();
+        list["items"][0]["spec"] = crds::yaml::from_str(&job("v1", "", "restartPolicy: Never")).unwrap();
+        scenario
+            .kubectl
+            .ok_with_input(&["replace", "--force", "--validate=false", "-f", "-"], &list.to_string())
+            .await
+            .unwrap();
+        let foreign = scenario.job_uids().await;
+        scenario.wait_for_hold("GateInconclusive", "was deleted").await;
+        // The hub cancels the first check before it starts the second.
+        scenario.act("retry").await;
+        scenario.wait_for_pod().await;
+        playground.kubectl().ok(&["delete", "csro", scenario.name]).await.unwrap();
+        let get = ["get", "jobs", "-n", scenario.name, "-o=jsonpath={.items[*].metadata.uid}"];
+        wait_for_output(&scenario.kubectl, &get, &foreign).await;
+    });
 }
 
-async fn preflight_only_dry_runs(playground: &Playground) {
-    let scenario = Scenario::new(playground, EAST, "job-malformed").await;
-    let valid = plan(playground, &scenario.manifest(V2, Some(&job("v1", "", "")))).await;
-    assert!(!valid.contains("would not start") && !valid.contains("not checked"), "{valid}");
-    scenario.assert_rejects(&job("v1", "backofLimit: 1", ""), "spec.backofLimit").await;
-    scenario.assert_rejects(&job("v1", "", "serviceAccountName: admin"), "analysis.jobs.serviceAccounts").await;
+#[test]
+fn rule_68_preflight_only_dry_runs() {
+    JOBS.run(async |playground| {
+        let scenario = Scenario::new(playground, EAST, "job-malformed").await;
+        let valid = plan(playground, &scenario.manifest(V2, Some(&job("v1", "", "")))).await;
+        assert!(!valid.contains("would not start") && !valid.contains("not checked"), "{valid}");
+        scenario.assert_rejects(&job("v1", "backofLimit: 1", ""), "spec.backofLimit").await;
+        scenario.assert_rejects(&job("v1", "", "serviceAccountName: admin"), "analysis.jobs.serviceAccounts").await;
+    });
 }
 
-async fn job_survives_its_agent_and_the_leader(playground: &Playground) {
-    let scenario = Scenario::start(playground, "job-once", &job(KEEPS_RUNNING, "", "")).await;
-    let (pod, uid) = (scenario.wait_for_pod().await, scenario.job_uids().await);
-    for part in [AGENT, &controllers::leader(playground).await] {
-        playground.kill_part(part).await.unwrap();
-        playground.start_part(part).await.unwrap();
-    }
-    scenario.complete(&pod).await;
-    scenario.wait_for(Phase::Succeeded).await;
-    scenario.wait_for_cleanup().await;
-    scenario.assert_only_ran(&uid).await;
+#[test]
+fn rule_68_restarts_neither_repeat_a_running_job_nor_delete_a_failed_one() {
+    JOBS.run_alone(async |playground| {
+        let spec = job("fails", "ttlSecondsAfterFinished: 0", "restartPolicy: OnFailure");
+        let failed = Scenario::start(playground, "job-kept", &spec).await;
+        failed.wait_for(Phase::RolledBack).await;
+        let kept = failed.job_uids().await;
+
+        let scenario = Scenario::start(playground, "job-once", &job(KEEPS_RUNNING, "", "")).await;
+        let (pod, uid) = (scenario.wait_for_pod().await, scenario.job_uids().await);
+        for part in [AGENT, &controllers::leader(playground).await] {
+            playground.kill_part(part).await.unwrap();
+            playground.start_part(part).await.unwrap();
+        }
+        scenario.complete(&pod).await;
+        scenario.wait_for(Phase::Succeeded).await;
+        scenario.wait_for_cleanup().await;
+        scenario.assert_only_ran(&uid).await;
+
+        assert!(!kept.is_empty() && failed.job_uids().await == kept, "the failed Job is kept");
+        // The restarted agent did not create the Job, and the next run has none.
+        apply(playground, &failed.manifest(V3, None)).await;
+        failed.wait_for_cleanup().await;
+    });
 }
 
-async fn agent_and_admission_policy_restrict_the_same_pods(playground: &Playground) {
-    let token = StolenToken::of(playground.member(WEST).unwrap(), "rollout-system", "cluster-agent").await;
-    let rules = JobRules::parse(&shared::job_rules().to_string()).unwrap();
-    let path = |namespace: &str| format!("/apis/batch/v1/namespaces/{namespace}/jobs");
-    let object = |name: &str, template: &Value| json!({"metadata": {"name": name}, "spec": {"template": template}});
-    let cases: Vec<Value> = crds::yaml::from_str(include_str!("cases/job-pods.yaml")).unwrap();
-    let templates: Vec<Value> = cases.iter().map(pod_template).collect();
-    for (case, template) in cases.iter().zip(&templates) {
-        let (needs, job) = (case["needs"].as_str(), object("rollout-analysis-a", template));
-        assert_eq!(rules.find_missing("default", template).first().map(|missing| missing.grant.key()), needs, "{case}");
-        match needs {
-            Some(key) => {
-                token.assert_denied(Create(&path("default"), job.clone()), &format!("analysis.jobs.{key}")).await;
+#[test]
+fn rule_68_agent_and_admission_policy_restrict_the_same_pods() {
+    JOBS.run(async |playground| {
+        let token = StolenToken::of(playground.member(WEST).unwrap(), "rollout-system", "cluster-agent").await;
+        let rules = JobRules::parse(&shared::job_rules().to_string()).unwrap();
+        let path = |namespace: &str| format!("/apis/batch/v1/namespaces/{namespace}/jobs");
+        let object = |name: &str, template: &Value| json!({"metadata": {"name": name}, "spec": {"template": template}});
+        let cases: Vec<Value> = crds::yaml::from_str(include_str!("cases/job-pods.yaml")).unwrap();
+        let templates: Vec<Value> = cases.iter().map(pod_template).collect();
+        for (case, template) in cases.iter().zip(&templates) {
+            let (needs, job) = (case["needs"].as_str(), object("rollout-analysis-a", template));
+            assert_eq!(
+                rules.find_missing("default", template).first().map(|missing| missing.grant.key()),
+                needs,
+                "{case}"
+            );
+            match needs {
+                Some(key) => {
+                    token.assert_denied(Create(&path("default"), job.clone()), &format!("analysis.jobs.{key}")).await;
+                }
+                None => token.assert_allowed(Create(&path("default"), job.clone())).await,
             }
-            None => token.assert_allowed(Create(&path("default"), job.clone())).await,
+            // Manifests may create Deployments in the first namespace, and the values list the second.
+            for namespace in ["shop", "kube-public"] {
+                token.assert_allowed(Create(&path(namespace), job.clone())).await;
+            }
         }
-        // Manifests may create Deployments in the first namespace, and the values list the second.
-        for namespace in ["shop", "kube-public"] {
-            token.assert_allowed(Create(&path(namespace), job.clone())).await;
+        for namespace in ["kube-system", "rollout-system"] {
+            token
+                .assert_denied(
+                    Create(&path(namespace), object("rollout-analysis-a", &templates[0])),
+                    "only run Jobs where",
+                )
+                .await;
         }
-    }
-    for namespace in ["kube-system", "rollout-system"] {
-        token
-            .assert_denied(Create(&path(namespace), object("rollout-analysis-a", &templates[0])), "only run Jobs where")
-            .await;
-    }
-    member_kubectl(playground, WEST).ok(&["-n", "default", "create", "job", "foreign", "--image=a"]).await.unwrap();
-    let scale = json!({"spec": {"parallelism": 2}});
-    token.assert_denied(Patch(&path("default"), "foreign", scale), "only write analysis Jobs").await;
-    token.assert_denied(Delete(&path("default"), "foreign"), "only write analysis Jobs").await;
-    token.assert_denied(Create(&path("shop"), object("other", &templates[0])), "only write analysis Jobs").await;
+        member_kubectl(playground, WEST).ok(&["-n", "default", "create", "job", "foreign", "--image=a"]).await.unwrap();
+        let scale = json!({"spec": {"parallelism": 2}});
+        token.assert_denied(Patch(&path("default"), "foreign", scale), "only write analysis Jobs").await;
+        token.assert_denied(Delete(&path("default"), "foreign"), "only write analysis Jobs").await;
+        token.assert_denied(Create(&path("shop"), object("other", &templates[0])), "only write analysis Jobs").await;
+    });
 }
 
 fn pod_template(case: &Value) -> Value {

@@ -6,8 +6,8 @@
 
 use crate::common::controllers::epoch;
 use crate::common::{
-    EAST, V2, V3, WEST, apply, eventually, member_kubectl, members_with, rollout, shared, wait_for_describe,
-    wait_for_output, wait_for_phase, wait_for_reason,
+    EAST, V2, V3, WEST, apply, eventually, member_kubectl, members_with, rollout, shared, wait_for_output,
+    wait_for_phase, wait_for_reason, wait_for_run, wait_for_status,
 };
 use crds::{ClusterScopeRollout, Fence, Phase, Report, Reports, RolloutAssignmentStatus};
 use e2e::pki::MEMBER_ORGANIZATION;
@@ -39,10 +39,10 @@ pub(crate) fn deeply_nested_payload() -> String {
 
 #[test]
 #[ignore = "make test-long"]
-fn bad_input_from_one_user_or_member_affects_no_others() {
+fn bad_rollouts_are_invalid_and_affect_no_others() {
     shared::REPLICATED.run(async |playground| {
         let pids = pids(playground);
-        bad_rollouts_are_invalid(playground).await;
+        create_bad_rollouts(playground).await;
         apply(playground, &checkout(3600)).await;
         wait_for_reason(playground, "checkout", "Pause").await;
         let table = playground.plugin().ok(&["get"]).await.unwrap();
@@ -54,24 +54,36 @@ fn bad_input_from_one_user_or_member_affects_no_others() {
             playground.stop_part(&id).await.unwrap();
             playground.start_part(&id).await.unwrap();
         }
-        let before = epoch(playground).await;
-        let (east, west) = (MemberClient::new(playground, EAST).await, MemberClient::new(playground, WEST).await);
-        assert_eq!(east.send_report("made-up", "made-up", i64::MAX).await, StatusCode::UNPROCESSABLE_ENTITY);
-        assert_eq!(east.send_report("made-up", "made-up", future_epoch()).await, StatusCode::NO_CONTENT);
         apply(playground, &checkout(1)).await;
         let done = wait_for_phase(playground, "checkout", Phase::Succeeded).await;
         assert_eq!((done.run, members_with(playground, V2).await.len()), (2, 2));
         for (name, _) in BAD_ROLLOUTS {
             playground.kubectl().ok(&["delete", "csro", name, "--wait=true", "--timeout=60s"]).await.unwrap();
         }
-        assert_eq!(epoch(playground).await, before, "a forged fence must not raise the epoch");
-        forged_fence_stops_only_that_member(playground, [&east, &west]).await;
-        poisoned_member_is_recovered_manually(playground).await;
     });
 }
 
+#[test]
+#[ignore = "make test-long"]
+fn forged_fence_of_an_unknown_rollout_changes_nothing() {
+    shared::REPLICATED.run(async |playground| {
+        let before = epoch(playground).await;
+        let east = MemberClient::new(playground, EAST).await;
+        assert_eq!(east.send_report("made-up", "made-up", i64::MAX).await, StatusCode::UNPROCESSABLE_ENTITY);
+        assert_eq!(east.send_report("made-up", "made-up", future_epoch()).await, StatusCode::NO_CONTENT);
+        roll_out_checkout(playground).await;
+        assert_eq!(epoch(playground).await, before, "a forged fence must not raise the epoch");
+    });
+}
+
+async fn roll_out_checkout(playground: &Playground) {
+    apply(playground, &checkout(1)).await;
+    wait_for_phase(playground, "checkout", Phase::Succeeded).await;
+    assert_eq!(members_with(playground, V2).await, [EAST, WEST]);
+}
+
 /// Two rollouts are invalid from the start. Two become invalid after they have the controllers' finalizer.
-async fn bad_rollouts_are_invalid(playground: &Playground) {
+async fn create_bad_rollouts(playground: &Playground) {
     let kubectl = playground.kubectl();
     let create = async |name: &str, spec: &str| {
         let spec = format!(
@@ -102,43 +114,68 @@ async fn bad_rollouts_are_invalid(playground: &Playground) {
 
 /// A member that reports an unknown fence gets no new assignments. When a second member reports the same, the store is
 /// rebuilt.
-async fn forged_fence_stops_only_that_member(playground: &Playground, [east, west]: [&MemberClient; 2]) {
-    let before = epoch(playground).await;
-    let rollouts: Api<ClusterScopeRollout> = Api::all(playground.hub().client().await.unwrap());
-    let uid = rollouts.get("checkout").await.unwrap().metadata.uid.unwrap();
-    assert_eq!(east.send_report("checkout", &uid, future_epoch()).await, StatusCode::NO_CONTENT);
-    let path = r#"jsonpath={.items[*].status.conditions[?(@.type=="Reachable")].reason}"#;
-    wait_for_output(&playground.kubectl(), &["get", "mc", EAST, WEST, "-o", path], "AheadOfStore HeartbeatReceived")
+#[test]
+#[ignore = "make test-long"]
+fn forged_fence_stops_only_that_member() {
+    shared::REPLICATED.run(async |playground| {
+        roll_out_checkout(playground).await;
+        let east = MemberClient::new(playground, EAST).await;
+        let west = MemberClient::new(playground, WEST).await;
+        let before = epoch(playground).await;
+        let rollouts: Api<ClusterScopeRollout> = Api::all(playground.hub().client().await.unwrap());
+        let uid = rollouts.get("checkout").await.unwrap().metadata.uid.unwrap();
+        assert_eq!(east.send_report("checkout", &uid, future_epoch()).await, StatusCode::NO_CONTENT);
+        let path = r#"jsonpath={.items[*].status.conditions[?(@.type=="Reachable")].reason}"#;
+        wait_for_output(
+            &playground.kubectl(),
+            &["get", "mc", EAST, WEST, "-o", path],
+            "AheadOfStore HeartbeatReceived",
+        )
         .await;
-    assert_eq!(epoch(playground).await, before, "a single member must not trigger a store rebuild");
-    assert_eq!(west.send_report("checkout", &uid, future_epoch()).await, StatusCode::NO_CONTENT);
-    eventually("a new epoch", || async {
-        let epoch = epoch(playground).await;
-        Ok(if epoch > before { Ok(()) } else { Err(epoch.to_string()) })
-    })
-    .await;
-    wait_for_describe(playground, "checkout", &["Adopted", "The run had already finished"]).await;
-    wait_for_phase(playground, "checkout", Phase::Succeeded).await;
+        assert_eq!(epoch(playground).await, before, "a single member must not trigger a store rebuild");
+        assert_eq!(west.send_report("checkout", &uid, future_epoch()).await, StatusCode::NO_CONTENT);
+        eventually("a new epoch", || async {
+            let epoch = epoch(playground).await;
+            Ok(if epoch > before { Ok(()) } else { Err(epoch.to_string()) })
+        })
+        .await;
+        let selector = format!("--field-selector=involvedObject.uid={uid},reason=Adopted");
+        let adopted = ["get", "events", &selector, "-o=jsonpath={.items[0].reason}"];
+        wait_for_output(&playground.kubectl(), &adopted, "Adopted").await;
+        // An unfinished run would be on hold after the rebuild.
+        wait_for_run(playground, "checkout", 1, Phase::Succeeded).await;
+    });
 }
 
 /// A member has recorded the highest possible assignment fence, so it rejects every new assignment. The recovery
 /// commands are those in `docs/troubleshooting/diagnostics.md`.
-async fn poisoned_member_is_recovered_manually(playground: &Playground) {
-    let member = member_kubectl(playground, WEST);
-    let marks = r#"{"synced":true,"floor":{"epoch":9223372036854775807,"generation":1},"marks":{}}"#;
-    let patch = serde_json::json!({"data": {"fences.json": marks}}).to_string();
-    let fences = ["-n", "rollout-system", "patch", "configmap", "cluster-agent-fences", "--type", "merge", "--patch"];
-    member.ok(&[&fences[..], &[patch.as_str()]].concat()).await.unwrap();
-    apply(playground, &checkout(1).replace(V2, V3)).await;
-    wait_for_describe(playground, "checkout", &["prod-us-west", "Waiting for the agent to report the current state"])
+#[test]
+#[ignore = "make test-long"]
+fn poisoned_member_is_recovered_manually() {
+    shared::REPLICATED.run(async |playground| {
+        roll_out_checkout(playground).await;
+        let member = member_kubectl(playground, WEST);
+        let marks = r#"{"synced":true,"floor":{"epoch":9223372036854775807,"generation":1},"marks":{}}"#;
+        let patch = serde_json::json!({"data": {"fences.json": marks}}).to_string();
+        let fences =
+            ["-n", "rollout-system", "patch", "configmap", "cluster-agent-fences", "--type", "merge", "--patch"];
+        member.ok(&[&fences[..], &[patch.as_str()]].concat()).await.unwrap();
+        apply(playground, &checkout(1).replace(V2, V3)).await;
+        wait_for_status(playground, "checkout", "to wait for the poisoned member", |status| {
+            status.clusters.iter().any(|cluster| cluster.name == WEST && cluster.state == "Observing")
+        })
         .await;
 
-    member.ok(&["-n", "rollout-system", "delete", "configmap", "cluster-agent-fences", "--wait=false"]).await.unwrap();
-    member.ok(&["delete", "roas", "--all", "--wait=false"]).await.unwrap();
-    playground.stop_part(&format!("{WEST}/agent")).await.unwrap();
-    playground.start_part(&format!("{WEST}/agent")).await.unwrap();
-    wait_for_phase(playground, "checkout", Phase::Succeeded).await;
-    assert_eq!(members_with(playground, V3).await.len(), 2);
+        member
+            .ok(&["-n", "rollout-system", "delete", "configmap", "cluster-agent-fences", "--wait=false"])
+            .await
+            .unwrap();
+        member.ok(&["delete", "roas", "--all", "--wait=false"]).await.unwrap();
+        playground.stop_part(&format!("{WEST}/agent")).await.unwrap();
+        playground.start_part(&format!("{WEST}/agent")).await.unwrap();
+        wait_for_phase(playground, "checkout", Phase::Succeeded).await;
+        assert_eq!(members_with(playground, V3).await.len(), 2);
+    });
 }
 
 /// Returns a rollout to both members that pauses for `pause` seconds after the first.

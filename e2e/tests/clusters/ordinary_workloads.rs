@@ -11,6 +11,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::common::pods::{PodView, Pods, apply_objects, delete_workloads, with_host_port, workload};
+use crate::common::shared::Group;
 use crate::common::{
     EAST, apply, assert_contains_all, assignment, eventually, kubectl_on, rollout_of, shared, status, wait_for_phase,
     wait_for_reason, wait_for_status,
@@ -27,55 +28,56 @@ const ALL_AT_ONCE: &str = "{minReadySeconds: 0, canary: {steps: [{setWeight: 100
 const WITH_APPROVAL: &str =
     "{minReadySeconds: 0, canary: {steps: [{setWeight: 100, pause: 1, approval: Required}], soakSeconds: 0}}";
 
+static SLOW_UPDATES: Group =
+    Group::new(&shared::ONE).with_clean_up(|playground| Box::pin(delete_workloads(playground)));
+
 #[test]
-fn rule_85_deadline_counts_from_the_last_progress() {
-    shared::ONE.run(async |playground| {
-        tokio::join!(
-            Box::pin(slow_update_succeeds(playground)),
-            Box::pin(slow_rollback_completes(playground)),
-            Box::pin(recreated_pods_are_no_progress(playground)),
-        );
-        delete_workloads(playground).await;
+fn rule_85_slow_update_succeeds() {
+    SLOW_UPDATES.run(async |playground| {
+        let app = App::deployment(playground, "slow-update", SLOW_REPLICAS, slow_spec()).await;
+        app.roll_out("v2", WITH_DEADLINE).await;
+        app.expect_slow_outcome(Phase::Succeeded, "v2").await;
     });
 }
 
-async fn slow_update_succeeds(playground: &Playground) {
-    let app = App::deployment(playground, "slow-update", SLOW_REPLICAS, slow_spec()).await;
-    app.roll_out("v2", WITH_DEADLINE).await;
-    app.expect_slow_outcome(Phase::Succeeded, "v2").await;
+#[test]
+fn rule_85_slow_rollback_completes() {
+    SLOW_UPDATES.run(async |playground| {
+        // The update is fast, to save time.
+        let fast = json!({"strategy": {"rollingUpdate": {"maxSurge": "100%"}}});
+        let app = App::deployment(playground, "slow-rollback", SLOW_REPLICAS, fast).await;
+        app.roll_out("v2", WITH_DEADLINE).await;
+        wait_for_phase(playground, app.name, Phase::Succeeded).await;
+        let patch = json!({"spec": slow_spec()}).to_string();
+        kubectl_on(playground, EAST, &["patch", "-n", "shop", "deployment", app.name, "--type=merge", "-p", &patch])
+            .await;
+        playground.plugin().ok(&["rollback", app.name, "--reason=test"]).await.unwrap();
+        app.expect_slow_outcome(Phase::RolledBack, "v1").await;
+    });
 }
 
-async fn slow_rollback_completes(playground: &Playground) {
-    // The update is fast, to save time.
-    let fast = json!({"strategy": {"rollingUpdate": {"maxSurge": "100%"}}});
-    let app = App::deployment(playground, "slow-rollback", SLOW_REPLICAS, fast).await;
-    app.roll_out("v2", WITH_DEADLINE).await;
-    wait_for_phase(playground, app.name, Phase::Succeeded).await;
-    let patch = json!({"spec": slow_spec()}).to_string();
-    kubectl_on(playground, EAST, &["patch", "-n", "shop", "deployment", app.name, "--type=merge", "-p", &patch]).await;
-    playground.plugin().ok(&["rollback", app.name, "--reason=test"]).await.unwrap();
-    app.expect_slow_outcome(Phase::RolledBack, "v1").await;
-}
-
-async fn recreated_pods_are_no_progress(playground: &Playground) {
-    let app = App::deployment(playground, "stuck-update", 2, slow_spec()).await;
-    app.roll_out("never-ready", WITH_DEADLINE).await;
-    let deletions = Cell::new(0_u32);
-    eventually("the stuck update to be rolled back", || async {
-        for pod in app.pods.list().await? {
-            if pod.tag == "never-ready" {
-                app.pods.delete(&pod).await?;
-                deletions.set(deletions.get() + 1);
-                // Limits the load on the other cases.
-                tokio::time::sleep(Duration::from_secs(2)).await;
+#[test]
+fn rule_85_recreated_pods_are_no_progress() {
+    SLOW_UPDATES.run(async |playground| {
+        let app = App::deployment(playground, "stuck-update", 2, slow_spec()).await;
+        app.roll_out("never-ready", WITH_DEADLINE).await;
+        let deletions = Cell::new(0_u32);
+        eventually("the stuck update to be rolled back", || async {
+            for pod in app.pods.list().await? {
+                if pod.tag == "never-ready" {
+                    app.pods.delete(&pod).await?;
+                    deletions.set(deletions.get() + 1);
+                    // Limits the load on the other cases.
+                    tokio::time::sleep(Duration::from_secs(2)).await;
+                }
             }
-        }
-        let phase = status(playground, app.name).await?.phase;
-        Ok(if phase == Some(Phase::RolledBack) { Ok(()) } else { Err(format!("{phase:?}")) })
-    })
-    .await;
-    assert!(deletions.get() > 1, "the pod was not deleted repeatedly");
-    app.assert_runs("v1", 2).await;
+            let phase = status(playground, app.name).await?.phase;
+            Ok(if phase == Some(Phase::RolledBack) { Ok(()) } else { Err(format!("{phase:?}")) })
+        })
+        .await;
+        assert!(deletions.get() > 1, "the pod was not deleted repeatedly");
+        app.assert_runs("v1", 2).await;
+    });
 }
 
 #[test]
@@ -101,89 +103,96 @@ fn slow_spec() -> Value {
     json!({"minReadySeconds": SECONDS_PER_POD, "strategy": {"rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}}})
 }
 
+static UNSCHEDULABLE_PODS: Group =
+    Group::new(&shared::TWO).with_clean_up(|playground| Box::pin(delete_workloads(playground)));
+
 #[test]
-fn rule_86_pod_that_was_unschedulable_before_the_release_is_excused() {
-    shared::TWO.run(async |playground| {
-        tokio::join!(
-            Box::pin(good_daemon_set_succeeds(playground)),
-            Box::pin(bad_daemon_set_is_rolled_back(playground)),
-            Box::pin(blocked_daemon_set_holds(playground)),
-            Box::pin(oversized_deployment_succeeds(playground)),
-            Box::pin(held_stateful_set_can_be_aborted(playground)),
-            Box::pin(rollback_to_an_unhealthy_state_waits_for_the_pods(playground)),
-        );
-        delete_workloads(playground).await;
+fn rule_86_good_daemon_set_succeeds_despite_an_unschedulable_pod() {
+    UNSCHEDULABLE_PODS.run(async |playground| {
+        let app = App::daemon_set_with_pending_pod(playground, "pending-good", 7101, 2).await;
+        app.roll_out("v2", ALL_AT_ONCE).await;
+        assert_excused(&app.expect_outcome(Phase::Succeeded, "v2", 2).await, "cannot be scheduled");
     });
 }
 
-async fn good_daemon_set_succeeds(playground: &Playground) {
-    let app = App::daemon_set_with_pending_pod(playground, "pending-good", 7101, 2).await;
-    app.roll_out("v2", ALL_AT_ONCE).await;
-    assert_excused(&app.expect_outcome(Phase::Succeeded, "v2", 2).await, "cannot be scheduled");
-}
-
-async fn bad_daemon_set_is_rolled_back(playground: &Playground) {
-    let app = App::daemon_set_with_pending_pod(playground, "pending-bad", 7102, 2).await;
-    app.roll_out("never-ready", WITH_DEADLINE).await;
-    assert_eq!(app.expect_outcome(Phase::RolledBack, "v1", 2).await.quarantined_revisions.len(), 1);
+#[test]
+fn rule_86_bad_daemon_set_is_rolled_back_despite_an_unschedulable_pod() {
+    UNSCHEDULABLE_PODS.run(async |playground| {
+        let app = App::daemon_set_with_pending_pod(playground, "pending-bad", 7102, 2).await;
+        app.roll_out("never-ready", WITH_DEADLINE).await;
+        assert_eq!(app.expect_outcome(Phase::RolledBack, "v1", 2).await.quarantined_revisions.len(), 1);
+    });
 }
 
 /// The controller replaces the pending pod first. Its successor is pending too, and exhausts `maxUnavailable`.
-async fn blocked_daemon_set_holds(playground: &Playground) {
-    let app = App::daemon_set_with_pending_pod(playground, "pending-held", 7103, 1).await;
-    app.roll_out("v2", ALL_AT_ONCE).await;
-    let held = wait_for_reason(playground, app.name, "UpdateBlocked").await;
-    assert_eq!((held.phase, held.counts.failed, held.quarantined_revisions.len()), (Some(Phase::Holding), 0, 0));
-    assert_contains_all(&held.waiting_on.unwrap().message, &["fault from before the release"]);
-    app.wait_for_agent_deadline(DeadlineState::Suspended).await;
-    let pods = app.pods.list().await.unwrap();
-    assert!(pods.iter().any(|pod| pod.tag == "v1" && pod.is_ready()), "{pods:?}");
+#[test]
+fn rule_86_blocked_daemon_set_holds() {
+    UNSCHEDULABLE_PODS.run(async |playground| {
+        let app = App::daemon_set_with_pending_pod(playground, "pending-held", 7103, 1).await;
+        app.roll_out("v2", ALL_AT_ONCE).await;
+        let held = wait_for_reason(playground, app.name, "UpdateBlocked").await;
+        assert_eq!((held.phase, held.counts.failed, held.quarantined_revisions.len()), (Some(Phase::Holding), 0, 0));
+        assert_contains_all(&held.waiting_on.unwrap().message, &["fault from before the release"]);
+        app.wait_for_agent_deadline(DeadlineState::Suspended).await;
+        let pods = app.pods.list().await.unwrap();
+        assert!(pods.iter().any(|pod| pod.tag == "v1" && pod.is_ready()), "{pods:?}");
 
-    kubectl_on(playground, EAST, &["delete", "-n", "shop", "deployment", "pending-held-blocker"]).await;
-    assert_eq!(app.expect_outcome(Phase::Succeeded, "v2", 3).await.run, 1);
+        kubectl_on(playground, EAST, &["delete", "-n", "shop", "deployment", "pending-held-blocker"]).await;
+        assert_eq!(app.expect_outcome(Phase::Succeeded, "v2", 3).await.run, 1);
+    });
 }
 
 /// The host port allows one pod on each of the three nodes.
-async fn oversized_deployment_succeeds(playground: &Playground) {
-    let name = "pending-replica";
-    let spec = json!({"replicas": 4, "strategy": {"rollingUpdate": {"maxUnavailable": 2, "maxSurge": 0}}});
-    let object = |tag| with_host_port(workload("Deployment", name, tag, spec.clone()), 7104);
-    let app = App::create(playground, WorkloadKind::Deployment, name, object("v1"), 3).await;
-    app.pods.wait_for(1, "unschedulable", PodView::is_unschedulable).await;
-    let payload = format!("forceConflicts: true\n  manifests: [{}]", object("v2"));
-    apply(playground, &rollout_of(name, &format!("targetClusters: [{EAST}]"), &payload, ALL_AT_ONCE)).await;
-    assert_excused(&app.expect_outcome(Phase::Succeeded, "v2", 3).await, "cannot be scheduled");
+#[test]
+fn rule_86_oversized_deployment_succeeds() {
+    UNSCHEDULABLE_PODS.run(async |playground| {
+        let name = "pending-replica";
+        let spec = json!({"replicas": 4, "strategy": {"rollingUpdate": {"maxUnavailable": 2, "maxSurge": 0}}});
+        let object = |tag| with_host_port(workload("Deployment", name, tag, spec.clone()), 7104);
+        let app = App::create(playground, WorkloadKind::Deployment, name, object("v1"), 3).await;
+        app.pods.wait_for(1, "unschedulable", PodView::is_unschedulable).await;
+        let payload = format!("forceConflicts: true\n  manifests: [{}]", object("v2"));
+        apply(playground, &rollout_of(name, &format!("targetClusters: [{EAST}]"), &payload, ALL_AT_ONCE)).await;
+        assert_excused(&app.expect_outcome(Phase::Succeeded, "v2", 3).await, "cannot be scheduled");
+    });
 }
 
 /// The pending pod has the highest ordinal, so no other pod is updated.
-async fn held_stateful_set_can_be_aborted(playground: &Playground) {
-    let name = "pending-ordinal";
-    let object = with_host_port(workload("StatefulSet", name, "v1", json!({"replicas": 4, "serviceName": name})), 7105);
-    let app = App::create(playground, WorkloadKind::StatefulSet, name, object, 3).await;
-    app.pods.wait_for(1, "unschedulable", PodView::is_unschedulable).await;
-    app.roll_out("v2", ALL_AT_ONCE).await;
-    wait_for_reason(playground, name, "UpdateBlocked").await;
-    playground.plugin().ok(&["abort", name, "--reason=test"]).await.unwrap();
-    app.expect_outcome(Phase::RolledBack, "v1", 3).await;
+#[test]
+fn rule_86_held_stateful_set_can_be_aborted() {
+    UNSCHEDULABLE_PODS.run(async |playground| {
+        let name = "pending-ordinal";
+        let object =
+            with_host_port(workload("StatefulSet", name, "v1", json!({"replicas": 4, "serviceName": name})), 7105);
+        let app = App::create(playground, WorkloadKind::StatefulSet, name, object, 3).await;
+        app.pods.wait_for(1, "unschedulable", PodView::is_unschedulable).await;
+        app.roll_out("v2", ALL_AT_ONCE).await;
+        wait_for_reason(playground, name, "UpdateBlocked").await;
+        playground.plugin().ok(&["abort", name, "--reason=test"]).await.unwrap();
+        app.expect_outcome(Phase::RolledBack, "v1", 3).await;
+    });
 }
 
-async fn rollback_to_an_unhealthy_state_waits_for_the_pods(playground: &Playground) {
-    let app = App::deployment(playground, "unready-before", 4, slow_spec()).await;
-    let pod = app.pods.list().await.unwrap().remove(0);
-    app.pods.patch_status(&pod, &json!({"conditions": [{"type": "Ready", "status": "False"}]})).await.unwrap();
-    let wait = ["wait", "-n", "shop", "deployment", app.name, "--for=jsonpath={.status.readyReplicas}=3"];
-    kubectl_on(playground, EAST, &wait).await;
-    // Kubernetes keeps the surge pod of this release, but it never served.
-    app.roll_out("never-ready", ALL_AT_ONCE).await;
-    app.pods.wait_for(1, "updated", |pod| pod.tag == "never-ready").await;
-    playground.plugin().ok(&["abort", app.name, "--reason=test"]).await.unwrap();
-    wait_for_phase(playground, app.name, Phase::RolledBack).await;
+#[test]
+fn rule_86_rollback_to_an_unhealthy_state_waits_for_the_pods() {
+    UNSCHEDULABLE_PODS.run(async |playground| {
+        let app = App::deployment(playground, "unready-before", 4, slow_spec()).await;
+        let pod = app.pods.list().await.unwrap().remove(0);
+        app.pods.patch_status(&pod, &json!({"conditions": [{"type": "Ready", "status": "False"}]})).await.unwrap();
+        let wait = ["wait", "-n", "shop", "deployment", app.name, "--for=jsonpath={.status.readyReplicas}=3"];
+        kubectl_on(playground, EAST, &wait).await;
+        // Kubernetes keeps the surge pod of this release, but it never served.
+        app.roll_out("never-ready", ALL_AT_ONCE).await;
+        app.pods.wait_for(1, "updated", |pod| pod.tag == "never-ready").await;
+        playground.plugin().ok(&["abort", app.name, "--reason=test"]).await.unwrap();
+        wait_for_phase(playground, app.name, Phase::RolledBack).await;
 
-    // The member does not count as healthy before the abort.
-    app.roll_out("v2", "{minReadySeconds: 500, canary: {steps: [{setWeight: 100}]}}").await;
-    app.pods.wait_for(4, "updated", |pod| pod.tag == "v2").await;
-    playground.plugin().ok(&["abort", app.name, "--reason=test"]).await.unwrap();
-    app.expect_outcome(Phase::RolledBack, "v1", 4).await;
+        // The member does not count as healthy before the abort.
+        app.roll_out("v2", "{minReadySeconds: 500, canary: {steps: [{setWeight: 100}]}}").await;
+        app.pods.wait_for(4, "updated", |pod| pod.tag == "v2").await;
+        playground.plugin().ok(&["abort", app.name, "--reason=test"]).await.unwrap();
+        app.expect_outcome(Phase::RolledBack, "v1", 4).await;
+    });
 }
 
 /// How each run of a container ends.
@@ -196,48 +205,52 @@ struct Exit {
 const CLEAN_EXITS_ANNOTATION: &str = "rollout.example.com/allow-clean-exits";
 const RECYCLING: Exit = Exit { code: 0, after_seconds: 60 };
 
+static RESTARTS: Group = Group::new(&shared::ONE).with_clean_up(|playground| Box::pin(delete_workloads(playground)));
+
 #[test]
-fn rule_86_only_restarts_like_those_before_the_release_are_excused() {
-    shared::ONE.run(async |playground| {
+fn rule_86_worker_that_restarts_worse_than_before_is_rolled_back() {
+    RESTARTS.run(async |playground| {
         let worse = [
             ("worker-failing", Some(RECYCLING), Exit { code: 1, ..RECYCLING }),
             ("worker-frequent", Some(Exit { after_seconds: 300, ..RECYCLING }), RECYCLING),
             ("worker-was-stable", None, RECYCLING),
         ];
-        let twins = worse.map(|(name, before, after)| worse_worker_is_rolled_back(playground, name, before, after));
-        tokio::join!(
-            Box::pin(recycling_worker_succeeds(playground)),
-            Box::pin(new_worker_holds_until_it_is_annotated(playground)),
-            Box::pin(new_failing_worker_is_removed(playground)),
-            join_all(twins)
-        );
-        delete_workloads(playground).await;
+        join_all(worse.map(|(name, before, after)| worse_worker_is_rolled_back(playground, name, before, after))).await;
     });
 }
 
-async fn recycling_worker_succeeds(playground: &Playground) {
-    let app = update_worker(playground, "worker-recycling", Some(RECYCLING), RECYCLING).await;
-    approve_excused_worker(&app, "restarts as it did before").await;
+#[test]
+fn rule_86_recycling_worker_succeeds() {
+    RESTARTS.run(async |playground| {
+        let app = update_worker(playground, "worker-recycling", Some(RECYCLING), RECYCLING).await;
+        approve_excused_worker(&app, "restarts as it did before").await;
+    });
 }
 
 /// A first installation has no baseline.
-async fn new_worker_holds_until_it_is_annotated(playground: &Playground) {
-    let name = "worker-new";
-    install_worker(playground, name, "v1", json!({})).await.set_restarts(5, RECYCLING).await;
-    let status = wait_for_reason(playground, name, "UpdateBlocked").await;
-    assert!(status.quarantined_revisions.is_empty(), "{status:#?}");
-    assert_contains_all(&status.waiting_on.unwrap().message, &[CLEAN_EXITS_ANNOTATION]);
+#[test]
+fn rule_86_new_worker_holds_until_it_is_annotated() {
+    RESTARTS.run(async |playground| {
+        let name = "worker-new";
+        install_worker(playground, name, "v1", json!({})).await.set_restarts(5, RECYCLING).await;
+        let status = wait_for_reason(playground, name, "UpdateBlocked").await;
+        assert!(status.quarantined_revisions.is_empty(), "{status:#?}");
+        assert_contains_all(&status.waiting_on.unwrap().message, &[CLEAN_EXITS_ANNOTATION]);
 
-    let app = install_worker(playground, name, "v2", json!({CLEAN_EXITS_ANNOTATION: "true"})).await;
-    app.set_restarts(5, RECYCLING).await;
-    approve_excused_worker(&app, "exits by design").await;
+        let app = install_worker(playground, name, "v2", json!({CLEAN_EXITS_ANNOTATION: "true"})).await;
+        app.set_restarts(5, RECYCLING).await;
+        approve_excused_worker(&app, "exits by design").await;
+    });
 }
 
-async fn new_failing_worker_is_removed(playground: &Playground) {
-    let app = install_worker(playground, "worker-new-failing", "v1", json!({})).await;
-    app.set_restarts(5, Exit { code: 1, ..RECYCLING }).await;
-    wait_for_phase(playground, app.name, Phase::RolledBack).await;
-    app.pods.wait_for(0, "left", |_| true).await;
+#[test]
+fn rule_86_new_failing_worker_is_removed() {
+    RESTARTS.run(async |playground| {
+        let app = install_worker(playground, "worker-new-failing", "v1", json!({})).await;
+        app.set_restarts(5, Exit { code: 1, ..RECYCLING }).await;
+        wait_for_phase(playground, app.name, Phase::RolledBack).await;
+        app.pods.wait_for(0, "left", |_| true).await;
+    });
 }
 
 async fn install_worker<'a>(playground: &'a Playground, name: &'a str, tag: &str, annotations: Value) -> App<'a> {

@@ -34,10 +34,9 @@ async fn assert_images(playground: &Playground, others: &str, mars: &str) {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_02_overrides_set_per_member_images_in_one_revision() {
     shared::THREE.run(async |playground| {
-        invalid_overrides_are_rejected(playground).await;
-        plan_shows_images_per_member(playground).await;
         apply(playground, &manifest(V2, &for_mars(OVERRIDE_IMAGE))).await;
         let first = wait_for_phase(playground, ROLLOUT, Phase::Succeeded).await;
         assert_eq!((first.run, first.counts.healthy), (1, 3));
@@ -68,35 +67,42 @@ fn rule_02_overrides_set_per_member_images_in_one_revision() {
     });
 }
 
-async fn invalid_overrides_are_rejected(playground: &Playground) {
-    let unknown = image_override("{matchLabels: {env: prod}}", "{proxy: \"envoy:2\"}");
-    let empty_selector = image_override("{}", &format!("{{app: \"{OVERRIDE_IMAGE}\"}}"));
-    let spaced = image_override("{matchLabels: {env: prod}}", "{app: \"two words\"}");
-    let rows = [
-        (unknown, ["spec.overrides", "containers that are listed in workload.images"]),
-        (empty_selector, ["spec.overrides[0].clusterSelector", "clusterSelector must not be empty"]),
-        (spaced, ["spec.overrides[0].images.app", "should match"]),
-    ];
-    for (overrides, expected) in rows {
-        let failed = playground.kubectl().apply(&manifest(V2, &overrides)).await.unwrap();
-        assert_fails(&failed, &expected);
-    }
-    let workload = manifest(V2, &for_mars(OVERRIDE_IMAGE));
-    let bare: Vec<&str> = workload.lines().filter(|line| !line.contains("workload:")).collect();
-    let failed = playground.kubectl().apply(&bare.join("\n")).await.unwrap();
-    assert_contains_all(&failed.stderr, &["workload is required when an override sets images"]);
+#[test]
+fn invalid_overrides_are_rejected() {
+    shared::THREE.run(async |playground| {
+        let unknown = image_override("{matchLabels: {env: prod}}", "{proxy: \"envoy:2\"}");
+        let empty_selector = image_override("{}", &format!("{{app: \"{OVERRIDE_IMAGE}\"}}"));
+        let spaced = image_override("{matchLabels: {env: prod}}", "{app: \"two words\"}");
+        let rows = [
+            (unknown, ["spec.overrides", "containers that are listed in workload.images"]),
+            (empty_selector, ["spec.overrides[0].clusterSelector", "clusterSelector must not be empty"]),
+            (spaced, ["spec.overrides[0].images.app", "should match"]),
+        ];
+        for (overrides, expected) in rows {
+            let failed = playground.kubectl().apply(&manifest(V2, &overrides)).await.unwrap();
+            assert_fails(&failed, &expected);
+        }
+        let workload = manifest(V2, &for_mars(OVERRIDE_IMAGE));
+        let bare: Vec<&str> = workload.lines().filter(|line| !line.contains("workload:")).collect();
+        let failed = playground.kubectl().apply(&bare.join("\n")).await.unwrap();
+        assert_contains_all(&failed.stderr, &["workload is required when an override sets images"]);
+    });
 }
 
-async fn plan_shows_images_per_member(playground: &Playground) {
-    let url = controllers::dashboard_url(playground);
-    let file = playground.dir().join("planned.yaml");
-    std::fs::write(&file, manifest(V2, &for_mars(OVERRIDE_IMAGE))).unwrap();
-    let arguments = ["plan", "-f", file.to_str().unwrap(), "--controller", &url];
-    let table = playground.plugin().ok(&arguments).await.unwrap();
-    assert!(table.contains(&format!("app={OVERRIDE_IMAGE}")) && table.contains(&format!("app={V2}")), "{table}");
-    let json = playground.plugin().ok(&[&arguments[..], &["-o", "json"]].concat()).await.unwrap();
-    let plan: PlanResponse = serde_json::from_str(&json).unwrap();
-    let members: Vec<_> = plan.delivers.iter().map(|delivery| delivery.members.clone()).collect();
-    assert_eq!(members, [vec![EAST.to_owned(), WEST.to_owned()], vec![MARS.to_owned()]]);
-    assert_images(playground, V1, V1).await;
+#[test]
+#[ignore = "make test-long"]
+fn plan_shows_images_per_member() {
+    shared::THREE.run(async |playground| {
+        let url = controllers::dashboard_url(playground);
+        let file = playground.dir().join("planned.yaml");
+        std::fs::write(&file, manifest(V2, &for_mars(OVERRIDE_IMAGE))).unwrap();
+        let arguments = ["plan", "-f", file.to_str().unwrap(), "--controller", &url];
+        let table = playground.plugin().ok(&arguments).await.unwrap();
+        assert!(table.contains(&format!("app={OVERRIDE_IMAGE}")) && table.contains(&format!("app={V2}")), "{table}");
+        let json = playground.plugin().ok(&[&arguments[..], &["-o", "json"]].concat()).await.unwrap();
+        let plan: PlanResponse = serde_json::from_str(&json).unwrap();
+        let members: Vec<_> = plan.delivers.iter().map(|delivery| delivery.members.clone()).collect();
+        assert_eq!(members, [vec![EAST.to_owned(), WEST.to_owned()], vec![MARS.to_owned()]]);
+        assert_images(playground, V1, V1).await;
+    });
 }

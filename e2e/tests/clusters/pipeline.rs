@@ -271,6 +271,7 @@ async fn wait_for_variants(playground: &Playground, small: &str, large: &str, ve
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_80_members_keep_their_variants_through_relabeling_an_upgrade_and_a_rollback() {
     shared::TWO.run(async |playground| {
         label_member(playground, EAST, "size=small").await;

@@ -12,6 +12,7 @@ use e2e::playground::Playground;
 use serde_json::json;
 
 use crate::common::pods::{TEMPORARY, delete_workloads, workload};
+use crate::common::shared::Group;
 use crate::common::{
     EAST, assert_contains_all, kubectl_on, shared, wait_for_output, wait_for_phase, wait_for_reason, wait_for_status,
 };
@@ -20,21 +21,32 @@ use case::{Case, IMAGES_NAMESPACE, ONE_POD, deployment_spec};
 /// A pod canary that is promoted as soon as it is healthy.
 const WITHOUT_APPROVAL: &str = "[{setWeight: 100, pods: 1}]";
 
+static CANARIES: Group = Group::new(&shared::TWO).with_clean_up(|playground| Box::pin(check_and_clean_up(playground)));
+
 #[test]
-fn rule_89_canary_is_promoted_or_removed_and_fields_return_to_their_owners() {
-    shared::TWO.run(async |playground| {
-        tokio::join!(
-            Box::pin(deployment_is_promoted(playground, EAST)),
-            Box::pin(abort_keeps_the_old_pods(playground, EAST)),
-            Box::pin(manifests_are_promoted_and_rolled_back(playground)),
-            Box::pin(stateful_set_is_partitioned(playground)),
-            Box::pin(recreate_holds_until_resumed(playground)),
-            Box::pin(limits::abort_despite_an_unready_old_pod(playground)),
-            Box::pin(limits::scale(playground, "pods-from-zero", "Deployment", [3, 0])),
-        );
-        assert_no_drift_repair(playground);
-        clean_up(playground).await;
+fn rule_89_deployment_is_promoted() {
+    CANARIES.run(async |playground| {
+        deployment_is_promoted(playground, EAST).await;
     });
+}
+
+#[test]
+fn rule_89_abort_keeps_the_old_pods() {
+    CANARIES.run(async |playground| {
+        abort_keeps_the_old_pods(playground, EAST).await;
+    });
+}
+
+#[test]
+fn rule_89_canary_survives_scaling_to_zero() {
+    CANARIES.run(async |playground| {
+        limits::scale(playground, "pods-from-zero", "Deployment", [3, 0]).await;
+    });
+}
+
+async fn check_and_clean_up(playground: &Playground) {
+    assert_no_drift_repair(playground);
+    clean_up(playground).await;
 }
 
 async fn clean_up(playground: &Playground) {
@@ -58,25 +70,31 @@ async fn abort_keeps_the_old_pods(playground: &Playground, member: &'static str)
     case.wait_for_rollback("v1").await;
 }
 
-async fn stateful_set_is_partitioned(playground: &Playground) {
-    let mut case = Case::new(playground, EAST, "pods-stateful");
-    case.kind = "StatefulSet";
-    case.create(json!({"replicas": 3, "serviceName": "ledger"})).await;
-    case.release("v2", ONE_POD).await;
-    case.wait_for_step(1, &[("v1", 2), ("v2", 1)]).await;
-    assert_eq!(case.pods().await.list_uids().await.intersection(&case.uids).count(), 2);
-    case.promote("v2").await;
+#[test]
+fn rule_89_stateful_set_is_partitioned() {
+    CANARIES.run(async |playground| {
+        let mut case = Case::new(playground, EAST, "pods-stateful");
+        case.kind = "StatefulSet";
+        case.create(json!({"replicas": 3, "serviceName": "ledger"})).await;
+        case.release("v2", ONE_POD).await;
+        case.wait_for_step(1, &[("v1", 2), ("v2", 1)]).await;
+        assert_eq!(case.pods().await.list_uids().await.intersection(&case.uids).count(), 2);
+        case.promote("v2").await;
+    });
 }
 
-async fn recreate_holds_until_resumed(playground: &Playground) {
-    let mut case = Case::new(playground, EAST, "pods-recreate");
-    case.create(json!({"replicas": 2, "strategy": {"type": "Recreate"}})).await;
-    let generation = case.read().await["metadata"]["generation"].clone();
-    case.release("v2", WITHOUT_APPROVAL).await;
-    wait_for_reason(playground, &case.name, "PodCanaryUnsupported").await;
-    assert_eq!(case.read().await["metadata"]["generation"], generation);
-    case.act("resume").await;
-    case.wait_for_success("v2").await;
+#[test]
+fn rule_89_recreate_holds_until_resumed() {
+    CANARIES.run(async |playground| {
+        let mut case = Case::new(playground, EAST, "pods-recreate");
+        case.create(json!({"replicas": 2, "strategy": {"type": "Recreate"}})).await;
+        let generation = case.read().await["metadata"]["generation"].clone();
+        case.release("v2", WITHOUT_APPROVAL).await;
+        wait_for_reason(playground, &case.name, "PodCanaryUnsupported").await;
+        assert_eq!(case.read().await["metadata"]["generation"], generation);
+        case.act("resume").await;
+        case.wait_for_success("v2").await;
+    });
 }
 
 /// Returns a Deployment with its own strategy and the `ConfigMap` that it reads. `v1` also has an unused `ConfigMap`.
@@ -91,29 +109,35 @@ fn manifests(name: &str, tag: &str, currency: &str) -> String {
     format!("manifests: {}", json!(objects))
 }
 
-async fn manifests_are_promoted_and_rolled_back(playground: &Playground) {
-    let name = "pods-manifests";
-    let mut case = Case::new(playground, EAST, name);
-    case.namespace = "shop";
-    case.release_payload(&manifests(name, "v1", "EUR"), WITHOUT_APPROVAL).await;
-    wait_for_phase(playground, name, Phase::Succeeded).await;
-    case.record().await;
+#[test]
+fn rule_89_manifests_are_promoted_and_rolled_back() {
+    CANARIES.run(async |playground| {
+        let name = "pods-manifests";
+        let mut case = Case::new(playground, EAST, name);
+        case.namespace = "shop";
+        case.release_payload(&manifests(name, "v1", "EUR"), WITHOUT_APPROVAL).await;
+        wait_for_phase(playground, name, Phase::Succeeded).await;
+        case.record().await;
 
-    case.release_payload(&manifests(name, "v2", "USD"), ONE_POD).await;
-    let status = case.wait_for_canary("v1", "v2").await;
-    assert_contains_all(&json!(status.pod_canaries[0].shared_objects).to_string(), &["ConfigMap shop/pods-manifests"]);
-    assert_eq!(case.run(&["get", "configmap", name, "-o=jsonpath={.data.CURRENCY}"]).await, "USD");
-    let get_obsolete = ["get", "-n", "shop", "configmap/pods-obsolete", "--ignore-not-found", "-o=name"];
-    assert_ne!(kubectl_on(playground, EAST, &get_obsolete).await, "", "pruning waits for the promotion");
-    case.promote("v2").await;
-    wait_for_output(&case.kubectl(), &get_obsolete, "").await;
-    case.record().await;
+        case.release_payload(&manifests(name, "v2", "USD"), ONE_POD).await;
+        let status = case.wait_for_canary("v1", "v2").await;
+        assert_contains_all(
+            &json!(status.pod_canaries[0].shared_objects).to_string(),
+            &["ConfigMap shop/pods-manifests"],
+        );
+        assert_eq!(case.run(&["get", "configmap", name, "-o=jsonpath={.data.CURRENCY}"]).await, "USD");
+        let get_obsolete = ["get", "-n", "shop", "configmap/pods-obsolete", "--ignore-not-found", "-o=name"];
+        assert_ne!(kubectl_on(playground, EAST, &get_obsolete).await, "", "pruning waits for the promotion");
+        case.promote("v2").await;
+        wait_for_output(&case.kubectl(), &get_obsolete, "").await;
+        case.record().await;
 
-    case.release_payload(&manifests(name, "v3", "USD"), ONE_POD).await;
-    let status = case.wait_for_canary("v2", "v3").await;
-    assert!(status.pod_canaries[0].shared_objects.is_empty(), "{:?}", status.pod_canaries);
-    case.act("abort").await;
-    case.wait_for_rollback("v2").await;
+        case.release_payload(&manifests(name, "v3", "USD"), ONE_POD).await;
+        let status = case.wait_for_canary("v2", "v3").await;
+        assert!(status.pod_canaries[0].shared_objects.is_empty(), "{:?}", status.pod_canaries);
+        case.act("abort").await;
+        case.wait_for_rollback("v2").await;
+    });
 }
 
 fn assert_no_drift_repair(playground: &Playground) {

@@ -10,32 +10,28 @@ use serde_json::json;
 use tokio::net::TcpListener;
 
 use crate::common::gates::{manifest, run};
+use crate::common::shared::Group;
 use crate::common::{apply, assert_contains_all, shared, wait_for_reason};
 
 const ERRORS: &str = r#"http_requests_total{cluster="{{cluster}}",workload="{{workload}}",code=~"5.."}"#;
 const METRICSQL: &str =
     r#"histogram_share(0.25, sum by (vmrange) (increase(latency_seconds_bucket{cluster="{{cluster}}"}[{{window}}])))"#;
 
-#[test]
-fn rule_25_27_baselines_idle_series_and_dialects_are_measured() {
-    shared::TWO_WITH_PROMETHEUS.run(async |playground| {
-        let address = start_strict_proxy(playground.prometheus().unwrap().url()).await;
-        add_source(playground, json!({"name": "strict", "address": address})).await;
-        tokio::join!(
-            strict_source_is_measured(playground),
-            baseline_by_offset_is_measured(playground),
-            failing_series_outweighs_idle_one(playground),
-            idle_series_does_not_block(playground),
-            metricsql_runs_once_the_source_declares_it(playground),
-            impossible_range_is_invalid(playground),
-        );
-    });
+static QUERIES: Group =
+    Group::new(&shared::TWO_WITH_PROMETHEUS).with_set_up(|playground| Box::pin(add_strict_source(playground)));
+
+async fn add_strict_source(playground: &Playground) {
+    let address = start_strict_proxy(playground.prometheus().unwrap().url()).await;
+    add_source(playground, json!({"name": "strict", "address": address})).await;
 }
 
-async fn baseline_by_offset_is_measured(playground: &Playground) {
-    let query = format!("sum(rate({ERRORS}[{{{{window}}}}])) - (sum(rate({ERRORS}[5m] offset 1d)) or vector(0))");
-    let manifest = manifest("baseline", "v2-e300", "", (&query, "value < 0.5"));
-    run(playground, "baseline", &manifest, Phase::RolledBack).await;
+#[test]
+fn rule_25_baseline_by_offset_is_measured() {
+    QUERIES.run(async |playground| {
+        let query = format!("sum(rate({ERRORS}[{{{{window}}}}])) - (sum(rate({ERRORS}[5m] offset 1d)) or vector(0))");
+        let manifest = manifest("baseline", "v2-e300", "", (&query, "value < 0.5"));
+        run(playground, "baseline", &manifest, Phase::RolledBack).await;
+    });
 }
 
 /// Returns a query for the error rate, and beside it the NaN of a route without requests.
@@ -43,27 +39,37 @@ fn with_idle_route() -> String {
     format!(r#"sum(rate({ERRORS}[{{{{window}}}}])) or label_replace(vector(0) / 0, "route", "/export", "", "")"#)
 }
 
-async fn failing_series_outweighs_idle_one(playground: &Playground) {
-    let manifest = manifest("idle-bad", "v2-e300", "", (&with_idle_route(), "max < 0.5"));
-    let status = run(playground, "idle-bad", &manifest, Phase::RolledBack).await;
-    assert_contains_all(&status.gate.unwrap().message, &["and 1 idle (NaN)"]);
+#[test]
+fn rule_27_failing_series_outweighs_idle_one() {
+    QUERIES.run(async |playground| {
+        let manifest = manifest("idle-bad", "v2-e300", "", (&with_idle_route(), "max < 0.5"));
+        let status = run(playground, "idle-bad", &manifest, Phase::RolledBack).await;
+        assert_contains_all(&status.gate.unwrap().message, &["and 1 idle (NaN)"]);
+    });
 }
 
-async fn idle_series_does_not_block(playground: &Playground) {
-    let manifest = manifest("idle-good", "v2", "", (&with_idle_route(), "max < 0.5"));
-    run(playground, "idle-good", &manifest, Phase::Succeeded).await;
+#[test]
+fn rule_27_idle_series_does_not_block() {
+    QUERIES.run(async |playground| {
+        let manifest = manifest("idle-good", "v2", "", (&with_idle_route(), "max < 0.5"));
+        run(playground, "idle-good", &manifest, Phase::Succeeded).await;
+    });
 }
 
-async fn metricsql_runs_once_the_source_declares_it(playground: &Playground) {
-    let manifest = manifest("dialect", "v2", "prometheus: {source: tenant}", (METRICSQL, "value > 0.95"));
-    apply(playground, &manifest).await;
-    let invalid = wait_for_reason(playground, "dialect", "Invalid").await;
-    assert_contains_all(&invalid.waiting_on.unwrap().message, &["histogram_share", "set queryLanguage"]);
-    let address = format!("{}/select/0:1/prometheus/api/v1/query?extra_label=team=shop", fake_victoria_metrics().await);
-    add_source(playground, json!({"name": "tenant", "address": address, "queryLanguage": "MetricsQL"})).await;
-    // The spec is unchanged, so only the reloaded configuration can make it valid.
-    wait_for_reason(playground, "dialect", "WorkloadMissing").await;
-    run(playground, "dialect", &manifest, Phase::Succeeded).await;
+#[test]
+fn rule_25_metricsql_runs_once_the_source_declares_it() {
+    QUERIES.run(async |playground| {
+        let manifest = manifest("dialect", "v2", "prometheus: {source: tenant}", (METRICSQL, "value > 0.95"));
+        apply(playground, &manifest).await;
+        let invalid = wait_for_reason(playground, "dialect", "Invalid").await;
+        assert_contains_all(&invalid.waiting_on.unwrap().message, &["histogram_share", "set queryLanguage"]);
+        let address =
+            format!("{}/select/0:1/prometheus/api/v1/query?extra_label=team=shop", fake_victoria_metrics().await);
+        add_source(playground, json!({"name": "tenant", "address": address, "queryLanguage": "MetricsQL"})).await;
+        // The spec is unchanged, so only the reloaded configuration can make it valid.
+        wait_for_reason(playground, "dialect", "WorkloadMissing").await;
+        run(playground, "dialect", &manifest, Phase::Succeeded).await;
+    });
 }
 
 /// Starts a fake that has a series only for the tenant's unchanged query. Returns its host and port.
@@ -79,10 +85,13 @@ async fn fake_victoria_metrics() -> String {
 
 /// The source forbids POST, like Thanos behind an RBAC proxy (`prometheus/client_golang#1619`). It also rejects unknown
 /// parameters, like Google's managed Prometheus (`pyrra-dev/pyrra#1063`).
-async fn strict_source_is_measured(playground: &Playground) {
-    let query = format!("sum(rate({ERRORS}[{{{{window}}}}]))");
-    let manifest = manifest("strict", "v2-e300", "prometheus: {source: strict}", (&query, "value < 0.5"));
-    run(playground, "strict", &manifest, Phase::RolledBack).await;
+#[test]
+fn rule_27_strict_source_is_measured() {
+    QUERIES.run(async |playground| {
+        let query = format!("sum(rate({ERRORS}[{{{{window}}}}]))");
+        let manifest = manifest("strict", "v2-e300", "prometheus: {source: strict}", (&query, "value < 0.5"));
+        run(playground, "strict", &manifest, Phase::RolledBack).await;
+    });
 }
 
 /// Starts a proxy that forwards only GET requests with standard parameters. Returns its host and port.
@@ -114,8 +123,11 @@ async fn add_source(playground: &Playground, source: serde_json::Value) {
     playground.configure(|config| config["prometheus"]["sources"].as_array_mut().unwrap().push(source)).await.unwrap();
 }
 
-async fn impossible_range_is_invalid(playground: &Playground) {
-    apply(playground, &manifest("too-long", "v2", "", (&format!("sum(rate({ERRORS}[1h]))"), "value < 1"))).await;
-    let invalid = wait_for_reason(playground, "too-long", "Invalid").await;
-    assert_contains_all(&invalid.waiting_on.unwrap().message, &["more than the 5s pause", "[{{window}}]"]);
+#[test]
+fn rule_25_impossible_range_is_invalid() {
+    QUERIES.run(async |playground| {
+        apply(playground, &manifest("too-long", "v2", "", (&format!("sum(rate({ERRORS}[1h]))"), "value < 1"))).await;
+        let invalid = wait_for_reason(playground, "too-long", "Invalid").await;
+        assert_contains_all(&invalid.waiting_on.unwrap().message, &["more than the 5s pause", "[{{window}}]"]);
+    });
 }

@@ -1,9 +1,9 @@
-//! A rollout that is deleted in the middle of a run and created again. The scenarios use separate objects and run
-//! concurrently.
+//! A rollout that is deleted in the middle of a run and created again.
 
 use crds::Phase;
 use e2e::playground::Playground;
 
+use crate::common::shared::Group;
 use crate::common::{
     EAST, WEST, apply, delete_and_withdraw, kubectl_on, member_kubectl, rollout_of, shared, wait_for_output,
     wait_for_phase, wait_for_reason, wait_for_status,
@@ -17,79 +17,105 @@ const PATIENT: &str = "{progressDeadlineSeconds: 3600, canary: {steps: [{setWeig
 const IMPATIENT: &str = "{progressDeadlineSeconds: 30, canary: {steps: [{setWeight: 50}]}}";
 const BAD: &str = "never-ready";
 
+static RECREATION: Group = Group::new(&shared::TWO).with_clean_up(|playground| Box::pin(clean_up(playground)));
+
+async fn clean_up(playground: &Playground) {
+    delete_and_withdraw(playground, "--all").await;
+    for member in [EAST, WEST] {
+        kubectl_on(playground, member, &["-n", "shop", "delete", "deploy,cm", "-l", "test=again"]).await;
+        let retained = ["-n", "rollout-system", "delete", "cm", "-l", "rollout.example.com/retained-since"];
+        kubectl_on(playground, member, &retained).await;
+    }
+}
+
 #[test]
-fn rule_51_previous_state_survives_deletion_and_recreation() {
-    shared::TWO.run(async |playground| {
+#[ignore = "make test-long"]
+fn rule_51_manifests_are_restored_under_any_name() {
+    RECREATION.run(async |playground| {
         tokio::join!(
-            Box::pin(replaced_while_the_canary_runs_a_bad_image(playground)),
-            Box::pin(rule_18_fix_replaces_a_stuck_stateful_set_pod(playground)),
-            Box::pin(change_by_hand_in_between_is_kept(playground)),
-            Box::pin(fields_are_restored_under_another_name(playground)),
             Box::pin(manifests_are_restored(playground, "again-same", "again-same")),
             Box::pin(manifests_are_restored(playground, "again-old", "again-new")),
-            Box::pin(rule_30_revision_applied_by_hand_is_not_rolled_back(playground)),
-            Box::pin(rule_30_serving_pods_are_not_rolled_back(playground, "again-pods", images)),
-            Box::pin(rule_30_serving_pods_are_not_rolled_back(playground, "again-listed", |name, tag| {
-                format!("forceConflicts: true\n  manifests: [{}]", deployment(name, tag))
-            })),
         );
-        delete_and_withdraw(playground, "--all").await;
-        for member in [EAST, WEST] {
-            kubectl_on(playground, member, &["-n", "shop", "delete", "deploy,cm", "-l", "test=again"]).await;
-            let retained = ["-n", "rollout-system", "delete", "cm", "-l", "rollout.example.com/retained-since"];
-            kubectl_on(playground, member, &retained).await;
-        }
     });
 }
 
-async fn replaced_while_the_canary_runs_a_bad_image(playground: &Playground) {
-    let name = "again-image";
-    create_deployments(playground, name, "v1").await;
-    apply(playground, &rollout(name, &images(name, BAD), PATIENT)).await;
-    wait_for_tags(playground, name, [BAD, "v1"]).await;
-    for strategy in [PATIENT, IMPATIENT] {
-        replace(playground, name, &rollout(name, &images(name, BAD), strategy)).await;
-    }
-    wait_for_phase(playground, name, Phase::RolledBack).await;
-    wait_for_tags(playground, name, ["v1", "v1"]).await;
+#[test]
+#[ignore = "make test-long"]
+fn rule_30_serving_pods_are_not_rolled_back() {
+    RECREATION.run(async |playground| {
+        tokio::join!(
+            Box::pin(serving_pods_are_kept(playground, "again-pods", images)),
+            Box::pin(serving_pods_are_kept(playground, "again-listed", |name, tag| {
+                format!("forceConflicts: true\n  manifests: [{}]", deployment(name, tag))
+            })),
+        );
+    });
+}
+
+#[test]
+#[ignore = "make test-long"]
+fn rule_51_previous_state_survives_a_replacement_during_a_bad_canary() {
+    RECREATION.run(async |playground| {
+        let name = "again-image";
+        create_deployments(playground, name, "v1").await;
+        apply(playground, &rollout(name, &images(name, BAD), PATIENT)).await;
+        wait_for_tags(playground, name, [BAD, "v1"]).await;
+        for strategy in [PATIENT, IMPATIENT] {
+            replace(playground, name, &rollout(name, &images(name, BAD), strategy)).await;
+        }
+        wait_for_phase(playground, name, Phase::RolledBack).await;
+        wait_for_tags(playground, name, ["v1", "v1"]).await;
+    });
 }
 
 /// The `StatefulSet` controller waits forever for the broken pod (kubernetes/kubernetes#67250).
-async fn rule_18_fix_replaces_a_stuck_stateful_set_pod(playground: &Playground) {
-    let manifest = |tag| rollout("ledger", &images("ledger", tag).replace("Deployment", "StatefulSet"), PATIENT);
-    apply(playground, &manifest(BAD)).await;
-    let updated = ["-n", "shop", "get", "sts", "ledger", "-o", "jsonpath={.status.updatedReplicas}"];
-    wait_for_output(&member_kubectl(playground, EAST), &updated, "1").await;
-    replace(playground, "ledger", &manifest("v3")).await;
-    wait_for_phase(playground, "ledger", Phase::Succeeded).await;
+#[test]
+#[ignore = "make test-long"]
+fn rule_18_fix_replaces_a_stuck_stateful_set_pod() {
+    RECREATION.run(async |playground| {
+        let manifest = |tag| rollout("ledger", &images("ledger", tag).replace("Deployment", "StatefulSet"), PATIENT);
+        apply(playground, &manifest(BAD)).await;
+        let updated = ["-n", "shop", "get", "sts", "ledger", "-o", "jsonpath={.status.updatedReplicas}"];
+        wait_for_output(&member_kubectl(playground, EAST), &updated, "1").await;
+        replace(playground, "ledger", &manifest("v3")).await;
+        wait_for_phase(playground, "ledger", Phase::Succeeded).await;
+    });
 }
 
-async fn change_by_hand_in_between_is_kept(playground: &Playground) {
-    let name = "again-edited";
-    create_deployments(playground, name, "v1").await;
-    run_until_pause(playground, name, &images(name, "v2")).await;
-    delete_and_withdraw(playground, name).await;
-    for member in [EAST, WEST] {
-        let (workload, image) = (format!("deploy/{name}"), format!("app={}", image("hotfix")));
-        kubectl_on(playground, member, &["-n", "shop", "set", "image", &workload, &image]).await;
-    }
-    apply(playground, &rollout(name, &images(name, BAD), IMPATIENT)).await;
-    wait_for_phase(playground, name, Phase::RolledBack).await;
-    wait_for_tags(playground, name, ["hotfix", "hotfix"]).await;
+#[test]
+#[ignore = "make test-long"]
+fn rule_51_change_by_hand_in_between_is_kept() {
+    RECREATION.run(async |playground| {
+        let name = "again-edited";
+        create_deployments(playground, name, "v1").await;
+        run_until_pause(playground, name, &images(name, "v2")).await;
+        delete_and_withdraw(playground, name).await;
+        for member in [EAST, WEST] {
+            let (workload, image) = (format!("deploy/{name}"), format!("app={}", image("hotfix")));
+            kubectl_on(playground, member, &["-n", "shop", "set", "image", &workload, &image]).await;
+        }
+        apply(playground, &rollout(name, &images(name, BAD), IMPATIENT)).await;
+        wait_for_phase(playground, name, Phase::RolledBack).await;
+        wait_for_tags(playground, name, ["hotfix", "hotfix"]).await;
+    });
 }
 
 /// The second member is restored too, although only the deleted rollout updated it.
-async fn fields_are_restored_under_another_name(playground: &Playground) {
-    let name = "again-fields";
-    let fields = |tag: &str| {
-        let set = format!("[{{path: 'spec.template.spec.containers[name=app].image', value: '{}'}}]", image(tag));
-        format!("workload: {{kind: Deployment, namespace: shop, name: {name}, set: {set}}}")
-    };
-    create_deployments(playground, name, "v1").await;
-    run_and_delete(playground, name, &fields("v2")).await;
-    apply(playground, &rollout("again-renamed", &fields(BAD), IMPATIENT)).await;
-    wait_for_phase(playground, "again-renamed", Phase::RolledBack).await;
-    wait_for_tags(playground, name, ["v1", "v1"]).await;
+#[test]
+#[ignore = "make test-long"]
+fn rule_51_fields_are_restored_under_another_name() {
+    RECREATION.run(async |playground| {
+        let name = "again-fields";
+        let fields = |tag: &str| {
+            let set = format!("[{{path: 'spec.template.spec.containers[name=app].image', value: '{}'}}]", image(tag));
+            format!("workload: {{kind: Deployment, namespace: shop, name: {name}, set: {set}}}")
+        };
+        create_deployments(playground, name, "v1").await;
+        run_and_delete(playground, name, &fields("v2")).await;
+        apply(playground, &rollout("again-renamed", &fields(BAD), IMPATIENT)).await;
+        wait_for_phase(playground, "again-renamed", Phase::RolledBack).await;
+        wait_for_tags(playground, name, ["v1", "v1"]).await;
+    });
 }
 
 /// The unfinished run creates one `ConfigMap` and prunes another. The next rollout lists neither.
@@ -110,21 +136,21 @@ async fn manifests_are_restored(playground: &Playground, name: &str, next_name: 
     }
 }
 
-async fn rule_30_revision_applied_by_hand_is_not_rolled_back(playground: &Playground) {
-    let name = "again-by-hand";
-    create_deployments(playground, name, BAD).await;
-    apply(playground, &rollout(name, &format!("manifests: [{}]", deployment(name, BAD)), IMPATIENT)).await;
-    let status = wait_for_reason(playground, name, "RollbackIncomplete").await;
-    assert_eq!((status.phase, status.counts.rolled_back), (Some(Phase::Failed), 0));
-    assert!(status.waiting_on.unwrap().message.contains("no earlier state to restore"));
+#[test]
+#[ignore = "make test-long"]
+fn rule_30_revision_applied_by_hand_is_not_rolled_back() {
+    RECREATION.run(async |playground| {
+        let name = "again-by-hand";
+        create_deployments(playground, name, BAD).await;
+        apply(playground, &rollout(name, &format!("manifests: [{}]", deployment(name, BAD)), IMPATIENT)).await;
+        let status = wait_for_reason(playground, name, "RollbackIncomplete").await;
+        assert_eq!((status.phase, status.counts.rolled_back), (Some(Phase::Failed), 0));
+        assert!(status.waiting_on.unwrap().message.contains("no earlier state to restore"));
+    });
 }
 
 /// The previous image never becomes ready, so the Deployment keeps the pods of the aborted revision.
-async fn rule_30_serving_pods_are_not_rolled_back(
-    playground: &Playground,
-    name: &str,
-    payload: fn(&str, &str) -> String,
-) {
+async fn serving_pods_are_kept(playground: &Playground, name: &str, payload: fn(&str, &str) -> String) {
     create_deployments(playground, name, BAD).await;
     let manifest = |deadline: u16| {
         let strategy =

@@ -10,6 +10,7 @@ use e2e::playground::{ALL_MEMBERS, Playground, Rule, samples};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
+use crate::common::shared::Group;
 use crate::common::{
     EAST, HIGH_TRAFFIC, TIMEOUT, WEST, apply, assert_contains_all, assert_wait_exits, assignment, delete_and_withdraw,
     eventually, kubectl_on, member_kubectl, rollout_of, shared, wait_for_approval, wait_for_describe, wait_for_output,
@@ -68,80 +69,89 @@ async fn approve(playground: &Playground, name: &str) {
     playground.plugin().ok(&["approve", name, "--step", "1"]).await.unwrap();
 }
 
+const DEPLOYMENTS: [&str; 4] = ["stream", "hotfix", "schema", "reader"];
+
+static ORDERING: Group = Group::new(&shared::TWO)
+    .with_set_up(|playground| Box::pin(create_deployments(playground)))
+    .with_clean_up(|playground| Box::pin(delete_deployments(playground, &DEPLOYMENTS)));
+
+async fn create_deployments(playground: &Playground) {
+    futures::future::join_all(DEPLOYMENTS.map(|name| create_deployment(playground, name))).await;
+}
+
 #[test]
-fn rule_56_59_60_releases_are_queued_expedited_and_ordered() {
-    shared::TWO.run(async |playground| {
-        let names = ["stream", "hotfix", "schema", "reader"];
-        futures::future::join_all(names.map(|name| create_deployment(playground, name))).await;
-        tokio::join!(
-            Box::pin(every_member_advances_during_stream_of_releases(playground)),
-            Box::pin(expedite_skips_queue_and_pauses_but_not_approval(playground)),
-            Box::pin(run_waits_for_dependency(playground)),
-        );
-        delete_deployments(playground, &names).await;
+#[ignore = "make test-long"]
+fn rule_56_every_member_advances_during_stream_of_releases() {
+    ORDERING.run(async |playground| {
+        let strategy = "{onNewRevision: Queue, canary: {steps: [{setWeight: 50, pause: 3s}], soakSeconds: 1}}";
+        let (started, mut version) = (Instant::now(), 1);
+        let mut seen = [BTreeSet::new(), BTreeSet::new()];
+        // The releases are faster than the pause, so with Supersede, the second member would stay at v1.
+        let mut cadence = tokio::time::interval(Duration::from_secs(1));
+        while seen.iter().any(|versions| versions.len() < 3) {
+            assert!(started.elapsed() < TIMEOUT, "a member does not advance: {seen:?}");
+            cadence.tick().await;
+            version += 1;
+            release(playground, "stream", &format!("v{version}"), strategy).await;
+            for (versions, tag) in seen.iter_mut().zip(tags(playground, "stream").await) {
+                let running: i64 = tag[1..].parse().unwrap();
+                versions.insert(running);
+                assert_eq!(versions.last(), Some(&running), "a member returned to an older release");
+            }
+        }
+        assert_wait_exits(playground, &["stream"], 0).await;
+        assert_eq!(tags(playground, "stream").await, vec![format!("v{version}"); 2]);
+        let status = wait_for_phase(playground, "stream", Phase::Succeeded).await;
+        assert!(status.run < version - 1, "releases in between must not run: {status:?}");
     });
 }
 
-async fn every_member_advances_during_stream_of_releases(playground: &Playground) {
-    let strategy = "{onNewRevision: Queue, canary: {steps: [{setWeight: 50, pause: 3s}], soakSeconds: 1}}";
-    let (started, mut version) = (Instant::now(), 1);
-    let mut seen = [BTreeSet::new(), BTreeSet::new()];
-    // The releases are faster than the pause, so with Supersede, the second member would stay at v1.
-    let mut cadence = tokio::time::interval(Duration::from_secs(1));
-    while seen.iter().any(|versions| versions.len() < 3) {
-        assert!(started.elapsed() < TIMEOUT, "a member does not advance: {seen:?}");
-        cadence.tick().await;
-        version += 1;
-        release(playground, "stream", &format!("v{version}"), strategy).await;
-        for (versions, tag) in seen.iter_mut().zip(tags(playground, "stream").await) {
-            let running: i64 = tag[1..].parse().unwrap();
-            versions.insert(running);
-            assert_eq!(versions.last(), Some(&running), "a member returned to an older release");
-        }
-    }
-    assert_wait_exits(playground, &["stream"], 0).await;
-    assert_eq!(tags(playground, "stream").await, vec![format!("v{version}"); 2]);
-    let status = wait_for_phase(playground, "stream", Phase::Succeeded).await;
-    assert!(status.run < version - 1, "releases in between must not run: {status:?}");
+#[test]
+#[ignore = "make test-long"]
+fn rule_59_expedite_skips_queue_and_pauses_but_not_approval() {
+    ORDERING.run(async |playground| {
+        let name = "hotfix";
+        let strategy = "{onNewRevision: Queue, canary: {steps: [{setWeight: 50, pause: 1h, approval: Required}]}}";
+        release(playground, name, "v2", strategy).await;
+        let first =
+            wait_for_status(playground, name, "to update the canary", |status| status.counts.healthy == 1).await;
+        release(playground, name, "v3", strategy).await;
+        let status = wait_for_status(playground, name, "to queue v3", |status| status.queued_revision.is_some()).await;
+        let ready = status.conditions.iter().find(|condition| condition.type_ == "Ready").unwrap();
+        assert_eq!((ready.status.as_str(), ready.reason.as_str()), ("False", "Queued"));
+        assert_eq!(status.revision, first.revision);
+        let (running, queued) = (status.revision.unwrap(), status.queued_revision.unwrap());
+        assert_wait_exits(playground, &[name, "--revision", queued.short(), "--timeout", "1s"], 3).await;
+        assert_eq!(tags(playground, name).await, ["v2", "v1"]);
+
+        playground.plugin().ok(&["expedite", name, "--revision", queued.short(), "--reason", "outage"]).await.unwrap();
+        let held = wait_for_approval(playground, name, "", 1).await;
+        assert_contains_all(&held.expedited_by.unwrap(), &["outage"]);
+        assert_eq!(tags(playground, name).await, ["v3", "v1"]);
+        assert_wait_exits(playground, &[name, "--revision", running.short()], EXIT_SUPERSEDED).await;
+        approve(playground, name).await;
+        assert_wait_exits(playground, &[name, "--revision", queued.short()], 0).await;
+        assert_eq!(tags(playground, name).await, ["v3", "v3"]);
+        wait_for_describe(playground, name, &["RevisionQueued", "Expedited"]).await;
+    });
 }
 
-async fn expedite_skips_queue_and_pauses_but_not_approval(playground: &Playground) {
-    let name = "hotfix";
-    let strategy = "{onNewRevision: Queue, canary: {steps: [{setWeight: 50, pause: 1h, approval: Required}]}}";
-    release(playground, name, "v2", strategy).await;
-    let first = wait_for_status(playground, name, "to update the canary", |status| status.counts.healthy == 1).await;
-    release(playground, name, "v3", strategy).await;
-    let status = wait_for_status(playground, name, "to queue v3", |status| status.queued_revision.is_some()).await;
-    let ready = status.conditions.iter().find(|condition| condition.type_ == "Ready").unwrap();
-    assert_eq!((ready.status.as_str(), ready.reason.as_str()), ("False", "Queued"));
-    assert_eq!(status.revision, first.revision);
-    let (running, queued) = (status.revision.unwrap(), status.queued_revision.unwrap());
-    assert_wait_exits(playground, &[name, "--revision", queued.short(), "--timeout", "1s"], 3).await;
-    assert_eq!(tags(playground, name).await, ["v2", "v1"]);
-
-    playground.plugin().ok(&["expedite", name, "--revision", queued.short(), "--reason", "outage"]).await.unwrap();
-    let held = wait_for_approval(playground, name, "", 1).await;
-    assert_contains_all(&held.expedited_by.unwrap(), &["outage"]);
-    assert_eq!(tags(playground, name).await, ["v3", "v1"]);
-    assert_wait_exits(playground, &[name, "--revision", running.short()], EXIT_SUPERSEDED).await;
-    approve(playground, name).await;
-    assert_wait_exits(playground, &[name, "--revision", queued.short()], 0).await;
-    assert_eq!(tags(playground, name).await, ["v3", "v3"]);
-    wait_for_describe(playground, name, &["RevisionQueued", "Expedited"]).await;
-}
-
-async fn run_waits_for_dependency(playground: &Playground) {
-    release(playground, "reader", "v2", &format!("{AT_ONCE}\n  dependsOn: [{{name: schema}}]")).await;
-    wait_for_reason(playground, "reader", "DependencyMissing").await;
-    release(playground, "schema", "v2", &format!("{WITH_APPROVAL}\n  dependsOn: [{{name: reader}}]")).await;
-    wait_for_reason(playground, "schema", "DependencyCycle").await;
-    release(playground, "schema", "v2", WITH_APPROVAL).await;
-    wait_for_approval(playground, "schema", "", 1).await;
-    wait_for_reason(playground, "reader", "DependencyNotReady").await;
-    assert_eq!(tags(playground, "reader").await, ["v1", "v1"]);
-    approve(playground, "schema").await;
-    wait_for_phase(playground, "reader", Phase::Succeeded).await;
-    assert_eq!(tags(playground, "reader").await, ["v2", "v2"]);
+#[test]
+#[ignore = "make test-long"]
+fn rule_60_run_waits_for_dependency() {
+    ORDERING.run(async |playground| {
+        release(playground, "reader", "v2", &format!("{AT_ONCE}\n  dependsOn: [{{name: schema}}]")).await;
+        wait_for_reason(playground, "reader", "DependencyMissing").await;
+        release(playground, "schema", "v2", &format!("{WITH_APPROVAL}\n  dependsOn: [{{name: reader}}]")).await;
+        wait_for_reason(playground, "schema", "DependencyCycle").await;
+        release(playground, "schema", "v2", WITH_APPROVAL).await;
+        wait_for_approval(playground, "schema", "", 1).await;
+        wait_for_reason(playground, "reader", "DependencyNotReady").await;
+        assert_eq!(tags(playground, "reader").await, ["v1", "v1"]);
+        approve(playground, "schema").await;
+        wait_for_phase(playground, "reader", Phase::Succeeded).await;
+        assert_eq!(tags(playground, "reader").await, ["v2", "v2"]);
+    });
 }
 
 #[test]
@@ -330,6 +340,7 @@ async fn next_run_holds_until_it_is_aborted(playground: &Playground) {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_58_revision_that_degrades_after_success_is_rolled_back() {
     shared::TWO_WITH_PROMETHEUS.run(async |playground| {
         let name = "degrading";

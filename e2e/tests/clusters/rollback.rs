@@ -11,6 +11,7 @@ use e2e::harness::{CHECKOUT, LEDGER, views};
 use e2e::playground::Playground;
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_28_to_33_bad_image_rolls_back_and_next_image_rolls_out() {
     shared::THREE.run(async |playground| {
         // Give the canary a different previous image than the other members.
@@ -19,7 +20,6 @@ fn rule_28_to_33_bad_image_rolls_back_and_next_image_rolls_out() {
         wait_for_rolled_out(playground, Some(CANARY), CHECKOUT).await;
         bad_image_is_rolled_back(playground).await;
         same_payload_stays_quarantined(playground).await;
-        rule_18_stateful_set_rollback_deletes_never_ready_pods(playground).await;
     });
 }
 
@@ -66,21 +66,25 @@ async fn same_payload_stays_quarantined(playground: &Playground) {
 
 /// The `StatefulSet` controller does not replace a never-ready pod when the template is reverted, so the agent must
 /// delete it.
-async fn rule_18_stateful_set_rollback_deletes_never_ready_pods(playground: &Playground) {
-    let image = "registry.example.com/ledger:never-ready";
-    let payload = format!("workload: {{kind: StatefulSet, namespace: shop, name: ledger, images: {{app: '{image}'}}}}");
-    let strategy = "{progressDeadlineSeconds: 10, minReadySeconds: 0, canary: {steps: [{setWeight: 50}]}}";
-    let manifest = rollout_of("ledger", &format!("targetClusters: [{CANARY}, {WEST}]"), &payload, strategy);
-    let clients = playground.member_clients().await.unwrap();
-    let before = views(&clients, LEDGER).await.unwrap();
-    apply(playground, &manifest).await;
-    wait_for_phase(playground, "ledger", Phase::RolledBack).await;
-    wait_for_rolled_out(playground, Some(CANARY), LEDGER).await;
-    let after = views(&clients, LEDGER).await.unwrap();
-    for (member, old) in &before {
-        let new = &after[member];
-        assert_eq!(new.image, old.image, "{member}");
-        let changes = if member == CANARY { 2 } else { 0 };
-        assert_eq!(new.generation, old.generation + changes, "{member}: generation");
-    }
+#[test]
+fn rule_18_stateful_set_rollback_deletes_never_ready_pods() {
+    shared::THREE.run(async |playground| {
+        let image = "registry.example.com/ledger:never-ready";
+        let payload =
+            format!("workload: {{kind: StatefulSet, namespace: shop, name: ledger, images: {{app: '{image}'}}}}");
+        let strategy = "{progressDeadlineSeconds: 10, minReadySeconds: 0, canary: {steps: [{setWeight: 50}]}}";
+        let manifest = rollout_of("ledger", &format!("targetClusters: [{CANARY}, {WEST}]"), &payload, strategy);
+        let clients = playground.member_clients().await.unwrap();
+        let before = views(&clients, LEDGER).await.unwrap();
+        apply(playground, &manifest).await;
+        wait_for_phase(playground, "ledger", Phase::RolledBack).await;
+        wait_for_rolled_out(playground, Some(CANARY), LEDGER).await;
+        let after = views(&clients, LEDGER).await.unwrap();
+        for (member, old) in &before {
+            let new = &after[member];
+            assert_eq!(new.image, old.image, "{member}");
+            let changes = if member == CANARY { 2 } else { 0 };
+            assert_eq!(new.generation, old.generation + changes, "{member}: generation");
+        }
+    });
 }

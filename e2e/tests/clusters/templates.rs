@@ -4,6 +4,7 @@ use crds::{Phase, PinnedTemplate};
 use e2e::playground::Playground;
 use e2e::repository;
 
+use crate::common::shared::Group;
 use crate::common::{
     V2, apply, assert_contains_all, assert_fails, checkout_states, controllers, eventually, members_with, rollout,
     shared, wait_for_phase, wait_for_reason, wait_for_status,
@@ -30,63 +31,72 @@ fn checkout(args: &str) -> String {
     rollout(NAME, &targets, V2, "{maxConcurrency: 2, canary: {steps: [{setWeight: 10, pause: 5, approval: Required}]}}")
 }
 
+static TEMPLATES: Group = Group::new(&shared::THREE_WITH_PROMETHEUS);
+
 #[test]
-fn rule_70_templates_are_validated_and_pinned() {
+#[ignore = "make test-long"]
+fn rule_70_run_waits_for_a_valid_template_and_then_pins_it() {
     shared::THREE_WITH_PROMETHEUS.run(async |playground| {
-        tokio::join!(
-            schema_rejects_invalid_objects(playground),
-            team_can_only_read_templates(playground),
-            plan_uses_templates_from_the_file(playground)
-        );
         problems_hold_before_any_change(playground).await;
         run_keeps_its_pinned_template(playground).await;
     });
 }
 
-async fn schema_rejects_invalid_objects(playground: &Playground) {
-    for (manifest, expected) in [
-        (template("{}").replace("slo", "a.b"), "must be a DNS label"),
-        (template("{interval: 1s}"), "spec.interval"),
-        (template("{successRate: {minimum: high}}"), "spec.successRate.minimum"),
-        (template("{metrics: [{name: a, query: up}]}"), "spec.metrics[0].condition"),
-        (template("{args: [{name: a}, {name: a}]}"), "Duplicate value"),
-        (template("{templates: [{templateName: a}]}"), "unknown field"),
-        (checkout("{name: max}"), "spec.analysis.args[0].value"),
-    ] {
-        assert_fails(&playground.kubectl().apply(&manifest).await.unwrap(), &[expected]);
-    }
+#[test]
+fn rule_70_schema_rejects_invalid_objects() {
+    TEMPLATES.run(async |playground| {
+        for (manifest, expected) in [
+            (template("{}").replace("slo", "a.b"), "must be a DNS label"),
+            (template("{interval: 1s}"), "spec.interval"),
+            (template("{successRate: {minimum: high}}"), "spec.successRate.minimum"),
+            (template("{metrics: [{name: a, query: up}]}"), "spec.metrics[0].condition"),
+            (template("{args: [{name: a}, {name: a}]}"), "Duplicate value"),
+            (template("{templates: [{templateName: a}]}"), "unknown field"),
+            (checkout("{name: max}"), "spec.analysis.args[0].value"),
+        ] {
+            assert_fails(&playground.kubectl().apply(&manifest).await.unwrap(), &[expected]);
+        }
+    });
 }
 
-async fn team_can_only_read_templates(playground: &Playground) {
-    let (hub, team) = (playground.kubectl(), ["--as=dev", "--as-group=shop-developers"]);
-    let roles = std::fs::read_to_string(repository().join("examples/rbac.yaml")).unwrap();
-    apply(playground, &roles).await;
-    eventually("the team to list templates", || async {
-        let output = hub.run(&[team, ["get", "roat"]].concat()).await?;
-        Ok(if output.success { Ok(()) } else { Err(output.stderr) })
-    })
-    .await;
-    let created = hub.run_with_input(&[team, ["create", "--filename=-"]].concat(), &template("{}")).await.unwrap();
-    assert_fails(&created, &["cannot create resource"]);
-    hub.ok_with_input(&["delete", "--filename=-"], &roles).await.unwrap();
+#[test]
+fn rule_70_team_can_only_read_templates() {
+    TEMPLATES.run(async |playground| {
+        let (hub, team) = (playground.kubectl(), ["--as=dev", "--as-group=shop-developers"]);
+        let roles = std::fs::read_to_string(repository().join("examples/rbac.yaml")).unwrap();
+        apply(playground, &roles).await;
+        eventually("the team to list templates", || async {
+            let output = hub.run(&[team, ["get", "roat"]].concat()).await?;
+            Ok(if output.success { Ok(()) } else { Err(output.stderr) })
+        })
+        .await;
+        let created = hub.run_with_input(&[team, ["create", "--filename=-"]].concat(), &template("{}")).await.unwrap();
+        assert_fails(&created, &["cannot create resource"]);
+        hub.ok_with_input(&["delete", "--filename=-"], &roles).await.unwrap();
+    });
 }
 
-async fn plan_uses_templates_from_the_file(playground: &Playground) {
-    let (file, url) = (playground.dir().join("templated.yaml"), controllers::dashboard_url(playground));
-    let rollout = checkout("{name: max, value: '7'}, {name: evry, value: 1m}");
-    let with_template = format!("{rollout}\n---\n{}", template_with_query("vector(1)"));
-    let cases: [(_, &[_]); 2] =
-        [(rollout, &["TemplateMissing"]), (with_template, &["slo.errors", "value < 7", "vector(1)", "argument evry"])];
-    for (manifests, expected) in cases {
-        std::fs::write(&file, manifests).unwrap();
-        let plan = playground
-            .plugin()
-            .run(&["plan", "--verbose", "-f", file.to_str().unwrap(), "--controller", &url])
-            .await
-            .unwrap();
-        assert_eq!(plan.success, expected != ["TemplateMissing"], "{plan:?}");
-        assert_contains_all(&plan.stdout, expected);
-    }
+#[test]
+fn rule_70_plan_uses_templates_from_the_file() {
+    TEMPLATES.run(async |playground| {
+        let (file, url) = (playground.dir().join("templated.yaml"), controllers::dashboard_url(playground));
+        let rollout = checkout("{name: max, value: '7'}, {name: evry, value: 1m}");
+        let with_template = format!("{rollout}\n---\n{}", template_with_query("vector(1)"));
+        let cases: [(_, &[_]); 2] = [
+            (rollout, &["TemplateMissing"]),
+            (with_template, &["slo.errors", "value < 7", "vector(1)", "argument evry"]),
+        ];
+        for (manifests, expected) in cases {
+            std::fs::write(&file, manifests).unwrap();
+            let plan = playground
+                .plugin()
+                .run(&["plan", "--verbose", "-f", file.to_str().unwrap(), "--controller", &url])
+                .await
+                .unwrap();
+            assert_eq!(plan.success, expected != ["TemplateMissing"], "{plan:?}");
+            assert_contains_all(&plan.stdout, expected);
+        }
+    });
 }
 
 async fn problems_hold_before_any_change(playground: &Playground) {

@@ -54,6 +54,7 @@ pub async fn check_mirrors(playground: &Playground, name: &str) {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_66_manifests_get_the_values_of_each_member() {
     shared::TWO.run(async |playground| {
         let (plugin, url) = (playground.plugin(), controllers::dashboard_url(playground));

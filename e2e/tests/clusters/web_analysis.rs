@@ -4,14 +4,12 @@
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::Json;
-use axum::extract::State;
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use crds::Phase;
-use e2e::harness::TestDir;
 use e2e::playground::{Options, Playground};
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -19,14 +17,23 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
+use crate::common::shared::{Group, SharedFleet};
 use crate::common::{
     EAST, V2, WEST, apply, assert_contains_all, assert_fails, controllers, eventually, kubectl_on, label_member,
-    member_kubectl, members_with, rollout_of, start_fleet, stop_fleet, wait_for_phase, wait_for_status,
+    member_kubectl, members_with, rollout_of, wait_for_phase, wait_for_status,
 };
 use crate::history::assert_check_is_shown;
 
 const API_KEY: &str = "key-of-the-source";
 const IS_OK: &str = "result.status == 'ok'";
+
+/// No other fleet allows web checks.
+static FLEET: SharedFleet = SharedFleet::new("web-analysis", |dir| {
+    let options = Options::new(dir, 2, 3).named(&[EAST, WEST]).with_agentless(&[WEST], 1);
+    Options { analysis_web: json!({"enabled": true}), ..options }
+});
+static WEB: Group = Group::new(&FLEET).with_set_up(|playground| Box::pin(start_server(playground)));
+static SERVER: LazyLock<Server> = LazyLock::new(Server::default);
 
 #[derive(Default)]
 struct Server {
@@ -48,14 +55,8 @@ impl Server {
     }
 }
 
-async fn respond(
-    State(server): State<Arc<Server>>,
-    method: Method,
-    uri: Uri,
-    headers: HeaderMap,
-    body: String,
-) -> Response {
-    *server.requests.lock().entry(uri.query().unwrap_or_default().to_owned()).or_default() += 1;
+async fn respond(method: Method, uri: Uri, headers: HeaderMap, body: String) -> Response {
+    *SERVER.requests.lock().entry(uri.query().unwrap_or_default().to_owned()).or_default() += 1;
     if uri.path().starts_with("/base/") && headers.get("x-api-key").is_none_or(|key| key != API_KEY) {
         return StatusCode::UNAUTHORIZED.into_response();
     }
@@ -67,8 +68,9 @@ async fn respond(
         "/malformed" => r#"{"status": "ok""#.into_response(),
         "/redirect" => Redirect::temporary("/health?redirected").into_response(),
         "/large" => " ".repeat(1_100_000).into_response(),
+        "/hangs" => std::future::pending().await,
         "/blocked" => {
-            server.released.subscribe().wait_for(|released| *released).await.unwrap();
+            SERVER.released.subscribe().wait_for(|released| *released).await.unwrap();
             status("ok")
         }
         "/echo" => {
@@ -142,9 +144,8 @@ fn start_https_server() -> (String, String) {
     (address, certificate.pem())
 }
 
-async fn start_server(playground: &Playground) -> Arc<Server> {
-    let server = Arc::new(Server::default());
-    let router = axum::Router::new().fallback(respond).with_state(Arc::clone(&server));
+async fn start_server(playground: &Playground) {
+    let router = axum::Router::new().fallback(respond);
     let address_of = |member| playground.member(member).unwrap().pod_network_address();
     for member in [EAST, WEST] {
         let listener = TcpListener::bind(address_of(member)).await.unwrap();
@@ -173,7 +174,6 @@ async fn start_server(playground: &Playground) -> Arc<Server> {
         {"name": "wrong-ca", "address": https, "tls": {"caFile": "/etc/global-controller/alerts/other.crt"}},
     ]);
     playground.configure(|config| config["web"]["sources"] = sources).await.unwrap();
-    server
 }
 
 /// Returns a request to a Service, or for a path, to the source `api`.
@@ -215,100 +215,95 @@ async fn wait_for_history(playground: &Playground, name: &str, verdict: &str, ev
     .await;
 }
 
-/// The test has its own fleet, because no shared fleet allows web checks.
-#[tokio::test(flavor = "multi_thread")]
-async fn rule_69_web_checks_pass_and_fail_only_on_evidence() {
-    let dir = TestDir::new("web-analysis").unwrap();
-    let options = Options::new(dir.path().join("playground"), 2, 3).named(&[EAST, WEST]).with_agentless(&[WEST], 1);
-    let fleet = start_fleet(Options { analysis_web: json!({"enabled": true}), ..options }).await;
-    let server = start_server(&fleet).await;
-    tokio::join!(
-        Box::pin(example_succeeds(&fleet)),
-        Box::pin(posts_arrive_without_exposing_credentials(&fleet)),
-        Box::pin(false_conditions_roll_back(&fleet, &server)),
-        Box::pin(errors_hold(&fleet, &server)),
-        Box::pin(wrong_ca_holds_before_any_change_and_self_signed_source_passes(&fleet)),
-        Box::pin(agent_token_cannot_call_system_namespaces(&fleet)),
-    );
-    assert_check_is_shown(&fleet, "service-fails", r#"result.status = "degraded""#).await;
-    Box::pin(preflight_rejects_targets_and_sends_nothing(&fleet, &server)).await;
-    Box::pin(killed_agent_and_leader_repeat_the_request(&fleet, &server)).await;
-    stop_fleet(fleet).await;
+#[test]
+fn rule_69_example_succeeds() {
+    WEB.run(async |playground| {
+        join_all([EAST, WEST].map(|member| label_member(playground, member, "env=prod"))).await;
+        let example = include_str!("../../../examples/web-analysis.yaml").replace("5m", "5s").replace("30s", "5s");
+        apply(playground, &example.replace("canary:", "canary:\n      soakSeconds: 5")).await;
+        wait_for_phase(playground, "checkout", Phase::Succeeded).await;
+        assert_eq!(members_with(playground, V2).await, [EAST, WEST]);
+    });
 }
 
-async fn example_succeeds(playground: &Playground) {
-    join_all([EAST, WEST].map(|member| label_member(playground, member, "env=prod"))).await;
-    let example = include_str!("../../../examples/web-analysis.yaml").replace("5m", "5s").replace("30s", "5s");
-    apply(playground, &example.replace("canary:", "canary:\n      soakSeconds: 5")).await;
-    wait_for_phase(playground, "checkout", Phase::Succeeded).await;
-    assert_eq!(members_with(playground, V2).await, [EAST, WEST]);
+#[test]
+fn rule_69_posts_arrive_without_exposing_credentials() {
+    WEB.run(async |playground| {
+        let post = |url| {
+            let post = with(with(request(url), "method", "POST"), "jsonBody", json!({"on": "{{cluster}}"}));
+            with(post, "headers", json!([{"key": "Revision", "value": "{{revision}}"}]))
+        };
+        let condition = format!(
+            r#"result.headers[?'x-api-key'].orValue('') != '{API_KEY}' && result.body == '{{"on":"{WEST}"}}' && result.method == 'POST'
+            && result.headers.revision == '{{{{revision}}}}' && !has(result.headers.authorization)"#
+        );
+        let checks =
+            ["http://checkout.shop.svc.cluster.local:web/echo", "/echo"].map(|url| (post(url), condition.as_str()));
+        start(playground, "post", WEST, &checks).await;
+        wait_for_phase(playground, "post", Phase::Succeeded).await;
+        wait_for_history(playground, "post", "Pass", &[r#"result.method = "POST""#, "REDACTED"]).await;
+    });
 }
 
-async fn posts_arrive_without_exposing_credentials(playground: &Playground) {
-    let post = |url| {
-        let post = with(with(request(url), "method", "POST"), "jsonBody", json!({"on": "{{cluster}}"}));
-        with(post, "headers", json!([{"key": "Revision", "value": "{{revision}}"}]))
-    };
-    let condition = format!(
-        r#"result.headers[?'x-api-key'].orValue('') != '{API_KEY}' && result.body == '{{"on":"{WEST}"}}' && result.method == 'POST'
-        && result.headers.revision == '{{{{revision}}}}' && !has(result.headers.authorization)"#
-    );
-    let checks =
-        ["http://checkout.shop.svc.cluster.local:web/echo", "/echo"].map(|url| (post(url), condition.as_str()));
-    start(playground, "post", WEST, &checks).await;
-    wait_for_phase(playground, "post", Phase::Succeeded).await;
-    wait_for_history(playground, "post", "Pass", &[r#"result.method = "POST""#, "REDACTED"]).await;
+#[test]
+fn rule_69_false_conditions_roll_back() {
+    WEB.run(async |playground| {
+        let cases = [
+            ("service-fails", "http://checkout:8080/degraded", IS_OK, r#"result.status = "degraded""#),
+            ("source-fails", "/degraded", IS_OK, r#"result.status = "degraded""#),
+            ("status-fails", "http://checkout/unavailable?once", "statusCode == 200", "HTTP 503"),
+        ];
+        join_all(cases.map(async |(name, url, condition, evidence)| {
+            start(playground, name, EAST, &[(request(url), condition)]).await;
+            wait_for_phase(playground, name, Phase::RolledBack).await;
+            wait_for_history(playground, name, "Fail", &[evidence]).await;
+        }))
+        .await;
+        assert_check_is_shown(playground, "service-fails", r#"result.status = "degraded""#).await;
+        assert!(SERVER.count("once") < 4, "the Kubernetes client must not retry the 503 of a Service");
+    });
 }
 
-async fn false_conditions_roll_back(playground: &Playground, server: &Server) {
-    let cases = [
-        ("service-fails", "http://checkout:8080/degraded", IS_OK, r#"result.status = "degraded""#),
-        ("source-fails", "/degraded", IS_OK, r#"result.status = "degraded""#),
-        ("status-fails", "http://checkout/unavailable?once", "statusCode == 200", "HTTP 503"),
-    ];
-    join_all(cases.map(async |(name, url, condition, evidence)| {
-        start(playground, name, EAST, &[(request(url), condition)]).await;
-        wait_for_phase(playground, name, Phase::RolledBack).await;
-        wait_for_history(playground, name, "Fail", &[evidence]).await;
-    }))
-    .await;
-    assert!(server.count("once") < 4, "the Kubernetes client must not retry the 503 of a Service");
+#[test]
+fn rule_69_errors_hold_the_run() {
+    WEB.run(async |playground| {
+        let targets = [
+            ("service-errors", "http://checkout", request("http://no-pods"), "service proxy"),
+            ("source-errors", "", with(request("/health"), "source", "anonymous"), "HTTP 401"),
+        ];
+        join_all(targets.map(async |(name, base, rejected, rejection)| {
+            let get = |path: &str| request(&format!("{base}{path}"));
+            let (checks, evidence): (Vec<_>, Vec<_>) = [
+                ((with(get("/hangs"), "timeout", "1s"), IS_OK), "timed out after 1s"),
+                ((get("/malformed"), IS_OK), "not JSON"),
+                ((get("/redirect"), "statusCode == 200"), "redirects are not followed"),
+                ((get("/large?watch=1"), IS_OK), "longer than"),
+                ((get("/unavailable"), if base.is_empty() { "statusCode == 200" } else { IS_OK }), "HTTP 503"),
+                ((rejected, "statusCode == 200"), rejection),
+            ]
+            .into_iter()
+            .unzip();
+            start(playground, name, WEST, &checks).await;
+            wait_for_hold(playground, name, "GateInconclusive").await;
+            wait_for_history(playground, name, "Inconclusive", &evidence).await;
+            playground.kubectl().ok(&["delete", "csro", name]).await.unwrap();
+        }))
+        .await;
+        assert_eq!(SERVER.count("redirected"), 0);
+    });
 }
 
-async fn errors_hold(playground: &Playground, server: &Server) {
-    let targets = [
-        ("service-errors", "http://checkout", request("http://no-pods"), "service proxy"),
-        ("source-errors", "", with(request("/health"), "source", "anonymous"), "HTTP 401"),
-    ];
-    join_all(targets.map(async |(name, base, rejected, rejection)| {
-        let get = |path: &str| request(&format!("{base}{path}"));
-        let (checks, evidence): (Vec<_>, Vec<_>) = [
-            ((with(get("/blocked"), "timeout", "1s"), IS_OK), "timed out after 1s"),
-            ((get("/malformed"), IS_OK), "not JSON"),
-            ((get("/redirect"), "statusCode == 200"), "redirects are not followed"),
-            ((get("/large?watch=1"), IS_OK), "longer than"),
-            ((get("/unavailable"), if base.is_empty() { "statusCode == 200" } else { IS_OK }), "HTTP 503"),
-            ((rejected, "statusCode == 200"), rejection),
-        ]
-        .into_iter()
-        .unzip();
-        start(playground, name, WEST, &checks).await;
-        wait_for_hold(playground, name, "GateInconclusive").await;
-        wait_for_history(playground, name, "Inconclusive", &evidence).await;
-        playground.kubectl().ok(&["delete", "csro", name]).await.unwrap();
-    }))
-    .await;
-    assert_eq!(server.count("redirected"), 0);
-}
-
-async fn wrong_ca_holds_before_any_change_and_self_signed_source_passes(playground: &Playground) {
-    let checks = |source: &str| [(with(request("/number"), "source", source), "result >= 0.95")];
-    start(playground, "tls", EAST, &checks("wrong-ca")).await;
-    let held = wait_for_hold(playground, "tls", "SourceUnreachable").await;
-    assert_contains_all(&held.waiting_on.unwrap().message, &["not signed by"]);
-    assert_eq!(held.counts.assigned, 0);
-    apply(playground, &manifest("tls", EAST, &checks("self-signed"))).await;
-    wait_for_phase(playground, "tls", Phase::Succeeded).await;
+#[test]
+fn rule_69_source_holds_before_any_change_until_its_ca_is_right() {
+    WEB.run(async |playground| {
+        let checks = |source: &str| [(with(request("/number"), "source", source), "result >= 0.95")];
+        start(playground, "tls", EAST, &checks("wrong-ca")).await;
+        let held = wait_for_hold(playground, "tls", "SourceUnreachable").await;
+        assert_contains_all(&held.waiting_on.unwrap().message, &["not signed by"]);
+        assert_eq!(held.counts.assigned, 0);
+        apply(playground, &manifest("tls", EAST, &checks("self-signed"))).await;
+        wait_for_phase(playground, "tls", Phase::Succeeded).await;
+    });
 }
 
 async fn wait_for_hold(playground: &Playground, name: &str, reason: &str) -> crds::ClusterScopeRolloutStatus {
@@ -319,58 +314,69 @@ async fn wait_for_hold(playground: &Playground, name: &str, reason: &str) -> crd
     .await
 }
 
-async fn agent_token_cannot_call_system_namespaces(playground: &Playground) {
-    for namespace in ["kube-system", "rollout-system", "rollout-members"] {
-        let kubectl = member_kubectl(playground, EAST);
-        kubectl.run(&["create", "namespace", namespace]).await.unwrap();
-        let path = format!("--raw=/api/v1/namespaces/{namespace}/services/any/proxy/");
-        let output = kubectl.run(&["get", &path, "--as=system:serviceaccount:rollout-system:cluster-agent"]).await;
-        assert_fails(&output.unwrap(), &["the agent may not call Services"]);
-    }
+#[test]
+fn rule_69_agent_token_cannot_call_system_namespaces() {
+    WEB.run(async |playground| {
+        for namespace in ["kube-system", "rollout-system", "rollout-members"] {
+            let kubectl = member_kubectl(playground, EAST);
+            kubectl.run(&["create", "namespace", namespace]).await.unwrap();
+            let path = format!("--raw=/api/v1/namespaces/{namespace}/services/any/proxy/");
+            let output = kubectl.run(&["get", &path, "--as=system:serviceaccount:rollout-system:cluster-agent"]).await;
+            assert_fails(&output.unwrap(), &["the agent may not call Services"]);
+        }
+    });
 }
 
-async fn preflight_rejects_targets_and_sends_nothing(playground: &Playground, server: &Server) {
-    create_deployment(playground, EAST, "held").await;
-    let plan = async |checks: &[(Value, &str)]| {
-        let output = playground
-            .plugin()
-            .run_with_input(&["plan", "--verbose", "-f", "-"], &manifest("held", EAST, checks))
-            .await
-            .unwrap();
-        output.stdout + &output.stderr
-    };
-    let mut checks = ["http://checkout/health?dry", "/health?dry", "http://not-yet"].map(|url| (request(url), IS_OK));
-    let planned = plan(&checks).await;
-    assert_contains_all(&planned, &["check-0", "GET http://checkout/health?dry", "on web source api", IS_OK]);
-    assert!(!planned.contains("would not start") && !planned.contains("not checked"), "{planned}");
-    for (web, condition, expected) in [
-        (request("http://no-selector"), IS_OK, "has no selector"),
-        (request("https://example.com/health"), IS_OK, "web.sources"),
-        (request("/health?dry"), "true", "must use result or statusCode"),
-        (with(request("/"), "source", "absent"), IS_OK, "SourceMissing"),
-        (json!({"source": "anonymous", "url": "/?dry", "method": "POST"}), IS_OK, "does not allow POST"),
-        (with(request("/?dry"), "headers", json!([{"key": "x_api_key", "value": "a"}])), IS_OK, "sets the header"),
-    ] {
-        assert_contains_all(&plan(&[(web, condition)]).await, &[expected]);
-    }
-    let get_with_body = manifest("held", EAST, &[(with(request("/"), "jsonBody", json!({"a": 1})), IS_OK)]);
-    assert_fails(&playground.kubectl().apply(&get_with_body).await.unwrap(), &["requires method: POST"]);
-    checks[2].0 = request("http://external");
-    apply(playground, &manifest("held", EAST, &checks)).await;
-    let held = wait_for_hold(playground, "held", "QueryRejected").await;
-    assert_contains_all(&held.waiting_on.unwrap().message, &["check-2", "ExternalName"]);
-    assert_eq!((held.counts.assigned, server.count("dry")), (0, 0));
+#[test]
+fn rule_69_preflight_rejects_targets_and_sends_nothing() {
+    WEB.run(async |playground| {
+        create_deployment(playground, EAST, "held").await;
+        let plan = async |checks: &[(Value, &str)]| {
+            let output = playground
+                .plugin()
+                .run_with_input(&["plan", "--verbose", "-f", "-"], &manifest("held", EAST, checks))
+                .await
+                .unwrap();
+            output.stdout + &output.stderr
+        };
+        let mut checks =
+            ["http://checkout/health?dry", "/health?dry", "http://not-yet"].map(|url| (request(url), IS_OK));
+        let planned = plan(&checks).await;
+        assert_contains_all(&planned, &["check-0", "GET http://checkout/health?dry", "on web source api", IS_OK]);
+        assert!(!planned.contains("would not start") && !planned.contains("not checked"), "{planned}");
+        for (web, condition, expected) in [
+            (request("http://no-selector"), IS_OK, "has no selector"),
+            (request("https://example.com/health"), IS_OK, "web.sources"),
+            (request("/health?dry"), "true", "must use result or statusCode"),
+            (with(request("/"), "source", "absent"), IS_OK, "SourceMissing"),
+            (json!({"source": "anonymous", "url": "/?dry", "method": "POST"}), IS_OK, "does not allow POST"),
+            (with(request("/?dry"), "headers", json!([{"key": "x_api_key", "value": "a"}])), IS_OK, "sets the header"),
+        ] {
+            assert_contains_all(&plan(&[(web, condition)]).await, &[expected]);
+        }
+        let get_with_body = manifest("held", EAST, &[(with(request("/"), "jsonBody", json!({"a": 1})), IS_OK)]);
+        assert_fails(&playground.kubectl().apply(&get_with_body).await.unwrap(), &["requires method: POST"]);
+        checks[2].0 = request("http://external");
+        apply(playground, &manifest("held", EAST, &checks)).await;
+        let held = wait_for_hold(playground, "held", "QueryRejected").await;
+        assert_contains_all(&held.waiting_on.unwrap().message, &["check-2", "ExternalName"]);
+        assert_eq!((held.counts.assigned, SERVER.count("dry")), (0, 0));
+    });
 }
 
-async fn killed_agent_and_leader_repeat_the_request(playground: &Playground, server: &Server) {
-    let checks = ["http://checkout/blocked?service", "/blocked?source"].map(|url| (request(url), "statusCode == 200"));
-    start(playground, "killed", EAST, &checks).await;
-    for part in [controllers::leader(playground).await, format!("{EAST}/agent")] {
-        tokio::join!(server.wait_for_request("service"), server.wait_for_request("source"));
-        playground.kill_part(&part).await.unwrap();
-        playground.start_part(&part).await.unwrap();
-    }
-    wait_for_hold(playground, "killed", "GateInconclusive").await;
-    server.released.send_replace(true);
-    wait_for_phase(playground, "killed", Phase::Succeeded).await;
+#[test]
+fn rule_69_killed_agent_and_leader_repeat_the_request() {
+    WEB.run_alone(async |playground| {
+        let checks =
+            ["http://checkout/blocked?service", "/blocked?source"].map(|url| (request(url), "statusCode == 200"));
+        start(playground, "killed", EAST, &checks).await;
+        for part in [controllers::leader(playground).await, format!("{EAST}/agent")] {
+            tokio::join!(SERVER.wait_for_request("service"), SERVER.wait_for_request("source"));
+            playground.kill_part(&part).await.unwrap();
+            playground.start_part(&part).await.unwrap();
+        }
+        wait_for_hold(playground, "killed", "GateInconclusive").await;
+        SERVER.released.send_replace(true);
+        wait_for_phase(playground, "killed", Phase::Succeeded).await;
+    });
 }

@@ -2,8 +2,9 @@
 //!
 //! A test has exclusive use of the fleet and may stop or kill its parts. It starts from the state that [`reset`]
 //! restores. Tests run in name order, so runs are reproducible. A test that destroys data, changes the membership or
-//! needs other options starts its own fleet with [`super::start_fleet`].
+//! needs other options starts its own fleet with [`super::start_fleet`]. The tests of a [`Group`] share one turn.
 
+mod group;
 mod reset;
 
 use std::collections::BTreeSet;
@@ -18,6 +19,7 @@ use serde_json::json;
 use tokio::runtime::Runtime;
 
 use super::{EAST, Fleet, MARS, WEST, invariants};
+pub use group::Group;
 use reset::Baseline;
 
 /// Two members with three nodes each, where rollouts may apply a few additional kinds.
@@ -104,8 +106,24 @@ struct RunningFleet {
     /// The fleet's tasks outlive individual tests, so they need their own runtime.
     runtime: Runtime,
     baseline: Baseline,
-    earlier_tests: Vec<String>,
+    earlier_tests: Mutex<Vec<String>>,
     dir: TestDir,
+}
+
+impl RunningFleet {
+    fn run(&self, test: impl AsyncFnOnce(&Playground)) {
+        let mut earlier_tests = self.earlier_tests.lock().unwrap();
+        eprintln!("the shared fleet is in {}; earlier tests: {:#?}", self.dir.path().display(), *earlier_tests);
+        earlier_tests.push(capacity::current_test());
+        drop(earlier_tests);
+        let _stopwatch = Stopwatch::start(1 + self.fleet.member_names().len());
+        self.runtime.block_on(Box::pin(test(&self.fleet)));
+    }
+
+    /// Kills the fleet, and keeps its directory with the logs.
+    fn discard(self) {
+        std::mem::forget(self.dir);
+    }
 }
 
 /// Exclusive access to start or use a fleet. After a failure the fleet is down, its directory is kept, and the next
@@ -123,7 +141,7 @@ impl Drop for FleetGuard<'_> {
 }
 
 impl SharedFleet {
-    const fn new(name: &'static str, options: fn(PathBuf) -> Options) -> Self {
+    pub const fn new(name: &'static str, options: fn(PathBuf) -> Options) -> Self {
         let queue = Mutex::new(Queue { waiting: BTreeSet::new(), state: FleetState::Down });
         Self { name, options, queue, changed: Condvar::new() }
     }
@@ -131,20 +149,19 @@ impl SharedFleet {
     /// Waits for exclusive access, runs the body of a `#[test]`, and then checks the controllers' invariants and the
     /// pods' memory limits.
     pub fn run(&self, test: impl AsyncFnOnce(&Playground)) {
-        let name = capacity::current_test();
-        let (mut guard, mut running) = self.acquire(&name);
-        let RunningFleet { fleet, runtime, baseline, earlier_tests, dir } = &mut *running;
-        eprintln!("shared fleet \"{}\" is in {}; earlier tests: {earlier_tests:#?}", self.name, dir.path().display());
-        earlier_tests.push(name);
-        let stopwatch = Stopwatch::start(1 + fleet.member_names().len());
-        runtime.block_on(Box::pin(test(fleet)));
-        runtime.block_on(invariants::check(fleet));
-        fleet.memory.check();
-        drop(stopwatch);
+        let (guard, running) = self.acquire(&capacity::current_test());
+        running.run(test);
+        self.release(guard, running);
+    }
+
+    /// Checks the fleet, and then resets it for the next test or stops it.
+    fn release(&self, mut guard: FleetGuard<'_>, running: Box<RunningFleet>) {
+        running.runtime.block_on(invariants::check(&running.fleet));
+        running.fleet.memory.check();
         if self.queue().waiting.is_empty() {
             running.runtime.block_on(running.fleet.playground.stop());
         } else {
-            runtime.block_on(baseline.restore(fleet));
+            running.runtime.block_on(running.baseline.restore(&running.fleet));
             guard.next_state = FleetState::Free(running);
         }
     }
@@ -179,7 +196,7 @@ impl SharedFleet {
         let reservation = runtime.block_on(capacity::reserve_shared(1 + options.members.len(), self.name));
         let fleet = runtime.block_on(Fleet::start(reservation, options, Progress::stderr()));
         let baseline = Baseline::capture(&fleet);
-        Box::new(RunningFleet { fleet, runtime, baseline, earlier_tests: Vec::new(), dir })
+        Box::new(RunningFleet { fleet, runtime, baseline, earlier_tests: Mutex::default(), dir })
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {

@@ -9,8 +9,9 @@ use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 
 use super::case::{Case, ONE_POD};
-use super::{WITHOUT_APPROVAL, assert_no_drift_repair, clean_up};
+use super::{CANARIES, WITHOUT_APPROVAL, check_and_clean_up, clean_up};
 use crate::common::pods::{PodView, with_host_port, workload};
+use crate::common::shared::Group;
 use crate::common::{
     EAST, assert_contains_all, assignment, controllers, eventually, shared, wait_for_approval, wait_for_output,
     wait_for_phase, wait_for_reason,
@@ -26,39 +27,24 @@ fn rule_89_outgrown_canary_is_recreated() {
             Box::pin(scale(playground, "pods-stopped", "StatefulSet", [4, 0])),
             Box::pin(scale(playground, "pods-single", "StatefulSet", [4, 1])),
         );
-        assert_no_drift_repair(playground);
-        clean_up(playground).await;
+        check_and_clean_up(playground).await;
     });
 }
 
+static MANIFESTS: Group = Group::new(&shared::ONE).with_clean_up(|playground| Box::pin(check_and_clean_up(playground)));
+
 #[test]
 #[ignore = "make test-long"]
-fn rule_89_canary_of_manifests_keeps_its_limit_under_reloader_and_scaling() {
-    shared::ONE.run(async |playground| {
+fn rule_89_canary_of_manifests_keeps_its_limit_under_scaling() {
+    MANIFESTS.run(async |playground| {
         tokio::join!(
             Box::pin(scale_manifests(playground, "pods-scaled-web", "Deployment")),
             Box::pin(scale_manifests(playground, "pods-scaled-ledger", "StatefulSet")),
-            Box::pin(reloader_reaches_one_pod(playground)),
-            Box::pin(reloader_without_a_new_template_holds(playground)),
         );
-        assert_no_drift_repair(playground);
-        clean_up(playground).await;
     });
 }
 
-#[test]
-#[ignore = "make test-long"]
-fn rule_89_old_pods_and_outages_fail_a_member() {
-    shared::TWO.run(async |playground| {
-        tokio::join!(
-            Box::pin(crashing_old_pods_fail_the_canary(playground)),
-            Box::pin(old_fault_does_not_fail_the_canary(playground)),
-            Box::pin(outage_is_rolled_back(playground)),
-        );
-        Box::pin(abort_during_a_drain(playground)).await;
-        clean_up(playground).await;
-    });
-}
+static OLD_PODS: Group = Group::new(&shared::TWO).with_clean_up(|playground| Box::pin(clean_up(playground)));
 
 #[test]
 #[ignore = "make test-long"]
@@ -191,38 +177,46 @@ async fn install_reloaded<'a>(playground: &'a Playground, name: &str, restarts: 
     case
 }
 
-async fn reloader_reaches_one_pod(playground: &Playground) {
-    let name = "pods-reloaded";
-    let case = install_reloaded(playground, name, true).await;
-    let client = playground.member(EAST).unwrap().client().await.unwrap();
-    let reloader = async {
-        let config_maps = Api::<ConfigMap>::namespaced(client.clone(), "shop");
-        let is_changed = |one: Option<&ConfigMap>| json!(one)["data"]["HOST"] == "bad";
-        kube::runtime::wait::await_condition(config_maps, name, is_changed).await.unwrap();
-        let container = json!({"name": "app", "env": [{"name": "STAKATER_CONFIGMAP", "value": "1"}]});
-        let patch = Patch::Strategic(json!({"spec": {"template": {"spec": {"containers": [container]}}}}));
-        Api::<Deployment>::namespaced(client.clone(), "shop")
-            .patch(name, &PatchParams::default(), &patch)
-            .await
-            .unwrap();
-    };
-    let manifests = reloaded_manifests(name, "bad", true);
-    tokio::join!(reloader, case.release_payload(&manifests, ONE_POD));
-    case.wait_for_step(1, &[("v1", 7)]).await;
-    case.run(&["rollout", "restart", "deployment", name]).await;
-    let updated = ["get", "-n", "shop", "replicasets", "-l=app=pods-reloaded", "--sort-by=.spec.replicas"];
-    wait_for_output(&case.kubectl(), &[&updated[..], &["-o=jsonpath={.items[-2:].spec.replicas}"]].concat(), "1 6")
-        .await;
-    case.wait_for_step(1, &[("v1", 7)]).await;
-    assert!(case.pods().await.list_uids().await.is_superset(&case.uids), "an old pod was restarted");
-    case.promote("v1").await;
+#[test]
+#[ignore = "make test-long"]
+fn rule_89_reloader_reaches_one_pod() {
+    MANIFESTS.run(async |playground| {
+        let name = "pods-reloaded";
+        let case = install_reloaded(playground, name, true).await;
+        let client = playground.member(EAST).unwrap().client().await.unwrap();
+        let reloader = async {
+            let config_maps = Api::<ConfigMap>::namespaced(client.clone(), "shop");
+            let is_changed = |one: Option<&ConfigMap>| json!(one)["data"]["HOST"] == "bad";
+            kube::runtime::wait::await_condition(config_maps, name, is_changed).await.unwrap();
+            let container = json!({"name": "app", "env": [{"name": "STAKATER_CONFIGMAP", "value": "1"}]});
+            let patch = Patch::Strategic(json!({"spec": {"template": {"spec": {"containers": [container]}}}}));
+            Api::<Deployment>::namespaced(client.clone(), "shop")
+                .patch(name, &PatchParams::default(), &patch)
+                .await
+                .unwrap();
+        };
+        let manifests = reloaded_manifests(name, "bad", true);
+        tokio::join!(reloader, case.release_payload(&manifests, ONE_POD));
+        case.wait_for_step(1, &[("v1", 7)]).await;
+        case.run(&["rollout", "restart", "deployment", name]).await;
+        let updated = ["get", "-n", "shop", "replicasets", "-l=app=pods-reloaded", "--sort-by=.spec.replicas"];
+        wait_for_output(&case.kubectl(), &[&updated[..], &["-o=jsonpath={.items[-2:].spec.replicas}"]].concat(), "1 6")
+            .await;
+        case.wait_for_step(1, &[("v1", 7)]).await;
+        assert!(case.pods().await.list_uids().await.is_superset(&case.uids), "an old pod was restarted");
+        case.promote("v1").await;
+    });
 }
 
-async fn reloader_without_a_new_template_holds(playground: &Playground) {
-    let case = install_reloaded(playground, "pods-only-reloaded", false).await;
-    case.release_payload(&reloaded_manifests(&case.name, "bad", false), ONE_POD).await;
-    wait_for_reason(playground, &case.name, "PodCanaryUnsupported").await;
-    assert_eq!(case.run(&["get", "configmap", &case.name, "-o=jsonpath={.data.HOST}"]).await, "good");
+#[test]
+#[ignore = "make test-long"]
+fn rule_89_reloader_without_a_new_template_holds() {
+    MANIFESTS.run(async |playground| {
+        let case = install_reloaded(playground, "pods-only-reloaded", false).await;
+        case.release_payload(&reloaded_manifests(&case.name, "bad", false), ONE_POD).await;
+        wait_for_reason(playground, &case.name, "PodCanaryUnsupported").await;
+        assert_eq!(case.run(&["get", "configmap", &case.name, "-o=jsonpath={.data.HOST}"]).await, "good");
+    });
 }
 
 /// Makes `count` ready pods of `v1` fail their readiness probe.
@@ -252,43 +246,54 @@ async fn start_with_unready_old_pod<'a>(playground: &'a Playground, name: &str) 
     case
 }
 
-pub(super) async fn abort_despite_an_unready_old_pod(playground: &Playground) {
-    let case = start_with_unready_old_pod(playground, "pods-unready").await;
-    case.act("abort").await;
-    wait_for_phase(playground, &case.name, Phase::RolledBack).await;
-    case.wait_for_fields().await;
-    assert_eq!(case.pods().await.list_uids().await, case.uids);
+#[test]
+fn rule_89_abort_succeeds_despite_an_unready_old_pod() {
+    CANARIES.run(async |playground| {
+        let case = start_with_unready_old_pod(playground, "pods-unready").await;
+        case.act("abort").await;
+        wait_for_phase(playground, &case.name, Phase::RolledBack).await;
+        case.wait_for_fields().await;
+        assert_eq!(case.pods().await.list_uids().await, case.uids);
+    });
 }
 
 /// The evicted pod waits for the canary's node, so the canary cannot wait for that pod.
-async fn abort_during_a_drain(playground: &Playground) {
-    let case = Case::new(playground, EAST, "pods-drained");
-    let mut object = with_host_port(workload("Deployment", &case.name, "v1", spec_of("Deployment", 2)), 8092);
-    object["metadata"]["namespace"] = case.namespace.into();
-    case.kubectl().apply_server_side(&object.to_string()).await.unwrap();
-    case.wait_for_pods(&[("v1", 2)]).await;
-    case.release("v2", ONE_POD).await;
-    case.wait_for_step(1, &[("v1", 2), ("v2", 1)]).await;
-    let pods = case.pods().await;
-    let old = pods.list().await.unwrap().into_iter().find(|pod| pod.tag == "v1").unwrap();
-    let node = case.run(&["get", "pod", &old.name, "-o=jsonpath={.spec.nodeName}"]).await;
-    case.run(&["cordon", &node]).await;
-    pods.delete(&old).await.unwrap();
-    pods.wait_for(1, "unschedulable", PodView::is_unschedulable).await;
-    case.act("abort").await;
-    wait_for_phase(playground, &case.name, Phase::RolledBack).await;
-    case.wait_for_pods(&[("v1", 2)]).await;
-    case.run(&["uncordon", &node]).await;
+#[test]
+#[ignore = "make test-long"]
+fn rule_89_abort_succeeds_during_a_drain() {
+    OLD_PODS.run_alone(async |playground| {
+        let case = Case::new(playground, EAST, "pods-drained");
+        let mut object = with_host_port(workload("Deployment", &case.name, "v1", spec_of("Deployment", 2)), 8092);
+        object["metadata"]["namespace"] = case.namespace.into();
+        case.kubectl().apply_server_side(&object.to_string()).await.unwrap();
+        case.wait_for_pods(&[("v1", 2)]).await;
+        case.release("v2", ONE_POD).await;
+        case.wait_for_step(1, &[("v1", 2), ("v2", 1)]).await;
+        let pods = case.pods().await;
+        let old = pods.list().await.unwrap().into_iter().find(|pod| pod.tag == "v1").unwrap();
+        let node = case.run(&["get", "pod", &old.name, "-o=jsonpath={.spec.nodeName}"]).await;
+        case.run(&["cordon", &node]).await;
+        pods.delete(&old).await.unwrap();
+        pods.wait_for(1, "unschedulable", PodView::is_unschedulable).await;
+        case.act("abort").await;
+        wait_for_phase(playground, &case.name, Phase::RolledBack).await;
+        case.wait_for_pods(&[("v1", 2)]).await;
+        case.run(&["uncordon", &node]).await;
+    });
 }
 
-async fn old_fault_does_not_fail_the_canary(playground: &Playground) {
-    let case = start_with_unready_old_pod(playground, "pods-old-fault").await;
-    for replicas in [4, 5, 6] {
-        case.run(&["scale", "deployment", &case.name, &format!("--replicas={replicas}")]).await;
-        case.pods().await.wait_for(replicas, "ready", PodView::is_ready).await;
-    }
-    case.approve(1).await;
-    wait_for_phase(playground, &case.name, Phase::Succeeded).await;
+#[test]
+#[ignore = "make test-long"]
+fn rule_89_old_fault_does_not_fail_the_canary() {
+    OLD_PODS.run(async |playground| {
+        let case = start_with_unready_old_pod(playground, "pods-old-fault").await;
+        for replicas in [4, 5, 6] {
+            case.run(&["scale", "deployment", &case.name, &format!("--replicas={replicas}")]).await;
+            case.pods().await.wait_for(replicas, "ready", PodView::is_ready).await;
+        }
+        case.approve(1).await;
+        wait_for_phase(playground, &case.name, Phase::Succeeded).await;
+    });
 }
 
 /// Returns the status of a pod whose container has been waiting for two minutes.
@@ -302,40 +307,48 @@ fn waiting_status(reason: &str) -> Value {
     })
 }
 
-async fn crashing_old_pods_fail_the_canary(playground: &Playground) {
-    let case = start(playground, "pods-migrated", "Deployment", 3).await;
-    let pods = case.pods().await;
-    let mut status = waiting_status("CrashLoopBackOff");
-    let exit = json!({"exitCode": 1, "finishedAt": k8s_openapi::jiff::Timestamp::now().to_string()});
-    status["containerStatuses"][0]["lastState"] = json!({"terminated": exit});
-    for pod in pods.list().await.unwrap().iter().filter(|pod| pod.tag == "v1") {
-        pods.patch_status(pod, &status).await.unwrap();
-    }
-    eventually("the agent to report the old pods", || async {
-        let report = assignment(playground, EAST, &case.name).await?.status.unwrap_or_default();
-        Ok(if report.outcome == ReportOutcome::Progressing { Ok(()) } else { Err(format!("{report:?}")) })
-    })
-    .await;
-    status["containerStatuses"][0]["restartCount"] = 6.into();
-    for pod in pods.list().await.unwrap().iter().filter(|pod| pod.tag == "v1") {
-        pods.patch_status(pod, &status).await.unwrap();
-    }
-    pods.wait_for(0, "new", |pod| pod.tag == "v2").await;
-    case.wait_for_fields().await;
-    replace_unready_pods(&case).await;
-    wait_for_phase(playground, &case.name, Phase::RolledBack).await;
+#[test]
+#[ignore = "make test-long"]
+fn rule_89_crashing_old_pods_fail_the_canary() {
+    OLD_PODS.run(async |playground| {
+        let case = start(playground, "pods-migrated", "Deployment", 3).await;
+        let pods = case.pods().await;
+        let mut status = waiting_status("CrashLoopBackOff");
+        let exit = json!({"exitCode": 1, "finishedAt": k8s_openapi::jiff::Timestamp::now().to_string()});
+        status["containerStatuses"][0]["lastState"] = json!({"terminated": exit});
+        for pod in pods.list().await.unwrap().iter().filter(|pod| pod.tag == "v1") {
+            pods.patch_status(pod, &status).await.unwrap();
+        }
+        eventually("the agent to report the old pods", || async {
+            let report = assignment(playground, EAST, &case.name).await?.status.unwrap_or_default();
+            Ok(if report.outcome == ReportOutcome::Progressing { Ok(()) } else { Err(format!("{report:?}")) })
+        })
+        .await;
+        status["containerStatuses"][0]["restartCount"] = 6.into();
+        for pod in pods.list().await.unwrap().iter().filter(|pod| pod.tag == "v1") {
+            pods.patch_status(pod, &status).await.unwrap();
+        }
+        pods.wait_for(0, "new", |pod| pod.tag == "v2").await;
+        case.wait_for_fields().await;
+        replace_unready_pods(&case).await;
+        wait_for_phase(playground, &case.name, Phase::RolledBack).await;
+    });
 }
 
-async fn outage_is_rolled_back(playground: &Playground) {
-    let mut case = Case::new(playground, EAST, "mistyped");
-    case.create(json!({"replicas": 1, "strategy": {"type": "Recreate"}})).await;
-    case.release("never-ready", "[{setWeight: 100}]").await;
-    let pods = case.pods().await;
-    let new = pods.wait_for(1, "started", |pod| pod.tag == "never-ready" && pod.status["phase"] == "Running").await;
-    pods.patch_status(&new[0], &waiting_status("ImagePullBackOff")).await.unwrap();
-    let status = json!(wait_for_phase(playground, &case.name, Phase::RolledBack).await).to_string();
-    assert_contains_all(&status, &["had an outage", "ImagePullBackOff"]);
-    case.wait_for_pods(&[("v1", 1)]).await;
+#[test]
+#[ignore = "make test-long"]
+fn rule_89_outage_is_rolled_back() {
+    OLD_PODS.run(async |playground| {
+        let mut case = Case::new(playground, EAST, "mistyped");
+        case.create(json!({"replicas": 1, "strategy": {"type": "Recreate"}})).await;
+        case.release("never-ready", "[{setWeight: 100}]").await;
+        let pods = case.pods().await;
+        let new = pods.wait_for(1, "started", |pod| pod.tag == "never-ready" && pod.status["phase"] == "Running").await;
+        pods.patch_status(&new[0], &waiting_status("ImagePullBackOff")).await.unwrap();
+        let status = json!(wait_for_phase(playground, &case.name, Phase::RolledBack).await).to_string();
+        assert_contains_all(&status, &["had an outage", "ImagePullBackOff"]);
+        case.wait_for_pods(&[("v1", 1)]).await;
+    });
 }
 
 /// The agent repairs an undo as drift, until it leaves the workload to the other manager.
