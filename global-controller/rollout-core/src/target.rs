@@ -2,6 +2,14 @@
 //!
 //! The target depends only on the current state. It does not matter what rejected a revision, or whether the member
 //! joined late, was unreachable or is a canary. Whether the member may be changed *now* is up to `holds`.
+//!
+//! The comments use v1 for what a cluster ran before the rollout, and v2, v3 and v4 for revisions in the order of their release.
+//!
+//! - The *live* runs are the run of the accepted revision and the runs in progress.
+//! - A run *admits* a member when a step reaches it, or when its stage has passed and the member can catch up.
+//! - A revision is *rejected* if it is quarantined, or if it was never accepted and no run in progress has it or a later one.
+//! - The *previous state* is what the member ran before its first update that is not final. If v3 superseded v2 halfway, a member
+//!   that got both still has the previous state v1.
 
 use crds::Revision;
 
@@ -80,16 +88,13 @@ impl<'a> Member<'a> {
         use MemberTarget::{Advance, Keep, Release, Restore};
         let update = self.run.filter(|run| self.can_advance(run));
         let Some(record) = self.record else {
-            // Without a record, there is nothing to restore and nothing to release.
+            // The member is new, or was released and has returned. Whatever it runs, there is nothing to restore.
             return update.map_or(Keep, Advance);
         };
         if self.selection == Selection::Deleted {
             return Release;
         }
-        if let Some(target) = self.continue_rollback(record, update) {
-            return target;
-        }
-        if self.has_abandoned_canary(record) {
+        if self.continues_rollback(record, update) || self.has_abandoned_canary(record) {
             return Restore;
         }
         if let Some(rejected) = self.rejected
@@ -104,18 +109,12 @@ impl<'a> Member<'a> {
         }
     }
 
-    /// Returns `Restore` while the member is rolling back. Once that is overdue, a later run takes over, because it may be the fix.
-    fn continue_rollback(&self, record: &MemberRecord, update: Option<&Run>) -> Option<MemberTarget<'a>> {
+    /// Returns whether the member is rolling back, and must finish that before any update.
+    fn continues_rollback(&self, record: &MemberRecord, update: Option<&Run>) -> bool {
+        // If the rollback of v3 is stuck on prod, the release of v4 takes over there, because it may be the fix.
         let is_overdue = self.rollback_deadline().is_some_and(|deadline| deadline <= self.inputs.now);
-        match (record.phase, update) {
-            (MemberPhase::RollingBack { .. }, Some(run))
-                if is_overdue && run.started_after(record.run) && run.id != record.run =>
-            {
-                None
-            }
-            (MemberPhase::RollingBack { .. } | MemberPhase::Deferred, _) => Some(MemberTarget::Restore),
-            _ => None,
-        }
+        let has_later_run = update.is_some_and(|run| run.started_after(record.run) && run.id != record.run);
+        record.phase.has_pending_rollback() && !(is_overdue && has_later_run)
     }
 
     /// Returns whether the member has a pod canary that no step will promote, and that would stall its workloads (rule 89).
@@ -134,6 +133,7 @@ impl<'a> Member<'a> {
             return keeps_old_pods || !self.state.active_runs().any(Run::is_candidate);
         };
         let stage = run.stage_at(self.inputs.stage_of(run, self.name, self.record));
+        // If prod is cordoned when its canary of v3 is due for promotion, the run continues without it.
         let is_passed_over = self.inputs.is_cordoned(self.name) && run.promotes(self.name, record);
         run.id != record.run || !run.is_progressing() || stage.has_succeeded() || is_passed_over
     }
@@ -141,8 +141,10 @@ impl<'a> Member<'a> {
     /// Returns what replaces a rejected revision, or `None` if nothing can.
     fn replace(&self, rejected: &Revision, record: &MemberRecord, update: Option<&'a Run>) -> Option<MemberTarget<'a>> {
         match (update, self.rate_previous(record, rejected)) {
+            // If v4 is already replacing the rejected v3, a return to v2 would only undo that.
             (Some(run), _) if self.is_being_updated_by(run, record) => Some(MemberTarget::Advance(run)),
             (_, Previous::Good) | (None, Previous::Poor) => Some(MemberTarget::Restore),
+            // A fallback: prod joined at v3 and has never run v2, so it is updated to v2 when v3 is rolled back.
             (Some(run), Previous::Poor | Previous::Unusable) => Some(MemberTarget::Advance(run)),
             (None, Previous::Unusable) => None,
         }
@@ -153,13 +155,15 @@ impl<'a> Member<'a> {
         let state = self.state;
         let Some(point) = &record.restore_point else { return Previous::Unusable };
         let accepted = state.accepted_run();
-        // With another variant of the same revision, a rollback still changes the member.
+        // If prod has rolled back from v4 to v3 and v3 is then rejected, it is already in its previous state. A member that went
+        // from one variant of v3 to another is not, although the revision is the same.
         let has_update = record.phase.is_assigned() || accepted.is_some_and(|run| run.can_undo(record));
         if !has_update && record.restored_state().is_some() {
             return Previous::Unusable;
         }
 
-        // A member that joined at v3 would return to having no objects, although v2 is accepted again.
+        // Suppose v2 is accepted, and prod joined later and went straight to v3. Its previous state is v1, which is outdated. With
+        // manifests, that state may be "no objects". It is restored at once only for an image that never passed.
         let is_live = state.live_runs().any(|run| point.state.revision.as_ref() == Some(&run.revision));
         if point.pods_replaced && accepted.is_some() && !is_live {
             let may_delete = state.run().is_some_and(|run| run.payload.manifests().is_some());
@@ -171,6 +175,8 @@ impl<'a> Member<'a> {
                 return Previous::Poor;
             }
         }
+        // Someone may have applied v3 by hand before its run. That state counts against v3 only if v3 has failed. If v3 was merely
+        // superseded, it is still what the cluster was serving with.
         let assigned = point.state.revision.as_ref().map(|revision| state.standing(revision));
         let matched = point.state.matched_revision.as_ref().map(|revision| state.standing(revision));
         match (assigned, matched) {
@@ -185,6 +191,7 @@ impl<'a> Member<'a> {
     fn follow(&self, run: &'a Run, record: &MemberRecord) -> MemberTarget<'a> {
         use MemberTarget::{Advance, Keep};
         let Self { name, state, .. } = *self;
+        // In a pipeline, v3 does not take dev back from v4.
         if state.is_ahead(run, name) || run.phase_of(record) == MemberPhase::Skipped {
             return Keep;
         }
@@ -199,6 +206,7 @@ impl<'a> Member<'a> {
         {
             return Keep;
         }
+        // While v4 is on its canary, prod stays at the accepted v3, and a member that missed v3 catches up with it.
         match &record.content {
             ClusterContent::At { revision, .. } if *revision == run.revision && !self.needs_repair(run, record) => Keep,
             _ => Advance(run),
@@ -211,6 +219,7 @@ impl<'a> Member<'a> {
         let observed = inputs.report(name).and_then(|(_, report)| report.workload.as_ref());
         let has_deleted_objects = observed.is_some_and(|observed| observed.has_deleted_objects);
         match record.phase {
+            // It was deselected and is selected again. Without an assignment, nothing would repair drift.
             MemberPhase::Withdrawing => true,
             // v3 observed the member, which stopped drift repair, and was aborted. No rollback restores the objects.
             MemberPhase::Observing if has_deleted_objects && state.active_runs().all(|other| other.id <= run.id) => {
@@ -221,19 +230,16 @@ impl<'a> Member<'a> {
         }
     }
 
-    /// Returns the target of a deselected member. It keeps its assignment while a rollback may need that (rule 36).
+    /// Returns the target of a deselected member that need not roll back now (rule 36).
     fn leave(&self, record: &MemberRecord) -> MemberTarget<'a> {
-        use MemberTarget::{Keep, Release};
         let state = self.state;
-        let Some(latest) = state.run() else { return Release };
-        // The record also keeps a member that has failed from being updated again.
-        let has_failed = state.active_runs().chain([latest]).any(|run| self.has_failed_in(run));
-        let is_undecided = !state.runs.iter().all(Run::is_finished);
-        if is_undecided && record.phase != MemberPhase::Withdrawing && (state.is_updated(record) || has_failed) {
-            Keep
-        } else {
-            Release
+        if record.phase == MemberPhase::Withdrawing || state.runs.iter().all(Run::is_finished) {
+            return MemberTarget::Release;
         }
+        // If dev is deselected as the canary of v3, it must still roll back when v3 fails. If it has failed with v3 already, its
+        // record keeps it from getting v3 again when it is selected again.
+        let has_failed = state.active_runs().chain(state.run()).any(|run| self.has_failed_in(run));
+        if state.is_updated(record) || has_failed { MemberTarget::Keep } else { MemberTarget::Release }
     }
 
     /// Returns whether a run has updated the member, has reached it in a step, or has passed its stage (rule 55).
@@ -241,8 +247,10 @@ impl<'a> Member<'a> {
         if let Some(record) = self.record
             && (run.phase_of(record).is_assigned() || self.has_failed_in(run))
         {
+            // If the accepted v2 fails in a stage that was added later, its run is still live, but not for that stage's members.
             return !(run.is_rolled_back() && run.can_undo(record));
         }
+        // If v3 was rolled back after it passed a stage, v4 admits nobody else until a user resumes it.
         if self.state.is_held(run) {
             return false;
         }
@@ -265,6 +273,9 @@ impl<'a> Member<'a> {
     }
 
     /// Returns whether the spec lets the member catch up. It may have gained stages that the accepted run does not know.
+    ///
+    /// If v3 added the stage edge, its members do not get v2, which never passed it. They do if they ran v2 before, or if v3 is
+    /// rejected and the stage has no approval.
     fn is_open_in_spec(&self, accepted: &Run) -> bool {
         let Some(rollout) = self.inputs.desired.rollout() else { return true };
         let stage = self.inputs.stage_in_spec(rollout, self.name);
@@ -281,13 +292,15 @@ impl<'a> Member<'a> {
         if self.record.is_some_and(|record| run.phase_of(record).is_assigned()) {
             return true;
         }
-        // The plan has only members on which the newest live run holds its claims.
+        // The plan has only members on which the newest live run holds its claims. If v3 dropped a ConfigMap that another rollout
+        // now manages, v2 can no longer be applied. Nor can a payload that was lost with the store.
         let is_newest = self.state.live_runs().next_back().is_some_and(|newest| newest.id == run.id);
         let uid = &self.state.header.uid;
         self.state.has_payload(run)
             && (is_newest || self.inputs.claims.find_conflict(uid, self.name, &targets_of(&run.payload)).is_none())
     }
 
+    /// Returns whether the member has failed in a run, which then never updates it again without a retry.
     pub fn has_failed_in(&self, run: &Run) -> bool {
         self.record.is_some_and(|record| record.failed_in == Some(run.id))
     }
@@ -337,12 +350,14 @@ pub(crate) fn rejected_revision<'a>(
     state.header.revisions.unaccepted().filter(|revision| state.standing(revision).is_rejected()).last()
 }
 
+/// Returns the rejected revision that a member's record shows, the newest first.
 fn rejected_on_member<'a>(record: &'a MemberRecord, state: &'a RolloutState) -> Option<&'a Revision> {
     let mut revisions = record.content.revision().into_iter().chain(state.least_trusted_revision(record));
     if let Some(revision) = revisions.find(|revision| state.standing(revision).is_rejected()) {
         return Some(revision);
     }
-    // A rejected run also undoes what it inherited, and its updates in a further stage of the accepted revision.
+    // A run can be rejected although the member's revision is not: the accepted v2 has failed in a stage that was added later, or
+    // the member has an update from a deleted rollout that this one inherited (rule 51).
     let is_inherited = record.inherited().is_some();
     let mut rejected = state.runs.iter().filter(|run| run.is_rolled_back());
     let run = rejected.rfind(|run| run.can_undo(record) || (is_inherited && run.phase == RunPhase::RollingBack))?;
