@@ -109,11 +109,12 @@ fn missing_source_in(pipeline: &Pipeline, payload: Option<&Payload>, settings: &
     }
     pipeline.analyses().find_map(|(_, analysis)| {
         let mut web_sources = analysis.checks().filter_map(|(_, check)| check.source());
-        missing_source_of(analysis, payload, settings)
+        missing_prometheus_source(analysis, payload, settings)
             .or_else(|| web_sources.find_map(|name| missing_web_source(name, payload, settings)))
     })
 }
 
+/// Checks that a web source exists, and allows every namespace of the payload (rule 69).
 fn missing_web_source(name: &str, payload: Option<&Payload>, settings: &GateSettings) -> Option<MissingSource> {
     let kind = SourceKind::Web;
     let name = name.to_owned();
@@ -124,13 +125,21 @@ fn missing_web_source(name: &str, payload: Option<&Payload>, settings: &GateSett
     Some(MissingSource::NotForNamespace { kind, name, namespace, allowed: allowed.iter().cloned().collect() })
 }
 
-fn missing_source_of(analysis: &Analysis, payload: Option<&Payload>, settings: &GateSettings) -> Option<MissingSource> {
+/// Checks the `address` of an analysis, or else its named source, or else the first configured one (rule 46).
+fn missing_prometheus_source(
+    analysis: &Analysis,
+    payload: Option<&Payload>,
+    settings: &GateSettings,
+) -> Option<MissingSource> {
     if let Some(address) = &analysis.address {
         let allowed = settings.allowed_origins.iter().map(ToString::to_string).collect();
         return (!address.has_origin_in(&settings.allowed_origins))
             .then(|| MissingSource::NotAllowed { address: address.clone(), allowed });
     }
-    let requested_source = Some(analysis).filter(|analysis| analysis.needs_source())?.source.clone();
+    if !analysis.needs_source() {
+        return None;
+    }
+    let requested_source = analysis.source.clone();
     let configured = settings.sources.clone();
     let is_configured = requested_source.as_ref().map_or(!configured.is_empty(), |name| configured.contains(name));
     if !is_configured {
@@ -141,6 +150,7 @@ fn missing_source_of(analysis: &Analysis, payload: Option<&Payload>, settings: &
         });
     }
     let name = requested_source.or_else(|| configured.into_iter().next())?;
+    // A source without a list of namespaces is open to every rollout.
     let allowed = settings.namespaces.get(&name)?;
     let disallowed_target = targets_of(payload?).into_iter().find(|target| !allowed.contains(&target.namespace))?;
     Some(MissingSource::NotForNamespace {

@@ -39,6 +39,8 @@ use version::summarize_version;
 
 /// The longest version that fits in `healthySummary`.
 const MAX_SUMMARY_VERSION_CHARS: usize = 24;
+/// The maximum length of the gate's message.
+const MAX_GATE_MESSAGE_CHARS: usize = 512;
 
 /// The status and conditions to publish to the hub.
 #[derive(Clone, Debug, PartialEq)]
@@ -228,6 +230,7 @@ impl StatusView<'_> {
     fn waiting_status(&self, waiting: &WaitingOn, run: Option<&Run>) -> WaitingOnStatus {
         let state = self.state();
         let Some(run) = run.or(state.run()) else { return waiting.status(self.name(), self.inputs()) };
+        // If v2 and v3 are both in progress, a suggested command must say which one it is for.
         let has_earlier_runs = state.active_runs().any(|run| run.number < state.header.runs_started);
         let revision = has_earlier_runs.then_some(&run.revision);
         let actions = self.actions.of_run(run, Some(waiting));
@@ -276,6 +279,7 @@ impl StatusView<'_> {
         }
     }
 
+    /// Lists the revisions of all runs and of the spec, each once.
     fn revisions(&self) -> Vec<RevisionStatus> {
         let desired = self.inputs().desired.rollout().and_then(|rollout| rollout.payload.as_ref());
         let of_runs = self.state().runs.iter().map(|run| (&run.revision, &run.payload));
@@ -315,9 +319,11 @@ impl StatusView<'_> {
             name: stage.name.to_string(),
             phase: match stage.phase {
                 StagePhase::Progressing if run.is_rolled_back() => StagePhase::Failed,
+                // In a pipeline, v3 may still wait at the entry of a stage that v2 occupies (rule 79).
                 StagePhase::Progressing if may_enter_stage(run, self.state(), self.inputs()).is_err() => {
                     StagePhase::Pending
                 }
+                // A skipped stage that has gained members will still run (rule 55).
                 StagePhase::Skipped if stage.members > 0 => StagePhase::Pending,
                 phase => phase,
             },
@@ -327,6 +333,7 @@ impl StatusView<'_> {
             failed: format::status_count(stage.failures),
             pending_approvals: run.pending_approvals(index).iter().map(|weight| weight.percent().into()).collect(),
         };
+        // The only stage of `canary` has no name, and the implicit last stage is usually empty (rule 54).
         let is_listed = |stage: &StageStatus| match stage.name.as_str() {
             "" => run.stages.len() > 1,
             name => name != IMPLICIT_STAGE || stage.total > 0 || !stage.pending_approvals.is_empty(),
@@ -361,6 +368,7 @@ impl StatusView<'_> {
         match (waiting, phase) {
             (WaitingOn::EarlierRevisionRejected { .. }, _) => Phase::Holding,
             (_, None) | (WaitingOn::NoPayload | WaitingOn::NoMembersSelected, _) => Phase::Pending,
+            // A member may still have a rejected revision, or a stage of the accepted one has failed (rules 30 and 55).
             (_, Some(RunPhase::RolledBack)) if has_rejected || self.is_run_of_accepted_revision() => Phase::Failed,
             (_, Some(RunPhase::RolledBack)) => Phase::RolledBack,
             (_, Some(RunPhase::Failed)) => Phase::Failed,
@@ -387,13 +395,12 @@ impl StatusView<'_> {
             return format::healthy_summary(counts);
         }
         let accepted = self.state().accepted_revision();
-        let mut total = 0;
+        let total = self.state().members.iter().count();
         let mut healthy = 0;
         for (name, record) in self.state().members.iter() {
             let observed = inputs.reports.get(name).and_then(|report| report.workload.as_ref());
             let is_healthy = inputs.is_reachable(name) && observed.is_some_and(|workload| workload.healthy);
             let is_in_progress = self.state().active_runs().any(|run| record.content.revision() == Some(&run.revision));
-            total += 1;
             healthy += usize::from(is_healthy && (record.content.revision() == accepted || is_in_progress));
         }
         if self.state().active_runs().next().is_some() {
@@ -429,14 +436,13 @@ impl StatusView<'_> {
         let assigned = count_phases(MemberPhase::is_assigned);
         let updating = count_phases(MemberPhase::is_updating);
         let failed_members = count_phases(MemberPhase::is_rollback_assigned);
-        let rolling_back = count_phases(MemberPhase::has_pending_rollback);
         // A member that still runs the rejected revision has not rolled back.
         let unchanged: BTreeSet<&MemberName> =
             self.rollout_view.rollbacks(&RollbackCategory::REMAINING).map(|(_, name)| name).collect();
         let is_stuck = |name: &&MemberName| {
             unchanged.contains(name) && matches!(state.phase_of(name), MemberPhase::RolledBack { .. })
         };
-        let rolling_back = rolling_back + planned.iter().filter(is_stuck).count();
+        let rolling_back = count_phases(MemberPhase::has_pending_rollback) + planned.iter().filter(is_stuck).count();
         let deferred = self.deferred_members();
         let deferred_assigned = deferred.iter().filter(|name| state.phase_of(name).is_assigned()).count();
         let failures = state.run().map_or(0, Run::failures);
@@ -495,6 +501,7 @@ impl StatusView<'_> {
         names.filter_map(|name| self.pinned_template(run, name)).collect()
     }
 
+    /// Describes a pinned template or strategy. It is outdated if it has been edited since the run started (rule 70).
     fn pinned_template(&self, run: &Run, name: &str) -> Option<PinnedTemplate> {
         let pinned = &run.pipeline.resolution;
         let current = self.inputs().desired.rollout().filter(|rollout| rollout.pipeline.hash == run.pipeline.hash);
@@ -507,36 +514,33 @@ impl StatusView<'_> {
         let state = self.state();
         let inputs = self.inputs();
         let rollout = inputs.desired.rollout()?;
-        let window = if state.run().is_some_and(|run| run.is_accepted() && run.is_finished()) {
-            window_result(state, inputs)
-        } else {
-            None
-        };
+        // While v3 runs, the status shows its gate instead of the rollback window of v2.
+        let has_succeeded = state.run().is_some_and(|run| run.is_accepted() && run.is_finished());
+        let window = if has_succeeded { window_result(state, inputs) } else { None };
         let has_gate =
             window.is_some() || self.current_run().map_or(&rollout.pipeline, |run| &run.pipeline).longest_pause() > 0;
-        if window.is_none()
-            && self.last_gate_result().is_none()
-            && (inputs.gates.sources.is_empty() || state.run().is_some_and(Run::is_timer_only))
-            && state.run().is_none_or(|run| run.gating.gate.is_none())
-        {
+        let last_result = window.or_else(|| self.last_gate_result());
+        let is_unmeasured = match state.run() {
+            Some(run) => run.gating.gate.is_none() && (inputs.gates.sources.is_empty() || run.is_timer_only()),
+            None => inputs.gates.sources.is_empty(),
+        };
+        if last_result.is_none() && is_unmeasured {
             return has_gate.then(|| self.unmeasured_gate_status());
         }
         let evaluation =
             state.run().filter(|run| run.is_progressing()).and_then(|run| self.gates.get(&run.revision).cloned());
         let schedule_message = "Each updated cluster is measured from the time it is healthy";
-        let (verdict, message, evidence) = match evaluation {
-            Some(evaluation) => (evaluation.verdict, evaluation.text, evaluation.evidence),
-            None => match window.or_else(|| self.last_gate_result()) {
-                Some(last) => last,
-                // No more measurements will be taken.
-                None if state.run().is_some_and(Run::is_finished) => return None,
-                None => (None, schedule_message.to_owned(), QueryEvidence::default()),
-            },
+        let (verdict, message, evidence) = match (evaluation, last_result) {
+            (Some(evaluation), _) => (evaluation.verdict, evaluation.text, evaluation.evidence),
+            (None, Some(last_result)) => last_result,
+            // No more measurements will be taken.
+            (None, None) if state.run().is_some_and(Run::is_finished) => return None,
+            (None, None) => (None, schedule_message.to_owned(), QueryEvidence::default()),
         };
         (has_gate || verdict.is_some()).then(|| GateStatus {
             mode: None,
             verdict,
-            message: format::truncate_middle(&format::capitalize(&message), 512),
+            message: format::truncate_middle(&format::capitalize(&message), MAX_GATE_MESSAGE_CHARS),
             queries: evidence.queries,
             measured_at: (evidence.at > Timestamp::EPOCH).then(|| micro_time_from_millis(evidence.at.as_millis())),
             warnings: state.run().map(|run| gate_warnings(run, &inputs.samples, inputs)).unwrap_or_default(),
@@ -553,6 +557,7 @@ impl StatusView<'_> {
             .then(|| (Some(Verdict::Pass), run.gating.pass_evidence.clone(), QueryEvidence::default()))
     }
 
+    /// Explains why no metrics are checked, and how a pause ends instead (rule 26).
     fn unmeasured_gate_status(&self) -> GateStatus {
         let run = self.state().run();
         let settings = &self.inputs().gates;

@@ -43,7 +43,7 @@ pub(crate) fn find_baseline<'a>(
     inputs: &'a Inputs,
 ) -> Option<&'a Baseline> {
     let baseline = find_preflight(run, member, inputs)?.baselines.get(series)?;
-    // The preflight of a later run measures this run's revision.
+    // If a cluster runs v2, the preflight of v3 measures v2 there. That must not become the baseline of v2 itself.
     let assigned_at =
         state.members.get(member).map_or(Timestamp::MAX, |record| record.assigned_at.unwrap_or(Timestamp::EPOCH));
     baseline.period.is_none_or(|period| period.at <= assigned_at).then_some(baseline)
@@ -64,6 +64,7 @@ impl TrustedState {
         let Some(record) = state.members.get(member) else {
             return Self { revision: None, seconds: Some(BASELINE_SECONDS) };
         };
+        // If v3 supersedes v2 on a cluster, a rollback restores v1. What the cluster serves now says nothing about v1.
         let is_rejected = record.content.revision().is_some_and(|revision| state.standing(revision).is_rejected());
         if record.updated() != UpdateStatus::No || is_rejected {
             let revision = record.previous().and_then(|previous| previous.revision.clone());
@@ -111,6 +112,14 @@ pub(crate) enum ProbeKind {
     Value(Condition),
 }
 
+impl Sample {
+    /// Returns whether this is a preflight that needs no immediate repeat. One that does is stored without its hash, so
+    /// that it matches no queries.
+    pub(super) fn is_complete_preflight(&self) -> bool {
+        !self.preflight_hash.is_empty()
+    }
+}
+
 impl Baseline {
     /// Returns what remains valid for a member whose update is compared with `trusted`.
     pub(super) fn carry_over(&self, trusted: &TrustedState, now: Timestamp) -> Self {
@@ -134,6 +143,7 @@ impl BaselineProbe {
     pub fn read(&self, results: &[QueryResult], at: Timestamp) -> (Baseline, bool) {
         let mut baseline = self.stored.clone();
         let own = results.get(self.queries.clone()).unwrap_or_default();
+        // The first two are `good` and `total`, or the only query of a value. The others are optional.
         if own.iter().take(2).any(|result| result.values().is_err()) {
             return (baseline, false);
         }
@@ -151,6 +161,7 @@ impl BaselineProbe {
                 // Two conventions do not time the same thing.
                 return (Baseline { period: None, ..baseline }, true);
             }
+            // The known instrumentation counts no requests here, so the repeat searches for another one.
             if self.discovery.is_empty() && requests.is_none() {
                 return (baseline, true);
             }

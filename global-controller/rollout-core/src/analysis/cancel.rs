@@ -26,15 +26,20 @@ pub(super) fn add_cancellations(
     let Some(latest) = state.run() else { return };
     let pauses: Vec<GateId> = state.active_runs().filter_map(AnalysisRun::of_pause).map(|active| active.id).collect();
     let in_pause = |key: &SampleKey| inputs.samples.get(key).map(|sample| sample.gate).filter(|id| pauses.contains(id));
+    // If a cluster is briefly unreachable, its series is not measured. Its Job must still run until the pause ends.
     let active = |key: &SampleKey| measured.get(key).copied().or_else(|| in_pause(key));
     for (key, sample) in inputs.samples.iter().filter(|(key, _)| awaits_cancellation(key, active(key), inputs)) {
         let Some(progress) = &sample.check else { continue };
         let handle = &progress.handle;
         let member = &key.member.clone().unwrap_or_default();
         let source = handle.spec.source().map(str::to_owned);
-        let is_recent = handle.operation == CheckOperation::Cancel && inputs.now < sample.at + RETRY_DELAY;
-        due.wake_at(if is_recent { sample.at } else { inputs.now } + RETRY_DELAY);
-        if !is_recent && (source.is_some() || inputs.is_reachable(member)) {
+        if handle.operation == CheckOperation::Cancel && inputs.now < sample.at + RETRY_DELAY {
+            due.wake_at(sample.at + RETRY_DELAY);
+            continue;
+        }
+        due.wake_at(inputs.now + RETRY_DELAY);
+        // The hub calls a source itself. Any other check is canceled by the member's agent.
+        if source.is_some() || inputs.is_reachable(member) {
             let target = source.map_or_else(|| QueryTarget::Member(member.to_string()), QueryTarget::Source);
             let query = Query::of_check(target, Check { operation: CheckOperation::Cancel, ..handle.clone() });
             let request = MeasurementRequest::new(latest, key.clone(), sample.gate, RequestPurpose::Cancel, inputs.now);

@@ -88,6 +88,7 @@ pub fn build_round(completed: &[CompletedMeasurement<'_>]) -> Option<Measurement
         values.sort_by(|(_, item, _), (_, other, _)| item.total_cmp(other));
         let value_at = |index: usize| values.get(index).map_or(0.0, |(_, value, _)| *value);
         metric_round.spread = Some([value_at(0), value_at(values.len() / 2), value_at(values.len() - 1)]);
+        // With only an upper limit, as for a latency, the highest values are the worst.
         if metric_round.at_least.is_none() && metric_round.at_most.is_some() {
             values.reverse();
         }
@@ -102,6 +103,7 @@ pub fn build_round(completed: &[CompletedMeasurement<'_>]) -> Option<Measurement
     Some(round)
 }
 
+/// Adds the result of a check. Beyond [`MAX_CHECKS`], those that passed are dropped first, and those that failed last.
 fn add_check(checks: &mut Vec<CheckResult>, key: &SampleKey, sample: &Sample) {
     checks.push(CheckResult {
         member: key.member.as_ref().map(ToString::to_string),

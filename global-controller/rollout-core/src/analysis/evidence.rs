@@ -37,6 +37,7 @@ impl MeasurementRequest {
         }
         history.discovery = self.context.discovery;
         let found = Instrumentation::discover(self.results_of(QueryRole::Discovery, results));
+        // If v2 has other metric names than v1, these results are for the old names and must not be counted.
         if let Some(found) = found.filter(|found| Some(*found) != metric.instrumentation(history.discovery)) {
             history.discovery.found = Some(found);
             history.counted_at = Some(self.at);
@@ -69,12 +70,8 @@ impl MeasurementRequest {
                 format!("{}; clusters without the revision are at {}", measured.detail, format_rate(rate));
         }
         if window.total > 0.0 {
-            measured.detail.push_str(&describe_baseline(
-                metric,
-                self.context.baseline.as_ref(),
-                limits,
-                measured.verdict,
-            ));
+            let baseline = self.context.baseline.as_ref();
+            measured.detail.push_str(&describe_baseline(metric, baseline, limits, measured.verdict));
         }
         match self.measure_traffic(metric, history, window, results) {
             Some(traffic) if traffic.verdict == Verdict::Fail => (traffic, false),
@@ -89,6 +86,7 @@ impl MeasurementRequest {
         }
     }
 
+    /// Tests the errors in `window` against the minimum. Returns whether a failure is excused as a possible burst.
     fn measure_errors(
         &self,
         metric: &Metric,
@@ -112,12 +110,14 @@ impl MeasurementRequest {
             history.rate = RateTest::default();
             new_time = full_window;
         }
+        // Ten minutes after a burst began, the success rate is tested again on only the later requests (rule 83).
         if self.context.has_passed && history.bursts.end_if_over(self.at - full_window - SCRAPE_INTERVAL, self.at) {
             history.rate = RateTest::default();
         }
         if !window.exceeds(1.0 - limits.minimum.ratio()) {
             history.bursts.record_recovery();
         }
+        // Windows overlap. With a window of 60s every 30s, only half of the requests are new.
         let weight = new_time.max(TimeDelta::ZERO).fraction_of(full_window);
         let mut measured = history.rate.measure(window, weight, limits);
         history.counted_at = Some(self.at);
@@ -168,6 +168,7 @@ impl MeasurementRequest {
         let seconds = self.measured_window(metric).max(TimeDelta::from_secs(1)).as_secs_f64();
         let client_errors = (window.total - window.failed - successful).max(0.0);
         let responses = Responses { seconds, total: window.total, successful, client_errors };
+        // If the baseline is from noon and the update at night, a drop did not come with the update.
         history.traffic.has_served |= self.context.is_baseline_stale;
         let new_seconds = seconds.min(f64::from(metric.schedule.interval_seconds));
         history.traffic.observe(responses, new_seconds, baseline, self.context.pods);
@@ -235,6 +236,7 @@ impl MeasurementRequest {
         history.counted_at = Some(self.at);
         let baseline = self.context.baseline.and_then(|baseline| baseline.duration);
         let Some((duration, baseline)) = results.first().and_then(QueryResult::first_number).zip(baseline) else {
+            // A cluster that was slow must not pass only because its requests have stopped.
             if baseline.is_some() && history.slowness.is_some() && !self.context.has_passed {
                 return Measurement::inconclusive("it was slower than its baseline, and no requests were timed since");
             }
@@ -266,6 +268,7 @@ impl MeasurementRequest {
         }
         let summary = format!("{summary}, analysis.successRate.maxSlowdown is {max_slowdown}x");
         let remaining = slowness.tolerated_until(patience) - self.at;
+        // A slowdown fails only if nothing but the revision explains it (rule 82).
         let doubt = if !measured.is_slow() {
             "it was above that a moment ago"
         } else if measured.is_shared() && self.context.scope == PodScope::Canary {

@@ -11,7 +11,7 @@ use super::baselines::find_preflight;
 use super::run::Subject;
 use super::series::{PodScope, Series};
 use super::verdict::GateEvaluation;
-use crate::common::MemberName;
+use crate::common::{MemberName, format};
 use crate::gate::baseline::TrafficFinding;
 use crate::gate::measure::format_failures;
 use crate::gate::{Sample, SampleKey};
@@ -74,12 +74,15 @@ pub(super) fn find_series_hold(run: &Run, subject: Subject, state: &RolloutState
                 all_series.iter().filter(|series| !series.is_waived).partition(|one| one.scope == PodScope::Canary);
             workloads.into_iter().chain(canaries).find_map(|series| {
                 let hold = hold_of(series.latest?, series.scope)?;
+                // A canary has until the end of its pause to get enough requests (rule 90).
                 if hold == GateHold::PodCanaryNoTraffic
                     && !(active.is_expired(inputs.now) && judged.contains(&series.key))
                 {
                     return None;
                 }
+                // Missing traffic gets `maxPause` to return. A slowdown has already had its time to improve.
                 let is_in_grace = hold != GateHold::SlowerThanBaseline && inputs.now < active.grace_ends_at();
+                // If staging loses its traffic after prod has passed a pause, the hold is that of rule 83.
                 let hold = if run.has_later_evidence(active.stage) { GateHold::EarlierStageFailing } else { hold };
                 (!is_in_grace).then(|| describe_hold(hold, series, &all_series))
             })
@@ -103,6 +106,7 @@ fn describe_hold(hold: GateHold, series: &Series<'_>, all_series: &[Series<'_>])
     HeldGate { hold, text, has_failures: failures.is_some() }
 }
 
+/// Returns the hold that a sample calls for, regardless of waivers and grace periods.
 fn hold_of(sample: &Sample, scope: PodScope) -> Option<GateHold> {
     let has_dropped = sample.history.traffic.finding == TrafficFinding::Dropped;
     if scope == PodScope::Canary && (has_dropped || sample.verdict == Verdict::NoData) {
@@ -133,6 +137,7 @@ pub(crate) fn find_stopped_member(run: &Run, state: &RolloutState, inputs: &Inpu
                     && (sample.history.passed_at.is_some() || sample.history.traffic.has_served)
             })
         };
+        // Only the baseline of a custom query has a value. The others count requests.
         let mut rates = baselines.iter().filter(|(_, one)| one.period.is_some_and(|one| one.value.is_none()));
         if rates.any(|(series, _)| has_served(series)) {
             return None;
@@ -141,7 +146,7 @@ pub(crate) fn find_stopped_member(run: &Run, state: &RolloutState, inputs: &Inpu
         Some(format!(
             "cluster {name} has had no pods since its update, but served {} requests in the {} before it",
             traffic.requests.total.round(),
-            crate::common::format::duration(traffic.seconds)
+            format::duration(traffic.seconds)
         ))
     })
 }

@@ -37,6 +37,7 @@ pub fn image_lookups(state: &RolloutState, inputs: &Inputs) -> Vec<ImageLookup> 
     lookups.collect()
 }
 
+/// Returns the first workload of a variant that the member's agent can look up. An object on the hub has none.
 fn find_workload(run: &Run, variant: &str) -> Option<AssignedWorkload> {
     if run.payload.is_on_hub() {
         return None;

@@ -80,6 +80,7 @@ pub(super) fn add_due(state: &RolloutState, inputs: &Inputs, due: &mut DueMeasur
     if inputs.desired.rollout().is_none_or(|rollout| rollout.paused) {
         return;
     }
+    // A tally reads every member, so it is built only once a run needs it.
     let mut tally = None;
     for run in state.active_runs() {
         let Some(preflight) = Preflight::of(run, state, inputs) else { continue };
@@ -102,6 +103,7 @@ impl<'a> Preflight<'a> {
             return None;
         }
         let is_awaited = run.measures_from(run.step);
+        // Even if no pause follows in this stage, a later pause or the rollback window compares with the baselines.
         let has_window = inputs.desired.rollout().is_some_and(|rollout| rollout.window_seconds > 0);
         let needs_baselines = has_window || run.pipeline.longest_pause() > 0;
         (is_awaited || needs_baselines).then_some(Self { run, gate, is_awaited, state, inputs })
@@ -151,6 +153,7 @@ impl<'a> Preflight<'a> {
             let sample = self.sample(name);
             let finding = match sample.map(|sample| (Finding::of(sample.verdict), sample.at)) {
                 Some((None, at)) if self.inputs.now < at + VALID_FOR => return None,
+                // A workload that is already down is updated anyway (rule 26).
                 Some((Some(Finding::SourceUnreachable), _)) if self.is_down(name) => return None,
                 // The member's health is not known yet.
                 Some((Some(Finding::SourceUnreachable), _)) if self.is_serving(name).is_none() => Finding::Pending,
@@ -179,12 +182,13 @@ impl<'a> Preflight<'a> {
             return None;
         }
         let has_metrics = |(key, sample): (&SampleKey, &Sample)| {
-            let is_complete_preflight = key.metric == SERIES && !sample.preflight_hash.is_empty();
+            let is_complete_preflight = key.metric == SERIES && sample.is_complete_preflight();
             let has_series = sample.baselines.values().any(|baseline| baseline.discovery.is_confirmed);
             // A workload that is listed in `successRate.workloads` needs series of its own.
             let has_all_series = is_complete_preflight && has_series && !sample.total_is_empty;
             sample.gate.run.is_at_or_after(self.run.id) && (has_all_series || sample.history.discovery.is_confirmed)
         };
+        // If staging is idle but prod has request metrics, the workload is instrumented, and the run may start.
         if self.inputs.samples.iter().any(has_metrics) { None } else { self.next_members(view, 1).next() }
     }
 
@@ -201,6 +205,7 @@ impl<'a> Preflight<'a> {
         })
     }
 
+    /// Returns `NoRequestMetrics` once the search has found none and the first step is known to be healthy (rule 26).
     fn check_request_metrics<'t>(&self, view: RunView<'t>) -> Option<(Finding, &'t MemberName, Option<&'a Sample>)> {
         let member = self.find_blind_member(view)?;
         let is_pending = self.unsearched_members().next().is_some()
@@ -214,7 +219,9 @@ impl<'a> Preflight<'a> {
         let now = self.inputs.now;
         let concurrency = self.run.stage().concurrency_limit();
         // An observed member needs a new preflight when its window opens, and nothing is written at that time.
-        if let Some(at) = view.rollout.tally.next_due().filter(|at| *at > now && view.count(Category::WindowClosed) > 0)
+        if let Some(at) = view.rollout.tally.next_due()
+            && at > now
+            && view.count(Category::WindowClosed) > 0
         {
             due.wake_at(at);
         }
@@ -253,11 +260,8 @@ impl<'a> Preflight<'a> {
         let needs_all = is_first_change || order.is_some_and(|order| order.max_per_domain.is_some());
         let max_observing = if is_first_change { usize::MAX } else { 0 };
         let observing = view.in_stage(self.run.stage_index, Category::Observing).take(max_observing);
-        view.in_stage(self.run.stage_index, Category::Ready).chain(observing).take(if needs_all {
-            usize::MAX
-        } else {
-            count
-        })
+        let limit = if needs_all { usize::MAX } else { count };
+        view.in_stage(self.run.stage_index, Category::Ready).chain(observing).take(limit)
     }
 
     /// Returns whether the member's workload is running and healthy, or `None` before the member has reported.
@@ -277,6 +281,7 @@ impl<'a> Preflight<'a> {
         (sample.preflight_hash == self.hash(member)?).then_some(sample)
     }
 
+    /// Identifies the run's preflights, which belong to no step or pause.
     fn gate_id(&self) -> GateId {
         GateId { run: self.run.number, step: 0, started_at: Timestamp::EPOCH }
     }
@@ -286,6 +291,7 @@ impl<'a> Preflight<'a> {
         self.gate.metrics.iter().filter(move |metric| self.includes(metric, member))
     }
 
+    /// Returns whether a member's preflight runs the queries of `metric`.
     fn includes(&self, metric: &Metric, member: &MemberName) -> bool {
         let rule = &metric.rule;
         // A comparison and a duration share the queries of their success rate.
@@ -296,6 +302,7 @@ impl<'a> Preflight<'a> {
             // An expedited run has no pause for a Job.
             return !(rule.runs_once() && self.run.stage().is_expedited);
         }
+        // No pause follows, so only a baseline is taken. A placeholder without a value must not hold the member.
         rule.is_success_rate()
             && metric.is_per_member()
             && self.run.render_metric(metric, self.scope(metric, member), self.inputs).is_ok()
@@ -398,7 +405,7 @@ impl RequestBuilder<'_> {
     /// Adds the queries of a series. Returns `None` if a placeholder has no value.
     fn add_series(&mut self, series: PreflightSeries<'_>) -> Option<()> {
         let metric = series.metric;
-        let name = series_name(&metric.rate_name(), if series.has_siblings { series.workload } else { None });
+        let name = series_name(&metric.rate_name(), series.workload.filter(|_| series.has_siblings));
         let first = self.queries.len();
         match &metric.rule {
             Rule::SuccessRate { min_requests, .. } if series.scope.member.is_some() => {
@@ -409,6 +416,7 @@ impl RequestBuilder<'_> {
                 if let Some(denominator) = query.denominator() {
                     self.add_queries(series, &[&denominator], Some(QueryRole::Denominator))?;
                 }
+                // A query that selects v2 by its revision has nothing to measure while the cluster runs v1.
                 if metric.built_in.is_none() && !query.selects_revision() {
                     self.add_value_probe(series, name, condition, first)?;
                 }
@@ -458,6 +466,7 @@ impl RequestBuilder<'_> {
         series.scope.gate = Some(GateId::default());
         let mut index = self.queries.len();
         self.add_queries(series, &series.metric.rule.templates(), Some(QueryRole::Baseline))?;
+        // If the check has the same query, it is sent only once.
         if self.queries.get(index) == self.queries.get(checked) {
             self.queries.pop();
             self.check.metrics.pop();
@@ -509,6 +518,7 @@ impl RequestBuilder<'_> {
         Some(())
     }
 
+    /// Renders `templates` and records their metric. Returns `None` if a placeholder has no value.
     fn add_queries(
         &mut self,
         series: PreflightSeries<'_>,

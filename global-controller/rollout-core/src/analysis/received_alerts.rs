@@ -44,6 +44,7 @@ impl AlertRule {
 
     /// Returns whether an alert is about the release, as far as its `rollout` and `namespace` labels show (rule 29).
     fn concerns(&self, alert: &ReceivedAlert, run: &Run, state: &RolloutState, inputs: &Inputs) -> bool {
+        // An alert for the rollout `cart` counts for `checkout` only if the rule matches on that label itself.
         if alert.labels.get(ROLLOUT).is_some_and(|rollout| state.header.name != *rollout) {
             return self.labels.contains_key(ROLLOUT);
         }
@@ -147,6 +148,7 @@ pub(crate) fn alert_failure(
     })
 }
 
+/// Like [`alert_failure`], for one rule and the members of one stage.
 fn stage_alert_failure(
     run: &Run,
     subject: Subject,
@@ -160,6 +162,7 @@ fn stage_alert_failure(
         .filter(|(name, record)| {
             inputs.stage_of(run, name, Some(record)) == stage && run.counts_for(subject, stage, record)
         })
+        // If a freeze keeps v2 from a cluster, an alert that starts there meanwhile is not caused by v2 (rule 77).
         .filter(|(name, record)| record.outage != Outage::Withheld && !is_withheld(run, name, record, inputs))
         .map(|(name, record)| (name, record.assigned_at.unwrap_or(Timestamp::EPOCH)))
         .collect();
@@ -190,6 +193,7 @@ fn find_firing_alerts(
         // In a pipeline, an alert on a member concerns only the run that has updated it.
         let is_of_other_run = rule.names_member(alert, inputs)
             && inputs.desired.rollout().is_some_and(|rollout| run.is_pipelined(rollout));
+        // An alert that names only the rollout is blamed on the newest run that has updated a member (rule 79).
         let names_rollout = !state.is_overtaken(run)
             && !run.is_masked(subject)
             && !is_of_other_run
@@ -248,6 +252,7 @@ impl AnalysisRun<'_> {
             if let Some(alert) = self.find_ambiguous_alert(rule, state, inputs) {
                 return Some((Verdict::Inconclusive, format!("alert {} is firing{AMBIGUOUS_SUFFIX}", alert.name())));
             }
+            // An alert from before the update cannot fail the gate, but it would hide the same alert if v2 caused it.
             let from_any_time = members.into_keys().map(|name| (name, Timestamp::MIN)).collect();
             let alerts =
                 find_firing_alerts(rule, self.subject, &from_any_time, Timestamp::MIN, self.run, state, inputs)?;

@@ -124,6 +124,7 @@ pub(super) fn add_due(run: &Run, state: &RolloutState, inputs: &Inputs, due: &mu
             scope: PodScope::Mixed,
             ..SeriesContext::default()
         },
+        // A measurement subtracts `initialDelay`, and this window must count as a full one.
         window_seconds: window_seconds + i64::from(metric.schedule.initial_delay_seconds),
         ..MeasurementRequest::new(run, key, gate, purpose, inputs.now)
     });

@@ -177,6 +177,7 @@ impl PreflightMetric {
         match result {
             // The denominator is cut out of the query's text, so it may be no valid query.
             _ if self.role == Some(QueryRole::Denominator) => None,
+            // No update waits for these queries.
             _ if self.role == Some(QueryRole::Baseline) => None,
             // A source that rejects these queries leaves the member without a baseline, but can still measure it.
             QueryResult::Values(_) | QueryResult::Failed(_) if self.role.is_some() => None,
@@ -215,6 +216,7 @@ impl PreflightCheck {
         let find = |wanted: Verdict| {
             let found = results.iter().zip(&self.metrics).enumerate().filter_map(|(index, (result, metric))| {
                 let (verdict, detail) = metric.find_problem(result)?;
+                // If the web server of a chart has series, its worker needs none (rule 26).
                 if verdict == Verdict::NoData && metric.has_optional_workloads && has_series(&metric.name) {
                     return None;
                 }
@@ -298,12 +300,8 @@ impl MeasurementRequest {
 
     fn record_metric(&self, metric: &Metric, before: &Samples, results: &[QueryResult]) -> Sample {
         if let Rule::SuccessRate { minimum, min_requests, .. } = metric.rule {
-            return self.record_rate(
-                metric,
-                RateLimits { minimum, min_requests, series: self.rate_count },
-                before,
-                results,
-            );
+            let limits = RateLimits { minimum, min_requests, series: self.rate_count };
+            return self.record_rate(metric, limits, before, results);
         }
         let mut history = self.history(before);
         if let Some(max_slowdown) = metric.rule.max_slowdown() {
@@ -311,27 +309,7 @@ impl MeasurementRequest {
             return self.next_sample(before, history, measured).with_undecided();
         }
         let Some(limits) = ComparisonLimits::of(&metric.rule) else {
-            let mut check = if metric.rule.runs_once() { self.check_progress(results) } else { None };
-            let own = results.get(..results.len().saturating_sub(self.extra_roles.len())).unwrap_or_default();
-            let mut measured = metric.rule.measure(own);
-            if let Some(check) = &mut check {
-                let previous = Sample::if_in_gate(before.get(&self.key), self.gate, &self.revision);
-                check.record_diagnosis(previous, own, &mut measured);
-            }
-            let has_denominator =
-                self.results_of(QueryRole::Denominator, results).any(|one| one.first_number().is_some());
-            if has_denominator && own == [QueryResult::Values(Vec::new())] {
-                measured.detail = format!("{}; {EMPTY_NUMERATOR}", measured.detail);
-            }
-            if self.context.is_quiet && self.context.scope == PodScope::Canary && measured.verdict == Verdict::NoData {
-                measured = Measurement::new(Verdict::Pass, &format!("not checked: {}", measured.detail));
-            }
-            if let Some(value) = self.context.baseline.and_then(|baseline| baseline.value)
-                && matches!(measured.verdict, Verdict::Pass | Verdict::Fail)
-            {
-                measured.detail = format!("{}; baseline {}", measured.detail, format_number(value));
-            }
-            return Sample { check, ..self.next_sample(before, history, measured) };
+            return self.record_value_or_check(metric, before, results);
         };
         if !metric.rule.templates().into_iter().all(Template::is_comparable) {
             let measured = Measurement::inconclusive(&format!("good and total {COMPARISON_REQUIREMENT}"));
@@ -343,12 +321,37 @@ impl MeasurementRequest {
         Sample { comparison: Some(comparison), ..self.next_sample(before, history, measured) }
     }
 
+    /// Records a query with a condition, a Job or a web check.
+    fn record_value_or_check(&self, metric: &Metric, before: &Samples, results: &[QueryResult]) -> Sample {
+        let mut check = if metric.rule.runs_once() { self.check_progress(results) } else { None };
+        let own = results.get(..results.len().saturating_sub(self.extra_roles.len())).unwrap_or_default();
+        let mut measured = metric.rule.measure(own);
+        if let Some(check) = &mut check {
+            let previous = Sample::if_in_gate(before.get(&self.key), self.gate, &self.revision);
+            check.record_diagnosis(previous, own, &mut measured);
+        }
+        let has_denominator = self.results_of(QueryRole::Denominator, results).any(|one| one.first_number().is_some());
+        if has_denominator && own == [QueryResult::Values(Vec::new())] {
+            measured.detail = format!("{}; {EMPTY_NUMERATOR}", measured.detail);
+        }
+        // A quiet canary may get no request at all, and a later pause measures its whole cluster (rule 90).
+        if self.context.is_quiet && self.context.scope == PodScope::Canary && measured.verdict == Verdict::NoData {
+            measured = Measurement::new(Verdict::Pass, &format!("not checked: {}", measured.detail));
+        }
+        if let Some(value) = self.context.baseline.and_then(|baseline| baseline.value)
+            && matches!(measured.verdict, Verdict::Pass | Verdict::Fail)
+        {
+            measured.detail = format!("{}; baseline {}", measured.detail, format_number(value));
+        }
+        Sample { check, ..self.next_sample(before, self.history(before), measured) }
+    }
+
     fn record_rate(&self, metric: &Metric, limits: RateLimits, before: &Samples, results: &[QueryResult]) -> Sample {
         let mut history = self.history(before);
         let (measured, is_burst) = self.measure_rate(metric, limits, &mut history, results);
         let mut sample = self.count_sample(before, history, measured, is_burst);
         if history.traffic.finding == TrafficFinding::Refused && sample.verdict == Verdict::Fail {
-            // `good` includes client errors, so it does not show this failure.
+            // `good` includes client errors, so it does not show this failure. Show `successful` and `total` instead.
             let queries: Vec<Query> = self.queries.iter().skip(1).take(2).rev().cloned().collect();
             sample.queries = Sample::store_queries(&queries);
         }
@@ -356,6 +359,7 @@ impl MeasurementRequest {
         if has_no_requests && !self.context.is_quiet { sample } else { sample.with_undecided() }
     }
 
+    /// Returns the evidence that this measurement adds to. The promotion of a pod canary restarts it (rule 90).
     fn history(&self, before: &Samples) -> SeriesHistory {
         let pod_limit = self.context.pod_limit;
         let stored = before.get(&self.key).filter(|sample| sample.history.pod_limit == pod_limit);
@@ -369,6 +373,7 @@ impl MeasurementRequest {
         SeriesHistory { analysis: self.analysis, traffic, pod_limit, ..SeriesHistory::default() }
     }
 
+    /// Like [`Self::count_sample`], but excuses a blip (rule 23) or a burst on a member that has passed (rule 83).
     fn next_sample(&self, before: &Samples, mut history: SeriesHistory, measured: Measurement) -> Sample {
         let is_blip =
             history.passed_at.is_some_and(|passed_at| self.at < passed_at + TimeDelta::from_secs(self.blip_seconds));
@@ -391,12 +396,14 @@ impl MeasurementRequest {
         measured: Measurement,
         is_excused: bool,
     ) -> Sample {
+        // If staging fails after prod has passed, ten passes of staging end the hold (rule 83).
         if self.context.can_recover && history.passes + 1 >= RECOVERY_PASSES && measured.verdict == Verdict::Pass {
             history.failures = 0;
         }
         if measured.verdict != Verdict::Fail || !(is_excused || self.is_ambiguous) {
             history.count(measured.verdict, self.at, self.metric().map_or(0, Metric::failure_limit));
         }
+        // An inconclusive measurement that counted nothing had no usable result, as when the source is down.
         if measured.verdict == Verdict::Inconclusive && history.counted_at != Some(self.at) {
             history.errored_at = self.at;
         }
@@ -413,6 +420,7 @@ impl MeasurementRequest {
         parse_request_counts(results).is_ok_and(|window| window.exceeds(1.0 - minimum.ratio()))
     }
 
+    /// Returns the state of the request's check after this operation, with the handle that polls or cancels it.
     fn check_progress(&self, results: &[QueryResult]) -> Option<Box<CheckProgress>> {
         let check = self.queries.first()?.check.as_deref()?;
         let handle = Check { spec: check.spec.to_handle(), ..check.clone() };
@@ -425,7 +433,7 @@ impl MeasurementRequest {
 
     /// Forgets a canceled check, unless an outage prevented the cancellation.
     fn record_cancellation(&self, before: &Samples, results: &[QueryResult]) -> Option<(SampleKey, Sample)> {
-        let check = if matches!(results, [QueryResult::Unavailable(_)]) { self.check_progress(results) } else { None };
+        let check = self.check_progress(results).filter(|_| matches!(results, [QueryResult::Unavailable(_)]));
         Some((self.key.clone(), Sample { at: self.at, check, ..before.get(&self.key)?.clone() }))
     }
 
@@ -450,6 +458,7 @@ impl MeasurementRequest {
                 if has_error { (probe.stored.clone(), false) } else { probe.read(results, self.at) };
             sample.baselines.insert(probe.series.clone(), baseline);
             if needs_repeat {
+                // Without its hash, the sample matches no queries, so the preflight is due again at once.
                 sample.preflight_hash.clear();
             }
         }

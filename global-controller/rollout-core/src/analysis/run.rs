@@ -50,6 +50,7 @@ impl Run {
         let stage = self.stage_at(index);
         match subject {
             _ if stage.reached == 0 => false,
+            // If a successor of the accepted v2 runs a new stage, the stages that v2 has passed cannot reject it.
             Subject::Run => self.is_progressing() && !(self.is_accepted() && stage.has_succeeded()),
             Subject::Window => stage.has_passed() && self.window_ends_at().is_some(),
         }

@@ -60,6 +60,7 @@ pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurement
         // The status shows the warnings of a preflight until the next run.
         preflight::SERIES => state.live_runs().chain([run]).all(|run| run.number != sample.gate.run),
         recheck::SERIES => run.recheck().is_none(),
+        // A member with a record reports its images itself.
         live_images::SERIES => key.member.as_ref().is_none_or(|member| state.members.contains_key(member)),
         _ => !gates.contains(&sample.history.analysis) && !measured.contains_key(key),
     };
@@ -85,6 +86,7 @@ fn add_series(
     // A canary must not make the test of its whole workload less sensitive than it is without `pods`.
     let rates =
         all_series.iter().filter(|series| series.metric.rule.is_success_rate() && series.scope != PodScope::Canary);
+    // The more series are tested, the more often chance makes one of them look bad (rule 23).
     let rate_count =
         u32::try_from(rates.count().max(active.run.stages.iter().map(|stage| stage.reached).sum())).unwrap_or(u32::MAX);
     let slowdowns = Slowdown::list(active.run, &all_series, state, inputs);
@@ -196,6 +198,7 @@ fn check_ranges(
     inputs: &Inputs,
 ) -> Option<String> {
     let run = active.run;
+    // A series without a member includes the new revision from the first update in its stage.
     let changed_at = if let Some(member) = &request.key.member {
         state.members.get(member).map(|record| record.assigned_at)
     } else {
@@ -216,6 +219,7 @@ fn due_at(active: &AnalysisRun<'_>, series: &Series<'_>) -> Option<Timestamp> {
         Some(sample) if metric.rule.runs_once() => return Some(next_measurement_at(active, series, sample.at)),
         Some(sample) => next_measurement_at(active, series, sample.at),
         None if metric.rule.runs_once() => first_at,
+        // After a pause, the schedule continues from the last measurement of that pause.
         None if active.is_outside_pause => {
             next_measurement_at(active, series, series.latest.map_or(first_at, |latest| latest.at))
         }
@@ -243,6 +247,7 @@ fn next_measurement_at(active: &AnalysisRun<'_>, series: &Series<'_>, previous_a
     active.ends_at.filter(|ends_at| previous_at < *ends_at).map_or(next, |ends_at| ends_at.min(next))
 }
 
+/// Builds the next request of a series: the poll of a started check, a comparison, or the metric's own queries.
 fn build_request(
     series: &Series<'_>,
     active: &AnalysisRun<'_>,
@@ -288,8 +293,7 @@ fn build_request(
         extra.extend(list_earlier_queries(series, discovery, state, now));
         // If 10% of the requests start to fail, the whole window stays above 95% for another minute.
         if active.has_passed(since, now) && series.latest.is_some_and(|latest| latest.history.rate.is_over_budget()) {
-            extra
-                .extend(metric.templates(discovery).into_iter().map(|query| ExtraQuery::own(QueryRole::Recent, query)));
+            extra.extend(ExtraQuery::of_rule(QueryRole::Recent, metric, discovery));
         }
         render(&metric.templates(discovery), member, select_pods(series, None), window).map(|mut queries| {
             for ExtraQuery { role, template, control } in extra {
@@ -298,7 +302,8 @@ fn build_request(
                     QueryRole::Recent => window.min(limit / 2),
                     _ => window,
                 };
-                let pods = if control.is_some() { None } else { select_pods(series, Some(role)) };
+                // Another cluster has no canary pods to select.
+                let pods = select_pods(series, Some(role)).filter(|_| control.is_none());
                 for query in render(&[&template], control.or(member), pods, window).unwrap_or_default() {
                     queries.push(query);
                     extra_roles.push(role);
@@ -308,6 +313,7 @@ fn build_request(
         })
     };
     let context = SeriesContext { discovery, ..build_context(series, active, controls.slowdown, state, now) };
+    let purpose = RequestPurpose::Measure(Box::new(metric.clone()));
     MeasurementRequest {
         analysis: run.analysis_id(),
         unresolved: queries.as_ref().err().cloned(),
@@ -316,13 +322,7 @@ fn build_request(
         context,
         window_seconds: seconds_since(since),
         compared,
-        ..MeasurementRequest::new(
-            run,
-            series.key.clone(),
-            active.id,
-            RequestPurpose::Measure(Box::new(metric.clone())),
-            now,
-        )
+        ..MeasurementRequest::new(run, series.key.clone(), active.id, purpose, now)
     }
 }
 
@@ -357,7 +357,7 @@ fn build_context(
 
 /// Returns the canary of a series that measures only its pods.
 fn find_canary<'s>(series: &'s Series<'_>) -> Option<&'s MeasuredCanary> {
-    if series.scope == PodScope::Canary { series.canary.as_ref() } else { None }
+    series.canary.as_ref().filter(|_| series.scope == PodScope::Canary)
 }
 
 /// Returns the pods that a query selects on the member of a series, or `None` for all.
@@ -383,6 +383,11 @@ impl<'a> ExtraQuery<'a> {
     fn own(role: QueryRole, template: &'a Template) -> Self {
         Self { role, template: Cow::Borrowed(template), control: None }
     }
+
+    /// Returns the queries of the metric's rule again, in another role.
+    fn of_rule(role: QueryRole, metric: &'a Metric, discovery: Discovery) -> impl Iterator<Item = Self> {
+        metric.templates(discovery).into_iter().map(move |template| Self::own(role, template))
+    }
 }
 
 /// Returns the queries that the next measurement of a series needs in addition to those of its rule. `has_had_time` is whether
@@ -405,15 +410,13 @@ fn list_extra_queries<'a>(
                 extra.extend(successful.map(|query| own(QueryRole::Successful, query)));
             }
             if has_old_pods {
-                extra.extend(metric.templates(discovery).into_iter().map(|query| own(QueryRole::Control, query)));
+                extra.extend(ExtraQuery::of_rule(QueryRole::Control, metric, discovery));
             }
             if series.scope == PodScope::Mixed {
                 for member in controls.unchanged {
-                    let on_member = |role, query| ExtraQuery { control: Some(member), ..own(role, query) };
-                    extra.extend(
-                        metric.templates(discovery).into_iter().map(|query| on_member(QueryRole::Unchanged, query)),
-                    );
-                    extra.extend(successful.map(|query| on_member(QueryRole::UnchangedSuccessful, query)));
+                    let counts = ExtraQuery::of_rule(QueryRole::Unchanged, metric, discovery);
+                    let queries = counts.chain(successful.map(|query| own(QueryRole::UnchangedSuccessful, query)));
+                    extra.extend(queries.map(|query| ExtraQuery { control: Some(member), ..query }));
                 }
             }
             // A workload that serves requests is spared the long query.
@@ -424,13 +427,13 @@ fn list_extra_queries<'a>(
             let is_skipped =
                 |sample: &Sample| sample.history.is_serving == Some(false) && !sample.unknown.is_multiple_of(10);
             if !series.sample.is_some_and(is_skipped) {
-                extra.extend(
-                    metric.discovery_queries(discovery).into_iter().map(|query| own(QueryRole::Discovery, query)),
-                );
+                let queries = metric.discovery_queries(discovery);
+                extra.extend(queries.into_iter().map(|query| own(QueryRole::Discovery, query)));
             }
         }
         Rule::Duration { .. } => {
             let is_slow = latest.is_some_and(|latest| latest.history.slowness.is_some());
+            // If the old pods or the clusters without the revision have slowed down too, the run only holds (rule 82).
             if is_slow && let Some((slowdown, instrumentation)) = controls.slowdown.zip(instrumentation) {
                 let query = instrumentation.slowdown_query(metric.measured_from(), BASELINE_SECONDS, slowdown.seconds);
                 let controls =
@@ -440,6 +443,7 @@ fn list_extra_queries<'a>(
                 }
             }
         }
+        // A ratio of errors is empty both without errors and without requests. Its denominator tells which.
         Rule::Values { query, .. } if latest.is_some_and(|latest| latest.verdict == Verdict::NoData) => {
             let template = query.denominator().map(Cow::Owned);
             extra.extend(template.map(|template| ExtraQuery { role: QueryRole::Denominator, template, control: None }));

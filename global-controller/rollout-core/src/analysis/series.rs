@@ -81,6 +81,7 @@ impl PodScope {
         }
     }
 
+    /// Returns the key of a series in this scope. That of a whole workload is the same with and without a canary.
     fn key(self, mut key: SampleKey) -> SampleKey {
         if self == Self::Canary {
             key.metric.push_str(CANARY_SUFFIX);
@@ -97,8 +98,7 @@ impl Series<'_> {
 
     /// Returns the `metric` in the key of the success rate series of this workload.
     pub(super) fn rate_series(&self) -> String {
-        let workload = if self.has_siblings { self.workload.as_ref() } else { None };
-        series_name(&self.metric.rate_name(), workload)
+        series_name(&self.metric.rate_name(), self.workload.as_ref().filter(|_| self.has_siblings))
     }
 
     /// Returns what is known about the workload's instrumentation on an updated member.
@@ -123,7 +123,7 @@ impl Series<'_> {
         if !self.metric.rule.counts_requests() {
             // A successor may have another query.
             let is_own = find_preflight(self.run, member, inputs)?.gate.run == self.run.number;
-            return if has_value && is_own { baseline.period } else { None };
+            return baseline.period.filter(|_| has_value && is_own);
         }
         if has_value || self.key.member.is_none() || !self.metric.accepts(baseline.discovery) {
             return None;
@@ -176,14 +176,13 @@ impl<'a> AnalysisRun<'a> {
         let mut all_series = Vec::new();
         for metric in self.gate.metrics.iter().filter(|metric| self.measures(metric)) {
             let members: Vec<(Option<&MemberName>, Timestamp)> = if metric.rule.is_comparison() {
-                control_group::has_control_group(self.run, state, inputs)
-                    .then_some((None, self.id.started_at))
-                    .into_iter()
-                    .collect()
+                let has_control_group = control_group::has_control_group(self.run, state, inputs);
+                if has_control_group { vec![(None, self.id.started_at)] } else { Vec::new() }
             } else if metric.is_per_member() {
                 let members = updated.iter().filter(|(name, _)| self.covers(metric, name));
                 members.map(|(name, since)| (Some(*name), *since)).collect()
             } else if state.is_overtaken_in(self.run, self.stage) || self.run.is_masked(self.subject) {
+                // Once v2 has left the stage to v3, a query without a member may measure v3, and must not reject v2.
                 Vec::new()
             } else {
                 vec![(None, last_healthy_at)]
@@ -200,7 +199,7 @@ impl<'a> AnalysisRun<'a> {
                     if self.is_outside_pause { self.id.started_at.max(healthy_at) } else { self.id.started_at };
                 let record = member.and_then(|member| state.members.get(member));
                 for (workload, canary, scope) in list_scopes(metric, workloads, record) {
-                    let key = scope.key(self.key(metric, if has_siblings { workload.as_ref() } else { None }, member));
+                    let key = scope.key(self.key(metric, workload.as_ref().filter(|_| has_siblings), member));
                     let is_waived = record.is_some_and(|record| self.waives(metric, scope, record));
                     let limit = canary.as_ref().map(|canary| canary.limit);
                     // What one pod has shown is no evidence for the pods that follow it.
@@ -296,16 +295,19 @@ impl<'a> AnalysisRun<'a> {
         inputs: &Inputs,
     ) -> BTreeMap<&'s MemberName, Timestamp> {
         let healthy_since = |(name, record): (&'s MemberName, &MemberRecord)| {
-            let accepted = if self.run.can_undo(record) { None } else { self.run.acceptance };
-            let since = match (record.phase, accepted.map(|acceptance| acceptance.at)) {
+            // A member that passed with the accepted revision is measured even while it is unhealthy (rule 58).
+            let acceptance = self.run.acceptance.filter(|_| !self.run.can_undo(record));
+            let since = match (record.phase, acceptance.map(|acceptance| acceptance.at)) {
+                // In a pipeline, v3 may have admitted a member that still runs v2. Its phase is then that in v3.
                 _ if record.run != self.run.id => record.content.converged_at()?,
                 // Otherwise the window of a member that keeps crashing would restart before it has enough data.
-                (MemberPhase::Healthy { since } | MemberPhase::Unhealthy { since }, Some(end))
-                    if record.assigned_at <= Some(end) =>
+                (MemberPhase::Healthy { since } | MemberPhase::Unhealthy { since }, Some(accepted_at))
+                    if record.assigned_at <= Some(accepted_at) =>
                 {
-                    since.min(end)
+                    since.min(accepted_at)
                 }
                 (MemberPhase::Healthy { since }, _) | (MemberPhase::Unhealthy { since }, Some(_)) => since,
+                // A disruption, such as a node drain, does not restart `{{window}}` (rule 28).
                 (MemberPhase::Unhealthy { .. }, None) => record.stability.healthy_since?,
                 _ => return None,
             };
@@ -326,7 +328,7 @@ fn list_scopes(
     record: Option<&MemberRecord>,
 ) -> Vec<(Option<MeasuredWorkload>, Option<MeasuredCanary>, PodScope)> {
     // A Job or a web check cannot select pods, and has no requests to compare.
-    let canaries = if metric.rule.check().is_some() { None } else { record.and_then(|one| one.pod_canary.as_ref()) };
+    let canaries = record.and_then(|record| record.pod_canary.as_ref()).filter(|_| metric.rule.check().is_none());
     let mut scopes = Vec::new();
     for workload in workloads {
         let canary = canaries.and_then(|canaries| canaries.find(workload.as_ref()));
@@ -342,12 +344,12 @@ fn mark_quiet_canaries(active: &AnalysisRun<'_>, all_series: &mut Vec<Series<'_>
     let Some(pause_seconds) = find_quiet_pause(active) else { return };
     let mut predicted = BTreeMap::new();
     for series in all_series.iter() {
-        if let Some((canary, rate)) = identify(series).zip(predict_rate(series)) {
+        if let Some((canary, rate)) = canary_key(series).zip(predict_rate(series)) {
             predicted.insert(canary, rate * pause_seconds);
         }
     }
     all_series.retain_mut(|series| {
-        let Some(&requests) = identify(series).and_then(|canary| predicted.get(&canary)) else { return true };
+        let Some(&requests) = canary_key(series).and_then(|canary| predicted.get(&canary)) else { return true };
         series.is_quiet = requests < QUIET_REQUESTS;
         let is_duration = series.scope == PodScope::Canary && series.metric.rule.max_slowdown().is_some();
         !(is_duration && requests < MIN_TIMED_REQUESTS)
@@ -368,7 +370,7 @@ fn predict_rate(series: &Series<'_>) -> Option<f64> {
 }
 
 /// Identifies the canary of a series by its member and its workload.
-fn identify(series: &Series<'_>) -> Option<(MemberName, String)> {
+fn canary_key(series: &Series<'_>) -> Option<(MemberName, String)> {
     Some((series.key.member.clone()?, format_workload(&series.canary.as_ref()?.pods.workload)))
 }
 
@@ -382,9 +384,7 @@ pub(crate) fn find_blocked_jobs(run: &Run, state: &RolloutState, inputs: &Inputs
     if inputs.hub.policies.is_empty() {
         return Vec::new();
     }
-    let Some(pause) = AnalysisRun::of_pause(run) else {
-        return Vec::new();
-    };
+    let Some(pause) = AnalysisRun::of_pause(run) else { return Vec::new() };
     let all_series = pause.series(state, inputs);
     let mut members: Vec<MemberName> =
         all_series.iter().filter_map(|series| pause.find_blocked_job(series, inputs)).cloned().collect();

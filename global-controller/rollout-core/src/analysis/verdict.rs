@@ -50,6 +50,7 @@ impl GateEvaluation {
     /// Evaluates the gate of a run in progress. Returns `None` if no pause or soak is being measured and no alert or series
     /// has failed.
     pub fn of(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<Self> {
+        // Once prod has passed a pause, a failure in staging only holds the run (rule 83).
         let can_reject = |stage: usize| !run.has_later_evidence(stage);
         if let Some(text) = alert_failure(run, Subject::Run, can_reject, state, inputs) {
             return Some(Self::failed(text, QueryEvidence::default()));
@@ -87,8 +88,8 @@ impl GateEvaluation {
             .filter(|series| series.key.member == whole.key.member && series.workload == whole.workload)
             .any(|series| series.latest.is_some_and(|latest| latest.history.is_unattributed));
         // If the canary has failed too, its evidence is not diluted by the old pods.
-        let canary = if is_unattributed { None } else { failed().find(|series| series.scope == PodScope::Canary) };
-        let quoted = canary.unwrap_or(whole);
+        let canary = failed().find(|series| series.scope == PodScope::Canary);
+        let quoted = canary.filter(|_| !is_unattributed).unwrap_or(whole);
         Some(Self { is_unattributed, ..Self::failed(quoted.describe_failure(), quoted.query_evidence()) })
     }
 
@@ -98,10 +99,8 @@ impl GateEvaluation {
             return self;
         }
         let Some(current) = AnalysisRun::of_pause(run) else { return self };
-        for earlier in AnalysisRun::of_stages(run)
-            .iter()
-            .filter(|one| one.stage != current.stage && !run.ignores_failures_in(one.stage))
-        {
+        let stages = AnalysisRun::of_stages(run);
+        for earlier in stages.iter().filter(|one| one.stage != current.stage && !run.ignores_failures_in(one.stage)) {
             for series in earlier.series(state, inputs) {
                 if series.is_undecided() && !series.metric.rule.is_comparison() {
                     let verdict = (!series.is_within_grace(&current)).then_some(Verdict::Inconclusive);
@@ -155,6 +154,7 @@ impl GateEvaluation {
         })
     }
 
+    /// Evaluates the gate of a pause or soak.
     fn evaluate_active(active: &AnalysisRun<'_>, state: &RolloutState, inputs: &Inputs) -> Self {
         let now = inputs.now;
         let all_series = active.judged_series(state, inputs);
@@ -167,6 +167,7 @@ impl GateEvaluation {
         } else {
             evaluate_series(active, &all_series, is_expired, now)
         };
+        // A missing watchdog or an older alert only withholds a pass. It must not replace the verdict of a metric.
         let may_pass = is_expired && verdict.is_none_or(|verdict| verdict == Verdict::Pass);
         let alert_hold = if may_pass { active.alert_hold(state, inputs) } else { None };
         let (verdict, text) = alert_hold.map_or((verdict, text), |(verdict, text)| (Some(verdict), text));
@@ -288,10 +289,8 @@ fn evaluate_series(
 ) -> SeriesVerdict {
     let controls = ControlGroup::list(all_series);
     if let Some(series) = controls.iter().find(|control| control.is_degraded()).map(|control| control.series) {
-        return SeriesVerdict {
-            is_fleet_wide: true,
-            ..SeriesVerdict::of(series, Some(Verdict::Inconclusive), series.describe())
-        };
+        let inconclusive = SeriesVerdict::of(series, Some(Verdict::Inconclusive), series.describe());
+        return SeriesVerdict { is_fleet_wide: true, ..inconclusive };
     }
     let attribution_doubt =
         |series: &Series<'_>| controls.iter().find_map(|control| control.attribution_doubt(series, is_expired));
@@ -299,12 +298,10 @@ fn evaluate_series(
     if let Some(series) = failed_series().find(|series| attribution_doubt(series).is_none()) {
         return SeriesVerdict::of(series, Some(Verdict::Fail), series.describe_failure());
     }
-    if let Some((series, attribution_doubt)) =
-        failed_series().find_map(|series| Some((series, attribution_doubt(series)?)))
-    {
-        let is_fleet_wide = attribution_doubt == AttributionDoubt::FleetWide;
+    if let Some((series, doubt)) = failed_series().find_map(|series| Some((series, attribution_doubt(series)?))) {
+        let is_fleet_wide = doubt == AttributionDoubt::FleetWide;
         let verdict = (is_fleet_wide || is_expired).then_some(Verdict::Inconclusive);
-        let text = format!("{}; {}", series.describe(), attribution_doubt.describe());
+        let text = format!("{}; {}", series.describe(), doubt.describe());
         return SeriesVerdict { is_fleet_wide, ..SeriesVerdict::of(series, verdict, text) };
     }
     evaluate_without_failures(active, all_series, is_expired, now)
@@ -327,6 +324,7 @@ fn evaluate_without_failures(
     if let Some(series) = all_series.iter().find(|series| series.needs_retry()) {
         return SeriesVerdict::of(series, Some(Verdict::Inconclusive), series.describe());
     }
+    // An undecided series may only need time, so one without a usable result is reported first.
     let unpassed = all_series.iter().filter(|series| series.verdict().is_some_and(|verdict| verdict != Verdict::Pass));
     if let Some(series) =
         unpassed.min_by_key(|series| (series.is_undecided(), series.verdict() == Some(Verdict::NoData)))
@@ -363,11 +361,9 @@ impl<'a> AnalysisRun<'a> {
         }
         for comparison in all_series.iter().filter(|series| series.metric.rule.is_comparison()) {
             let lacks_data = comparison.verdict() == Some(Verdict::NoData);
-            if all_series
-                .iter()
-                .filter(|rate| comparison.compares(rate))
-                .all(|rate| rate.is_idle() || rate.is_accepted_without_data() || (rate.is_quiet && lacks_data))
-            {
+            // If no success rate of a workload has requests to judge, its comparison would wait for them forever.
+            let mut rates = all_series.iter().filter(|rate| comparison.compares(rate));
+            if rates.all(|rate| rate.is_idle() || rate.is_accepted_without_data() || (rate.is_quiet && lacks_data)) {
                 ignored.insert(comparison.key.clone());
             }
         }
@@ -382,12 +378,10 @@ impl<'a> AnalysisRun<'a> {
 
     /// Returns whether a user has accepted the loss of traffic on every updated member of the stage.
     fn is_waived(&self, state: &RolloutState, inputs: &Inputs) -> bool {
-        let mut updated = state
+        let in_stage = state
             .records_in(self.run)
-            .filter(|(name, record)| {
-                record.phase.is_assigned() && inputs.stage_of(self.run, name, Some(record)) == self.stage
-            })
-            .peekable();
+            .filter(|(name, record)| inputs.stage_of(self.run, name, Some(record)) == self.stage);
+        let mut updated = in_stage.filter(|(_, record)| record.phase.is_assigned()).peekable();
         updated.peek().is_some() && updated.all(|(_, record)| self.run.gating.waivers.covers_traffic(record))
     }
 
@@ -454,6 +448,7 @@ impl<'a> ControlGroup<'a> {
             ControlHealth::Healthy => None,
             ControlHealth::Degraded => Some(AttributionDoubt::FleetWide),
             _ if !is_expired => Some(AttributionDoubt::TooLittleData),
+            // The time to wait for certainty is over, so the more likely explanation decides.
             ControlHealth::ProbablyDegraded => Some(AttributionDoubt::FleetWide),
             ControlHealth::ProbablyHealthy | ControlHealth::Unknown => None,
         }
@@ -521,6 +516,7 @@ impl Series<'_> {
         fails_on_no_data && is_expired && self.is_final(active) && self.verdict() == Some(Verdict::NoData)
     }
 
+    /// Returns the verdict of the latest measurement in this gate. A check that is still running has none.
     pub(super) fn verdict(&self) -> Option<Verdict> {
         if self.is_running() {
             return None;
@@ -533,6 +529,7 @@ impl Series<'_> {
         self.latest.is_some_and(|latest| latest.history.rate.is_over_budget())
     }
 
+    /// Returns whether this series is the comparison for `rate`. A comparison measures all pods (rule 90).
     fn compares(&self, rate: &Series<'_>) -> bool {
         self.metric.compares(rate.metric) && self.workload == rate.workload && rate.scope != PodScope::Canary
     }
@@ -557,6 +554,7 @@ impl Series<'_> {
     fn is_undecided(&self) -> bool {
         self.sample.is_some_and(|sample| match sample.verdict {
             Verdict::Fail => true,
+            // A query that has failed counts no requests.
             Verdict::Inconclusive => sample.history.counted_at == Some(sample.at),
             Verdict::Pass | Verdict::NoData => false,
         })
@@ -611,7 +609,7 @@ impl Series<'_> {
     /// Formats where the series is measured, such as " on cluster staging". Empty for a fleet-wide series in a pause.
     fn format_location(&self) -> String {
         let cluster = self.key.member.as_ref().map(|cluster| format!(" on cluster {cluster}")).unwrap_or_default();
-        let workload = if self.has_siblings { self.workload.as_ref() } else { None };
+        let workload = self.workload.as_ref().filter(|_| self.has_siblings);
         let workload = workload.map(|workload| format!(" for {}", format_workload(workload))).unwrap_or_default();
         let period = if self.run.is_finished() { " during the rollback window" } else { "" };
         let pods = match self.scope {
@@ -664,6 +662,7 @@ impl Series<'_> {
         format!("metric {} failed{} ({prefix}{}{counts})", self.metric.name, self.format_location(), sample.detail)
     }
 
+    /// Formats a series that has not failed, but still lacks some of its `required` measurements.
     fn describe_progress(&self, required: u32) -> String {
         if self.metric.rule.runs_once() {
             return self.describe();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crds::Verdict;
 
-use super::preflight::SERIES;
+use super::baselines::PREFLIGHT_SERIES;
 use crate::common::{Diagnosis, MemberName, format};
 use crate::gate::{Gate, QueryRanges, Sample, Samples};
 use crate::model::{Inputs, Run, Step};
@@ -18,7 +18,24 @@ pub(crate) fn describe_preflight(members: &[&MemberName], sample: &Sample) -> Di
     Diagnosis { text, queries: sample.queries.clone(), remedy: None }
 }
 
-/// Returns a warning if a default query cannot pass in time (rule 25). A rollout's own query would be invalid instead.
+/// Returns the warnings about the run's gate, given the `samples` of its preflights.
+pub(crate) fn gate_warnings(run: &Run, samples: &Samples, inputs: &Inputs) -> Vec<String> {
+    let mut warnings = Vec::new();
+    // A stage without a pause or soak never waits for its gate, so the gate cannot pass by mistake.
+    if let Some(gate) = &run.gating.gate
+        && run.measures_from(0)
+    {
+        warnings.extend(gate.alerts.iter().flat_map(|rule| rule.warnings(inputs)));
+        // Two alert rules without a watchdog have the same warning.
+        warnings.dedup();
+        warnings.extend(range_warning(run, gate));
+    }
+    warnings.extend(no_series_warnings(run, samples));
+    warnings.iter().take(MAX_WARNINGS).map(|text| format::truncate_middle(text, format::MAX_MESSAGE_CHARS)).collect()
+}
+
+/// Returns a warning if a default query cannot pass in time, such as one that reads `[10m]` in a pause of one minute
+/// (rule 25). A rollout's own query would make the spec invalid instead.
 fn range_warning(run: &Run, gate: &Gate) -> Option<String> {
     let (pause, total) = Step::pause_bounds(&run.stage_spec().steps, run.stage_spec().soak_seconds)?;
     let problem = gate.metrics.iter().find_map(|metric| {
@@ -28,36 +45,33 @@ fn range_warning(run: &Run, gate: &Gate) -> Option<String> {
     Some(format!("A query in gates.successRate of the controller configuration {problem}."))
 }
 
-/// Returns the warnings about the run's gate, given the `samples` of its preflights.
-pub(crate) fn gate_warnings(run: &Run, samples: &Samples, inputs: &Inputs) -> Vec<String> {
-    let gate = if run.measures_from(0) { run.gating.gate.as_ref() } else { None };
-    let mut warnings: Vec<String> =
-        gate.iter().flat_map(|gate| &gate.alerts).flat_map(|rule| rule.warnings(inputs)).collect();
-    warnings.dedup();
-    warnings.extend(gate.and_then(|gate| range_warning(run, gate)));
-    let mut empty: BTreeMap<&str, (Vec<&MemberName>, &Sample)> = BTreeMap::new();
+/// Returns a warning for each distinct empty result of the run's preflights (rule 26). If the same metric is empty on
+/// 50 clusters, they share one warning.
+fn no_series_warnings(run: &Run, samples: &Samples) -> Vec<String> {
+    let mut by_detail: BTreeMap<&str, (Vec<&MemberName>, &Sample)> = BTreeMap::new();
     for (key, sample) in samples.iter() {
-        if key.metric == SERIES
-            && sample.gate.run == run.number
-            && sample.verdict == Verdict::NoData
-            && !sample.preflight_hash.is_empty()
-        {
-            empty.entry(&sample.detail).or_insert((Vec::new(), sample)).0.extend(key.member.as_ref());
+        let is_own_preflight = key.metric == PREFLIGHT_SERIES && sample.gate.run == run.number;
+        // The repeat of an incomplete preflight has other queries, which may still find series.
+        if is_own_preflight && sample.is_complete_preflight() && sample.verdict == Verdict::NoData {
+            let (members, _) = by_detail.entry(&sample.detail).or_insert((Vec::new(), sample));
+            members.extend(key.member.as_ref());
         }
     }
-    warnings.extend(empty.values().map(|(members, sample)| {
+    let warnings = by_detail.values().map(|(members, sample)| {
         format!(
-            "The preflight found no series {}. Unless the revision adds them, the gate has no data: check the metric name and the labels in the query (plan --verbose shows it).",
+            "The preflight found no series {}. Unless the revision adds them, the gate has no data: check the metric \
+             name and the labels in the query (plan --verbose shows it).",
             describe_preflight(members, sample).text
         )
-    }));
-    warnings.iter().take(MAX_WARNINGS).map(|text| format::truncate_middle(text, format::MAX_MESSAGE_CHARS)).collect()
+    });
+    warnings.collect()
 }
 
-/// Returns a warning if the first member to be updated reports a workload without a readiness probe.
+/// Returns a warning if the first member to be updated reports a workload without a readiness probe (rule 28).
 pub(crate) fn readiness_probe_warning(members: &[MemberName], inputs: &Inputs) -> Option<String> {
     let member = members.first()?;
-    inputs.report(member)?.1.workload.as_ref()?.lacks_readiness_probe.then(|| {
+    let (_, report) = inputs.report(member)?;
+    report.workload.as_ref()?.lacks_readiness_probe.then(|| {
         format!(
             "A workload on cluster {member} has no readiness probe, so its pods count as healthy as soon as they start"
         )

@@ -24,6 +24,7 @@ pub(crate) fn window_failure(state: &RolloutState, inputs: &Inputs) -> Option<Wi
     if let Some(evaluation) = failure_in(run, |stage| !run.has_later_pass(stage), state, inputs) {
         return Some(WindowFailure { evaluation, no_rollback_reason: manual_rollback_reason(state, inputs) });
     }
+    // If staging fails after prod has passed its pause, that is no reason to roll back prod (rule 83).
     if run.has_later_pass(0)
         && let Some(evaluation) = failure_in(run, |stage| run.has_later_pass(stage), state, inputs)
     {
@@ -71,7 +72,6 @@ pub(crate) fn window_result(state: &RolloutState, inputs: &Inputs) -> Option<(Op
         return Some((failure.verdict, failure.text, failure.evidence));
     }
     let without_queries = |verdict, text: &str| (Some(verdict), text.to_owned(), QueryEvidence::default());
-    let severity = |verdict: Option<Verdict>| verdict.map_or(1, |verdict| if verdict == Verdict::Pass { 0 } else { 2 });
     let stages = AnalysisRun::of_stages(run);
     let results = stages.iter().filter(|active| active.subject == Subject::Window).filter_map(|active| {
         if let Some((verdict, text)) = active.alert_hold(state, inputs) {
@@ -87,9 +87,15 @@ pub(crate) fn window_result(state: &RolloutState, inputs: &Inputs) -> Option<(Op
         Some((verdict, worst.describe(), worst.query_evidence()))
     });
     let unmeasured = "nothing is measured during the rollback window: it needs an analysis or a default metric source, and a reachable cluster with pods";
-    Some(
-        results
-            .max_by_key(|(verdict, ..)| severity(*verdict))
-            .unwrap_or_else(|| without_queries(Verdict::NoData, unmeasured)),
-    )
+    let worst = results.max_by_key(|(verdict, ..)| severity(*verdict));
+    Some(worst.unwrap_or_else(|| without_queries(Verdict::NoData, unmeasured)))
+}
+
+/// Ranks results from best to worst. A series that has not been measured yet keeps the window from showing a pass.
+fn severity(verdict: Option<Verdict>) -> u8 {
+    match verdict {
+        Some(Verdict::Pass) => 0,
+        None => 1,
+        Some(Verdict::Fail | Verdict::Inconclusive | Verdict::NoData) => 2,
+    }
 }

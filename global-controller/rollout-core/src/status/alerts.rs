@@ -122,15 +122,11 @@ pub(super) fn format_description(text: &str, rollout: &RolloutName) -> String {
 /// Describes the payload of the alert's run, falling back to the desired payload.
 fn describe_payload(key: &AlertKey, state: &RolloutState, inputs: &Inputs) -> Option<PayloadDescription> {
     let run = state.runs.iter().find(|run| key.run.as_ref().is_some_and(|(number, _)| *number == run.number));
-    let desired = || {
-        inputs
-            .desired
-            .rollout()?
-            .payload
-            .as_ref()
-            .map(|desired| PayloadDescription::of(&desired.revision, &desired.content))
-    };
-    run.map(|run| PayloadDescription::of(&run.revision, &run.payload)).or_else(desired)
+    if let Some(run) = run {
+        return Some(PayloadDescription::of(&run.revision, &run.payload));
+    }
+    let desired = inputs.desired.rollout()?.payload.as_ref()?;
+    Some(PayloadDescription::of(&desired.revision, &desired.content))
 }
 
 fn is_expired(raised: &RaisedAlert, now: Timestamp) -> bool {
@@ -188,6 +184,7 @@ pub(crate) fn firing_alerts(
             add(key, waiting.message_with_steps(name, inputs));
         }
     }
+    // While a cluster may still run v2, no alert may say that v2 was rolled back.
     if matches!(waiting, Some(WaitingOn::RollbackIncomplete { .. })) {
         firing.retain(|key, _| key.kind != AlertKind::RolledBack);
     }
@@ -212,6 +209,7 @@ fn hold_alert(run: Option<&Run>, waiting: &WaitingOn) -> Option<AlertKey> {
 /// Returns the alerts that follow from the run alone, each with its text. They are valid even if the decision is
 /// incomplete.
 pub(crate) fn run_alerts(state: &RolloutState, inputs: &Inputs) -> BTreeMap<AlertKey, String> {
+    // A revert raises no alert (rule 52). The alert for a rolled-back v2 ends once the spec has moved on to v3.
     let is_relevant =
         |run: &&Run| !run.is_reverted() && (run.phase == RunPhase::RollingBack || is_desired(run, state, inputs));
     let rejected = state.runs.iter().filter(|run| run.is_rolled_back()).filter(is_relevant);
@@ -224,7 +222,7 @@ pub(crate) fn run_alerts(state: &RolloutState, inputs: &Inputs) -> BTreeMap<Aler
     let gate_alert = (matches!(run.cause(), Some(Cause::Analysis(_) | Cause::Unattributed(_))) && is_rolling_back)
         .then_some(AlertKind::GateFailed);
     let headline = if is_rolling_back { "Rolling back" } else { "Rolled back" };
-    let verdict = if state.header.revisions.is_quarantined(&run.revision) {
+    let standing = if state.header.revisions.is_quarantined(&run.revision) {
         "is quarantined"
     } else if run.is_accepted() {
         "stays accepted"
@@ -232,7 +230,7 @@ pub(crate) fn run_alerts(state: &RolloutState, inputs: &Inputs) -> BTreeMap<Aler
         "may not be the cause, and is not quarantined"
     };
     let text = format!(
-        "{headline}: {}. Revision {} {verdict}",
+        "{headline}: {}. Revision {} {standing}",
         run.describe_failure().trim_end_matches('.'),
         PayloadDescription::of(&run.revision, &run.payload).revision_with_content()
     );
@@ -244,6 +242,7 @@ fn is_desired(run: &Run, state: &RolloutState, inputs: &Inputs) -> bool {
     match inputs.desired.rollout() {
         Some(rollout) if rollout.revision() == Some(&run.revision) => !state.awaits_rerun(run),
         Some(_) => run_ahead_of_queue(state, inputs).is_some_and(|ahead| ahead.id == run.id),
+        // An invalid spec has no revision, and must not resolve the alerts of the run.
         None => !inputs.desired.is_deleted(),
     }
 }

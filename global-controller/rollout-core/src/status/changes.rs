@@ -7,18 +7,21 @@ use crds::{ActionKind, AppliedChange, Author, ChangeKind, ClusterChange, RunOutc
 use crate::common::{MemberName, RunNumber, Timestamp};
 use crate::model::{Cause, RolloutState, Run, RunHistoryEntry};
 
+/// The `generation` of a history entry that was rebuilt from an adopted run, and therefore lacks its authors.
+const UNKNOWN_GENERATION: i64 = 0;
+
 /// Adds the author and the context to a change on `member`. `state` is that of the rollout with the change's UID. The
 /// author is unknown if its history no longer has the run.
 pub fn attribute_change(state: &RolloutState, member: &MemberName, applied: AppliedChange) -> ClusterChange {
+    let entry = find_history_entry(state, &applied);
     let AppliedChange { started_at, updated_at: _, mut kind, uid, run, revision, summary, outcome, message } = applied;
     let started_at = Timestamp::from_millis(started_at);
-    let entry =
-        state.history.runs.iter().find(|entry| entry.number == RunNumber::new(run) && entry.revision == revision);
     let (author, notes) = match (kind, entry) {
         (ChangeKind::AgentRollback | ChangeKind::DriftRepair, _) => (Author::Agent, Vec::new()),
         (_, None) => (Author::Unknown, Vec::new()),
         (ChangeKind::Rollback, Some(entry)) => attribute_rollback(state, member, entry),
         (ChangeKind::Update | ChangeKind::CatchUp, Some(entry)) => {
+            // If v2 succeeded on Monday, a cluster that gets v2 on Tuesday has caught up (rule 35).
             if entry.outcome == Some(RunOutcome::Succeeded) && entry.finished_at.is_some_and(|end| end <= started_at) {
                 kind = ChangeKind::CatchUp;
             }
@@ -30,36 +33,48 @@ pub fn attribute_change(state: &RolloutState, member: &MemberName, applied: Appl
     ClusterChange { time, rollout, uid, run, revision, kind, summary, outcome, message, author, notes }
 }
 
+/// Returns the entry of the run that made a change. After a store loss, another revision may have the same run number.
+fn find_history_entry<'a>(state: &'a RolloutState, change: &AppliedChange) -> Option<&'a RunHistoryEntry> {
+    let number = RunNumber::new(change.run);
+    state.history.runs.iter().find(|entry| entry.number == number && entry.revision == change.revision)
+}
+
+/// Returns the author of a rollback, and its cause as the only note.
 fn attribute_rollback(state: &RolloutState, member: &MemberName, entry: &RunHistoryEntry) -> (Author, Vec<String>) {
-    let requester =
-        entry.authors.rolled_back_by.clone().map(Author::User).or_else(|| entry.authors.reverted_by.clone());
+    // The history outlasts the run, so an old change has only its entry.
     let run = state.runs.iter().find(|run| run.number == entry.number);
-    // The history of an adopted run was lost with the store.
-    let author = requester.unwrap_or_else(|| match run.and_then(Run::cause) {
-        Some(Cause::User(user)) => Author::User(user.clone()),
-        Some(Cause::Revert) => Author::Unknown,
-        None if run.is_none() && entry.generation == 0 => Author::Unknown,
-        _ => Author::Controller,
-    });
     let cause = match run.map(Run::describe_failure) {
         Some(cause) if !cause.is_empty() => cause,
         None if !matches!(entry.outcome, Some(RunOutcome::Succeeded | RunOutcome::Superseded)) => entry.reason.clone(),
+        // The run was not rejected, so the member rolled back alone, as within `maxFailures` (rule 28).
         _ => format!("cluster {member} failed"),
     };
-    (author, vec![truncate_middle(&cause, AppliedChange::MAX_CHARS)])
+    (find_rollback_author(entry, run), vec![truncate_middle(&cause, AppliedChange::MAX_CHARS)])
 }
 
+/// Returns the user who asked for a rollback, or else the controller. `run` is that of `entry`, if it is still kept.
+fn find_rollback_author(entry: &RunHistoryEntry, run: Option<&Run>) -> Author {
+    if let Some(user) = &entry.authors.rolled_back_by {
+        return Author::User(user.clone());
+    }
+    if let Some(author) = &entry.authors.reverted_by {
+        return author.clone();
+    }
+    // If alice aborted v2 and the store was then lost, only the adopted run still names her. Once that run is gone too,
+    // the rollback must not be attributed to the controller.
+    match run.map(Run::cause) {
+        Some(Some(Cause::User(user))) => Author::User(user.clone()),
+        Some(Some(Cause::Revert)) => Author::Unknown,
+        None if entry.generation == UNKNOWN_GENERATION => Author::Unknown,
+        _ => Author::Controller,
+    }
+}
+
+/// Returns the author of an update, and notes on who else was involved. If bob retries a revision by alice, the change
+/// is bob's, and a note names alice.
 fn attribute_update(state: &RolloutState, member: &MemberName, entry: &RunHistoryEntry) -> (Author, Vec<String>) {
     let authors = &entry.authors;
-    let retried_at = state.members.get(member).and_then(|record| record.retried_at);
-    // The retry of a catch-up is recorded with a later run.
-    let runs = state.history.runs.iter().filter(|run| run.number >= entry.number);
-    let member_retry = runs.flat_map(|run| &run.authors.actions).rfind(|action| {
-        action.kind == ActionKind::Retry
-            && action.revision == entry.revision
-            && retried_at.is_some_and(|at| action.at <= at)
-    });
-    let retried_by = member_retry.map(|action| &action.user).or(authors.started_by.as_ref());
+    let retried_by = find_member_retry(state, member, entry).or(authors.started_by.as_ref());
     let approvals = authors.actions.iter().filter(|action| action.kind == ActionKind::Approve);
     let approvers: BTreeSet<String> = approvals.map(|action| format!("approved by {}", action.user)).collect();
     let notes = [
@@ -70,4 +85,14 @@ fn attribute_update(state: &RolloutState, member: &MemberName, entry: &RunHistor
     ];
     let author = retried_by.cloned().map_or_else(|| authors.provenance.author.clone(), Author::User);
     (author, approvers.into_iter().chain(notes.into_iter().flatten()).collect())
+}
+
+/// Returns the user who last retried the revision of `entry` on this member.
+fn find_member_retry<'a>(state: &'a RolloutState, member: &MemberName, entry: &RunHistoryEntry) -> Option<&'a String> {
+    let retried_at = state.members.get(member)?.retried_at?;
+    // If the catch-up to v2 is retried after v3 has started, the action is recorded with the run of v3.
+    let entries = state.history.runs.iter().filter(|later| later.number >= entry.number);
+    let mut retries = entries.flat_map(|later| &later.authors.actions).filter(|one| one.kind == ActionKind::Retry);
+    let retry = retries.rfind(|retry| retry.revision == entry.revision && retry.at <= retried_at)?;
+    Some(&retry.user)
 }

@@ -25,6 +25,7 @@ const NO_HEARTBEAT: &str = "No heartbeat received by the current leader yet";
 /// The maximum length of a member's message, as set by the schema.
 const MAX_CLUSTER_MESSAGE_CHARS: usize = 512;
 
+/// Returns `status.clusters`. The list is bounded and a member's first entry wins, so the order here is the severity.
 pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterStatus> {
     let state = view.state();
     let inputs = view.inputs();
@@ -53,24 +54,15 @@ pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterSt
             list.add_all(names, "Conflicted", &text);
         }
     }
-    list.add_all(
-        &view.rollout_view.names(Group::Rollback(RollbackCategory::Deferred)).first,
-        "Unreachable",
-        "Agent unreachable; rollback deferred until it reconnects",
-    );
+    let deferred = view.rollout_view.names(Group::Rollback(RollbackCategory::Deferred));
+    list.add_all(&deferred.first, "Unreachable", "Agent unreachable; rollback deferred until it reconnects");
     add_unreachable_members(view, &mut list);
-    list.add_all(
-        &names_in(view, Category::Cordoned),
-        "Cordoned",
-        "Cordoned; update deferred until the cluster is uncordoned",
-    );
+    let cordoned = names_in(view, Category::Cordoned);
+    list.add_all(&cordoned, "Cordoned", "Cordoned; update deferred until the cluster is uncordoned");
     add_unresolved_members(view, &mut list);
     add_blocked_by_policy(view, Category::PolicyHeld, &mut list);
-    list.add_all(
-        &names_in(view, Category::AgentTooOld),
-        "AgentTooOld",
-        "Agent too old for this revision. Upgrade the agent.",
-    );
+    let too_old = names_in(view, Category::AgentTooOld);
+    list.add_all(&too_old, "AgentTooOld", "Agent too old for this revision. Upgrade the agent.");
     for (member_state, category) in
         [("UpdateBlocked", Category::AwaitingPodDeletion), ("Progressing", Category::Applying)]
     {
@@ -84,22 +76,14 @@ pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterSt
         list.add(name, "RolledBack", &rolled_back_message(view, name));
     }
     for held in live_runs(view).filter(|view| view.run.is_finished() && view.run.is_catch_up_held()) {
-        list.add_all(
-            &held.pending_members(),
-            "Deferred",
-            "Update to the accepted revision deferred: the catch-up is on hold",
-        );
+        let pending = held.pending_members();
+        list.add_all(&pending, "Deferred", "Update to the accepted revision deferred: the catch-up is on hold");
     }
-    list.add_all(
-        &view.latest().map(|latest| latest.names(Category::AwaitingHeartbeat).first).unwrap_or_default(),
-        "Unknown",
-        NO_HEARTBEAT,
-    );
-    list.add_all(
-        &view.rollout_view.names(Group::Rollback(RollbackCategory::AwaitingHeartbeat)).first,
-        "Unknown",
-        NO_HEARTBEAT,
-    );
+    if let Some(latest) = view.latest() {
+        list.add_all(&latest.names(Category::AwaitingHeartbeat).first, "Unknown", NO_HEARTBEAT);
+    }
+    let unknown_rollbacks = view.rollout_view.names(Group::Rollback(RollbackCategory::AwaitingHeartbeat));
+    list.add_all(&unknown_rollbacks.first, "Unknown", NO_HEARTBEAT);
     for category in [Category::NotRequested, Category::Observing] {
         list.add_all(&names_in(view, category), "Observing", "Waiting for the agent to report the current state");
     }
@@ -111,6 +95,7 @@ pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterSt
     add_members_behind(view, &mut list);
     add_members_ahead(view, &mut list);
     for cluster in &mut list.clusters {
+        // An error that blocks the agent ends each message about its member (rule 38).
         if let Some(problem) = inputs.problem(&MemberName::from(&cluster.name)) {
             let message = format!("{}. Blocked: {problem}", cluster.message.trim_end_matches('.'));
             cluster.message = format::truncate_middle(&message, MAX_CLUSTER_MESSAGE_CHARS);
@@ -163,6 +148,7 @@ fn live_runs<'a>(view: &'a StatusView<'_>) -> impl Iterator<Item = RunView<'a>> 
     view.state().live_runs().rev().map(|run| view.rollout_view.of(run))
 }
 
+/// Returns the first few members of each live run in a category.
 fn names_in(view: &StatusView<'_>, category: Category) -> Vec<MemberName> {
     live_runs(view).flat_map(|run| run.names(category).first).collect()
 }
@@ -239,9 +225,9 @@ fn add_members_ahead(view: &StatusView<'_>, list: &mut ClusterList) {
 }
 
 fn add_blocked_by_policy(view: &StatusView<'_>, category: Category, list: &mut ClusterList) {
-    for run in live_runs(view) {
-        for name in &run.names(category).first {
-            if let Some(waiting) = WaitingOn::for_policies(run.run, [name], &view.state().members, view.inputs()) {
+    for live in live_runs(view) {
+        for name in &live.names(category).first {
+            if let Some(waiting) = WaitingOn::for_policies(live.run, [name], &view.state().members, view.inputs()) {
                 list.add(name, waiting.reason().as_str(), &waiting.message(view.name()));
             }
         }
@@ -250,10 +236,10 @@ fn add_blocked_by_policy(view: &StatusView<'_>, category: Category, list: &mut C
 
 /// Adds the members that have no value for a variable, or for a placeholder in a query.
 fn add_unresolved_members(view: &StatusView<'_>, list: &mut ClusterList) {
-    for run in live_runs(view) {
-        for name in run.names(Category::VariableUnresolved).first {
-            let problem = view.inputs().find_variable_problem(&run.run.payload, &name).unwrap_or_default();
-            let has_variant = view.inputs().variant_of(&run.run.payload, &name).is_some();
+    for live in live_runs(view) {
+        for name in live.names(Category::VariableUnresolved).first {
+            let problem = view.inputs().find_variable_problem(&live.run.payload, &name).unwrap_or_default();
+            let has_variant = view.inputs().variant_of(&live.run.payload, &name).is_some();
             let state = if has_variant { "PlaceholderUnresolved" } else { "VariantMissing" };
             list.add(&name, state, &format!("Not updated: {}", problem.text_with_remedy()));
         }
@@ -270,12 +256,13 @@ fn add_unresolved_members(view: &StatusView<'_>, list: &mut ClusterList) {
     );
 }
 
+/// Adds the unreachable members. One is only `Deferred` if it lacks the revision and the run continues without it.
 fn add_unreachable_members(view: &StatusView<'_>, list: &mut ClusterList) {
-    for run in live_runs(view) {
-        let unreachable = run.names(Category::UnreachableAssigned).concat(run.names(Category::UnreachableUnassigned));
-        let is_tolerated = run.run.is_finished() || unreachable.len() <= run.run.unreachable_limit();
+    for live in live_runs(view) {
+        let unreachable = live.names(Category::UnreachableAssigned).concat(live.names(Category::UnreachableUnassigned));
+        let is_tolerated = live.run.is_finished() || unreachable.len() <= live.run.unreachable_limit();
         for name in &unreachable.first {
-            if is_tolerated && !matches!(view.state().phase_in(run.run, name), MemberPhase::Healthy { .. }) {
+            if is_tolerated && !matches!(view.state().phase_in(live.run, name), MemberPhase::Healthy { .. }) {
                 list.add(name, "Deferred", "Agent unreachable; update deferred until it reconnects");
             } else {
                 list.add(name, "Unreachable", "Agent unreachable");
@@ -300,6 +287,7 @@ fn add_members_with_caveats(view: &StatusView<'_>, list: &mut ClusterList) {
         ] {
             let Some(text) = text else { continue };
             match list.clusters.iter_mut().find(|cluster| *name == cluster.name) {
+                // A member has only one entry, so a cluster that rolled back and retained a volume shows both in it.
                 Some(cluster) if ["RolledBack", "ConfigUntested", "Excused"].contains(&cluster.state.as_str()) => {
                     let message = format!("{}; {text}", cluster.message.trim_end_matches('.'));
                     cluster.message = format::truncate_middle(&message, MAX_CLUSTER_MESSAGE_CHARS);

@@ -84,6 +84,7 @@ fn ready_condition(view: &StatusView<'_>) -> ConditionSummary {
     if let Some(waiting) = &view.waiting {
         return waiting_condition("Ready", false, waiting, view);
     }
+    // Only a rollout that has succeeded or is deleted waits for nothing.
     let latest = match view.latest() {
         Some(latest) if view.is_done() => latest,
         _ => return condition("Ready", Some(false), "Deleted", "Assignments withdrawn from all clusters"),
@@ -150,16 +151,10 @@ fn stalled_condition(view: &StatusView<'_>) -> ConditionSummary {
 
 /// Returns the `Degraded` condition, which covers the run and, while it is on hold, the catch-up.
 fn degraded_condition(view: &StatusView<'_>) -> ConditionSummary {
-    let condition = run_degraded_condition(view);
-    match &view.catch_up_hold {
-        Some(hold) => self::condition(
-            condition.kind,
-            condition.status,
-            &condition.reason,
-            &format!("{}. {}", condition.message, hold.message_with_steps(view.name(), view.inputs())),
-        ),
-        None => condition,
-    }
+    let of_run = run_degraded_condition(view);
+    let Some(hold) = &view.catch_up_hold else { return of_run };
+    let text = format!("{}. {}", of_run.message, hold.message_with_steps(view.name(), view.inputs()));
+    condition(of_run.kind, of_run.status, &of_run.reason, &text)
 }
 
 fn run_degraded_condition(view: &StatusView<'_>) -> ConditionSummary {
@@ -167,8 +162,9 @@ fn run_degraded_condition(view: &StatusView<'_>) -> ConditionSummary {
         return waiting_condition("Degraded", true, &incomplete, view);
     }
     let state = view.state();
-    let rejected =
-        state.runs.iter().rfind(|run| run.is_rolled_back() && state.run().is_some_and(|latest| state.is_held(latest)));
+    // If v3 is on hold because v2 was rolled back, the condition describes the failure of v2 (rule 57).
+    let is_held = state.run().is_some_and(|latest| state.is_held(latest));
+    let rejected = state.runs.iter().rfind(|run| is_held && run.is_rolled_back());
     let Some(run) = state.rolling_back_run().or(rejected).or(state.run()) else {
         return condition("Degraded", Some(false), "NotDegraded", "No run has started");
     };
@@ -248,6 +244,7 @@ fn describe_failing_members(view: &StatusView<'_>, run: &Run) -> Vec<String> {
         let MemberPhase::Unhealthy { since } = record.phase else { return None };
         let is_overdue = since + run.rules.progress_deadline() <= inputs.now;
         let is_failing = is_overdue || record.stability.instability() != Instability::Disrupted;
+        // A member that is ready again only waits for `minReadySeconds`.
         (is_failing && record.ready_since.is_none()).then(|| member_problem(name, Some(report)).format_with_report())
     });
     descriptions.chain(find_recent_crash(run, view.state(), inputs)).collect()
@@ -266,12 +263,8 @@ fn complete_condition(view: &StatusView<'_>) -> ConditionSummary {
         } else {
             (rolled_back_reason(run), "")
         };
-        return condition(
-            "Complete",
-            Some(false),
-            reason,
-            &format!("Run {} was {extent}rolled back{}", run.number, aborted_suffix(run)),
-        );
+        let text = format!("Run {} was {extent}rolled back{}", run.number, aborted_suffix(run));
+        return condition("Complete", Some(false), reason, &text);
     }
     let failed = view.failed_members();
     let pending = view.members_in(MemberPhase::is_pending);

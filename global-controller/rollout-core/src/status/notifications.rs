@@ -129,12 +129,8 @@ fn report_progress(before: Option<&Run>, run: &Run, decision: &Decision) -> Vec<
         };
         let failed = |event, reason: &str| {
             let message = format!("{}. Cause: {}", message.trim_end_matches('.'), run.describe_failure());
-            RolloutNotification::new(
-                event,
-                reason,
-                &format_description(&message, &decision.state.header.name),
-                Some(run),
-            )
+            let message = format_description(&message, &decision.state.header.name);
+            RolloutNotification::new(event, reason, &message, Some(run))
         };
         Some(match reason {
             Reason::RunStarted => progressed(NotificationEvent::Started, None),
@@ -166,18 +162,19 @@ fn rollback_reason(run: &Run) -> &'static str {
 
 /// Returns whether the decision raised `alert`, and the alert is not flapping.
 fn is_new(alert: &RaisedAlert, before: &RolloutState) -> bool {
-    let retries = before.history.runs.last().into_iter().flat_map(|entry| &entry.authors.actions);
-    let retried_at = retries.filter(|action| action.kind == crds::ActionKind::Retry).map(|action| action.at).max();
-    let attempt_started_at = before
-        .history
-        .runs
-        .last()
-        .map_or(Timestamp::EPOCH, |entry| entry.started_at)
-        .max(retried_at.unwrap_or(Timestamp::EPOCH));
+    let attempt_started_at = last_attempt_started_at(before).unwrap_or(Timestamp::EPOCH);
+    // If a user retries and the same hold returns a minute later, that is news (rule 71).
     let is_recent = |old: &RaisedAlert| {
         old.until.is_none_or(|until| alert.since - until < FLAPPING_PERIOD && old.since >= attempt_started_at)
     };
     alert.until.is_none() && !before.header.alerts.0.iter().any(|old| old.key == alert.key && is_recent(old))
+}
+
+/// Returns when the latest run started or was last retried.
+fn last_attempt_started_at(state: &RolloutState) -> Option<Timestamp> {
+    let entry = state.history.runs.last()?;
+    let retries = entry.authors.actions.iter().filter(|action| action.kind == crds::ActionKind::Retry);
+    retries.map(|action| action.at).chain([entry.started_at]).max()
 }
 
 /// Returns the notification for a new alert, if it means that the rollout is on hold.
@@ -188,6 +185,7 @@ fn report_hold(RaisedAlert { key, .. }: &RaisedAlert, decision: &Decision) -> Op
     let reason = match key.kind {
         AlertKind::Held => key.reason.clone()?,
         AlertKind::MembersUnreachable => Reason::MemberUnreachable,
+        // A failed gate is a hold only if nothing rolls back, as with `rollback.mode: Manual` (rules 32 and 58).
         AlertKind::GateFailed if run?.is_accepted() && run?.is_finished() => Reason::DegradedAfterSuccess,
         AlertKind::GateFailed if run?.is_progressing() => Reason::GateFailed,
         _ => return None,

@@ -29,6 +29,7 @@ pub fn waiting_on(state: &RolloutState, inputs: &Inputs) -> Option<WaitingOn> {
 /// Returns the reason the rollout in `view` is waiting, or `None` if it is done.
 pub(crate) fn select_reason(view: RolloutView<'_>) -> Option<WaitingOn> {
     match check_done(view).err() {
+        // A member whose agent reaches the wrong cluster counts as unreachable, but needs another fix (rule 53).
         reason @ (None | Some(WaitingOn::MemberUnreachable { .. } | WaitingOn::Deferred { .. })) => {
             cluster_mismatch(view).or(reason)
         }
@@ -36,6 +37,7 @@ pub(crate) fn select_reason(view: RolloutView<'_>) -> Option<WaitingOn> {
     }
 }
 
+/// Returns the first thing that keeps the rollout from being done.
 fn check_done(view: RolloutView<'_>) -> Result<(), WaitingOn> {
     let RolloutView { state, inputs, .. } = view;
     let rollout = match may_follow_spec(state, inputs) {
@@ -45,6 +47,7 @@ fn check_done(view: RolloutView<'_>) -> Result<(), WaitingOn> {
     rollback_in_progress(view).map_or(Ok(()), Err)?;
     if let Some(next) = next_run(state, rollout, inputs) {
         return Err(match may_start(next, rollout, state, inputs) {
+            // If v2 is quarantined and a cluster may still run it, that is more urgent than the retry.
             Err(quarantined @ WaitingOn::NeedsRetry { .. }) => incomplete_rollback(view).unwrap_or(quarantined),
             result => result.err().unwrap_or(WaitingOn::Decision),
         });
@@ -56,11 +59,14 @@ fn check_done(view: RolloutView<'_>) -> Result<(), WaitingOn> {
     }
     degraded_after_success(state, inputs).or_else(|| incomplete_rollback(view)).map_or(Ok(()), Err)?;
     if run.is_rolled_back() {
+        // The revision needs no new run, so it is still accepted, and only a stage that it ran later has failed (rule
+        // 55).
         return Err(WaitingOn::StageFailed { revision: run.revision.clone(), cause: run.describe_failure() });
     }
     check_caught_up(view.of(run), rollout)
 }
 
+/// Checks that a deleted rollout has ended its rollback, withdrawn from `members` and released its finalizer (rule 34).
 fn check_withdrawn(view: RolloutView<'_>, members: ShortList<MemberName>) -> Result<(), WaitingOn> {
     rollback_in_progress(view).map_or(Ok(()), Err)?;
     match (members.is_empty(), view.state.header.finalizer_released) {
@@ -103,6 +109,7 @@ fn check_catch_up(view: RunView<'_>) -> Result<(), WaitingOn> {
 /// Checks that a successful run covers the current selection. The status can be written between a change and the decision on it.
 fn check_selection(view: RunView<'_>, rollout: &Rollout) -> Result<(), WaitingOn> {
     let RolloutView { state, inputs, is_for_decision, .. } = view.rollout;
+    // A decision has already synced the plan, so only an empty plan or a claim conflict is left to report.
     if is_for_decision && !state.plan.is_empty() && state.header.contested_with.is_empty() {
         return Ok(());
     }
@@ -147,6 +154,7 @@ pub(crate) fn earlier_hold(view: RolloutView<'_>) -> Option<(&Run, WaitingOn)> {
 /// Returns the hold of the catch-up to the accepted revision, if `waiting` describes something else.
 pub(crate) fn catch_up_hold(view: RolloutView<'_>, waiting: Option<&WaitingOn>) -> Option<WaitingOn> {
     let RolloutView { state, inputs, .. } = view;
+    // If v1 is accepted and v2 is the latest run, `waiting` describes v2, but a new cluster still catches up to v1.
     let run = state.accepted_run().filter(|run| run.number < state.header.runs_started || run.is_rolled_back())?;
     let is_suspended = matches!(waiting, Some(WaitingOn::HubRestored { .. } | WaitingOn::StoreRebuilt { .. }));
     if is_suspended || inputs.desired.is_deleted() {

@@ -12,6 +12,7 @@ use crate::model::{Inputs, RolloutState, Run, RunPhase};
 pub(super) fn summarize_version(run: &Run, phase: Phase, state: &RolloutState, inputs: &Inputs) -> String {
     let version = run.payload.info.version.as_str();
     let name = if version.is_empty() { run.revision.short() } else { version };
+    // If v2 holds before its first change, every cluster still runs v1, so the column reads "v1 (v2 held)".
     let is_held = matches!(phase, Phase::Holding | Phase::Paused)
         && run.is_progressing()
         && state.members.iter().all(|(_, record)| record.content.revision() != Some(&run.revision));
@@ -38,6 +39,7 @@ pub(super) fn summarize_version(run: &Run, phase: Phase, state: &RolloutState, i
     format!("{running}{others} ({rejected} {outcome})")
 }
 
+/// Returns the version of a revision, or else its short hash.
 fn name_revision(revision: &Revision, state: &RolloutState) -> String {
     let run = state.runs.iter().rfind(|run| run.revision == *revision);
     let version = run.map(|run| run.payload.info.version.as_str()).filter(|version| !version.is_empty());

@@ -115,16 +115,15 @@ impl MeasurementRequest {
         let has_errors = requests.exceeds(1.0 - limits.minimum.ratio());
         // One pod may get no request. If the whole workload shows none, nothing has been checked.
         let is_blind = self.context.scope == PodScope::Mixed && !history.rate.has_traffic();
+        // Prometheus extrapolates counts, so half a request is the line between none and one.
         let has_only_errors = requests.failed >= 0.5 && requests.total - requests.failed < 0.5;
         let is_overdue =
             TimeDelta::from_secs(self.window_seconds) >= metric.schedule.initial_delay() + ONLY_ERRORS_PERIOD;
         let summary = match measured.verdict {
             Verdict::NoData if has_errors && has_only_errors && is_overdue => {
                 let period = format::duration(self.window_seconds);
-                return Measurement::new(
-                    Verdict::Fail,
-                    &format!("{}, and none has succeeded in {period}", format_failures(requests)),
-                );
+                let detail = format!("{}, and none has succeeded in {period}", format_failures(requests));
+                return Measurement::new(Verdict::Fail, &detail);
             }
             Verdict::Pass => measured.detail,
             Verdict::NoData if !has_errors && !is_blind => format_failures(requests),
@@ -149,17 +148,16 @@ impl MeasurementRequest {
         let results: Vec<_> = self.results_of(QueryRole::Earlier, results).cloned().collect();
         let [_, _, successful, duration] = results.as_slice() else { return Ok(None) };
         if let Some(reason) = results.iter().find_map(|result| result.values().err()) {
-            return if self.context.scope == PodScope::Canary {
-                Err(Measurement::inconclusive(reason))
-            } else {
-                Ok(None)
+            return match self.context.scope {
+                PodScope::Canary => Err(Measurement::inconclusive(reason)),
+                PodScope::Mixed | PodScope::Updated => Ok(None),
             };
         }
         let successful = successful.first_number().unwrap_or(0.0);
         let earlier = EarlierRequests {
             requests: parse_request_counts(&results).ok(),
             successful,
-            duration: if successful >= MIN_TIMED_REQUESTS { duration.first_number() } else { None },
+            duration: duration.first_number().filter(|_| successful >= MIN_TIMED_REQUESTS),
         };
         Ok(match self.context.scope {
             PodScope::Canary => earlier.to_shard_context(self.context),
@@ -217,5 +215,6 @@ impl EarlierRequests {
 
 /// Returns the lowest error rate that is consistent with these requests, from 0 to 1.
 fn least_error_rate(requests: Requests) -> f64 {
-    1.0 - wilson::interval(requests.total - requests.failed, requests.total).1
+    let (_, highest_success_rate) = wilson::interval(requests.total - requests.failed, requests.total);
+    1.0 - highest_success_rate
 }
