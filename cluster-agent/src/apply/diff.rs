@@ -80,11 +80,10 @@ impl ManifestDiff<'_> {
         }
         let entry = self.state.entry(&target.object);
         let has_same_manifest = entry.is_some_and(|entry| entry.manifest_hash.as_ref() == Some(&target.manifest_hash));
-        if has_same_manifest {
-            completed_jobs::failure(self.assignment, target, self.live_objects.get(&target.object))
-        } else {
-            None
+        if !has_same_manifest {
+            return None;
         }
+        completed_jobs::failure(self.assignment, target, self.live_objects.get(&target.object))
     }
 
     /// Captures the current state of all desired and previously applied objects, limited to the fields that the rollout

@@ -47,7 +47,7 @@ impl Applier {
         }
         let live = ctx.live_objects.value(&target.object);
         let patched = live.as_ref().and_then(|live| target.patch(live));
-        let live = if patched.is_some() { live.as_ref() } else { None };
+        let live = live.as_ref().filter(|_| patched.is_some());
         let next = &patched.unwrap_or_else(|| target.manifest.unpack());
         let role = match Policy::bound_role(&target.object, next) {
             Some(role) => match ctx.desired.objects_and_hooks().find(|other| other.object.is_same(&role)) {

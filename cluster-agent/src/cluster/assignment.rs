@@ -187,7 +187,7 @@ impl Assignment {
     /// started.
     pub fn rollback_rejection(&self) -> Option<&str> {
         let is_applied = self.spec.intent == Intent::Apply && !self.is_self_reverted();
-        if is_applied { self.rollback_rejection.as_deref() } else { None }
+        self.rollback_rejection.as_deref().filter(|_| is_applied)
     }
 
     /// Returns a copy with the result of the rollback dry run, which is the rejection message, if any.

@@ -281,7 +281,7 @@ impl Reconciler {
     ) -> Result<Requeue, Error> {
         self.pod_tracker.sync(assignment);
         // An object on the hub deploys to another cluster.
-        let manifests = if assignment.spec.on_behalf_of.is_none() { assignment.spec.manifests.as_ref() } else { None };
+        let manifests = assignment.spec.manifests.as_ref().filter(|_| assignment.spec.on_behalf_of.is_none());
         let listed = manifests.into_iter().flat_map(|manifests| &manifests.workloads);
         let mut footprint = match assignment.spec.workload.as_ref().zip(live.workload.as_ref()) {
             Some((target, workload)) => Footprint::of_workload(&target.namespace, &target.name, workload),

@@ -203,11 +203,10 @@ impl Inspector {
         }
         // Warnings from before the last change are unrelated.
         let changed_at = last_change_time(object);
-        if is_past_grace_period(changed_at) {
-            self.cause_finder.latest_warning(namespace, uid, changed_at).await
-        } else {
-            None
+        if !is_past_grace_period(changed_at) {
+            return None;
         }
+        self.cause_finder.latest_warning(namespace, uid, changed_at).await
     }
 }
 

@@ -76,7 +76,7 @@ impl StreamProgress {
 
     /// Returns the time at which to relist in order to retry assignments that were not accepted.
     pub(super) fn relist_at(&self) -> Option<Instant> {
-        if self.is_synced() { self.relist_at } else { None }
+        self.relist_at.filter(|_| self.is_synced())
     }
 }
 

@@ -156,7 +156,7 @@ impl GateSettings {
 
     /// Returns whether the queries of an analysis are PromQL, according to the analysis or else to its source.
     pub fn is_promql(&self, analysis: &Analysis) -> bool {
-        let source = if analysis.needs_source() { analysis.source.as_ref().or(self.sources.first()) } else { None };
+        let source = analysis.source.as_ref().or(self.sources.first()).filter(|_| analysis.needs_source());
         self.is_promql_source(analysis.query_language, source.map_or("", String::as_str))
     }
 

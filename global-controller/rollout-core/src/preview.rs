@@ -9,6 +9,7 @@ mod running_version;
 pub(crate) mod transitions;
 mod variables;
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -62,7 +63,7 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
     }
     let Some(payload) = rollout.payload.as_ref() else { return plan };
     variables::add_values(&payload.content, &members, inputs, &mut plan);
-    plan.delivers = planned_content(payload, &members, &plan.variables, inputs);
+    plan.delivers = planned_content(&payload.content, &members, &plan.variables, inputs);
     if state.is_revert(&payload.revision) {
         plan.notes.push(REVERT_NOTE.to_owned());
         plan.notes.extend(rollout.paused.then(|| "the rollout stays paused until it is resumed".to_owned()));
@@ -74,13 +75,7 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
     for wave in &waves {
         offsets.push(plan.min_duration_seconds);
         let step = wave.planned_step(inputs);
-        let gate = if wave.run.pause_seconds() > 0 && !wave.updated_members().is_empty() {
-            wave.run.gating.gate.as_ref()
-        } else {
-            None
-        };
-        let warm_up = gate.into_iter().flat_map(|gate| &gate.metrics).map(|metric| metric.first_measurement_seconds(0));
-        plan.min_duration_seconds += i64::from(warm_up.fold(step.pause_seconds + step.soak_seconds, u32::max));
+        plan.min_duration_seconds += i64::from(wave.min_seconds(&step));
         plan.steps.push(step);
     }
     if let Some(run) = waves.first().map(|wave| &wave.run) {
@@ -140,14 +135,17 @@ struct Wave {
     run: Run,
     /// The members of the stage, in update order.
     members: Arc<[MemberName]>,
-    /// The number of those members that are updated before the step. `end` is the number after it.
+    /// The number of those members that are updated before the step.
     start: usize,
+    /// The number of those members that are updated after the step.
     end: usize,
     /// The number of members just before `start` whose pod canary the step promotes.
     promoted: usize,
+    /// How much of each workload the step updates. `None` updates all pods.
     pods: Option<IntOrPercent>,
 }
 
+/// Walks a new run through all of its steps, and returns the run and its members at each.
 fn plan_waves(
     rollout: &Rollout,
     payload: &Payload,
@@ -177,6 +175,7 @@ fn plan_waves(
             let size = run.step_size();
             let end = start + admit(&mut run, size, members, &state, inputs);
             let pods = stage.steps.get(step).and_then(|step| step.pods);
+            // If step 1 gives cluster a one pod and step 2 has no `pods`, step 2 promotes the canary on a (rule 89).
             let promoted =
                 if previous_pods.is_some() && pods != previous_pods { start.saturating_sub(fully_updated) } else { 0 };
             previous_pods = pods;
@@ -194,8 +193,8 @@ fn strategy_notes(state: &RolloutState, rollout: &Arc<Rollout>, waves: &[Wave], 
     let named = rollout.pipeline.strategy_name().map(|name| format!("the steps are those of RolloutStrategy {name}"));
     let restart = "a new run continues the revision: updated clusters are left as they are, unchanged stages stay passed, and pending approvals stay pending";
     let is_successor = matches!(next_run(state, rollout, &with_rollout(inputs, rollout)), Some(NextRun::Successor(_)));
-    let added = waves.iter().map(|wave| &wave.run).filter(|run| run.current_step().is_some_and(|step| step.is_added));
-    let added = added.map(|run| {
+    let runs = waves.iter().map(|wave| &wave.run);
+    let added = runs.filter(|run| run.current_step().is_some_and(|step| step.is_added)).map(|run| {
         format!(
             "an approval precedes the first step{}: a policy requires the strategy, and the rollout does not start with its canary clusters",
             format::in_stage(run.stage_name())
@@ -234,6 +233,7 @@ fn describe_stages(run: &Run, members: &[MemberName], inputs: &Inputs, plan: &mu
     }
 }
 
+/// Returns the inputs as they would be if the planned spec were on the hub.
 fn with_rollout(inputs: &Inputs, rollout: &Arc<Rollout>) -> Inputs {
     Inputs { desired: DesiredState::Present { rollout: Arc::clone(rollout) }, ..inputs.clone() }
 }
@@ -241,50 +241,48 @@ fn with_rollout(inputs: &Inputs, rollout: &Arc<Rollout>) -> Inputs {
 /// Groups the members by the content they receive. The group without overrides comes first, even if it is empty.
 /// Images and fields are resolved for the members in `variables`.
 fn planned_content(
-    payload: &Payload,
+    payload: &crds::Payload,
     members: &[MemberName],
     variables: &[PlannedVariables],
     inputs: &Inputs,
 ) -> Vec<PlannedContent> {
-    let base = match &payload.content.content {
-        Content::Images(workload) => PlannedContent { images: workload.images.clone(), ..PlannedContent::default() },
+    let mut base = PlannedContent::default();
+    match &payload.content {
+        Content::Images(workload) => base.images.clone_from(&workload.images),
         Content::Manifests(_) => {
-            let variant = payload.content.variants.first().map(|variant| variant.name.clone()).unwrap_or_default();
-            PlannedContent {
-                objects: planned_objects(&payload.content, &variant, &[]),
-                variant,
-                ..PlannedContent::default()
-            }
+            base.variant = payload.variants.first().map(|variant| variant.name.clone()).unwrap_or_default();
+            base.objects = planned_objects(payload, &base.variant, &[]);
         }
-        Content::Fields(fields) => {
-            PlannedContent { objects: vec![planned_fields(&fields.object, &fields.set)], ..PlannedContent::default() }
-        }
-    };
+        Content::Fields(fields) => base.objects.push(planned_fields(&fields.object, &fields.set)),
+    }
     let resolved: BTreeSet<&str> = variables.iter().flat_map(|group| &group.members).map(String::as_str).collect();
-    let payload = &payload.content;
     let mut groups = vec![base];
-    let mut indexes = BTreeMap::new();
+    let mut index_by_hash = BTreeMap::new();
     for member in members.iter().filter(|member| inputs.variant_of(payload, member).is_some()) {
         let content = if resolved.contains(member.as_str()) {
             inputs.content_for(payload, member)
         } else {
             MemberContent::unresolved(payload, member, inputs.labels_of(member))
         };
-        let index = *indexes.entry(content.hash()).or_insert_with(|| {
-            let new = describe_content(payload, content);
-            groups
-                .iter()
-                .position(|group| {
-                    (&group.images, &group.objects, &group.variant) == (&new.images, &new.objects, &new.variant)
-                })
-                .unwrap_or_else(|| {
-                    groups.push(new);
-                    groups.len() - 1
-                })
-        });
+        let index = match index_by_hash.entry(content.hash()) {
+            Entry::Occupied(entry) => *entry.get(),
+            Entry::Vacant(entry) => *entry.insert(find_or_add(&mut groups, describe_content(payload, content))),
+        };
         groups[index].members.push(member.to_string());
     }
     groups
+}
+
+/// Returns the index of the group that shows the same as `new`. Two clusters whose manifests differ only in their
+/// variables have different hashes, but share a group.
+fn find_or_add(groups: &mut Vec<PlannedContent>, new: PlannedContent) -> usize {
+    let is_same =
+        |old: &PlannedContent| old.images == new.images && old.objects == new.objects && old.variant == new.variant;
+    if let Some(index) = groups.iter().position(is_same) {
+        return index;
+    }
+    groups.push(new);
+    groups.len() - 1
 }
 
 fn describe_content(payload: &crds::Payload, content: MemberContent) -> PlannedContent {
@@ -326,6 +324,7 @@ fn unmatched_overrides(payload: &Payload, members: &[MemberName], inputs: &Input
 fn unlabeled_for_overrides(payload: &Payload, members: &[MemberName], inputs: &Inputs) -> Vec<String> {
     let selectors = payload.content.overrides.iter().map(|entry| &entry.cluster_selector);
     let keys = selectors.flat_map(|selector| {
+        // A selector with `Exists` or `DoesNotExist` expects that some clusters lack the label.
         let by_value = selector.match_expressions.iter().filter(|requirement| !requirement.values.is_empty());
         selector.match_labels.keys().chain(by_value.map(|requirement| &requirement.key))
     });
@@ -364,6 +363,16 @@ impl Wave {
         self.members.get(self.start - self.promoted..self.end).unwrap_or_default()
     }
 
+    /// Returns the shortest duration of the step. A pause of 1m lasts longer if a metric has an `initialDelay` of 5m.
+    fn min_seconds(&self, step: &PlannedStep) -> u32 {
+        let timers = step.pause_seconds + step.soak_seconds;
+        if self.run.pause_seconds() == 0 || self.updated_members().is_empty() {
+            return timers;
+        }
+        let metrics = self.run.gating.gate.iter().flat_map(|gate| &gate.metrics);
+        metrics.map(|metric| metric.first_measurement_seconds(0)).fold(timers, u32::max)
+    }
+
     fn backtest(&self, max_members: usize, inputs: &Inputs) -> Option<GateBacktest> {
         GateBacktest::of(&self.run, &self.members, self.end, max_members, inputs)
     }
@@ -371,6 +380,7 @@ impl Wave {
     fn planned_step(&self, inputs: &Inputs) -> PlannedStep {
         let Self { run, members, start, end, promoted, pods } = self;
         let number = run.step_number();
+        // The run may be at the soak, so `current_step` could miss the pause and the approval of the last step.
         let explicit_step = run.stage_spec().steps.get(number - usize::from(!run.stage_spec().has_approval_before()));
         PlannedStep {
             stage: run.stage_name().to_string(),
@@ -417,25 +427,19 @@ impl Wave {
             }
         };
         let alerts = gate.alerts.iter().map(planned_alerts);
-        Some(PlannedGate {
-            series: gate
-                .metrics
-                .iter()
-                .map(|metric| series_count(metric) * self.run.workloads_of(metric, variant).len())
-                .sum(),
-            metrics: gate.metrics.iter().map(planned_metric).chain(alerts).collect(),
-        })
+        let series =
+            gate.metrics.iter().map(|metric| series_count(metric) * self.run.workloads_of(metric, variant).len()).sum();
+        Some(PlannedGate { series, metrics: gate.metrics.iter().map(planned_metric).chain(alerts).collect() })
     }
 }
 
 fn planned_alerts(rule: &AlertRule) -> PlannedMetric {
     let labels: Vec<String> = rule.labels.iter().map(|(key, value)| format!("{key}=\"{value}\"")).collect();
-    let criteria = format!("no alert with {} is firing", format::list(&labels));
     PlannedMetric {
         name: "alerts".to_owned(),
         member: None,
         queries: Vec::new(),
-        condition: criteria,
+        condition: format!("no alert with {} is firing", format::list(&labels)),
         schedule: "during the whole run".to_owned(),
     }
 }
@@ -473,6 +477,7 @@ fn describe_criteria(rule: &Rule) -> String {
     }
 }
 
+/// Returns notes about missing pauses, canaries and metrics, and about what would delay the run.
 fn plan_notes(rollout: &Rollout, members: &[MemberName], waves: &[Wave], inputs: &Inputs) -> Vec<String> {
     let mut notes = Vec::new();
     if rollout.paused {
@@ -499,17 +504,11 @@ fn plan_notes(rollout: &Rollout, members: &[MemberName], waves: &[Wave], inputs:
     if let Some(note) = rollout.describe_health_only() {
         notes.push(note.to_owned());
     } else if !has_gate && missing_source(rollout, &inputs.gates).is_none() {
-        notes.push(
-            match inputs.gates.when_unconfigured {
-                GateMode::Hold => {
-                    "no Prometheus source is configured: the run goes on hold at the end of its first pause (gates.whenUnconfigured: Hold)"
-                }
-                GateMode::TimerOnly => {
-                    "no Prometheus source is configured: pauses end on their timer (gates.whenUnconfigured: TimerOnly)"
-                }
-            }
-            .to_owned(),
-        );
+        let effect = match inputs.gates.when_unconfigured {
+            GateMode::Hold => "the run goes on hold at the end of its first pause (gates.whenUnconfigured: Hold)",
+            GateMode::TimerOnly => "pauses end on their timer (gates.whenUnconfigured: TimerOnly)",
+        };
+        notes.push(format!("no Prometheus source is configured: {effect}"));
     }
     notes.extend(unavailable_member_notes(members, waves, inputs));
     notes
@@ -519,8 +518,7 @@ fn plan_notes(rollout: &Rollout, members: &[MemberName], waves: &[Wave], inputs:
 fn unavailable_member_notes(members: &[MemberName], waves: &[Wave], inputs: &Inputs) -> Vec<String> {
     let (cordoned, others): (Vec<&MemberName>, Vec<&MemberName>) =
         members.iter().partition(|name| inputs.is_cordoned(name));
-    let unreachable = |name: &&&MemberName| inputs.is_unreachable(name);
-    let unreachable: Vec<&MemberName> = others.iter().filter(unreachable).copied().collect();
+    let unreachable: Vec<&MemberName> = others.iter().copied().filter(|name| inputs.is_unreachable(name)).collect();
     let allowed = waves.last().map_or(0, |wave| wave.run.unreachable_limit());
     let mut notes = Vec::new();
     if !cordoned.is_empty() {

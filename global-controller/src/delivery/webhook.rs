@@ -93,7 +93,7 @@ impl Pusher {
     /// Waits for a change, a finished post or the next retry, then starts the posts that are due.
     async fn step(&mut self, changes: &mut Subscription) {
         let next = self.pending.values().filter(|entry| !entry.in_flight).map(|entry| entry.next_attempt_at).min();
-        let next = if self.posts.len() < MAX_CONCURRENT_POSTS { next } else { None };
+        let next = next.filter(|_| self.posts.len() < MAX_CONCURRENT_POSTS);
         tokio::select! {
             dirty = changes.next(Duration::ZERO, next) => self.enqueue(dirty),
             Some(finished) = self.posts.join_next_with_id() => self.handle_finished(finished),

@@ -118,7 +118,7 @@ async fn print_rollouts(
     connection: &Connection,
     options: &GetArguments,
 ) -> Result<()> {
-    let single = if options.names.len() == 1 { rollouts.first() } else { None };
+    let single = rollouts.first().filter(|_| options.names.len() == 1);
     let format = match options.output {
         ListFormat::Table | ListFormat::Wide if rollouts.is_empty() => {
             println!("No resources found");

@@ -256,7 +256,7 @@ impl<'a> Target<'a> {
         let Some(name) = self.stage else { return outcome };
         let in_spec = stages.iter().find(|stage| stage.name == name);
         let in_status = status.stages.iter().find(|stage| stage.name == name);
-        let in_run = if owns_run { in_status } else { None };
+        let in_run = in_status.filter(|_| owns_run);
         let is_implicit = name == IMPLICIT_STAGE && !stages.is_empty();
         if in_spec.is_none() && in_run.is_none() && !is_implicit && self.stage_had_clusters != Some(true) {
             return Some(WaitResult::StageUnknown);

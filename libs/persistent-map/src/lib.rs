@@ -236,8 +236,8 @@ impl<V: PartialEq, K: Ord> Map<V, K> {
                     (None, _) => Ordering::Greater,
                 };
                 // If the keys differ, only one map has the smaller key. The other entry waits for its turn.
-                let old = if order.is_le() { old } else { None };
-                let new = if order.is_ge() { new } else { None };
+                let old = old.filter(|_| order.is_le());
+                let new = new.filter(|_| order.is_ge());
                 if old.is_some() {
                     old_at = before.position_after(old_at);
                 }

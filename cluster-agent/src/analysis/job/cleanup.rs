@@ -70,7 +70,7 @@ impl TrackedRollouts {
     fn merge(&self, key: JobScope, assigned: Option<AssignedRun>) {
         let mut tracked = self.0.lock();
         let agrees = tracked.get(&key).is_none_or(|known| *known == assigned);
-        tracked.insert(key, if agrees { assigned } else { None });
+        tracked.insert(key, assigned.filter(|_| agrees));
     }
 }
 

@@ -227,7 +227,7 @@ fn is_assigned(assignment: &Assignment, object: &ObjectRef) -> bool {
 /// Returns every past, current and desired object of an assignment, without duplicates, or `None` if there are too
 /// many.
 fn objects_to_read(assignment: &Assignment, state: &ManifestState) -> Option<Vec<ObjectRef>> {
-    let snapshot = if assignment.effective_intent() == Intent::Rollback { state.snapshot.as_ref() } else { None };
+    let snapshot = state.snapshot.as_ref().filter(|_| assignment.effective_intent() == Intent::Rollback);
     let saved = snapshot.into_iter().flat_map(|snapshot| &snapshot.objects).map(|saved| saved.object.clone());
     let manifests = assignment.references();
     let mut objects: Vec<ObjectRef> = Vec::new();

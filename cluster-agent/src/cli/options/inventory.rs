@@ -37,22 +37,20 @@ pub struct InventoryOptions {
 impl InventoryOptions {
     /// Validates the options and returns all problems.
     pub fn validate(self) -> Result<InventorySettings, ValidationErrors> {
+        let Self { from: inventories, hub_member, hub_kubeconfig, .. } = self;
         let mut problems = Vec::new();
         let mut namespaces: Vec<String> = self.namespaces.into_iter().filter(|name| !name.is_empty()).collect();
         namespaces.sort();
         namespaces.dedup();
         problems.extend(namespaces.iter().filter_map(|name| check_dns_label("--namespaces", name).err()));
-        problems.extend(check_dns_label("--hub-member", &self.hub_member).err());
+        problems.extend(check_dns_label("--hub-member", &hub_member).err());
         let supported: Vec<&str> = all_inventories().iter().map(|inventory| inventory.name()).collect();
-        for name in self.from.iter().filter(|name| !supported.contains(&name.as_str())) {
+        for name in inventories.iter().filter(|name| !supported.contains(&name.as_str())) {
             problems.push(format!("--from '{name}' is not a known inventory; valid values: {}", supported.join(", ")));
         }
         match address("--operations", &self.operations, self.address, &mut problems) {
             Some(operations) if problems.is_empty() => {
-                let from = self.from;
-                let hub_member = self.hub_member;
-                let hub_kubeconfig = self.hub_kubeconfig;
-                Ok(InventorySettings { inventories: from, namespaces, hub_member, hub_kubeconfig, operations })
+                Ok(InventorySettings { inventories, namespaces, hub_member, hub_kubeconfig, operations })
             }
             _ => Err(ValidationErrors(problems)),
         }

@@ -79,7 +79,7 @@ impl Deadlines {
     /// Returns the expiry of the deadline in `status`, if it is running.
     pub fn expiry(&self, assignment: &Assignment, status: &RolloutAssignmentStatus) -> Option<Instant> {
         let name = &assignment.spec.rollout.name;
-        let running = if status.fence == assignment.spec.fence { status.deadline.as_ref() } else { None };
+        let running = status.deadline.as_ref().filter(|_| status.fence == assignment.spec.fence);
         let until =
             running.filter(|entry| entry.state == DeadlineState::Running).and_then(|entry| entry.until.as_ref());
         let mut deadlines = self.0.lock();

@@ -1,7 +1,7 @@
 use crds::Verdict;
 
 use super::*;
-use crate::Template;
+use crate::gate::Template;
 
 fn rate() -> Rule {
     let query: Template = "n".parse().unwrap();

@@ -56,7 +56,7 @@ pub struct AlertKey {
     /// The 1-based step number, for alerts that are raised separately for each step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step: Option<usize>,
-    /// The reason the run is on hold, as returned by [`crate::WaitingOn::reason`].
+    /// The reason the run is on hold, as in the rollout's status.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<Reason>,
 }
@@ -161,13 +161,10 @@ impl Alerts {
         for raised in self.0.iter_mut().filter(|raised| raised.until.is_none()) {
             raised.until = (!firing.contains_key(&raised.key)).then_some(now);
         }
-        let resolved = self.0.iter().filter(|raised| raised.until.is_some()).count();
-        let mut surplus = resolved.saturating_sub(MAX_RESOLVED);
+        // The firing alerts come first, and then the resolved ones, oldest first.
         self.0.sort_by_key(|raised| (raised.until, raised.since));
-        self.0.retain(|raised| {
-            let evict = surplus > 0 && raised.until.is_some();
-            surplus -= usize::from(evict);
-            !evict
-        });
+        let first_resolved = self.0.partition_point(|raised| raised.until.is_none());
+        let first_kept = self.0.len().saturating_sub(MAX_RESOLVED).max(first_resolved);
+        self.0.drain(first_resolved..first_kept);
     }
 }

@@ -41,6 +41,7 @@ impl Claims {
         self.held.get(member)?.get(target)
     }
 
+    /// Returns the claim that an older rollout is about to take on an object in a member, if any.
     pub(crate) fn reservation(&self, member: &MemberName, target: &Target) -> Option<&Claim> {
         self.reserved.get(member)?.get(target)
     }

@@ -58,7 +58,8 @@ impl MemberContent {
             Self::Manifests(AssignedManifests { fields: Some(mut fields), .. }) => {
                 for field in &mut fields.set {
                     substitution.apply(&mut field.value).map_err(|error| error.to_string())?;
-                    field.container(&fields.object).and(field.value.as_str()).map_or(Ok(()), check_image)?;
+                    let image = field.container(&fields.object).and(field.value.as_str());
+                    image.map_or(Ok(()), check_image)?;
                 }
                 Ok(Self::Manifests(AssignedManifests::from_fields(fields)))
             }
@@ -81,10 +82,10 @@ pub(crate) fn is_valid_image(image: &str) -> bool {
 }
 
 fn check_image(image: &str) -> Result<(), String> {
-    is_valid_image(image).then_some(()).ok_or_else(|| {
-        let image = crds::truncate_middle(image, 100);
-        format!("image {image:?} must have 1 to 512 characters and no spaces")
-    })
+    if is_valid_image(image) {
+        return Ok(());
+    }
+    Err(format!("image {:?} must have 1 to 512 characters and no spaces", crds::truncate_middle(image, 100)))
 }
 
 impl Inputs {
@@ -115,20 +116,17 @@ impl Inputs {
     /// Returns the problem and the next step if a member has no variant, or no usable value for a variable.
     pub fn find_variable_problem(&self, payload: &Payload, member: &MemberName) -> Option<Diagnosis> {
         if payload.substitute.is_empty() && payload.variants.is_empty() {
-            None
-        } else {
-            self.resolve_content(payload, member).err()
+            return None;
         }
+        self.resolve_content(payload, member).err()
     }
 
     /// Returns whether a member's content has changed since it was assigned `Observe` in this run. The result of its
     /// dry run then says nothing about the content that it would apply.
     pub(crate) fn has_outdated_observation(&self, run: &Run, member: &MemberName) -> bool {
-        !run.payload.is_uniform()
-            && self.assignments.get(member).is_some_and(|spec| {
-                (spec.intent, spec.rollout.run) == (Intent::Observe, run.number.get())
-                    && spec.content_hash() != Some(self.content_for(&run.payload, member).hash())
-            })
+        let Some(spec) = self.assignments.get(member).filter(|_| !run.payload.is_uniform()) else { return false };
+        let is_observing = spec.intent == Intent::Observe && spec.rollout.run == run.number.get();
+        is_observing && spec.content_hash() != Some(self.content_for(&run.payload, member).hash())
     }
 
     /// Returns whether the observed `images` match those that the member receives in a run. Always false for manifests,

@@ -6,6 +6,7 @@ use crds::Revision;
 use serde::{Deserialize, Serialize};
 
 use crate::common::{RolloutName, StageName, Timestamp};
+use crate::model::history::UNKNOWN_GENERATION;
 
 /// The state of the rollouts in `dependsOn`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -59,9 +60,11 @@ impl DependencyInfo {
     /// Returns whether the dependency has accepted the revision that it had in `required`, or a later one.
     pub(crate) fn satisfies(&self, required: &Self) -> bool {
         let accepted = &self.accepted_revision;
-        let is_later = (self.accepted_generation > required.generation
-            || (self.accepted_generation == 0 && *accepted == self.revision))
-            && *accepted != required.accepted_revision;
+        // After a store loss, the generation is unknown. The revision in the spec is then the latest that there is.
+        let is_latest = self.accepted_generation == UNKNOWN_GENERATION && *accepted == self.revision;
+        // If the database had accepted v1 when its v2 became required, v1 never stands in for v2.
+        let has_changed = *accepted != required.accepted_revision;
+        let is_later = has_changed && (self.accepted_generation > required.generation || is_latest);
         accepted.is_some() && (*accepted == required.revision || is_later)
     }
 }

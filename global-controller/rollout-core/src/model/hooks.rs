@@ -42,7 +42,7 @@ impl HookSummary {
     /// Returns the notes of a plan about the hooks that run.
     pub(crate) fn plan_notes(&self) -> impl Iterator<Item = String> {
         let events = self.by_event.iter().map(|(event, hooks)| {
-            let groups = hooks.chunk_by(|first, second| first.0 == second.0);
+            let groups = hooks.chunk_by(|(weight, _), (next_weight, _)| weight == next_weight);
             let names = groups.map(|group| group.iter().map(|(_, name)| name.as_str()).collect::<Vec<_>>().join(", "));
             format!("{event} hooks: {}", names.collect::<Vec<_>>().join("; then "))
         });

@@ -75,7 +75,7 @@ pub enum DesiredState {
     },
     /// The object is being deleted. A rollback in progress finishes, then all assignments are withdrawn without
     /// changing any other workload. This also applies to an object that no longer exists, until
-    /// [`crate::RolloutState::is_fully_deleted`].
+    /// [`super::RolloutState::is_fully_deleted`].
     Deleted {
         /// The object's `metadata.generation`.
         generation: i64,
@@ -187,6 +187,7 @@ impl Inputs {
         if run.stages.len() <= 1 {
             return 0;
         }
+        // A cluster that got v2 in staging and is then relabeled for prod stays in staging for v2 (rule 55).
         let updated = record.filter(|record| record.run == run.id && !record.phase.is_unassigned());
         let assigned_in = updated.and_then(|record| record.stage.as_ref());
         let index = assigned_in.and_then(|name| run.stages.iter().position(|stage| stage.name == *name));

@@ -185,7 +185,7 @@ impl MemberRecord {
         self.restore_point.as_ref()?.inherited.as_ref()
     }
 
-    /// Returns [`RestorePoint::updated`].
+    /// Returns whether the rollout has changed the member since it last found it in a final state.
     pub fn updated(&self) -> UpdateStatus {
         self.restore_point.as_ref().map_or(UpdateStatus::No, |point| point.updated)
     }
@@ -197,12 +197,21 @@ impl MemberRecord {
         }
     }
 
-    /// Returns the previous state, if restoring it would leave the member at the revision that it has.
+    /// Returns the previous state, if restoring it would leave the member at the revision that it has. That is so for a
+    /// cluster that has rolled back from v3 to v2.
     pub(crate) fn restored_state(&self) -> Option<&PreviousState> {
-        match (&self.content, self.restore_point.as_ref()?) {
-            (ClusterContent::Changing { from: Some(_), .. }, _) | (_, RestorePoint { inherited: Some(_), .. }) => None,
-            (content, RestorePoint { state, .. }) => (state.revision.as_ref() == content.revision()).then_some(state),
+        let point = self.restore_point.as_ref()?;
+        // A cluster that is between two revisions may have either. One with an inherited state has the update of a
+        // deleted rollout, which `content` does not name (rule 51).
+        if self.content.outgoing().is_some() || point.inherited.is_some() {
+            return None;
         }
+        (point.state.revision.as_ref() == self.content.revision()).then_some(&point.state)
+    }
+
+    /// Returns whether the member has not been changed since it was observed, or has rolled back.
+    pub(crate) fn is_at_previous(&self) -> bool {
+        self.updated() == UpdateStatus::No || matches!(self.phase, MemberPhase::RolledBack { .. })
     }
 
     /// Records that the member is healthy with the revision that it was assigned. A pod canary still has both revisions.
@@ -233,7 +242,8 @@ impl MemberRecord {
         self.untested_content = None;
     }
 
-    /// Makes the record refer to another run.
+    /// Makes the record refer to another run. What the cluster runs and its restore point stay, so that a rollback of
+    /// v3 also undoes the v2 that it has superseded (rule 13).
     pub(crate) fn enter_run(&mut self, id: RunId) {
         if self.run == id {
             return;

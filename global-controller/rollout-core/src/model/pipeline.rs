@@ -72,6 +72,7 @@ pub struct Stage {
 impl Pipeline {
     /// Returns the index of the first stage that matches a member.
     pub(crate) fn position_of(&self, member: &MemberName, labels: &BTreeMap<String, String>) -> usize {
+        // The last stage takes the members that no other stage matches.
         let matches = |stage: &Stage| {
             stage.targets.contains_key(member)
                 || stage.selector.as_ref().is_some_and(|selector| selector.selects(member, labels))
@@ -82,6 +83,11 @@ impl Pipeline {
     /// Returns the name of the `RolloutStrategy`, or `None` for an inline strategy.
     pub fn strategy_name(&self) -> Option<&str> {
         self.resolution.strategy.as_ref().map(|strategy| strategy.name.as_str())
+    }
+
+    /// Returns whether the run's own pipeline was lost with the store (rule 42).
+    pub(crate) fn is_lost(&self) -> bool {
+        self.hash.is_empty()
     }
 
     /// Returns whether any stage has an approval.

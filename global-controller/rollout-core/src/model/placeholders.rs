@@ -36,6 +36,8 @@ impl Run {
             return metric.workloads.iter().cloned().map(Some).collect();
         }
         let workloads = list_workloads(&self.payload, variant);
+        // With workloads cart and checkout, a success rate measures each. A custom query has no value for
+        // `{{workload}}` then (rules 25 and 26).
         let limit = if metric.rule.counts_requests() { MAX_WORKLOADS } else { 1 };
         if (1..=limit).contains(&workloads.len()) { workloads.into_iter().map(Some).collect() } else { vec![None] }
     }
@@ -47,15 +49,10 @@ impl Run {
         scope: QueryScope<'_>,
         inputs: &Inputs,
     ) -> Result<Vec<Query>, UnresolvedPlaceholder> {
+        let templates = metric.templates(Discovery::default());
         let mut queries = Vec::new();
         for workload in self.workloads_of(metric, self.measured_variant(scope.member, inputs)) {
-            queries.extend(self.render_series(
-                metric,
-                workload.as_ref(),
-                &metric.templates(Discovery::default()),
-                scope,
-                inputs,
-            )?);
+            queries.extend(self.render_series(metric, workload.as_ref(), &templates, scope, inputs)?);
         }
         Ok(queries)
     }
@@ -65,7 +62,8 @@ impl Run {
         member.and_then(|member| inputs.variant_of(&self.payload, member)).unwrap_or_default()
     }
 
-    /// Renders `templates` for one series, or the metric's check. For a preflight, queries have no fallbacks, and a check is a dry run.
+    /// Renders `templates` for one series, or the metric's check. For a preflight, a check is a dry run, and queries
+    /// have no fallback such as `or vector(0)`, which would hide that they find no series (rule 26).
     pub(crate) fn render_series(
         &self,
         metric: &Metric,
@@ -74,11 +72,11 @@ impl Run {
         QueryScope { rollout, member, pods, window_seconds, gate }: QueryScope<'_>,
         inputs: &Inputs,
     ) -> Result<Vec<Query>, UnresolvedPlaceholder> {
-        let pods = match measured.zip(pods) {
+        let pod_pattern = match measured.zip(pods) {
             Some((measured, group)) => pod_group_pattern(measured, group),
             None => measured.and_then(pod_name_pattern),
         };
-        let pods = &pods.unwrap_or_default();
+        let pods = &pod_pattern.unwrap_or_default();
         let (namespace, workload) = match measured {
             Some(measured) => (measured.namespace.as_str(), measured.name.as_str()),
             None => queried_workload(&self.payload, self.measured_variant(member, inputs)),
@@ -117,13 +115,12 @@ impl Run {
             return Ok(vec![Query::of_check(metric.target(cluster), check)]);
         }
         // Batching is exact only in PromQL. MetricsQL, for example, treats a series without labels as a scalar.
-        let is_promql = inputs
-            .gates
-            .is_promql_source(metric.source.query_language, metric.source.name.as_deref().unwrap_or_default());
+        let source = metric.source.name.as_deref().unwrap_or_default();
+        let is_promql = inputs.gates.is_promql_source(metric.source.query_language, source);
         let render = |template: &Template| {
             let query =
                 if gate.is_some() { template.render(values) } else { template.without_fallbacks().render(values) }?;
-            let member_pattern = if is_promql { query.member_pattern } else { None };
+            let member_pattern = query.member_pattern.filter(|_| is_promql);
             Ok(Query { target: metric.target(cluster), member_pattern, ..query })
         };
         templates.iter().copied().map(render).collect()
@@ -133,12 +130,13 @@ impl Run {
     /// spec, whose author was authorized only for the namespaces of the spec's payload.
     fn all_payloads(&self, inputs: &Inputs, allows: impl Fn(&Payload) -> bool) -> bool {
         let desired = inputs.desired.rollout().and_then(|rollout| rollout.payload.as_ref());
-        allows(&self.payload) && (!self.pipeline.hash.is_empty() || desired.is_some_and(|one| allows(&one.content)))
+        allows(&self.payload) && (!self.pipeline.is_lost() || desired.is_some_and(|one| allows(&one.content)))
     }
 
     /// Returns whether the current stage depends on measurements from the 0-based `step` on.
     pub(crate) fn measures_from(&self, step: usize) -> bool {
         let has_pause = self.stage_spec().steps.iter().skip(step).any(|step| step.pause_seconds > 0);
+        // An expedited run skips its pauses, but its members are still measured (rule 59).
         has_pause || self.stage_spec().soak_seconds > 0 || self.expedited_by.is_some()
     }
 
@@ -192,6 +190,7 @@ pub(crate) fn list_workloads(payload: &Payload, variant: &str) -> Vec<MeasuredWo
 
 /// Returns the namespace and name of the workload that queries refer to. Each is empty unless it is unambiguous.
 fn queried_workload<'p>(payload: &'p Payload, variant: &str) -> (&'p str, &'p str) {
+    /// Returns the value if all are equal, an empty string if they differ, and `None` if there are none.
     fn only<'a>(mut values: impl Iterator<Item = &'a str>) -> Option<&'a str> {
         let first = values.next()?;
         Some(if values.all(|value| value == first) { first } else { "" })

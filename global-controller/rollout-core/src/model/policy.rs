@@ -117,6 +117,7 @@ impl Policies {
             if !is_inactive(policy) {
                 return Some(Arc::clone(policy));
             }
+            // A freeze that starts on Friday must not keep a hotfix on Monday from being expedited (rule 77).
             policy.next_edge(now).map(|_| Arc::new(Policy { allow_expedite: true, ..Policy::clone(policy) }))
         };
         self.0.iter().filter_map(effective).collect()

@@ -89,11 +89,10 @@ impl RetainedStates {
 
     /// Returns the UID and member of each state that is too old, or beyond the limit on rollouts.
     pub fn expired(&self, now: Timestamp) -> impl Iterator<Item = (&String, &MemberName)> {
-        let rollouts = self.newest_first().into_iter().enumerate();
-        rollouts.flat_map(move |(rank, (uid, members))| {
-            let is_expired = rank >= MAX_RETAINED_ROLLOUTS || deleted_at(members) + RETENTION <= now;
-            members.keys().take(if is_expired { usize::MAX } else { 0 }).map(move |member| (uid, member))
-        })
+        let mut rollouts = self.newest_first();
+        let young = rollouts.partition_point(|(_, members)| now < deleted_at(members) + RETENTION);
+        let expired = rollouts.split_off(young.min(MAX_RETAINED_ROLLOUTS));
+        expired.into_iter().flat_map(|(uid, members)| members.keys().map(move |member| (uid, member)))
     }
 
     /// Returns the UID and the states of each rollout, most recently deleted first.
@@ -104,6 +103,7 @@ impl RetainedStates {
     }
 }
 
+/// Returns the time at which a rollout was deleted, which all of its states have.
 fn deleted_at(members: &MemberMap<RetainedState>) -> Timestamp {
     members.values().next().map_or(Timestamp::EPOCH, |state| state.since)
 }

@@ -111,6 +111,7 @@ impl RevisionRecord {
             (Event::Accepted, _) => Accepted,
             (Event::Failed, InProgress | Superseded | Rejected | Accepted | Replaced)
             | (Event::Assigned, Quarantined(_)) => Quarantined(Present),
+            // If v3 is aborted before any cluster has it, there is nothing to remove.
             (Event::Failed, Submitted) | (Event::Removed, Quarantined(_)) => Quarantined(Removed),
             (Event::Retried, Quarantined(Present)) => Rejected,
             (Event::Removed, Rejected) if self.was_accepted => Replaced,
@@ -128,6 +129,8 @@ impl Revisions {
         let before = record.standing;
         record.standing = record.standing_after(event);
         record.was_accepted |= event == RevisionEvent::Accepted;
+        // The order decides which revision is later. If v2 runs again after v3, it becomes the later one: at its start
+        // if clusters may still have it, and otherwise with its first assignment.
         let is_newest = match (event, before) {
             (_, Standing::Quarantined(_)) => false,
             (RevisionEvent::Failed, _) => true,
@@ -156,6 +159,8 @@ impl Revisions {
         if !matches!(record.standing, Standing::InProgress | Standing::Superseded | Standing::Rejected) {
             return record.standing;
         }
+        // Clusters keep a stopped v2 while a later v3 is in progress, because v3 will replace it. A candidate without a
+        // position has not been assigned yet, so it is later. Without such a run, v2 must be rolled back (rule 30).
         let mut candidates = runs.iter().filter(|run| run.is_candidate()).map(|run| &run.revision);
         if candidates.clone().any(|candidate| *candidate == record.revision) {
             Standing::InProgress
@@ -193,6 +198,7 @@ impl Revisions {
         self.keep_newest(MAX_REVISIONS, |record| matches!(record.standing, Standing::Quarantined(_)));
     }
 
+    /// Removes the oldest of the counted records until `limit` of them are left.
     fn keep_newest(&mut self, limit: usize, is_counted: fn(&RevisionRecord) -> bool) {
         let excess = self.0.iter().filter(|record| is_counted(record)).count().saturating_sub(limit);
         self.0.extract_if(.., |record| is_counted(record)).take(excess).for_each(drop);

@@ -49,12 +49,14 @@ fn has_image(images: &BTreeSet<String>, image: &str) -> bool {
 }
 
 impl Entry {
+    /// Returns false if the entry needs all of its images, and a payload with these `images` lacks one.
     fn applies_to(&self, images: &BTreeSet<String>) -> bool {
         !self.needs_all || self.images.iter().all(|image| has_image(images, image))
     }
 }
 
 impl RolledBackImages {
+    /// Records the images of a rollback, and evicts the oldest entries beyond the size limit.
     pub(crate) fn push(&mut self, mut entry: Entry) {
         // One large chart must not evict all other entries.
         let mut bytes = 0;

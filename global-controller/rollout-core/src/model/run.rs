@@ -449,7 +449,10 @@ impl Run {
     pub(crate) fn phase_of(&self, record: &MemberRecord) -> MemberPhase {
         match record.phase {
             _ if record.run == self.id => record.phase,
+            // A cluster leaves the rollout as a whole, so its withdrawal shows in every run.
             MemberPhase::Withdrawing => record.phase,
+            // If the run of v3 found no workload on a cluster, the catch-up to v2 skips it too. The run of v4 looks
+            // again.
             MemberPhase::Skipped if record.run > self.id => record.phase,
             _ => MemberPhase::Planned,
         }
@@ -473,15 +476,18 @@ impl Run {
     /// Returns whether a rejection of this run would undo a member's update. Once the revision is accepted, that applies only
     /// to the updates that were made for a further stage or with untested content.
     pub(crate) fn can_undo(&self, record: &MemberRecord) -> bool {
-        let is_further_stage = self.is_progressing() || self.is_rolled_back();
-        if self.is_accepted() && self.untested_update(record).is_some() {
-            return is_further_stage;
+        let is_own_update = record.run == self.id && record.phase.is_assigned();
+        if !self.is_accepted() {
+            return is_own_update;
         }
-        if record.run != self.id || !record.phase.is_assigned() {
+        if !self.is_progressing() && !self.is_rolled_back() {
             return false;
         }
+        // v2 is accepted, and a successor takes it through stage eu, which was empty before. If that fails, the
+        // clusters of eu roll back, and those of the stages that have passed keep v2 (rule 55).
         let has_passed = record.stage.as_ref().is_some_and(|name| self.has_passed(name));
-        !self.is_accepted() || (is_further_stage && !has_passed && record.assigned_at >= Some(self.started_at))
+        let is_for_further_stage = is_own_update && !has_passed && record.assigned_at >= Some(self.started_at);
+        is_for_further_stage || self.untested_update(record).is_some()
     }
 
     /// Returns the untested content that a member has from this run, even if it has been relabeled since.
@@ -529,23 +535,29 @@ impl Run {
     /// Returns whether a stage after the one with this index has passed a measured pause or soak. Its evidence outweighs a
     /// failure that only the earlier stage shows, such as that of a load test in staging (rule 83).
     pub(crate) fn has_later_evidence(&self, index: usize) -> bool {
+        // If staging is repeated for a new variant, the earlier pass of prod says nothing about that variant.
         !self.stage_at(index).is_repeated && self.has_later_pass(index)
     }
 
     /// Like [`Self::has_later_evidence`], but only for tested content, so it also applies to a repeated stage.
     pub(crate) fn has_later_pass(&self, index: usize) -> bool {
-        (index + 1..self.stages.len()).any(|later| {
-            let progress = self.stage_at(later);
-            let stage = self.pipeline.stage_at(later);
-            let has_passed_pause = if progress.has_passed() {
-                stage.longest_pause() > 0
-            } else {
-                later == self.stage_index && self.gating.passed_in_stage == progress.name
-            };
-            let is_timer = |stage| self.pipeline.analysis_of(stage).is_some_and(|analysis| analysis.timer_only);
-            let checks_less = is_timer(later) && !is_timer(index);
-            has_passed_pause && progress.reached > 0 && !progress.is_expedited && !checks_less
-        })
+        let is_timer = |stage| self.pipeline.analysis_of(stage).is_some_and(|analysis| analysis.timer_only);
+        // If prod only waits for a timer, its pass does not outweigh a metric that fails in staging.
+        let checks_as_much = |later| !is_timer(later) || is_timer(index);
+        (index + 1..self.stages.len()).any(|later| self.has_passed_pause(later) && checks_as_much(later))
+    }
+
+    /// Returns whether members of the stage with this index have passed a pause or soak.
+    fn has_passed_pause(&self, index: usize) -> bool {
+        let stage = self.stage_at(index);
+        // An empty or expedited stage can succeed without any pause.
+        if stage.reached == 0 || stage.is_expedited {
+            return false;
+        }
+        if stage.has_passed() {
+            return self.pipeline.stage_at(index).longest_pause() > 0;
+        }
+        index == self.stage_index && self.gating.passed_in_stage == stage.name
     }
 
     /// Returns whether a user has resumed the run in spite of failures in the stage with this index (rule 83).
@@ -705,9 +717,10 @@ impl Run {
         self.failure.as_ref().map(|failure| failure.message.clone()).unwrap_or_default()
     }
 
-    /// Returns whether a member that does not become healthy is rolled back. One that has already been healthy with the accepted
-    /// revision is only being confirmed, and has nothing better to return to.
+    /// Returns whether a member that does not become healthy is rolled back.
     pub(crate) fn rolls_back(&self, record: &MemberRecord) -> bool {
+        // After a revert from v3 to v2, v2 is only confirmed on a cluster that has already been healthy with it. If
+        // that cluster is unhealthy now, it has nothing better to return to (rule 52).
         let is_confirming = self.is_accepted()
             && matches!(record.phase, MemberPhase::Applying { .. })
             && record.content.converged_at().is_some();
@@ -727,12 +740,10 @@ impl Run {
 
     /// Makes a stage of a run that has not started wait for an approval.
     pub(crate) fn add_approval_before(&mut self, index: usize) {
-        if let Some((stage, spec)) =
-            self.stages.get_mut(index).zip(Arc::make_mut(&mut self.pipeline).stages.get_mut(index))
-        {
-            spec.add_approval_before();
-            stage.phase = StagePhase::Pending;
-        }
+        let Some(spec) = Arc::make_mut(&mut self.pipeline).stages.get_mut(index) else { return };
+        let Some(progress) = self.stages.get_mut(index) else { return };
+        spec.add_approval_before();
+        progress.phase = StagePhase::Pending;
     }
 
     /// Returns whether the current stage runs again for untested content, so that only some members are evidence.
@@ -745,8 +756,10 @@ impl Run {
         if self.stage().is_repeated { &self.contents.planned } else { &self.contents.late }
     }
 
-    /// Returns whether members may catch up to this accepted run in a stage of another pipeline. Every accepted revision has passed
-    /// `canary`.
+    /// Returns whether members may catch up to this accepted run in a stage of another pipeline.
+    ///
+    /// If the spec gains a stage prod with steps after v2 was accepted, a cluster that joins prod must not get v2
+    /// without those steps (rule 55). Every accepted revision has passed `canary`, the stage without a name.
     pub(crate) fn is_open(&self, stage: &Stage) -> bool {
         stage.name.is_empty() || stage.is_trivial() || self.has_passed(&stage.name)
     }
@@ -756,10 +769,11 @@ impl Run {
         self.on_drift = rollout.on_drift;
         self.on_conflict = rollout.on_conflict;
         self.rules = self.rules.with_rollback_of(rollout.failures);
-        // The limits of a referenced strategy are pinned, and those that come with a queued revision are meant for it.
+        // The limits of a referenced strategy are pinned (rule 72).
         let is_inline = self.pipeline.strategy_name().is_none() && rollout.pipeline.strategy_name().is_none();
-        let is_ahead_of_spec = self.is_progressing() && rollout.revision() != Some(&self.revision);
-        if !is_inline || rollout.lacks_strategy() || is_ahead_of_spec {
+        // If v3 is queued with a higher `maxFailures`, the run of v2 keeps its own limit (rule 56).
+        let has_other_revision = self.is_progressing() && rollout.revision() != Some(&self.revision);
+        if !is_inline || rollout.lacks_strategy() || has_other_revision {
             return;
         }
         self.rules = rollout.failures;

@@ -51,6 +51,7 @@ impl FieldLimit<'_> {
         let (value, message) = if size.bytes > limit.bytes {
             (format!("{} bytes", size.bytes), format!("must total at most {} bytes as JSON; {fix}", limit.bytes))
         } else if size.parsed == usize::MAX {
+            // `crds::parsed_size` returns the maximum for JSON with this key, which can overflow the parser's stack.
             ("$serde_json::private::RawValue".to_owned(), "must not be used as a key; rename the key".to_owned())
         } else if size.parsed > limit.parsed {
             let message = format!(

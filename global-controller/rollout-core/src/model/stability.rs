@@ -58,6 +58,7 @@ impl Stability {
     /// Records a report that the member is unhealthy. Repeating a report changes nothing.
     pub(crate) fn record(&mut self, pods: Option<PodState>, now: Timestamp) {
         let is_disrupted = matches!(pods, Some(PodState::Disrupted | PodState::Restarted | PodState::Evicted));
+        // If a node is drained at 12:00 and a pod crashes at 12:05, the grace period starts at 12:05.
         if self.is_disrupted && !is_disrupted {
             self.failing_since = Some(now);
         }
@@ -68,7 +69,9 @@ impl Stability {
             Some(PodState::Disrupted) | None => return,
         };
         self.healthy_since = None;
-        if !std::mem::replace(&mut self.is_counted, true) {
+        // Three reports of the same crash are one failure. The next one counts after the member has recovered.
+        if !self.is_counted {
+            self.is_counted = true;
             self.failures.retain(|expires_at| *expires_at > now);
             self.failures.insert(0, now + expiry);
             self.failures.truncate(MAX_POD_FAILURES);

@@ -46,6 +46,7 @@ impl StageProgress {
         progress
     }
 
+    /// Creates the progress of a stage that the run has not reached, with the strictest limits.
     pub(crate) const fn of_name(name: StageName) -> Self {
         Self {
             name,
@@ -67,11 +68,12 @@ impl StageProgress {
         self.max_failures = stage.max_failures;
     }
 
+    /// Returns whether the stage has succeeded and is not being repeated. See also [`Self::has_passed`].
     pub(crate) fn has_succeeded(&self) -> bool {
         self.phase == StagePhase::Succeeded
     }
 
-    /// Returns whether members with tested content may catch up.
+    /// Returns whether the stage has succeeded, even if it is being repeated. Members with tested content may catch up.
     pub(crate) fn has_passed(&self) -> bool {
         self.has_succeeded() || self.is_repeated
     }

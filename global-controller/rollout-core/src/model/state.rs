@@ -6,14 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crds::{Reason, Revision};
+use crds::{Reason, Revision, RunOutcome};
 use persistent_map::Map;
 use serde::{Deserialize, Serialize};
 
 use crate::common::{MemberMap, MemberName, RolloutName, RunId, RunNumber, StageName, Timestamp};
+use crate::model::history::UNKNOWN_GENERATION;
 use crate::model::{
     ActionLog, Alerts, Cause, History, Inputs, MemberPhase, MemberRecord, Prerequisites, RevisionEvent, RevisionOrigin,
-    Revisions, RolledBackImages, Run, RunPhase, SeenSpec, Standing, UpdateStatus,
+    Revisions, RolledBackImages, Run, RunPhase, SeenSpec, Standing,
 };
 
 /// The maximum number of superseded runs that are kept. Each has a copy of its payload and its pipeline.
@@ -185,6 +186,7 @@ impl RolloutState {
 
     /// Returns the accepted run if it can be rolled back (rule 57).
     pub(crate) fn successful_run(&self) -> Option<&Run> {
+        // After a rollback from v3 to v2, v2 is accepted again, but v1 is no longer kept to return to.
         self.accepted_run().filter(|run| run.acceptance.is_some_and(|acceptance| !acceptance.is_reinstated))
     }
 
@@ -207,18 +209,19 @@ impl RolloutState {
     pub(crate) fn prune_runs(&mut self) {
         let RolloutState { header, runs, .. } = self;
         runs.retain(|run| {
+            // If v3 has superseded v2, clusters may still run v2, and a user can still roll it back (rule 57).
             let may_be_running =
                 run.phase == RunPhase::Superseded && header.revisions.standing(&run.revision).is_unaccepted();
             let is_current = run.number == header.runs_started || run.is_accepted() || !run.is_finished();
             is_current || may_be_running
         });
-        let mut spare: Vec<RunId> = runs
+        let mut evicted: Vec<RunId> = runs
             .iter()
             .filter(|run| run.number < header.runs_started && run.is_finished() && !run.is_accepted())
             .map(|run| run.id)
             .collect();
-        spare.truncate(spare.len().saturating_sub(MAX_SUPERSEDED_RUNS));
-        runs.retain(|run| !spare.contains(&run.id));
+        evicted.truncate(evicted.len().saturating_sub(MAX_SUPERSEDED_RUNS));
+        runs.retain(|run| !evicted.contains(&run.id));
     }
 
     /// Returns whether a run waits for the rollback of an earlier one, or for a user after that rollback (rule 57).
@@ -250,11 +253,11 @@ impl RolloutState {
     /// Returns the artifacts that the store must keep (rule 63): those that members can still be assigned, and that of the
     /// success before the accepted revision, for a late rollback or an undo.
     pub fn needed_artifacts(&self) -> impl Iterator<Item = &crds::Artifact> {
-        let mut successes = self.history.runs.iter().filter(|run| run.outcome == Some(crds::RunOutcome::Succeeded));
-        let earlier = successes.rfind(|run| Some(&run.revision) != self.accepted_revision());
-        let needed = self.runs.iter().filter(|run| run.phase != RunPhase::Superseded || run.is_accepted());
-        let payloads = earlier.and_then(|run| self.history.payloads.get(&run.revision));
-        payloads.into_iter().chain(needed.map(|run| &run.payload)).filter_map(crds::Payload::artifact)
+        let mut successes = self.history.runs.iter().filter(|entry| entry.outcome == Some(RunOutcome::Succeeded));
+        let earlier_success = successes.rfind(|entry| Some(&entry.revision) != self.accepted_revision());
+        let earlier_payload = earlier_success.and_then(|entry| self.history.payloads.get(&entry.revision));
+        let assignable = self.runs.iter().filter(|run| run.phase != RunPhase::Superseded || run.is_accepted());
+        earlier_payload.into_iter().chain(assignable.map(|run| &run.payload)).filter_map(crds::Payload::artifact)
     }
 
     /// Returns a member's phase in the latest run.
@@ -267,15 +270,17 @@ impl RolloutState {
         self.live_runs().rfind(|run| run.has_passed(name) || (run.stage_name() == name && !run.admitted.is_empty()))
     }
 
-    /// Returns the generation at which a revision first ran, or 0 if it is unknown. A return to an earlier revision therefore does
-    /// not count as a later one.
+    /// Returns the generation at which a revision first ran, or 0 if it is unknown. If the spec goes from v1 to v2 and
+    /// back, v1 therefore does not count as later than v2 (rule 60).
     pub fn generation_of(&self, revision: &Revision) -> i64 {
-        self.history.runs.iter().find(|run| run.revision == *revision).map_or(0, |run| run.generation)
+        let first = self.history.runs.iter().find(|entry| entry.revision == *revision);
+        first.map_or(UNKNOWN_GENERATION, |entry| entry.generation)
     }
 
-    /// Returns [`DependencyInfo::passed`](crate::DependencyInfo::passed).
+    /// Returns [`DependencyInfo::passed`](super::DependencyInfo::passed).
     pub fn passed_stages(&self) -> BTreeMap<StageName, (Revision, i64)> {
         let mut passed = BTreeMap::new();
+        // The runs are ordered by age, so v3 replaces v2 in a stage that both have passed.
         for run in self.runs.iter().filter(|run| run.is_candidate() && !self.is_held(run)) {
             for stage in run.stages.iter().filter(|stage| stage.has_succeeded()) {
                 passed.insert(stage.name.clone(), (run.revision.clone(), self.generation_of(&run.revision)));
@@ -294,9 +299,10 @@ impl RolloutState {
         self.plan.iter().filter(|name| predicate(self.phase_in(run, name))).collect()
     }
 
-    /// Returns the planned members that roll back in a run because it or they failed. The removal of a pod canary is no failure.
+    /// Returns the planned members that roll back in a run because it or they failed.
     pub(crate) fn failed_members(&self, run: &Run) -> Vec<&MemberName> {
         let mut members = self.members_in(run, MemberPhase::is_rollback_assigned);
+        // A cluster also rolls back to remove an abandoned pod canary, which is no failure (rule 89).
         if !run.is_rolled_back() {
             members.retain(|name| self.members.get(*name).is_some_and(|record| record.failed_in == Some(run.id)));
         }
@@ -330,17 +336,19 @@ impl RolloutState {
     /// Returns whether a later run may have caused what is measured for the rollout as a whole, and not for a member.
     pub(crate) fn is_overtaken(&self, run: &Run) -> bool {
         let Some(latest) = self.run().filter(|latest| latest.id != run.id) else { return false };
-        // If v3 ran and was rolled back after v2, its errors may still be measured. They must not reject v2.
-        latest.has_assigned()
-            || latest.id.started_after(run.number.next())
-            || (run.is_finished() && self.header.revisions.has_unaccepted_after(&run.revision))
+        // If v3 ran and was rolled back after v2, its errors may still be measured. They must not reject v2, even if
+        // the latest run is that of v4 and has not updated a cluster yet.
+        let has_run_in_between = latest.id.started_after(run.number.next());
+        let has_later_revision = run.is_finished() && self.header.revisions.has_unaccepted_after(&run.revision);
+        latest.has_assigned() || has_run_in_between || has_later_revision
     }
 
-    /// Returns whether such measurements of a stage say nothing about a run, because it has left the stage to later runs.
+    /// Like [`Self::is_overtaken`], for the measurements of one stage.
     pub(crate) fn is_overtaken_in(&self, run: &Run, stage: usize) -> bool {
         if run.is_finished() {
             return self.is_overtaken(run);
         }
+        // In a pipeline, v2 has passed dev and is in prod. What is measured for dev as a whole may now be due to v3.
         run.number < self.header.runs_started && run.stage_at(stage).has_succeeded() && run.is_progressing()
     }
 
@@ -366,6 +374,7 @@ impl RolloutState {
     /// Returns whether the referenced strategy has approvals, in its current version or in that of the run in progress.
     pub(crate) fn strategy_has_approvals(&self, inputs: &Inputs) -> bool {
         let Some(rollout) = inputs.desired.rollout().filter(|rollout| !rollout.lacks_strategy()) else {
+            // Deleting the strategy or making the spec invalid must not lift the protection of rule 44.
             return self.header.strategy_has_approvals;
         };
         let in_run = self.active_runs().any(|run| run.pipeline.has_approvals());
@@ -386,9 +395,10 @@ impl RolloutState {
     /// Returns whether a member has, or may have, an update that is not final. Its previous state is then kept through
     /// later updates.
     pub(crate) fn is_updated(&self, record: &MemberRecord) -> bool {
-        if record.updated() == UpdateStatus::No || matches!(record.phase, MemberPhase::RolledBack { .. }) {
+        if record.is_at_previous() {
             return false;
         }
+        // If v3 supersedes v2 on a cluster that ran v1, a rollback of v3 must restore v1, not v2 (rule 13).
         record.content.revisions().any(|revision| self.standing(revision).is_untrusted())
             || record.phase.has_pending_rollback()
             || record.is_unproven()
@@ -445,10 +455,11 @@ impl RolloutState {
 
     /// Returns whether the pipeline or the payload of a run was lost with the store.
     pub(crate) fn is_lost(&self, run: &Run) -> bool {
-        run.pipeline.hash.is_empty() || !self.has_payload(run)
+        run.pipeline.is_lost() || !self.has_payload(run)
     }
 
-    /// Returns whether some planned members have not been reached, and are not about to be.
+    /// Returns whether some planned members have not been reached, and are not about to be. The leader then asks them
+    /// for their images (rule 81).
     pub fn has_unreached_members(&self) -> bool {
         let is_waiting =
             self.runs.iter().any(|run| run.phase.clock().is_some() || run.phase == RunPhase::AwaitingApproval);

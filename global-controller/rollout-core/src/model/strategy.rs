@@ -3,7 +3,7 @@
 use crds::OnNewRevision;
 use serde::{Deserialize, Serialize};
 
-/// Returns the key of a strategy in [`crate::AnalysisTemplates`]. No template can have such a name.
+/// Returns the key of a strategy in [`super::AnalysisTemplates`]. No template can have such a name.
 pub fn strategy_key(name: &str) -> String {
     format!("RolloutStrategy/{name}")
 }

@@ -66,10 +66,13 @@ impl Target {
 
     /// Returns the member in which this target is the hub's object `name`. The inverse of [`Self::name_on_hub`].
     pub fn member_for<'a>(&self, name: &'a str, hub: &'a str) -> Option<&'a str> {
+        // If `{{cluster}}-app-{{cluster}}` is `eu-app-eu`, the text outside the pattern's literal parts is 4 bytes, so
+        // the member's name has 2. Without a placeholder, the object belongs to the hub's own member.
         let count = self.name.matches(CLUSTER_PLACEHOLDER).count();
         let member_bytes = name.len().checked_sub(self.name.len() - count * CLUSTER_PLACEHOLDER.len())?;
+        let (prefix, _) = self.prefix_and_suffix();
         let member = match member_bytes.checked_div(count) {
-            Some(length) => name.strip_prefix(self.prefix_and_suffix().0)?.get(..length)?,
+            Some(length) => name.strip_prefix(prefix)?.get(..length)?,
             None => hub,
         };
         (self.name_on_hub(member, hub)? == name).then_some(member)

@@ -13,7 +13,7 @@ use crate::analysis::series::series_name;
 use crate::analysis::{GateEvaluation, MAX_COMPARED};
 use crate::common::{MemberMap, MemberName, RolloutName, StageName, TimeDelta, Timestamp};
 use crate::gate::baseline::Discovery;
-use crate::gate::{Baseline, Gate, GateId, Measurement, Metric, ReceivedAlerts, Sample, SampleKey, Samples, Template};
+use crate::gate::{Baseline, GateId, Measurement, Metric, ReceivedAlerts, Sample, SampleKey, Samples, Template};
 use crate::model::{
     Claims, Clock, DesiredState, HubInfo, Inputs, MIN_BATCH_SIZE, MemberInfo, MemberPhase, MemberRecord, Pipeline,
     Reachability, RolloutState, Run, RunPhase, StageProgress,
@@ -34,7 +34,8 @@ pub struct GateBacktest {
     /// The number of members that the step updates, before truncation.
     updated: usize,
     /// The configured seconds between measurements, before any widening.
-    interval_seconds: u32,
+    original_interval: u32,
+    /// Whether the real gate also checks alerts.
     has_alerts: bool,
     /// The names of the metrics that have no history on the hub.
     skipped_metrics: Vec<String>,
@@ -61,14 +62,13 @@ impl GateBacktest {
         inputs: &Inputs,
     ) -> Option<Self> {
         let mut run = run.clone();
-        let has_metrics = |gate: &&mut Gate| !gate.metrics.is_empty();
-        let gate = run.gating.gate.as_mut().filter(has_metrics)?;
+        let gate = run.gating.gate.as_mut().filter(|gate| !gate.metrics.is_empty())?;
         // Past alerts are not stored.
         let has_alerts = !std::mem::take(&mut gate.alerts).is_empty();
 
         let wave_end = end.min(max_members);
         let control = members.iter().skip(end).take(MAX_CONTROL_MEMBERS);
-        let members: Vec<MemberName> = members.iter().take(wave_end).chain(control).cloned().collect();
+        let plan: Arc<Vec<_>> = Arc::new(members.iter().take(wave_end).chain(control).cloned().collect());
         let as_reachable = |info: &MemberInfo| MemberInfo {
             binding: crds::Binding::default(),
             mismatch: None,
@@ -82,15 +82,14 @@ impl GateBacktest {
         };
         let entry = |name: &MemberName| Some((name.clone(), as_reachable(inputs.members.get(name)?)));
         let preflights = inputs.samples.clone();
-        let inputs = minimal_inputs(members.iter().filter_map(entry).collect(), inputs);
+        let inputs = minimal_inputs(plan.iter().filter_map(entry).collect(), inputs);
         // Only the pause itself is simulated, so the run has no other stage.
         run.pipeline = Arc::new(Pipeline { stages: vec![run.stage_spec().clone()], ..Pipeline::clone(&run.pipeline) });
-        run.stages = vec![StageProgress { members: members.len(), reached: wave_end, ..run.stage().clone() }];
+        run.stages = vec![StageProgress { members: plan.len(), reached: wave_end, ..run.stage().clone() }];
         run.stage_index = 0;
-        run.admitted = Arc::new(members.iter().take(wave_end).cloned().collect());
-        let plan = Arc::new(members);
+        run.admitted = Arc::new(plan.iter().take(wave_end).cloned().collect());
         let backtest =
-            Self { run, plan, inputs, updated: end, interval_seconds: 0, has_alerts, skipped_metrics: Vec::new() };
+            Self { run, plan, inputs, updated: end, original_interval: 0, has_alerts, skipped_metrics: Vec::new() };
         (backtest.run.pause_seconds() > 0).then(|| backtest.with_preflights(&preflights))
     }
 
@@ -98,7 +97,8 @@ impl GateBacktest {
     /// must not depend on earlier results, so a simulated pause neither searches nor has a baseline.
     #[must_use]
     pub fn with_preflights(mut self, samples: &Samples) -> Self {
-        let other = samples.iter().find(|(key, _)| key.metric == PREFLIGHT_SERIES).map(|(_, sample)| sample);
+        // A cluster without a preflight of its own is assumed to have the same metric names as another one.
+        let any_preflight = samples.iter().find(|(key, _)| key.metric == PREFLIGHT_SERIES).map(|(_, sample)| sample);
         let mut pinned = Samples::new();
         for member in self.plan.iter() {
             let gate = GateId { run: self.run.number, ..GateId::default() };
@@ -107,8 +107,8 @@ impl GateBacktest {
             for metric in self.metrics().filter(|metric| metric.built_in.is_some() && metric.rule.is_success_rate()) {
                 let workloads = self.run.workloads_of(metric, self.run.measured_variant(Some(member), &self.inputs));
                 for workload in &workloads {
-                    let name = series_name(&metric.name, if workloads.len() > 1 { workload.as_ref() } else { None });
-                    let candidates = samples.get(&preflight_key(member)).into_iter().chain(other);
+                    let name = series_name(&metric.name, workload.as_ref().filter(|_| workloads.len() > 1));
+                    let candidates = samples.get(&preflight_key(member)).into_iter().chain(any_preflight);
                     let mut known = candidates.filter_map(|one| Some(one.baselines.get(&name)?.discovery));
                     let found = metric.instrumentation(known.find(|one| one.is_confirmed).unwrap_or_default());
                     let discovery = Discovery { found, is_confirmed: true };
@@ -129,7 +129,7 @@ impl GateBacktest {
             let skipped =
                 gate.metrics.extract_if(.., |metric| metric.source.name.is_none() || metric.rule.check().is_some());
             self.skipped_metrics = skipped.map(|metric| metric.name).collect();
-            self.interval_seconds =
+            self.original_interval =
                 gate.metrics.iter().map(|metric| metric.schedule.interval_seconds).min().unwrap_or(0);
             for Metric { schedule, .. } in &mut gate.metrics {
                 schedule.interval_seconds = schedule.interval_seconds.max(min_interval);
@@ -165,7 +165,7 @@ impl GateBacktest {
 
     /// Returns the configured interval if it was widened.
     pub fn original_interval(&self) -> Option<u32> {
-        (self.interval_seconds < self.interval_seconds()).then_some(self.interval_seconds)
+        (self.original_interval < self.interval_seconds()).then_some(self.original_interval)
     }
 
     /// Returns whether any query selects the revision.
@@ -180,7 +180,7 @@ impl GateBacktest {
 
     /// Returns whether a real run would also compare traffic and duration with a baseline.
     pub fn ignores_baseline(&self) -> bool {
-        self.run.gating.gate.iter().flat_map(|gate| &gate.metrics).any(|metric| metric.built_in.is_some())
+        self.metrics().any(|metric| metric.built_in.is_some())
     }
 
     /// Returns whether the gate checks alerts, which the simulation ignores.
@@ -243,6 +243,7 @@ impl GateBacktest {
         }
     }
 
+    /// Returns a state in which the pause starts at `started_at`, and all admitted members have just become healthy.
     fn simulated_state(&self, started_at: Timestamp) -> RolloutState {
         let mut state = RolloutState::new(&RolloutName::default(), "");
         let mut run = self.run.clone();

@@ -51,6 +51,7 @@ fn waiting_seconds(step: &PlannedStep) -> u32 {
     step.pause_seconds + step.soak_seconds
 }
 
+/// Returns the traffic that a member's preflight found for a metric, or `None` if it found no series.
 fn read_traffic<'a>(run: &Run, metric: &Metric, member: &'a str, inputs: &Inputs) -> Option<Traffic<'a>> {
     let name = MemberName::from(member);
     let sample = inputs.samples.get(&preflight_key(&name)).filter(|sample| !sample.total_is_empty)?;
@@ -58,7 +59,8 @@ fn read_traffic<'a>(run: &Run, metric: &Metric, member: &'a str, inputs: &Inputs
     let rates = own.map(|(_, baseline)| baseline.period.map_or(0.0, |period| period.request_rate()));
     // Of the payload's workloads, one needs requests. Those that are listed all do.
     let rate = rates.reduce(if metric.workloads.is_empty() { f64::max } else { f64::min })?;
-    let observed = run.payload.workload().and_then(|_| inputs.report(&name)?.1.workload.as_ref());
+    let report = inputs.report(&name).filter(|_| run.payload.workload().is_some());
+    let observed = report.and_then(|(_, status)| status.workload.as_ref());
     Some(Traffic {
         member,
         rate: rate.max(MIN_REQUESTS / TimeDelta::from_secs(BASELINE_SECONDS).as_secs_f64()),
@@ -79,6 +81,7 @@ fn describe_step(step: &PlannedStep, metric: &Metric, traffic: &Traffic<'_>, is_
     let pause = waiting_seconds(step);
     let as_planned = format!("step {} needs {}", step.number, format::duration(pause.into()));
     let requests = rate * share * f64::from(pause);
+    // A quiet canary needs no `minRequests`, because a later pause measures the same clusters (rule 90).
     if step.pods.is_some() && is_measured_again && requests < QUIET_REQUESTS {
         let requests = requests.round();
         return format!(
@@ -86,10 +89,9 @@ fn describe_step(step: &PlannedStep, metric: &Metric, traffic: &Traffic<'_>, is_
         );
     }
     // The latest requests count in full only once they have left the window, which delays the average one by half of it.
-    let seconds = f64::from(min_requests) / (rate * share) + metric.schedule.rate_window().as_secs_f64() / 2.0;
-    if requests >= f64::from(min_requests)
-        && seconds <= f64::from(pause).max(metric.schedule.rate_window().as_secs_f64())
-    {
+    let window = metric.schedule.rate_window().as_secs_f64();
+    let seconds = f64::from(min_requests) / (rate * share) + window / 2.0;
+    if requests >= f64::from(min_requests) && seconds <= f64::from(pause).max(window) {
         return as_planned;
     }
     let subject = if step.pods.is_some() { "the canary on cluster" } else { "cluster" };
@@ -102,7 +104,8 @@ fn describe_step(step: &PlannedStep, metric: &Metric, traffic: &Traffic<'_>, is_
     )
 }
 
-/// Returns the share of a Deployment's requests that its canary gets.
+/// Returns the share of a Deployment's requests that its canary gets. The canary pods are added to the replicas, so
+/// one pod beside 10 gets an eleventh.
 fn canary_share(pods: IntOrPercent, replicas: u32) -> f64 {
     let new = u32::try_from(pods.resolve_ceil(replicas as usize)).unwrap_or(replicas).clamp(1, replicas);
     f64::from(new) / f64::from(new + replicas)

@@ -34,6 +34,7 @@ pub(super) fn add_findings(payload: &Payload, waves: &[Wave], inputs: &Inputs, p
     }
 }
 
+/// Describes why the payload cannot have a pod canary, if its kind alone shows that.
 fn find_obstacle(payload: &Payload) -> Option<String> {
     match &payload.content {
         Content::Images(workload) if workload.kind == WorkloadKind::DaemonSet => {

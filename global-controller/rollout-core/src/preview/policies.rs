@@ -49,6 +49,7 @@ pub(super) fn estimate_starts(run: &Run, offsets: &[i64], inputs: &Inputs, plan:
         let Some((policies, (last, name))) = openings.iter().max_by_key(|(_, (opening, _))| *opening) else { continue };
         let limit = match last {
             Opening::At(time) => {
+                // A step ends with its last cluster. If that one waits an hour, all later steps start an hour later.
                 delay += *time - reached_at;
                 continue;
             }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crds::{PlanResponse, PlannedStep};
+use crds::PlanResponse;
 
 use super::running_version::RunningVersion;
 use crate::analysis::preflight::SERIES;
@@ -55,24 +55,22 @@ impl PlanPreflight {
         let mut run =
             build_run(NextRun::New(payload), rollout, &[], &RolloutState::new(&rollout.name, &rollout.uid), inputs);
         let is_accepted = state.accepted_revision() == Some(&payload.revision);
-        let mut first_step = if is_accepted { 0 } else { plan.steps.iter().find(|step| step.members > 0)?.members };
-        let stages: Vec<_> = plan.steps.chunk_by(|step, next| step.stage == next.stage).collect();
-        let for_stage = |steps: &&[PlannedStep]| {
-            let name = &steps.first()?.stage;
-            run.enter_stage(run.stages.iter().position(|stage| stage.name == *name)?);
-            Some(StagePreflight {
+        // Only the first step of a new revision can keep a run from starting. Other findings are warnings.
+        let first_step = if is_accepted { 0 } else { plan.steps.iter().find(|step| step.members > 0)?.members };
+        let steps_by_stage: Vec<_> = plan.steps.chunk_by(|step, next| step.stage == next.stage).collect();
+        let mut stages = Vec::new();
+        for steps in &steps_by_stage {
+            let Some(index) = run.stages.iter().position(|stage| stage.name == steps[0].stage) else { continue };
+            run.enter_stage(index);
+            stages.push(StagePreflight {
                 run: run.clone(),
-                queried: MAX_QUERIED / stages.len(),
+                queried: MAX_QUERIED / steps_by_stage.len(),
                 members: steps.iter().flat_map(|step| &step.adds).map(MemberName::from).collect(),
-                first_step: std::mem::take(&mut first_step),
+                first_step: if stages.is_empty() { first_step } else { 0 },
                 inputs: inputs.clone(),
-            })
-        };
-        Some(Self {
-            stages: stages.iter().filter_map(for_stage).collect(),
-            state: state.clone(),
-            rollout: Arc::new(rollout.clone()),
-        })
+            });
+        }
+        Some(Self { stages, state: state.clone(), rollout: Arc::new(rollout.clone()) })
     }
 
     /// Returns the queries to run next, given the `samples` so far. They cover up to 100 members from the start of the stages.
@@ -111,6 +109,8 @@ impl StagePreflight {
         Self { inputs: Inputs { samples: samples.clone(), ..self.inputs.clone() }, ..self.clone() }
     }
 
+    /// Returns the missing preflights, and after those the measurements of the running version, which need the metric
+    /// names that the preflights find.
     fn requests(&self) -> Vec<MeasurementRequest> {
         let state = RolloutState::new(&RolloutName::default(), "");
         let Some(preflight) = Preflight::of(&self.run, &state, &self.inputs) else {
@@ -136,6 +136,7 @@ impl StagePreflight {
         let has_comparison =
             self.run.gating.gate.iter().flat_map(|gate| &gate.metrics).any(|one| one.rule.is_comparison());
         for (finding, position, diagnosis) in self.findings(samples) {
+            // A cluster of the control group holds the first step too, if a placeholder has no value for it (rule 25).
             let is_compared = has_comparison && finding == Finding::PlaceholderUnresolved && self.first_step > 0;
             let holds_start = position < self.first_step + if is_compared { MAX_COMPARED } else { 0 };
             let waiting = WaitingOn::Preflight { finding, diagnosis };

@@ -32,6 +32,7 @@ impl RunningVersion<'_> {
         self.metrics().filter_map(|metric| self.find_failure(metric, samples)).collect()
     }
 
+    /// Returns the warning for the first series of a metric that would fail.
     fn find_failure(&self, metric: &Metric, samples: &Samples) -> Option<String> {
         self.members.iter().flat_map(|member| self.requests_on(member, metric)).find_map(|request| {
             let sample = samples.get(&request.key)?;
@@ -49,8 +50,10 @@ impl RunningVersion<'_> {
         })
     }
 
+    /// Returns the metrics that mean something before an update. A query for the revision v3 finds nothing on a cluster
+    /// that runs v2, and a comparison needs updated clusters.
     fn metrics(&self) -> impl Iterator<Item = &Metric> {
-        let gate = if self.run.measures_from(0) { self.run.gating.gate.as_ref() } else { None };
+        let gate = self.run.gating.gate.as_ref().filter(|_| self.run.measures_from(0));
         gate.into_iter()
             .flat_map(|gate| &gate.metrics)
             .filter(|metric| matches!(metric.rule, Rule::SuccessRate { .. } | Rule::Values { .. }))
@@ -68,7 +71,7 @@ impl RunningVersion<'_> {
         };
         let workloads = self.run.workloads_of(metric, self.run.measured_variant(Some(member), self.inputs));
         let requests = workloads.iter().filter_map(|workload| {
-            let name = series_name(&metric.rate_name(), if workloads.len() > 1 { workload.as_ref() } else { None });
+            let name = series_name(&metric.rate_name(), workload.as_ref().filter(|_| workloads.len() > 1));
             let baseline = find_preflight(self.run, member, self.inputs).and_then(|sample| sample.baselines.get(&name));
             let templates = metric.templates(baseline.map(|baseline| baseline.discovery).unwrap_or_default());
             let queries = self.run.render_series(metric, workload.as_ref(), &templates, scope, self.inputs).ok()?;

@@ -7,7 +7,7 @@ use crds::{AssignedWorkload, Intent, ReportOutcome, Revision};
 use crate::analysis::live_images::unreached_images;
 use crate::common::MemberName;
 use crate::model::content::MemberContent;
-use crate::model::{Inputs, MemberPhase, Rollout, RolloutState, UpdateStatus};
+use crate::model::{Inputs, Rollout, RolloutState};
 use crate::planning::selection::select_members;
 
 const UNKNOWN: &str = "the hub has no record of what these clusters run, so the whole payload is shown; existing objects would be updated";
@@ -80,16 +80,15 @@ fn reported_images(workload: &AssignedWorkload, member: &MemberName, inputs: &In
     let assigned = inputs.assignments.get(member)?.workload.as_deref()?;
     let is_same =
         (assigned.kind, &assigned.namespace, &assigned.name) == (workload.kind, &workload.namespace, &workload.name);
+    // If the spec now names another workload, the images in the last report are not its images.
     if !is_same {
         return None;
     }
     let observed = inputs.reports.get(member)?.workload.as_ref()?;
     let image =
         |name: &String| Some((name.clone(), observed.rewritten.get(name).or(observed.images.get(name))?.clone()));
-    Some(MemberContent::Workload(AssignedWorkload {
-        images: workload.images.keys().filter_map(image).collect(),
-        ..workload.clone()
-    }))
+    let images = workload.images.keys().filter_map(image).collect();
+    Some(MemberContent::Workload(AssignedWorkload { images, ..workload.clone() }))
 }
 
 /// Returns the manifests or fields that the agent has applied, or restored with a rollback.
@@ -105,8 +104,7 @@ fn applied_version(state: &RolloutState, member: &MemberName, inputs: &Inputs) -
         let manifests = assignment.manifests.as_deref()?;
         return Some(version(&assignment.revision, MemberContent::Manifests(manifests.clone())));
     }
-    let is_at_previous = record.updated() == UpdateStatus::No || matches!(record.phase, MemberPhase::RolledBack { .. });
-    if !is_at_previous {
+    if !record.is_at_previous() {
         return None;
     }
     let revision = record.content.revision()?;

@@ -60,8 +60,8 @@ fn pipeline_hash(spec: &ClusterScopeRolloutSpec) -> String {
     crds::short_sha256(&serde_json::json!([canary, stages, order, spec.strategy_ref, spec.analysis]).to_string())
 }
 
-/// Resolves the strategy and the templates of a validated rollout. A failure is recorded in [`crate::Resolution::problem`]. It
-/// keeps the next run from starting, and does not affect a run in progress.
+/// Resolves the strategy and the templates of a validated rollout. A failure is recorded in
+/// [`crate::model::Resolution::problem`]. It keeps the next run from starting, and does not affect a run in progress.
 pub fn resolve_references(rollout: &Rollout, objects: &AnalysisTemplates, check_syntax: SyntaxCheck<'_>) -> Rollout {
     let Some(reference) = rollout.references.as_ref().and_then(|references| references.strategy.as_ref()) else {
         return resolve_templates(rollout, objects, check_syntax);

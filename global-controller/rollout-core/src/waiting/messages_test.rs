@@ -5,8 +5,9 @@ use std::sync::Arc;
 use crds::ReportOutcome;
 
 use super::*;
+use crate::analysis::SourceKind;
 use crate::gate::template::UnresolvedPlaceholder;
-use crate::{Policy, ProblemScope, SourceKind};
+use crate::model::{Policy, ProblemScope};
 
 /// Four lines of `explain`, half of which the evidence may take.
 const MAX_CHARS: usize = 420;

@@ -128,7 +128,7 @@ impl Load {
     fn check_quota(&self, tenant: &str) -> Result<(), Problem> {
         let size = |rollout: &HubRollout| {
             let (_, bundle) = rollout.bundle()?;
-            if rollout.tenant() == tenant { Some(bundle.as_bytes().len()) } else { None }
+            (rollout.tenant() == tenant).then(|| bundle.as_bytes().len())
         };
         if self.hub.read().rollouts().filter_map(|(_, rollout)| size(rollout)).sum::<usize>() < MAX_TENANT_BYTES {
             return Ok(());

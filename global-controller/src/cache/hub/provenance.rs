@@ -12,7 +12,7 @@ pub(super) fn read(metadata: &ObjectMeta) -> Provenance {
     let current =
         author_generation(metadata.uid.as_deref().unwrap_or_default(), metadata.generation.unwrap_or_default());
     let is_verified = annotation(AUTHOR_GENERATION_ANNOTATION) == Some(&current);
-    let user = if is_verified { annotation(AUTHOR_ANNOTATION) } else { None };
+    let user = annotation(AUTHOR_ANNOTATION).filter(|_| is_verified);
     Provenance {
         author: user.map(shorten).map(Author::User).unwrap_or_default(),
         change_cause: annotation("kubernetes.io/change-cause").map(shorten),

@@ -1,4 +1,7 @@
 //! Handles `/v1/bind`: stores which cluster an agent reaches, and returns whether it may act there (rule 53).
+//!
+//! Any replica stores the agent's request, with the cluster ID that the agent has observed, as the member's
+//! [`Sighting`]. Only the leader binds the member to that ID, so the request waits for the leader's decision.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,9 +23,9 @@ use crate::server::error::ApiError;
 
 /// How long a request waits for the leader to bind the member. It is well within the agent's timeout of 5s.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(2);
-/// The age at which the sighting of a wrong cluster is written again.
+/// The age at which the stored request of an agent in the wrong cluster is written again.
 const RENEW_AFTER: TimeDelta = TimeDelta::from_secs(10);
-/// The age at which the bound cluster's agent replaces that sighting, because two renewals were missed. Otherwise the
+/// The age at which the bound cluster's agent replaces that request, because two renewals were missed. Otherwise the
 /// condition would flap while two clusters use the same certificate.
 const EXPIRE_AFTER: TimeDelta = TimeDelta::from_secs(30);
 
@@ -37,55 +40,65 @@ pub(super) async fn bind(
         return Err(ApiError::Invalid("clusterID is not a UID, or owner.member is not a cluster name".to_owned()));
     }
     let mut changes = wakers.subscribe(member);
-    if needs_sighting(&ingest, &request, peer.role) {
+    if must_store(&ingest, &request, peer.role) {
         ingest.check_rate_limit(member, WriteKind::Sighting)?;
         let sighting = Sighting { request: request.clone(), at: clock::now() };
         commit_or_reject(&ingest.store, Vec::new(), vec![put(keys::sighting(member), &sighting)?]).await?;
     }
-    let decided = async { while verdict(&ingest, &request).is_none() && changes.changed().await.is_ok() {} };
-    let _ = tokio::time::timeout(DECISION_TIMEOUT, decided).await;
-    let undecided = || Err(ApiError::Unavailable(format!("the leader has not bound cluster '{member}' yet")));
-    verdict(&ingest, &request).unwrap_or_else(undecided).map(Json)
+    let wait_for_leader = async {
+        while answer(&ingest, &request).is_none() {
+            if changes.changed().await.is_err() {
+                break;
+            }
+        }
+    };
+    let _ = tokio::time::timeout(DECISION_TIMEOUT, wait_for_leader).await;
+    match answer(&ingest, &request) {
+        Some(result) => result.map(Json),
+        None => Err(ApiError::Unavailable(format!("the leader has not bound cluster '{member}' yet"))),
+    }
 }
 
-/// Returns whether the request must be stored as the member's sighting.
-fn needs_sighting(ingest: &IngestState, request: &BindRequest, role: Role) -> bool {
+/// Returns whether the request must replace the member's stored one.
+fn must_store(ingest: &IngestState, request: &BindRequest, role: Role) -> bool {
+    let BindRequest { member, cluster_id, .. } = request;
     let mirror = ingest.mirror.read();
-    let bindings = &mirror.bindings;
-    // The agent of a replaced cluster may still be running. It is refused, but must not hold up its successor.
-    let is_replaced = bindings.record(&request.member).is_some_and(|record| {
-        !request.cluster_id.is_empty()
-            && !record.binding.cluster_id.is_empty()
-            && record.former_id.as_ref() == Some(&request.cluster_id)
-    });
-    let reachability = mirror.member(&request.member).and_then(|member| member.reachability.as_ref());
+    // prod was rebound from cluster A to cluster B, and the agent in A still runs. That agent is refused, but must not
+    // mark prod as changed while the agent in B is connected.
+    let bound = mirror.bindings.record(member).filter(|record| !record.binding.cluster_id.is_empty());
+    let former_id = bound.and_then(|record| record.former_id.as_ref());
+    let is_replaced = !cluster_id.is_empty() && former_id == Some(cluster_id);
+    let reachability = mirror.member(member).and_then(|member| member.reachability.as_ref());
     if role == Role::Member && is_replaced && reachability.is_some_and(|record| record.reachable) {
         return false;
     }
-    let Some(stored) = bindings.sighting(&request.member) else { return true };
-    let age = clock::now() - stored.at;
-    // Remote agents share one kubeconfig, so their latest sighting is the only one.
-    let may_be_copy =
-        role == Role::Member && matches!(BindingState::of(bindings, &request.member), BindingState::Changed { .. });
-    if stored.request == *request {
-        return may_be_copy && age >= RENEW_AFTER;
+    let Some(stored) = mirror.bindings.sighting(member) else { return true };
+    let is_repeated = stored.request == *request;
+    // If the certificate of prod was copied to another cluster, two agents send requests in turn, and that of the wrong
+    // cluster stays stored while it is renewed. Remote agents share one kubeconfig, so their latest request counts.
+    let has_changed = matches!(BindingState::of(&mirror.bindings, member), BindingState::Changed { .. });
+    if role == Role::Member && has_changed {
+        let min_age = if is_repeated { RENEW_AFTER } else { EXPIRE_AFTER };
+        return clock::now() - stored.at >= min_age;
     }
-    !may_be_copy || age >= EXPIRE_AFTER
+    !is_repeated
 }
 
 /// Returns the answer to an agent, or `None` if the leader has yet to decide.
-fn verdict(ingest: &IngestState, request: &BindRequest) -> Option<Result<Binding, ApiError>> {
+fn answer(ingest: &IngestState, request: &BindRequest) -> Option<Result<Binding, ApiError>> {
     let BindRequest { member, cluster_id, .. } = request;
     let hub = ingest.hub.read();
     let mirror = ingest.mirror.read();
     let record = mirror.bindings.record(member)?;
+    // If an operator has just rebound the member, the stored binding is outdated until the leader has seen that.
     if hub.member(member).is_some_and(|object| !is_current(Some(record), object, clock::now())) {
         return None;
     }
     if let Err(text) = BindingState::for_agent(Some(record), Some(cluster_id)).check_may_act(member) {
         return Some(Err(ApiError::NotBound(text)));
     }
-    // A member without an ID may still turn out to be a duplicate.
+    // A member without an ID may still turn out to be a duplicate. The binding is final once this request would no
+    // longer change it.
     let sighting = Sighting { request: request.clone(), at: Timestamp::EPOCH };
     let is_decided = record_after_sighting(&mirror.bindings, record.clone(), &sighting) == *record;
     is_decided.then(|| Ok(record.binding.clone()))

@@ -229,7 +229,7 @@ fn record_losses(
     let mut latest: BTreeMap<Option<&str>, Timestamp> = BTreeMap::new();
     for alert in before.values().chain(dropped).filter(|alert| alert.ended_at.is_none()) {
         let has_room = latest.len() < MAX_LOSS_NAMESPACES || latest.contains_key(&alert.namespace());
-        let namespace = if has_room { alert.namespace() } else { None };
+        let namespace = alert.namespace().filter(|_| has_room);
         let starts_at = latest.entry(namespace).or_insert(alert.starts_at);
         *starts_at = alert.starts_at.max(*starts_at);
     }

@@ -185,7 +185,7 @@ impl RolloutImages {
         let info = snapshot.inputs.members.get(member);
         let is_current = info.is_some_and(|info| info.reachable == Reachability::Reachable && info.problem.is_none());
         for workload in target.iter().chain(&observed.workloads) {
-            let healthy = if is_current { workload.healthy } else { None };
+            let healthy = workload.healthy.filter(|_| is_current);
             let key = WorkloadSummary { ready: 0, desired: 0, healthy, ..workload.clone() };
             if self.workloads.len() >= MAX_WORKLOADS && !self.workloads.contains_key(&key) {
                 self.workloads_truncated = true;

@@ -130,7 +130,7 @@ fn cluster_list(index: &mut Index, PageRequest { query, visibility, .. }: &PageR
 fn cluster(index: &mut Index, request: &PageRequest, fleet: &Fleet, name: &str) -> Option<Page> {
     let PageRequest { query, visibility, .. } = request;
     let members = index.members.clone();
-    let member = if fleet.includes(name) { members.get_key_value(name) } else { None };
+    let member = members.get_key_value(name).filter(|_| fleet.includes(name));
     let cluster = index.clusters(member.into_iter(), visibility).pop()?;
     let snapshots = index.snapshots(visibility);
     let rows = snapshots.iter().filter(|snapshot| has_member(snapshot, name)).filter_map(|snapshot| {

@@ -243,7 +243,7 @@ pub(super) fn group_totals(snapshot: &Snapshot, grouping: &Grouping) -> Vec<Grou
         *states.entry(placement.state).or_default() += 1;
         *versions.entry(placement.version).or_default() += 1;
     }
-    let run = if *grouping == Grouping::Stage { snapshot.state.run() } else { None };
+    let run = snapshot.state.run().filter(|_| *grouping == Grouping::Stage);
     let position = |value: &str| run?.stages.iter().position(|stage| stage.name == value);
     let mut groups: Vec<_> = groups.into_iter().collect();
     groups.sort_by(|(left, _), (right, _)| position(left).cmp(&position(right)).then(natural_order(left, right)));

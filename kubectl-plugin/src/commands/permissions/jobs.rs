@@ -32,7 +32,7 @@ impl JobRequirements {
             let inline = items(&spec["manifests"]).map(|manifest| &manifest["metadata"]["namespace"]);
             let all = inline.chain(items(&spec["artifact"]["namespaces"])).chain([&spec["workload"]["namespace"]]);
             let namespaces: BTreeSet<String> = all.filter_map(Value::as_str).map(str::to_owned).collect();
-            let namespace = if namespaces.len() == 1 { namespaces.first() } else { None };
+            let namespace = namespaces.first().filter(|_| namespaces.len() == 1);
             self.references
                 .extend(spec["strategyRef"]["name"].as_str().map(|name| (name.to_owned(), namespace.cloned())));
             let owners = items(&spec["rolloutStrategy"]["stages"]).chain([spec]);

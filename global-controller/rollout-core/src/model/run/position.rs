@@ -13,6 +13,8 @@ impl Run {
     pub(crate) fn enter_stage(&mut self, index: usize) {
         self.leave_stage();
         if let Some(stage) = self.stages.get_mut(index) {
+            // If dev has passed and a cluster joins it with an untested variant, dev runs again for that variant (rule
+            // 80).
             stage.is_repeated = stage.has_succeeded();
             stage.phase = StagePhase::Progressing;
         }
@@ -40,9 +42,10 @@ impl Run {
 
     /// Returns the first stage that is not skipped, and has not succeeded or has untested content.
     pub(crate) fn next_stage(&self) -> Option<usize> {
-        let mut remaining = (0..self.stages.len())
-            .filter(|index| !self.stage_at(*index).has_succeeded() || self.stage_at(*index).untested > 0);
-        remaining.find(|index| self.stage_at(*index).members > 0 || self.holds_if_empty(*index))
+        self.stages.iter().enumerate().position(|(index, stage)| {
+            let has_work = !stage.has_succeeded() || stage.untested > 0;
+            has_work && (stage.members > 0 || self.holds_if_empty(index))
+        })
     }
 
     /// Returns the empty stage that holds the run: any stage before the first change, and later the current one.
@@ -52,12 +55,14 @@ impl Run {
         self.stages.get(index)
     }
 
-    /// Skipping such a stage would hide a wrong selector, bypass an approval, or continue without any evidence.
+    /// Returns whether a stage without members holds the run instead of being skipped (rules 54 and 75).
     pub(crate) fn holds_if_empty(&self, index: usize) -> bool {
         let stage = self.stage_at(index);
         let is_required = !self.pipeline.stage_at(index).optional
             && matches!(stage.phase, StagePhase::Pending | StagePhase::Progressing)
             && !self.is_accepted();
+        // If staging is empty and no stage has passed, prod would be updated without any evidence. If dev has passed,
+        // staging is skipped, unless that would bypass its approval.
         let is_needed = !self.has_passed_any() || !self.pending_approvals(index).is_empty();
         stage.required_by.is_some() || (is_required && is_needed)
     }
@@ -82,6 +87,6 @@ impl Run {
 
     /// Returns `pods` of the current step.
     pub fn step_pods(&self) -> Option<IntOrPercent> {
-        if self.is_progressing() { self.current_step()?.pods } else { None }
+        self.current_step().filter(|_| self.is_progressing())?.pods
     }
 }

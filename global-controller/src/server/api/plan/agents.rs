@@ -79,7 +79,7 @@ impl AgentCheck {
         // The hub has not admitted the rollout, so it can name another tenant's workload.
         reader.authorize(scopes, None).await.map_err(|(_, reason)| reason)?;
         if !reader.is_local || leader.as_ref() != Some(&planner.replica_id) {
-            plan.leader = if reader.is_local { leader } else { None };
+            plan.leader = leader.filter(|_| reader.is_local);
             return Err("that needs a port-forward to the leader".to_owned());
         }
         let _permit =
