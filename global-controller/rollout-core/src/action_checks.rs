@@ -9,7 +9,7 @@ use crds::{ActionKind, Revision};
 use crate::analysis::holds::GateHold;
 use crate::analysis::{Finding, GateEvaluation};
 use crate::common::{RunId, RunNumber, StageName, format};
-use crate::model::{DesiredState, Inputs, RollbackCheck, RolloutState, Run, RunPhase};
+use crate::model::{Inputs, RollbackCheck, RolloutState, Run, RunPhase};
 use crate::planning::next_run::run_ahead_of_queue;
 use crate::recovery::is_store_behind;
 use crate::waiting::WaitingOn;
@@ -46,12 +46,10 @@ impl RestoredHub {
 
 /// Checks that the rollout is not being deleted. Every action but `AcceptHub` requires that.
 pub(crate) fn check_not_deleted(inputs: &Inputs) -> Result<(), Rejection> {
-    match inputs.desired {
-        DesiredState::Deleted { .. } => {
-            Err(Rejection("The rollout is being deleted, so the action has no effect".to_owned()))
-        }
-        DesiredState::Present { .. } | DesiredState::Invalid { .. } => Ok(()),
+    if inputs.desired.is_deleted() {
+        return Err(Rejection("The rollout is being deleted, so the action has no effect".to_owned()));
     }
+    Ok(())
 }
 
 /// Checks that an action names the revision of `owner`, such as "the run".
@@ -138,9 +136,11 @@ pub(crate) fn check_rollback<'a>(
     if state.header.revisions.is_quarantined(revision) {
         return Ok(RollbackEffect::AlreadyRejected);
     }
+    // If the accepted v2 has failed in a further stage, its other members still run it, so it can still be rolled back.
     let mut runs =
         state.runs.iter().filter(|run| run.revision == *revision && (run.is_accepted() || !run.is_rolled_back()));
     let Some(run) = runs.next_back() else {
+        // Members may still run a superseded revision after its run was dropped.
         if state.standing(revision).is_unaccepted() {
             return Ok(RollbackEffect::RejectRevision);
         }
@@ -148,6 +148,7 @@ pub(crate) fn check_rollback<'a>(
             "Revision {revision} is neither in progress nor the accepted revision. To roll out an earlier revision, use undo."
         )));
     };
+    // If v3 was rolled back and v2 is accepted again, v2 cannot be rolled back in turn (rule 57).
     if run.acceptance.is_some_and(|acceptance| acceptance.is_reinstated) && state.accepted_revision() == Some(revision)
     {
         return Err(Rejection(format!(
@@ -155,10 +156,8 @@ pub(crate) fn check_rollback<'a>(
         )));
     }
     // Users of `kubectl rollout undo --to-revision` may name the revision that they want back.
-    if run.is_accepted()
-        && state.accepted_revision() != Some(revision)
-        && !state.members.values().any(|record| record.content.revisions().any(|one| one == revision))
-    {
+    let is_former = run.is_accepted() && state.accepted_revision() != Some(revision);
+    if is_former && !state.members.values().any(|record| record.content.revisions().any(|one| one == revision)) {
         return Err(Rejection(format!(
             "No cluster runs revision {revision}. Name the revision to reject, not the one to return to. To roll out an earlier revision, use undo."
         )));
@@ -176,13 +175,14 @@ pub(crate) fn check_expedite(
     let Some(desired) = inputs.desired.rollout().and_then(|rollout| rollout.revision()) else {
         return Err(Rejection("The spec is invalid or has no payload. Fix it before expediting.".to_owned()));
     };
-    let mut pipelined =
-        state.active_runs().filter(|run| inputs.desired.rollout().is_some_and(|one| run.is_pipelined(one)));
-    let earlier = pipelined.find(|run| run.revision == *revision);
-    if earlier.or(run_ahead_of_queue(state, inputs)).is_none_or(|run| run.revision != *revision) {
+    let is_pipelined = |run: &Run| inputs.desired.rollout().is_some_and(|rollout| run.is_pipelined(rollout));
+    let pipelined = state.active_runs().find(|run| run.revision == *revision && is_pipelined(run));
+    // If the spec has v3, v2 can still be expedited while it continues in a pipeline or v3 is queued behind it.
+    let is_ahead_of_queue = run_ahead_of_queue(state, inputs).is_some_and(|run| run.revision == *revision);
+    if pipelined.is_none() && !is_ahead_of_queue {
         check_revision(revision, desired, "the spec")?;
     }
-    let run = earlier.or(state.run()).filter(|run| run.revision == *revision);
+    let run = pipelined.or(state.run()).filter(|run| run.revision == *revision);
     let problem = if state.header.rebuilt_at.is_some() {
         "the rollout is on hold after a store loss. Resume it first."
     } else if state.header.revisions.is_quarantined(revision) {
@@ -227,6 +227,8 @@ pub(crate) enum Waiver {
 }
 
 /// Returns the effect of resuming the run with this number. `waiting` is what it waits for, if it is in progress.
+///
+/// One action ends one hold: after a store loss, a finding of the run takes a second `resume`.
 pub(crate) fn check_resume(
     number: RunNumber,
     waiting: Option<&WaitingOn>,
@@ -253,6 +255,7 @@ pub(crate) fn check_resume(
     )))
 }
 
+/// Returns the finding that holds a run, if a user can accept it.
 fn find_waiver(run: &Run, waiting: Option<&WaitingOn>) -> Option<Waiver> {
     if matches!(run.rollback_check, RollbackCheck::Rejected { .. }) {
         return Some(Waiver::RollbackCheck);

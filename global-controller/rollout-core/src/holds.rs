@@ -2,6 +2,9 @@
 //!
 //! Each function returns the reason if it may not. Decisions act on the result and the status prints it, so they cannot
 //! disagree. No hold delays a rollback, except as [`may_roll_back`] says.
+//!
+//! Each check of a run in progress includes the one before it: [`may_follow_spec`], [`may_observe`], [`may_advance`],
+//! [`may_update`], [`may_end_phase`]. The status shows the first reason, so the order of the conditions matters.
 
 // A hold is returned a few times per decision, not per member, so boxing it would gain nothing.
 #![allow(clippy::result_large_err)]
@@ -37,9 +40,11 @@ const STALE_AFTER: TimeDelta = TimeDelta::from_secs(30);
 /// Returns whether the stored records can be trusted to judge members and to roll them back (rules 42 and 43).
 pub(crate) fn may_roll_back(state: &RolloutState, inputs: &Inputs) -> bool {
     let header = &state.header;
+    // A restored hub has old specs, but the store still knows what the members run, unless it was lost or restored too.
     if inputs.hub.restored.is_some() {
         return header.rebuilt_at.is_none() && !header.deleting && !is_store_behind(state, inputs);
     }
+    // After a store loss, a rollback waits for a user. A deleted rollout accepts no action, so it cannot wait.
     header.rebuilt_at.is_none() || inputs.desired.is_deleted()
 }
 
@@ -48,6 +53,7 @@ pub(crate) fn may_follow_spec<'a>(state: &RolloutState, inputs: &'a Inputs) -> R
     if let Some(restore) = &inputs.hub.restored {
         return Err(WaitingOn::HubRestored { evidence: restore.evidence.clone() });
     }
+    // If the hub shows generation 4 after 5, the rollout holds even before the restore is recorded for all rollouts.
     if inputs.hub_fresh
         && let Some(evidence) = detect_hub_restore(&state.header, &inputs.desired, &inputs.hub)
     {
@@ -88,6 +94,7 @@ pub(crate) fn may_start(
             cause: run.map(Run::describe_failure).unwrap_or_default(),
         });
     }
+    // The next run comes after all existing ones, so the rollback of any of them delays it.
     check_rejections(RunId::MAX, next.revision(), next.payload(), state, inputs)?;
     let mut selection = select_members(rollout, &inputs.members);
     let is_new = matches!(next, NextRun::New(_));
@@ -118,6 +125,7 @@ pub(crate) fn may_start(
         return Err(WaitingOn::Dependency(wait));
     }
     selection.members.retain(|name| !contested.contains(name));
+    // If `ifMissing: Skip` took a member out of the run of v2, it stays out of the successor too.
     if !is_new {
         selection.members.retain(|name| state.phase_of(name) != MemberPhase::Skipped);
     }
@@ -126,6 +134,7 @@ pub(crate) fn may_start(
 
 /// Checks whether a run may admit the first members of its stage.
 pub(crate) fn may_enter_stage(run: &Run, state: &RolloutState, inputs: &Inputs) -> Result<(), WaitingOn> {
+    // A run that has admitted a member occupies the stage, and nothing at the entry stops it anymore (rule 79).
     if !run.admitted.is_empty() {
         return Ok(());
     }
@@ -144,10 +153,14 @@ pub(crate) fn may_observe(view: RunView<'_>) -> Result<&Rollout, WaitingOn> {
         return Err(WaitingOn::Decision);
     }
     if run.is_progressing() {
+        // In a pipeline, v2 continues while v3 rolls back. If v2 is accepted and repeats a stage, it waits for that
+        // rollback like a new run.
         let id = if run.is_accepted() { RunId::MAX } else { run.id };
         check_rejections(id, &run.revision, &run.payload, state, inputs)?;
         let is_replaced = next_run(state, rollout, inputs).is_some_and(|next| match next {
+            // Once the spec has v3, v2 reaches no further member, unless it continues in a pipeline.
             NextRun::New(_) => !run.is_pipelined(rollout) || state.is_lost(run),
+            // An edit of the pipeline replaces the run of v2. A revert to v2 also ends that of v3 (rule 52).
             NextRun::Successor(base) => base.id <= run.id,
         });
         if rollout.payload.is_none() || is_replaced {
@@ -180,6 +193,7 @@ pub(crate) fn may_advance(view: RunView<'_>) -> Result<&Rollout, WaitingOn> {
 /// Checks whether a run may write new `Apply` assignments. What holds only one member is part of its [`Category`].
 pub(crate) fn may_update(view: RunView<'_>) -> Result<(), WaitingOn> {
     let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
+    // A catch-up has no steps and no gate. Its members wait for `paused` one by one, as `Category::Paused`.
     if !run.is_progressing() {
         return may_observe(view).map(drop);
     }
@@ -188,6 +202,7 @@ pub(crate) fn may_update(view: RunView<'_>) -> Result<(), WaitingOn> {
         return Err(WaitingOn::StageEmpty { stage: stage.name.clone(), policy: stage.required_by.clone() });
     }
     members::check_health(view)?;
+    // If m1 could not roll back from v2, no other member gets v2. Once all have it, a hold protects nobody (rule 29).
     if let RollbackCheck::Rejected { member, reason } = &run.rollback_check
         && view.total().assigned < state.plan.len()
     {
@@ -210,6 +225,7 @@ pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
     members::check_preflights(view)?;
     may_enter_stage(run, state, inputs)?;
     let gate = GateEvaluation::of(run, state, inputs);
+    // These results precede the timer, so that a failure in the first minute of a long pause is not shown as a pause.
     match &gate {
         Some(gate) if gate.is_fleet_wide => return Err(WaitingOn::ControlGroupDegraded { text: gate.text.clone() }),
         Some(gate) if gate.needs_retry => return Err(WaitingOn::CheckInconclusive { text: gate.text.clone() }),
@@ -243,6 +259,7 @@ pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
         }
         _ => {}
     }
+    // An empty stage that does not hold the run is skipped, so there is nothing to approve (rule 54).
     if run.needs_approval() && run.stage().members > 0 {
         return Err(WaitingOn::approval(run, view.total().assigned, view.rollout.state));
     }
@@ -259,10 +276,9 @@ fn check_rejections(
     inputs: &Inputs,
 ) -> Result<(), WaitingOn> {
     if let Some(run) = state.rollback_before(id) {
-        let cause = run.describe_failure();
         return Err(WaitingOn::Rollback {
             members: ShortList::default(),
-            cause,
+            cause: run.describe_failure(),
             rolled_back: 0,
             updated: 0,
             has_next_revision: true,
@@ -280,7 +296,7 @@ fn check_rejections(
     }
 }
 
-/// The hub may have a change that forbids the next step (rule 40).
+/// Checks that the hub watch is current. A stale one could hide a pause or a freeze (rule 40).
 fn check_hub(inputs: &Inputs) -> Result<(), WaitingOn> {
     if inputs.hub_fresh {
         return Ok(());
@@ -288,9 +304,11 @@ fn check_hub(inputs: &Inputs) -> Result<(), WaitingOn> {
     Err(WaitingOn::HubUnreachable { is_new_leader: inputs.now < inputs.leading_since + STALE_AFTER })
 }
 
+/// Checks that the pause or soak has expired, if the run is in one.
 fn check_timer(view: RunView<'_>) -> Result<(), WaitingOn> {
     let run = view.run;
     let Some(clock) = run.phase.clock() else { return Ok(()) };
+    // The clock is stopped although nothing stops the run anymore. The next decision starts it.
     let Some(until) = run.phase.ends_at() else { return Err(WaitingOn::Decision) };
     if clock.remaining(view.rollout.inputs.now) == TimeDelta::ZERO {
         return Ok(());

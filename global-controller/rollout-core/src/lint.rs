@@ -25,6 +25,7 @@ use crate::recovery::is_recovering;
 struct Violations(Vec<String>);
 
 impl Violations {
+    /// Records a violation unless the condition holds.
     fn require(&mut self, condition: bool, message: impl FnOnce() -> String) {
         if !condition {
             self.0.push(message());
@@ -54,8 +55,10 @@ pub fn lint_decision(before: &RolloutState, decision: &Decision, inputs: &Inputs
     lint_with_tally(before, decision, inputs, None)
 }
 
-/// If no run has moved and the plan is unchanged, only the changed members are checked. With the `tally` after the decision, the
-/// cost then does not grow with the fleet.
+/// Like [`lint_decision`], but can reuse the `tally` after the decision.
+///
+/// With a tally, only the changed members are checked if no run has moved and the plan is unchanged. The cost then does
+/// not grow with the fleet.
 pub(crate) fn lint_with_tally(
     before: &RolloutState,
     decision: &Decision,
@@ -79,12 +82,13 @@ pub(crate) fn lint_with_tally(
     violations.0
 }
 
+/// Returns whether a decision has left the runs at their steps, and the plan and the rollout's holds as they were.
 fn is_same_position(before: &RolloutState, state: &RolloutState) -> bool {
-    let positions = [before, state].map(|state| {
+    let position = |state: &RolloutState| {
         let runs: Vec<_> = state.runs.iter().map(|run| (run.number, run.stage_index, run.step, run.phase)).collect();
         (runs, state.header.rebuilt_at, state.header.deleting, state.header.revisions.quarantined().count())
-    });
-    positions[0] == positions[1] && Arc::ptr_eq(&before.plan, &state.plan)
+    };
+    position(before) == position(state) && Arc::ptr_eq(&before.plan, &state.plan)
 }
 
 /// Only an `Approve` action removes a pending approval of a run. Until then, it admits no members beyond its weight (rule 9).
@@ -118,9 +122,11 @@ fn lint_approvals(
         if index == run.stage_index
             && let Some(weight) = pending.first()
         {
+            // If members leave the stage, 10% is fewer than before, but those already admitted stay.
             let kept = previous.filter(|previous| previous.stage_index == index).map_or(0, |one| one.admitted.len());
             // A member that has failed is replaced if the others leave.
             let mut allowed = weight.of(stage.members).max(kept).max(stage.failures + 1);
+            // Each untested content gets a member, even beyond the weight (rule 80).
             if run.is_retesting() {
                 allowed = allowed.max(run.contents.planned.union(&run.contents.late).count() + stage.failures);
             }
@@ -135,6 +141,7 @@ fn lint_approvals(
     }
 }
 
+/// Checks that the runs are in order, and that the fields of each agree with its phase.
 fn lint_runs(state: &RolloutState, violations: &mut Violations) {
     let header = &state.header;
     violations.require(state.runs.is_sorted_by(|run, next| run.number < next.number), || {
@@ -165,6 +172,8 @@ fn lint_runs(state: &RolloutState, violations: &mut Violations) {
         violations.require(!run.evaluates_members() || !header.revisions.is_quarantined(&run.revision), || {
             format!("run {number} is in progress or accepted, but its revision is quarantined")
         });
+        // A run over its failure budget is rejected at once, unless a user decides, the store was lost, or it is
+        // deleted.
         let is_automatic =
             run.rules.mode == crds::RollbackMode::Automatic && header.rebuilt_at.is_none() && !header.deleting;
         violations.require(!(run.is_candidate() && is_automatic && run.worst_stage().exceeds_budget()), || {
@@ -185,7 +194,8 @@ fn lint_assignments(decision: &Decision, inputs: &Inputs, tally: Option<&Tally>,
     }
     let tally = tally.map_or_else(|| Cow::Owned(Tally::of(state, inputs)), Cow::Borrowed);
     let claims = Claims { held: inputs.claims.held.after(&decision.commands), ..Claims::default() };
-    let mut is_claimed = BTreeMap::new();
+    // Most members have the same claims, so each distinct set is checked once per run.
+    let mut claim_results = BTreeMap::new();
     let mut stages = BTreeSet::new();
     for spec in assignments {
         let RolloutAssignmentSpec { member, intent, .. } = &**spec;
@@ -199,15 +209,14 @@ fn lint_assignments(decision: &Decision, inputs: &Inputs, tally: Option<&Tally>,
         let is_admitted =
             run.stage_at(index).has_passed() || (index == run.stage_index && run.admitted.contains(member));
         violations.require(is_admitted, || format!("{member} is assigned {intent_name}, but no step has reached it"));
-        let holds_claims = is_claimed
+        let holds_claims = claim_results
             .entry((run.id, claims.held.get(member)))
             .or_insert_with(|| claims.holds_all(&state.header.uid, member, &targets_of(&run.payload)));
         violations.require(*holds_claims, || format!("{member} is assigned {intent_name} without a claim"));
         if *intent == Intent::Apply {
-            let block = policy_block(run, member, state.members.get(member), inputs);
-            violations
-                .0
-                .extend(block.map(|block| format!("{member} is assigned Apply despite a policy ({})", block.reason())));
+            if let Some(block) = policy_block(run, member, state.members.get(member), inputs) {
+                violations.0.push(format!("{member} is assigned Apply despite a policy ({})", block.reason()));
+            }
             stages.insert((run.id, index));
         }
     }
@@ -216,7 +225,9 @@ fn lint_assignments(decision: &Decision, inputs: &Inputs, tally: Option<&Tally>,
     }
 }
 
+/// Returns whether an assignment is an `Observe` or `Apply` that the member does not have yet.
 fn starts_update(spec: &RolloutAssignmentSpec, inputs: &Inputs) -> bool {
+    // After a store loss, only the agent's upload shows that the member already has the assignment.
     let uploaded = inputs.recovery.as_ref().and_then(|recovery| recovery.assignments.get(spec.member.as_str()));
     let mut existing =
         inputs.assignments.get(spec.member.as_str()).into_iter().chain(uploaded.map(|uploaded| &uploaded.spec));
@@ -242,6 +253,7 @@ fn lint_limits(view: RunView<'_>, index: usize, violations: &mut Violations) {
     });
 }
 
+/// Checks that a member's record has what its phase needs, such as the previous state for a rollback.
 fn lint_member(name: &MemberName, record: &MemberRecord, state: &RolloutState, violations: &mut Violations) {
     let latest = state.header.runs_started;
     violations.require(!record.run.started_after(latest), || {
@@ -261,6 +273,7 @@ fn lint_member(name: &MemberName, record: &MemberRecord, state: &RolloutState, v
     });
 }
 
+/// Checks the run numbers in the header, and that the finalizer is released only after the withdrawals (rule 34).
 fn lint_header(state: &RolloutState, inputs: &Inputs, violations: &mut Violations) {
     let header = &state.header;
     violations.require(header.settled_run <= header.runs_started, || "the settled run never started".to_owned());

@@ -46,6 +46,8 @@ impl<'a> RetrySpec<'a> {
 
     /// Checks that the spec still calls for a revision.
     pub fn check_wanted(self, revision: &Revision, state: &RolloutState, inputs: &Inputs) -> Result<(), Rejection> {
+        // If the spec has v3, v2 can still be retried while it is accepted, continues in a pipeline, or v3 is queued
+        // behind it.
         let mut runs = state.live_runs().filter(|run| run.revision == *revision);
         if runs.any(|run| run.is_accepted() || run.is_pipelined(self.rollout)) {
             return Ok(());
@@ -65,6 +67,7 @@ pub(crate) fn check_retry(
     gate: Option<&GateEvaluation>,
     view: RolloutView<'_>,
 ) -> Result<RetryEffect, Rejection> {
+    // A rejected revision has no live run, so there is only its quarantine to lift.
     let Some(run) = view.state.live_runs().find(|run| run.revision == *revision) else {
         check_quarantined(revision, view.state)?;
         return Ok(RetryEffect::LiftQuarantine);
@@ -73,7 +76,8 @@ pub(crate) fn check_retry(
         return Ok(RetryEffect::RestartStage(run.id));
     }
     let is_desired = spec.desired == revision;
-    let result = match run.phase {
+    let retry = match run.phase {
+        // A live run that rolls back is that of the accepted revision, which has failed in a further stage (rule 55).
         RunPhase::RollingBack => Err(Rejection(format!("Run {} is rolling back. Retry after it ends.", run.number))),
         RunPhase::RolledBack | RunPhase::Failed if is_desired => {
             Ok(format!("Run {} starts once nothing blocks it.", run.number.next()))
@@ -82,11 +86,12 @@ pub(crate) fn check_retry(
         _ if window_failure(view.state, view.inputs).is_some() => return Ok(RetryEffect::RestartWindow(run.id)),
         _ => describe_retry_after_success(view.of(run)),
     };
+    // If a template was edited since the run started, a retry starts a successor even if nothing has failed (rule 70).
     let description = if is_desired && spec.rollout.has_newer_templates(&run.pipeline) {
         let strategy = if run.pipeline.strategy_name().is_some() { "strategy and " } else { "" };
         format!("Run {} continues the revision with the current {strategy}analysis templates.", run.number.next())
     } else {
-        result?
+        retry?
     };
     Ok(RetryEffect::RetryRun { id: run.id, description })
 }
@@ -105,6 +110,7 @@ fn check_quarantined(revision: &Revision, state: &RolloutState) -> Result<(), Re
     Ok(())
 }
 
+/// Describes what a retry restarts in a run: its blocked members if there are any, or else its gate.
 fn describe_retry_in_run(view: RunView<'_>, gate: Option<&GateEvaluation>) -> Result<String, Rejection> {
     let blocked = blocked_members(view);
     if blocked.is_empty() && gate.is_some_and(can_restart_gate) {
@@ -124,17 +130,15 @@ fn describe_retry_in_run(view: RunView<'_>, gate: Option<&GateEvaluation>) -> Re
     Ok(format!("The progress deadline restarts on {}.", format::named_clusters(&allowed)))
 }
 
+/// Describes what a retry does for the members that have failed with the accepted revision.
 fn describe_retry_after_success(view: RunView<'_>) -> Result<String, Rejection> {
     let RunView { run, rollout } = view;
     let failed = rollout.state.members_in(run, MemberPhase::is_rollback_assigned);
     let mut rolled_back = failed.clone();
     rolled_back.retain(|name| matches!(rollout.state.phase_in(run, name), MemberPhase::RolledBack { .. }));
     if !rolled_back.is_empty() {
-        return Ok(format!(
-            "Revision {} is applied again to {}.",
-            run.revision.short(),
-            format::named_clusters(&rolled_back)
-        ));
+        let names = format::named_clusters(&rolled_back);
+        return Ok(format!("Revision {} is applied again to {names}.", run.revision.short()));
     }
     if !failed.is_empty() {
         let names = format::named_clusters(&failed);
@@ -149,6 +153,7 @@ fn describe_retry_after_success(view: RunView<'_>) -> Result<String, Rejection> 
             "Run {number} succeeded and no failed cluster remains, so there is nothing to retry"
         )));
     }
+    // If m1 failed in the catch-up and was then removed, its failure still holds the catch-up until a retry (rule 35).
     Ok("Failures of removed clusters no longer count.".to_owned())
 }
 

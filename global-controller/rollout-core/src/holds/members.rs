@@ -1,4 +1,4 @@
-//! The holds that members cause.
+//! Finds the members that keep a run from updating others or from ending a step.
 
 use crds::RollbackMode;
 
@@ -29,12 +29,14 @@ pub(super) fn check_health(view: RunView<'_>) -> Result<(), WaitingOn> {
     require_none(view.decisive_problems(Category::UnhealthyTooLong), |members| {
         let first = members.first.first().and_then(|member| state.members.get(&member.name));
         match run.rules.mode {
+            // The next decision rolls the member back, so this is not a hold (rule 32).
             RollbackMode::Automatic => WaitingOn::Decision,
             RollbackMode::Manual => WaitingOn::MemberFailed { reason: describe_unhealthy(first, &run.rules), members },
         }
     })?;
     check_obstacles(view)?;
     require_none(view.decisive_problems(Category::Unhealthy), |members| no_longer_healthy(view, members))?;
+    // An unreachable member that has v2 may be failing unseen. One that lacks v2 only delays the end of its step.
     if view.count(Category::UnreachableAssigned) > run.unreachable_limit() {
         return Err(unreachable_reason(view, view.names(Category::UnreachableAssigned)));
     }
@@ -42,6 +44,8 @@ pub(super) fn check_health(view: RunView<'_>) -> Result<(), WaitingOn> {
 }
 
 /// Checks for unhealthy members, given that a later stage outweighs all of them (rule 83).
+///
+/// If v2 has passed a pause in prod and then becomes unhealthy in staging, the run holds but does not roll back.
 fn check_earlier_stages(view: RunView<'_>) -> Result<(), WaitingOn> {
     require_none(view.problems(Category::UnhealthyTooLong), |members| {
         let text = format!("workload no longer healthy on {}: {}", members.subject(), members.format_causes());
@@ -90,6 +94,8 @@ pub(crate) fn check_obstacles(view: RunView<'_>) -> Result<(), WaitingOn> {
         let obstacle = obstacle.map(|cause| cause.to_string()).unwrap_or_default();
         let obstacle = format::truncate_middle(&obstacle, format::MAX_MESSAGE_CHARS / 2);
         let text = format!("on {}: {obstacle}", members.format_clusters());
+        // After `{pods: 1, approval: Required}`, a full update would pass the approval, so `resume` is not enough (rule
+        // 9).
         if run.guards_pods() {
             let stage = run.stage_name().clone();
             return WaitingOn::FullUpdateApproval {
@@ -102,11 +108,15 @@ pub(crate) fn check_obstacles(view: RunView<'_>) -> Result<(), WaitingOn> {
         WaitingOn::Preflight { finding: Finding::PodCanaryUnsupported, diagnosis: Diagnosis::new(text) }
     })?;
     require_none(view.names(Category::PlaceholderUnresolved), |members| {
-        unresolved(&members, |name| run.find_unresolved(name, None, inputs))
+        unresolved_reason(&members, |name| run.find_unresolved(name, None, inputs))
     })
 }
 
-fn unresolved(members: &ShortList<MemberName>, describe: impl Fn(&MemberName) -> Option<Diagnosis>) -> WaitingOn {
+/// Returns the waiting reason for members that lack the value of a placeholder or variable. The first stands for all.
+fn unresolved_reason(
+    members: &ShortList<MemberName>,
+    describe: impl Fn(&MemberName) -> Option<Diagnosis>,
+) -> WaitingOn {
     let problem = members.first.first().and_then(describe).unwrap_or_default();
     let diagnosis = problem.with_context(&format!("on {}", members.format_clusters()));
     WaitingOn::Preflight { finding: Finding::PlaceholderUnresolved, diagnosis }
@@ -123,19 +133,17 @@ pub(crate) fn check_preflights(view: RunView<'_>) -> Result<(), WaitingOn> {
         let diagnosis = problem.with_context("in the control group");
         return Err(WaitingOn::Preflight { finding: Finding::PlaceholderUnresolved, diagnosis });
     }
-    if let Some((finding, member, sample)) = preflight.worst_finding(view) {
-        let diagnosis = match sample {
-            Some(sample) if finding == Finding::NoRequestMetrics => {
-                let workload = format::workload(&view.run.payload);
-                let text = format!("for {workload} on cluster {member} or any other selected cluster");
-                Diagnosis { text, queries: sample.queries.clone(), remedy: None }
-            }
-            Some(sample) if finding != Finding::Pending => describe_preflight(&[member], sample),
-            _ => Diagnosis::new(format!("on cluster {member}")),
-        };
-        return Err(WaitingOn::Preflight { finding, diagnosis });
-    }
-    Ok(())
+    let Some((finding, member, sample)) = preflight.worst_finding(view) else { return Ok(()) };
+    let diagnosis = match sample {
+        Some(sample) if finding == Finding::NoRequestMetrics => {
+            let workload = format::workload(&view.run.payload);
+            let text = format!("for {workload} on cluster {member} or any other selected cluster");
+            Diagnosis { text, queries: sample.queries.clone(), remedy: None }
+        }
+        Some(sample) if finding != Finding::Pending => describe_preflight(&[member], sample),
+        _ => Diagnosis::new(format!("on cluster {member}")),
+    };
+    Err(WaitingOn::Preflight { finding, diagnosis })
 }
 
 /// Checks that every reachable member has finished its update or its rollback. Cordoned members are deferred, and so are those
@@ -160,6 +168,7 @@ pub(crate) fn check_updates(view: RunView<'_>) -> Result<(), WaitingOn> {
             members.filter(|one| matches!(state.phase_in(run, &one.name), MemberPhase::Applying { .. })).collect();
     }
     require_none(awaiting, |members| WaitingOn::UpdateBlocked { members })?;
+    // An unhealthy member counts against `maxConcurrency`. If m1 has the last slot, it is the reason why m2 waits.
     if view.count(Category::Ready) > 0 && !(0..run.stages.len()).any(|index| view.can_update(index)) {
         require_none(view.problems(Category::Unhealthy), |members| no_longer_healthy(view, members))?;
     }
@@ -172,12 +181,14 @@ pub(crate) fn check_updates(view: RunView<'_>) -> Result<(), WaitingOn> {
         required_level: run.payload.api_level(),
     })?;
     require_none(view.names(Category::VariableUnresolved), |members| {
+        // A member that matches no variant has this category too.
         check_variants(&run.payload, &members.first, inputs)
             .err()
-            .unwrap_or_else(|| unresolved(&members, |name| inputs.find_variable_problem(&run.payload, name)))
+            .unwrap_or_else(|| unresolved_reason(&members, |name| inputs.find_variable_problem(&run.payload, name)))
     })?;
     check_policies(view, Category::PolicyHeld)?;
     check_policies(view, Category::WindowClosed)?;
+    // Nothing holds these members, so the next decision updates them.
     require_none(view.names(Category::Ready), |_| WaitingOn::Decision)
 }
 
@@ -209,6 +220,7 @@ pub(crate) fn check_policies(view: RunView<'_>, category: Category) -> Result<()
     let RunView { run, rollout: RolloutView { state, inputs, is_for_decision, .. } } = view;
     // A decision emits no Event about a closed window, so it needs no complete list.
     let limit = if is_for_decision && category == Category::WindowClosed { 1 } else { usize::MAX };
+    // A member that joins staging during a freeze does not delay a run that has moved on to prod (rule 74).
     let names: Vec<&MemberName> = if run.is_progressing() {
         view.in_stage(run.stage_index, category).take(limit).collect()
     } else {
@@ -220,13 +232,9 @@ pub(crate) fn check_policies(view: RunView<'_>, category: Category) -> Result<()
 /// Checks that a step has a healthy member, and that `maxUnreachable` covers those that it leaves behind (rule 24).
 pub(super) fn check_evidence(view: RunView<'_>) -> Result<(), WaitingOn> {
     let run = view.run;
-    // An `approvalBefore` precedes the evidence, and an accepted revision needs none for an empty stage. Neither
-    // does a run whose members have moved on to a later one.
-    let has_moved_on = run.number < view.rollout.state.header.runs_started && run.has_passed_any();
-    let needs_evidence =
-        if run.stage().members == 0 { !run.is_accepted() && !has_moved_on } else { run.step_number() > 0 };
-    let lacks_evidence = needs_evidence && view.evidence() == 0;
+    let lacks_evidence = needs_evidence(view) && view.evidence() == 0;
     let unreachable = view.count(Category::UnreachableAssigned) + view.count(Category::UnreachableUnassigned);
+    // If the only canary is unreachable, the step waits for it even within `maxUnreachable`.
     if unreachable > 0 && (lacks_evidence || unreachable > run.unreachable_limit()) {
         let members = view.names(Category::UnreachableAssigned).concat(view.names(Category::UnreachableUnassigned));
         return Err(unreachable_reason(view, members));
@@ -239,6 +247,19 @@ pub(super) fn check_evidence(view: RunView<'_>) -> Result<(), WaitingOn> {
         Some(later) => WaitingOn::StageBusy { stage: run.stage_name().clone(), occupant: later.revision_name() },
         None => WaitingOn::Decision,
     })
+}
+
+/// Returns whether the current step may end only with a healthy member.
+fn needs_evidence(view: RunView<'_>) -> bool {
+    let run = view.run;
+    if run.stage().members > 0 {
+        // Step 0 is the `approvalBefore`, which precedes all updates of the stage.
+        return run.step_number() > 0;
+    }
+    // An empty stage relies on the members of earlier ones. That is needless once v2 is accepted, and impossible if v3
+    // has replaced v2 on them.
+    let has_moved_on = run.number < view.rollout.state.header.runs_started && run.has_passed_any();
+    !run.is_accepted() && !has_moved_on
 }
 
 /// Returns a later run that has admitted a member of the current stage, before the member was relabeled.
@@ -268,6 +289,7 @@ fn no_longer_healthy(view: RunView<'_>, members: ShortList<MemberProblem>) -> Wa
     WaitingOn::MemberUnhealthy { members, grace_period_seconds: rules.unhealthy_grace_period_seconds }
 }
 
+/// Returns the next time at which one of the listed members fails, unless it becomes healthy first.
 fn earliest_deadline(view: RunView<'_>, members: &ShortList<MemberProblem>) -> Option<Timestamp> {
     let RolloutView { state, inputs, .. } = view.rollout;
     let records = members.first.iter().filter_map(|member| state.members.get_key_value(&member.name));

@@ -13,26 +13,26 @@ use crate::waiting::{PayloadDescription, WaitingOn};
 
 /// Returns the waiting reason for a run that is rolling back, if there is one.
 pub(crate) fn rollback_in_progress(view: RolloutView<'_>) -> Option<WaitingOn> {
-    let run = view.state.rolling_back_run()?;
+    let RolloutView { state, inputs, .. } = view;
+    let run = state.rolling_back_run()?;
     let count = view.count_rollbacks(&[RollbackCategory::RollingBack, RollbackCategory::Overdue]);
     let members = view.list_unless_deciding(count, || {
         view.rollback_problems(RollbackCategory::RollingBack).concat(view.rollback_problems(RollbackCategory::Overdue))
     });
     let rolled_back = view.count_rollbacks(&[RollbackCategory::RolledBack]);
-    let header = &view.state.header;
-    let has_next_revision =
-        view.inputs.desired.rollout().and_then(|rollout| rollout.revision()).is_some_and(|revision| {
-            !view.state.needs_retry(revision)
-                && header.revisions.held_by(revision).is_none()
-                && view.state.accepted_revision() != Some(revision)
-        });
+    // If v2 rolls back and the spec has v3, v3 runs next. That is not so if v3 waits for a user or is already accepted.
+    let desired = inputs.desired.rollout().and_then(|rollout| rollout.revision());
+    let has_next_revision = desired.is_some_and(|revision| {
+        let needs_user = state.needs_retry(revision) || state.header.revisions.held_by(revision).is_some();
+        !needs_user && state.accepted_revision() != Some(revision)
+    });
     Some(WaitingOn::Rollback {
         members,
         cause: run.describe_failure(),
         rolled_back,
         updated: view.rollback_total(),
         has_next_revision,
-        held_images: held_images(view.state, view.inputs),
+        held_images: held_images(state, inputs),
     })
 }
 
@@ -53,6 +53,7 @@ pub(crate) fn incomplete_rollback(view: RolloutView<'_>) -> Option<WaitingOn> {
     let (category, name) = found.first.first()?;
     let first = found.first.iter().map(|(category, name)| describe_remaining(view, *category, name)).collect();
     let members = ShortList { first, total: found.total };
+    // `REMAINING` is listed first, so all members are still on their way. Without a rejected run, that is only a wait.
     if RollbackCategory::IN_PROGRESS.contains(category) && !state.runs.iter().any(Run::is_rolled_back) {
         return Some(WaitingOn::MemberRollback { members });
     }
@@ -71,13 +72,15 @@ pub(crate) fn describe_remaining(
 ) -> MemberProblem {
     let RolloutView { state, inputs, .. } = view;
     let block = state.accepted_run().and_then(|run| policy_block(run, name, state.members.get(name), inputs));
-    let has_untested_fallback =
+    let has_untested_content =
         state.accepted_run().is_some_and(|run| untested_content(run, name, state, inputs).is_some());
     let cause = match (category, block) {
         (RollbackCategory::NoTarget, _) if !inputs.is_selected(name) => {
             "it is deselected, and has not confirmed its withdrawal; reconnect its agent, or delete its MemberCluster".to_owned()
         }
-        (RollbackCategory::NoTarget, _) if has_untested_fallback => {
+        // If v3 is rejected on a member whose variant of the accepted v2 never ran, only steps may deliver it (rule
+        // 80).
+        (RollbackCategory::NoTarget, _) if has_untested_content => {
             "no cluster has passed its variant or overrides of the accepted revision; set the spec to a working revision, so that steps test them".to_owned()
         }
         (RollbackCategory::NoTarget, _) => {

@@ -11,11 +11,14 @@ use crate::model::{Inputs, Pipeline, Rollout, RolloutState, Run, Step, UpdateSta
 /// A step admits these members first. Otherwise a series of superseding runs could update a different share each, and reach
 /// the whole fleet without an approval.
 pub(crate) fn is_canary(state: &RolloutState, pipeline: &Pipeline, member: &MemberName) -> bool {
-    pipeline.has_approvals()
-        && state.members.get(member).is_some_and(|record| {
-            let is_recent = record.run.started_after(state.header.settled_run) && record.updated() != UpdateStatus::No;
-            is_recent || record.failed_in.is_some_and(|id| id.started_after(state.header.settled_run))
-        })
+    if !pipeline.has_approvals() {
+        return false;
+    }
+    let Some(record) = state.members.get(member) else { return false };
+    let settled = state.header.settled_run;
+    let is_updated = record.run.started_after(settled) && record.updated() != UpdateStatus::No;
+    // If m1 failed in v2 and rolled back, it is still the canary of the v3 that supersedes v2.
+    is_updated || record.failed_in.is_some_and(|id| id.started_after(settled))
 }
 
 /// Moves the [canaries](is_canary) to the front of their stages.
@@ -32,6 +35,8 @@ pub(crate) fn order_canaries_first(
 }
 
 /// Gives a successor an `approvalBefore` wherever its pipeline would update a member that `base` keeps behind an approval.
+///
+/// If v2 awaits an approval in prod and an edit moves prod-eu to staging, then staging needs an approval first.
 pub(crate) fn inherit_approvals(run: &mut Run, base: &Run, state: &RolloutState, inputs: &Inputs) {
     let is_pending = |index: &usize| {
         (base.stage_at(*index).members > 0 || base.holds_if_empty(*index)) && !base.pending_approvals(*index).is_empty()
@@ -44,6 +49,7 @@ pub(crate) fn inherit_approvals(run: &mut Run, base: &Run, state: &RolloutState,
         (inputs.stage_of(base, name, record), inputs.stage_of(run, name, record))
     });
     let mut moves: BTreeSet<(usize, usize)> = stages.filter(|(from, _)| *from >= first).collect();
+    // An approval also stays with the name of its stage. That of an empty, removed stage goes to the next stage to run.
     for from in &pending {
         let name = &base.stage_at(*from).name;
         let same_name = run.stages.iter().position(|stage| stage.name == *name);
@@ -54,9 +60,10 @@ pub(crate) fn inherit_approvals(run: &mut Run, base: &Run, state: &RolloutState,
     for (from, to) in moves.iter().copied() {
         let is_kept = if base.pending_approvals(from).is_empty() {
             // The member is behind the approval of an earlier stage, and must stay behind it.
-            moves.iter().any(|other| other.0 == first && other.1 < to)
+            moves.iter().any(|&(other_from, other_to)| other_from == first && other_to < to)
         } else {
-            let has_same_members = moves.iter().all(|other| other.1 != to || other.0 == from)
+            // An approval at 10% lets more members pass if the stage has grown, and other ones if it has merged.
+            let has_same_members = moves.iter().all(|&(other_from, other_to)| other_to != to || other_from == from)
                 && run.stage_at(to).members <= base.stage_at(from).members;
             let stage = run.pipeline.stage_at(to);
             stage.has_approval_before() || (has_same_members && keeps_approvals(&stage.steps, base, from))
@@ -103,8 +110,6 @@ pub(crate) fn has_irreplaceable_member(
     // The stage needs a member even for its `approvalBefore`, because an empty optional stage is skipped.
     let count = earlier + weight.max(Weight::MIN).of(selected.iter().filter(|name| stage_of(name) == last).count());
     let ordered = order_canaries_first(state, &rollout.pipeline, selected.to_vec(), inputs);
-    ordered
-        .iter()
-        .enumerate()
-        .any(|(position, name)| (position < count || is_canary(state, &rollout.pipeline, name)) && is_contested(name))
+    let mut contested = ordered.iter().enumerate().filter(|(_, name)| is_contested(name));
+    contested.any(|(position, name)| position < count || is_canary(state, &rollout.pipeline, name))
 }

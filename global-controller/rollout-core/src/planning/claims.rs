@@ -35,7 +35,8 @@ impl ClaimAvailability {
     /// Checks the given `targets` on all `members`.
     pub fn for_targets(rollout: &Rollout, targets: &[Target], members: &[MemberName], claims: &Claims) -> Self {
         let mut availability = Self::default();
-        // The conflicting claim and the index in `free`, for each distinct state of a member.
+        // Most members have the same claims, so each distinct set is checked once. This has the conflicting claim and
+        // the index in `free` for each.
         let mut results = BTreeMap::new();
         for member in members {
             let key = (claims.held.get(member), claims.reserved.get(member));
@@ -74,30 +75,25 @@ pub fn reserved_by_older(
     members: &MemberMap<MemberInfo>,
     held: &ClaimTable,
 ) -> ClaimTable {
-    let mut older: Vec<&Rollout> = contenders
-        .iter()
-        .filter(|contender| !contender.started && priority_key(contender.rollout) < priority_key(rollout))
-        .map(|contender| contender.rollout)
-        .collect();
-    older.sort_by_key(|older| priority_key(older));
-    let unstarted: BTreeMap<&str, &Rollout> = contenders
-        .iter()
-        .filter(|contender| !contender.started)
-        .map(|contender| contender.rollout)
-        .chain([rollout])
-        .map(|rollout| (rollout.uid.as_str(), rollout))
-        .collect();
+    let unstarted = contenders.iter().filter(|contender| !contender.started).map(|contender| contender.rollout);
+    let mut older: Vec<&Rollout> =
+        unstarted.clone().filter(|other| priority_key(other) < priority_key(rollout)).collect();
+    older.sort_by_key(|other| priority_key(other));
+    let unstarted: BTreeMap<&str, &Rollout> = unstarted.chain([rollout]).map(|one| (one.uid.as_str(), one)).collect();
     let mut reserved = ClaimTable::default();
-    for older in older {
-        let selection = select_members(older, members);
+    for contender in older {
+        let selection = select_members(contender, members);
         let is_blocked = |member: &MemberName, target: &Target| {
-            let holder = held.get(member).and_then(|claims| claims.get(target)).filter(|claim| claim.uid != older.uid);
+            let holder =
+                held.get(member).and_then(|claims| claims.get(target)).filter(|claim| claim.uid != contender.uid);
+            // A holder that has started keeps its claim. One that has not loses it to an older contender.
             let has_priority = |claim: &Claim| {
-                unstarted.get(claim.uid.as_str()).is_none_or(|holder| priority_key(holder) < priority_key(older))
+                unstarted.get(claim.uid.as_str()).is_none_or(|holder| priority_key(holder) < priority_key(contender))
             };
             holder.is_some_and(has_priority) || reserved.get(member).is_some_and(|claims| claims.contains_key(target))
         };
-        let targets = targets(older);
+        let targets = targets(contender);
+        // One member stands for all that have the same claims.
         let distinct: BTreeMap<_, _> =
             selection.members.iter().map(|member| ((held.get(member), reserved.get(member)), member)).collect();
         let is_any_blocked =
@@ -105,11 +101,12 @@ pub fn reserved_by_older(
         if is_any_blocked || !selection.missing.is_empty() {
             continue;
         }
-        reserved.claim(&selection.members, &targets, &claim_of(older));
+        reserved.claim(&selection.members, &targets, &claim_of(contender));
     }
     reserved
 }
 
+/// Orders rollouts that request the same object. The lower key wins.
 fn priority_key(rollout: &Rollout) -> (Timestamp, &str) {
     (rollout.created_at, &rollout.uid)
 }

@@ -50,6 +50,8 @@ pub(crate) fn run_prerequisites(
     Some(update_prerequisites(&run.revision, recorded, Timestamp::EPOCH, inputs))
 }
 
+/// Keeps the `recorded` requirements that still apply, and requires the current revision of any other dependency.
+/// `not_before` is used only if nothing is recorded.
 fn update_prerequisites(
     revision: &Revision,
     recorded: Option<&Prerequisites>,
@@ -59,8 +61,11 @@ fn update_prerequisites(
     let not_before = recorded.map_or(not_before, |recorded| recorded.not_before);
     let mut rollouts = BTreeMap::new();
     for (name, current) in &inputs.hub.dependencies.rollouts {
+        // If one commit sets app to v2 and a second later database from the accepted v1 to v2, app needs database v2.
+        // A database that was still rolling out v1 stays required at v1.
         let still_applies = |required: &&DependencyInfo| {
-            required.uid == current.uid && (inputs.now >= not_before || !required.satisfies(required))
+            let may_still_change = inputs.now < not_before && required.satisfies(required);
+            required.uid == current.uid && !may_still_change
         };
         let required =
             recorded.and_then(|recorded| recorded.rollouts.get(name)).filter(still_applies).unwrap_or(current);
@@ -74,6 +79,7 @@ fn update_prerequisites(
 /// Returns why the dependencies keep a run of the spec's revision from starting, if they do.
 pub(crate) fn dependency_wait(state: &RolloutState, rollout: &Rollout, inputs: &Inputs) -> Option<DependencyWait> {
     let prerequisites = prerequisites(state, rollout, inputs)?;
+    // Dependencies never delay a return to the accepted revision.
     if state.accepted_revision() == Some(&prerequisites.revision) {
         return None;
     }
@@ -87,11 +93,14 @@ pub(crate) fn dependency_wait(state: &RolloutState, rollout: &Rollout, inputs: &
 /// Returns why the dependencies keep a run in a pipeline from entering its stage, if they do.
 pub(crate) fn stage_dependency_wait(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<DependencyWait> {
     let rollout = inputs.desired.rollout()?;
+    // `SETTLE_DELAY` applies to the start of a run, and not again to its stages.
     let prerequisites =
         Prerequisites { not_before: Timestamp::EPOCH, ..run_prerequisites(run, state, rollout, inputs)? };
     find_wait(&prerequisites, Some(run.stage_name()), rollout, inputs)
 }
 
+/// Returns the wait for the first dependency that needs a user, or else for the first that is not ready. With a
+/// `stage`, it is enough that a dependency has passed its own stage of that name.
 fn find_wait(
     prerequisites: &Prerequisites,
     stage: Option<&StageName>,
@@ -111,6 +120,7 @@ fn find_wait(
         };
         let required = required.get(name);
         let in_stage = stage.and_then(|stage| current.in_stage(stage));
+        // If app needs database v2, and v2 was quarantined or reverted to v1, waiting does not help.
         let has_stopped = (current.is_quarantined && current.passed.is_empty())
             || (current.revision.is_some() && current.revision == current.accepted_revision);
         match required.and_then(|required| required.revision.clone()) {

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use crds::{Payload, Revision};
+use crds::Revision;
 
 use crate::model::content::MemberContent;
 use crate::model::rolled_back_images::Entry;
-use crate::model::{Inputs, RolledBackImage, RolloutState, Run};
+use crate::model::{Inputs, Payload, RolledBackImage, RolloutState, Run};
 
 /// The images of a run, by whether a member had them before it. An image can be in both sets.
 #[derive(Default)]
@@ -46,30 +46,35 @@ pub(crate) fn record_rolled_back_images(state: &mut RolloutState, revision: &Rev
     let version = payload.info.version.clone();
     let mut entry = Entry { revision: revision.clone(), version, images: payload.images(), needs_all: false };
     if !earlier.is_empty() {
+        // If v2 changed the app and kept the sidecar of v1, only the app's image is recorded.
         let mut kept = &observed.unchanged - &observed.changed;
         kept.extend(earlier.iter().flat_map(|other| other.payload.images()));
         entry.images.retain(|image| !kept.contains(image));
     } else if observed.changed.is_empty() && observed.unchanged.is_empty() {
+        // Nobody knows which image was new, so only a revision with all of them is held.
         entry.needs_all = true;
     } else {
+        // There is no earlier revision, so what the members had before decides.
         entry.images = observed.changed;
     }
     state.header.rolled_back_images.push(entry);
-    let later = state
-        .active_runs()
-        .map(|run| crate::model::Payload { revision: run.revision.clone(), content: run.payload.clone() });
+    // In a pipeline, v3 may already be in progress with the image that was just rolled back in v2.
+    let later = state.active_runs().map(|run| Payload { revision: run.revision.clone(), content: run.payload.clone() });
     for payload in later.collect::<Vec<_>>() {
         hold_for_rolled_back_image(state, &payload);
     }
 }
 
 /// Returns the most recently rolled-back image of a payload. The images of the accepted revision do not count.
-pub(crate) fn find_rolled_back_image(state: &RolloutState, payload: &Payload) -> Option<RolledBackImage> {
+pub(crate) fn find_rolled_back_image(state: &RolloutState, payload: &crds::Payload) -> Option<RolledBackImage> {
     state.header.rolled_back_images.find(payload, state.accepted_run().map(|run| &run.payload)).pop()
 }
 
 /// Returns the payloads of the revisions that wait for `resume`.
-pub(crate) fn held_payloads<'a>(state: &'a RolloutState, inputs: &'a Inputs) -> impl Iterator<Item = &'a Payload> {
+pub(crate) fn held_payloads<'a>(
+    state: &'a RolloutState,
+    inputs: &'a Inputs,
+) -> impl Iterator<Item = &'a crds::Payload> {
     let submitted = inputs.desired.rollout().and_then(|rollout| rollout.payload.as_ref());
     let started = state.runs.iter().map(|run| (&run.revision, &run.payload));
     let all = started.chain(submitted.map(|payload| (&payload.revision, &payload.content)));
@@ -84,7 +89,7 @@ pub(crate) fn held_images(state: &RolloutState, inputs: &Inputs) -> Vec<String> 
 }
 
 /// Returns the rolled-back image for which a revision must wait. A quarantined revision waits for `retry` instead.
-pub(crate) fn find_blocking_image(state: &RolloutState, payload: &crate::model::Payload) -> Option<RolledBackImage> {
+pub(crate) fn find_blocking_image(state: &RolloutState, payload: &Payload) -> Option<RolledBackImage> {
     if state.header.revisions.is_quarantined(&payload.revision) {
         return None;
     }
@@ -92,7 +97,7 @@ pub(crate) fn find_blocking_image(state: &RolloutState, payload: &crate::model::
 }
 
 /// Makes a revision wait for `resume` if it has a rolled-back image.
-pub(crate) fn hold_for_rolled_back_image(state: &mut RolloutState, payload: &crate::model::Payload) {
+pub(crate) fn hold_for_rolled_back_image(state: &mut RolloutState, payload: &Payload) {
     if let Some(found) = find_blocking_image(state, payload) {
         state.header.revisions.hold(&payload.revision, &found.revision);
     }

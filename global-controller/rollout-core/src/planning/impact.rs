@@ -48,8 +48,8 @@ pub fn member_impact(
     // Members that are not selected determine which stages may be skipped, and which members are canaries (rule 75).
     let changes_selection = before.zip(after).is_none_or(|(before, after)| before.labels != after.labels);
     let requires_strategy = policies.0.iter().any(|policy| !policy.allowed_strategies.is_empty());
-    let is_protected = requires_strategy && state.active_runs().any(|run| run.pipeline.strategy_name().is_some());
-    if impact == Impact::Plan && changes_selection && is_protected {
+    let may_be_protected = requires_strategy && state.active_runs().any(|run| run.pipeline.strategy_name().is_some());
+    if impact == Impact::Plan && changes_selection && may_be_protected {
         return impact;
     }
     let is_involved = || {
@@ -77,17 +77,20 @@ fn concerns_member(desired: &DesiredState, name: &MemberName, info: &MemberInfo)
     }
 }
 
+/// Returns the impact of a change to a member, supposing that the rollout selects it or has a record of it.
 fn impact_if_involved(state: &RolloutState, desired: &DesiredState, before: &MemberInfo, after: &MemberInfo) -> Impact {
+    // The pattern has no `..`, so that a new field does not compile until it has an impact.
     let MemberInfo { labels, annotations, reachable, cordoned, uploaded, api_level, problem, binding, mismatch } =
         before;
     let mut changed_keys =
         labels.keys().chain(after.labels.keys()).filter(|key| labels.get(*key) != after.labels.get(*key));
+    // Without a valid spec, nobody knows which labels it reads.
     let is_read = |key: &String| desired.rollout().is_none_or(|rollout| reads_label(state, rollout, key));
-    if (cordoned, uploaded, api_level, binding) != (&after.cordoned, &after.uploaded, &after.api_level, &after.binding)
-        || changed_keys.any(is_read)
-        || (*annotations != after.annotations
-            && annotations_read(state, desired).iter().any(|key| annotations.get(key) != after.annotations.get(key)))
-    {
+    let changes_eligibility = (cordoned, uploaded, api_level, binding)
+        != (&after.cordoned, &after.uploaded, &after.api_level, &after.binding);
+    let changes_variable = *annotations != after.annotations
+        && annotations_read(state, desired).iter().any(|key| annotations.get(key) != after.annotations.get(key));
+    if changes_eligibility || changes_variable || changed_keys.any(is_read) {
         return Impact::Plan;
     }
     let is_unchanged = (reachable, problem, mismatch) == (&after.reachable, &after.problem, &after.mismatch);
@@ -102,6 +105,7 @@ pub fn annotations_read(state: &RolloutState, desired: &DesiredState) -> BTreeSe
     payloads.flat_map(template_parts).filter_map(key).collect()
 }
 
+/// Returns whether the spec, a run or a stored payload depends on a member label.
 fn reads_label(state: &RolloutState, rollout: &Rollout, key: &str) -> bool {
     let mut payloads = rollout.payload.iter().map(|payload| &payload.content).chain(state.history.payloads.values());
     rollout.selectors.iter().any(|selector| selector_reads(selector, key))
@@ -119,14 +123,10 @@ fn run_reads(run: &Run, key: &str) -> bool {
 
 fn pipeline_reads(Pipeline { stages, order, analysis, hash: _, resolution: _ }: &Pipeline, key: &str) -> bool {
     let mut order_keys = order.iter().flat_map(|order| order.priority_label.iter().chain(&order.spread_by));
+    let analyses = stages.iter().flat_map(|stage| &stage.analysis).chain(analysis);
     order_keys.any(|order_key| order_key == key)
         || stages.iter().flat_map(|stage| &stage.selector).any(|selector| selector_reads(selector, key))
-        || stages
-            .iter()
-            .flat_map(|stage| &stage.analysis)
-            .chain(analysis)
-            .flat_map(Analysis::parts)
-            .any(|analysis| analysis_reads(analysis, key))
+        || analyses.flat_map(Analysis::parts).any(|analysis| analysis_reads(analysis, key))
 }
 
 fn analysis_reads(analysis: &Analysis, key: &str) -> bool {

@@ -48,11 +48,14 @@ pub(crate) fn next_run<'a>(state: &'a RolloutState, rollout: &'a Rollout, inputs
     }
 }
 
+/// Returns whether the live run of the spec's revision must continue under a new number (rule 1).
 fn needs_successor(run: &Run, rollout: &Rollout, state: &RolloutState, inputs: &Inputs) -> bool {
     let is_retried = run.retry_requested_at.is_some();
+    // The spec has returned to v2 after v3 started (rule 52), or its pipeline was edited.
     if run.number < state.header.runs_started || run.pipeline.hash != rollout.pipeline.hash {
         return true;
     }
+    // A further stage of the accepted revision has failed. Only a user starts it again (rule 55).
     if run.is_rolled_back() {
         return is_retried;
     }
@@ -69,17 +72,20 @@ fn needs_successor(run: &Run, rollout: &Rollout, state: &RolloutState, inputs: &
         return false;
     }
     // The accepted revision must go through a stage that it has not passed, or that has untested content.
-    run.next_stage().is_some()
-        || (has_newer_templates
-            && state.plan.iter().any(|name| {
-                state.phase_in(run, name).is_unassigned() && !run.is_open(inputs.stage_in_spec(rollout, name))
-            }))
+    if run.next_stage().is_some() {
+        return true;
+    }
+    // If the strategy has gained a stage since v2 succeeded, its members need a run through it (rule 70).
+    let awaits_new_stage =
+        |name| state.phase_in(run, name).is_unassigned() && !run.is_open(inputs.stage_in_spec(rollout, name));
+    has_newer_templates && state.plan.iter().any(awaits_new_stage)
 }
 
 /// Returns the run that the spec's revision is queued behind, if any (rule 56).
 pub(crate) fn run_ahead_of_queue<'a>(state: &'a RolloutState, inputs: &Inputs) -> Option<&'a Run> {
     let rollout = inputs.desired.rollout()?;
     let revision = rollout.revision()?;
+    // A revision that is already in progress is not queued, and neither is a revert to the accepted one.
     if state.live_runs().any(|run| run.revision == *revision) {
         return None;
     }
@@ -92,14 +98,13 @@ pub(crate) fn run_ahead_of_queue<'a>(state: &'a RolloutState, inputs: &Inputs) -
     }
     let must_wait = match run.on_new_revision(rollout) {
         OnNewRevision::Supersede => false,
-        OnNewRevision::Queue => can_finish(state, run, revision, inputs),
-        OnNewRevision::Pipeline => {
-            state.active_runs().count() >= MAX_ACTIVE_RUNS && can_finish(state, run, revision, inputs)
-        }
+        OnNewRevision::Queue => true,
+        OnNewRevision::Pipeline => state.active_runs().count() >= MAX_ACTIVE_RUNS,
     };
-    (must_wait && !skips_queue(state, run, rollout, inputs)).then_some(run)
+    (must_wait && can_finish(state, run, revision, inputs) && !skips_queue(state, run, rollout, inputs)).then_some(run)
 }
 
+/// Returns whether the spec's revision is expedited, and may supersede `run` now (rule 59).
 fn skips_queue(state: &RolloutState, run: &Run, rollout: &Rollout, inputs: &Inputs) -> bool {
     state.header.expedited.as_ref().is_some_and(|(revision, _)| Some(revision) == rollout.revision())
         && dependency_wait(state, rollout, inputs).is_none()

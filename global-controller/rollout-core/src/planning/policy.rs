@@ -83,10 +83,12 @@ pub fn policy_block(
     record: Option<&MemberRecord>,
     inputs: &Inputs,
 ) -> Option<PolicyBlock> {
-    if inputs.hub.policies.is_empty()
-        || record.is_some_and(|record| {
-            inputs.has_run_content(run, member, record) || missed_recall(run, member, record, inputs)
-        })
+    if inputs.hub.policies.is_empty() {
+        return None;
+    }
+    // A member that returns from v3 to the accepted v2 that it has run is not updated, so no freeze stops it (rule 73).
+    if let Some(record) = record
+        && (inputs.has_run_content(run, member, record) || missed_recall(run, member, record, inputs))
     {
         return None;
     }
@@ -103,7 +105,7 @@ pub fn policy_block(
 }
 
 /// Returns whether windows do not apply. A catch-up can follow weeks after the emergency, so it is not expedited.
-pub(crate) fn skips_windows(run: &Run, member: &MemberName, inputs: &Inputs) -> bool {
+fn skips_windows(run: &Run, member: &MemberName, inputs: &Inputs) -> bool {
     run.is_progressing() && inputs.is_expedited(run, member)
 }
 
@@ -114,6 +116,8 @@ pub(crate) fn next_policy_edge(run: &Run, member: &MemberName, inputs: &Inputs) 
 
 /// Returns `previous_namespaces` for the next run. They include those that its payload keeps, because that
 /// run may be blocked and never deliver it.
+///
+/// If v2 drops the objects that v1 has in namespace shop, it prunes them, so the policies of shop match it (rule 73).
 pub(crate) fn previous_namespaces(state: &RolloutState, inputs: &Inputs) -> BTreeSet<String> {
     let Some(latest) = state.run() else { return BTreeSet::new() };
     let delivered = state.active_runs().chain([latest]);
@@ -129,9 +133,9 @@ pub(crate) fn previous_namespaces(state: &RolloutState, inputs: &Inputs) -> BTre
     earlier.flat_map(namespaces_of).chain(left).map(str::to_owned).collect()
 }
 
-/// Returns whether the agent applied the run's update just before it was recalled. The member must then be assigned
-/// again, so that it is evaluated.
-pub(crate) fn missed_recall(run: &Run, member: &MemberName, record: &MemberRecord, inputs: &Inputs) -> bool {
+/// Returns whether the agent applied the run's update just before `Observe` replaced it (rule 77). The member must then
+/// be assigned again, so that it is evaluated.
+fn missed_recall(run: &Run, member: &MemberName, record: &MemberRecord, inputs: &Inputs) -> bool {
     let was_assigned = record.run == run.id && record.stage.is_some();
     was_assigned
         && inputs.report(member).is_some_and(|(spec, report)| {
@@ -139,6 +143,7 @@ pub(crate) fn missed_recall(run: &Run, member: &MemberName, record: &MemberRecor
         })
 }
 
+/// Returns whether the agent reports that it has applied the content of this assignment, under any fence.
 pub(super) fn has_applied(spec: &RolloutAssignmentSpec, report: &RolloutAssignmentStatus) -> bool {
     report.applied_hash.is_some() && report.applied_hash == spec.content_hash()
 }

@@ -13,6 +13,7 @@ pub(crate) const MAX_ACTIVE_RUNS: usize = 8;
 /// Returns whether it is worth waiting for a run before `next` starts. What would let the run continue usually arrives together
 /// with a new payload.
 pub(crate) fn can_finish(state: &RolloutState, run: &Run, next: &crds::Revision, inputs: &Inputs) -> bool {
+    // If v2 waits for `resume` after a rollback and v3 does not, v3 is the new payload that ends the hold (rule 57).
     let is_replaced =
         state.header.revisions.held_by(&run.revision).is_some() && state.header.revisions.held_by(next).is_none();
     let cannot_start = !run.has_assigned() && run.empty_stage().is_some();
@@ -21,8 +22,8 @@ pub(crate) fn can_finish(state: &RolloutState, run: &Run, next: &crds::Revision,
     !is_replaced && !state.is_lost(run) && !cannot_start && !must_restart()
 }
 
-/// Returns the earlier runs in progress that a run has caught up with, oldest first. A stage that it does not know counts as its
-/// first.
+/// Returns the earlier runs in progress that a run has caught up with, oldest first, each with the index of its stage
+/// in `run`. A stage that `run` does not know counts as its first.
 fn runs_caught_by<'a>(state: &'a RolloutState, run: &'a Run) -> impl Iterator<Item = (&'a Run, usize)> {
     state.active_runs().filter(|other| other.id < run.id).filter_map(|other| {
         let index = run.stages.iter().position(|stage| stage.name == *other.stage_name()).unwrap_or(0);
@@ -45,18 +46,20 @@ pub(crate) fn find_replaced_run(state: &RolloutState, inputs: &Inputs) -> Option
     if let Some(lost) = state.active_runs().find(|run| run.id < latest.id && state.is_lost(run)) {
         return Some((lost.id, latest.id));
     }
-    state.active_runs().filter(|run| !state.is_held(run)).find_map(|run| {
+    for run in state.active_runs().filter(|run| !state.is_held(run)) {
         let is_blocked = find_occupant(state, run, inputs).is_some();
-        let mut caught = runs_caught_by(state, run).enumerate();
-        let (_, (replaced, _)) = caught.find(|(position, (other, index))| {
+        for (position, (other, index)) in runs_caught_by(state, run).enumerate() {
             // If v2 awaits approval for a stage and v3 reaches the same stage, v2 can still be approved. Otherwise,
             // frequent releases would replace each run before its approver could act.
-            let is_on_offer = *position == 0 && *index == run.stage_index && run.admitted.is_empty();
+            let is_on_offer = position == 0 && index == run.stage_index && run.admitted.is_empty();
             // A run can take the stage of one that has lost its payload, which may then get it back.
             let is_displaced = !run.admitted.is_empty() && other.stage_name() == run.stage_name();
             let is_occupant = is_blocked && !other.admitted.is_empty() && !is_displaced;
-            !(is_on_offer || is_occupant) || !can_finish(state, other, &run.revision, inputs)
-        })?;
-        Some((replaced.id, run.id))
-    })
+            let may_continue = (is_on_offer || is_occupant) && can_finish(state, other, &run.revision, inputs);
+            if !may_continue {
+                return Some((other.id, run.id));
+            }
+        }
+    }
+    None
 }

@@ -30,6 +30,7 @@ pub(crate) fn select_members_for(
 ) -> MemberSelection {
     let missing = rollout.targets.iter().filter(|name| !members.contains_key(*name)).cloned().collect();
     let named: BTreeSet<&MemberName> = rollout.targets.iter().collect();
+    // A rollout without selectors does not scan the fleet.
     let by_label = rollout.selectors.first().into_iter().flat_map(|_| {
         members.iter().filter(|(name, info)| {
             !named.contains(name) && rollout.selectors.iter().any(|selector| selector.matches(&info.labels))
@@ -55,6 +56,7 @@ pub(crate) fn order_members<'a>(
     for (stage, group) in pipeline.stages.iter().zip(by_stage) {
         let (mut listed, mut selected): (Vec<_>, Vec<_>) =
             group.into_iter().partition(|(name, _)| stage.targets.contains_key(*name) || named.contains(name));
+        // The stage's `targetClusters` come before those of the rollout, whose order the stable sort keeps (rule 7).
         listed.sort_by_key(|(name, _)| stage.targets.get(*name).copied().unwrap_or(usize::MAX));
         if let Some(wave_order) = &pipeline.order {
             sort_members(&mut selected, wave_order);
@@ -70,25 +72,21 @@ pub(crate) fn order_members<'a>(
 fn sort_members(members: &mut [(&MemberName, &MemberInfo)], wave_order: &WaveOrder) {
     let priority = |info: &MemberInfo| {
         let label = wave_order.priority_label.as_ref().map_or("", |key| info.label(key));
+        // A member without a numeric priority goes last.
         label.parse::<i64>().unwrap_or(i64::MAX)
     };
     members.sort_by_cached_key(|(_, info)| priority(info));
     let Some(key) = &wave_order.spread_by else { return };
     let domain = |info: &MemberInfo| info.label(key).to_owned();
-    let mut remaining: BTreeMap<String, usize> = BTreeMap::new();
-    for (_, info) in members.iter() {
-        *remaining.entry(domain(info)).or_default() += 1;
-    }
+    // A later member of a domain replaces an earlier one in this map.
+    let last_of_domain: BTreeMap<_, _> = members.iter().map(|(name, info)| (domain(info), *name)).collect();
     // Each member's index within its domain and priority.
     let mut next_index: BTreeMap<(String, i64), usize> = BTreeMap::new();
     let mut sort_keys: BTreeMap<&MemberName, (bool, i64, usize, String)> = BTreeMap::new();
     for (name, info) in members.iter() {
         let domain = domain(info);
         let priority = priority(info);
-        let is_last = remaining.get_mut(&domain).is_some_and(|remaining| {
-            *remaining -= 1;
-            *remaining == 0
-        });
+        let is_last = last_of_domain.get(&domain) == Some(name);
         let index = next_index.entry((domain.clone(), priority)).or_default();
         sort_keys.insert(name, (is_last, priority, *index, domain));
         *index += 1;

@@ -9,11 +9,19 @@ use super::untested::{find_missing_canaries, is_evidence, needs_steps, untested_
 use crate::common::MemberName;
 use crate::model::{Inputs, RolloutState, Run};
 
+/// The planned members of one stage.
+#[derive(Clone, Default)]
+struct MemberCounts {
+    total: usize,
+    /// Those that a step has admitted, that were assigned the revision, or that have failed with it.
+    reached: usize,
+    /// Those that need the steps for untested content.
+    untested: usize,
+}
+
 /// Counts the members of each stage in `plan`, and forgets admitted members that have left the current one.
 pub(crate) fn count_members(run: &mut Run, plan: &[MemberName], state: &RolloutState, inputs: &Inputs) {
-    let mut members = vec![0; run.stages.len()];
-    let mut reached = members.clone();
-    let mut untested = members.clone();
+    let mut counts = vec![MemberCounts::default(); run.stages.len()];
     let mut admitted = Vec::new();
     for name in plan {
         let record = state.members.get(name);
@@ -23,32 +31,35 @@ pub(crate) fn count_members(run: &mut Run, plan: &[MemberName], state: &RolloutS
             continue;
         }
         let needs_steps = needs_steps(run, name, index, state, inputs);
+        // In a repeated stage, a member that is relabeled back to tested content leaves the steps (rule 80).
         let is_admitted =
             index == run.stage_index && run.admitted.contains(name) && (needs_steps || !run.stage().is_repeated);
         let is_reached = is_admitted
             || record.is_some_and(|record| run.phase_of(record).is_assigned() || record.failed_in == Some(run.id));
         admitted.extend(is_admitted.then_some(name));
-        if let Some((members, reached)) = members.get_mut(index).zip(reached.get_mut(index)) {
-            *members += 1;
-            untested[index] += usize::from(needs_steps);
-            *reached += usize::from(is_reached);
+        if let Some(count) = counts.get_mut(index) {
+            count.total += 1;
+            count.untested += usize::from(needs_steps);
+            count.reached += usize::from(is_reached);
         }
     }
     if admitted.len() < run.admitted.len() {
         run.admitted = Arc::new(admitted.into_iter().cloned().collect());
     }
-    let is_open = run.is_accepted() && !run.is_progressing();
+    let is_catching_up = run.is_accepted() && !run.is_progressing() && run.failure.is_none();
     // A rejected run tests nothing more, and the rollbacks of its members cause no recount.
     let is_rejected = run.is_rolled_back() && !run.is_accepted();
-    for (index, stage) in run.stages.iter_mut().enumerate() {
-        stage.members = members[index];
+    for (index, (stage, count)) in run.stages.iter_mut().zip(counts).enumerate() {
+        stage.members = count.total;
         if !is_rejected {
-            stage.untested = untested[index];
+            stage.untested = count.untested;
         }
-        if is_open && stage.members > 0 && run.pipeline.stage_at(index).is_trivial() && run.failure.is_none() {
+        // If a skipped stage without steps gains a member after v2 has succeeded, the catch-up is enough (rule 55).
+        if is_catching_up && stage.members > 0 && run.pipeline.stage_at(index).is_trivial() {
             stage.phase = StagePhase::Succeeded;
         }
-        stage.reached = stage.reached.max(if stage.has_passed() { stage.members } else { reached[index] });
+        // A limit such as `maxFailures: 10%` must not shrink when members leave (rule 12).
+        stage.reached = stage.reached.max(if stage.has_passed() { stage.members } else { count.reached });
     }
 }
 
@@ -66,6 +77,7 @@ pub(crate) fn admit(run: &mut Run, size: usize, plan: &[MemberName], state: &Rol
     waiting.sort_by_cached_key(|name| {
         let is_unavailable = run.is_retesting() && !inputs.is_available(name);
         let is_unassigned = state.phase_in(run, name).is_unassigned();
+        // `false` sorts first.
         (!is_evidence(run, name, state, inputs), is_unavailable, is_unassigned, !is_canary(state, &run.pipeline, name))
     });
     let canaries = find_missing_canaries(run, waiting.iter().copied(), state, inputs);
@@ -82,6 +94,7 @@ pub(crate) fn admit(run: &mut Run, size: usize, plan: &[MemberName], state: &Rol
 /// Marks the current stage as succeeded, and the content that its members run as passed.
 pub(crate) fn pass_stage(run: &mut Run, state: &RolloutState, inputs: &Inputs) {
     for (name, content) in untested_members(run, run.stage_index, state, inputs) {
+        // An unreachable member may be failing with its variant unseen, so that variant stays untested (rule 80).
         if state.phase_in(run, name).is_assigned() && inputs.is_reachable(name) {
             run.contents.passed.insert(content);
         }

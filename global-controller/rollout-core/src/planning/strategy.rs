@@ -32,6 +32,7 @@ pub(crate) fn needs_restart(
     if referenced.is_none() || followed == referenced {
         return false;
     }
+    // If v2 succeeded with inline stages and the spec now references the strategy that prod requires, v2 starts over.
     members.iter().any(|name| {
         let record = state.members.get(name);
         state.phase_in(run, name).is_unassigned()
@@ -68,6 +69,7 @@ pub(crate) fn protect_stages(run: &mut Run, plan: &[MemberName], state: &Rollout
 fn has_own_canaries(run: &Run, index: usize, plan: &[MemberName], state: &RolloutState, inputs: &Inputs) -> bool {
     let steps = run.unapproved_steps(index);
     let Some(approval) = steps.last().filter(|step| step.weight > Weight::ZERO) else { return false };
+    // The check ends with the first approval of the stage.
     if run.stage_at(index).is_repeated
         || run.pending_approvals(index).len() < run.pipeline.stage_at(index).approvals().count()
     {
@@ -87,6 +89,7 @@ fn has_own_members(
     state: &RolloutState,
     inputs: &Inputs,
 ) -> bool {
+    // If prod-1 comes first by label, a rollout that lists prod-7 first in `targetClusters` has chosen its own canary.
     let mut allowed = BTreeSet::new();
     for includes_all in [true, false] {
         let members = inputs.members.iter().filter(|(name, _)| {
@@ -98,12 +101,10 @@ fn has_own_members(
     }
     let mut planned = order_canaries_first(state, &run.pipeline, plan.to_vec(), inputs);
     planned.retain(|name| inputs.stage_of(run, name, state.members.get(name)) == index);
+    // This predicts which members the steps admit first. `false` sorts first.
     planned.sort_by_key(|name| {
-        (
-            !is_evidence(run, name, state, inputs),
-            state.phase_in(run, name).is_unassigned(),
-            !run.admitted.contains(name),
-        )
+        let is_unassigned = state.phase_in(run, name).is_unassigned();
+        (!is_evidence(run, name, state, inputs), is_unassigned, !run.admitted.contains(name))
     });
     let admitted = if index == run.stage_index { run.admitted.len() } else { 0 };
     planned.iter().take(weight.of(planned.len()).max(admitted)).any(|name| {
@@ -121,6 +122,7 @@ fn required_by(run: &Run, index: usize, policies: &[Option<String>], inputs: &In
     let mut unreached =
         later.filter(|(later, _)| later.reached == 0 || (!later.has_succeeded() && later.name != *run.stage_name()));
     let policy = unreached.find_map(|(_, policy)| policy.clone())?;
+    // If the hub has a staging member and the rollout does not select it, even an `optional` staging cannot be skipped.
     let is_required = !run.pipeline.stage_at(index).optional
         || inputs.members.keys().any(|name| inputs.stage_of(run, name, None) == index);
     is_required.then_some(policy)
@@ -138,8 +140,10 @@ pub(crate) fn coverage_after(
 ) -> Option<Coverage> {
     let coverage = run.coverage.as_ref()?;
     let selection_hash = rollout.selection_hash();
-    // Otherwise a new member has joined the hub or was relabeled, which no tenant can cause.
-    if coverage.is_partial || coverage.selection_hash != selection_hash {
+    // If v2 passes prod with one member and the tenant then selects ten more, those would get v2 without the steps.
+    // With the same selection, a new member has joined the hub or was relabeled, which no tenant can cause.
+    let may_be_widened = coverage.is_partial || coverage.selection_hash != selection_hash;
+    if may_be_widened {
         let known: BTreeSet<&MemberName> = before.iter().collect();
         if state.plan.iter().any(|name| !known.contains(name) && is_late(run, name, inputs)) {
             return None;
@@ -148,8 +152,8 @@ pub(crate) fn coverage_after(
     // A claim or `ifMissing: Skip` keeps such a member out of the plan, and a tenant controls both.
     let planned: BTreeSet<&MemberName> = state.plan.iter().collect();
     let has_omitted = selected.iter().any(|name| !planned.contains(name) && is_protected(run, name, inputs));
-    let may_be_chosen = coverage.is_partial || coverage.selection_hash != selection_hash || run.is_progressing();
-    Some(Coverage { selection_hash, is_partial: has_omitted && may_be_chosen, strategy: coverage.strategy.clone() })
+    let is_partial = has_omitted && (may_be_widened || run.is_progressing());
+    Some(Coverage { selection_hash, is_partial, strategy: coverage.strategy.clone() })
 }
 
 /// Returns whether a member may be protected, and its stage has already begun.
@@ -159,6 +163,7 @@ fn is_late(run: &Run, name: &MemberName, inputs: &Inputs) -> bool {
         return false;
     }
     let index = inputs.stage_of(run, name, None);
+    // In the first step of the first stage, members may still be added until one has been assigned the revision.
     let is_past_start = run.has_assigned() || run.stage_index > 0;
     let has_begun = run.step > 0 || (is_past_start && run.stage().reached > 0);
     !run.is_progressing() || run.stage_at(index).has_passed() || (index == run.stage_index && has_begun)

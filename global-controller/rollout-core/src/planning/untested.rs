@@ -1,4 +1,7 @@
 //! Keeps content that no member has passed from bypassing the steps of a stage (rule 80).
+//!
+//! *Content* is a variant with a set of overrides. Suppose v2 has passed prod with the variant `amd64`, and a cluster
+//! with `arm64` joins. No cluster has run that content, so prod repeats its steps for it instead of a catch-up.
 
 use std::collections::BTreeSet;
 
@@ -13,6 +16,7 @@ pub(crate) fn untested_content(
     state: &RolloutState,
     inputs: &Inputs,
 ) -> Option<ContentId> {
+    // Without variants and overrides, all members get the same content, and the stages alone decide.
     if run.payload.is_uniform() {
         return None;
     }
@@ -41,6 +45,7 @@ pub(crate) fn needs_steps(run: &Run, name: &MemberName, index: usize, state: &Ro
         // `maxFailures` covers such a member, but a repeat of the accepted revision fails with its canaries.
         return run.admitted.contains(name) && run.is_accepted() && run.stage_at(index).is_repeated;
     }
+    // A stage that has succeeded is not repeated for a member that is unreachable or cordoned, and could not pass it.
     !has_succeeded || inputs.is_available(name)
 }
 
@@ -76,11 +81,14 @@ pub(crate) fn find_missing_canaries<'a>(
     // Each distinct content gets a canary. With one override per cluster, every cluster would be a canary and
     // bypass the approval of a required strategy, so protected members wait for that approval (rule 75).
     let is_approved = run.pending_approvals(run.stage_index).is_empty();
-    names
-        .filter(|name| !run.admitted.contains(*name) && inputs.is_available(name))
-        .filter(|name| is_approved || !is_protected(run, name, inputs))
-        .filter(|name| retested_content(run, name, state, inputs).is_some_and(|one| covered.insert(one)))
-        .collect()
+    let mut canaries = Vec::new();
+    for name in names.filter(|name| !run.admitted.contains(*name) && inputs.is_available(name)) {
+        let Some(content) = retested_content(run, name, state, inputs) else { continue };
+        if (is_approved || !is_protected(run, name, inputs)) && covered.insert(content) {
+            canaries.push(name);
+        }
+    }
+    canaries
 }
 
 /// Returns the members that [need the steps](needs_steps) of a stage, each with its content.
@@ -100,6 +108,7 @@ pub(super) fn untested_members<'a>(
 pub(crate) fn plan_contents(run: &mut Run, state: &RolloutState, inputs: &Inputs) -> bool {
     let mut members = untested_members(run, run.stage_index, state, inputs);
     let has_begun = run.step > 0 || !run.admitted.is_empty();
+    // If a member with a new variant joins in the second step, the steps restart only once it is available.
     if has_begun || run.is_retesting() {
         members.retain(|(name, content)| run.contents.planned.contains(content) || inputs.is_available(name));
     }
@@ -108,6 +117,7 @@ pub(crate) fn plan_contents(run: &mut Run, state: &RolloutState, inputs: &Inputs
     let late = if has_begun { &contents.planned - &before } else { BTreeSet::new() };
     contents.late.retain(|one| contents.planned.contains(one));
     contents.late.extend(&late);
+    // The steps also restart if their member for some content has failed or left, and another one can replace it.
     let has_evidence = run.admitted.iter().any(|name| is_evidence(run, name, state, inputs));
     let missing = find_missing_canaries(run, members.iter().map(|(name, _)| *name), state, inputs);
     let is_covered = members.is_empty() || run.admitted.is_empty() || (has_evidence && missing.is_empty());

@@ -94,6 +94,7 @@ fn has_started(spec: &RolloutAssignmentSpec, report: Option<&RolloutAssignmentSt
         // The agent still holds the pod canary that this assignment promotes.
         Some(report) if report.fence != spec.fence && has_healthy_canary(report) => false,
         Some(report) if has_applied(spec, report) => true,
+        // The agent has this assignment, and has acted on it unless it could apply nothing.
         Some(report) if report.fence == spec.fence => !is_obstructed(report),
         // Every `Apply` follows an `Observed` report, so this progress is not that of another update.
         Some(report) if report.fence.epoch == spec.fence.epoch => report.outcome == ReportOutcome::Progressing,
@@ -102,6 +103,7 @@ fn has_started(spec: &RolloutAssignmentSpec, report: Option<&RolloutAssignmentSt
     }
 }
 
+/// Returns whether the agent reports a healthy pod canary beside the old pods.
 fn has_healthy_canary(report: &RolloutAssignmentStatus) -> bool {
     report.workload.as_ref().is_some_and(|observed| observed.healthy && !observed.canaries.is_empty())
 }

@@ -97,8 +97,10 @@ pub(super) fn assess_progress(member: &Member<'_>, target: MemberTarget<'_>) -> 
     let (category, due) = match (target, inputs.reachability(name)) {
         (MemberTarget::Advance(_), _) => categorize(member, run),
         (MemberTarget::Restore, Reachability::Unknown) => (Category::AwaitingHeartbeat, None),
+        // A member that has failed in the run stays a failure of it, even after it has rolled back.
         _ if member.has_failed_in(run) && is_rolling_back => (Category::RollingBack, None),
         _ if member.has_failed_in(run) => (Category::RollbackEnded, None),
+        // If the member rolls back from v3, the accepted v2 does not wait for it. Only the latest run does.
         (MemberTarget::Restore, _) if run.number < state.header.runs_started => return None,
         (MemberTarget::Restore, Reachability::Unreachable) => (Category::UnreachableUnassigned, None),
         (MemberTarget::Restore, Reachability::Reachable) => (Category::EarlierRollback, None),
@@ -106,7 +108,8 @@ pub(super) fn assess_progress(member: &Member<'_>, target: MemberTarget<'_>) -> 
     };
     let phase = state.phase_in(run, name);
     let is_advancing = matches!(target, MemberTarget::Advance(_));
-    // After its run, a member with unrepaired drift or with pods to delete has no update in progress.
+    // After its run, a member with unrepaired drift or with pods to delete has no update in progress. It must not take
+    // a slot of `maxConcurrency` from the catch-up.
     let is_idle = record.is_some_and(|record| {
         matches!(phase, MemberPhase::Unhealthy { .. })
             && !run.judges_health(record)
@@ -123,13 +126,15 @@ pub(super) fn assess_progress(member: &Member<'_>, target: MemberTarget<'_>) -> 
     Some((progress, due))
 }
 
+/// Returns [`Progress::needs_observe`] for a member whose target is the revision of `run`.
 fn needs_observe(member: &Member<'_>, run: &Run, phase: MemberPhase) -> bool {
     let Member { name, record, inputs, .. } = *member;
     if phase.is_assigned() || (phase == MemberPhase::Observing && !inputs.has_outdated_observation(run, name)) {
         return false;
     }
-    let is_waiting = !inputs.is_reachable(name) && !run.admitted.contains(name);
-    if is_waiting && untested_content(run, name, member.state, inputs).is_some() {
+    // An unreachable member with an untested variant is only listed as deferred. A step must admit it first (rule 80).
+    let is_deferred = !inputs.is_reachable(name) && !run.admitted.contains(name);
+    if is_deferred && untested_content(run, name, member.state, inputs).is_some() {
         return false;
     }
     // After a store loss, assigning before the agent's upload would overwrite what it holds. A policy can block a member for days,
@@ -155,20 +160,17 @@ fn categorize(member: &Member<'_>, run: &Run) -> (Category, Option<Timestamp>) {
         (Reachability::Reachable, None) => (categorize_unassigned(member, run, phase), None),
         (Reachability::Reachable, Some(record)) => categorize_assigned(name, record, run, inputs),
     };
-    // A pause stops no return to the accepted revision.
-    let is_paused = !run.is_progressing() && inputs.desired.rollout().is_some_and(|rollout| rollout.paused);
     let is_waiting = matches!(category, Category::Ready | Category::NotRequested | Category::UnreachableUnassigned);
-    if is_paused
-        && is_waiting
-        && member.rejected.is_none()
-        && !record.is_some_and(|record| inputs.has_run_content(run, name, record))
-    {
+    if is_waiting && is_catch_up_paused(member, run) {
         return (Category::Paused, None);
     }
+    // A freeze does not concern a member that has been healthy at v2, unless its pod canary is about to be promoted.
     let has_arrived = matches!(phase, MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. });
     if inputs.hub.policies.is_empty() || (has_arrived && category != Category::Ready) {
         return (category, due);
     }
+    // A policy is the reason only if the update would otherwise be next. In a freeze, an unreachable member still
+    // counts as unreachable.
     let is_next = matches!(category, Category::Ready | Category::NotRequested | Category::Observing)
         || (inputs.is_reachable(name) && record.is_some_and(|record| is_withheld(run, name, record, inputs)));
     let category = match policy_block(run, name, record, inputs) {
@@ -179,6 +181,18 @@ fn categorize(member: &Member<'_>, run: &Run) -> (Category, Option<Timestamp>) {
     (category, due.into_iter().chain(next_policy_edge(run, name, inputs)).min())
 }
 
+/// Returns whether `paused` keeps a member from catching up (rule 11).
+///
+/// A member that joins waits for the accepted v2. One that has the rejected v3, or has run v2 before, returns to v2.
+fn is_catch_up_paused(member: &Member<'_>, run: &Run) -> bool {
+    let Member { name, record, inputs, rejected, .. } = *member;
+    if run.is_progressing() || !inputs.desired.rollout().is_some_and(|rollout| rollout.paused) {
+        return false;
+    }
+    rejected.is_none() && !record.is_some_and(|record| inputs.has_run_content(run, name, record))
+}
+
+/// Returns the category of a reachable member that was not assigned the revision.
 fn categorize_unassigned(member: &Member<'_>, run: &Run, phase: MemberPhase) -> Category {
     let Member { name, record, inputs, .. } = *member;
     if inputs.is_agent_too_old(run, name) {
@@ -201,6 +215,7 @@ fn categorize_unassigned(member: &Member<'_>, run: &Run, phase: MemberPhase) -> 
     }
 }
 
+/// Returns the category of a reachable member that was assigned the revision, and the time at which it fails.
 fn categorize_assigned(
     name: &MemberName,
     record: &MemberRecord,
@@ -224,6 +239,7 @@ fn categorize_assigned(
         Some(ReportOutcome::Rejected) => Category::Rejected,
         Some(ReportOutcome::ManagedByGitOps) => Category::ManagedByGitOps,
         Some(ReportOutcome::UpdateBlocked) => Category::AwaitingPodDeletion,
+        // A member that has recovered and waits for `minReadySeconds` is `Applying` again.
         _ if was_healthy && record.ready_since.is_none() => Category::Unhealthy,
         _ => Category::Applying,
     };
@@ -275,6 +291,7 @@ fn fails_at(
     };
     match record.outage {
         Outage::None => Some(at.max(leading_since + REPORT_GRACE)),
+        // No deadline runs while the member is unreachable or a policy withholds its assignment (rules 37 and 77).
         Outage::Ongoing | Outage::Withheld => None,
         Outage::Ended { at: reconnected_at } => Some(at.max(reconnected_at.max(leading_since) + REPORT_GRACE)),
     }

@@ -30,6 +30,7 @@ pub(crate) fn plan_pod_canary<'a>(
     inputs: &'a Inputs,
 ) -> Option<Result<PodLimit, NoPodCanary<'a>>> {
     let pods = run.step_pods()?;
+    // A member that catches up in an earlier stage is not part of the step, and is updated in full.
     if !run.admitted.contains(name) {
         return None;
     }
@@ -50,6 +51,7 @@ pub(crate) fn plan_pod_canary<'a>(
     })
 }
 
+/// Returns whether a member has the manifests of another run, and its previous state is from before any revision.
 fn supersedes_installation(run: &Run, record: &MemberRecord) -> bool {
     let may_uninstall = record.previous().is_some_and(|one| one.snapshot.is_some() && one.revision.is_none());
     let has_other_revision = record.content.revisions().any(|revision| *revision != run.revision);
@@ -65,8 +67,10 @@ pub(crate) fn find_canary_obstacle<'a>(
 ) -> Option<NoPodCanary<'a>> {
     let cause = plan_pod_canary(run, name, state, inputs)?.err()?;
     let is_accepted = match cause {
+        // After `{pods: 1, approval: Required}`, only an approval allows a full update, whatever its cause (rule 9).
         _ if run.guards_pods() => run.gating.is_full_update_approved,
         NoPodCanary::Obstacle(_) => run.gating.waivers.pod_canary || run.stage().is_expedited,
+        // No limit applies in the other cases, so they need no `resume` (rule 89).
         _ => true,
     };
     (!is_accepted).then_some(cause)
@@ -75,9 +79,8 @@ pub(crate) fn find_canary_obstacle<'a>(
 /// Returns the first pod canary of the current step, which stands for all in a message.
 pub(crate) fn first_pod_canary(run: &Run, state: &RolloutState) -> Option<Box<PodCanaryStatus>> {
     run.step_pods()?;
-    let first = run
-        .admitted
-        .iter()
-        .find_map(|name| state.members.get(name)?.pod_canary.as_ref()?.to_status(name.as_str()).next());
-    first.map(Box::new)
+    run.admitted.iter().find_map(|name| {
+        let canary = state.members.get(name)?.pod_canary.as_ref()?;
+        canary.to_status(name.as_str()).next().map(Box::new)
+    })
 }

@@ -39,11 +39,7 @@ impl MemberProblem {
 
     /// Formats the member with its latest report: "m1 (Rejected: no such kind)".
     pub(crate) fn format_with_report(&self) -> String {
-        self.format_with_report_within(format::MAX_PROBLEMS * format::MAX_PROBLEM_CHARS)
-    }
-
-    fn format_with_report_within(&self, max_chars: usize) -> String {
-        format!("{} ({})", self.name, self.format_report_within(max_chars))
+        format!("{} ({})", self.name, self.format_report())
     }
 
     /// Formats the latest report without the member's name: "Rejected: no such kind".
@@ -62,6 +58,7 @@ impl MemberProblem {
 }
 
 impl ShortList<MemberProblem> {
+    /// Returns whether each listed member reports this outcome. Members that are only counted are not checked.
     pub(crate) fn all_report(&self, outcome: ReportOutcome) -> bool {
         self.first.iter().all(|member| member.outcome == Some(outcome))
     }
@@ -86,7 +83,7 @@ impl ShortList<MemberProblem> {
     pub(crate) fn format_reports(&self) -> String {
         match self.first.as_slice() {
             [one] if self.total == 1 => one.format_report(),
-            _ => self.format_each(MemberProblem::format_with_report_within),
+            _ => self.format_each(|one, max_chars| format!("{} ({})", one.name, one.format_report_within(max_chars))),
         }
     }
 
@@ -122,6 +119,7 @@ pub(crate) fn current_report<'a>(
     let (assignment, report) = inputs.report(name)?;
     let intent = if phase.is_assigned() { Intent::Apply } else { Intent::Observe };
     let is_current = assignment.intent == intent && run.has_issued(assignment);
+    // An observation becomes the member's previous state, so it is of no use without the workload (rule 13).
     let is_complete = report.outcome != ReportOutcome::Observed || report.workload.is_some();
     (is_current && is_complete).then_some((assignment, report))
 }
@@ -129,6 +127,7 @@ pub(crate) fn current_report<'a>(
 /// Returns whether a report proves health at the revision: the agent saw a healthy workload status for the current
 /// generation, with the assigned images.
 pub(crate) fn proves_health(assignment: &RolloutAssignmentSpec, report: &RolloutAssignmentStatus) -> bool {
+    // After a full promotion of v2, a healthy canary beside the pods of v1 is not enough (rule 89).
     let keeps_old_pods = report.workload.as_ref().is_some_and(|observed| !observed.canaries.is_empty());
     if keeps_old_pods && assignment.pod_limit.is_none() {
         return false;
@@ -138,9 +137,8 @@ pub(crate) fn proves_health(assignment: &RolloutAssignmentSpec, report: &Rollout
 
 /// Returns whether a report confirms the assigned content, both by hash and by the observed workload.
 pub(crate) fn confirms_applied(assignment: &RolloutAssignmentSpec, report: &RolloutAssignmentStatus) -> bool {
-    let spec = assignment;
-    let is_hash_confirmed = report.applied_hash.as_ref().is_none_or(|hash| Some(hash) == spec.content_hash().as_ref());
-    is_hash_confirmed && report.workload.as_ref().is_some_and(|workload| spec.may_match(workload))
+    let is_hash_confirmed = report.applied_hash.is_none() || report.applied_hash == assignment.content_hash();
+    is_hash_confirmed && report.workload.as_ref().is_some_and(|workload| assignment.may_match(workload))
 }
 
 /// Returns the given members with their reports on their rollback assignments.
@@ -152,6 +150,7 @@ pub(crate) fn rollback_problems<'n>(
     names.into_iter().map(to_problem).collect()
 }
 
+/// Returns a member with what a report says about it.
 pub(crate) fn member_problem(name: &MemberName, report: Option<&RolloutAssignmentStatus>) -> MemberProblem {
     MemberProblem {
         name: name.clone(),

@@ -56,12 +56,15 @@ pub(super) fn assess_rollback(member: &Member<'_>, target: MemberTarget<'_>) -> 
         (MemberPhase::RollingBack { .. }, _) => RollbackCategory::RollingBack,
         (_, Reachability::Unreachable) if target == MemberTarget::Restore => RollbackCategory::UnassignedUnreachable,
         _ if target == MemberTarget::Restore => RollbackCategory::Unassigned,
+        // The member has rolled back. The rollback of v3 counts it if it had v3 or a superseded v2, but not if it
+        // failed in a run that had ended before.
         _ if member.rejected.is_none() => {
-            let rejected = state.rolling_back_run()?.id;
-            let id = record?.run;
-            let is_counted = id >= rejected || id.started_after(state.header.settled_run);
+            let rejected_run = state.rolling_back_run()?.id;
+            let member_run = record?.run;
+            let is_counted = member_run >= rejected_run || member_run.started_after(state.header.settled_run);
             return is_counted.then_some(RollbackCategory::RolledBack);
         }
+        // After a store loss, nobody knows what the member runs until it reports (rule 42).
         _ if !inputs.has_uploaded(name) => RollbackCategory::Deferred,
         _ if matches!(target, MemberTarget::Advance(_)) => RollbackCategory::Fallback,
         _ => RollbackCategory::NoTarget,

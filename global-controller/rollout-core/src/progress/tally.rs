@@ -34,12 +34,16 @@ pub(crate) struct Tally {
     others: Vec<MemberName>,
     /// The positions of all members, sorted by name.
     by_name: Vec<usize>,
+    /// The entry of each position. A position is an index into `plan` followed by `others`.
     entries: Vec<Entry>,
     groups: BTreeMap<Group, BTreeSet<usize>>,
+    /// The [`Entry::due`] of each position that has one, earliest first.
     due_times: BTreeSet<(Timestamp, usize)>,
+    /// The counters by run and stage index, and under [`Self::ALL_STAGES`].
     stages: BTreeMap<(RunId, usize), StageCounts>,
 }
 
+/// What the tally knows about one member.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 struct Entry {
     progress: Option<Progress>,
@@ -116,8 +120,10 @@ impl Tally {
             due_times: BTreeSet::new(),
             stages: BTreeMap::new(),
         };
+        // The plan is indexed first, so that `position` can tell who is outside it.
         tally.index_names();
         let mut others: BTreeSet<&MemberName> = state.members.keys().collect();
+        // After a store loss, a selected member without a record may still have a rejected revision (rule 42).
         if state.header.awaits_reports {
             others.extend(inputs.members.keys().filter(|name| state.is_unreported(name, inputs)));
         }
@@ -133,6 +139,7 @@ impl Tally {
         tally
     }
 
+    /// Rebuilds `by_name`.
     fn index_names(&mut self) {
         let mut by_name: Vec<usize> = (0..self.plan.len() + self.others.len()).collect();
         by_name.sort_by_key(|position| self.name(*position));
@@ -155,6 +162,7 @@ impl Tally {
         }
     }
 
+    /// Examines the member at a position, and moves it from its old groups and counters to its new ones.
     fn update(&mut self, position: usize, state: &RolloutState, inputs: &Inputs) {
         let Some(name) = self.name(position) else { return };
         let selection =

@@ -21,6 +21,7 @@ pub(crate) enum Upkeep {
     Reissue,
 }
 
+/// Returns how a member's assignment is out of date, if it is. A rollback replaces the assignment anyway.
 pub(super) fn assess_upkeep(member: &Member<'_>, target: MemberTarget<'_>) -> Option<Upkeep> {
     let Member { name, state, inputs, .. } = *member;
     let record = member.record?;
@@ -30,6 +31,7 @@ pub(super) fn assess_upkeep(member: &Member<'_>, target: MemberTarget<'_>) -> Op
         MemberTarget::Keep | MemberTarget::Advance(_) => {}
     }
     if matches!(record.phase, MemberPhase::Applying { .. }) && inputs.assignments.contains_key(name) {
+        // If v2 is rejected and the member does not roll back, its agent must still stop applying v2.
         let is_rejected = record.content.revision().is_some_and(|revision| state.standing(revision).is_rejected());
         if is_rejected || state.live_runs().any(|run| needs_recall(run, name, record, inputs)) {
             return Some(Upkeep::Recall);
@@ -56,8 +58,8 @@ fn has_other_variant(name: &MemberName, record: &MemberRecord, state: &RolloutSt
         && assigned.and_then(|spec| spec.manifests.as_ref()).is_some_and(|manifests| manifests.variant != variant)
 }
 
-/// Returns the policy that a member's assignment should have, if it differs from the current one. It changes with the spec,
-/// when the member converges, and when the run ends.
+/// Returns the [`AssignmentPolicy`] that a member's assignment should have, if it differs from the current one. It
+/// changes with the spec, when the member converges, and when the run ends.
 pub(crate) fn changed_policy(
     name: &MemberName,
     record: &MemberRecord,
@@ -87,6 +89,8 @@ pub(crate) fn changed_policy(
     inputs.assignments.get(name).is_some_and(|assignment| assignment.intent == intent).then_some(policy)
 }
 
+/// Returns the live run that is updating or observing a reachable member.
+///
 /// It is unknown which assignment an unreachable member has received, so its policy is left unchanged.
 fn updating_run<'a>(
     name: &MemberName,
@@ -103,9 +107,11 @@ fn updating_run<'a>(
 fn converged_policy(record: &MemberRecord, state: &RolloutState) -> Option<AssignmentPolicy> {
     let latest = state.run()?;
     let on_drift = match latest.phase {
+        // In a pipeline, a member at v2 is repaired while v2 is in progress, even if the latest run, of v3, has failed.
         _ if record.phase.is_assigned() && state.find_run(record.run).is_some_and(Run::is_candidate) => OnDrift::Repair,
         RunPhase::RolledBack | RunPhase::Failed if !latest.is_accepted() => OnDrift::Report,
         _ if record.run != latest.id => return None,
+        // `enforce` applies only once the update is final. In a repeated stage of the accepted v2, it is not yet.
         _ if latest.is_accepted() && !latest.can_undo(record) => latest.on_drift,
         _ => OnDrift::Repair,
     };

@@ -32,6 +32,7 @@ impl<'a> RolloutView<'a> {
         Self { state, inputs, tally, is_for_decision: false }
     }
 
+    /// Narrows the view to one run.
     pub fn of(self, run: &'a Run) -> RunView<'a> {
         RunView { run, rollout: self }
     }
@@ -117,6 +118,7 @@ impl<'a> RunView<'a> {
 
     /// Like [`Self::problems`], without the members that a later stage outweighs.
     pub fn decisive_problems(&self, category: Category) -> ShortList<MemberProblem> {
+        // If no stage after the first has passed a pause, no member is outweighed, and the tally has the total.
         if !self.run.has_later_pass(0) {
             return self.problems(category);
         }
@@ -157,16 +159,17 @@ impl<'a> RunView<'a> {
         if self.run.step_number() == 0 || self.run.stage().members == 0 {
             return self.total().healthy;
         }
-        if self.run.is_retesting() {
-            let (healthy, others): (Vec<_>, Vec<_>) =
-                self.admitted_evidence().partition(|(_, one)| *one == Category::Healthy);
-            let proven: BTreeSet<_> = healthy.iter().map(|(content, _)| content).collect();
-            let is_complete =
-                others.iter().all(|(content, one)| *one == Category::RollbackEnded || proven.contains(content));
-            // At the full weight, no further member depends on the evidence.
-            return if is_complete || self.run.weight() == Weight::FULL { healthy.len() } else { 0 };
+        if !self.run.is_retesting() {
+            return self.stage(self.run.stage_index).healthy;
         }
-        self.stage(self.run.stage_index).healthy
+        // If the stage runs again for variants a and b, a healthy member with a is no evidence for b (rule 80).
+        let (healthy, others): (Vec<_>, Vec<_>) =
+            self.admitted_evidence().partition(|(_, category)| *category == Category::Healthy);
+        let proven: BTreeSet<_> = healthy.iter().map(|(content, _)| content).collect();
+        let is_complete =
+            others.iter().all(|(content, category)| *category == Category::RollbackEnded || proven.contains(content));
+        // At the full weight, no further member depends on the evidence.
+        if is_complete || self.run.weight() == Weight::FULL { healthy.len() } else { 0 }
     }
 
     /// Returns the content and the category of each admitted member that the stage runs again for.
