@@ -59,8 +59,7 @@ fn check_done(view: RolloutView<'_>) -> Result<(), WaitingOn> {
     }
     degraded_after_success(state, inputs).or_else(|| incomplete_rollback(view)).map_or(Ok(()), Err)?;
     if run.is_rolled_back() {
-        // The revision needs no new run, so it is still accepted, and only a stage that it ran later has failed (rule
-        // 55).
+        // The revision needs no new run, so it is still accepted. Only a stage that it ran later has failed (rule 55).
         return Err(WaitingOn::StageFailed { revision: run.revision.clone(), cause: run.describe_failure() });
     }
     check_caught_up(view.of(run), rollout)
