@@ -1,9 +1,9 @@
 //! Computes one decision: a pure function from a rollout's state and inputs to the next state and the commands that
 //! produce it.
 //!
-//! Every decision takes the one path of [`run_phases`]. Each phase modifies a [`Draft`], the decision under construction, and
-//! asks [`crate::holds`] whether it may act. A phase that cannot finish within the size limit of one transaction leaves the rest
-//! to the next decision, and sets [`Decision::has_more`].
+//! Every decision takes the one path of [`run_phases`]. Each phase modifies a [`Draft`], the decision under
+//! construction, and asks [`crate::holds`] whether it may act. A phase that cannot finish within the size limit of one
+//! transaction leaves the rest to the next decision, and sets [`Decision::has_more`].
 
 mod actions;
 mod advance;
@@ -58,21 +58,21 @@ fn run_phases(draft: &mut Draft<'_>) -> bool {
     actions::process_actions(draft);
 
     // Follow the spec. On a restored hub, it may be outdated.
-    let rollout = if inputs.hub.restored.is_none() { inputs.desired.rollout() } else { None };
+    let rollout = inputs.desired.rollout().filter(|_| inputs.hub.restored.is_none());
     let mut is_plan_stable = draft.is_incremental;
     if !draft.is_incremental
         && let Some(rollout) = rollout
     {
-        let before = Arc::clone(&draft.state.plan);
+        let plan_before = Arc::clone(&draft.state.plan);
         // Once a new run has added the payload to the history, an earlier run that lost it would count as complete.
         if let Some(payload) = &rollout.payload {
             restore_payload(&mut draft.state, payload);
         }
         start::start_next_run(draft);
-        is_plan_stable = plan::sync_plan(draft, rollout, &before);
+        is_plan_stable = plan::sync_plan(draft, rollout, &plan_before);
         window::sync_window(draft);
     }
-    gate::sync_gate(draft);
+    gate::sync_gate(draft, rollout.map(Arc::as_ref));
 
     observe::record_reports(draft);
     if !may_roll_back(&draft.state, inputs) {
@@ -143,10 +143,13 @@ impl Decider {
         }
         let is_plan_stable = run_phases(&mut draft);
         let decision = finish::finish_decision(&mut draft, state);
-        let is_settling = decision.state.header.prerequisites.as_ref().is_some_and(|one| one.not_before > inputs.now);
+        // If v2 waits 5s for its dependencies (rule 60), no input changes when that time is over. An incremental
+        // decision would not start its run.
+        let prerequisites = decision.state.header.prerequisites.as_ref();
+        let has_delayed_start = prerequisites.is_some_and(|recorded| recorded.not_before > inputs.now);
         if is_plan_stable
             && !draft.needs_replan
-            && !is_settling
+            && !has_delayed_start
             && !has_new_action(state, &inputs)
             && let Some(tally) = draft.take_tally()
         {
@@ -164,7 +167,8 @@ impl Decider {
         decision
     }
 
-    /// Returns a description of every invariant that the latest decision violates. `before` and `inputs` are its arguments.
+    /// Returns a description of every invariant that the latest decision violates. `before` and `inputs` are its
+    /// arguments.
     ///
     /// If the run's position and membership are unchanged, the cost does not grow with the fleet.
     pub fn lint(&self, before: &RolloutState, decision: &Decision, inputs: &Inputs) -> Vec<String> {
@@ -207,7 +211,9 @@ fn changed_members(state: &RolloutState, before: &Inputs, inputs: &Inputs) -> Op
         match member_impact(state, desired, &hub.policies, name, old, new) {
             Impact::None => {}
             Impact::Progress if can_repeat_stage(name, state, inputs) => return None,
-            Impact::Progress => drop(changed.insert(name.clone())),
+            Impact::Progress => {
+                changed.insert(name.clone());
+            }
             Impact::Plan => return None,
         }
     }
@@ -221,15 +227,18 @@ fn can_repeat_stage(name: &MemberName, state: &RolloutState, inputs: &Inputs) ->
     state.active_runs().chain(state.run()).any(|run| {
         let Some(content) = untested_content(run, name, state, inputs) else { return false };
         let index = inputs.stage_of(run, name, state.members.get(name));
+        // If the steps under way already cover the member's content, its return changes nothing.
         let can_restart = run.is_retesting() || !run.contents.planned.contains(&content);
         run.stage_at(index).has_succeeded() || (index == run.stage_index && can_restart)
     })
 }
 
+/// Returns whether an action has no outcome yet. That includes an approval that waits for the end of its step.
 fn has_new_action(state: &RolloutState, inputs: &Inputs) -> bool {
     inputs.actions.iter().any(|action| state.header.handled.get(&action.uid).is_none())
 }
 
+/// Returns the member whose assignment or upload a command changes.
 fn affected_member(command: &Command) -> Option<&MemberName> {
     match command {
         Command::Assign { member, .. } | Command::Forget { member } | Command::DeleteUpload { member } => Some(member),

@@ -1,7 +1,8 @@
 //! Reconstructs the runs after the store was lost or rewound (rule 42). This is called adoption.
 //!
-//! The runs are decoded from `status.checkpoint`, unless the stored ones are newer. The status lags, so an uploaded assignment can
-//! show a later run. A run that is not certainly finished goes on hold, and a revision that any source has rejected stays rejected.
+//! The runs are decoded from `status.checkpoint`, unless the stored ones are newer. The status lags, so an uploaded
+//! assignment can show a later run. A run that is not certainly finished goes on hold, and a revision that any source
+//! has rejected stays rejected.
 
 pub(crate) mod checkpoint;
 pub(crate) mod hub;
@@ -48,6 +49,7 @@ pub(crate) fn is_store_behind(state: &RolloutState, inputs: &Inputs) -> bool {
     has_adoption_work(state, inputs) || inputs.recovery.as_deref().is_some_and(is_status_ahead)
 }
 
+/// Returns whether the runs, an upload or an assignment from a backup have yet to be adopted.
 fn has_adoption_work(state: &RolloutState, inputs: &Inputs) -> bool {
     let Some(recovery) = inputs.recovery.as_deref() else { return false };
     let has_uploads = recovery.assignments.keys().any(|name| inputs.has_agent(name));
@@ -83,6 +85,7 @@ pub(crate) fn adopt_state(stored: &RolloutState, recovery: &Recovery, inputs: &I
     recover_standings(&mut state, stored.header.revisions.quarantined().chain(&status.quarantined_revisions), inputs);
     state.plan = Arc::new(match inputs.desired.rollout() {
         Some(rollout) => select_members(rollout, &inputs.members).members,
+        // Without a spec there is no selection, but the known members may still need a rollback or a withdrawal.
         None => stored
             .plan
             .iter()
@@ -93,9 +96,11 @@ pub(crate) fn adopt_state(stored: &RolloutState, recovery: &Recovery, inputs: &I
     for run in &state.runs {
         state.history.record_payload(&run.revision, &run.payload);
     }
+    // If the status says that v2 has succeeded, but the spec or a member already has v3, the rollout is not finished.
+    let is_status_current = recovery.is_current && RunNumber::new(status.run) == state.header.runs_started;
     let is_finished = state.run().is_some_and(Run::is_finished)
         && matches!(status.phase, Some(Phase::Succeeded | Phase::RolledBack | Phase::Failed));
-    if !(is_finished && recovery.is_current && RunNumber::new(status.run) == state.header.runs_started) {
+    if !is_finished || !is_status_current {
         state.header.rebuilt_at = Some(inputs.now);
     }
     state
@@ -132,14 +137,17 @@ fn recover_standings<'a>(state: &mut RolloutState, quarantined: impl Iterator<It
 /// computed from, but a backup of that store may have started a later run or a rollback after success.
 fn is_status_newer(stored: &RolloutState, status: &ClusterScopeRolloutStatus) -> bool {
     let header = &stored.header;
-    let lacks_rollback = status.accepted_revision.as_ref().is_some_and(|one| header.revisions.is_quarantined(one));
+    // If the backup has quarantined v2 and the status still calls it accepted, the status is from before that rollback.
+    let lacks_rollback =
+        status.accepted_revision.as_ref().is_some_and(|accepted| header.revisions.is_quarantined(accepted));
+    // A status without a checkpoint must not erase the runs that were already recovered from the members.
     let is_adopted = header.rebuilt_at.is_some() && status.checkpoint.is_empty();
     RunNumber::new(status.run) > header.runs_started
         || (RunNumber::new(status.run) == header.runs_started && !lacks_rollback && !is_adopted)
 }
 
-/// Adds the run that a member shows and the status did not know yet. It is at its beginning, and keeps the pending approvals if it
-/// is a successor.
+/// Adds the run that a member shows and the status did not know yet. It is at its beginning, and keeps the pending
+/// approvals if it is a successor.
 fn adopt_later_run(state: &mut RolloutState, recovery: &Recovery, inputs: &Inputs) {
     let specs = recovery.assignments.values().map(|assignment| &assignment.spec);
     let Some(spec) = specs.max_by_key(|spec| (spec.rollout.run, spec.fence)) else { return };
@@ -149,15 +157,19 @@ fn adopt_later_run(state: &mut RolloutState, recovery: &Recovery, inputs: &Input
     }
     state.header.runs_started = state.header.runs_started.max(number);
     let number = state.header.runs_started;
-    let known = state.live_runs().find(|run| run.revision == spec.revision).map(|run| run.id);
-    if let Some(id) = known {
+    // If the status knows v2 as run 4 and a member has it from run 5, that run is a successor. Its pipeline is unknown,
+    // which an empty hash expresses.
+    let base = state.live_runs().find(|run| run.revision == spec.revision).map(|run| run.id);
+    if let Some(id) = base {
         let Some(mut run) = state.runs.extract_if(.., |run| run.id == id).next() else { return };
         run.number = number;
         Arc::make_mut(&mut run.pipeline).hash.clear();
         supersede_runs(state, id, inputs);
-        return state.runs.push(run);
+        state.runs.push(run);
+        return;
     }
     let Some(content) = find_payload(&spec.revision, state, recovery, inputs) else { return };
+    // If the member has v3 and the spec already has v4, the spec does not say which stages v3 had.
     let rollout = inputs.desired.rollout().filter(|rollout| rollout.revision() == Some(&spec.revision));
     let pipeline = match rollout.filter(|rollout| rollout.pipeline.resolution.problem.is_none()) {
         Some(rollout) => Arc::clone(&rollout.pipeline),
@@ -176,7 +188,8 @@ fn adopt_later_run(state: &mut RolloutState, recovery: &Recovery, inputs: &Input
 fn supersede_runs(state: &mut RolloutState, id: RunId, inputs: &Inputs) {
     let has_room = state.active_runs().count() < MAX_ACTIVE_RUNS;
     for run in state.runs.iter_mut().filter(|run| run.is_progressing()) {
-        if !(has_room && run.id < id && inputs.desired.rollout().is_some_and(|rollout| run.is_pipelined(rollout))) {
+        let is_ahead = run.id < id && inputs.desired.rollout().is_some_and(|rollout| run.is_pipelined(rollout));
+        if !is_ahead || !has_room {
             run.supersede(inputs.now);
         }
     }
@@ -187,7 +200,7 @@ fn restore_run(saved: &SavedRun, stored: &RolloutState, recovery: &Recovery, inp
     let rollout = inputs.desired.rollout();
     let backup = stored.find_run(saved.id).filter(|run| run.revision == saved.revision);
     let pipelines: Vec<&Arc<Pipeline>> =
-        rollout.map(|one| &one.pipeline).into_iter().chain(backup.map(|run| &run.pipeline)).collect();
+        rollout.map(|rollout| &rollout.pipeline).into_iter().chain(backup.map(|run| &run.pipeline)).collect();
     let mut run = saved.restore(find_payload(&saved.revision, stored, recovery, inputs)?, &pipelines, inputs);
     run.rules = rollout.map(|rollout| rollout.failures).or(backup.map(|run| run.rules)).unwrap_or_default();
     if let Some(backup) = backup {

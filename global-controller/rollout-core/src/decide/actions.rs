@@ -88,6 +88,7 @@ pub(super) fn reject_stale_approvals(draft: &mut Draft<'_>) {
     });
 }
 
+/// Passes each new action to `handle`, and records its outcome unless it stays pending.
 fn process_each(draft: &mut Draft<'_>, handle: impl Fn(&mut Draft<'_>, &ActionInfo) -> ActionResult) {
     let max_actions = remaining_capacity(draft);
     let mut processed_count = 0;
@@ -124,6 +125,7 @@ fn is_handled(draft: &Draft<'_>, action: &ActionInfo) -> bool {
     draft.state.header.handled.get(&action.uid).is_some()
 }
 
+/// Stores the outcome of an action, so that it is not processed again. A rejection also gets an Event.
 fn record_outcome(draft: &mut Draft<'_>, action: &ActionInfo, outcome: ActionOutcome, message: &str) {
     let message = truncate_middle(message, MAX_MESSAGE_CHARS);
     if outcome == ActionOutcome::Rejected {
@@ -142,14 +144,15 @@ fn check_rollout(draft: &Draft<'_>, action: &ActionInfo) -> Result<(), Rejection
         .map_err(|mismatch| Rejection(mismatch.0))
 }
 
-/// Returns the latest run or one in progress, if the action targets it. An abort can also name a run that it succeeds.
+/// Returns the run that the action names, which must be the latest or in progress.
 fn target_run<'c>(draft: &'c Draft<'_>, action: &ActionInfo) -> Result<&'c Run, Rejection> {
     check_rollout(draft, action)?;
     let spec = &action.spec;
     let number = RunNumber::new(spec.run);
     let is_target = |run: &&Run| {
-        let is_succeeded = run.spans(number) && spec.revision == run.revision;
-        run.number == number || (spec.action == ActionKind::Abort && is_succeeded)
+        // If an edit has replaced run 4 with its successor 5, an abort of run 4 still stops the revision.
+        let names_predecessor = run.spans(number) && spec.revision == run.revision;
+        run.number == number || (spec.action == ActionKind::Abort && names_predecessor)
     };
     if let Some(run) = draft.state.active_runs().chain(draft.state.run()).find(is_target) {
         return Ok(run);

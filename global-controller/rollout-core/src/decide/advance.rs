@@ -16,11 +16,12 @@ use crate::planning::promotion::find_replaced_run;
 use crate::planning::stages::{admit, count_members, pass_stage};
 use crate::planning::untested::{describe_untested, plan_contents};
 use crate::progress::category::Category;
-use crate::progress::view::RunView;
+use crate::progress::view::{RolloutView, RunView};
 use crate::waiting::WaitingOn;
 
-/// Each iteration ends a phase or a run, so the number of steps bounds the loops.
+/// Advances each run in progress, and then supersedes those that a later run has replaced in a pipeline (rule 79).
 pub(super) fn advance_runs(draft: &mut Draft<'_>) {
+    // Each iteration ends a phase or a run, so the number of steps bounds the loops.
     for id in draft.active_run_ids() {
         while draft.is_current() && try_advance(draft, id) {}
     }
@@ -52,11 +53,13 @@ pub(super) fn supersede(draft: &mut Draft<'_>, id: RunId, next: &Run) {
     draft.emit_run_event(id, EventKind::Normal, "Superseded", &message);
 }
 
+/// Makes one transition of a run, and returns whether another may follow.
 fn try_advance(draft: &mut Draft<'_>, id: RunId) -> bool {
     let Some(view) = draft.run_view(id).filter(|view| view.run.is_progressing()) else { return false };
     let Ok(rollout) = may_advance(view) else { return false };
     // The members that the stage was repeated for have left, or have their old labels again.
     if view.run.stage().is_repeated && view.run.stage().untested == 0 {
+        // The pod canaries of those members are abandoned, and must roll back before the stage ends (rule 89).
         if check_canary_removals(view.rollout).is_err() {
             return false;
         }
@@ -79,6 +82,7 @@ fn try_advance(draft: &mut Draft<'_>, id: RunId) -> bool {
     let has_pause = view.run.phase == RunPhase::Updating && view.run.pause_seconds() > 0;
     let is_empty = view.run.stage().members == 0;
     match may_end_phase(view) {
+        // The members of the current stage have left, and no other stage is due (rule 54).
         Ok(()) if is_empty => mark_succeeded(draft, id),
         Ok(()) if has_pause => gate::start_timer(draft, id),
         Ok(()) => {
@@ -106,21 +110,16 @@ fn try_advance(draft: &mut Draft<'_>, id: RunId) -> bool {
 /// Returns an unreachable member that the stage has admitted but not updated, and the next reachable one (rule 24).
 fn find_replacement(view: RunView<'_>, rollout: &Rollout) -> Option<(MemberName, MemberName)> {
     let run = view.run;
-    let state = view.rollout.state;
-    let inputs = view.rollout.inputs;
+    let RolloutView { state, inputs, .. } = view.rollout;
+    // A stage that runs again for untested content needs the members with that content, and not the next in the plan.
     if run.phase != RunPhase::Updating || run.is_retesting() || view.stage(run.stage_index).assigned > 0 {
         return None;
     }
     let canary = view.in_stage(run.stage_index, Category::UnreachableUnassigned).next()?;
-    let is_named = rollout.targets.contains(canary) || run.stage_spec().targets.contains_key(canary);
-    let has_priorities = run.pipeline.order.as_ref().is_some_and(|order| order.priority_label.is_some());
-    let was_updated =
-        state.members.get(canary).is_some_and(|record| state.is_updated(record) && !state.has_passed_with(record));
-    let is_protected = !run.pending_approvals(run.stage_index).is_empty()
-        && state.plan.iter().any(|one| is_protected(run, one, inputs));
-    if is_named || has_priorities || was_updated || is_protected {
+    if is_chosen_canary(canary, view, rollout) {
         return None;
     }
+    // The limit applies to the whole plan here, and not only to the members that are admitted so far (rule 24).
     let unreachable = state.plan.iter().filter(|name| inputs.is_unreachable(name)).count();
     if unreachable > run.rules.max_unreachable.resolve_floor(state.plan.len()) {
         return None;
@@ -133,6 +132,21 @@ fn find_replacement(view: RunView<'_>, rollout: &Rollout) -> Option<(MemberName,
             && !inputs.is_cordoned(name)
     })?;
     Some((canary.clone(), replacement.clone()))
+}
+
+/// Returns whether a canary was chosen for a reason, so that no other member can take its place (rule 24).
+fn is_chosen_canary(canary: &MemberName, view: RunView<'_>, rollout: &Rollout) -> bool {
+    let run = view.run;
+    let RolloutView { state, inputs, .. } = view.rollout;
+    let is_named = rollout.targets.contains(canary) || run.stage_spec().targets.contains_key(canary);
+    let has_priorities = run.pipeline.order.as_ref().is_some_and(|order| order.priority_label.is_some());
+    // If the superseded v2 has reached the canary, giving v3 to another member would expose both to unproven revisions.
+    let was_updated =
+        state.members.get(canary).is_some_and(|record| state.is_updated(record) && !state.has_passed_with(record));
+    // A policy decides which members may be updated before an approval (rule 75).
+    let has_required_approval = !run.pending_approvals(run.stage_index).is_empty()
+        && state.plan.iter().any(|name| is_protected(run, name, inputs));
+    is_named || has_priorities || was_updated || has_required_approval
 }
 
 fn replace_canary(draft: &mut Draft<'_>, id: RunId, canary: &MemberName, replacement: MemberName) {
@@ -150,15 +164,16 @@ pub(super) fn start_next_stage(draft: &mut Draft<'_>, id: RunId) -> bool {
     let Some(index) = draft.state.find_run(id).and_then(Run::next_stage) else { return false };
     skip_empty_stages(draft, id, index);
     let inputs = draft.inputs;
-    let stage = draft.update_run(id, |run, state| {
+    let entered = draft.update_run(id, |run, state| {
         run.enter_stage(index);
         count_members(run, &state.plan, state, inputs);
         plan_contents(run, state, inputs);
+        // If v2 still occupies the stage, v3 waits at its entry, and no Event says that the stage has started.
         may_enter_stage(run, state, inputs).ok().map(|()| run.stage().clone())
     });
     if draft.state.find_run(id).is_some_and(|run| run.stage().is_repeated) {
         report_restart(draft, id);
-    } else if let Some(stage) = stage.flatten().filter(|stage| !stage.name.is_empty() && stage.members > 0) {
+    } else if let Some(stage) = entered.flatten().filter(|stage| !stage.name.is_empty() && stage.members > 0) {
         let message = format!("Stage {} started with {}", stage.name, format::clusters(stage.members));
         draft.emit_run_event(id, EventKind::Normal, "StageStarted", &message);
     }
@@ -180,6 +195,7 @@ pub(super) fn restart_for_untested_content(draft: &mut Draft<'_>, id: RunId) {
     }
 }
 
+/// Emits an Event that names the untested content for which the current stage runs again.
 fn report_restart(draft: &mut Draft<'_>, id: RunId) {
     let Some(run) = draft.state.find_run(id) else { return };
     let Some(cause) = describe_untested(run, run.stage_index, &draft.state, draft.inputs) else { return };
@@ -196,6 +212,7 @@ fn skip_empty_stages(draft: &mut Draft<'_>, id: RunId, end: usize) {
             continue;
         }
         stage.phase = StagePhase::Skipped;
+        // No user wrote the implicit stage, and the successor of an accepted run would repeat that run's Events.
         if stage.name != IMPLICIT_STAGE && run.acceptance.is_none() {
             let message = format!("Stage {} skipped: it has no clusters. It runs when it gains clusters.", stage.name);
             events.push((if spec.optional { EventKind::Normal } else { EventKind::Warning }, message));
@@ -213,12 +230,15 @@ pub(super) fn start_step(draft: &mut Draft<'_>, id: RunId, min_members: usize) {
     let message = draft.update_run(id, |run, state| {
         run.gating.is_full_update_approved = false;
         may_enter_stage(run, state, inputs).ok()?;
-        let before = run.admitted.len();
-        let size = Some(run.step_size()).filter(|size| *size > 0)?;
-        let added = admit(run, size.max(min_members), &state.plan, state, inputs);
-        // After an explicit step to 100%, only members that joined during that step are left to update.
+        let admitted_before = run.admitted.len();
+        if run.step_size() == 0 {
+            return None;
+        }
+        let added = admit(run, run.step_size().max(min_members), &state.plan, state, inputs);
+        // A step that only continues is announced again only if it gains members. It continues if it replaces failed
+        // members, which raises `min_members`, or if it follows an explicit step to 100%.
         let is_continued = min_members > 1 || (run.is_past_steps() && !run.stage_spec().has_implicit_step());
-        let is_silent = (is_continued && run.admitted.len() == before) || state.header.rebuilt_at.is_some();
+        let is_silent = (is_continued && run.admitted.len() == admitted_before) || state.header.rebuilt_at.is_some();
         (!is_silent).then(|| describe_step(run, added))
     });
     if let Some(message) = message.flatten() {
@@ -226,6 +246,7 @@ pub(super) fn start_step(draft: &mut Draft<'_>, id: RunId, min_members: usize) {
     }
 }
 
+/// Describes the step that has just started. `added` of the members that it admitted lack the revision.
 fn describe_step(run: &Run, added: usize) -> String {
     let stage = run.stage();
     let limits = [(stage.failure_limit(), "fail"), (run.unreachable_limit(), "be unreachable")];
@@ -259,6 +280,7 @@ fn record_pass(draft: &mut Draft<'_>, id: RunId) {
     draft.emit_run_event(id, EventKind::Normal, "GatePassed", &message);
 }
 
+/// Makes a run wait for approval, and emits the Event once.
 fn request_approval(draft: &mut Draft<'_>, id: RunId) {
     let assigned = draft.run_view(id).map_or(0, |view| view.total().assigned);
     let name = draft.state.header.name.clone();
@@ -270,16 +292,18 @@ fn request_approval(draft: &mut Draft<'_>, id: RunId) {
     draft.emit_run_event(id, EventKind::Normal, Reason::ApprovalRequired, &message);
 }
 
+/// Starts the next step, or passes the stage after its last one.
 fn finish_step(draft: &mut Draft<'_>, id: RunId) {
     let healthy = draft.run_view(id).map_or(0, |view| view.evidence());
     let Some(run) = draft.state.find_run_mut(id) else { return };
     run.phase = RunPhase::Updating;
     if !run.is_past_steps() {
-        // A successor can inherit a stage in which every member has failed, which is judged once its first step starts.
+        // Step 0 is the `approvalBefore`. A successor can inherit a stage in which every member has failed, which is
+        // judged once its first step starts.
         draft.needs_replan |= run.step_number() == 0 && run.stage().failures > 0;
         let had_pod_limit = run.step_pods().is_some();
         run.step += 1;
-        // The pod canaries are no longer complete.
+        // A member whose pod canary satisfied the last step may need a promotion in this one.
         if had_pod_limit {
             draft.discard_tally();
         }
@@ -304,13 +328,15 @@ pub(super) fn mark_succeeded(draft: &mut Draft<'_>, id: RunId) {
     let now = draft.inputs.now;
     skip_empty_stages(draft, id, usize::MAX);
     let Some((reason, message)) = draft.run_view(id).map(describe_success) else { return };
+    // A successor of the accepted run keeps its acceptance, so its rollback window does not start over.
     if draft.state.accepted_run().is_none_or(|accepted| accepted.id != id) {
         accept(draft, id);
     }
     draft.update_run(id, |run, _| {
         run.leave_stage();
-        let last = run.stages.iter().rposition(|stage| stage.has_succeeded() && stage.members > 0);
+        // A successor that had no stage left to enter has no gate yet. It takes that of the last stage with members.
         if run.gating.gate.is_none() {
+            let last = run.stages.iter().rposition(|stage| stage.has_succeeded() && stage.members > 0);
             run.stage_index = last.unwrap_or(run.stage_index);
             run.gating.gate = run.build_gate(run.stage_index);
         }
@@ -327,11 +353,13 @@ pub(super) fn mark_succeeded(draft: &mut Draft<'_>, id: RunId) {
     window::sync_window(draft);
 }
 
+/// Returns the reason and the message of the Event for a run that is about to succeed.
 fn describe_success(view: RunView<'_>) -> (Reason, String) {
     let RunView { run, rollout } = view;
     let state = rollout.state;
     let number = run.number;
     let revision = run.revision.short();
+    // After a revert to v1, or an edit after its success, the successor of v1 may end without entering a stage.
     if run.is_accepted() && run.gating.gate.is_none() && run.admitted.is_empty() {
         let reason = if run.effect == Effect::Changed { Reason::Succeeded } else { Reason::NothingToDo };
         return (reason, format!("Run {number} succeeded: accepted revision {revision} has no stage left to pass"));
@@ -357,20 +385,19 @@ fn describe_success(view: RunView<'_>) -> (Reason, String) {
 
 /// Makes a run the accepted one. Only the one that was accepted before remains to fall back to.
 fn accept(draft: &mut Draft<'_>, id: RunId) {
-    let Some(run) = draft.state.find_run(id) else { return };
-    let run = &run.clone();
+    let Some(run) = draft.state.find_run(id).cloned() else { return };
+    // If v3 has overtaken v2 in a pipeline and succeeded, v2 must not go on to replace it.
     for earlier in draft.active_run_ids().into_iter().filter(|other| *other < id) {
-        supersede(draft, earlier, run);
+        supersede(draft, earlier, &run);
     }
-    let revision = run.revision.clone();
     let acceptance =
-        Acceptance { at: draft.inputs.now, min_window_seconds: window::min_seconds(run), ..Acceptance::default() };
+        Acceptance { at: draft.inputs.now, min_window_seconds: window::min_seconds(&run), ..Acceptance::default() };
     window::close_window(draft, &format!(", because run {} has succeeded", run.number));
     let previous = draft.state.accepted_run().map(|run| run.id);
-    for run in draft.state.runs.iter_mut().filter(|run| Some(run.id) != previous) {
-        run.acceptance = (run.id == id).then_some(acceptance);
+    for other in draft.state.runs.iter_mut().filter(|other| Some(other.id) != previous) {
+        other.acceptance = (other.id == id).then_some(acceptance);
     }
-    draft.state.record_event(&revision, RevisionEvent::Accepted);
+    draft.state.record_event(&run.revision, RevisionEvent::Accepted);
     draft.state.prune_runs();
     draft.discard_tally();
 }

@@ -8,13 +8,13 @@ use super::{build_assignment, release};
 use crate::analysis::Preflight;
 use crate::common::{MemberName, RunId, format};
 use crate::holds::{may_follow_spec, may_observe, may_update};
-use crate::model::{Effect, EventKind, MemberPhase, RollbackCheck, Run, UpdateStatus};
+use crate::model::{ContentId, Effect, EventKind, MemberPhase, MemberRecord, RollbackCheck, Run, UpdateStatus};
 use crate::planning::untested::untested_content;
 use crate::progress::category::Category;
 use crate::progress::reports::current_report;
 use crate::progress::tally::Group;
 use crate::progress::upkeep::{Upkeep, changed_policy};
-use crate::progress::view::RunView;
+use crate::progress::view::{RolloutView, RunView};
 
 /// Corrects the assignments that are out of date, and releases the members that have left.
 pub(super) fn maintain_assignments(draft: &mut Draft<'_>) {
@@ -66,19 +66,16 @@ fn assign_observe(draft: &mut Draft<'_>, id: RunId) {
     let Ok(rollout) = may_observe(view) else { return };
     let state = view.rollout.state;
     let is_paused = rollout.paused && view.run.is_progressing();
+    // A run that is paused from its start still observes its first step. Once it is under way, a pause stops that too.
     if is_paused && (view.run.step_number() > 1 || view.total().assigned > 0) {
         return;
     }
     // `Observe` stops drift repair, so a paused run leaves the members alone that the rollout has updated.
-    let members = view.rollout.tally.members(Group::Unobserved(id)).filter(|name| {
-        !is_paused
-            || state.members.get(*name).is_none_or(|record| {
-                record.updated() == UpdateStatus::No || (record.inherited().is_some() && record.assigned_at.is_none())
-            })
-    });
+    let unobserved = view.rollout.tally.members(Group::Unobserved(id));
+    let members = unobserved.filter(|name| !is_paused || state.members.get(*name).is_none_or(is_unchanged));
     let members: Vec<MemberName> = members.take(view.rollout.inputs.batch_size + 1).cloned().collect();
     let run = view.run.clone();
-    let mut late = Vec::new();
+    let mut catching_up = Vec::new();
     for name in members {
         if !draft.reserve_member(&name) {
             break;
@@ -86,10 +83,15 @@ fn assign_observe(draft: &mut Draft<'_>, id: RunId) {
         let is_new = draft.state.phase_in(&run, &name) != MemberPhase::Observing;
         build_assignment::observe(draft, &run, &name);
         if is_new && run.stage_at(draft.inputs.stage_of(&run, &name, None)).has_succeeded() {
-            late.push(name);
+            catching_up.push(name);
         }
     }
-    report_catch_up(draft, &run, &late);
+    report_catch_up(draft, &run, &catching_up);
+}
+
+/// Returns whether this rollout has not updated a member, although a deleted one may have (rule 51).
+fn is_unchanged(record: &MemberRecord) -> bool {
+    record.updated() == UpdateStatus::No || (record.inherited().is_some() && record.assigned_at.is_none())
 }
 
 fn report_catch_up(draft: &mut Draft<'_>, run: &Run, members: &[MemberName]) {
@@ -106,8 +108,10 @@ fn report_catch_up(draft: &mut Draft<'_>, run: &Run, members: &[MemberName]) {
     draft.emit_run_event(run.id, EventKind::Normal, "CatchUpStarted", &message);
 }
 
-/// Members that are still updating from a superseded run do not count against the concurrency limit until this run admits them.
-/// Otherwise a bad revision that is stuck on a member of a later step would block its own fix.
+/// Assigns `Apply` to the observed members, and promotes the pod canaries that the step has outgrown.
+///
+/// Members that are still updating from a superseded run do not count against the concurrency limit until this run
+/// admits them. Otherwise a bad revision that is stuck on a member of a later step would block its own fix.
 fn assign_apply(draft: &mut Draft<'_>, id: RunId) {
     let Some(view) = draft.run_view(id).filter(|view| view.count(Category::Ready) > 0) else { return };
     if may_update(view).is_err() {
@@ -139,20 +143,13 @@ fn assign_apply(draft: &mut Draft<'_>, id: RunId) {
     }
 }
 
-/// Returns a filter that updates the first member with untested content alone, because it runs the rollback check for that content.
-fn limit_unchecked_content(view: RunView<'_>) -> impl FnMut(&&MemberName) -> bool {
-    let RunView { run, rollout } = view;
-    let unchecked = &run.contents.planned - &run.contents.rollback_checked;
-    let mut started = BTreeSet::new();
-    if !unchecked.is_empty() {
-        started.extend(
-            view.members(Category::Applying).filter_map(|name| rollout.state.members.get(name)?.untested_content),
-        );
+/// Returns the untested content for which no member has run the rollback check yet (rule 29). Images have no such
+/// check.
+fn unchecked_contents(run: &Run) -> BTreeSet<ContentId> {
+    if run.payload.workload().is_some() || run.rollback_check == RollbackCheck::Waived {
+        return BTreeSet::new();
     }
-    move |name| {
-        let content = untested_content(run, name, rollout.state, rollout.inputs);
-        content.is_none_or(|content| !unchecked.contains(&content) || started.insert(content))
-    }
+    &run.contents.planned - &run.contents.rollback_checked
 }
 
 /// Returns the members of a stage that are updated now, within the limits and as far as the preflight allows (rule 26).
@@ -160,20 +157,37 @@ fn next_members(view: RunView<'_>, stage: usize) -> Vec<MemberName> {
     if !view.can_update(stage) {
         return Vec::new();
     }
-    let inputs = view.rollout.inputs;
+    let RolloutView { state, inputs, .. } = view.rollout;
     let mut ready: Box<dyn Iterator<Item = &MemberName>> = Box::new(view.in_stage(stage, Category::Ready));
     // The members of other stages are catching up, which has no preflight.
     if stage == view.run.stage_index
-        && let Some(preflight) = Preflight::of(view.run, view.rollout.state, inputs)
+        && let Some(preflight) = Preflight::of(view.run, state, inputs)
     {
         ready = Box::new(ready.filter(preflight.into_filter(view)));
     }
-    if view.run.payload.workload().is_none() && view.run.rollback_check != RollbackCheck::Waived {
-        // The preflight covers only the next members in the plan, so none may be passed over.
-        ready = Box::new(ready.take_while(limit_unchecked_content(view)));
+    let unchecked = unchecked_contents(view.run);
+    let mut being_checked = BTreeSet::new();
+    if !unchecked.is_empty() {
+        let applying = view.members(Category::Applying);
+        being_checked.extend(applying.filter_map(|name| state.members.get(name)?.untested_content));
     }
-    if let Some(mut domains) = DomainLimits::of(view) {
-        ready = Box::new(ready.filter(move |name| domains.reserve(name)));
+    let mut domains = DomainLimits::of(view);
+    let limit = view.capacity(stage).min(inputs.batch_size + 1);
+    let mut members = Vec::new();
+    while members.len() < limit
+        && let Some(name) = ready.next()
+    {
+        // If eu-1 and eu-2 get the same new variant, eu-2 waits until eu-1 has run the rollback check (rule 80). So do
+        // the members after eu-2, because the preflight covers only the next members in the plan.
+        if let Some(content) = untested_content(view.run, name, state, inputs)
+            && unchecked.contains(&content)
+            && !being_checked.insert(content)
+        {
+            break;
+        }
+        if domains.as_mut().is_none_or(|domains| domains.reserve(name)) {
+            members.push(name.clone());
+        }
     }
-    ready.take(view.capacity(stage).min(inputs.batch_size + 1)).cloned().collect()
+    members
 }

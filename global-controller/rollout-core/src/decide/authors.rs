@@ -14,8 +14,10 @@ pub(super) fn record_action(state: &mut RolloutState, action: &RolloutActionSpec
     let is_aborter =
         state.runs.iter().any(|run| run.revision == action.revision && run.aborted_by() == Some(&action.user));
     let is_rollback = action.action == ActionKind::Rollback;
-    let names_run = is_rollback || state.runs.iter().any(|run| run.revision == action.revision && !run.is_finished());
-    let entry = state.history.runs.iter_mut().rfind(|entry| !names_run || entry.revision == action.revision);
+    // If v2 is retried after its run has ended, the latest entry gets the retry. The next run looks for it there.
+    let has_own_entry =
+        is_rollback || state.runs.iter().any(|run| run.revision == action.revision && !run.is_finished());
+    let entry = state.history.runs.iter_mut().rfind(|entry| !has_own_entry || entry.revision == action.revision);
     let Some(RunHistoryEntry { authors, .. }) = entry else { return };
     let kind = action.action;
     let user = truncate_middle(&action.user, MAX_AUTHOR_CHARS);
@@ -55,11 +57,13 @@ pub(super) fn record_authors(state: &mut RolloutState, before: &RolloutState, in
 /// Returns the retry that lifted a quarantine after this run had ended.
 fn retry_after_end(run: &RunHistoryEntry) -> Option<&RunAction> {
     run.authors.actions.iter().rfind(|action| {
+        // A retry of the successful v2 only restarts its catch-up, and starts no run.
         let is_catch_up = run.outcome == Some(RunOutcome::Succeeded) && action.revision == run.revision;
         action.kind == ActionKind::Retry && !is_catch_up && run.finished_at.is_some_and(|end| end <= action.at)
     })
 }
 
+/// Records who set the spec's revision, and why.
 fn track_origin(state: &mut RolloutState, inputs: &Inputs) {
     let revision = inputs.desired.rollout().and_then(|rollout| rollout.revision());
     let Some((revision, Provenance { author, change_cause })) = revision.zip(inputs.hub.provenance.as_ref()) else {
@@ -74,6 +78,7 @@ fn track_origin(state: &mut RolloutState, inputs: &Inputs) {
             }
         }
         origin => {
+            // If v3 is applied with the change cause annotation of v2 still in place, that text does not describe v3.
             let is_new = origin.as_ref().is_none_or(|origin| origin.seen_cause != *change_cause);
             let new_cause = if is_new { change_cause.clone() } else { None };
             let provenance = Provenance { author: author.clone(), change_cause: new_cause };

@@ -22,8 +22,11 @@ use crate::progress::pod_canary::plan_pod_canary;
 use crate::progress::rollback::convert_to_rollback;
 use crate::target::rejected_revision;
 
-/// Assigns `Observe`. The state that the agent reports becomes the member's previous state when it is updated, unless the
-/// member keeps an earlier one.
+/// A member can return to the accepted revision, or to its predecessor after a rollback (rule 57).
+const MAX_ACCEPTED_HASHES: usize = 2;
+
+/// Assigns `Observe`. The state that the agent reports becomes the member's previous state when it is updated, unless
+/// the member keeps an earlier one.
 pub(super) fn observe(draft: &mut Draft<'_>, run: &Run, name: &MemberName) {
     let policy = run.observe_policy();
     let accepted_hashes = accepted_hashes(draft, name);
@@ -46,6 +49,8 @@ fn keeps_previous(draft: &Draft<'_>, run: &Run, name: &MemberName) -> bool {
     let Draft { state, inputs, .. } = draft;
     let Some(record) = state.members.get(name) else { return false };
     let Some(point) = &record.restore_point else { return false };
+    // If the run of v2 observes a member again after its `Apply`, the member may already have v2. A rollback must still
+    // restore v1.
     if record.run == run.id && !record.phase.is_rollback_assigned() && !run.is_accepted() {
         return record.updated() != UpdateStatus::No;
     }
@@ -54,7 +59,8 @@ fn keeps_previous(draft: &Draft<'_>, run: &Run, name: &MemberName) -> bool {
     if is_confirmation(run, name, record, inputs) || run.untested_update(record).is_some() {
         return true;
     }
-    // The member has not restored its previous state because that would delete objects. Nor may a failed update.
+    // If a member falls back from the rejected v3 to v2 because restoring its previous state would delete objects, a
+    // failure of that update must not restore that state either.
     let is_fallback = !record.phase.has_pending_rollback() && rejected_revision(name, state, inputs).is_some();
     if run.payload.manifests().is_some() && is_fallback && record.run != run.id {
         return false;
@@ -66,7 +72,9 @@ fn keeps_previous(draft: &Draft<'_>, run: &Run, name: &MemberName) -> bool {
     };
     let has_fallback =
         run.payload.workload().is_none() || (sets_all(run) && state.accepted_run().is_some_and(sets_all));
-    state.is_updated(record) && !(has_fallback && record.run < run.id && state.has_passed_with(record))
+    // In a pipeline, v2 has passed the member's stage when v3 arrives. A rollback of v3 returns to v2 (rule 13).
+    let is_final_in_pipeline = has_fallback && record.run < run.id && state.has_passed_with(record);
+    state.is_updated(record) && !is_final_in_pipeline
 }
 
 /// Returns whether a member already runs the content that it gets from the accepted `run`.
@@ -79,9 +87,11 @@ fn record_update(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observed: 
     let Draft { state, inputs, .. } = &*draft;
     let Some(mut record) = state.members.get(name).cloned() else { return };
     let is_confirmation = is_confirmation(run, name, &record, inputs);
+    // The revision that this update replaces.
     let mut outgoing = state.least_trusted_revision(&record).cloned();
     if record.updated() == UpdateStatus::No {
-        // v3 was rejected, and an operator has reset the member by hand. The rollback of v4 restores that state, not v3.
+        // v3 was rejected, and an operator has reset the member by hand. The rollback of v4 restores that state, not
+        // v3.
         outgoing.take_if(|revision| {
             state.standing(revision).is_untrusted() && is_replaced_by_hand(state, revision, observed)
         });
@@ -101,10 +111,12 @@ fn record_update(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observed: 
         record.content = ClusterContent::Changing { from, to: run.revision.clone() };
     }
     if let Some(point) = &mut record.restore_point {
+        // These are the containers that any update has set since the previous state, and that still exist.
         point.containers.retain(|container| observed.images.contains_key(container));
         let assigned = run.payload.workload().into_iter().flat_map(|workload| workload.images.keys().cloned());
         point.containers.extend(assigned);
     }
+    // From the first `Apply` of v3, a member may have it, so a rejection of v3 has something to roll back (rule 30).
     if !run.is_accepted() && !draft.state.standing(&run.revision).is_unaccepted() {
         draft.state.record_event(&run.revision, RevisionEvent::Assigned);
         draft.discard_tally();
@@ -120,7 +132,8 @@ fn is_applied_by_hand(
     observed: &WorkloadObservation,
     inputs: &Inputs,
 ) -> bool {
-    // If v3 changes only an override or a variant of other members, this member's content is still that of the accepted v2.
+    // If v3 changes only an override or a variant of other members, this member's content is still that of the accepted
+    // v2.
     let has_overrides = !run.payload.overrides_for(name, inputs.labels_of(name)).is_empty();
     if has_overrides || record.accepted_hashes.contains(&inputs.content_for(&run.payload, name).hash()) {
         return false;
@@ -212,6 +225,7 @@ fn choose_pod_limit(draft: &mut Draft<'_>, run: &Run, name: &MemberName) -> Opti
 pub(super) fn promote(draft: &mut Draft<'_>, run: &Run, name: &MemberName) {
     let inputs = draft.inputs;
     let Some((current, record)) = inputs.assignments.get(name).zip(draft.record_mut(name)) else { return };
+    // A step without `pods` ends the canary, and updates all pods.
     let limit = record.pod_canary.take().zip(run.step_pods()).map(|(canary, pods)| PodLimit { pods, ..canary.limit });
     record.pod_canary = limit.clone().map(PodCanary::new).map(Box::new);
     record.phase = MemberPhase::Applying { since: inputs.now };
@@ -232,11 +246,12 @@ pub(super) fn roll_back(draft: &mut Draft<'_>, id: RunId, name: &MemberName) {
     let phase =
         if draft.inputs.is_unreachable(name) { MemberPhase::Deferred } else { MemberPhase::RollingBack { since } };
     let is_reachability_unknown = draft.inputs.reachability(name) == Reachability::Unknown;
-    let mut canary = None;
+    let canary = draft.state.members.get(name).and_then(|record| record.pod_canary.as_ref());
+    let pod_limit = canary.map(|canary| Box::new(canary.limit.clone()));
     draft.update_record(id, name, |record| {
         record.phase = phase;
         record.set_updated(UpdateStatus::Yes);
-        canary = record.pod_canary.take();
+        record.pod_canary = None;
         record.untested_content = None;
         record.policy = AssignmentPolicy::default();
         record.ready_since = None;
@@ -255,7 +270,7 @@ pub(super) fn roll_back(draft: &mut Draft<'_>, id: RunId, name: &MemberName) {
     convert_to_rollback(&mut spec, point);
     // After a store loss, the removal of an abandoned canary must not count as a failure of its member.
     if record.failed_in != Some(id) {
-        spec.pod_limit = canary.map(|canary| Box::new(canary.limit));
+        spec.pod_limit = pod_limit;
     }
     push_assignment(draft, spec);
 }
@@ -299,6 +314,8 @@ pub(super) fn replan(draft: &mut Draft<'_>, name: &MemberName) {
     let id = record.run;
     let inputs = draft.inputs;
     draft.needs_replan = true;
+    // If an admitted member was relabeled for another variant, the steps so far have not tested its new content
+    // (rule 80).
     if draft.state.find_run(id).is_some_and(|run| run.admitted.contains(name)) {
         draft.update_run(id, |run, state| unplan_content(run, name, state, inputs));
     }
@@ -308,9 +325,8 @@ pub(super) fn replan(draft: &mut Draft<'_>, name: &MemberName) {
 /// member's record keeps referring to the same run.
 pub(super) fn reissue(draft: &mut Draft<'_>, name: &MemberName, policy: AssignmentPolicy) {
     let inputs = draft.inputs;
-    let now = draft.inputs.now;
-    let current = inputs.assignments.get(name);
-    let Some(current) = current.filter(|spec| spec.intent != Intent::Withdraw) else { return };
+    let now = inputs.now;
+    let Some(current) = inputs.assignments.get(name).filter(|spec| spec.intent != Intent::Withdraw) else { return };
     let Some(record) = draft.record_mut(name) else { return };
     record.policy = policy;
     if record.awaits_pod_deletion {
@@ -318,6 +334,7 @@ pub(super) fn reissue(draft: &mut Draft<'_>, name: &MemberName, policy: Assignme
         record.phase = record.phase.restarted_at(now);
     }
     let mut spec = RolloutAssignmentSpec { fence: Fence::default(), ..current.clone() };
+    // Only a retry in this decision repeats the hooks. A reissue for a new deadline, for example, does not (rule 64).
     if record.retried_at == Some(now)
         && let Some(manifests) = spec.manifests.as_mut()
     {
@@ -327,10 +344,11 @@ pub(super) fn reissue(draft: &mut Draft<'_>, name: &MemberName, policy: Assignme
     push_assignment(draft, spec);
 }
 
-/// Returns a member's [`accepted_hashes`](crate::MemberRecord::accepted_hashes), including that of its assignment.
+/// Returns a member's [`accepted_hashes`](MemberRecord::accepted_hashes), including that of its assignment.
 fn accepted_hashes(draft: &Draft<'_>, name: &MemberName) -> Vec<String> {
     let Some(record) = draft.state.members.get(name) else { return Vec::new() };
     let mut hashes = record.accepted_hashes.to_vec();
+    // The assignment counts once all pods have been healthy with it, and its content has passed the member's stage.
     if matches!(record.phase, MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. })
         && record.pod_canary.is_none()
         && draft.state.find_run(record.run).is_none_or(|run| run.untested_update(record).is_none())
@@ -340,7 +358,7 @@ fn accepted_hashes(draft: &Draft<'_>, name: &MemberName) -> Vec<String> {
         hashes.extend(current.content_hash());
         hashes.dedup();
     }
-    hashes.split_off(hashes.len().saturating_sub(2))
+    hashes.split_off(hashes.len().saturating_sub(MAX_ACCEPTED_HASHES))
 }
 
 /// Returns [`RolloutAssignmentSpec::running_revision`].
@@ -356,6 +374,18 @@ fn previous_state_of(draft: &Draft<'_>, name: &MemberName) -> Option<PreviousSta
     draft.state.members.get(name)?.previous().cloned()
 }
 
+/// Returns whether an update to the content with `hash` returns a member to an earlier state, and so runs no hooks
+/// (rule 64).
+fn is_return(draft: &Draft<'_>, run: &Run, name: &MemberName, hash: &str) -> bool {
+    let Draft { state, inputs, .. } = draft;
+    let is_earlier = run.is_accepted() || run.number < state.header.runs_started;
+    let is_fallback = is_earlier && rejected_revision(name, state, inputs).is_some();
+    let has_run_content = state.members.get(name).is_some_and(|record| inputs.has_run_content(run, name, record));
+    // If v3 changes only an override of other members, this member gets the content that it had with v2.
+    is_fallback || has_run_content || accepted_hashes(draft, name).last().is_some_and(|last| last == hash)
+}
+
+/// Builds an assignment with the content that `run` has for a member. The caller adds its policy and pod limit.
 fn build_spec(
     draft: &Draft<'_>,
     run: &Run,
@@ -368,13 +398,8 @@ fn build_spec(
         MemberContent::Workload(workload) => (Some(workload), None),
         MemberContent::Manifests(assigned) => {
             let health_check_exprs = run.payload.health_check_exprs.clone();
-            let hashes = accepted_hashes(draft, member);
+            let skip_hooks = assigned.fields.is_none() && is_return(draft, run, member, &assigned.hash);
             let record = draft.state.members.get(member);
-            let is_earlier = run.is_accepted() || run.number < header.runs_started;
-            let is_fallback = is_earlier && rejected_revision(member, &draft.state, draft.inputs).is_some();
-            let is_return =
-                is_fallback || record.is_some_and(|record| draft.inputs.has_run_content(run, member, record));
-            let skip_hooks = assigned.fields.is_none() && (is_return || hashes.last() == Some(&assigned.hash));
             let gate = run.gate_of(draft.inputs.stage_of(run, member, record));
             let metrics = gate.iter().flat_map(|gate| &gate.metrics);
             let listed = metrics.map(|metric| &metric.workloads).find(|workloads| !workloads.is_empty());

@@ -28,10 +28,8 @@ pub(crate) fn build_run(
     let mut run = Run::new(state.header.runs_started.next(), payload, Arc::clone(&rollout.pipeline), inputs.now);
     // If the version changed from 1.4 to 1.5 but the commit annotation did not, it still names the commit of 1.4.
     let info = &mut run.payload.info;
-    if state
-        .run()
-        .is_some_and(|last| last.payload.info.commit == info.commit && last.payload.info.version != info.version)
-    {
+    let last_info = state.run().map(|last| &last.payload.info);
+    if last_info.is_some_and(|last| last.commit == info.commit && last.version != info.version) {
         info.commit.clear();
     }
     run.rules = rollout.failures;
@@ -46,6 +44,7 @@ pub(crate) fn build_run(
         } else {
             // A successor discards the measurements. If it continued at the same step, editing the strategy would get a
             // revision past a gate that has failed (rule 32).
+            // A newly referenced strategy also starts from its first stage (rule 72).
             GateEvaluation::find_failure(base, state, inputs).is_some()
                 || (run.coverage.is_some() && run.followed_strategy() != base.followed_strategy())
         };
@@ -88,6 +87,8 @@ fn continue_from(base: &Run, run: &mut Run) {
     } else {
         run.effect = Effect::Confirmed;
     }
+    // If a further stage of the accepted v2 has failed, its successor starts as a retry, so that the failed members get
+    // v2 again.
     if base.is_rolled_back() {
         run.retry_requested_at = Some(run.started_at);
     }
@@ -95,6 +96,8 @@ fn continue_from(base: &Run, run: &mut Run) {
         let renamed = || Some(base.stage_at(run.pipeline.find_same_stage(index, &base.pipeline)?));
         if let Some(old) = base.stages.iter().find(|old| old.name == stage.name).or_else(renamed) {
             stage.failures = old.failures;
+            // A stage that restarts with 3 failures among 100 admitted members keeps its budget. Measured against its
+            // first step, those failures would reject the run at once (rule 12).
             stage.reached = if old.has_passed() || old.failures > 0 { old.reached } else { 0 };
         }
     }
@@ -105,25 +108,27 @@ fn keep_passed_stages(base: &Run, run: &mut Run, plan: &[MemberName], state: &Ro
     run.coverage =
         base.coverage.clone().filter(|coverage| Some(coverage.strategy.as_str()) == run.pipeline.strategy_name());
     // For each stage that has members, whether all of them have been healthy with the revision.
-    let mut is_complete = vec![None; run.stages.len()];
+    let mut completeness = vec![None; run.stages.len()];
     for name in plan {
         let record = state.members.get(name);
         let has_revision = record.is_some_and(|record| record.content.converged_revision() == Some(&run.revision));
-        if let Some(slot) = is_complete.get_mut(inputs.stage_of(run, name, record)) {
+        if let Some(slot) = completeness.get_mut(inputs.stage_of(run, name, record)) {
             *slot = Some(slot.unwrap_or(true) && has_revision);
         }
     }
-    let is_released = base.is_accepted() && base.phase == RunPhase::Succeeded;
+    let has_succeeded = base.is_accepted() && base.phase == RunPhase::Succeeded;
     for (index, stage) in run.stages.iter_mut().enumerate() {
         let spec = run.pipeline.stage_at(index);
         let same = run.pipeline.find_same_stage(index, &base.pipeline);
-        let has_passed = match is_complete[index] {
+        let has_passed = match completeness[index] {
             _ if same.is_some_and(|old| base.stage_at(old).has_passed()) => true,
+            // While v2 is in progress, it must pass every stage that is new or was edited (rule 1).
             _ if !base.is_accepted() => false,
+            // An empty stage has no members that could show the revision, so only its name counts.
             None => base.has_passed(&spec.name),
             // If stage prod is split into prod-eu and prod-us after the release, their members already have the
             // revision, so both new stages count as passed.
-            Some(is_complete) => base.is_open(spec) || (is_released && is_complete),
+            Some(is_complete) => base.is_open(spec) || (has_succeeded && is_complete),
         };
         if has_passed {
             stage.phase = StagePhase::Succeeded;

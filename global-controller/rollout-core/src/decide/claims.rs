@@ -1,5 +1,5 @@
-//! Acquires and releases claims. A [`crate::Claim`] gives one rollout the exclusive right to change an object in a
-//! member.
+//! Acquires and releases claims. A [`Claim`](crate::model::Claim) gives one rollout the exclusive right to change an
+//! object in a member.
 //!
 //! A claim is taken before a member gets any assignment, and is held until the member has forgotten the rollout or
 //! dropped the object. The commands are added to the [`Draft`], the decision under construction.
@@ -19,8 +19,9 @@ use crate::waiting::WaitingOn;
 /// The maximum number of conflicting rollouts that get an Event and are recorded. Others appear only in the status.
 const MAX_REPORTED_CONFLICTS: usize = 16;
 
-/// Takes the free claims of the spec and of the live runs. Returns the `selected` members that the newest of those runs cannot
-/// update. A conflict over an object of any other revision removes no member from the plan, because others would move up in it.
+/// Takes the free claims of the spec and of the live runs. Returns the `selected` members that the newest of those runs
+/// cannot update. A conflict over an object of any other revision removes no member from the plan, because others would
+/// move up in it.
 pub(super) fn acquire_claims(
     draft: &mut Draft<'_>,
     rollout: &Rollout,
@@ -33,6 +34,7 @@ pub(super) fn acquire_claims(
     target_sets.extend([newest.clone(), desired.clone()]);
     target_sets.sort();
     target_sets.dedup();
+    // The sets can overlap, so each one must see the claims that were taken for those before it.
     let mut claims = draft.inputs.claims.clone();
     let mut contested = BTreeSet::new();
     for targets in target_sets {
@@ -74,9 +76,11 @@ fn emit_conflict_event(draft: &mut Draft<'_>, contested: &BTreeMap<RolloutName, 
 pub(super) fn release_unneeded_claims(draft: &mut Draft<'_>) {
     let inputs = draft.inputs;
     let has_forgotten = draft.commands.iter().any(|command| matches!(command, Command::Forget { .. }));
+    // Between full decisions, a claim becomes unneeded only when its member is forgotten.
     if (draft.is_incremental && !has_forgotten) || draft.needs_replan || inputs.hub.restored.is_some() {
         return;
     }
+    // A rollout without a run has assigned nothing, so it must not keep other rollouts waiting.
     if draft.state.header.runs_started == RunNumber::NONE && inputs.hub_fresh {
         return release_claims(draft, |_, _| true, |_| true);
     }

@@ -44,6 +44,7 @@ fn remove_pod_canaries(draft: &mut Draft<'_>) {
     }
 }
 
+/// Retains the previous states (rule 51) and withdraws the assignments. Releases the finalizer once all are committed.
 fn withdraw_all(draft: &mut Draft<'_>) {
     for name in draft.state.members.keys().cloned().collect::<Vec<_>>() {
         if must_roll_back_first(draft, &name) {
@@ -51,19 +52,21 @@ fn withdraw_all(draft: &mut Draft<'_>) {
         }
         let is_retained = inherit::retain_previous_state(draft, &name);
         let assignment = draft.inputs.assignments.get(&name);
-        // Forgetting a member takes all of its operations in the transaction.
+        // Retaining the state and forgetting the member do not fit into one transaction, so the next decision forgets
+        // it.
         if is_retained && assignment.is_none_or(|assignment| assignment.intent == Intent::Withdraw) {
             draft.has_more = true;
-        } else {
-            let snapshot = if is_retained { release::Snapshot::Retain } else { release::Snapshot::Delete };
-            release::withdraw_member(draft, &name, snapshot);
-            // The phase `Withdrawing` no longer shows that the member had settled.
-            let is_withdrawn = !is_retained && draft.changed_members.contains(&name);
-            if let Some(record) =
-                draft.record_mut(&name).filter(|record| is_withdrawn && record.phase == MemberPhase::Withdrawing)
-            {
-                record.forget_previous();
-            }
+            continue;
+        }
+        let snapshot = if is_retained { release::Snapshot::Retain } else { release::Snapshot::Delete };
+        release::withdraw_member(draft, &name, snapshot);
+        // A member that has rolled back has no state to retain. Once its phase is `Withdrawing`, the next decision
+        // could not tell.
+        if !is_retained
+            && draft.changed_members.contains(&name)
+            && let Some(record) = draft.record_mut(&name).filter(|record| record.phase == MemberPhase::Withdrawing)
+        {
+            record.forget_previous();
         }
     }
     let is_committed = |name: &MemberName| {
@@ -85,11 +88,12 @@ fn must_roll_back_first(draft: &Draft<'_>, name: &MemberName) -> bool {
     let Some(run) = draft.state.run() else { return false };
     let Some(record) = draft.state.members.get(name) else { return false };
     let inputs = draft.inputs;
-    let now = draft.inputs.now;
+    let now = inputs.now;
     let since = match record.phase {
         // An unreachable member gets its full deadline when it reconnects.
         MemberPhase::Deferred => now,
         MemberPhase::RollingBack { .. } if !inputs.is_reachable(name) => now,
+        // A new leader grants the full deadline again, because the member may have had no leader to report to.
         MemberPhase::RollingBack { since } => since.max(inputs.leading_since),
         _ => return false,
     };

@@ -1,5 +1,5 @@
-//! Limits how many members of each failure domain may be updating at once. A failure domain is the set of members that have the
-//! same value of the `spreadBy` label.
+//! Limits how many members of each failure domain may be updating at once. A failure domain is the set of members that
+//! have the same value of the `spreadBy` label.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! The [`Draft`] is a decision under construction: the next state, the commands so far, and the remaining capacity of the
-//! store transaction. It keeps the [`Tally`] in sync with the member records.
+//! The [`Draft`] is a decision under construction: the next state, the commands so far, and the remaining capacity of
+//! the store transaction. It keeps the [`Tally`] in sync with the member records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,8 +21,8 @@ pub(super) struct Draft<'a> {
     pub state: RolloutState,
     /// The inputs of the decision. Their time is not earlier than that of the previous decision.
     pub inputs: &'a Inputs,
-    /// Whether more changes are needed than fit in one transaction. The member records may then be incomplete, and no phase may
-    /// draw conclusions from them.
+    /// Whether more changes are needed than fit in one transaction. The member records may then be incomplete, and no
+    /// phase may draw conclusions from them.
     pub has_more: bool,
     /// Whether the plan is out of date. No member is updated until the next decision has synced it.
     pub needs_replan: bool,
@@ -55,7 +55,8 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Continues from the tally and the unobserved members of the previous decision, after which the `changed` members changed.
+    /// Continues from the tally and the unobserved members of the previous decision, after which the `changed` members
+    /// changed.
     pub fn resume(&mut self, tally: Tally, unobserved: BTreeSet<MemberName>, mut changed: BTreeSet<MemberName>) {
         changed.extend(tally.due_until(self.inputs.now).cloned());
         self.is_incremental = true;
@@ -115,6 +116,7 @@ impl<'a> Draft<'a> {
         let Some(evidence) = report.cause.as_ref().and_then(|cause| cause.evidence.as_deref()) else { return };
         let number = self.state.find_run(id).map(|run| run.number);
         let latest_number = self.state.run().map(|run| run.number);
+        // An Event that names no run is about the latest one.
         let is_about_run = |event: &Event| event.run.or(latest_number) == number;
         if self.events_mut().map(|event| event.evidence.len()).sum::<usize>() >= MAX_EVIDENCE {
             return;
@@ -174,7 +176,8 @@ impl<'a> Draft<'a> {
 
     /// Replaces a member's record.
     pub fn set_record(&mut self, member: &MemberName, record: MemberRecord) {
-        // A relabeled member moves to its new stage as soon as it no longer has the revision of its old one.
+        // If a member was updated in staging and relabeled for prod, it counts in staging while it has that update
+        // (rule 55). Once it no longer does, the stages must be counted again.
         if let Some(before) = self.state.members.get(member).filter(|before| before.stage.is_some())
             && (before.run != record.run || record.phase.is_unassigned() || record.stage.is_none())
             && let Some(run) = self.state.find_run(before.run)

@@ -1,5 +1,5 @@
-//! Turns the [`Draft`] into the [`Decision`]. It updates the history, reports new holds, raises and resolves alerts, and computes
-//! when to decide again.
+//! Turns the [`Draft`] into the [`Decision`]. It updates the history, reports new holds, raises and resolves alerts,
+//! and computes when to decide again.
 
 use crds::Reason;
 
@@ -23,10 +23,12 @@ pub(super) fn finish_decision(draft: &mut Draft<'_>, before: &RolloutState) -> D
     if draft.is_current() {
         update_holds_and_alerts(draft);
         let has_new_hold = draft.state.header.held_for != before.header.held_for;
+        // If v2 has just ended or can no longer finish, the queued v3 may start. No input changes, so ask for another
+        // decision.
         draft.needs_replan = (has_new_hold || !draft.is_incremental) && start::is_start_due(&draft.state, inputs);
     } else {
-        // Another decision follows immediately. A hold or alert that is derived from incomplete records could be wrong, so raise
-        // only the alerts that follow from the runs themselves, and resolve none.
+        // Another decision follows immediately. A hold or alert that is derived from incomplete records could be wrong,
+        // so raise only the alerts that follow from the runs themselves, and resolve none.
         let firing_alerts = alerts::run_alerts(&draft.state, inputs);
         draft.state.header.alerts.raise(firing_alerts.keys(), inputs.now);
     }
@@ -35,6 +37,7 @@ pub(super) fn finish_decision(draft: &mut Draft<'_>, before: &RolloutState) -> D
     let commands = std::mem::take(&mut draft.commands);
     let mut changed_members = std::mem::take(&mut draft.changed_members);
     changed_members.retain(|member| state.members.get(member) != before.members.get(member));
+    // A decision that changes nothing is not counted, so that it needs no commit.
     if !commands.is_empty() || !changed_members.is_empty() || !is_same_except_members(&state, before) {
         state.header.decisions += 1;
         state.header.decided_at = inputs.now;
@@ -47,19 +50,21 @@ fn is_same_except_members(state: &RolloutState, before: &RolloutState) -> bool {
     *header == before.header && *runs == before.runs && *plan == before.plan && *history == before.history
 }
 
+/// Emits an Event for each new hold, and raises and resolves the alerts.
 fn update_holds_and_alerts(draft: &mut Draft<'_>) {
     let view = draft.view();
     let waiting = select_reason(view);
     let catch_up = catch_up_hold(view, waiting.as_ref());
     let firing_alerts = alerts::firing_alerts(view, waiting.as_ref(), catch_up.as_ref());
-    let (earlier_run, catch_up) = match catch_up {
+    // One field serves the catch-up and the earlier runs of a pipeline. If both hold, only the catch-up is reported.
+    let (earlier_run, other_hold) = match catch_up {
         Some(_) => (None, catch_up),
         None => earlier_hold(view).map(|(run, hold)| (run.id, hold)).unzip(),
     };
     let last_reason = draft.state.header.held_for.take();
     draft.state.header.held_for = report_hold(draft, last_reason.as_ref(), waiting.filter(WaitingOn::is_hold), None);
     let last_reason = draft.state.header.catch_up_held_for.take();
-    draft.state.header.catch_up_held_for = report_hold(draft, last_reason.as_ref(), catch_up, earlier_run);
+    draft.state.header.catch_up_held_for = report_hold(draft, last_reason.as_ref(), other_hold, earlier_run);
     let header = &mut draft.state.header;
     header.alerts.raise(firing_alerts.keys(), draft.inputs.now);
     header.alerts.resolve_others(&firing_alerts, draft.inputs.now);

@@ -3,12 +3,13 @@
 use super::draft::Draft;
 use crate::analysis::GateEvaluation;
 use crate::common::{RunId, TimeDelta, format};
-use crate::model::{Clock, EventKind, RunPhase};
+use crate::model::{Clock, EventKind, Rollout, RunPhase};
 
-/// Stops the timer while the rollout is paused or its spec is unusable, and restarts the pause if its evidence no longer counts.
-pub(super) fn sync_gate(draft: &mut Draft<'_>) {
-    let inputs = draft.inputs;
-    let rollout = if inputs.hub.restored.is_none() { inputs.desired.rollout() } else { None };
+/// Stops the timer while the rollout is paused or its spec is unusable, and restarts the pause if its evidence no
+/// longer counts.
+///
+/// `rollout` is `None` if there is no usable spec.
+pub(super) fn sync_gate(draft: &mut Draft<'_>, rollout: Option<&Rollout>) {
     if let Some(rollout) = rollout {
         sync_paused(draft, rollout.paused);
     }
@@ -20,6 +21,7 @@ pub(super) fn sync_gate(draft: &mut Draft<'_>) {
     }
 }
 
+/// Stops or continues the timer of a pause or soak, and restarts it once the control group has recovered.
 fn sync_timer(draft: &mut Draft<'_>, id: RunId, is_stopped: bool) {
     let inputs = draft.inputs;
     let Some(run) = draft.state.find_run(id) else { return };
@@ -41,18 +43,17 @@ fn sync_timer(draft: &mut Draft<'_>, id: RunId, is_stopped: bool) {
     }
 }
 
+/// Records `spec.paused`, and emits an Event if it changes while a run is in progress.
 fn sync_paused(draft: &mut Draft<'_>, paused: bool) {
     let was_paused = std::mem::replace(&mut draft.state.header.paused, paused);
-    match draft.active_run_ids().first() {
-        Some(_) if paused && !was_paused => {
-            draft.emit_event(
-                EventKind::Normal,
-                "Paused",
-                "Rollout paused. No more clusters are updated until it is resumed.",
-            );
-        }
-        Some(_) if was_paused && !paused => draft.emit_event(EventKind::Normal, "Resumed", "Rollout resumed"),
-        _ => {}
+    if paused == was_paused || draft.active_run_ids().is_empty() {
+        return;
+    }
+    if paused {
+        let message = "Rollout paused. No more clusters are updated until it is resumed.";
+        draft.emit_event(EventKind::Normal, "Paused", message);
+    } else {
+        draft.emit_event(EventKind::Normal, "Resumed", "Rollout resumed");
     }
 }
 
@@ -80,6 +81,7 @@ fn sync_defaults(draft: &mut Draft<'_>, id: RunId) {
 pub(super) fn restart_gate(draft: &mut Draft<'_>, id: RunId, reason: &'static str, message: &str) {
     let Some(run) = draft.state.find_run_mut(id) else { return };
     run.gating.measured_since = draft.inputs.now;
+    // A step that already waits for approval repeats its pause too, because the evidence for that approval is gone.
     if run.is_progressing() && run.phase != RunPhase::Updating && run.pause_seconds() > 0 {
         draft.emit_run_event(id, EventKind::Normal, reason, message);
         start_timer(draft, id);

@@ -24,6 +24,8 @@ pub(super) fn update_history(
     let RolloutState { header, runs, history, .. } = state;
     for run in runs.iter().filter(|run| run.number == header.runs_started || run.is_progressing()) {
         let entry = history.runs.iter().rfind(|entry| entry.number == run.number);
+        // A run that was adopted after a store loss has no entry, or one of another revision with its number. Without
+        // an entry, its generation is unknown, which the history writes as 0.
         if entry.is_none_or(|entry| entry.revision != run.revision) {
             history.record_start(run, entry.map_or(0, |entry| entry.generation));
             history.runs.sort_by_key(|entry| entry.number);
@@ -36,9 +38,9 @@ pub(super) fn update_history(
         }
     }
     close_superseded_runs(history, before.run(), runs, now);
-    for run in
-        state.runs.iter().filter(|run| run.phase != RunPhase::Superseded || run.number == state.header.runs_started)
-    {
+    // The entry of a superseded run is closed above, with the run that replaced it. The latest run has no such run.
+    let latest = state.header.runs_started;
+    for run in state.runs.iter().filter(|run| run.phase != RunPhase::Superseded || run.number == latest) {
         let outcome = outcome_of(run);
         let changed =
             state.history.runs.iter().position(|entry| entry.number == run.number && entry.outcome != outcome);
@@ -53,19 +55,22 @@ pub(super) fn update_history(
     prune_old_runs(state, before, history_limit.unwrap_or(MAX_PAST_RUNS))
 }
 
-/// Closes earlier runs that have no recorded outcome.
-fn close_superseded_runs(history: &mut History, before: Option<&Run>, runs: &[Run], now: Timestamp) {
+/// Closes the entries without an outcome whose run was superseded or is no longer kept. `was_latest` is the latest run
+/// before this decision.
+fn close_superseded_runs(history: &mut History, was_latest: Option<&Run>, runs: &[Run], now: Timestamp) {
     for entry in history.runs.iter_mut().filter(|entry| entry.outcome.is_none()) {
-        let mut later = runs.iter().filter(|run| run.number > entry.number);
-        let Some(run) = later.clone().find(|run| run.evaluates_members()).or(later.next_back()) else { continue };
-        if runs.iter().any(|own| own.number == entry.number && own.phase != RunPhase::Superseded) {
+        if runs.iter().any(|run| run.number == entry.number && run.phase != RunPhase::Superseded) {
             continue;
         }
-        let failed = before.filter(|before| before.number == entry.number && before.is_rolled_back());
-        entry.outcome = Some(failed.map_or(RunOutcome::Superseded, |_| RunOutcome::Failed));
+        // If v2 and v3 are superseded at once, both entries name v4, which is still live.
+        let mut later = runs.iter().filter(|run| run.number > entry.number);
+        let Some(next) = later.clone().find(|run| run.evaluates_members()).or(later.next_back()) else { continue };
+        // A rejected run that is dropped before its rollback has ended has still failed.
+        let failed = was_latest.filter(|run| run.number == entry.number && run.is_rolled_back());
+        entry.outcome = Some(if failed.is_some() { RunOutcome::Failed } else { RunOutcome::Superseded });
         entry.finished_at = Some(now);
         let prefix = failed.map(|failed| format!("{}; ", failed.describe_failure())).unwrap_or_default();
-        let reason = format!("{prefix}superseded by run {} (revision {})", run.number, run.revision.short());
+        let reason = format!("{prefix}superseded by run {} (revision {})", next.number, next.revision.short());
         entry.reason = format::truncate_middle(&reason, MAX_REASON_CHARS);
     }
 }
@@ -87,7 +92,7 @@ fn outcome_of(run: &Run) -> Option<RunOutcome> {
     }
 }
 
-/// Returns the reason for the latest run's outcome, or an empty string while it is in progress.
+/// Returns the reason for a run's outcome, or an empty string while it is in progress.
 fn end_reason(state: &RolloutState, run: &Run) -> String {
     match run.phase {
         // The members confirm the revision after such a run has ended.
@@ -128,10 +133,10 @@ fn prune_old_runs(state: &mut RolloutState, before: &RolloutState, history_limit
     let added_payloads = history.payloads.keys().filter(|revision| !stored_payloads.contains_key(*revision)).count();
     let capacity = MAX_PAYLOADS_PER_DECISION.saturating_sub(added_payloads);
     let surplus = history.runs.len().saturating_sub(history_limit.min(MAX_PAST_RUNS) + 1);
-    let live_runs: Vec<RunNumber> =
+    let needed_runs: Vec<RunNumber> =
         runs.iter().filter(|run| run.is_accepted() || !run.is_finished()).map(|run| run.number).collect();
     let old_runs =
-        history.runs.iter().take(surplus).map(|entry| entry.number).filter(|number| !live_runs.contains(number));
+        history.runs.iter().take(surplus).map(|entry| entry.number).filter(|number| !needed_runs.contains(number));
     let old_runs: BTreeSet<RunNumber> = old_runs.collect();
     let pruned_runs: BTreeSet<RunNumber> = old_runs.iter().copied().take(capacity).collect();
     history.runs.retain(|entry| !pruned_runs.contains(&entry.number));
@@ -139,7 +144,7 @@ fn prune_old_runs(state: &mut RolloutState, before: &RolloutState, history_limit
         history.runs.iter().map(|entry| entry.revision.clone()).collect();
     referenced_revisions.extend(runs.iter().map(|run| run.revision.clone()));
     let unreferenced: Vec<Revision> =
-        history.payloads.keys().filter(|one| !referenced_revisions.contains(one)).cloned().collect();
+        history.payloads.keys().filter(|revision| !referenced_revisions.contains(revision)).cloned().collect();
     for revision in unreferenced.iter().take(capacity) {
         history.payloads.remove(revision);
     }

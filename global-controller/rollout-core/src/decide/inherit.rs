@@ -14,8 +14,8 @@ use crate::model::{
     Target, UpdateStatus, targets_of,
 };
 
-/// The maximum number of deleted rollouts in [`PreviousStateOrigin::rollouts`], as set by the schema. A rollout is added to an
-/// existing list only if it was deleted before its agent reported.
+/// The maximum number of deleted rollouts in [`PreviousStateOrigin::rollouts`], as set by the schema. A rollout is
+/// added to an existing list only if it was deleted before its agent reported.
 const MAX_ORIGINS: usize = 8;
 /// The maximum number of objects that identify a retained state. The store has a copy of them for each member.
 const MAX_RETAINED_TARGETS: usize = 100;
@@ -54,6 +54,8 @@ fn state_to_retain(draft: &Draft<'_>, name: &MemberName) -> Option<RetainedState
     let mut origin = record.inherited().cloned().unwrap_or(
         PreviousStateOrigin { applied: record.updated() == UpdateStatus::Yes, ..PreviousStateOrigin::default() }.into(),
     );
+    // If this rollout inherited the state and never changed the member, the objects are still those of the earlier
+    // rollout.
     if record.inherited().is_none() || record.assigned_at.is_some() || record.phase.is_rollback_assigned() {
         let name = if run.payload.is_on_hub() { format!("{}.{name}", header.name) } else { header.name.to_string() };
         origin.rollouts.insert(0, DeletedRollout { name, uid: header.uid.clone() });
@@ -83,9 +85,13 @@ pub(super) fn inherit_previous_states(draft: &mut Draft<'_>) {
     let mut planned: BTreeSet<&MemberName> = plan.iter().collect();
     let mut heirs = Vec::new();
     for (uid, members) in retained.newest_first() {
-        // A member that is already part of this transaction may have no operation left.
-        for (name, state) in members.iter().filter(|(name, _)| planned.remove(name)) {
+        for (name, state) in members.iter() {
+            // If two deleted rollouts have left a state for a member, a decision takes only the newer one.
+            if !planned.remove(name) {
+                continue;
+            }
             draft.has_more = true;
+            // A member that is already part of this transaction may have no operation left.
             if draft.changed_members.contains(name) || !draft.reserve_member(name) {
                 continue;
             }
@@ -105,6 +111,8 @@ pub(super) fn inherit_previous_states(draft: &mut Draft<'_>) {
     }
 }
 
+/// Returns whether a retained state is for the same cluster and kind of payload, and this rollout has no state of its
+/// own.
 fn can_inherit(draft: &Draft<'_>, run: &Run, name: &MemberName, state: &RetainedState) -> bool {
     let is_untouched = |record: &MemberRecord| {
         record.updated() == UpdateStatus::No && matches!(record.phase, MemberPhase::Planned | MemberPhase::Withdrawing)
@@ -115,6 +123,8 @@ fn can_inherit(draft: &Draft<'_>, run: &Run, name: &MemberName, state: &Retained
         && draft.state.members.get(name).is_none_or(is_untouched)
 }
 
+/// Makes a retained state the member's previous state. Its revision is dropped, because it names a revision of the
+/// deleted rollout.
 fn inherit(record: &mut MemberRecord, run: &Run, state: &RetainedState) {
     let manifests = run.payload.manifests().into_iter().flat_map(|manifests| manifests.objects.iter());
     let objects: Vec<_> = manifests.chain(run.payload.fields().map(|fields| &fields.object)).cloned().collect();

@@ -1,5 +1,5 @@
-//! Judges the members and the gate of each live run. A failed member rolls back, and too many of them or a failed gate reject the
-//! run (rules 28 and 29).
+//! Judges the members and the gate of each live run. A failed member rolls back, and too many of them or a failed gate
+//! reject the run (rules 28 and 29).
 
 use crds::{ReportOutcome, RollbackMode};
 
@@ -16,6 +16,7 @@ use crate::progress::view::RunView;
 /// The maximum length of the stored cause of the first member failure.
 const MAX_CAUSE_CHARS: usize = 360;
 
+/// Rolls back the members that have failed, and rejects the runs that have.
 pub(super) fn judge_runs(draft: &mut Draft<'_>) {
     for id in draft.live_run_ids() {
         for (problem, failure_text) in draft.run_view(id).map(failed_members).unwrap_or_default() {
@@ -24,6 +25,7 @@ pub(super) fn judge_runs(draft: &mut Draft<'_>) {
         let has_more = draft.has_more;
         let Some(view) = draft.run_view(id).filter(|view| view.run.is_progressing()) else { continue };
         let Some((cause, message)) = find_failure(view, has_more) else { continue };
+        // A workload that failed its gate beside a pod canary is measured again after the rollback (rule 90).
         let recheck = if cause == Cause::Members {
             None
         } else {
@@ -57,6 +59,7 @@ fn failed_members(view: RunView<'_>) -> Vec<(MemberProblem, String)> {
     let RunView { run, rollout } = view;
     let mut failed = Vec::new();
     for category in [Category::Overdue, Category::UnhealthyTooLong] {
+        // Once prod has passed a pause, a member of staging that turns unhealthy only holds the run (rule 83).
         let names = view.members(category).filter(|name| category == Category::Overdue || !view.is_outweighed(name));
         let records = names.filter_map(|name| rollout.state.members.get_key_value(name));
         for (name, record) in records.filter(|(_, record)| run.rolls_back(record)).take(rollout.inputs.batch_size + 1) {
@@ -94,17 +97,16 @@ fn fail_member(draft: &mut Draft<'_>, id: RunId, problem: &MemberProblem, failur
     draft.emit_run_event(id, EventKind::Warning, "FailedMember", &message);
     draft.update_record(id, name, |record| record.failed_in = Some(id));
     build_assignment::roll_back(draft, id, name);
-    let Some(index) =
-        draft.state.find_run(id).map(|run| draft.inputs.stage_of(run, name, draft.state.members.get(name)))
-    else {
-        return;
-    };
+    let Some(run) = draft.state.find_run(id) else { return };
+    let index = draft.inputs.stage_of(run, name, draft.state.members.get(name));
     let Some(run) = draft.state.find_run_mut(id) else { return };
+    // If the member was the only one to test a variant, the steps restart with the next member that has it (rule 80).
     draft.needs_replan |= run.stage_at(index).untested > 0;
     let worst_before = run.worst_stage().name.clone();
     if let Some(stage) = run.stages.get_mut(index) {
         stage.failures += 1;
     }
+    // The run's failure message is about its worst stage, so the member that it quotes must be from that stage.
     if run.first_failure.is_empty() || run.worst_stage().name != worst_before {
         run.first_failure = format_failure(problem, failure_text);
     }
@@ -133,25 +135,31 @@ fn find_failure(view: RunView<'_>, has_more: bool) -> Option<(Cause, String)> {
     if run.stages.iter().any(|stage| stage.exceeds_budget() && !(run.is_accepted() && stage.has_succeeded())) {
         return Some((Cause::Members, run.describe_member_failures()));
     }
-    let counts = view.stage(run.stage_index);
-    let have_all_failed =
-        if counts.failed > 0 && run.is_accepted() && run.stage().is_repeated && !run.admitted.is_empty() {
-            view.admitted_evidence()
-                .all(|(_, category)| matches!(category, Category::RollingBack | Category::RollbackEnded))
-        } else {
-            counts.failed == counts.total
-        };
-    if counts.failed > 0 && have_all_failed && run.step_number() > 0 {
+    let failed = view.stage(run.stage_index).failed;
+    // Step 0 is the `approvalBefore`, which updates no member.
+    if failed > 0 && run.step_number() > 0 && have_all_failed(view) {
         let location = format::in_stage(run.stage_name());
-        return Some((
-            Cause::Members,
-            format!("{} failed and no other cluster{location} was updated", format::clusters(counts.failed)),
-        ));
+        let message = format!("{} failed and no other cluster{location} was updated", format::clusters(failed));
+        return Some((Cause::Members, message));
     }
+    // The gate is evaluated only on complete records.
     if has_more {
         return None;
     }
     let gate = GateEvaluation::find_failure(run, rollout.state, rollout.inputs)?;
     let cause = if gate.is_unattributed { Cause::Unattributed(gate.evidence) } else { Cause::Analysis(gate.evidence) };
     Some((cause, gate.text))
+}
+
+/// Returns whether the current stage has no member left that could provide evidence (rule 24).
+fn have_all_failed(view: RunView<'_>) -> bool {
+    let run = view.run;
+    // If prod is repeated for a new variant of the accepted v2, its healthy members with other variants do not count
+    // (rule 80).
+    if run.is_accepted() && run.stage().is_repeated && !run.admitted.is_empty() {
+        let mut evidence = view.admitted_evidence();
+        return evidence.all(|(_, category)| matches!(category, Category::RollingBack | Category::RollbackEnded));
+    }
+    let counts = view.stage(run.stage_index);
+    counts.failed == counts.total
 }

@@ -60,6 +60,7 @@ fn record_report(draft: &mut Draft<'_>, name: &MemberName) -> bool {
 
 /// Returns a member's record after its latest report and its reachability.
 fn observe_member(name: &MemberName, record: &MemberRecord, state: &RolloutState, inputs: &Inputs) -> MemberRecord {
+    // Once v3 has superseded v2, a report on v2 no longer changes the member's phase.
     let run = state.find_run(record.run).filter(|run| run.phase != RunPhase::Superseded || run.is_accepted());
     let mut next = record.clone();
     if record.phase.has_pending_rollback() {
@@ -86,6 +87,7 @@ fn observe_member(name: &MemberName, record: &MemberRecord, state: &RolloutState
     if let Some((_, report)) = inputs.report(name).filter(|(_, report)| report.outcome != ReportOutcome::Accepted) {
         next.drifted = report.is_drifted();
         let has_progressed = i64::from(report.progress) != record.progress;
+        // The deadline counts from the last progress (rule 85).
         if has_progressed && let MemberPhase::Applying { since } | MemberPhase::RollingBack { since } = &mut next.phase
         {
             *since = inputs.now;
@@ -104,6 +106,7 @@ fn update_rollback_check(draft: &mut Draft<'_>, name: &MemberName) {
     };
     let Some((assignment, report)) = current_report(run, name, record.phase, draft.inputs) else { return };
     let content = record.untested_content;
+    // If eu-1 cannot roll back, a later pass on eu-2 must not end the hold. Nor may any report undo a user's waiver.
     let is_open = matches!(run.rollback_check, RollbackCheck::Pending | RollbackCheck::Passed);
     if !is_open || assignment.intent != Intent::Apply || report.applied_hash.is_none() {
         return;
@@ -142,12 +145,13 @@ fn record_after_report(
         Some(canary) => canary.record_counts(report),
         None => {}
     }
-    let awaits_pod_deletion = matches!(report.outcome, ReportOutcome::UpdateBlocked | ReportOutcome::ManagedByGitOps);
-    next.awaits_pod_deletion = awaits_pod_deletion && record.phase.is_assigned();
+    // The deadline is suspended while the member is blocked, and restarts in full afterward (rules 18 and 22).
+    let is_blocked = matches!(report.outcome, ReportOutcome::UpdateBlocked | ReportOutcome::ManagedByGitOps);
+    next.awaits_pod_deletion = is_blocked && record.phase.is_assigned();
     if record.awaits_pod_deletion && !next.awaits_pod_deletion {
         next.phase = record.phase.restarted_at(now);
     }
-    // `Accepted` only means that the agent has started. It says nothing about health.
+    // A member that turns unhealthy during `minReadySeconds` starts over. `Accepted` says nothing about health.
     if record.ready_since.is_some() && !is_healthy && report.outcome != ReportOutcome::Accepted {
         next.ready_since = None;
         if let MemberPhase::Unhealthy { since } = &mut next.phase {
@@ -159,6 +163,8 @@ fn record_after_report(
         (MemberPhase::Applying { .. }, ReportOutcome::PreviousChanged) => {
             // Nothing was applied, so observe the current state again.
             next.phase = MemberPhase::Planned;
+            // If an earlier `Apply` may have changed the member, its previous state must stay. Otherwise the next
+            // observation replaces it.
             if record.updated() == UpdateStatus::Maybe && report.applied_hash.is_none() {
                 next.return_to_previous(now);
                 next.forget_previous();
@@ -168,6 +174,7 @@ fn record_after_report(
             next.set_updated(UpdateStatus::Yes);
             mark_healthy_when_ready(&mut next, min_ready, now);
         }
+        // These outcomes, and drift, show that the agent has acted on the assignment.
         (
             MemberPhase::Applying { .. },
             ReportOutcome::Progressing
@@ -332,6 +339,7 @@ fn record_reachability(next: &mut MemberRecord, name: &MemberName, run: Option<&
         return;
     }
     let reachability = inputs.reachability(name);
+    // If a freeze begins before the agent has started the update, no deadline runs until it ends (rule 77).
     if reachability == Reachability::Reachable && run.is_some_and(|run| is_withheld(run, name, next, inputs)) {
         next.outage = Outage::Withheld;
         return;
@@ -347,6 +355,7 @@ fn record_reachability(next: &mut MemberRecord, name: &MemberName, run: Option<&
             next.phase = MemberPhase::RollingBack { since: now };
             next.outage = Outage::None;
         }
+        // A new leader has no heartbeat from the member yet. The deadline restarts with the first one (rule 37).
         (MemberPhase::RollingBack { .. }, Reachability::Unknown) => next.outage = Outage::Ongoing,
         (MemberPhase::RollingBack { .. }, Reachability::Reachable) if next.outage == Outage::Ongoing => {
             next.phase = MemberPhase::RollingBack { since: now };
@@ -365,6 +374,8 @@ fn record_reachability(next: &mut MemberRecord, name: &MemberName, run: Option<&
             next.phase = MemberPhase::Applying { since: now };
             next.outage = Outage::None;
         }
+        // The member may have become healthy while it was unreachable, so it gets time to report before it fails
+        // (rule 37).
         (_, Reachability::Reachable) if is_updating && next.outage == Outage::Ongoing => {
             next.outage = Outage::Ended { at: now };
         }

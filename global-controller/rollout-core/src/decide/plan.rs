@@ -9,7 +9,7 @@ use super::draft::Draft;
 use super::{advance, claims, inherit};
 use crate::common::{MemberName, RunId, format};
 use crate::model::{
-    ClusterContent, EventKind, Inputs, MemberPhase, Rollout, RolloutState, Run, RunPhase, UpdateStatus,
+    ClusterContent, EventKind, Inputs, MemberPhase, MemberRecord, Rollout, RolloutState, Run, RunPhase, UpdateStatus,
 };
 use crate::planning::dependencies::run_prerequisites;
 use crate::planning::selection::select_members_for;
@@ -18,24 +18,27 @@ use crate::planning::strategy::{coverage_after, protect_stages};
 use crate::planning::untested::is_evidence;
 use crate::progress::reports::{MemberProblem, current_report, member_problem};
 
-/// Syncs the plan, which was `before` at the start of the decision. Returns whether it stays current until the spec, a policy,
-/// a claim or a member's labels change.
+/// Syncs the plan, which was `before` at the start of the decision. Returns whether it stays current until the spec, a
+/// policy, a claim or a member's labels change.
 pub(super) fn sync_plan(draft: &mut Draft<'_>, rollout: &Rollout, before: &Arc<Vec<MemberName>>) -> bool {
     let inputs = draft.inputs;
     let Some(latest) = draft.state.run() else { return false };
     let selected = select_members_for(&latest.pipeline, rollout, &inputs.members).members;
     let contested = claims::acquire_claims(draft, rollout, &selected);
-    let skips_members = rollout.payload.as_ref().is_some_and(|one| one.content.if_missing() == IfMissing::Skip);
+    let skips_members = rollout.payload.as_ref().is_some_and(|payload| payload.content.if_missing() == IfMissing::Skip);
     let skipped = sync_skips(draft, skips_members);
     let state = &draft.state;
     let mut plan = selected.clone();
     plan.retain(|name| !contested.contains(name) && state.phase_of(name) != MemberPhase::Skipped);
+    // With `ifMissing: Skip`, a report alone can change the plan. A conflict also keeps the decisions from being
+    // incremental.
     let is_stable = !skips_members && state.header.contested_with.is_empty();
     draft.state.plan = if plan == **before { Arc::clone(before) } else { Arc::new(plan) };
     draft.discard_tally();
 
-    let admitted: Vec<_> = draft.state.active_runs().map(|run| (run.id, run.admitted.len())).collect();
+    let admitted_counts: Vec<_> = draft.state.active_runs().map(|run| (run.id, run.admitted.len())).collect();
     let mut ids = draft.live_run_ids();
+    // The latest run follows the spec even if it was rejected, because its settings govern the rollback.
     ids.extend(draft.state.run().map(|run| run.id).filter(|id| !ids.contains(id)));
     for id in ids {
         draft.update_run(id, |run, state| {
@@ -48,9 +51,9 @@ pub(super) fn sync_plan(draft: &mut Draft<'_>, rollout: &Rollout, before: &Arc<V
             }
         });
     }
-    for (id, count) in admitted {
+    for (id, admitted_before) in admitted_counts {
         advance::restart_for_untested_content(draft, id);
-        refill_step(draft, id, count, !skipped.is_empty());
+        refill_step(draft, id, admitted_before, !skipped.is_empty());
     }
     report_skips(draft, &skipped);
     inherit::inherit_previous_states(draft);
@@ -71,12 +74,14 @@ fn sync_policies(run: &mut Run, state: &RolloutState, inputs: &Inputs) {
         run.coverage = None;
     }
     if run.expedited_by.is_some() && run.is_progressing() {
-        let protected = state.plan.iter().filter(|name| !inputs.is_expedited(run, name));
+        // One member whose policy lacks `allowExpedite` keeps the pauses of its whole stage (rule 59).
+        let excluded = state.plan.iter().filter(|name| !inputs.is_expedited(run, name));
         let stages: BTreeSet<usize> =
-            protected.map(|name| inputs.stage_of(run, name, state.members.get(name))).collect();
+            excluded.map(|name| inputs.stage_of(run, name, state.members.get(name))).collect();
         for (index, stage) in run.stages.iter_mut().enumerate() {
             stage.is_expedited = !stages.contains(&index);
         }
+        // A pause or soak that is under way ends at once.
         if run.stage().is_expedited && run.phase.clock().is_some() {
             run.phase = RunPhase::Updating;
         }
@@ -96,10 +101,7 @@ fn sync_skips(draft: &mut Draft<'_>, skips_members: bool) -> Vec<MemberProblem> 
             }
         } else if let Some(run) = run
             && skips_members
-            && record.phase == MemberPhase::Observing
-            // A member that was already updated may need a rollback, so the run waits for it instead.
-            && (record.updated() == UpdateStatus::No || record.inherited().is_some())
-            && current_report(run, name, record.phase, inputs).is_some_and(|(_, one)| one.outcome == ReportOutcome::WorkloadMissing)
+            && can_skip(run, name, record, inputs)
         {
             changes.push((name.clone(), MemberPhase::Skipped));
         }
@@ -125,14 +127,27 @@ fn sync_skips(draft: &mut Draft<'_>, skips_members: bool) -> Vec<MemberProblem> 
     skipped
 }
 
-/// Admits the first members of a stage that has become free, or replaces those that the current step has lost. It had `admitted`
-/// members before.
+/// Returns whether a member was observed to lack the workload, and can leave the plan.
+fn can_skip(run: &Run, name: &MemberName, record: &MemberRecord, inputs: &Inputs) -> bool {
+    // A member that was already updated may need a rollback, so the run waits for it instead.
+    let is_updated = record.updated() != UpdateStatus::No && record.inherited().is_none();
+    if record.phase != MemberPhase::Observing || is_updated {
+        return false;
+    }
+    let reported = current_report(run, name, record.phase, inputs);
+    reported.is_some_and(|(_, report)| report.outcome == ReportOutcome::WorkloadMissing)
+}
+
+/// Admits the first members of a stage that has become free, or replaces those that the current step has lost. It had
+/// `admitted` members before.
 fn refill_step(draft: &mut Draft<'_>, id: RunId, admitted: usize, has_skipped: bool) {
     let inputs = draft.inputs;
+    // Step 0 is the `approvalBefore`, which admits no member.
     if draft.state.find_run(id).is_none_or(|run| run.step_number() == 0) {
         return;
     }
     draft.update_run(id, |run, state| {
+        // If the canary lacks the workload and is skipped, the next member takes its place. The step does not grow.
         if has_skipped && run.phase == RunPhase::Updating {
             admit(run, run.step_size().min(admitted), &state.plan, state, inputs);
         }
@@ -153,21 +168,23 @@ fn report_skips(draft: &mut Draft<'_>, skipped: &[MemberProblem]) {
     }
 }
 
-/// Repeats the step with the next members if all its members have left or failed, because their evidence says nothing about the
-/// others. A recovered run has forgotten its members, and admits them again.
+/// Repeats the step with the next members if all its members have left or failed, because their evidence says nothing
+/// about the others. A recovered run has forgotten its members, and admits them again.
 fn replace_lost_evidence(draft: &mut Draft<'_>, id: RunId) {
     let inputs = draft.inputs;
     let state = &draft.state;
     let Some(run) = state.find_run(id) else { return };
-    let has_failed =
-        run.admitted.iter().all(|name| state.members.get(name).is_some_and(|one| one.failed_in == Some(id)));
+    // This also holds if no member is admitted.
+    let have_all_failed =
+        run.admitted.iter().all(|name| state.members.get(name).is_some_and(|record| record.failed_in == Some(id)));
     // The failures of a recovered run are judged once its hold ends.
     let is_unjudged = state.header.rebuilt_at.is_some() && !run.admitted.is_empty();
-    if !has_failed || is_unjudged || run.retry_requested_at.is_some() || draft.has_more {
+    if !have_all_failed || is_unjudged || run.retry_requested_at.is_some() || draft.has_more {
         return;
     }
     let in_stage =
         state.plan.iter().filter(|name| inputs.stage_of(run, name, state.members.get(*name)) == run.stage_index);
+    // After a store loss, a member that has not uploaded its assignment yet may have the revision.
     let has_evidence = in_stage
         .filter(|name| is_evidence(run, name, state, inputs))
         .any(|name| state.phase_in(run, name).is_assigned() || !inputs.has_uploaded(name));
@@ -176,6 +193,7 @@ fn replace_lost_evidence(draft: &mut Draft<'_>, id: RunId) {
         run.phase = RunPhase::Updating;
         // The last step would update all members at once, so the stage repeats its steps instead.
         if run.is_past_steps() && !has_evidence {
+            // This is the first step after the `approvalBefore`, which is not asked for again.
             run.step = usize::from(run.stage_spec().has_approval_before());
         }
     });

@@ -1,11 +1,12 @@
-//! Makes the stored records fit for a decision: after a rebinding, a hub restore, a store loss, or the loss of the rollout's object.
+//! Makes the stored records fit for a decision: after a rebinding, a hub restore, a store loss, or the loss of the
+//! rollout's object.
 //!
 //! To adopt a run is to rebuild its records from `status.checkpoint` and from the assignments that agents upload (see
 //! [`Recovery`]).
 
 use std::ops::ControlFlow;
 
-use crds::{Fence, RolloutAssignment};
+use crds::{Fence, Intent, RolloutAssignment};
 
 use super::draft::Draft;
 use super::{deletion, release};
@@ -60,6 +61,7 @@ fn hold_missing_rollout(draft: &mut Draft<'_>) -> bool {
         }
         return true;
     };
+    // A rollout without members has no assignments that the hold would protect.
     if inputs.hub_fresh && (inputs.now >= ends_at || inputs.hub.replaced || draft.state.members.is_empty()) {
         draft.state.header.missing_since = None;
         return false;
@@ -148,8 +150,8 @@ fn emit_adopted_event(draft: &mut Draft<'_>) {
     draft.emit_event(EventKind::Warning, "Adopted", &message);
 }
 
+/// Turns an uploaded assignment into the member's record, and reissues it under the new epoch.
 fn adopt_upload(draft: &mut Draft<'_>, name: &MemberName, assignment: &RolloutAssignment) {
-    // Take the claim in the same transaction, or another rollout could take it before the missing claims are acquired.
     if !draft.reserve_member(name) {
         return;
     }
@@ -161,17 +163,16 @@ fn adopt_upload(draft: &mut Draft<'_>, name: &MemberName, assignment: &RolloutAs
         return;
     };
     let spec = &assignment.spec;
-    let is_unaccepted = draft.state.accepted_revision() != Some(&spec.revision);
-    if spec.intent == crds::Intent::Apply
-        && RunNumber::new(spec.rollout.run) > draft.state.header.settled_run
-        && is_unaccepted
-    {
+    // If the status was written before v3 reached this member, only the upload shows that v3 is on a cluster.
+    let is_unsettled = RunNumber::new(spec.rollout.run) > draft.state.header.settled_run;
+    if spec.intent == Intent::Apply && is_unsettled && draft.state.accepted_revision() != Some(&spec.revision) {
         draft.state.record_event(&spec.revision, RevisionEvent::Assigned);
     }
     draft.set_record(name, record);
 
+    // Take the claim in the same transaction, or another rollout could take it before the missing claims are acquired.
     // For manifests the objects are not known yet. Their claims are taken as usual, together with the payload.
-    if let Some(workload) = &assignment.spec.workload {
+    if let Some(workload) = &spec.workload {
         claim_target(draft, name, &Target::of_assigned(workload));
     }
     reissued.fence = Fence::default();
@@ -187,6 +188,7 @@ fn forget_outdated_member(draft: &mut Draft<'_>, recovery: &Recovery, name: &Mem
     }
 }
 
+/// Claims an object on a member, unless any rollout holds it.
 fn claim_target(draft: &mut Draft<'_>, name: &MemberName, target: &Target) {
     if draft.inputs.claims.holder(name, target).is_some() {
         return;

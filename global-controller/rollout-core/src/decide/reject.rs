@@ -16,6 +16,7 @@ use crate::model::{Cause, EventKind, Failure, RevisionEvent, RunPhase};
 pub(super) fn reject(draft: &mut Draft<'_>, id: RunId, cause: Cause, message: &str) -> String {
     let message = format::truncate_middle(message, format::MAX_MESSAGE_CHARS / 2);
     let Some(run) = draft.state.find_run_mut(id) else { return String::new() };
+    // A revert is no verdict on the revision, and an accepted revision stays accepted if a further stage fails.
     let has_failed = cause != Cause::Revert && !run.is_accepted();
     let is_quarantined = has_failed && !matches!(cause, Cause::Unattributed(_));
     run.failure = Some(Failure { cause, message, at: draft.inputs.now, after_success: false, recheck: None });
@@ -36,7 +37,8 @@ pub(super) fn reject(draft: &mut Draft<'_>, id: RunId, cause: Cause, message: &s
     } else {
         draft.state.record_event(&revision, RevisionEvent::RunStopped);
     }
-    // If the canary of v2 has locked a database that all clusters share, v2 is not quarantined, but v3 would do it again.
+    // If the canary of v2 has locked a database that all clusters share, v2 is not quarantined, but v3 would do it
+    // again.
     if has_failed && has_passed_stage {
         hold_later_revisions(draft, id, &revision);
     }
@@ -47,24 +49,20 @@ pub(super) fn reject(draft: &mut Draft<'_>, id: RunId, cause: Cause, message: &s
 }
 
 /// Ends the acceptance of a run's revision, rejects it and emits the Event. Returns a description of the effect.
-pub(super) fn reject_accepted(draft: &mut Draft<'_>, id: RunId, cause: Cause, message: &str) -> String {
+pub(super) fn reject_accepted(draft: &mut Draft<'_>, id: RunId, cause: Cause, detail: &str) -> String {
     let was_newest = draft.state.accepted_run().is_some_and(|run| run.id == id);
     let Some(run) = draft.state.find_run_mut(id) else { return String::new() };
     run.acceptance = None;
     let number = run.number;
-    let mut effect = reject(draft, id, cause, message);
+    let mut effect = reject(draft, id, cause, detail);
     if let Some(failure) = draft.state.find_run_mut(id).and_then(|run| run.failure.as_mut()) {
         failure.after_success = true;
     }
     if was_newest && let Some(revision) = reinstate_previous(draft) {
         effect = format!("{}, and revision {} is accepted again.", effect.trim_end_matches('.'), revision.short());
     }
-    draft.emit_run_event(
-        id,
-        EventKind::Warning,
-        "RollbackStarted",
-        &format!("Rolling back successful run {number}: {message}. {effect}"),
-    );
+    let message = format!("Rolling back successful run {number}: {detail}. {effect}");
+    draft.emit_run_event(id, EventKind::Warning, "RollbackStarted", &message);
     effect
 }
 
@@ -100,18 +98,20 @@ fn reinstate_previous(draft: &mut Draft<'_>) -> Option<Revision> {
 /// Holds the revisions that were submitted after a rejected one, because they probably have the same defect.
 fn hold_later_revisions(draft: &mut Draft<'_>, id: RunId, rejected: &Revision) {
     let state = &draft.state;
+    // While the spec is invalid, the last revision that it had stands in for it.
     let submitted = match draft.inputs.desired.rollout() {
         Some(rollout) => rollout.revision(),
         None => state.header.origin.as_ref().map(|origin| &origin.revision),
     };
     let in_progress = state.runs.iter().filter(|run| run.is_progressing() && run.id > id).map(|run| &run.revision);
     let held = state.header.revisions.holds().map(|(held, _)| held);
+    // If the spec has returned to v1 by the time v2 is rejected, v1 is not a later revision.
     let is_earlier = |revision: &Revision| state.live_runs().any(|run| run.id < id && run.revision == *revision);
     let later =
         in_progress.chain(submitted).filter(|later| !is_earlier(later) && state.accepted_revision() != Some(later));
     let revisions: BTreeSet<Revision> = later
         .chain(held)
-        .filter(|one| *one != rejected && !state.header.revisions.is_quarantined(one))
+        .filter(|revision| *revision != rejected && !state.header.revisions.is_quarantined(revision))
         .cloned()
         .collect();
     for revision in revisions {

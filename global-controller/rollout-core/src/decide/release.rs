@@ -27,11 +27,13 @@ pub(super) fn forget_rebound_members(draft: &mut Draft<'_>) -> bool {
             break;
         }
         // The current step is repeated, so that its pause and gate cover the new cluster.
-        let updated_by = draft.state.members.get(name).filter(|one| !one.phase.is_unassigned()).map(|one| one.run);
+        let updated = draft.state.members.get(name).filter(|record| !record.phase.is_unassigned());
+        let updated_by = updated.map(|record| record.run);
         if let Some(run) = updated_by.and_then(|id| draft.state.find_run_mut(id)).filter(|run| run.is_progressing()) {
             run.phase = RunPhase::Updating;
         }
         forget_member(draft, name);
+        // A member that is bound for the first time has not changed its cluster.
         if !old.is_unset() {
             let message = format!("Cluster {name} has a new binding. Its previous state and reports were discarded.");
             draft.emit_event(EventKind::Normal, "MemberRebound", &message);
@@ -50,7 +52,7 @@ pub(super) enum Snapshot {
 /// Advances the removal of a member: writes the withdrawal, then forgets the member once it acknowledges. A member
 /// without an agent is forgotten immediately.
 pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &MemberName, snapshot: Snapshot) {
-    let assignment = if draft.inputs.has_agent(name) { draft.inputs.assignments.get(name) } else { None };
+    let assignment = draft.inputs.assignments.get(name).filter(|_| draft.inputs.has_agent(name));
     match assignment {
         Some(assignment) if assignment.intent == Intent::Withdraw => {
             let Some((_, report)) = draft.inputs.report(name) else { return };
@@ -86,7 +88,8 @@ pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &MemberName, snapshot
     }
 }
 
-/// Deletes every record of a member. If its cluster returns, it is a new member (rule 36). The caller must have reserved it.
+/// Deletes every record of a member. If its cluster returns, it is a new member (rule 36). The caller must have
+/// reserved it.
 fn forget_member(draft: &mut Draft<'_>, name: &MemberName) {
     // The Event `Deleting` speaks for all members of a deleted rollout.
     if !draft.state.header.deleting {

@@ -32,15 +32,14 @@ pub(super) fn assign_rollbacks(draft: &mut Draft<'_>) {
 /// Returns the run that a member's rollback is attributed to.
 fn find_rejected_run(draft: &Draft<'_>, name: &MemberName) -> RunId {
     let state = &draft.state;
-    let record = state.members.get(name);
-    let revision = rejected_revision(name, state, draft.inputs);
+    let own_run = state.members.get(name).map_or(RunId::NONE, |record| record.run);
+    // An abandoned pod canary has no rejected revision.
+    let Some(revision) = rejected_revision(name, state, draft.inputs) else { return own_run };
+    // If v3 has superseded v2 and fails, a member that has only v2 rolls back as part of the run of v3.
     let mut rejected = state.runs.iter().filter(|run| run.is_rolled_back());
-    let run = rejected.clone().rfind(|run| Some(&run.revision) == revision).or(rejected.next_back());
-    let superseded = state.runs.iter().rfind(|run| Some(&run.revision) == revision);
-    match run.or(superseded) {
-        Some(run) if revision.is_some() => run.id,
-        _ => record.map_or(RunId::NONE, |record| record.run),
-    }
+    let run = rejected.clone().rfind(|run| run.revision == *revision).or(rejected.next_back());
+    let superseded = state.runs.iter().rfind(|run| run.revision == *revision);
+    run.or(superseded).map_or(own_run, |run| run.id)
 }
 
 /// Returns the time after which a run that is rolling back stops waiting for members to begin their fallback.
@@ -73,6 +72,7 @@ pub(super) fn end_rollbacks(draft: &mut Draft<'_>) {
             !is_falling_back(view, &[Category::Applying])
         }
         RunPhase::RollingBack => !is_falling_back(view, &in_progress),
+        // If the last member confirms after the rollback has ended as incomplete, the run becomes `RolledBack`.
         RunPhase::Failed => is_complete,
         _ => false,
     });
@@ -103,9 +103,10 @@ fn is_falling_back(view: RolloutView<'_>, in_progress: &[Category]) -> bool {
     let members = view.tally.members(Group::Rollback(RollbackCategory::Fallback));
     members
         .filter_map(|name| view.tally.progress_of(name))
-        .any(|one| updating.contains(&one.run) && in_progress.contains(&one.category))
+        .any(|progress| updating.contains(&progress.run) && in_progress.contains(&progress.category))
 }
 
+/// Ends a rejected run as `RolledBack`, or as `Failed` if a member has not finished.
 fn end_rollback(draft: &mut Draft<'_>, id: RunId) {
     let view = draft.view();
     let rolled_back = view.count_rollbacks(&[RollbackCategory::RolledBack]);
@@ -127,6 +128,7 @@ fn end_rollback(draft: &mut Draft<'_>, id: RunId) {
         let names = format::named_clusters(&remaining);
         let message = format!("Rollback of run {number} incomplete on {names}; {rolled_back} rolled back");
         draft.emit_run_event(id, EventKind::Warning, Reason::RollbackIncomplete, &message);
+        // The hold would otherwise get a second Event in the next decision.
         draft.state.header.held_for = Some(Reason::RollbackIncomplete);
     }
     draft.state.header.settled_run = draft.state.header.settled_run.max(number);

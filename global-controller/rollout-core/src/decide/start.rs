@@ -87,11 +87,13 @@ fn track_spec_revision(draft: &mut Draft<'_>, rollout: &Rollout) {
     draft.emit_event(EventKind::Normal, "RevisionQueued", &message);
 }
 
+/// Stores a new run or a successor, and enters its first stage.
 fn start_run(draft: &mut Draft<'_>, mut run: Run, rollout: &Rollout) {
     let id = run.id;
     if let Some((_, user)) = draft.state.header.expedited.take() {
         run.expedited_by = Some(user);
     }
+    // A revert from v2 to v1 has changed the fleet, even if the members only confirm v1 after their rollback.
     if draft.state.is_revert(&run.revision) {
         run.effect = Effect::Changed;
     }
@@ -110,11 +112,13 @@ fn start_run(draft: &mut Draft<'_>, mut run: Run, rollout: &Rollout) {
     state.prune_runs();
     draft.discard_tally();
     draft.emit_run_event(id, EventKind::Normal, Reason::RunStarted, &message);
+    // A successor of the accepted run succeeds at once if no stage is left to pass (rule 52).
     if !advance::start_next_stage(draft, id) && draft.state.accepted_run().is_some_and(|run| run.id == id) {
         advance::mark_succeeded(draft, id);
     }
 }
 
+/// Returns the message of the Event `RunStarted`. `state` does not have the run yet.
 fn describe_start(run: &Run, state: &RolloutState, inputs: &Inputs) -> String {
     let revision = run.revision.short();
     let total = format::clusters(state.plan.len());
@@ -138,8 +142,10 @@ fn describe_start(run: &Run, state: &RolloutState, inputs: &Inputs) -> String {
 
 /// Ends the runs in progress that do not continue in a pipeline, and counts the runs that left members behind.
 fn supersede_active_runs(draft: &mut Draft<'_>, next: &Run, rollout: &Rollout) {
+    // The count is of consecutive runs, so a start that supersedes no run resets it (rule 56).
     let count = std::mem::take(&mut draft.state.header.superseded_runs);
     let mut ended: Vec<&Run> = draft.state.active_runs().filter(|run| !run.is_pipelined(rollout)).collect();
+    // If a run starts although the pipeline is full, it takes the place of the newest one.
     if ended.is_empty() && draft.state.active_runs().count() >= MAX_ACTIVE_RUNS {
         ended.extend(draft.state.active_runs().next_back());
     }

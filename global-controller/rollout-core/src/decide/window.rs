@@ -10,8 +10,8 @@ use crate::model::{Cause, EventKind, Run};
 /// The time for the last measurement to arrive. It covers two query timeouts.
 const VERDICT_SECONDS: u32 = 60;
 
-/// Returns the shortest rollback window of a run in seconds. An expedited run can succeed before its first measurement, and a
-/// slowdown fails only after a few measurements and a warm-up.
+/// Returns the shortest rollback window of a run in seconds. An expedited run can succeed before its first measurement,
+/// and a slowdown fails only after a few measurements and a warm-up.
 pub(super) fn min_seconds(run: &Run) -> u32 {
     if run.expedited_by.is_none() {
         return 0;
@@ -25,16 +25,14 @@ pub(super) fn min_seconds(run: &Run) -> u32 {
 
 /// Opens the rollback window, or adapts its length to the spec of the same revision.
 pub(super) fn sync_window(draft: &mut Draft<'_>) {
-    if draft.inputs.hub.restored.is_some() {
-        return;
-    }
-    let now = draft.inputs.now;
-    let Some(rollout) = draft.inputs.desired.rollout() else { return };
+    let inputs = draft.inputs;
+    let now = inputs.now;
+    let Some(rollout) = inputs.desired.rollout().filter(|_| inputs.hub.restored.is_none()) else { return };
     let Some(run) = draft.state.successful_run() else { return };
     // If v3 is queued when v2 succeeds, the spec already names v3. The window of v2 still opens, with that spec's
     // length.
-    let has_just_succeeded = run.finished_at == Some(now);
-    if rollout.revision() != Some(&run.revision) && !(has_just_succeeded && run.window_ends_at().is_none()) {
+    let is_opening = run.finished_at == Some(now) && run.window_ends_at().is_none();
+    if rollout.revision() != Some(&run.revision) && !is_opening {
         return;
     }
     let Some(run) = draft.state.find_run_mut(run.id) else { return };
@@ -53,13 +51,15 @@ pub(super) fn sync_window(draft: &mut Draft<'_>) {
     }
 }
 
-/// Rejects the accepted revision if its analysis has failed in the rollback window, and otherwise closes an expired window.
+/// Rejects the accepted revision if its analysis has failed in the rollback window, and otherwise closes an expired
+/// window.
 pub(super) fn check_window(draft: &mut Draft<'_>) {
     let Draft { state, inputs, .. } = &*draft;
     let Some(run) = state.run_in_window() else { return };
     if draft.has_more {
         return;
     }
+    // A failure with a `no_rollback_reason`, such as `rollback.mode: Manual`, is only reported (rule 58).
     if let Some(WindowFailure { evaluation: failed, no_rollback_reason: None }) = window_failure(state, inputs) {
         reject::reject_accepted(draft, run.id, Cause::Analysis(failed.evidence), &failed.text);
     } else if run.window_ends_at().is_some_and(|ends_at| ends_at <= inputs.now) {

@@ -1,7 +1,7 @@
 //! The state that `status.checkpoint` carries through a store loss (rule 42).
 //!
-//! A checkpoint names revisions and stages, but has no payloads, steps or queries. It stays small, and cannot make the controller
-//! deliver or run anything that no user has submitted.
+//! A checkpoint names revisions and stages, but has no payloads, steps or queries. It stays small, and cannot make the
+//! controller deliver or run anything that no user has submitted.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,11 +16,11 @@ use crate::model::{
     RolledBackImages, RolloutState, Run, RunPhase, Stage, strategy_key,
 };
 
-/// The maximum number of entries in each set of a run's contents, which keeps them below half of the checkpoint's 64 KiB.
-/// Content that is omitted goes through the steps again.
+/// The maximum number of entries in each set of a run's contents, which keeps them below half of the checkpoint's 64
+/// KiB. Content that is omitted goes through the steps again.
 const MAX_CONTENTS: usize = 40;
 
-/// The fields are those of [`crate::Header`], unless they are described.
+/// The fields are those of [`Header`](crate::model::Header), unless they are described.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Checkpoint {
@@ -63,7 +63,10 @@ pub(crate) struct SavedRun {
     failure: Option<Failure>,
 }
 
-/// The name, the phase and the failures of a stage, whether it has an `approvalBefore`, and whether any approval is pending.
+/// The name, the phase and the failures of a stage, whether it has an `approvalBefore`, and whether any approval is
+/// pending.
+///
+/// It is a tuple, so that the checkpoint does not repeat five field names for each stage of each run.
 #[derive(Debug, Serialize, Deserialize)]
 struct SavedStage(StageName, StagePhase, usize, bool, bool);
 
@@ -131,6 +134,7 @@ impl SavedRun {
             first_failure: _,
             retry_requested_at: _,
         } = run;
+        // A checkpoint has no queries, so a failure keeps only its kind and its message.
         let mut failure = failure.clone();
         if let Some(Failure { cause: Cause::Analysis(evidence) | Cause::Unattributed(evidence), recheck, .. }) =
             &mut failure
@@ -140,6 +144,7 @@ impl SavedRun {
         }
         let stages = stages.iter().enumerate().map(|(index, stage)| {
             let has_approval_before = pipeline.stage_at(index).has_approval_before();
+            // An empty stage that the run would skip must not gain an approval through a store loss.
             let is_pending =
                 !run.pending_approvals(index).is_empty() && (stage.members > 0 || run.holds_if_empty(index));
             SavedStage(stage.name.clone(), stage.phase, stage.failures, has_approval_before, is_pending)
@@ -173,12 +178,14 @@ impl SavedRun {
 
     /// Rebuilds the run with one of the `pipelines`, of which the first is that of the spec.
     pub fn restore(&self, content: crds::Payload, pipelines: &[&Arc<Pipeline>], inputs: &Inputs) -> Run {
+        // An empty hash marks a pipeline that stands in for a lost one.
         let mut usable =
             pipelines.iter().filter(|pipeline| pipeline.resolution.problem.is_none() && !pipeline.hash.is_empty());
-        let own = usable.clone().find(|pipeline| pipeline_version(pipeline) == self.pipeline);
-        // An accepted run with the wrong pipeline is still measured. No other run can continue until a successor replaces it.
-        let pipeline = match (own, usable.next()) {
-            (Some(own), _) => Arc::clone(own),
+        let original = usable.clone().find(|pipeline| pipeline_version(pipeline) == self.pipeline);
+        // An accepted run with the wrong pipeline is still measured. No other run can continue until a successor
+        // replaces it.
+        let pipeline = match (original, usable.next()) {
+            (Some(original), _) => Arc::clone(original),
             (None, Some(spec)) if self.phase == RunPhase::Succeeded => {
                 Arc::new(Pipeline { hash: String::new(), ..Pipeline::clone(spec) })
             }
@@ -188,7 +195,9 @@ impl SavedRun {
             Run::new(self.number, Payload { revision: self.revision.clone(), content }, pipeline, self.started_at);
         for SavedStage(name, phase, failures, has_approval_before, _) in &self.stages {
             let Some(index) = run.stages.iter().position(|stage| stage.name == *name) else { continue };
-            if own.is_some() && *has_approval_before {
+            // An `approvalBefore` that was added to the run (rules 9 and 75) is not in the spec's pipeline, and the
+            // saved step counts it.
+            if original.is_some() && *has_approval_before {
                 run.add_approval_before(index);
             }
             run.stages[index].phase = *phase;
@@ -199,7 +208,8 @@ impl SavedRun {
         run.contents = self.contents.clone();
         run.phase = self.phase;
         run.stage_index = self.stage_index.min(run.stages.len().saturating_sub(1));
-        run.step = if own.is_some() { self.step } else { 0 };
+        // The saved step means nothing in another pipeline.
+        run.step = if original.is_some() { self.step } else { 0 };
         if self.phase == RunPhase::Succeeded {
             run.step = run.stage_spec().steps.len();
         }

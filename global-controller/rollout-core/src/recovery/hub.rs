@@ -1,17 +1,11 @@
 //! Detects a hub that was restored from an older backup, and a rollout that is missing from the hub (rule 43).
 
 use crate::common::{TimeDelta, Timestamp};
-use crate::model::{DesiredState, Header, HubInfo, SpecHash};
+use crate::model::{DesiredState, Header, HubInfo};
 
 /// How long a missing rollout stays on hold. An hour lets an operator react to the alert. Without a
 /// limit, the agents would keep correcting drift for a rollout that no user can edit or delete.
 const MISSING_HOLD: TimeDelta = TimeDelta::from_hours(1);
-
-impl SpecHash {
-    fn contradicts(&self, other: &Self) -> bool {
-        self.release == other.release && self.hash != other.hash
-    }
-}
 
 /// Returns a description of the evidence if the rollout's object is in a state that only a hub restore can explain.
 ///
@@ -21,6 +15,7 @@ impl SpecHash {
 /// The result is not meaningful while the hub watch is stale or before this leader has listed the hub, because the
 /// cache may be outdated.
 pub fn detect_hub_restore(header: &Header, desired: &DesiredState, hub: &HubInfo) -> Option<String> {
+    // Once an operator has accepted a restored hub, what was seen before is no longer evidence.
     let seen = header.seen.as_ref().filter(|seen| seen.accepted == hub.accepted)?;
     let spec = hub.spec.as_ref()?;
     let generation = desired.generation();
@@ -30,8 +25,9 @@ pub fn detect_hub_restore(header: &Header, desired: &DesiredState, hub: &HubInfo
             header.name, seen.generation
         ));
     }
-    let differs = generation == seen.generation && spec.contradicts(&seen.spec);
-    differs.then(|| {
+    // Another release of the controller may have other fields and defaults, and so another hash for the same spec.
+    let is_comparable = generation == seen.generation && spec.release == seen.spec.release;
+    (is_comparable && spec.hash != seen.spec.hash).then(|| {
         format!(
             "rollout {} has generation {generation} but previously had a different spec at that generation",
             header.name

@@ -24,7 +24,8 @@ pub(crate) struct AdoptedMember {
 
 /// Reconstructs a member from its uploaded assignment.
 ///
-/// Returns `None` for an assignment that changes the workload but has no previous state, which this controller never writes.
+/// Returns `None` for an assignment that changes the workload but has no previous state, which this controller never
+/// writes.
 pub(crate) fn adopt_member(
     name: &MemberName,
     assignment: &RolloutAssignment,
@@ -38,13 +39,14 @@ pub(crate) fn adopt_member(
     let run = state.runs.iter().rfind(|run| run.has_issued(spec));
     let mut adopted =
         AdoptedMember { record: recover_record(assignment, run, state, inputs.now), assignment: spec.clone() };
+    // If the agent has rolled back on its own (rule 17), reissuing its `Apply` would bring the failed revision back.
     if spec.intent == Intent::Apply && has_reverted(assignment) {
         adopt_as_rollback(&mut adopted, state, inputs.now);
     }
     let record = &mut adopted.record;
     if record.phase.is_unassigned() {
-        // After a revert to v2, a member that runs v2 is observed with the previous state v1. If v2 counted as an unfinished
-        // update, the rollback of v3 would restore v1.
+        // After a revert to v2, a member that runs v2 is observed with the previous state v1. If v2 counted as an
+        // unfinished update, the rollback of v3 would restore v1.
         if is_healthy_with_revision(assignment) {
             record.converge(inputs.now);
         }
@@ -66,19 +68,25 @@ pub(crate) fn adopt_member(
     // The labels may have changed since the assignment.
     if spec.content_hash() == Some(inputs.content_for(&run.payload, name).hash()) {
         let content = ContentId::of(&run.payload, name, inputs.labels_of(name));
+        // A catch-up to the accepted v2 delivers only tested content. Untested content comes from a stage that a
+        // successor repeats (rule 80).
         record.untested_content =
-            content.filter(|one| !run.is_accepted() || is_from_successor || run.contents.planned.contains(one));
+            content.filter(|id| !run.is_accepted() || is_from_successor || run.contents.planned.contains(id));
     }
+    // If a further stage of the accepted v2 fails, only the updates since its successor started are undone (rule 55).
+    // This update was assigned after that start.
     if is_from_successor && run.phase != RunPhase::Succeeded {
         record.assigned_at = Some(run.started_at);
     }
-    // A member that is still being updated to an accepted revision is catching up, so it was assigned after the success.
+    // A member that is still being updated to an accepted revision is catching up, so it was assigned after the
+    // success.
     if run.is_accepted() && record.content.converged_at().is_none() {
         record.assigned_at = Some(inputs.now);
     }
     Some(adopted)
 }
 
+/// Rebuilds what the assignment and its report say about a member. `run` issued the assignment, if it is still known.
 fn recover_record(
     assignment: &RolloutAssignment,
     run: Option<&Run>,
@@ -114,13 +122,16 @@ fn recover_record(
     record
 }
 
+/// Rebuilds what a rollback would restore from the previous state that the assignment carries.
 fn recover_restore_point(assignment: &RolloutAssignment) -> Option<RestorePoint> {
     let spec = &assignment.spec;
     let previous = spec.previous.as_ref()?;
     let mut point = RestorePoint::new(previous.clone(), UpdateStatus::Yes);
+    // Without a report of what was applied, the agent may or may not have changed the member.
     if spec.intent == Intent::Apply && content_report(assignment).is_none_or(|report| report.applied_hash.is_none()) {
         point.updated = UpdateStatus::Maybe;
     }
+    // If the previous state is v1 and the member ran v2 before this assignment, the pods of v1 count as replaced.
     point.pods_replaced = spec.intent != Intent::Rollback && previous.revision != spec.running_revision;
     point.inherited.clone_from(&spec.inherited);
     point.containers = spec.images().keys().cloned().collect();
@@ -204,12 +215,15 @@ fn recover_content(record: &mut MemberRecord, spec: &RolloutAssignmentSpec, now:
     match record.phase {
         MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. } => record.converge(now),
         MemberPhase::RolledBack { .. } => record.return_to_previous(now),
+        // The agent deletes its snapshot.
         MemberPhase::Withdrawing if spec.manifests.is_some() => record.forget_previous(),
+        // An assignment without a previous state means that no update is unfinished.
         _ if spec.previous.is_none() => record.content = ClusterContent::converged(running, now),
         _ => {}
     }
 }
 
+/// Turns an `Apply` that the agent has reverted into a rollback, both in the record and in the assignment to reissue.
 fn adopt_as_rollback(AdoptedMember { record, assignment }: &mut AdoptedMember, state: &RolloutState, now: Timestamp) {
     record.phase = MemberPhase::RollingBack { since: now };
     record.set_updated(UpdateStatus::Yes);

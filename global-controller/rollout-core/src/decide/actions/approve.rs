@@ -35,23 +35,20 @@ pub(in crate::decide) fn approve_step(draft: &mut Draft<'_>, id: RunId) -> bool 
     for action in &approvals {
         let run = action.spec.run;
         let step = format::capitalize(&format::step(&StageName::from(&action.spec.stage), action.spec.step));
-        draft.emit_run_event(
-            id,
-            EventKind::Normal,
-            "Approved",
-            &format!("{step} of run {run} approved {}", format_author(action)),
-        );
+        let message = format!("{step} of run {run} approved {}", format_author(action));
+        draft.emit_run_event(id, EventKind::Normal, "Approved", &message);
         record_action(&mut draft.state, &action.spec, draft.inputs.now);
         record_outcome(draft, action, ActionOutcome::Applied, &format!("{step} is approved, and the run continues"));
     }
     !approvals.is_empty()
 }
 
-/// Applies an approval that answers the hold `PodCanaryUnsupported` (rule 9). Any other stays pending for the end of its step.
+/// Applies an approval that answers the hold `PodCanaryUnsupported` (rule 9). Any other stays pending for the end of
+/// its step.
 pub(super) fn approve_full_update(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionProgress {
-    let Some(id) = target_run(draft, action).ok().filter(|run| answers_hold(draft, run, action)).map(|run| run.id)
-    else {
-        return ActionProgress::Pending;
+    let id = match target_run(draft, action) {
+        Ok(run) if answers_hold(draft, run, action) => run.id,
+        _ => return ActionProgress::Pending,
     };
     draft.update_run(id, |run, _| run.gating.is_full_update_approved = true);
     let effect = "The step updates all pods of the clusters that cannot have a pod canary. Its end and later steps still need their approvals.";
@@ -60,6 +57,7 @@ pub(super) fn approve_full_update(draft: &mut Draft<'_>, action: &ActionInfo) ->
     ActionProgress::Applied(effect.to_owned())
 }
 
+/// Returns whether an approval is for the current step, and was created while it held with `PodCanaryUnsupported`.
 fn answers_hold(draft: &Draft<'_>, run: &Run, action: &ActionInfo) -> bool {
     let spec = &action.spec;
     let is_at_step = *run.stage_name() == spec.stage && format::status_count(run.step_number()) == spec.step;
@@ -69,6 +67,7 @@ fn answers_hold(draft: &Draft<'_>, run: &Run, action: &ActionInfo) -> bool {
     run.guards_pods() && run.revision == spec.revision && is_at_step && is_after_hold
 }
 
+/// Checks that an approval names the revision of its run, and a step that can still be approved.
 fn check_applicable(draft: &Draft<'_>, action: &ActionInfo) -> Result<(), Rejection> {
     let run = target_run(draft, action)?;
     check_revision(&action.spec.revision, &run.revision, "the run")?;

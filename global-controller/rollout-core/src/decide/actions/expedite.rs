@@ -25,11 +25,9 @@ pub(super) fn handle_expedite(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
     {
         effect = format!("It still waits for resume, because image {} was rolled back. {effect}", found.image);
     }
-    draft.emit_event(
-        EventKind::Warning,
-        "Expedited",
-        &format!("Revision {} expedited by {user}. {effect}", revision.short()),
-    );
+    let message = format!("Revision {} expedited by {user}. {effect}", revision.short());
+    draft.emit_event(EventKind::Warning, "Expedited", &message);
+    // If v3 is still queued, it has no run. The header keeps the request until that run starts.
     if let Some(run) = draft.state.runs.iter_mut().rfind(|run| run.is_progressing() && run.revision == *revision) {
         run.expedited_by = Some(user);
     } else {
@@ -38,6 +36,7 @@ pub(super) fn handle_expedite(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
     Ok(ActionProgress::Applied(format!("Revision {} is expedited. {effect}", revision.short())))
 }
 
+/// Describes what the spec's revision skips, and names the policies that do not allow it.
 fn describe_effect(draft: &Draft<'_>) -> String {
     let inputs = draft.inputs;
     let mut policies = BTreeSet::new();
@@ -45,6 +44,7 @@ fn describe_effect(draft: &Draft<'_>) -> String {
     if let Some(rollout) = inputs.desired.rollout()
         && let Some(payload) = &rollout.payload
     {
+        // Policies match a run, and the revision may not have one yet.
         let run = Run {
             previous_namespaces: previous_namespaces(&draft.state, inputs),
             ..Run::new(RunNumber::NONE, payload.clone(), std::sync::Arc::default(), Timestamp::EPOCH)

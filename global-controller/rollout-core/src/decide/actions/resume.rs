@@ -15,22 +15,22 @@ use crate::waiting::WaitingOn;
 pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
     check_not_deleted(draft.inputs)?;
     check_rollout(draft, action)?;
-    let number = draft.state.header.runs_started;
+    let latest = draft.state.header.runs_started;
+    let named = RunNumber::new(action.spec.run);
     // After a store loss, recovery may have found only the run's number. There is then no revision to check, and an
     // action that names this number is accepted.
-    if draft.state.run().is_some() || number != RunNumber::new(action.spec.run) {
+    if draft.state.run().is_some() || latest != named {
         let run = target_run(draft, action)?;
         check_revision(&action.spec.revision, &run.revision, "the run")?;
     }
     check_not_before_store_loss(draft, action)?;
-    let named = RunNumber::new(action.spec.run);
-    let run = draft.state.runs.iter().find(|run| run.number == named).map(|run| run.id);
-    let waiting = run.and_then(|id| find_hold(draft, id));
+    let id = draft.state.runs.iter().find(|run| run.number == named).map(|run| run.id);
+    let waiting = id.and_then(|id| find_hold(draft, id));
     let (subject, effect) = match check_resume(named, waiting.as_ref(), &draft.state)? {
         ResumeEffect::ReleaseStoreHold => {
             draft.state.header.rebuilt_at = None;
             let effect = "The run continues by restarting its current step or finishing its rollback.";
-            (format!("Run {number}"), effect.to_owned())
+            (format!("Run {latest}"), effect.to_owned())
         }
         ResumeEffect::ReleaseRevisions { rejected } => {
             let effect = match held_images(&draft.state, draft.inputs).as_slice() {

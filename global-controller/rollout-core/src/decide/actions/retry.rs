@@ -28,6 +28,8 @@ pub(super) fn handle_retry(draft: &mut Draft<'_>, action: &ActionInfo) -> Action
     let effect = check_retry(revision, spec, gate.as_ref(), draft.view())?;
     let description = apply_effect(draft, revision, effect);
     draft.state.header.rebuilt_at = None;
+    // A revision that was only released from quarantine has no live run, so the Event is about the run that the action
+    // names.
     let live = draft.state.live_runs().find(|run| run.revision == *revision);
     let id = live.map_or(RunId::starting_with(named_number), |run| run.id);
     let number = live.map_or(named_number, |run| run.number);
@@ -59,11 +61,14 @@ fn apply_effect(draft: &mut Draft<'_>, revision: &Revision, effect: RetryEffect)
     }
 }
 
+/// Lets a rejected revision run again, and describes the effect.
 fn lift_quarantine(draft: &mut Draft<'_>, revision: &Revision) -> String {
     let state = &mut draft.state;
     let effect =
         if state.header.revisions.is_quarantined(revision) { "is released from quarantine" } else { "may run again" };
     state.record_event(revision, RevisionEvent::Retried);
+    // If v2 failed for a cause that may lie elsewhere, it has no quarantine to lift, and waits for this request instead
+    // (rule 90).
     for run in state.runs.iter_mut().filter(|run| run.revision == *revision) {
         if matches!(run.cause(), Some(Cause::Unattributed(_))) {
             run.retry_requested_at = Some(draft.inputs.now);
@@ -83,6 +88,7 @@ pub(in crate::decide) fn apply_retries(draft: &mut Draft<'_>) {
         let Ok(rollout) = may_follow_spec(&draft.state, inputs) else { return };
         let is_replaced =
             matches!(next_run(&draft.state, rollout, inputs), Some(NextRun::Successor(base)) if base.id == id);
+        // The request stays in the run, so a later decision or the successor carries it out.
         if draft.has_more || rollout.paused || !inputs.hub_fresh || is_replaced {
             continue;
         }
@@ -102,10 +108,11 @@ fn restart_blocked_members(draft: &mut Draft<'_>, id: RunId, requested_at: Times
     let now = draft.inputs.now;
     let Some(view) = draft.run_view(id) else { return };
     let mut members = blocked_members(view);
-    // A member that was already retried may have been reverted by GitOps again.
+    // A retry can take several decisions. If GitOps reverts a member again in between, the same request must not
+    // restart it twice.
     members.retain(|name| {
         !is_blocked_by_policy(view, name)
-            && view.rollout.state.members.get(name).is_some_and(|one| one.retried_at < Some(requested_at))
+            && view.rollout.state.members.get(name).is_some_and(|record| record.retried_at < Some(requested_at))
     });
     if view.run.is_progressing()
         && let Some(evaluation) = GateEvaluation::of(view.run, view.rollout.state, view.rollout.inputs)

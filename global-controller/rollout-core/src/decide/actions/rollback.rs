@@ -1,5 +1,5 @@
-//! The `Rollback` action rejects a revision, during its run or after it. `Abort` is the same action, limited to a run in
-//! progress (rule 57). Both apply regardless of `rollback.mode`.
+//! The `Rollback` action rejects a revision, during its run or after it. `Abort` is the same action, limited to a run
+//! in progress (rule 57). Both apply regardless of `rollback.mode`.
 
 use super::{
     ActionProgress, ActionResult, check_not_before_store_loss, check_rollout, format_author, format_reason, target_run,
@@ -49,6 +49,7 @@ pub(super) fn handle_rollback(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
         RollbackEffect::RejectRevision => return Ok(reject_without_run(draft, action)),
         RollbackEffect::RejectRun(run) => run,
     };
+    // If v2 was rolled back in run 4 and retried as run 6, a late action for run 4 must not reject run 6.
     if run.id.started_after(RunNumber::new(action.spec.run)) {
         return Err(Rejection(format!(
             "The action is for run {}, but the revision has run again as run {}. Check that run and create a new action for it.",
@@ -73,17 +74,16 @@ fn reject_without_run(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionProgr
     record_rolled_back_images(&mut draft.state, revision, draft.inputs);
     draft.state.header.rebuilt_at = None;
     let effect = format!("Revision {} is quarantined, and its clusters are being rolled back.", revision.short());
-    draft.emit_event(
-        EventKind::Warning,
-        "RollbackStarted",
-        &format!("Rollback requested {}. {effect}", format_author(action)),
-    );
+    let message = format!("Rollback requested {}. {effect}", format_author(action));
+    draft.emit_event(EventKind::Warning, "RollbackStarted", &message);
     ActionProgress::Applied(effect)
 }
 
-/// Rejects a run that has not succeeded. Its problem at the time is stored, so that the status and the history can explain why.
+/// Rejects a run that has not succeeded. Its problem at the time is stored, so that the status and the history can
+/// explain why.
 fn abort(draft: &mut Draft<'_>, id: RunId, action: &ActionInfo) -> ActionProgress {
     let number = draft.state.find_run(id).map_or(RunNumber::NONE, |run| run.number);
+    // `waiting_on` describes the latest run. An earlier run of a pipeline has its own reason.
     let waiting = if number == draft.state.header.runs_started {
         waiting_on(&draft.state, draft.inputs)
     } else {
@@ -94,15 +94,11 @@ fn abort(draft: &mut Draft<'_>, id: RunId, action: &ActionInfo) -> ActionProgres
     let problem = waiting.as_ref().and_then(WaitingOn::describe_problem).map(|text| crds::strip_log_hints(&text));
     let problem = problem.map(|text| format!("; at the time, {}", crds::shorten_message(&text, MAX_PROBLEM_CHARS)));
     let user = &action.spec.user;
-    let message = format!("aborted by {user}{}{}", format_reason(action), problem.unwrap_or_default());
+    let reason = format!("aborted by {user}{}{}", format_reason(action), problem.unwrap_or_default());
     draft.state.header.rebuilt_at = None;
-    let effect = reject(draft, id, Cause::User(user.clone()), &message);
+    let effect = reject(draft, id, Cause::User(user.clone()), &reason);
     record_rolled_back_images(&mut draft.state, &action.spec.revision, draft.inputs);
-    draft.emit_run_event(
-        id,
-        EventKind::Warning,
-        "Aborted",
-        &format!("Run {number} aborted {}. {effect}", format_author(action)),
-    );
+    let message = format!("Run {number} aborted {}. {effect}", format_author(action));
+    draft.emit_run_event(id, EventKind::Warning, "Aborted", &message);
     ActionProgress::Applied(effect)
 }
