@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+3f8fad97
+    rollout.example.com/release: 0.1.0+4695ebf4
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -679,7 +679,7 @@ spec:
                   timerOnly:
                     description: |-
                       Makes pauses and soaks plain timers, during which only health is checked. Use it for a change that no metric
-                      reflects. It cannot be combined with anything to measure, and does not affect the analysis of a RolloutPolicy.
+                      reflects. It cannot be combined with anything to measure.
                       Defaults to false.
                     type: boolean
                 type: object
@@ -1985,7 +1985,7 @@ spec:
                             timerOnly:
                               description: |-
                                 Makes pauses and soaks plain timers, during which only health is checked. Use it for a change that no metric
-                                reflects. It cannot be combined with anything to measure, and does not affect the analysis of a RolloutPolicy.
+                                reflects. It cannot be combined with anything to measure.
                                 Defaults to false.
                               type: boolean
                           type: object

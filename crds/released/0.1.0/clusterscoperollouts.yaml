@@ -679,7 +679,7 @@ spec:
                   timerOnly:
                     description: |-
                       Makes pauses and soaks plain timers, during which only health is checked. Use it for a change that no metric
-                      reflects. It cannot be combined with anything to measure, and does not affect the analysis of a RolloutPolicy.
+                      reflects. It cannot be combined with anything to measure.
                       Defaults to false.
                     type: boolean
                 type: object
@@ -1985,7 +1985,7 @@ spec:
                             timerOnly:
                               description: |-
                                 Makes pauses and soaks plain timers, during which only health is checked. Use it for a change that no metric
-                                reflects. It cannot be combined with anything to measure, and does not affect the analysis of a RolloutPolicy.
+                                reflects. It cannot be combined with anything to measure.
                                 Defaults to false.
                               type: boolean
                           type: object

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+ed4b0984
+    rollout.example.com/release: 0.1.0+1a9755cb
   name: rolloutpolicies.rollout.example.com
 spec:
   group: rollout.example.com
@@ -47,73 +47,6 @@ spec:
                 minItems: 1
                 type: array
                 x-kubernetes-list-type: set
-              analysis:
-                description: |-
-                  An analysis that every updated cluster must pass, in addition to that of the rollout. A rollout cannot remove or
-                  change it, and a failure rolls back regardless of rollback.mode.
-                nullable: true
-                properties:
-                  args:
-                    description: The arguments of the templates. The arguments of a rollout do not apply to them. At most 32.
-                    items:
-                      description: An argument of an analysis.
-                      properties:
-                        name:
-                          description: The name in `{{args.NAME}}`. 1 to 63 letters, digits, hyphens and underscores.
-                          maxLength: 63
-                          minLength: 1
-                          pattern: ^[A-Za-z0-9_-]+$
-                          type: string
-                        value:
-                          description: |-
-                            The value, which can contain placeholders such as `{{workload}}`. A value that would change the syntax of a
-                            template's query, condition or URL holds the run (reason TemplateInvalid). At most 1024 characters.
-                          maxLength: 1024
-                          type: string
-                      required:
-                      - name
-                      - value
-                      type: object
-                    maxItems: 32
-                    type: array
-                    x-kubernetes-list-map-keys:
-                    - name
-                    x-kubernetes-list-type: map
-                  minDuration:
-                    description: |-
-                      The minimum time for which each updated cluster is measured, as seconds or a string such as 90s or 15m. Defaults
-                      to 5m, and must be at least 1s.
-                    maximum: 2592000.0
-                    minimum: 0.0
-                    nullable: true
-                    pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
-                    x-kubernetes-int-or-string: true
-                    x-kubernetes-validations:
-                    - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
-                      rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
-                  templates:
-                    description: The RolloutAnalysisTemplate objects to measure. 1 to 8.
-                    items:
-                      description: A reference to a RolloutAnalysisTemplate.
-                      properties:
-                        templateName:
-                          description: The name of the RolloutAnalysisTemplate.
-                          maxLength: 63
-                          minLength: 1
-                          pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
-                          type: string
-                      required:
-                      - templateName
-                      type: object
-                    maxItems: 8
-                    minItems: 1
-                    type: array
-                    x-kubernetes-list-map-keys:
-                    - templateName
-                    x-kubernetes-list-type: map
-                required:
-                - templates
-                type: object
               clusterSelector:
                 description: Selects clusters by the labels of their MemberCluster. By default, the policy selects all clusters.
                 nullable: true

@@ -282,7 +282,7 @@ fn rule_75_manual_rollback_does_not_pass_a_failed_stage() {
 fn failing_in_production() -> Simulation {
     let metric = r#"{name: errors, failureLimit: 0, query: 'errors{cluster="{{cluster}}"}', condition: value < 1}"#;
     let prod = format!("{HALF}, {SOAK}, analysis: {{interval: 10, metrics: [{metric}]}}");
-    let mut sim = required("dev1 prod1 prod2", &stages(&[("dev", "soak: 0"), ("prod", &prod)]));
+    let mut sim = required("dev1 prod1 prod2", &stages(&[("dev", "analysis: {timerOnly: true}"), ("prod", &prod)]));
     sim.gates = configured();
     for member in ["prod1", "prod2"] {
         sim.stub_metric("errors", Some(member), single_value(5.0));
