@@ -54,7 +54,7 @@ impl<'a> RetrySpec<'a> {
         }
         match run_ahead_of_queue(state, inputs) {
             Some(run) => check_revision(revision, &run.revision, "the run"),
-            None => check_revision(revision, self.desired, "spec.workload"),
+            None => check_revision(revision, self.desired, "the spec"),
         }
     }
 }

@@ -38,8 +38,8 @@ fn remove_pod_canaries(draft: &mut Draft<'_>) {
         draft.needs_replan = true;
         if draft.reserve_member(name) {
             build_assignment::roll_back(draft, record.run, name);
-            let message = format!("Canceled the pending update of cluster {name}, which the rollout no longer manages");
-            draft.emit_event(EventKind::Normal, "UpdateCanceled", &message);
+            let message = format!("Rolling back the pod canary of cluster {name}, because the rollout is deleted");
+            draft.emit_event(EventKind::Normal, crds::Reason::MemberRollback, &message);
         }
     }
 }

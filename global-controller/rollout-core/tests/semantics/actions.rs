@@ -211,7 +211,7 @@ fn rule_44_retry_must_match_the_spec_revision() {
     sim.decide();
     assert_eq!(
         sim.outcome_of(&other),
-        "Rejected: The action is for revision other, but spec.workload has revision v2. Check that revision and create a new action for it."
+        "Rejected: The action is for revision other, but the spec has revision v2. Check that revision and create a new action for it."
     );
 }
 

@@ -28,14 +28,32 @@ fn fail(sim: &mut Simulation) {
 }
 
 #[test]
+fn rule_51_rollback_asks_for_a_person_if_an_inherited_member_was_changed_by_hand() {
+    let mut sim = in_second_step();
+    assert!(sim.recreate());
+    set_by_hand(&mut sim, "m2", "fix");
+    fail(&mut sim);
+    assert_eq!((sim.reason(), sim.running_tags().as_str()), ("RollbackIncomplete", "v1 fix v1"));
+    assert!(sim.message().contains("m2"), "{}", sim.message());
+
+    // The next run observes the member again, so its rollback restores the change.
+    sim.release_image("v3");
+    sim.submit_action(ActionKind::Abort);
+    sim.run_to_completion();
+    assert_eq!(sim.running_tags(), "v1 fix v1");
+    sim.release_image("v4");
+    sim.run_to_completion();
+    assert_eq!((sim.phase(), sim.running_tags().as_str()), (Phase::Succeeded, "v4 v4 v4"));
+}
+
+#[test]
 fn rule_51_rollback_of_a_recreated_rollout_restores_the_last_known_good_state() {
     type Change = fn(&mut Simulation);
-    let rows: [(&str, Change, Change, &str); 8] = [
+    let rows: [(&str, Change, Change, &str); 7] = [
         ("nothing else happens", |_| {}, |_| {}, "v1 v1 v1"),
         ("the run had succeeded", |sim| drop(sim.run_to_completion()), |_| {}, "v2 v2 v2"),
         ("the order is reversed", |_| {}, |sim| sim.edit(|spec| spec.targets.reverse()), "v1 v1 v1"),
         ("the canary is changed by hand", |_| {}, |sim| set_by_hand(sim, "m1", "fix"), "fix v1 v1"),
-        ("a later member is changed by hand", |_| {}, |sim| set_by_hand(sim, "m2", "fix"), "v1 fix v1"),
         (
             "the rollout is recreated twice more, before and after its agents act",
             |_| {},

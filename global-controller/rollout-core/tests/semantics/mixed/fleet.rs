@@ -406,7 +406,7 @@ impl Fleet {
                     self.oracle.check_order(&self.sim.status, &before, &member, undone);
                 }
                 if undone.is_none() && member.version != before.version {
-                    self.oracle.record_delivery(&member);
+                    self.oracle.record_delivery(before.version, &member);
                 }
                 self.oracle.check_change(&self.sim.status, before.version, &member, self.restrictions);
             }

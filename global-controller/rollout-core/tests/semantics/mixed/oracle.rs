@@ -90,9 +90,12 @@ impl Oracle {
         self.released_with.extend(versions.map(|version| (member.cluster.clone(), version)));
     }
 
-    /// Remembers that an update has given a member its version.
-    pub fn record_delivery(&mut self, member: &Member) {
-        self.released_with.remove(&(member.cluster.clone(), member.version.unwrap_or_default()));
+    /// Remembers that an update has replaced the version `before`. If that had served, it is the member's previous state, so no
+    /// rollback restores what the cluster was released with.
+    pub fn record_delivery(&mut self, before: Option<Version>, member: &Member) {
+        if before.is_some_and(|version| self.served.contains(&(member.cluster.clone(), version))) {
+            self.released_with.remove(&(member.cluster.clone(), member.version.unwrap_or_default()));
+        }
     }
 
     /// Checks the claims of a status.
