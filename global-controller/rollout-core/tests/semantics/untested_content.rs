@@ -334,7 +334,6 @@ fn rule_58_window_covers_the_other_members_of_a_repeated_stage() {
         sim.publish_outcomes();
         set_variants(&mut sim, "v4");
         sim.stub_metric("success-rate", Some("prod1"), crate::simulation::metrics::of_thousand(1000.0));
-        sim.alerts = rollout_core::ReceivedAlerts::new();
         sim.run_for(600);
         assert_eq!(sim.reason(), "done", "{}", sim.message());
     }
