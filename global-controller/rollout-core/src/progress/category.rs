@@ -73,7 +73,6 @@ pub(crate) enum Category {
 }
 
 /// A member's progress in the run that is responsible for it.
-#[allow(clippy::struct_excessive_bools)] // The flags are independent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Progress {
     pub run: RunId,
