@@ -74,6 +74,7 @@ fn bad_release_is_rolled_back_on_an_agentless_canary() {
 
 /// Each release is compared with a baseline that the one before must not have replaced.
 #[test]
+#[ignore = "make test-long"]
 fn rule_82_releases_that_refuse_users_or_are_slow_are_rolled_back() {
     shared::HALF_AGENTLESS.run(async |playground| {
         let before = checkout_states(playground).await;

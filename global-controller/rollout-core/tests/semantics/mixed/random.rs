@@ -13,7 +13,7 @@ use super::event::{Event, PayloadKind, scenario};
 use super::fleet::Fleet;
 
 /// The default of `SCENARIOS`.
-const DEFAULT_SCENARIOS: u64 = 1_000;
+const DEFAULT_SCENARIOS: u64 = 2_000;
 /// The number of scenarios that are shrunk for each kind of failure.
 const EXAMPLES: usize = 3;
 
