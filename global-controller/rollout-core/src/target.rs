@@ -1,15 +1,16 @@
 //! Computes what a member should run (rule 30).
 //!
-//! The target depends only on the current state. It does not matter what rejected a revision, or whether the member
-//! joined late, was unreachable or is a canary. Whether the member may be changed *now* is up to `holds`.
+//! The target depends only on the current state, and not on what rejected a revision. Whether the member may be changed *now* is
+//! up to `holds`.
 //!
-//! The comments use v1 for what a cluster ran before the rollout, and v2, v3 and v4 for revisions in the order of their release.
+//! The comments use v1 for what a cluster ran before the rollout, and v2, v3 and v4 for revisions in the order of their runs.
 //!
 //! - The *live* runs are the run of the accepted revision and the runs in progress.
 //! - A run *admits* a member when a step reaches it, or when its stage has passed and the member can catch up.
 //! - A revision is *rejected* if it is quarantined, or if it was never accepted and no run in progress has it or a later one.
-//! - The *previous state* is what the member ran before its first update that is not final. If v3 superseded v2 halfway, a member
+//! - The *previous state* is what the member ran before its first update that has not passed. If v3 superseded v2 halfway, a member
 //!   that got both still has the previous state v1.
+//! - To *release* a member is to withdraw its assignment (`Withdrawing`), and then to forget it.
 
 use crds::Revision;
 
@@ -65,7 +66,7 @@ pub(crate) struct Member<'a> {
     pub record: Option<&'a MemberRecord>,
     /// The newest live run that has admitted the member.
     pub run: Option<&'a Run>,
-    /// A revision that the member may have and must not keep.
+    /// A rejected revision that the member possibly runs. It stays there only while nothing can replace it.
     pub rejected: Option<&'a Revision>,
     pub selection: Selection,
     pub state: &'a RolloutState,
@@ -111,7 +112,7 @@ impl<'a> Member<'a> {
 
     /// Returns whether the member is rolling back, and must finish that before any update.
     fn continues_rollback(&self, record: &MemberRecord, update: Option<&Run>) -> bool {
-        // If the rollback of v3 is stuck on prod, the release of v4 takes over there, because it may be the fix.
+        // If the rollback of v3 is stuck on prod, the run of v4 takes over there, because it may be the fix.
         let is_overdue = self.rollback_deadline().is_some_and(|deadline| deadline <= self.inputs.now);
         let has_later_run = update.is_some_and(|run| run.started_after(record.run) && run.id != record.run);
         record.phase.has_pending_rollback() && !(is_overdue && has_later_run)
@@ -163,7 +164,7 @@ impl<'a> Member<'a> {
         }
 
         // Suppose v2 is accepted, and prod joined later and went straight to v3. Its previous state is v1, which is outdated. With
-        // manifests, that state may be "no objects". It is restored at once only for an image that never passed.
+        // manifests, that state may be "no objects". An update to v2 is better, unless v3 is an image that was never accepted.
         let is_live = state.live_runs().any(|run| point.state.revision.as_ref() == Some(&run.revision));
         if point.pods_replaced && accepted.is_some() && !is_live {
             let may_delete = state.run().is_some_and(|run| run.payload.manifests().is_some());
@@ -247,8 +248,9 @@ impl<'a> Member<'a> {
         if let Some(record) = self.record
             && (run.phase_of(record).is_assigned() || self.has_failed_in(run))
         {
-            // If the accepted v2 fails in a stage that was added later, its run is still live, but not for that stage's members.
-            return !(run.is_rolled_back() && run.can_undo(record));
+            // If the accepted v2 fails in a stage that was added later, its run stays live for all but that stage's members.
+            let is_undone = run.is_rolled_back() && run.can_undo(record);
+            return !is_undone;
         }
         // If v3 was rolled back after it passed a stage, v4 admits nobody else until a user resumes it.
         if self.state.is_held(run) {
@@ -334,7 +336,7 @@ enum Previous {
     Unusable,
 }
 
-/// Returns a revision that a member may have and must not keep.
+/// Returns a rejected revision that a member possibly runs. Without a record, that only keeps the rollback from completing.
 pub(crate) fn rejected_revision<'a>(
     name: &MemberName,
     state: &'a RolloutState,
@@ -346,7 +348,7 @@ pub(crate) fn rejected_revision<'a>(
     if !state.is_unreported(name, inputs) {
         return None;
     }
-    // The store was lost while prod was offline. Until prod reports, it may have any revision that was not removed before.
+    // The store was lost while prod was offline. Until prod reports, it may run any rejected revision that was in the fleet.
     state.header.revisions.unaccepted().filter(|revision| state.standing(revision).is_rejected()).last()
 }
 
