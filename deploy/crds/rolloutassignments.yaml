@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+9f8bed06
+    rollout.example.com/release: 0.1.0+d3e23000
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -448,9 +448,7 @@ spec:
                     maxProperties: 64
                     type: object
                   matchedRevision:
-                    description: |-
-                      A revision that the objects may have: the assigned one if they already matched it, or one that the cluster
-                      may have had when it left the rollout. If it is set, `revision` is unconfirmed.
+                    description: The assigned revision, if the objects already matched it. Restoring this state then does not remove that revision.
                     maxLength: 64
                     nullable: true
                     type: string

@@ -168,7 +168,8 @@ impl<'a> Member<'a> {
         let is_live = state.live_runs().any(|run| point.state.revision.as_ref() == Some(&run.revision));
         if point.pods_replaced && accepted.is_some() && !is_live {
             let may_delete = state.run().is_some_and(|run| run.payload.manifests().is_some());
-            let has_served = state.standing(rejected).is_rejected() && state.header.revisions.was_accepted(rejected);
+            // A revision that is still accepted has only failed in a further stage, where it has never served.
+            let has_served = state.standing(rejected).is_untrusted() && state.header.revisions.was_accepted(rejected);
             if may_delete && has_served {
                 return Previous::Unusable;
             }

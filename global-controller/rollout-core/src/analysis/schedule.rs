@@ -102,7 +102,9 @@ fn add_series(
             continue;
         }
         if let Some(member) = active.find_blocked_job(&series, inputs) {
-            next_policy_edge(active.run, member, inputs).into_iter().for_each(|edge| due.wake_at(edge));
+            if let Some(edge) = next_policy_edge(active.run, member, inputs) {
+                due.wake_at(edge);
+            }
             continue;
         }
         let Some(at) = due_at(active, &series) else { continue };

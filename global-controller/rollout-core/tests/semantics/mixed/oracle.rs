@@ -287,7 +287,8 @@ impl Oracle {
         for member in members.iter().filter(|member| member.is_selected && !is_named(status, member)) {
             let is_behind = has_ended && accepted.is_some() && member.version != accepted;
             // Like any new member, a cluster that has returned waits for its stage.
-            let awaits_run = (!has_ended || accepted.is_none()) && self.was_released_with(member, member.version);
+            let has_returned = member.running_versions().any(|version| self.was_released_with(member, Some(version)));
+            let awaits_run = has_returned && (!has_ended || accepted.is_none());
             let is_bad = !awaits_run
                 && (self.runs_quarantined(status, member) || (has_ended && member.version == Some(UNREADY)));
             assert!(!is_behind && !is_bad, "a member has not converged and is not named: {member:?}");

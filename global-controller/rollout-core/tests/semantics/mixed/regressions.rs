@@ -712,3 +712,10 @@ fn rule_36_cluster_that_is_renamed_during_a_rollback_may_have_its_previous_revis
     fleet.then(&[Select("dev1", false)]);
     fleet.check_recovery();
 }
+
+#[test]
+fn rule_36_cluster_that_returns_with_a_rejected_revision_can_be_a_canary() {
+    let mut fleet = Fleet::run(Images, &[Pods(true), Release(2), Finish, Release(5), Abort, Rollback, Rename("dev1")]);
+    fleet.then(&[Release(6), Wait(5), Release(5)]);
+    fleet.check_recovery();
+}
