@@ -85,6 +85,8 @@ async fn fleet_survives_ca_compromise_and_hub_replacement_with_history() {
     volumes_are_expanded_without_a_restart(&shell).await;
     uninstall_job_is_harmless_while_the_controller_exists(&shell).await;
     shell.run_section("clusters", "Removing a cluster").await;
+    let released = ["get", "events", "--field-selector=reason=MemberReleased", "-o=jsonpath={..involvedObject.name}"];
+    wait_for_output(&fleet.hub.kubectl(), &released, "checkout").await;
     let workload = shell
         .run("kubectl --context prod-eu -n shop get deploy,rolloutassignments -o yaml --show-managed-fields")
         .await;

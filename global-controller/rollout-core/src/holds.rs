@@ -202,7 +202,7 @@ pub(crate) fn may_update(view: RunView<'_>) -> Result<(), WaitingOn> {
         return Err(WaitingOn::StageEmpty { stage: stage.name.clone(), policy: stage.required_by.clone() });
     }
     members::check_health(view)?;
-    // If m1 could not roll back from v2, no other member gets v2. Once all have it, a hold protects nobody (rule 29).
+    // If m1 could not roll back from v2, no other member gets v2. Once all have it, a hold protects no member (rule 29).
     if let RollbackCheck::Rejected { member, reason } = &run.rollback_check
         && view.total().assigned < state.plan.len()
     {

@@ -253,7 +253,7 @@ impl<'a> Member<'a> {
             let is_undone = run.is_rolled_back() && run.can_undo(record);
             return !is_undone;
         }
-        // If v3 was rolled back after it passed a stage, v4 admits nobody else until a user resumes it.
+        // If v3 was rolled back after it passed a stage, v4 admits no further member until a user resumes it.
         if self.state.is_held(run) {
             return false;
         }

@@ -19,6 +19,7 @@ use serde_json::json;
 use tokio::runtime::Runtime;
 
 use super::{EAST, Fleet, MARS, WEST, invariants};
+#[allow(unused_imports)] // Not every test target that includes this module has a group.
 pub use group::Group;
 use reset::Baseline;
 

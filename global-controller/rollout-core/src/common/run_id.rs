@@ -70,3 +70,6 @@ impl RunId {
         self.0 > number
     }
 }
+
+/// Stands for the `metadata.generation` of a run whose start is not in the history. Real generations start at 1.
+pub(crate) const UNKNOWN_GENERATION: i64 = 0;

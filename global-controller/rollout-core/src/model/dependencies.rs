@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use crds::Revision;
 use serde::{Deserialize, Serialize};
 
+use crate::common::run_id::UNKNOWN_GENERATION;
 use crate::common::{RolloutName, StageName, Timestamp};
-use crate::model::history::UNKNOWN_GENERATION;
 
 /// The state of the rollouts in `dependsOn`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -21,9 +21,6 @@ pub const MAX_PAST_RUNS: usize = 100;
 /// the run list, and the journal entry for finished runs.
 pub(crate) const MAX_PAYLOADS_PER_DECISION: usize = 4;
 
-/// Stands for the `metadata.generation` of a run whose start is not in the history. Real generations start at 1.
-pub(crate) const UNKNOWN_GENERATION: i64 = 0;
-
 /// The runs of a rollout and their payloads.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -10,8 +10,8 @@ use crds::{Reason, Revision, RunOutcome};
 use persistent_map::Map;
 use serde::{Deserialize, Serialize};
 
+use crate::common::run_id::UNKNOWN_GENERATION;
 use crate::common::{MemberMap, MemberName, RolloutName, RunId, RunNumber, StageName, Timestamp};
-use crate::model::history::UNKNOWN_GENERATION;
 use crate::model::{
     ActionLog, Alerts, Cause, History, Inputs, MemberPhase, MemberRecord, Prerequisites, RevisionEvent, RevisionOrigin,
     Revisions, RolledBackImages, Run, RunPhase, SeenSpec, Standing,
@@ -436,7 +436,7 @@ impl RolloutState {
         }
     }
 
-    /// Returns whether nobody knows what a selected member runs, because it has not reported since the store was lost.
+    /// Returns whether a selected member is in an unknown state, because it has not reported since the store was lost.
     pub(crate) fn is_unreported(&self, name: &MemberName, inputs: &Inputs) -> bool {
         self.header.awaits_reports && !inputs.has_uploaded(name) && inputs.is_selected(name)
     }

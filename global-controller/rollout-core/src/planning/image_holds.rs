@@ -51,7 +51,7 @@ pub(crate) fn record_rolled_back_images(state: &mut RolloutState, revision: &Rev
         kept.extend(earlier.iter().flat_map(|other| other.payload.images()));
         entry.images.retain(|image| !kept.contains(image));
     } else if observed.changed.is_empty() && observed.unchanged.is_empty() {
-        // Nobody knows which image was new, so only a revision with all of them is held.
+        // It is unknown which image was new, so only a revision with all of them is held.
         entry.needs_all = true;
     } else {
         // There is no earlier revision, so what the members had before decides.

@@ -84,7 +84,7 @@ fn impact_if_involved(state: &RolloutState, desired: &DesiredState, before: &Mem
         before;
     let mut changed_keys =
         labels.keys().chain(after.labels.keys()).filter(|key| labels.get(*key) != after.labels.get(*key));
-    // Without a valid spec, nobody knows which labels it reads.
+    // Without a valid spec, it is unknown which labels it reads.
     let is_read = |key: &String| desired.rollout().is_none_or(|rollout| reads_label(state, rollout, key));
     let changes_eligibility = (cordoned, uploaded, api_level, binding)
         != (&after.cordoned, &after.uploaded, &after.api_level, &after.binding);

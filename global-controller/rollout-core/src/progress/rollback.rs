@@ -64,7 +64,7 @@ pub(super) fn assess_rollback(member: &Member<'_>, target: MemberTarget<'_>) -> 
             let is_counted = member_run >= rejected_run || member_run.started_after(state.header.settled_run);
             return is_counted.then_some(RollbackCategory::RolledBack);
         }
-        // After a store loss, nobody knows what the member runs until it reports (rule 42).
+        // After a store loss, it is unknown what the member runs until it reports (rule 42).
         _ if !inputs.has_uploaded(name) => RollbackCategory::Deferred,
         _ if matches!(target, MemberTarget::Advance(_)) => RollbackCategory::Fallback,
         _ => RollbackCategory::NoTarget,

@@ -120,7 +120,7 @@ impl Tally {
             due_times: BTreeSet::new(),
             stages: BTreeMap::new(),
         };
-        // The plan is indexed first, so that `position` can tell who is outside it.
+        // The plan is indexed first, so that `position` finds the members outside it.
         tally.index_names();
         let mut others: BTreeSet<&MemberName> = state.members.keys().collect();
         // After a store loss, a selected member without a record may still have a rejected revision (rule 42).

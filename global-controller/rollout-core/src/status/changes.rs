@@ -4,11 +4,9 @@ use std::collections::BTreeSet;
 
 use crds::{ActionKind, AppliedChange, Author, ChangeKind, ClusterChange, RunOutcome, truncate_middle};
 
+use crate::common::run_id::UNKNOWN_GENERATION;
 use crate::common::{MemberName, RunNumber, Timestamp};
 use crate::model::{Cause, RolloutState, Run, RunHistoryEntry};
-
-/// The `generation` of a history entry that was rebuilt from an adopted run, and therefore lacks its authors.
-const UNKNOWN_GENERATION: i64 = 0;
 
 /// Adds the author and the context to a change on `member`. `state` is that of the rollout with the change's UID. The
 /// author is unknown if its history no longer has the run.
