@@ -71,7 +71,7 @@ pub(crate) fn adopt_state(stored: &RolloutState, recovery: &Recovery, inputs: &I
     let status = &recovery.status;
     let mut state = stored.clone();
     state.header.epoch = recovery.epoch;
-    state.header.awaits_reports = true;
+    state.header.has_lost_store = true;
     state.header.settled_run = state.header.settled_run.max(RunNumber::new(status.settled_run.min(status.run)));
     state.header.strategy_has_approvals |= status.strategy_has_approvals;
     let Checkpoint { runs, revisions, rolled_back_images } = Checkpoint::decode(status);

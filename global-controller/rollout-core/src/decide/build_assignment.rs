@@ -290,6 +290,11 @@ pub(super) fn recall(draft: &mut Draft<'_>, name: &MemberName) {
     let Some((current, record)) = inputs.assignments.get(name).zip(draft.record_mut(name)) else { return };
     let policy = AssignmentPolicy { on_conflict: record.policy.on_conflict, ..AssignmentPolicy::default() };
     record.phase = MemberPhase::Observing;
+    // If prod is deselected at v3, reset by hand and selected again, v3 is a new update there, which a freeze blocks. With its stage,
+    // it would count as an update that has only missed its recall.
+    if !inputs.is_selected(name) {
+        record.stage = None;
+    }
     record.set_updated(UpdateStatus::Yes);
     record.policy = policy;
     record.awaits_pod_deletion = false;

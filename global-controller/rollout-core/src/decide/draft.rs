@@ -34,6 +34,8 @@ pub(super) struct Draft<'a> {
     pub is_incremental: bool,
     /// The members whose reports or reachability may not be in their records yet.
     pub unobserved: BTreeSet<MemberName>,
+    /// The members that this decision has released, by the kind and the text of the Event that will name them.
+    pub released: BTreeMap<(EventKind, String), Vec<MemberName>>,
     tally: Option<Tally>,
     /// The members whose records or inputs have changed since the tally examined them.
     stale_members: BTreeSet<MemberName>,
@@ -50,6 +52,7 @@ impl<'a> Draft<'a> {
             changed_members: BTreeSet::new(),
             is_incremental: false,
             unobserved: BTreeSet::new(),
+            released: BTreeMap::new(),
             tally: None,
             stale_members: BTreeSet::new(),
         }

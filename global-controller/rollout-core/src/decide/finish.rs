@@ -4,7 +4,7 @@
 use crds::Reason;
 
 use super::draft::Draft;
-use super::{authors, history, rollback, start};
+use super::{authors, history, release, rollback, start};
 use crate::analysis::AnalysisRun;
 use crate::common::{RunId, Timestamp};
 use crate::model::{Decision, EventKind, RolloutState};
@@ -16,6 +16,7 @@ use crate::waiting::WaitingOn;
 /// Completes the draft, and returns the decision. `before` is the state that it started from.
 pub(super) fn finish_decision(draft: &mut Draft<'_>, before: &RolloutState) -> Decision {
     let inputs = draft.inputs;
+    release::emit_released_events(draft);
     authors::record_authors(&mut draft.state, before, inputs);
     draft.state.header.strategy_has_approvals = draft.state.strategy_has_approvals(inputs);
     let history_limit = inputs.desired.rollout().map(|rollout| rollout.past_runs);

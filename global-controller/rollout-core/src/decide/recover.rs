@@ -127,9 +127,6 @@ fn adopt_after_store_loss(draft: &mut Draft<'_>) -> bool {
                 count_failures(run, state, inputs);
             });
         }
-    } else if draft.state.header.awaits_reports {
-        let mut members = draft.inputs.members.keys();
-        draft.state.header.awaits_reports = members.any(|name| draft.state.is_unreported(name, draft.inputs));
     }
     draft.has_more
 }

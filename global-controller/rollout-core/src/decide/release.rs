@@ -5,11 +5,11 @@ use crds::{CLUSTER_PLACEHOLDER, Intent, Payload, ReportOutcome, Revision};
 use super::build_assignment;
 use super::draft::Draft;
 use crate::common::{MemberName, RunId, format};
-use crate::model::{Command, EventKind, Inputs, MemberPhase, RunPhase};
+use crate::model::{Command, EventKind, Inputs, MemberPhase, RolloutState, RunPhase};
 use crate::waiting::PayloadDescription;
 
-/// The maximum number of objects that the Event of a release names.
-const MAX_OBJECTS: usize = 10;
+/// The maximum number of clusters, and of objects, that the Event of a release names.
+const MAX_LISTED: usize = 10;
 
 /// Forgets members that were bound to another cluster since their assignment was made, so that the new cluster is
 /// observed afresh and never gets the old one's previous state (rule 53).
@@ -92,19 +92,33 @@ pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &MemberName, snapshot
 /// reserved it.
 fn forget_member(draft: &mut Draft<'_>, name: &MemberName) {
     // The Event `Deleting` speaks for all members of a deleted rollout.
-    if !draft.state.header.deleting {
-        emit_released_event(draft, name);
+    if !draft.state.header.deleting
+        && let Some(leftovers) = describe_leftovers(name, &draft.state, draft.inputs)
+    {
+        draft.released.entry(leftovers).or_default().push(name.clone());
     }
     draft.remove_record(name);
     draft.discard_tally();
     draft.push_command(Command::Forget { member: name.clone() });
 }
 
-/// Says what stays on a released cluster, because nothing else will. A cluster without a revision gets no Event.
-fn emit_released_event(draft: &mut Draft<'_>, name: &MemberName) {
-    let state = &draft.state;
-    let Some(record) = state.members.get(name) else { return };
-    let Some(newest) = record.content.revision() else { return };
+/// Says what stays on the clusters that this decision has released, because nothing else will.
+///
+/// If a selector drops 5,000 clusters, one Event for each would overflow the queue that all rollouts share.
+pub(super) fn emit_released_events(draft: &mut Draft<'_>) {
+    for ((kind, leftovers), names) in std::mem::take(&mut draft.released) {
+        for names in names.chunks(MAX_LISTED) {
+            let subject = if names.len() == 1 { "cluster" } else { "clusters" };
+            let message = format!("Released {subject} {} with {leftovers}", format::list_bounded(names, MAX_LISTED));
+            draft.emit_event(kind, "MemberReleased", &message);
+        }
+    }
+}
+
+/// Describes the revisions and objects that stay on a member, with the kind of their Event. `None` if it has no revision.
+fn describe_leftovers(name: &MemberName, state: &RolloutState, inputs: &Inputs) -> Option<(EventKind, String)> {
+    let record = state.members.get(name)?;
+    let newest = record.content.revision()?;
     // A cluster that is deleted during the update from v2 to v3, or during its rollback, may have either.
     let mut revisions: Vec<&Revision> = record.content.revisions().collect();
     if record.phase.has_pending_rollback() {
@@ -115,19 +129,22 @@ fn emit_released_event(draft: &mut Draft<'_>, name: &MemberName) {
     let names: Vec<String> =
         revisions.iter().map(|revision| PayloadDescription::format_revision(revision, state)).collect();
     let payload = state.history.payloads.get(newest).or(state.run().map(|run| &run.payload));
-    let objects = payload.map(|payload| name_objects(payload, name, draft.inputs)).unwrap_or_default();
+    let objects = payload.map(|payload| name_objects(payload, name, inputs)).unwrap_or_default();
     let is_untrusted = revisions.iter().any(|revision| state.standing(revision).is_untrusted());
     let (kind, warning) = if is_untrusted {
-        (EventKind::Warning, " It may run a revision that is not accepted. Select it again, or restore it by hand.")
+        (
+            EventKind::Warning,
+            " A revision that is not accepted may be running. Restore it by hand, or select the cluster again.",
+        )
     } else {
         (EventKind::Normal, "")
     };
-    let message = format!(
-        "Cluster {name} was released with revision {}, and no rollback will include it.{warning} These objects stay on it: {}",
+    let text = format!(
+        "revision {}, which no rollback will remove.{warning} These objects stay: {}",
         names.join(" or "),
-        format::list_bounded(&objects, MAX_OBJECTS)
+        format::list_bounded(&objects, MAX_LISTED)
     );
-    draft.emit_event(kind, "MemberReleased", &message);
+    Some((kind, text))
 }
 
 /// Names the objects of a payload that a member has, in the variant that it was last assigned.

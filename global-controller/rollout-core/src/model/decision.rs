@@ -128,7 +128,7 @@ pub struct Event {
 }
 
 /// The type of an Event, which indicates whether it needs attention.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum EventKind {
     /// The Event is informational.
     Normal,

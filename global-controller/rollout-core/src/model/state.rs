@@ -61,9 +61,9 @@ pub struct Header {
     /// The images that users have rolled back (rule 57).
     #[serde(skip_serializing_if = "crate::gate::sample::is_default")]
     pub rolled_back_images: RolledBackImages,
-    /// Whether the store was lost, and a selected member has not reported since (rule 42).
+    /// Whether the records were ever rebuilt after a store loss. Only then can a member that has never reported have a revision.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub awaits_reports: bool,
+    pub has_lost_store: bool,
     /// The queued revision, so that it emits only one Event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub queued: Option<Revision>,
@@ -438,7 +438,7 @@ impl RolloutState {
 
     /// Returns whether a selected member is in an unknown state, because it has not reported since the store was lost.
     pub(crate) fn is_unreported(&self, name: &MemberName, inputs: &Inputs) -> bool {
-        self.header.awaits_reports && !inputs.has_uploaded(name) && inputs.is_selected(name)
+        self.header.has_lost_store && !inputs.has_uploaded(name) && inputs.is_selected(name)
     }
 
     /// Returns whether a spec with this revision returns to the accepted revision from a later run (rule 52).

@@ -124,8 +124,9 @@ impl Tally {
         tally.index_names();
         let mut others: BTreeSet<&MemberName> = state.members.keys().collect();
         // After a store loss, a selected member without a record may still have a rejected revision (rule 42).
-        if state.header.awaits_reports {
-            others.extend(inputs.members.keys().filter(|name| state.is_unreported(name, inputs)));
+        if state.header.has_lost_store {
+            let silent = inputs.members.iter().filter(|(_, info)| !info.uploaded).map(|(name, _)| name);
+            others.extend(silent.filter(|name| state.is_unreported(name, inputs)));
         }
         others.retain(|name| tally.position(name).is_none());
         if !others.is_empty() {

@@ -167,11 +167,11 @@ fn rule_24_step_repeats_with_the_next_member_when_the_last_updated_one_leaves() 
         sim.decide(),
         [
             "Normal StepStarted: Step 1 of 3 started: 25% covers 1 of 3 clusters (1 new); at most 1 updating at once",
-            "Warning MemberReleased: Cluster m01 was released with revision v2 (app=shop:v2), and no rollback will include it. \
-             It may run a revision that is not accepted. Select it again, or restore it by hand. \
-             These objects stay on it: Deployment shop/checkout",
             "Forget m01",
             "Observe m02: run 1 v2",
+            "Warning MemberReleased: Released cluster m01 with revision v2 (app=shop:v2), which no rollback will remove. \
+             A revision that is not accepted may be running. Restore it by hand, or select the cluster again. \
+             These objects stay: Deployment shop/checkout",
         ]
     );
     assert_eq!(

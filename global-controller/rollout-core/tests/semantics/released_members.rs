@@ -1,11 +1,11 @@
 //! Rules 36 and 42: the hub speaks only for the clusters that it manages now.
 
 use crds::ActionKind::{Abort, Rollback};
-use crds::{Phase, ReportOutcome};
+use crds::{Intent, Phase, ReportOutcome};
 use rollout_core::Reachability;
 
 use crate::simulation::policies::freeze;
-use crate::simulation::{Simulation, Spec, events};
+use crate::simulation::{Simulation, Spec, events, images};
 
 /// Returns the members m1 to m3, on which v2 and then v3 have succeeded.
 fn fleet() -> Simulation {
@@ -108,12 +108,52 @@ fn rule_42_rollback_that_was_complete_before_the_loss_waits_for_no_report() {
 }
 
 #[test]
-fn rule_42_member_that_joins_after_the_recovery_and_never_connects_delays_no_rollback() {
+fn rule_42_member_that_was_deselected_for_a_while_must_still_report() {
     let mut sim = fleet();
+    sim.set_unreachable("m3");
     sim.lose_and_adopt();
+    set_selected(&mut sim, "m3", false);
+    set_selected(&mut sim, "m3", true);
+    sim.apply_action(Rollback, "v3");
+    assert_eq!(sim.reason(), "RollbackIncomplete");
+}
+
+#[test]
+fn rule_42_member_that_never_connects_delays_no_rollback_unless_the_store_was_lost() {
+    let mut sim = fleet();
     sim.add_member("m4", "prod");
     sim.set_unreachable("m4");
     sim.members.get_mut("m4").unwrap().uploaded = false;
     sim.apply_action(Rollback, "v3");
     assert_eq!(sim.phase(), Phase::RolledBack);
+}
+
+#[test]
+fn rule_36_clusters_that_leave_together_share_events() {
+    let spec = Spec::selecting("[{setWeight: 100}]").with(|spec| spec.max_concurrency = Some("100%".to_owned()));
+    let mut sim = Simulation::with_fleet(26, spec);
+    sim.run_to_completion();
+    let leavers = sim.member_names().split_off(1);
+    for name in &leavers {
+        sim.delete_member(name);
+    }
+    let released = events(&sim.settle(), "MemberReleased");
+    assert_eq!(released.len(), 3, "{released:?}");
+    assert!(leavers.iter().all(|name| released.concat().contains(name)), "{released:?}");
+}
+
+#[test]
+fn rule_36_cluster_that_is_selected_again_during_its_run_does_not_pass_a_freeze() {
+    let mut sim = fleet();
+    sim.release_image("v4");
+    let applied_hash = sim.reports["m1"].applied_hash.clone();
+    assert!(applied_hash.is_some());
+    set_selected(&mut sim, "m1", false);
+    sim.agents.get_mut("m1").unwrap().live_images = Some(images("v3"));
+    // A real agent keeps this hash through all assignments of one revision.
+    sim.reports.get_mut("m1").unwrap().applied_hash = applied_hash;
+    sim.set_policies([freeze()]);
+    set_selected(&mut sim, "m1", true);
+    sim.run_for(600);
+    assert_eq!(sim.assignments["m1"].spec.intent, Intent::Observe);
 }
