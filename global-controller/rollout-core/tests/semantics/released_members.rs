@@ -150,10 +150,14 @@ fn rule_36_cluster_that_is_selected_again_during_its_run_does_not_pass_a_freeze(
     assert!(applied_hash.is_some());
     set_selected(&mut sim, "m1", false);
     sim.agents.get_mut("m1").unwrap().live_images = Some(images("v3"));
+    sim.settle();
     // A real agent keeps this hash through all assignments of one revision.
     sim.reports.get_mut("m1").unwrap().applied_hash = applied_hash;
     sim.set_policies([freeze()]);
     set_selected(&mut sim, "m1", true);
-    sim.run_for(600);
+    sim.advance(60);
+    sim.decide();
+    sim.decide();
+    assert!(sim.state_of("m1").starts_with("Frozen"), "{}", sim.state_of("m1"));
     assert_eq!(sim.assignments["m1"].spec.intent, Intent::Observe);
 }

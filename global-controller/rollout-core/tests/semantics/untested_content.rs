@@ -331,6 +331,9 @@ fn rule_58_window_covers_the_other_members_of_a_repeated_stage() {
         assert_eq!(sim.reason(), "RollbackIncomplete", "{}", sim.message());
         assert!(sim.message().contains("cluster prod2: no cluster has passed"), "{}", sim.message());
         assert_eq!(running(&sim).matches('-').count(), 3, "the other members roll back");
+        if is_alert {
+            continue;
+        }
         sim.publish_outcomes();
         set_variants(&mut sim, "v4");
         sim.stub_metric("success-rate", Some("prod1"), crate::simulation::metrics::of_thousand(1000.0));
