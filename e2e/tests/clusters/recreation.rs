@@ -95,8 +95,13 @@ fn rule_51_change_by_hand_in_between_is_kept() {
             kubectl_on(playground, member, &["-n", "shop", "set", "image", &workload, &image]).await;
         }
         apply(playground, &rollout(name, &images(name, BAD), IMPATIENT)).await;
-        wait_for_phase(playground, name, Phase::RolledBack).await;
+        // The rollback reaches the second member before any observation, so it asks for a person.
+        let status = wait_for_reason(playground, name, "RollbackIncomplete").await;
+        assert!(status.waiting_on.unwrap().message.contains(WEST));
         wait_for_tags(playground, name, ["hotfix", "hotfix"]).await;
+        apply(playground, &rollout(name, &images(name, "v3"), IMPATIENT)).await;
+        wait_for_phase(playground, name, Phase::Succeeded).await;
+        wait_for_tags(playground, name, ["v3", "v3"]).await;
     });
 }
 
