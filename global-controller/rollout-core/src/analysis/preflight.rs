@@ -22,7 +22,6 @@ use crate::progress::reports::current_report;
 use crate::progress::tally::Tally;
 use crate::progress::view::{RolloutView, RunView};
 
-pub(crate) const SERIES: &str = PREFLIGHT_SERIES;
 /// The number of members on which a run looks for request metrics before it holds.
 const MAX_SEARCHED: usize = 100;
 /// The number of members whose instrumentation the later ones try first. Some of them may be idle or unreachable.
@@ -182,7 +181,7 @@ impl<'a> Preflight<'a> {
             return None;
         }
         let has_metrics = |(key, sample): (&SampleKey, &Sample)| {
-            let is_complete_preflight = key.metric == SERIES && sample.is_complete_preflight();
+            let is_complete_preflight = key.metric == PREFLIGHT_SERIES && sample.is_complete_preflight();
             let has_series = sample.baselines.values().any(|baseline| baseline.discovery.is_confirmed);
             // A workload that is listed in `successRate.workloads` needs series of its own.
             let has_all_series = is_complete_preflight && has_series && !sample.total_is_empty;
@@ -245,7 +244,7 @@ impl<'a> Preflight<'a> {
                 view.total().assigned == 0 && self.next_members(view, 1).all(|name| self.sample(name).is_none());
             let limit = if is_first_round { MAX_SEARCHED } else { usize::MAX };
             due.requests.extend(members.take(limit).filter_map(|name| self.request(name)));
-            due.obsolete.retain(|key| key.metric != SERIES);
+            due.obsolete.retain(|key| key.metric != PREFLIGHT_SERIES);
         }
         let next_at = if at <= now { now + RETRY_DELAY } else { at };
         due.wake_at(next_at);

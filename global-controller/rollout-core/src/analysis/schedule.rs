@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use crds::{Check, CheckOperation, PodGroup, Verdict};
 
 use super::AnalysisRun;
+use super::baselines::PREFLIGHT_SERIES;
 use super::cancel::{add_cancellations, awaits_cancellation};
 use super::control_group::{compared_members, unchanged_members};
 use super::request::{DueMeasurements, MeasurementRequest, QueryRole, RequestPurpose, SeriesContext};
@@ -53,12 +54,12 @@ pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurement
     }
     let is_old = |key: &SampleKey, sample: &Sample| match key.metric.as_str() {
         // The next run may need the baselines of a preflight. A new leader may not have listed the members yet.
-        preflight::SERIES if !sample.baselines.is_empty() => key
+        PREFLIGHT_SERIES if !sample.baselines.is_empty() => key
             .member
             .as_ref()
             .is_none_or(|member| !inputs.members.contains_key(member) && !state.members.contains_key(member)),
         // The status shows the warnings of a preflight until the next run.
-        preflight::SERIES => state.live_runs().chain([run]).all(|run| run.number != sample.gate.run),
+        PREFLIGHT_SERIES => state.live_runs().chain([run]).all(|run| run.number != sample.gate.run),
         recheck::SERIES => run.recheck().is_none(),
         // A member with a record reports its images itself.
         live_images::SERIES => key.member.as_ref().is_none_or(|member| state.members.contains_key(member)),

@@ -61,7 +61,7 @@ fn withdraw_all(draft: &mut Draft<'_>) {
         let snapshot = if is_retained { release::Snapshot::Retain } else { release::Snapshot::Delete };
         release::withdraw_member(draft, &name, snapshot);
         // A member that has rolled back has no state to retain. Once its phase is `Withdrawing`, the next decision
-        // could not tell.
+        // could not detect that.
         if !is_retained
             && draft.changed_members.contains(&name)
             && let Some(record) = draft.record_mut(&name).filter(|record| record.phase == MemberPhase::Withdrawing)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crds::PlanResponse;
 
 use super::running_version::RunningVersion;
-use crate::analysis::preflight::SERIES;
+use crate::analysis::baselines::PREFLIGHT_SERIES;
 use crate::analysis::request::MeasurementRequest;
 use crate::analysis::warnings::{describe_preflight, gate_warnings};
 use crate::analysis::{Finding, MAX_COMPARED, Preflight, missing_source};
@@ -146,7 +146,7 @@ impl StagePreflight {
                 waiting.warn_of_hold(plan, &self.inputs);
             }
         }
-        let mut preflights = samples.iter().filter(|(key, _)| key.metric == SERIES).peekable();
+        let mut preflights = samples.iter().filter(|(key, _)| key.metric == PREFLIGHT_SERIES).peekable();
         if preflights.peek().is_some() && preflights.all(|(_, sample)| sample.total_is_empty) {
             let text = format!("for {}", format::workload(&self.run.payload));
             let waiting = WaitingOn::Preflight { finding: Finding::NoRequestMetrics, diagnosis: Diagnosis::new(text) };
@@ -180,7 +180,7 @@ impl StagePreflight {
         let failed = |finding: Finding| {
             let found = samples
                 .iter()
-                .filter(|(key, sample)| key.metric == SERIES && Finding::of(sample.verdict) == Some(finding));
+                .filter(|(key, sample)| key.metric == PREFLIGHT_SERIES && Finding::of(sample.verdict) == Some(finding));
             let mut found: Vec<_> = found.filter_map(|(key, sample)| Some((key.member.as_ref()?, sample))).collect();
             found.sort_by_key(|(name, _)| position(name));
             let names: Vec<&MemberName> = found.iter().map(|(name, _)| *name).collect();

@@ -180,7 +180,7 @@ impl SavedRun {
     pub fn restore(&self, content: crds::Payload, pipelines: &[&Arc<Pipeline>], inputs: &Inputs) -> Run {
         // An empty hash marks a pipeline that stands in for a lost one.
         let mut usable =
-            pipelines.iter().filter(|pipeline| pipeline.resolution.problem.is_none() && !pipeline.hash.is_empty());
+            pipelines.iter().filter(|pipeline| pipeline.resolution.problem.is_none() && !pipeline.is_lost());
         let original = usable.clone().find(|pipeline| pipeline_version(pipeline) == self.pipeline);
         // An accepted run with the wrong pipeline is still measured. No other run can continue until a successor
         // replaces it.

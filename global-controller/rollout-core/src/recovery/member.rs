@@ -54,7 +54,7 @@ pub(crate) fn adopt_member(
     }
     let Some(run) = run else { return Some(adopted) };
     // A pipeline that was lost does not say which members a stage has.
-    if !run.pipeline.hash.is_empty() {
+    if !run.pipeline.is_lost() {
         record.stage = Some(run.stage_at(inputs.stage_of(run, name, None)).name.clone());
     }
     if record.phase.is_rollback_assigned() {
