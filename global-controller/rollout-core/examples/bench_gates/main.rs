@@ -123,6 +123,9 @@ fn main() {
     let default = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs/development/benchmarks");
     let out = std::env::var_os("OUT").map_or(default, PathBuf::from);
     recorded::write_report(&out);
+    if recorded::is_filtered() {
+        return;
+    }
     let mut random = Random(20);
     let allowed = |name, members, failure_rate: f64, interval| Case {
         name,
