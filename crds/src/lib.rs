@@ -28,8 +28,7 @@ pub use api::health::{CertificateValidity, ControllerHealth, SourceData, SourceH
 pub use api::history::{RolloutHistory, RunOutcome, RunSummary};
 pub use api::images::{ClusterNames, ImageMatches, ImageSearch, ImageUsage, WorkloadTotals};
 pub use api::plan::{
-    BackTest, BackTestExample, BackTestedGate, PlanRequest, PlanResponse, PlannedContent, PlannedGate, PlannedMetric,
-    PlannedObject, PlannedStep, PlannedVariables,
+    PlanRequest, PlanResponse, PlannedContent, PlannedGate, PlannedMetric, PlannedObject, PlannedStep, PlannedVariables,
 };
 pub use api::runs::{
     CheckResult, DecisionRecord, EarlierRun, HistoryGaps, MeasurementRound, MetricRound, MetricUnit, RecordedEvent,

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use e2e::harness::TestDir;
 use e2e::process::cpu_seconds;
 use global_controller::SourceConfig;
-use global_controller::analysis::{EvalTimes, QueryMetrics, QueryOutput, SourceQuery, Sources, run_queries};
+use global_controller::analysis::{QueryMetrics, QueryOutput, SourceQuery, Sources, run_queries};
 use global_controller::config::remote::Secrets;
 use rollout_core::{MEMBER_MARK, MemberPattern, Query};
 
@@ -93,11 +93,9 @@ async fn measure((sources, metrics): &(Sources, QueryMetrics), members: usize, b
         (Instant::now(), thread_cpu_seconds(), metrics.success_count("central"));
     for _ in 0..ROUNDS {
         let at = i64::try_from(std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
-        let requests: Vec<SourceQuery<'_>> = queries
-            .iter()
-            .map(|query| SourceQuery { source: "central", tenant: "", query, times: EvalTimes::At(at) })
-            .collect();
-        for result in run_queries(sources, &requests).await.into_iter().flatten() {
+        let requests: Vec<SourceQuery<'_>> =
+            queries.iter().map(|query| SourceQuery { source: "central", tenant: "", query, at_millis: at }).collect();
+        for result in run_queries(sources, &requests).await {
             assert!(matches!(result, QueryOutput::Vector(_)), "{result:?}");
         }
     }

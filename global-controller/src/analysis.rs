@@ -9,7 +9,6 @@
 //! The evaluation time is an argument, so all members of one round are measured at the same time however long the round
 //! takes. A result is plain data. Every failure has a reason and is never represented as a number.
 
-pub(crate) mod backtest;
 mod live_images;
 pub(crate) mod member_queries;
 mod members;
@@ -25,7 +24,7 @@ pub(crate) use member_queries::MemberQueries;
 pub(crate) use prometheus::PLAN_TENANT;
 pub use prometheus::queries::{SourceQuery, run_queries};
 pub use prometheus::sources::Sources;
-pub use prometheus_query::{EvalTimes, Labels, QueryFailure, QueryOutput};
+pub use prometheus_query::{Labels, QueryFailure, QueryOutput};
 pub(crate) use providers::{Measurer, run_requests};
 pub(crate) use scheduler::run as measure;
 pub(crate) use web::WebSources;

@@ -20,7 +20,7 @@
 //! | `reconciler` | The decision loop, commits and recovery. |
 //! | `context` | The shared state from which tasks and routes are wired up. |
 //! | `delivery` | Assignment streams and webhooks. |
-//! | `analysis` | Prometheus queries for gates, and back-tests. |
+//! | `analysis` | Prometheus queries for gates and preflights. |
 //! | `status` | Statuses, Events, alerts, notifications and run history. |
 //! | `cache` | The hub cache, the store mirror, member liveness and snapshots. |
 //! | `pki` | Certificates and CA rotation. |

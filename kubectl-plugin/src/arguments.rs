@@ -220,7 +220,7 @@ pub(crate) enum Command {
   # Fail in CI if the file is out of date
   kubectl clusterrollout render --check rollout.yaml")]
     Render(Box<RenderArguments>),
-    /// Preview a rollout without applying it, and optionally back-test its gates
+    /// Preview a rollout without applying it
     ///
     /// Exits with 1 if a rollout is invalid, or would hold until an edit, a retry, a resume or a permission for an agent.
     /// Approvals, deployment windows, freezes, outages and spec.paused do not change the exit code.
@@ -228,8 +228,8 @@ pub(crate) enum Command {
   # Show the steps and gates of the rollout in rollout.yaml
   kubectl clusterrollout plan -f rollout.yaml
 
-  # Also evaluate the gates against the last 7 days of metrics
-  kubectl clusterrollout plan -f rollout.yaml --back-test=7d")]
+  # Also show the queries of each gate
+  kubectl clusterrollout plan -f rollout.yaml --verbose")]
     Plan(PlanArguments),
     /// Show what applying a file would change in a rollout and its payload
     ///
@@ -698,9 +698,6 @@ pub(crate) struct PlanArguments {
     pub name: Option<String>,
     #[command(flatten)]
     pub files: Files,
-    /// Back-test the gates against this much historical data (1m to 30d)
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
-    pub back_test: Option<Duration>,
     /// Show what would change on each group of clusters. Requires the deploy verb on the payload's namespaces
     #[arg(long)]
     pub diff: bool,
@@ -1359,7 +1356,7 @@ mod tests {
 
     #[test]
     fn plan_requires_either_a_name_or_files() {
-        assert!(parse("kubectl-clusterrollout plan checkout --back-test 7d --controller http://127.0.0.1:1").is_ok());
+        assert!(parse("kubectl-clusterrollout plan checkout --controller http://127.0.0.1:1").is_ok());
         for files in ["-f rollout.yaml", "-f a.yaml -f b.yaml", "-R -f dir", "-k dir", "-f - --server-side"] {
             assert!(parse(&format!("kubectl-clusterrollout plan {files}")).is_ok(), "{files}");
         }

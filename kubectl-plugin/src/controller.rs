@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 
 /// Timeout of one request.
 const TIMEOUT: Duration = Duration::from_secs(15);
-/// Timeout of a plan request. A preflight may take 40 seconds, and a back-test two minutes.
+/// Timeout of a plan request. A preflight may take 40 seconds, after the pull of an artifact.
 const PLAN_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// Environment variable with a hub token, for controllers that require a login. Kubeconfig credentials are never sent

@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use analysis_provider::Provider;
 use crds::QueryResult;
-use prometheus_query::{
-    Address, EvalTimes, QueryFailure, QueryOutput, QueryRequest, ServerHealth, send_query, with_causes,
-};
+use prometheus_query::{Address, QueryOutput, QueryRequest, ServerHealth, send_query, with_causes};
 use reqwest::Client;
 use reqwest::header::{HeaderMap, HeaderValue};
 use tokio::sync::Mutex;
@@ -74,12 +72,9 @@ impl<'q> Provider<MetricQuery<'q>> for PrometheusProvider {
                 return QueryResult::Failed(crds::shorten_message(&reason, MAX_MESSAGE_CHARS));
             }
         };
-        let times = EvalTimes::At(query.at_millis);
-        let request = QueryRequest { query: query.text, times };
+        let request = QueryRequest { query: query.text, at_millis: query.at_millis };
         let headers = token.into_iter().map(|token| (reqwest::header::AUTHORIZATION, token)).collect();
-        let (reply, health) = send_query(client, &self.config.url, headers, request, query.timeout).await;
-        // An instant query has exactly one result.
-        let response = reply.split_by_time(times).pop().unwrap_or(QueryOutput::Failed(QueryFailure::Timeout));
+        let (response, health) = send_query(client, &self.config.url, headers, request, query.timeout).await;
         if health != ServerHealth::Healthy {
             tracing::warn!(query = query.text, ?response, "Prometheus query failed");
         }

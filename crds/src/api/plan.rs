@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Approval, ClusterScopeRollout, MemberCluster, ObjectRef, Revision, RolloutAnalysisTemplate, RolloutStrategy,
-    Verdict, WaitingOnStatus,
+    WaitingOnStatus,
 };
 
 /// A request for the plan of a rollout.
@@ -32,10 +32,6 @@ pub struct PlanRequest {
     /// on the hub, or is added.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub policies: Vec<crate::RolloutPolicy>,
-    /// The length of the period to back-test the gates against, in seconds: 60 to 2592000 (30 days). If unset, no
-    /// back-test runs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub back_test_seconds: Option<i64>,
     /// Whether to compare the payload with what the members run. Requires the deploy verb.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub diff: bool,
@@ -80,9 +76,6 @@ pub struct PlanResponse {
     /// The replica to ask for a complete plan. Set if the preflight needs the agents, which only the leader can query.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
-    /// The back-test results of the rollout's gates.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub back_test: Option<BackTest>,
     /// The changes for each group of members, largest group first. Set only if a diff was requested.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub diffs: Vec<super::diff::PlannedDiff>,
@@ -195,60 +188,4 @@ pub struct PlannedMetric {
     pub schedule: String,
     /// A human-readable description of the success condition.
     pub condition: String,
-}
-
-/// The results of evaluating a rollout's gates against historical metrics.
-///
-/// The metrics come from earlier revisions, so a gate that fails here fails on a revision that is presumed good.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct BackTest {
-    /// The start of the first simulated pause.
-    pub from: Time,
-    /// The end of the last simulated pause.
-    pub to: Time,
-    /// The gates, by step.
-    pub gates: Vec<BackTestedGate>,
-    /// Human-readable notes on how the back-test differs from a real rollout.
-    pub notes: Vec<String>,
-}
-
-/// The back-test results of one gate.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct BackTestedGate {
-    /// The name of the stage. Empty for a rollout without stages.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub stage: String,
-
-    /// The step number, starting at 1.
-    pub step: usize,
-    /// The number of members that were queried.
-    pub members: usize,
-    /// The number of simulated pauses, which are spread evenly over the period.
-    pub pauses: usize,
-    /// The number of pauses in which the gate would have passed.
-    pub passed: usize,
-    /// The number of pauses in which the gate would have failed.
-    pub failed: usize,
-    /// The number of pauses in which the gate would have been inconclusive.
-    pub inconclusive: usize,
-    /// The number of pauses in which the gate would have had no data.
-    pub no_data: usize,
-    /// The time between measurements, in seconds.
-    pub interval_seconds: u32,
-    /// The first pause for each verdict other than `Pass`.
-    pub examples: Vec<BackTestExample>,
-}
-
-/// A simulated pause that did not pass.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct BackTestExample {
-    /// The start of the pause.
-    pub started_at: Time,
-    /// The verdict at the end of the pause.
-    pub verdict: Verdict,
-    /// A human-readable explanation of the verdict.
-    pub message: String,
 }

@@ -1,12 +1,10 @@
 //! Metric gates with a real Prometheus that scrapes simulated traffic: passing, rolling back and holding.
 
-use std::time::Instant;
-
 use crate::common::{
     CANARY, V2, apply, assert_contains_all, assert_fails, assert_only_rolled_back, checkout_states, controllers,
     members_with, rollout, shared, status, wait_for_describe, wait_for_phase, wait_for_reason, wait_for_status,
 };
-use crds::{GateStatus, Phase, PlanResponse, Verdict};
+use crds::{GateStatus, Phase, Verdict};
 use e2e::playground::{Playground, Rule};
 
 const MEMBERS: [&str; 3] = [CANARY, "prod-us-west", "prod-mars"];
@@ -227,24 +225,20 @@ fn leader_crash_during_pause_loses_no_measurements() {
 
 #[test]
 #[ignore = "make test-long"]
-fn plan_shows_steps_and_back_test() {
+fn plan_shows_steps_and_changes_nothing() {
     shared::THREE_WITH_PROMETHEUS.run(async |playground| {
-        // The back-test needs the metrics of a healthy canary, a failing one, and one without traffic.
-        let started = Instant::now();
         good_image_passes(playground).await;
-        failing_image_is_rolled_back(playground).await;
-        missing_traffic_holds(playground).await;
 
         let before = (checkout_states(playground).await, status(playground, "checkout").await.unwrap().run);
         let (plugin, url) = (playground.plugin(), controllers::dashboard_url(playground));
         let file = playground.dir().join("planned.yaml");
         let write = |yaml: &str| std::fs::write(&file, yaml).unwrap();
-        let plan = async |extra: &[&str]| {
+        let plan = async || {
             let arguments = ["plan", "--verbose", "-f", file.to_str().unwrap(), "--controller", &url];
-            plugin.run(&[&arguments[..], extra].concat()).await.unwrap()
+            plugin.run(&arguments).await.unwrap()
         };
         write(&checkout(&image("v7"), "{interval: 5}"));
-        let output = plan(&[]).await;
+        let output = plan().await;
         assert!(output.success, "{output:?}");
         let expected = [
             "3 clusters, 2 steps, minimum duration 25s",
@@ -254,29 +248,17 @@ fn plan_shows_steps_and_back_test() {
             "cluster=\"prod-us-east\"",
         ];
         assert_contains_all(&output.stdout, &expected);
-        // With a fixed period, a slow machine would leave out the failing images. A back-test has at most 100 pauses.
-        let minutes = (started.elapsed().as_secs() / 60).min(25);
-        let pauses = (minutes * 4).try_into().unwrap();
-        let back_test_output = plan(&["--back-test", &format!("{minutes}m"), "-o", "json"]).await;
-        let response: PlanResponse = serde_json::from_str(&back_test_output.stdout)
-            .unwrap_or_else(|error| panic!("{error}: {back_test_output:?}"));
-        let gates = response.back_test.unwrap().gates;
-        let first = &gates[0];
-        assert_eq!((gates.len(), first.step, first.members, first.pauses), (2, 1, 1, pauses), "{first:?}");
-        assert!(first.passed > 0 && first.failed + first.no_data > 0, "{first:?}");
-        assert_eq!(first.passed + first.failed + first.inconclusive + first.no_data, pauses, "{first:?}");
-        assert!(first.examples.iter().all(|example| example.message.contains("prod-us-east")), "{first:?}");
 
         // `plan` rejects an invalid spec as `apply` would, plus what only the controller can detect.
         write(&checkout(&image("v7"), "{interval: 1}"));
-        let rejected = plan(&[]).await;
+        let rejected = plan().await;
         assert!(!rejected.success && rejected.stderr.contains("spec.analysis.interval"), "{rejected:?}");
         write(&checkout(&image("v7"), "{metrics: [{name: lag, query: 'sum(', condition: value < 1}]}"));
-        let rejected = plan(&[]).await;
+        let rejected = plan().await;
         assert!(!rejected.success && rejected.stderr.contains("must be PromQL"), "{rejected:?}");
         let other = checkout(&image("v7"), "{interval: 5}").replacen("name: checkout", "name: other", 1);
         write(&other);
-        let conflicted = plan(&[]).await;
+        let conflicted = plan().await;
         assert!(!conflicted.success && conflicted.stdout.contains("would not start: Conflicted"), "{conflicted:?}");
         let after = (checkout_states(playground).await, status(playground, "checkout").await.unwrap().run);
         assert_eq!(after, before, "plan must not change anything");

@@ -74,7 +74,7 @@ pub use planning::policy::{Opening, PolicyBlock, relevant_policies};
 pub use planning::selection::{MemberSelection, select_members};
 pub use planning::withholding::Delivery;
 pub use preview::transitions::{ContentVersion, Transition, transitions};
-pub use preview::{BacktestOutcome, GateBacktest, PlanPreflight, gate_backtests, preview};
+pub use preview::{PlanPreflight, preview};
 pub use progress::reports::MemberProblem;
 pub use recovery::hub::{detect_hub_restore, is_missing};
 pub use recovery::is_recovering;

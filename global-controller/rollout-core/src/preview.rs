@@ -1,6 +1,6 @@
 //! Previews a rollout against the current fleet without changing anything.
 
-pub(crate) mod backtest;
+mod gate_queries;
 mod pauses;
 mod pod_canary;
 mod policies;
@@ -36,7 +36,6 @@ use crate::planning::selection::select_members;
 use crate::planning::stages::admit;
 use crate::waiting::WaitingOn;
 
-pub use backtest::{BacktestOutcome, GateBacktest};
 pub use preflight::PlanPreflight;
 
 /// The note that replaces the steps when the spec returns to the accepted revision.
@@ -106,27 +105,6 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
     plan.warnings.extend(readiness_probe_warning(&members, inputs));
     plan.warnings.extend(unlabeled_for_overrides(payload, &members, inputs));
     plan
-}
-
-/// Returns a backtest, with its 1-based step number, for each pause that measures metrics. Each covers at most
-/// `max_members` members.
-pub fn gate_backtests(
-    rollout: &Rollout,
-    inputs: &Inputs,
-    max_members: usize,
-    max_measurements: u32,
-) -> Vec<(usize, GateBacktest)> {
-    let members = select_members(rollout, &inputs.members).members;
-    if members.is_empty() {
-        return Vec::new();
-    }
-    let Some(payload) = rollout.payload.as_ref() else { return Vec::new() };
-    let waves = plan_waves(rollout, payload, &members, BTreeSet::new(), inputs);
-    let for_wave = |wave: &Wave| {
-        let backtest = wave.backtest(max_members, inputs)?;
-        Some((wave.run.step_number(), backtest.limit_measurements(max_measurements)))
-    };
-    waves.iter().filter_map(for_wave).collect()
 }
 
 /// A step of the rollout.
@@ -373,10 +351,6 @@ impl Wave {
         metrics.map(|metric| metric.first_measurement_seconds(0)).fold(timers, u32::max)
     }
 
-    fn backtest(&self, max_members: usize, inputs: &Inputs) -> Option<GateBacktest> {
-        GateBacktest::of(&self.run, &self.members, self.end, max_members, inputs)
-    }
-
     fn planned_step(&self, inputs: &Inputs) -> PlannedStep {
         let Self { run, members, start, end, promoted, pods } = self;
         let number = run.step_number();
@@ -406,8 +380,7 @@ impl Wave {
             return None;
         }
         let gate = self.run.gating.gate.as_ref()?;
-        let backtest = self.backtest(1, inputs);
-        let requests = backtest.as_ref().map(|backtest| backtest.first_requests(inputs.now)).unwrap_or_default();
+        let requests = gate_queries::first_requests(&self.run, &self.members, self.end, inputs);
         let variant = self.run.measured_variant(self.members.first(), inputs);
         let has_control_group = self.end < self.members.len();
         let series_count = |metric: &Metric| match metric.rule {

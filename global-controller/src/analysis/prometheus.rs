@@ -15,13 +15,12 @@ use std::collections::BTreeMap;
 use analysis_provider::Provider;
 use crds::QueryResult;
 use futures::future::BoxFuture;
-use prometheus_query::{EvalTimes, QueryOutput};
-use rollout_core::{Query, QueryTarget};
+use prometheus_query::QueryOutput;
 
 use queries::{SourceQuery, run_queries};
 use sources::Sources;
 
-/// The tenant of all plans and back-tests. The hub has not admitted their rollouts, so they use no real tenant's share.
+/// The tenant of all plans. The hub has not admitted their rollouts, so they use no real tenant's share.
 pub(crate) const PLAN_TENANT: &str = "plan";
 
 impl<'q> Provider<SourceQuery<'q>> for Sources {
@@ -30,29 +29,21 @@ impl<'q> Provider<SourceQuery<'q>> for Sources {
     }
 
     fn start_all<'a>(&'a self, queries: &'a [SourceQuery<'q>]) -> BoxFuture<'a, Vec<QueryResult>> {
-        fn key<'a>(one: &SourceQuery<'a>) -> (&'a str, EvalTimes, &'a str) {
-            (one.source, one.times, &one.query.text)
+        fn key<'a>(one: &SourceQuery<'a>) -> (&'a str, i64, &'a str) {
+            (one.source, one.at_millis, &one.query.text)
         }
         // The preflights of all members contain the same fleet-wide queries, which are sent once.
         let distinct: BTreeMap<_, SourceQuery<'_>> = queries.iter().map(|one| (key(one), *one)).collect();
         Box::pin(async move {
             let outputs = run_queries(self, &distinct.values().copied().collect::<Vec<_>>()).await;
-            let by_key: BTreeMap<_, QueryOutput> = distinct.into_keys().zip(outputs.into_iter().flatten()).collect();
+            let by_key: BTreeMap<_, QueryOutput> = distinct.into_keys().zip(outputs).collect();
             queries.iter().filter_map(|one| by_key.get(&key(one)).cloned()).map(to_query_result).collect()
         })
     }
 }
 
-/// Returns the query of a back-test, or `None` for a check or a query that an agent runs.
-pub(super) fn source_query(query: &Query, times: EvalTimes) -> Option<SourceQuery<'_>> {
-    match (&query.target, &query.check) {
-        (QueryTarget::Source(source), None) => Some(SourceQuery { source, tenant: PLAN_TENANT, query, times }),
-        _ => None,
-    }
-}
-
 /// Converts a Prometheus result to a provider's result, dropping the labels.
-pub(super) fn to_query_result(result: QueryOutput) -> QueryResult {
+fn to_query_result(result: QueryOutput) -> QueryResult {
     match result {
         QueryOutput::Vector(series) => QueryResult::Values(series.into_iter().map(|(_, value)| value).collect()),
         QueryOutput::Scalar(value) => QueryResult::Values(vec![value]),

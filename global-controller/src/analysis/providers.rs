@@ -10,7 +10,7 @@ use store::Store;
 
 use super::members::AgentQueries;
 use super::web::{WebQuery, WebSources};
-use super::{EvalTimes, MemberQueries, SourceQuery, Sources};
+use super::{MemberQueries, SourceQuery, Sources};
 use crate::cache::Caches;
 use crate::common::metrics::Metrics;
 
@@ -45,7 +45,7 @@ pub(crate) async fn run_requests(
         match (&query.target, &query.check) {
             (QueryTarget::Member(member), _) => for_agents.push((member.as_str(), query)),
             (QueryTarget::Source(source), None) => {
-                for_sources.push(SourceQuery { source, tenant, query, times: EvalTimes::At(at.as_millis()) });
+                for_sources.push(SourceQuery { source, tenant, query, at_millis: at.as_millis() });
             }
             (QueryTarget::Source(_), Some(check)) => checks.push(check),
         }

@@ -44,7 +44,7 @@ pub fn sources_with_metrics(config: SourceConfig, secrets: Secrets) -> (Sources,
 
 /// Runs `query` at a fixed historical time.
 pub async fn run_query(sources: &Sources, query: &str) -> QueryOutput {
-    sources.query("central", query, 1_700_000_000_250, Instant::now() + TIMEOUT).await
+    sources.query("central", "", query, 1_700_000_000_250, Instant::now() + TIMEOUT).await
 }
 
 pub async fn expect_failure(sources: &Sources, query: &str) -> QueryFailure {

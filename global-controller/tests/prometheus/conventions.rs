@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use crds::{MeasuredFrom, MeasuredWorkload, MetricConvention, QueryResult};
 use e2e::harness::TestDir;
-use global_controller::analysis::{EvalTimes, SourceQuery, Sources, run_queries};
+use global_controller::analysis::{SourceQuery, Sources, run_queries};
 use rollout_core::{Instrumentation, MEMBER_MARK, MemberPattern, Query, Template, pod_name_pattern};
 
 use super::common::{config, run_query, sources, values};
@@ -224,12 +224,12 @@ async fn evaluate(sources: &Sources, template: &Template, kind: &str, name: &str
     let single = values(&run_query(sources, &queries[0].text).await);
     // Without their own text, the queries succeed only as a batch.
     let queries = queries.map(|query| Query { text: String::new(), ..query });
-    let times = EvalTimes::At(i64::try_from(END).unwrap() * 1000 + 250);
+    let at_millis = i64::try_from(END).unwrap() * 1000 + 250;
     let batched = run_queries(
         sources,
-        &queries.each_ref().map(|query| SourceQuery { source: "central", tenant: "", query, times }),
+        &queries.each_ref().map(|query| SourceQuery { source: "central", tenant: "", query, at_millis }),
     )
     .await;
-    assert_eq!(values(&batched[0][0]), single);
+    assert_eq!(values(&batched[0]), single);
     single
 }

@@ -8,7 +8,7 @@ use axum::Router;
 use axum::extract::Request;
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use global_controller::analysis::{EvalTimes, QueryFailure, QueryOutput};
+use global_controller::analysis::{QueryFailure, QueryOutput};
 use global_controller::config::HeaderSource;
 use global_controller::{Credentials, Headers, SourceConfig};
 use tokio::net::TcpListener;
@@ -53,7 +53,7 @@ async fn rule_27_unresponsive_server_times_out() {
 
     // The caller's deadline takes precedence over timeouts and retries.
     for sources in [&sources, &long_timeout] {
-        let query = sources.query("central", "1", 0, Instant::now() + Duration::from_millis(500));
+        let query = sources.query("central", "", "1", 0, Instant::now() + Duration::from_millis(500));
         assert_eq!(timeout(TIMEOUT, query).await.unwrap(), QueryOutput::Failed(QueryFailure::Timeout));
         assert!(new_attempts() <= 1, "the query was retried after its deadline");
     }
@@ -164,7 +164,7 @@ async fn tenant_gets_half_of_the_concurrent_queries() {
     let late_query = async {
         timeout(TIMEOUT, in_flight.subscribe().wait_for(|count| *count >= 3)).await.unwrap().unwrap();
         // All permits are held until the release, so this query cannot get one, however long it is delayed.
-        let result = sources.query("central", "1", 0, Instant::now() + Duration::from_millis(20)).await;
+        let result = sources.query("central", "", "1", 0, Instant::now() + Duration::from_millis(20)).await;
         released.send_replace(true);
         result
     };
@@ -195,7 +195,7 @@ async fn rule_27_slow_tenants_do_not_block_another() {
     let slow = ["a", "b", "c"]
         .repeat(8)
         .into_iter()
-        .map(|tenant| sources.query_at_times("central", tenant, "slow", EvalTimes::At(0), Instant::now() + hour));
+        .map(|tenant| sources.query("central", tenant, "slow", 0, Instant::now() + hour));
     let other = async {
         timeout(TIMEOUT, in_flight.subscribe().wait_for(|count| *count >= 8)).await.unwrap().unwrap();
         run_query(&sources, "1").await

@@ -1,7 +1,7 @@
 //! Tests against a real Prometheus that batched queries give each member the same result as individual queries.
 
 use e2e::harness::{TestDir, wait_for};
-use global_controller::analysis::{EvalTimes, Labels, QueryOutput, SourceQuery, run_queries};
+use global_controller::analysis::{Labels, QueryOutput, SourceQuery, run_queries};
 use global_controller::config::remote::Secrets;
 use rollout_core::{MEMBER_MARK, MemberPattern, Query};
 use tokio::time::Instant;
@@ -73,40 +73,21 @@ async fn rule_23_batched_queries_match_individual_queries() {
     let (sources, metrics) = sources_with_metrics(config(prometheus.url()), Secrets::none());
     // Evaluate before the latest scrape, so that all queries see the same samples.
     let now = i64::try_from(std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs()).unwrap();
-    let (first, step, count) = ((now - 4) * 1000, 1000, 3);
-    let at = first + (count - 1) * step;
+    let at = (now - 2) * 1000;
     let queries: Vec<Query> =
         QUERIES.iter().flat_map(|template| (0..MEMBERS).map(|member| query(template, member))).collect();
-    let requests: Vec<SourceQuery<'_>> = queries
-        .iter()
-        .map(|query| SourceQuery { source: "central", tenant: "", query, times: EvalTimes::At(at) })
-        .collect();
-    let batched: Vec<QueryOutput> = run_queries(&sources, &requests).await.into_iter().flatten().collect();
+    let requests: Vec<SourceQuery<'_>> =
+        queries.iter().map(|query| SourceQuery { source: "central", tenant: "", query, at_millis: at }).collect();
+    let batched = run_queries(&sources, &requests).await;
     assert_eq!(batched.len(), requests.len());
     // Three requests per batchable query, and one per member for the others.
     assert_eq!(metrics.success_count("central"), 14 * 3 + 3 * 250, "number of requests");
     let mut with_series = 0;
     for (request, batched) in requests.iter().zip(&batched) {
-        let individual = sources.query(request.source, &request.query.text, at, Instant::now() + TIMEOUT).await;
+        let individual = sources.query(request.source, "", &request.query.text, at, Instant::now() + TIMEOUT).await;
         assert_eq!(format_for_comparison(batched), format_for_comparison(&individual), "{}", request.query.text);
         with_series += usize::from(matches!(individual, QueryOutput::Vector(series) if !series.is_empty()));
     }
     assert!(with_series > requests.len() / 2, "{with_series} of {} have series", requests.len());
-
-    // A range query must match the instant query at each of its times.
-    let range = EvalTimes::Range { first, step, count };
-    let ranged: Vec<SourceQuery<'_>> =
-        requests.iter().map(|request| SourceQuery { times: range, ..*request }).collect();
-    for (request, ranged) in requests.iter().zip(run_queries(&sources, &ranged).await).step_by(7) {
-        for (at, ranged) in range.timestamps().into_iter().zip(&ranged) {
-            let individual = sources.query(request.source, &request.query.text, at, Instant::now() + TIMEOUT).await;
-            assert_eq!(
-                format_for_comparison(ranged),
-                format_for_comparison(&individual),
-                "{} at {at}",
-                request.query.text
-            );
-        }
-    }
     prometheus.part().stop().await;
 }

@@ -1,4 +1,4 @@
-//! `plan`: previews a rollout before it is applied, and optionally back-tests its gates.
+//! `plan`: previews a rollout before it is applied.
 
 pub(super) mod files;
 mod rejection;
@@ -7,9 +7,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use anyhow::{Result, ensure};
-use crds::{
-    BackTest, BackTestedGate, PlanRequest, PlanResponse, PlannedContent, PlannedGate, PlannedMetric, PlannedStep,
-};
+use crds::{PlanRequest, PlanResponse, PlannedContent, PlannedGate, PlannedMetric, PlannedStep};
 use kube::ResourceExt as _;
 use rollout_client::HubClient;
 use rollout_client::run::format_step;
@@ -19,7 +17,7 @@ use crate::commands::plan::files::AppliedObjects;
 use crate::controller;
 use crate::output::{self, align_columns, format_names, wrap};
 use crate::port_forward::{connect_to_controller, forward_to_pod};
-use crate::time::{format_age, format_duration, format_relative};
+use crate::time::format_duration;
 
 /// Maximum length of a variable's value in the table. JSON output has the whole value.
 const MAX_VALUE_CHARS: usize = 80;
@@ -29,7 +27,6 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Pl
         Some(name) => AppliedObjects { rollouts: vec![hub.rollout(name).await?], ..AppliedObjects::default() },
         None => files::dry_run_files(connection, &arguments.files).await?,
     };
-    let back_test_seconds = arguments.back_test.map(|duration| i64::try_from(duration.as_secs())).transpose()?;
     let mut plans = Vec::new();
     let address = connect_to_controller(connection, &arguments.controller).await?;
     for rollout in rollouts {
@@ -45,7 +42,6 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Pl
             templates: templates.clone(),
             strategies: strategies.clone(),
             policies: policies.clone(),
-            back_test_seconds,
             diff: arguments.diff,
         };
         match controller::request_plan(&address.url, &request).await {
@@ -159,9 +155,6 @@ fn format_plan(plan: &PlanResponse) -> String {
         text += &wrap("Note: ", note);
     }
     text.extend(plan.diffs.iter().map(format_diff));
-    if let Some(back_test) = &plan.back_test {
-        text.push_str(&format_back_test(back_test));
-    }
     text
 }
 
@@ -293,42 +286,6 @@ fn format_gate(step: &PlannedStep, gate: &PlannedGate) -> String {
     text
 }
 
-fn format_back_test(back_test: &BackTest) -> String {
-    let window = format_age(back_test.to.0.as_second() - back_test.from.0.as_second());
-    let mut text = format!(
-        "
-Back-test of the last {window}, against the revisions running at the time:
-"
-    );
-    let header = ["STAGE", "STEP", "CLUSTERS", "PAUSES", "PASSED", "FAILED", "INCONCLUSIVE", "NO-DATA"];
-    let mut lines = vec![header.map(str::to_owned)];
-    let with_percent = |count: usize, gate: &BackTestedGate| match (count, gate.pauses) {
-        (0, _) | (_, 0) => "0".to_owned(),
-        (count, pauses) => format!("{count} ({}%)", count * 100 / pauses),
-    };
-    for gate in &back_test.gates {
-        let counts = [gate.passed, gate.failed, gate.inconclusive, gate.no_data].map(|count| with_percent(count, gate));
-        let [passed, failed, inconclusive, no_data] = counts;
-        let [step, members, pauses] = [gate.step, gate.members, gate.pauses].map(|count| count.to_string());
-        lines.push([gate.stage.clone(), step, members, pauses, passed, failed, inconclusive, no_data]);
-    }
-    text.push_str(&align_columns(&lines, &["STAGE"]));
-    for gate in &back_test.gates {
-        for example in &gate.examples {
-            let at = example.started_at.0;
-            let verdict = example.verdict.as_str();
-            // Print the exact time too, so that the user can repeat the query in Prometheus.
-            let age = format_relative(at, back_test.to.0);
-            let step = format_step(&gate.stage, gate.step);
-            text += &wrap("  ", &format!("{step}, {age} ({at}): {verdict}: {}", example.message));
-        }
-    }
-    for note in &back_test.notes {
-        text += &wrap("Note: ", note);
-    }
-    text
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -336,7 +293,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn plan_shows_steps_gates_and_back_test() {
+    fn plan_shows_steps_and_gates() {
         let gate = |series: i32| {
             json!({"series": series, "metrics": [
                 {"name": "success-rate", "member": "m1", "queries": ["good{c=\"m1\"}", "total{c=\"m1\"}"],
@@ -352,10 +309,6 @@ mod tests {
             "waitingOn": {"reason": "Conflicted", "message": "details"},
             "steps": [step(1, 1, &["m1"]), step(2, 2, &["m2"])],
             "notes": ["mind this"],
-            "backTest": {"from": "2026-01-01T00:00:00Z", "to": "2026-01-08T00:00:00Z", "notes": ["and that"], "gates": [
-                {"step": 1, "members": 1, "pauses": 100, "passed": 97, "failed": 1, "inconclusive": 0, "noData": 2,
-                 "intervalSeconds": 30, "examples": [
-                    {"startedAt": "2026-01-02T03:04:05Z", "verdict": "Fail", "message": "success-rate on m1: 99%"}]}]},
         }))
         .unwrap();
         assert_eq!(
@@ -372,13 +325,7 @@ mod tests {
              \x20   good{c=\"m1\"} (cluster m1)\n\
              \x20   total{c=\"m1\"} (cluster m1)\n\
              \n\
-             Note: mind this\n\
-             \n\
-             Back-test of the last 7d, against the revisions running at the time:\n\
-             STEP   CLUSTERS   PAUSES   PASSED     FAILED   INCONCLUSIVE   NO-DATA\n\
-             1      1          100      97 (97%)   1 (1%)   0              2 (2%)\n\
-             \x20 step 1, 5d ago (2026-01-02T03:04:05Z): Fail: success-rate on m1: 99%\n\
-             Note: and that\n"
+             Note: mind this\n"
         );
         remove_queries(&mut plan);
         let text = format_plan(&plan);

@@ -7,10 +7,8 @@ use reqwest::{Client, RequestBuilder};
 
 use crate::address::Address;
 use crate::response::{
-    AttemptResult, QueryFailure, QueryOutput, QueryResponse, ServerHealth, parse_response, truncate_message,
-    with_causes,
+    AttemptResult, QueryFailure, QueryOutput, ServerHealth, parse_response, truncate_message, with_causes,
 };
-use crate::times::EvalTimes;
 
 /// Maximum response size. One series for each of 10,000 members takes a third of it.
 const MAX_RESPONSE_BYTES: usize = 4 * 1024 * 1024;
@@ -26,13 +24,13 @@ const SERVER_TIMEOUT_MARGIN: Duration = Duration::from_millis(200);
 const EXACT_RESULTS: [(&str, &str); 3] =
     [("partial_response", "false"), ("deny_partial_response", "1"), ("nocache", "1")];
 
-/// A query and its evaluation times.
+/// A query and its evaluation time.
 #[derive(Clone, Copy, Debug)]
 pub struct QueryRequest<'a> {
     /// The query, in `PromQL`.
     pub query: &'a str,
-    /// When to evaluate the query.
-    pub times: EvalTimes,
+    /// When to evaluate the query, in Unix milliseconds.
+    pub at_millis: i64,
 }
 
 /// Sends the query once. A server that does not respond within `time_limit` counts as unhealthy. `client` should not
@@ -44,18 +42,12 @@ pub async fn send_query(
     request: QueryRequest<'_>,
     time_limit: Duration,
 ) -> AttemptResult {
-    let (endpoint, mut parameters) = match request.times {
-        EvalTimes::At(at) => ("query", vec![("time", format!("{}.{:03}", at.div_euclid(1000), at.rem_euclid(1000)))]),
-        EvalTimes::Range { first, step, count } => {
-            let first = first.div_euclid(1000);
-            let step = (step / 1000).max(1);
-            let times = [("start", first), ("end", first + step * (count - 1).max(0)), ("step", step)];
-            ("query_range", times.map(|(name, seconds)| (name, seconds.to_string())).into())
-        }
-    };
-    parameters.push(("query", request.query.to_owned()));
-    parameters.push(("timeout", format!("{}ms", server_timeout_millis(time_limit))));
-    let url = address.endpoint(endpoint);
+    let parameters = vec![
+        ("time", format!("{}.{:03}", request.at_millis.div_euclid(1000), request.at_millis.rem_euclid(1000))),
+        ("query", request.query.to_owned()),
+        ("timeout", format!("{}ms", server_timeout_millis(time_limit))),
+    ];
+    let url = address.query_url();
     let send = |parameters: &[(&str, String)]| {
         let mut form = url.clone();
         form.query_pairs_mut().clear().extend_pairs(parameters);
@@ -71,13 +63,13 @@ pub async fn send_query(
         let result = send(&extended).await;
         if rejects_extensions(&result.0) { send(&parameters).await } else { result }
     };
-    let timed_out = (QueryResponse::failed(QueryFailure::Timeout), ServerHealth::Unhealthy);
+    let timed_out = (QueryOutput::Failed(QueryFailure::Timeout), ServerHealth::Unhealthy);
     tokio::time::timeout(time_limit, attempt).await.unwrap_or(timed_out)
 }
 
 /// Returns whether the server rejected a parameter of [`EXACT_RESULTS`] by name, as Google's managed Prometheus does.
-fn rejects_extensions(response: &QueryResponse) -> bool {
-    let QueryResponse::Instant(QueryOutput::Failed(QueryFailure::Http { status: 400, message })) = response else {
+fn rejects_extensions(response: &QueryOutput) -> bool {
+    let QueryOutput::Failed(QueryFailure::Http { status: 400, message }) = response else {
         return false;
     };
     EXACT_RESULTS.iter().any(|(name, _)| message.contains(*name))
@@ -102,12 +94,8 @@ async fn execute(post: RequestBuilder, get: RequestBuilder) -> AttemptResult {
     let status = response.status().as_u16();
     match read_body(response).await {
         Ok(Some(body)) => parse_response(status, &body),
-        Ok(None) => {
-            (QueryResponse::failed(QueryFailure::TooLarge { limit: MAX_RESPONSE_BYTES }), ServerHealth::Healthy)
-        }
-        Err(error) => {
-            (QueryResponse::failed(QueryFailure::Unreachable(format_causes(&error))), ServerHealth::Unhealthy)
-        }
+        Ok(None) => (QueryOutput::Failed(QueryFailure::TooLarge { limit: MAX_RESPONSE_BYTES }), ServerHealth::Healthy),
+        Err(error) => (QueryOutput::Failed(QueryFailure::Unreachable(format_causes(&error))), ServerHealth::Unhealthy),
     }
 }
 
@@ -126,7 +114,7 @@ async fn read_body(mut response: reqwest::Response) -> Result<Option<Vec<u8>>, r
 fn from_transport_error(error: &reqwest::Error) -> AttemptResult {
     let failure =
         if error.is_timeout() { QueryFailure::Timeout } else { QueryFailure::Unreachable(format_causes(error)) };
-    (QueryResponse::failed(failure), ServerHealth::Unhealthy)
+    (QueryOutput::Failed(failure), ServerHealth::Unhealthy)
 }
 
 /// Formats the causes of an error without its own message, which contains the whole URL.

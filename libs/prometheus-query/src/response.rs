@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 
 use prometheus_http_query::error::{PrometheusError, PrometheusErrorType};
-use prometheus_http_query::response::{Data, InstantVector, PromqlResult, RangeVector};
+use prometheus_http_query::response::{Data, InstantVector, PromqlResult};
 use serde::Deserialize;
-
-use crate::times::EvalTimes;
 
 /// Maximum length of a server message that is retained. Callers shorten it further for display.
 const MAX_MESSAGE_BYTES: usize = 4096;
@@ -111,55 +109,6 @@ impl QueryFailure {
     }
 }
 
-/// The response to an instant or range query.
-#[derive(Clone, Debug, PartialEq)]
-pub enum QueryResponse {
-    /// The result of an instant query, or a failure of either query type.
-    Instant(QueryOutput),
-    /// The result of a range query: series with timestamped values. Timestamps are Unix milliseconds.
-    Range(Vec<(Labels, Vec<(i64, f64)>)>),
-}
-
-impl QueryResponse {
-    /// Creates a response for a failed query.
-    pub fn failed(failure: QueryFailure) -> Self {
-        Self::Instant(QueryOutput::Failed(failure))
-    }
-
-    /// Splits the response into one result per evaluation time.
-    pub fn split_by_time(self, times: EvalTimes) -> Vec<QueryOutput> {
-        let timestamps = times.timestamps();
-        let fail_all = |failure: QueryFailure| vec![QueryOutput::Failed(failure); timestamps.len()];
-        match (times, self) {
-            (EvalTimes::At(_), Self::Instant(result)) => vec![result],
-            (EvalTimes::At(_), Self::Range(_)) => fail_all(QueryFailure::BadQuery(
-                "the result is a range vector, but one value per series is required".to_owned(),
-            )),
-            (EvalTimes::Range { .. }, Self::Instant(QueryOutput::Failed(failure))) => fail_all(failure),
-            (EvalTimes::Range { .. }, Self::Instant(_)) => {
-                fail_all(QueryFailure::InvalidResponse("expected a range result, got an instant result".to_owned()))
-            }
-            (EvalTimes::Range { .. }, Self::Range(series)) => {
-                to_vectors(&timestamps, series).into_iter().map(QueryOutput::Vector).collect()
-            }
-        }
-    }
-}
-
-/// Converts range series into one instant vector per evaluation time.
-fn to_vectors(timestamps: &[i64], series: Vec<(Labels, Vec<(i64, f64)>)>) -> Vec<Vec<(Labels, f64)>> {
-    let index_by_time: BTreeMap<i64, usize> = timestamps.iter().enumerate().map(|(index, at)| (*at, index)).collect();
-    let mut vectors = vec![Vec::new(); timestamps.len()];
-    for (labels, values) in series {
-        for (at, value) in values {
-            if let Some(vector) = index_by_time.get(&at).and_then(|index| vectors.get_mut(*index)) {
-                vector.push((labels.clone(), value));
-            }
-        }
-    }
-    vectors
-}
-
 /// What an attempt revealed about the server's health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServerHealth {
@@ -170,17 +119,17 @@ pub enum ServerHealth {
 }
 
 /// A response and what it revealed about the server's health.
-pub type AttemptResult = (QueryResponse, ServerHealth);
+pub type AttemptResult = (QueryOutput, ServerHealth);
 
 /// Parses a complete HTTP response.
 pub fn parse_response(status: u16, body: &[u8]) -> AttemptResult {
     let parsed = serde_json::from_slice::<Envelope>(body);
     if let Some(reason) = parsed.as_ref().err().and_then(|_| rejection(status, body)) {
-        return (QueryResponse::failed(QueryFailure::BadQuery(reason)), ServerHealth::Healthy);
+        return (QueryOutput::Failed(QueryFailure::BadQuery(reason)), ServerHealth::Healthy);
     }
     match parsed {
         Ok(Envelope::Success { data, warnings }) if (200..300).contains(&status) => {
-            let response = warnings.failure().map_or_else(|| from_data(data), QueryResponse::failed);
+            let response = warnings.failure().map_or_else(|| from_data(data), QueryOutput::Failed);
             (response, ServerHealth::Healthy)
         }
         Ok(Envelope::Error(error)) => from_error(status, &error),
@@ -190,7 +139,7 @@ pub fn parse_response(status: u16, body: &[u8]) -> AttemptResult {
             let message = message(body);
             let text =
                 if message.is_empty() { error.to_string() } else { format!("not a Prometheus response: {message}") };
-            (QueryResponse::failed(QueryFailure::InvalidResponse(truncate_message(&text))), ServerHealth::Healthy)
+            (QueryOutput::Failed(QueryFailure::InvalidResponse(truncate_message(&text))), ServerHealth::Healthy)
         }
     }
 }
@@ -273,15 +222,17 @@ impl ResponseWarnings {
     }
 }
 
-fn from_data(result: PromqlResult) -> QueryResponse {
+fn from_data(result: PromqlResult) -> QueryOutput {
     match result.into_inner().0 {
         Data::Vector(series) => {
             let mut series: Vec<_> = series.into_iter().map(from_series).collect();
             series.sort_by(|(left, _), (right, _)| left.cmp(right));
-            QueryResponse::Instant(QueryOutput::Vector(series))
+            QueryOutput::Vector(series)
         }
-        Data::Scalar(sample) => QueryResponse::Instant(QueryOutput::Scalar(sample.value())),
-        Data::Matrix(series) => QueryResponse::Range(series.into_iter().map(from_range).collect()),
+        Data::Scalar(sample) => QueryOutput::Scalar(sample.value()),
+        Data::Matrix(_) => QueryOutput::Failed(QueryFailure::BadQuery(
+            "the result is a range vector, but one value per series is required".to_owned(),
+        )),
     }
 }
 
@@ -290,28 +241,21 @@ fn from_series(series: InstantVector) -> (Labels, f64) {
     (labels.into_iter().collect(), sample.value())
 }
 
-#[allow(clippy::cast_possible_truncation)] // Unix milliseconds are far below 2^53.
-fn from_range(series: RangeVector) -> (Labels, Vec<(i64, f64)>) {
-    let (labels, samples) = series.into_inner();
-    let at = |seconds: f64| (seconds * 1000.0).round() as i64;
-    (labels.into_iter().collect(), samples.iter().map(|sample| (at(sample.timestamp()), sample.value())).collect())
-}
-
 fn from_error(status: u16, error: &PrometheusError) -> AttemptResult {
     let message = || truncate_message(error.message());
     match error.error_type() {
         PrometheusErrorType::BadData | PrometheusErrorType::Execution => {
-            (QueryResponse::failed(QueryFailure::BadQuery(message())), ServerHealth::Healthy)
+            (QueryOutput::Failed(QueryFailure::BadQuery(message())), ServerHealth::Healthy)
         }
         // The server enforced the timeout that was sent, so it is healthy and a retry would time out again.
-        PrometheusErrorType::Timeout => (QueryResponse::failed(QueryFailure::Timeout), ServerHealth::Healthy),
+        PrometheusErrorType::Timeout => (QueryOutput::Failed(QueryFailure::Timeout), ServerHealth::Healthy),
         _ => from_status(status, message()),
     }
 }
 
 fn from_status(status: u16, message: String) -> AttemptResult {
     let health = if status >= 500 { ServerHealth::Unhealthy } else { ServerHealth::Healthy };
-    (QueryResponse::failed(QueryFailure::Http { status, message }), health)
+    (QueryOutput::Failed(QueryFailure::Http { status, message }), health)
 }
 
 /// Truncates a server message to `MAX_MESSAGE_BYTES`.
@@ -336,7 +280,7 @@ mod tests {
 
     fn failed(status: u16, body: &str) -> (QueryFailure, ServerHealth) {
         match parse_response(status, body.as_bytes()) {
-            (QueryResponse::Instant(QueryOutput::Failed(failure)), health) => (failure, health),
+            (QueryOutput::Failed(failure), health) => (failure, health),
             (response, _) => panic!("{response:?}"),
         }
     }
@@ -346,31 +290,15 @@ mod tests {
         let (result, health) =
             vector(r#"{"metric":{"cluster":"b"},"value":[1.5,"0.25"]},{"metric":{"cluster":"a"},"value":[1.5,"1"]}"#);
         let labels_of = |cluster: &str| Labels::from([("cluster".to_owned(), cluster.to_owned())]);
-        assert_eq!(
-            result,
-            QueryResponse::Instant(QueryOutput::Vector(vec![(labels_of("a"), 1.0), (labels_of("b"), 0.25)]))
-        );
+        assert_eq!(result, QueryOutput::Vector(vec![(labels_of("a"), 1.0), (labels_of("b"), 0.25)]));
         assert_eq!(health, ServerHealth::Healthy);
-        assert_eq!(vector("").0, QueryResponse::Instant(QueryOutput::Vector(Vec::new())));
+        assert_eq!(vector("").0, QueryOutput::Vector(Vec::new()));
     }
 
     #[test]
-    fn range_response_has_one_result_per_time() {
+    fn range_vector_is_a_bad_query() {
         let body = r#"{"status":"success","data":{"resultType":"matrix","result":[{"metric":{},"values":[[1,"2"],[61,"3"]]}]}}"#;
-        let (response, _) = parse_response(200, body.as_bytes());
-        let times = EvalTimes::Range { first: 1_000, step: 30_000, count: 3 };
-        let vector_of =
-            |value: Option<f64>| QueryOutput::Vector(value.map(|value| (Labels::new(), value)).into_iter().collect());
-        assert_eq!(
-            response.clone().split_by_time(times),
-            [vector_of(Some(2.0)), vector_of(None), vector_of(Some(3.0))]
-        );
-        assert!(matches!(
-            response.split_by_time(EvalTimes::At(1_000)).as_slice(),
-            [QueryOutput::Failed(QueryFailure::BadQuery(_))]
-        ));
-        let failed = QueryResponse::failed(QueryFailure::Timeout).split_by_time(times);
-        assert_eq!(failed, vec![QueryOutput::Failed(QueryFailure::Timeout); 3]);
+        assert!(matches!(failed(200, body), (QueryFailure::BadQuery(_), ServerHealth::Healthy)));
     }
 
     #[test]
@@ -417,11 +345,7 @@ mod tests {
             r#""warnings":null,"isPartial":false,"stats":{"seriesFetched":"1"}"#.to_owned(),
         ] {
             let body = format!(r#"{{"status":"success","data":{{"resultType":"scalar","result":[1,"2"]}},{more}}}"#);
-            assert_eq!(
-                parse_response(200, body.as_bytes()).0,
-                QueryResponse::Instant(QueryOutput::Scalar(2.0)),
-                "{body}"
-            );
+            assert_eq!(parse_response(200, body.as_bytes()).0, QueryOutput::Scalar(2.0), "{body}");
         }
     }
 
@@ -429,12 +353,10 @@ mod tests {
     fn nan_and_infinity_are_preserved() {
         for (text, expected) in [("+Inf", f64::INFINITY), ("-Inf", f64::NEG_INFINITY)] {
             let (result, _) = vector(&format!(r#"{{"metric":{{}},"value":[1,"{text}"]}}"#));
-            assert_eq!(result, QueryResponse::Instant(QueryOutput::Vector(vec![(Labels::new(), expected)])));
+            assert_eq!(result, QueryOutput::Vector(vec![(Labels::new(), expected)]));
         }
         let body = r#"{"status":"success","data":{"resultType":"scalar","result":[1,"NaN"]}}"#;
-        assert!(
-            matches!(parse_response(200, body.as_bytes()).0, QueryResponse::Instant(QueryOutput::Scalar(value)) if value.is_nan())
-        );
+        assert!(matches!(parse_response(200, body.as_bytes()).0, QueryOutput::Scalar(value) if value.is_nan()));
     }
 
     #[test]
@@ -446,7 +368,7 @@ mod tests {
         let body = r#"{"status":"error","errorType":"422","error":"unsupported function"}"#;
         assert_eq!(failed(422, body), (QueryFailure::BadQuery("unsupported function".into()), ServerHealth::Healthy));
         let (response, _) = vector(r#"{"metric":{},"value":[1,"0"]},{"metric":{},"histogram":[1,{"count":"1"}]}"#);
-        assert!(matches!(response, QueryResponse::Instant(QueryOutput::Failed(QueryFailure::BadQuery(_)))));
+        assert!(matches!(response, QueryOutput::Failed(QueryFailure::BadQuery(_))));
         let body = r#"{"status":"error","errorType":"timeout","error":"query timed out"}"#;
         assert_eq!(failed(503, body), (QueryFailure::Timeout, ServerHealth::Healthy));
     }

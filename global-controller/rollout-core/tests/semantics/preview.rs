@@ -1,20 +1,13 @@
 //! The preview of a rollout must match what the run then does.
 
-use crds::{PlanResponse, PlannedStep, QueryResult, Verdict};
-use rollout_core::{BacktestOutcome, GateBacktest, Reachability, TimeDelta, Timestamp, gate_backtests, preview};
+use crds::{PlanResponse, PlannedStep};
+use rollout_core::{Reachability, preview};
 
-use crate::simulation::metrics::{canaries, configured, no_series, of_thousand, single_value};
-use crate::simulation::{Simulation, Spec, millis, secs};
+use crate::simulation::metrics::canaries;
+use crate::simulation::{Simulation, Spec};
 
 fn plan_of(sim: &Simulation) -> PlanResponse {
     preview(&sim.state, sim.rollout().unwrap(), &sim.inputs())
-}
-
-/// Returns the gate of a rollout that has exactly one.
-fn only_gate(sim: &Simulation) -> GateBacktest {
-    let mut all = gate_backtests(sim.rollout().unwrap(), &sim.inputs(), 1_000, 1_000);
-    assert_eq!(all.len(), 1);
-    all.remove(0).1
 }
 
 fn reason(plan: &PlanResponse) -> Option<&str> {
@@ -128,93 +121,11 @@ fn plan_shows_the_first_queries_of_each_gate() {
     );
 }
 
-/// Back-tests the pause with these Prometheus results for m2, and passing results for the other members.
-fn back_test(sim: &Simulation, results: &[QueryResult]) -> BacktestOutcome {
-    only_gate(sim).simulate(sim.now - secs(1_000), |measurement, before| {
-        let is_target = measurement.key.member.as_deref() == Some("m2");
-        let passing = if measurement.queries.len() == 2 { of_thousand(1000.0) } else { single_value(0.1) };
-        measurement.record_results(before, if is_target { results } else { &passing })
-    })
-}
-
 #[test]
-fn back_test_matches_a_real_pause_on_the_same_results() {
-    let error = QueryResult::Failed("no answer in time".to_owned());
-    let cases = [
-        (of_thousand(1000.0), Verdict::Pass),
-        (of_thousand(940.0), Verdict::Fail),
-        (no_series(), Verdict::NoData),
-        (vec![error.clone(), error], Verdict::Inconclusive),
-    ];
-    for (results, verdict) in cases {
-        let mut sim = canaries(60, "{interval: 10}");
-        let outcome = back_test(&sim, &results);
-        assert_eq!(outcome.verdict, verdict);
-        sim.stub_metric("success-rate", Some("m2"), results);
-        let lines = sim.run_for(60);
-        let real = if lines.iter().any(|line| line.contains("GatePassed")) {
-            Verdict::Pass
-        } else if lines.iter().any(|line| line.contains("RollbackStarted")) {
-            Verdict::Fail
-        } else {
-            sim.summary().status.gate.unwrap().verdict.unwrap()
-        };
-        assert_eq!(real, verdict, "{lines:?}");
-        let output = format!("{lines:?} {}", sim.message());
-        assert!(output.contains(&outcome.detail), "{} is not in {output}", outcome.detail);
-    }
-}
-
-#[test]
-fn rule_23_back_test_tolerates_failures_within_the_limit() {
-    let sim = canaries(300, "{interval: 10, failureLimit: 1}");
-    let gate = only_gate(&sim);
-    let back_test = |bad: usize| {
-        let mut queried = 0;
-        let outcome = gate.simulate(sim.now, |measurement, before| {
-            let is_target = measurement.key.member.as_deref() == Some("m1");
-            queried += usize::from(is_target);
-            measurement.record_results(before, &of_thousand(if is_target && queried <= bad { 900.0 } else { 1000.0 }))
-        });
-        outcome.verdict
-    };
-    assert_eq!([0, 1, 2].map(back_test), [Verdict::Pass, Verdict::Pass, Verdict::Fail]);
-}
-
-#[test]
-fn back_test_queries_are_independent_of_the_start_time() {
-    let sim = canaries(60, "{interval: 10, compare: {with: NotYetUpdated, maxDrop: \"0.3%\"}}");
-    let gate = only_gate(&sim);
-    let queried = |started_at: Timestamp| -> Vec<(TimeDelta, String)> {
-        let measurements = gate.requests(started_at);
-        measurements
-            .iter()
-            .flat_map(|measurement| {
-                measurement.queries.iter().map(|query| (measurement.at - started_at, query.text.clone()))
-            })
-            .collect()
-    };
-    let (first, second) = (queried(sim.now), queried(sim.now - millis(86_400_123)));
-    assert_eq!(first, second);
-    assert_eq!(first.last().map(|(after, _)| *after), Some(secs(60)), "the last query is at the end of the pause");
-    assert!(first.iter().any(|(_, query)| query.contains("m4")), "the control group is also queried");
-}
-
-#[test]
-fn back_test_of_a_large_gate_limits_members_and_stretches_the_interval() {
-    let mut sim = Simulation::with_fleet(30, Spec::selecting("[{setWeight: 50, pause: 600}]"));
-    sim.gates = configured();
-    let gates = gate_backtests(sim.rollout().unwrap(), &sim.inputs(), 4, 5);
-    let (step, pause) = &gates[0];
-    assert_eq!(
-        (*step, pause.member_counts(), pause.interval_seconds(), pause.original_interval()),
-        (1, (15, 4), 120, Some(30))
-    );
-    let members: std::collections::BTreeSet<_> =
-        pause.requests(sim.now).into_iter().map(|measurement| measurement.key.member).collect();
-    assert_eq!(members.len(), 4);
-    assert_eq!(gates.len(), 2, "the soak is a gate too");
-    assert!(!pause.selects_revision() && !pause.ignores_alerts());
+fn plan_shows_the_queries_of_the_control_group() {
+    let plan = plan_of(&canaries(60, "{interval: 10, compare: {with: NotYetUpdated, maxDrop: \"0.3%\"}}"));
+    let gate = plan.steps[0].gate.as_ref().unwrap();
+    assert!(gate.metrics.iter().flat_map(|metric| &metric.queries).any(|query| query.contains("m4")), "{gate:?}");
 }
 
 #[test]

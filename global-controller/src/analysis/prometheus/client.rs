@@ -4,9 +4,7 @@
 
 use std::time::Duration;
 
-use prometheus_query::{
-    AttemptResult, EvalTimes, QueryFailure, QueryOutput, QueryRequest, QueryResponse, ServerHealth, send_query,
-};
+use prometheus_query::{AttemptResult, QueryFailure, QueryOutput, QueryRequest, ServerHealth, send_query};
 use tokio::time::Instant;
 
 use crate::analysis::permits::SourcePermits;
@@ -44,27 +42,27 @@ impl Source {
     }
 
     /// Runs a query, retrying until it gets a response or `deadline` passes.
-    pub(super) async fn query(&self, tenant: &str, query: &str, times: EvalTimes, deadline: Instant) -> QueryResponse {
+    pub(super) async fn query(&self, tenant: &str, query: &str, at_millis: i64, deadline: Instant) -> QueryOutput {
         let started = Instant::now();
         let response = match tokio::time::timeout_at(deadline, self.permits.acquire(tenant)).await {
-            Ok(_permit) => self.query_with_retries(QueryRequest { query, times }, deadline).await,
-            Err(_) => QueryResponse::failed(QueryFailure::Busy),
+            Ok(_permit) => self.query_with_retries(QueryRequest { query, at_millis }, deadline).await,
+            Err(_) => QueryOutput::Failed(QueryFailure::Busy),
         };
         let result = match &response {
-            QueryResponse::Instant(QueryOutput::Failed(failure)) => failure.label(),
-            QueryResponse::Instant(QueryOutput::Vector(_) | QueryOutput::Scalar(_)) | QueryResponse::Range(_) => "ok",
+            QueryOutput::Failed(failure) => failure.label(),
+            QueryOutput::Vector(_) | QueryOutput::Scalar(_) => "ok",
         };
         self.metrics.record_query(&self.config.name, result, started.elapsed());
         response
     }
 
-    async fn query_with_retries(&self, request: QueryRequest<'_>, deadline: Instant) -> QueryResponse {
+    async fn query_with_retries(&self, request: QueryRequest<'_>, deadline: Instant) -> QueryOutput {
         let mut backoff = Backoff::new(INITIAL_BACKOFF, Duration::MAX);
         let mut retries_left = self.config.retries;
         loop {
             let setup = match await_credentials(self.client.authorize(), deadline).await {
                 Ok(ready) => ready,
-                Err(failure) => return QueryResponse::failed(failure),
+                Err(failure) => return QueryOutput::Failed(failure),
             };
             let (response, health) = self.attempt(&setup, request, deadline).await;
             let delay = backoff.next_delay();
@@ -79,13 +77,13 @@ impl Source {
     /// Sends the query, and repeats it once if the server rejects credentials for which there are newer ones.
     async fn attempt(&self, setup: &RequestSetup, request: QueryRequest<'_>, deadline: Instant) -> AttemptResult {
         let outcome = self.send(setup, request, deadline).await;
-        let QueryResponse::Instant(QueryOutput::Failed(QueryFailure::Http { status, .. })) = outcome.0 else {
+        let QueryOutput::Failed(QueryFailure::Http { status, .. }) = outcome.0 else {
             return outcome;
         };
         match await_credentials(self.client.renew_if_rejected(setup, status), deadline).await {
             Ok(Some(renewed)) => self.send(&renewed, request, deadline).await,
             Ok(None) => outcome,
-            Err(failure) => (QueryResponse::failed(failure), outcome.1),
+            Err(failure) => (QueryOutput::Failed(failure), outcome.1),
         }
     }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use futures::{FutureExt as _, StreamExt as _, stream};
-use prometheus_query::{EvalTimes, QueryFailure, QueryOutput};
+use prometheus_query::{QueryFailure, QueryOutput};
 use rollout_core::{MEMBER_MARK, Query};
 use tokio::time::{Duration, Instant};
 
@@ -30,8 +30,8 @@ pub struct SourceQuery<'a> {
     pub tenant: &'a str,
     /// The query.
     pub query: &'a Query,
-    /// The evaluation times.
-    pub times: EvalTimes,
+    /// The evaluation time, in Unix milliseconds.
+    pub at_millis: i64,
 }
 
 /// A query with its index in the input.
@@ -42,25 +42,25 @@ enum PlannedRequest<'a> {
     Batched(BatchQuery, Vec<IndexedQuery<'a>>),
 }
 
-/// Runs the queries and returns their results in order, with one result per evaluation time. Queries that differ only
-/// in the member are batched where that gives the same results.
-pub async fn run_queries(sources: &Sources, input: &[SourceQuery<'_>]) -> Vec<Vec<QueryOutput>> {
+/// Runs the queries and returns their results in order. Queries that differ only in the member are batched where
+/// that gives the same results.
+pub async fn run_queries(sources: &Sources, input: &[SourceQuery<'_>]) -> Vec<QueryOutput> {
     // Collect the futures first. Otherwise the compiler cannot prove that the stream is `Send`.
     let pending: Vec<_> =
         plan_requests(input).await.into_iter().map(|request| run_request(sources, request).boxed()).collect();
     let pending = stream::iter(pending).buffer_unordered(MAX_CONCURRENT_REQUESTS);
-    let mut results: Vec<(usize, Vec<QueryOutput>)> = pending.map(stream::iter).flatten().collect().await;
+    let mut results: Vec<(usize, QueryOutput)> = pending.map(stream::iter).flatten().collect().await;
     results.sort_by_key(|(index, _)| *index);
     results.into_iter().map(|(_, result)| result).collect()
 }
 
 async fn plan_requests<'a>(input: &[SourceQuery<'a>]) -> Vec<PlannedRequest<'a>> {
     let mut requests = Vec::new();
-    let mut groups: BTreeMap<(&str, EvalTimes, &str), Vec<IndexedQuery<'a>>> = BTreeMap::new();
+    let mut groups: BTreeMap<(&str, i64, &str), Vec<IndexedQuery<'a>>> = BTreeMap::new();
     for (index, entry) in input.iter().enumerate() {
         match &entry.query.member_pattern {
             Some(pattern) => {
-                groups.entry((entry.source, entry.times, &pattern.marked)).or_default().push((index, *entry));
+                groups.entry((entry.source, entry.at_millis, &pattern.marked)).or_default().push((index, *entry));
             }
             None => requests.push(PlannedRequest::Single((index, *entry))),
         }
@@ -99,44 +99,31 @@ fn member_value<'a>(input: &SourceQuery<'a>) -> &'a str {
     input.query.member_pattern.as_ref().map_or("", |pattern| &pattern.value)
 }
 
-async fn run_request(sources: &Sources, request: PlannedRequest<'_>) -> Vec<(usize, Vec<QueryOutput>)> {
+async fn run_request(sources: &Sources, request: PlannedRequest<'_>) -> Vec<(usize, QueryOutput)> {
     let (batch, members) = match request {
         PlannedRequest::Single((index, input)) => return vec![run_single(sources, index, input).await],
         PlannedRequest::Batched(batch, members) => (batch, members),
     };
-    let Some((_, SourceQuery { source, tenant, times, .. })) = members.first() else { return Vec::new() };
-    let batch_results = sources.query_at_times(source, tenant, &batch.query, *times, request_deadline()).await;
-    // One member may have caused the batch to fail, so query each member separately.
-    let needs_fallback = |result: &QueryOutput| {
-        matches!(
-            result,
-            QueryOutput::Scalar(_) | QueryOutput::Failed(QueryFailure::BadQuery(_) | QueryFailure::TooLarge { .. })
-        )
-    };
-    if batch_results.iter().any(needs_fallback) {
-        let pending: Vec<_> =
-            members.into_iter().map(|(index, input)| run_single(sources, index, input).boxed()).collect();
-        return stream::iter(pending).buffer_unordered(MAX_CONCURRENT_REQUESTS).collect().await;
-    }
-    let mut results: Vec<Vec<QueryOutput>> = members.iter().map(|_| Vec::with_capacity(batch_results.len())).collect();
-    for result in batch_results {
-        match result {
-            QueryOutput::Vector(series) => {
-                let parts = batch.split_by_member(series);
-                for ((_, entry), results) in members.iter().zip(&mut results) {
-                    let part = parts.get(member_value(entry)).cloned().unwrap_or_else(|| batch.empty_result());
-                    results.push(QueryOutput::Vector(part));
-                }
-            }
-            other => results.iter_mut().for_each(|results| results.push(other.clone())),
+    let Some((_, SourceQuery { source, tenant, at_millis, .. })) = members.first() else { return Vec::new() };
+    match sources.query(source, tenant, &batch.query, *at_millis, request_deadline()).await {
+        QueryOutput::Vector(series) => {
+            let parts = batch.split_by_member(series);
+            let part_of = |entry| parts.get(member_value(entry)).cloned().unwrap_or_else(|| batch.empty_result());
+            members.iter().map(|(index, entry)| (*index, QueryOutput::Vector(part_of(entry)))).collect()
         }
+        // One member may have caused the batch to fail, so query each member separately.
+        QueryOutput::Scalar(_) | QueryOutput::Failed(QueryFailure::BadQuery(_) | QueryFailure::TooLarge { .. }) => {
+            let pending: Vec<_> =
+                members.into_iter().map(|(index, input)| run_single(sources, index, input).boxed()).collect();
+            stream::iter(pending).buffer_unordered(MAX_CONCURRENT_REQUESTS).collect().await
+        }
+        failed @ QueryOutput::Failed(_) => members.iter().map(|(index, _)| (*index, failed.clone())).collect(),
     }
-    members.iter().map(|(index, _)| *index).zip(results).collect()
 }
 
-async fn run_single(sources: &Sources, index: usize, input: SourceQuery<'_>) -> (usize, Vec<QueryOutput>) {
-    let SourceQuery { source, tenant, query, times } = input;
-    (index, sources.query_at_times(source, tenant, &query.text, times, request_deadline()).await)
+async fn run_single(sources: &Sources, index: usize, input: SourceQuery<'_>) -> (usize, QueryOutput) {
+    let SourceQuery { source, tenant, query, at_millis } = input;
+    (index, sources.query(source, tenant, &query.text, at_millis, request_deadline()).await)
 }
 
 fn request_deadline() -> Instant {

@@ -26,11 +26,9 @@ fn query(member: &str) -> Query {
 async fn query_member_values(prometheus: &FakePrometheus, members: usize) -> Vec<Option<Vec<f64>>> {
     let sources = Sources::new(std::slice::from_ref(&prometheus.config), Secrets::none(), QueryMetrics::default());
     let queries: Vec<Query> = member_names(members).iter().map(|name| query(name)).collect();
-    let input: Vec<_> = queries
-        .iter()
-        .map(|query| SourceQuery { source: "central", tenant: "", query, times: EvalTimes::At(1_000) })
-        .collect();
-    let results = run_queries(&sources, &input).await.into_iter().flatten().map(to_query_result);
+    let input: Vec<_> =
+        queries.iter().map(|query| SourceQuery { source: "central", tenant: "", query, at_millis: 1_000 }).collect();
+    let results = run_queries(&sources, &input).await.into_iter().map(to_query_result);
     results.map(|result| if let QueryResult::Values(values) = result { Some(values) } else { None }).collect()
 }
 
@@ -76,8 +74,8 @@ async fn overloaded_server_is_not_queried_per_member() {
 async fn different_sources_or_times_are_not_batched() {
     let (first, second) = (query("m000"), query("m001"));
     let count = async |source, at| {
-        let one = SourceQuery { source: "central", tenant: "", query: &first, times: EvalTimes::At(1) };
-        plan_requests(&[one, SourceQuery { source, tenant: "", query: &second, times: EvalTimes::At(at) }]).await.len()
+        let one = SourceQuery { source: "central", tenant: "", query: &first, at_millis: 1 };
+        plan_requests(&[one, SourceQuery { source, tenant: "", query: &second, at_millis: at }]).await.len()
     };
     assert_eq!([count("central", 1).await, count("other", 1).await, count("central", 2).await], [1, 2, 2]);
 }
@@ -85,6 +83,6 @@ async fn different_sources_or_times_are_not_batched() {
 #[tokio::test]
 async fn batch_with_long_names_stays_within_the_length_that_servers_accept() {
     let queries: Vec<Query> = (0..100).map(|index| query(&format!("{index:0200}"))).collect();
-    let to_input = |query| SourceQuery { source: "central", tenant: "", query, times: EvalTimes::At(1) };
+    let to_input = |query| SourceQuery { source: "central", tenant: "", query, at_millis: 1 };
     assert_eq!(plan_requests(&queries.iter().map(to_input).collect::<Vec<_>>()).await.len(), 2);
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
-use prometheus_query::{EvalTimes, QueryFailure, QueryOutput, QueryResponse};
+use prometheus_query::{QueryFailure, QueryOutput};
 use rollout_core::{Address, Origin};
 use tokio::time::Instant;
 
@@ -91,21 +91,14 @@ impl Sources {
 
     /// Runs an instant query at `at_millis` (Unix milliseconds) against a server, given by name or address. Retries
     /// until `deadline` and never waits longer. No server response can cause a panic.
-    pub async fn query(&self, source: &str, query: &str, at_millis: i64, deadline: Instant) -> QueryOutput {
-        let result = self.query_at_times(source, "", query, EvalTimes::At(at_millis), deadline).await.pop();
-        // One evaluation time always yields one result.
-        result.unwrap_or(QueryOutput::Failed(QueryFailure::Timeout))
-    }
-
-    /// Like [`Self::query`], but for a tenant and several evaluation times. Returns one result per time.
-    pub async fn query_at_times(
+    pub async fn query(
         &self,
         source: &str,
         tenant: &str,
         query: &str,
-        times: EvalTimes,
+        at_millis: i64,
         deadline: Instant,
-    ) -> Vec<QueryOutput> {
+    ) -> QueryOutput {
         // Only an address contains `://`, because a source name cannot contain a colon.
         let resolved_source = if source.contains("://") {
             self.source_for_address(source)
@@ -113,11 +106,10 @@ impl Sources {
             let named = self.by_name.load().get(source).cloned();
             named.ok_or_else(|| QueryFailure::UnknownSource(source.to_owned()))
         };
-        let response = match resolved_source {
-            Ok(source) => source.query(tenant, query, times, deadline).await,
-            Err(failure) => QueryResponse::failed(failure),
-        };
-        response.split_by_time(times)
+        match resolved_source {
+            Ok(source) => source.query(tenant, query, at_millis, deadline).await,
+            Err(failure) => QueryOutput::Failed(failure),
+        }
     }
 }
 
@@ -140,7 +132,7 @@ mod tests {
         assert!(Arc::ptr_eq(&a, &get("a").unwrap()));
         assert!(!Arc::ptr_eq(&b, &get("b").unwrap()));
         sources.replace(&[]);
-        let result = sources.query("a", "up", 0, Instant::now()).await;
+        let result = sources.query("a", "", "up", 0, Instant::now()).await;
         assert_eq!(result, QueryOutput::Failed(QueryFailure::UnknownSource("a".to_owned())));
     }
 
@@ -148,7 +140,7 @@ mod tests {
     async fn rule_46_address_is_queried_only_while_origin_is_allowed() {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let sources = Sources::new(&[], Secrets::none(), QueryMetrics::default());
-        let query = || sources.query("http://127.0.0.1:1/base", "up", 0, Instant::now());
+        let query = || sources.query("http://127.0.0.1:1/base", "", "up", 0, Instant::now());
         assert!(
             matches!(query().await, QueryOutput::Failed(QueryFailure::Misconfigured(reason)) if reason.contains("127.0.0.1:1"))
         );

@@ -29,7 +29,7 @@ gates: {allowedPrometheusOrigins: ['http://127.0.0.1:2']}";
         assert_eq!(*replica.caches.settings.get(), after.settings);
         assert!(changes.take_dirty().everything, "a rollout may be waiting for the source");
         for source in ["central", "http://127.0.0.1:2"] {
-            let result = replica.sources.query(source, "up", 0, Instant::now()).await;
+            let result = replica.sources.query(source, "", "up", 0, Instant::now()).await;
             let is_rejected =
                 matches!(result, QueryOutput::Failed(QueryFailure::UnknownSource(_) | QueryFailure::Misconfigured(_)));
             assert_eq!(is_rejected, rejected, "{source}: {result:?}");

@@ -17,7 +17,7 @@ use store::Store;
 use tokio::time::{Instant, timeout};
 
 use super::plan::authorize_source;
-use crate::analysis::{EvalTimes, PLAN_TENANT, QueryOutput, Sources};
+use crate::analysis::{PLAN_TENANT, QueryOutput, Sources};
 use crate::cache::Caches;
 use crate::common::{clock, keys};
 use crate::context::Context;
@@ -87,7 +87,7 @@ async fn get_health(State(inspector): State<Inspector>) -> Json<ControllerHealth
     })
 }
 
-/// Queries every source. Like a back-test, this reveals data that only the controller's credentials can read.
+/// Queries every source. Like a preflight, this reveals data that only the controller's credentials can read.
 async fn get_sources(
     State(inspector): State<Inspector>,
     ConnectInfo(client_address): ConnectInfo<SocketAddr>,
@@ -134,17 +134,17 @@ impl Inspector {
         // `up` has few series, but pushed or federated metrics come without it.
         for metric in ["up", Instrumentation::most_common(gates.success_rate.convention).counter()] {
             let query = format!("count by (cluster) ({metric})");
-            let now = EvalTimes::At(clock::now().as_millis());
-            match self.sources.query_at_times(source, PLAN_TENANT, &query, now, deadline).await.pop() {
-                Some(QueryOutput::Vector(series)) => {
+            let now = clock::now().as_millis();
+            match self.sources.query(source, PLAN_TENANT, &query, now, deadline).await {
+                QueryOutput::Vector(series) => {
                     values
                         .extend(series.into_iter().map(|(mut labels, _)| labels.remove("cluster").unwrap_or_default()));
                 }
-                Some(QueryOutput::Failed(failure)) => {
+                QueryOutput::Failed(failure) => {
                     let address = self.sources.address(source).unwrap_or_default();
                     return SourceData::Failed(format!("{failure} (address: {address})"));
                 }
-                Some(QueryOutput::Scalar(_)) | None => {
+                QueryOutput::Scalar(_) => {
                     return SourceData::Failed(format!("{query} returned no vector"));
                 }
             }

@@ -1,5 +1,5 @@
-//! `POST /api/v1/plan`: previews a rollout, runs its preflight and optionally back-tests its gates. The rollout need not exist on the hub,
-//! and nothing is modified.
+//! `POST /api/v1/plan`: previews a rollout and runs its preflight. The rollout need not exist on the hub, and nothing
+//! is modified.
 
 mod agents;
 mod diff;
@@ -20,14 +20,13 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post};
 use axum::{Extension, Json};
 use crds::{
-    BackTest, FullPayload, ManifestBundle, Payload, PlanRequest, PlanResponse, Revision, RolloutAnalysisTemplate,
-    Scopes,
+    FullPayload, ManifestBundle, Payload, PlanRequest, PlanResponse, Revision, RolloutAnalysisTemplate, Scopes,
 };
 use kube::ResourceExt as _;
 use rollout_client::HubClient;
 use rollout_core::{
-    AnalysisTemplate, DesiredState, FieldLimit, GateBacktest, JsonSize, MemberName, PlanPreflight, QueryTarget,
-    Samples, Transition, gate_backtests, preview, transitions,
+    AnalysisTemplate, DesiredState, FieldLimit, JsonSize, MemberName, PlanPreflight, QueryTarget, Samples, Transition,
+    preview, transitions,
 };
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -36,13 +35,11 @@ use tokio::time::timeout;
 use self::agents::AgentCheck;
 use self::payloads::PayloadReader;
 use self::planner::Planner;
-use crate::analysis::backtest::{self, MAX_MEASUREMENTS, MAX_MEMBERS};
 use crate::analysis::{PLAN_TENANT, run_requests};
 use crate::cache::Caches;
 use crate::cache::hub::HubRollout;
 use crate::cache::hub::policies::HubPolicy;
 use crate::cache::hub::raw_object::check_spec_size;
-use crate::common::clock;
 use crate::context::Context;
 use crate::server::ErrorResponse;
 use crate::server::auth::login::auth_error_response;
@@ -58,23 +55,13 @@ const REQUEST_LIMIT: FieldLimit<'static> = FieldLimit {
 };
 /// Maximum number of policies in a request. Computing the windows of one can take milliseconds.
 const MAX_POLICIES: usize = 64;
-/// Allowed length of the back-test window, in seconds.
-const BACK_TEST_SECONDS: std::ops::RangeInclusive<i64> = 60..=30 * 24 * 60 * 60;
-/// Timeout of a back-test.
-const BACK_TEST_TIMEOUT: Duration = Duration::from_mins(2);
 /// Timeout of a preflight, including the wait for its turn. It is longer than the timeout of one query.
 const PREFLIGHT_TIMEOUT: Duration = Duration::from_secs(40);
-
-/// The error message for a back-test from a remote client. A back-test runs arbitrary queries with the controller's
-/// credentials, so it is limited to users who have permission to port-forward.
-const LOCALHOST_ONLY: &str = "back-tests are only served on localhost. Connect with kubectl port-forward, which requires RBAC permission on the hub";
 
 /// A plan, and the queries that complete it.
 struct Preview {
     response: PlanResponse,
     preflight: Option<PlanPreflight>,
-    /// The gates to back-test, by step.
-    gates: Vec<(usize, GateBacktest)>,
     /// The members by their change, if a diff was requested.
     transitions: BTreeMap<Transition, Vec<MemberName>>,
     agent_check: Option<AgentCheck>,
@@ -131,16 +118,12 @@ async fn build_plan(
     let unparsed = Arc::clone(&json);
     let parse = move || {
         let request = parse_request(json.get())?;
-        let seconds = request.back_test_seconds.map(validate_window).transpose()?;
-        if seconds.is_some() && !is_local {
-            return Err((StatusCode::FORBIDDEN, LOCALHOST_ONLY.to_owned()));
-        }
         let scopes = Scopes::from_spec(&request.rollout.spec);
         // Other requests finish here, so that they never wait in their parsed form.
-        Ok((preview_without_payloads(&caches, request, json.get())?, scopes, seconds))
+        Ok((preview_without_payloads(&caches, request, json.get())?, scopes))
     };
-    let (step, scopes, seconds) = planner.pool.run(&[], parse).await?;
-    let Preview { mut response, preflight, mut gates, agent_check, .. } = match step {
+    let (step, scopes) = planner.pool.run(&[], parse).await?;
+    let Preview { mut response, preflight, agent_check, .. } = match step {
         Break(preview) => preview,
         Continue(request) => match planner.reserve_payload_read() {
             Ok(_permit) => {
@@ -165,16 +148,9 @@ async fn build_plan(
             Samples::new()
         });
         preflight.report(&samples, &mut response);
-        gates = gates.into_iter().map(|(step, gate)| (step, gate.with_preflights(&samples))).collect();
     }
     if let Some(check) = agent_check {
         check.run(planner, &planner.reader(user_client, is_local), &scopes, &mut response).await;
-    }
-    if let Some(seconds) = seconds {
-        for source in gates.iter().flat_map(|(_, gate)| gate.sources()).collect::<BTreeSet<_>>() {
-            authorize_source(&planner.measurer.caches, source, &scopes, user_client).await?;
-        }
-        response.back_test = Some(run_back_test(planner, gates, seconds).await?);
     }
     Ok(response)
 }
@@ -247,8 +223,9 @@ async fn preview_with_payloads(
     Ok(preview)
 }
 
-/// Runs the queries of a preflight, or returns the reason why they did not run. Like a back-test, a preflight sends
-/// arbitrary queries with the controller's credentials. Sets `leader` if only that replica can run the queries.
+/// Runs the queries of a preflight, or returns the reason why they did not run. A preflight sends arbitrary queries
+/// with the controller's credentials, so it is limited to users who have permission to port-forward. Sets `leader` if only
+/// that replica can run the queries.
 async fn run_preflight(
     planner: &Planner,
     preflight: &PlanPreflight,
@@ -298,7 +275,7 @@ async fn run_preflight(
     timeout(PREFLIGHT_TIMEOUT, run).await.map_err(timed_out)
 }
 
-/// Allows a preflight or back-test against a source that is restricted to namespaces only if the user could run the same rollout.
+/// Allows a preflight against a source that is restricted to namespaces only if the user could run the same rollout.
 /// The hub has not admitted the submitted rollout, so its namespaces prove nothing.
 pub(super) async fn authorize_source(
     caches: &Caches,
@@ -332,29 +309,13 @@ fn parse_request(json: &str) -> Result<PlanRequest, ErrorResponse> {
     Ok(request)
 }
 
-fn validate_window(seconds: i64) -> Result<i64, ErrorResponse> {
-    let min = BACK_TEST_SECONDS.start();
-    let max = BACK_TEST_SECONDS.end();
-    let invalid =
-        || (StatusCode::UNPROCESSABLE_ENTITY, format!("backTestSeconds: {seconds}: must be between {min} and {max}"));
-    BACK_TEST_SECONDS.contains(&seconds).then_some(seconds).ok_or_else(invalid)
-}
-
 /// Returns the plan of the rollout. `bundle` holds the manifests of its artifact.
 fn preview_rollout(
     caches: &Caches,
     request: PlanRequest,
     bundle: Option<&ManifestBundle>,
 ) -> Result<Preview, ErrorResponse> {
-    let PlanRequest {
-        rollout: object,
-        members: extra_members,
-        templates,
-        strategies,
-        policies,
-        back_test_seconds,
-        diff,
-    } = request;
+    let PlanRequest { rollout: object, members: extra_members, templates, strategies, policies, diff } = request;
     if !caches.hub.read().is_complete() || !caches.mirror.is_loaded() || !caches.mirror.read().is_consistent() {
         let message = "this replica has not synced its hub cache and store mirror yet".to_owned();
         return Err((StatusCode::SERVICE_UNAVAILABLE, message));
@@ -385,10 +346,9 @@ fn preview_rollout(
         .map_err(|message| (StatusCode::UNPROCESSABLE_ENTITY, message))?
         .effective_at(snapshot.inputs.now);
     let response = preview(&snapshot.state, rollout, &snapshot.inputs);
-    let gates = back_test_seconds.map(|_| gate_backtests(rollout, &snapshot.inputs, MAX_MEMBERS, MAX_MEASUREMENTS));
     let preflight = PlanPreflight::of(&response, &snapshot.state, rollout, &snapshot.inputs);
     let transitions = if diff { transitions(&snapshot.state, rollout, &snapshot.inputs) } else { BTreeMap::new() };
-    Ok(Preview { response, preflight, transitions, agent_check, gates: gates.unwrap_or_default() })
+    Ok(Preview { response, preflight, transitions, agent_check })
 }
 
 /// Returns the policies as they would be if the `applied` ones were on the hub. The error describes an unreadable one.
@@ -430,21 +390,6 @@ fn read_template(template: &RolloutAnalysisTemplate) -> (String, Arc<AnalysisTem
     let generation = template.metadata.generation.unwrap_or_default();
     let json = serde_json::json!(template.spec).to_string();
     (name.clone(), Arc::new(AnalysisTemplate::new(name, generation, &json)))
-}
-
-async fn run_back_test(
-    planner: &Planner,
-    gates: Vec<(usize, GateBacktest)>,
-    seconds: i64,
-) -> Result<BackTest, ErrorResponse> {
-    let busy = || (StatusCode::TOO_MANY_REQUESTS, "another back-test is running; try again later".to_owned());
-    let _permit = planner.back_test_permit.try_acquire().map_err(|_| busy())?;
-    let result =
-        timeout(BACK_TEST_TIMEOUT, backtest::run(&planner.measurer.sources, gates, seconds, clock::now())).await;
-    result.map_err(|_| {
-        let seconds = BACK_TEST_TIMEOUT.as_secs();
-        (StatusCode::GATEWAY_TIMEOUT, format!("the back-test timed out after {seconds}s; use a shorter window"))
-    })
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Tests of rollout previews and of access to back-tests.
+//! Tests of rollout previews and of access to their queries.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -33,8 +33,9 @@ async fn post_plan(replica: &TestReplica, TestClient { address, host }: TestClie
     TestRequest::post("/", body).header("host", host).header("x-forwarded-for", "127.0.0.1").send(&routes).await
 }
 
-fn back_test_request(seconds: i64) -> Value {
-    json!({"rollout": rollout(), "backTestSeconds": seconds})
+fn request_with_pause() -> Value {
+    let steps = json!([{"setWeight": 50, "pause": 300}]);
+    json!({"rollout": set(rollout(), "spec.rolloutStrategy.canary.steps", steps)})
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -60,8 +61,7 @@ async fn invalid_request_is_rejected_with_a_reason() {
         ("rollout.metadata.deletionTimestamp", json!("2026-01-01T00:00:00Z"), "being deleted"),
         ("rollout.spec.manifests", json!([{"x": nested_maps(700)}]), "KiB of memory when parsed"),
         ("rollout.metadata.managedFields", json!([{"fieldsV1": nested_maps(1_000)}]), "request body"),
-        ("backTestSeconds", json!(59), "must be between 60 and 2592000"),
-        ("backTestSeconds", json!(i64::MAX), "must be between 60 and 2592000"),
+        ("unknown", json!(60), "unknown field"),
     ] {
         post_plan(&replica, LOCAL_CLIENT, &set(json!({"rollout": rollout()}), path, value))
             .await
@@ -81,40 +81,28 @@ fn plan_is_unavailable_until_the_store_mirror_syncs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_local_clients_can_run_a_back_test() {
+async fn only_local_clients_can_run_a_preflight() {
     let replica = TestReplica::with_records(Vec::new()).await;
+    let mut settings = Settings::default();
+    Arc::make_mut(&mut settings.gates).sources = vec!["central".to_owned()];
+    replica.set_settings(settings);
     for client in [
         TestClient { address: "10.0.0.7:5", host: "localhost" },
         TestClient { address: "127.0.0.1:5", host: "rollouts.example.com" },
     ] {
-        post_plan(&replica, client, &back_test_request(60)).await.assert_contains(403, "port-forward");
-        assert!(post_plan(&replica, client, &json!({"rollout": rollout()})).await.json()["backTest"].is_null());
+        post_plan(&replica, client, &request_with_pause())
+            .await
+            .assert_contains(200, "runs them only for a port-forward");
     }
     for client in [LOCAL_CLIENT, TestClient { address: "[::ffff:127.0.0.1]:5", host: "localhost" }] {
-        assert!(post_plan(&replica, client, &back_test_request(60)).await.json()["backTest"].is_object());
+        // The source has no client, so a query that runs is rejected.
+        post_plan(&replica, client, &request_with_pause()).await.assert_contains(200, "QueryRejected");
     }
     replica.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn running_back_test_blocks_other_back_tests_but_not_plans() {
-    let replica = TestReplica::with_records(Vec::new()).await;
-    let planner = Planner::new(&replica);
-    let error_status = async |body: Value| {
-        build_plan(&planner, true, None, serde_json::from_value(body).unwrap())
-            .await
-            .err()
-            .map(|(status, _)| status.as_u16())
-    };
-    assert_eq!(error_status(back_test_request(60)).await, None);
-    let _running = planner.back_test_permit.try_acquire().unwrap();
-    assert_eq!(error_status(back_test_request(60)).await, Some(429));
-    assert_eq!(error_status(json!({"rollout": rollout()})).await, None);
-    replica.close().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn rule_46_back_test_of_a_restricted_source_requires_deploy_in_its_namespaces() {
+async fn rule_46_preflight_of_a_restricted_source_requires_deploy_in_its_namespaces() {
     let replica = TestReplica::with_records(Vec::new()).await;
     let mut settings = Settings::default();
     let gates = Arc::make_mut(&mut settings.gates);
@@ -123,27 +111,21 @@ async fn rule_46_back_test_of_a_restricted_source_requires_deploy_in_its_namespa
     replica.set_settings(settings);
     let (_, config) = FakeUsers::serve(&[("ada", "deploy namespaces pay"), ("eve", "deploy namespaces shop")]).await;
     let planner = Planner::new(&replica);
-    let steps = json!([{"setWeight": 50, "pause": 300}]);
-    let request = set(back_test_request(60), "rollout.spec.rolloutStrategy.canary.steps", steps);
-    for (user, namespace, expected) in [
-        (Some("eve"), "pay", Some(403)),
-        (Some("eve"), "shop", Some(403)),
-        (None, "pay", Some(401)),
-        (Some("ada"), "pay", None),
+    for (is_local, user, namespace, refusal) in [
+        (true, Some("eve"), "pay", Some("querying it requires the deploy verb")),
+        (true, Some("eve"), "shop", Some("cannot use it")),
+        (true, None, "pay", Some("querying it requires a login")),
+        (false, Some("ada"), "pay", Some("runs them only for a port-forward")),
+        (true, Some("ada"), "pay", None),
     ] {
         let hub = user.map(|user| hub_client_with_token(&config, user).unwrap());
-        let body = set(request.clone(), "rollout.spec.workload.namespace", namespace);
-        let error = build_plan(&planner, true, hub.as_ref(), serde_json::from_value(body).unwrap()).await.err();
-        assert_eq!(error.as_ref().map(|(status, _)| status.as_u16()), expected, "{user:?} {namespace}: {error:?}");
-    }
-    // The same limits apply to the queries of the preflight, but the rest of the plan is still returned.
-    let body = set(json!({"rollout": request["rollout"]}), "rollout.spec.workload.namespace", "pay");
-    for (is_local, user, is_queried) in [(true, "ada", true), (true, "eve", false), (false, "ada", false)] {
-        let hub = hub_client_with_token(&config, user).unwrap();
-        let plan = build_plan(&planner, is_local, Some(&hub), serde_json::from_value(body.clone()).unwrap()).await;
+        let body = set(request_with_pause(), "rollout.spec.workload.namespace", namespace);
+        // The rest of the plan is returned even if the queries are refused.
+        let plan = build_plan(&planner, is_local, hub.as_ref(), serde_json::from_value(body).unwrap()).await;
         let plan = json!(plan.unwrap()).to_string();
-        assert_eq!(plan.contains("QueryRejected"), is_queried, "{plan}");
-        assert_eq!(plan.contains("the queries were not checked"), !is_queried, "{plan}");
+        assert_eq!(plan.contains("QueryRejected"), refusal.is_none(), "{plan}");
+        assert_eq!(plan.contains("the queries were not checked"), refusal.is_some(), "{plan}");
+        assert!(refusal.is_none_or(|reason| plan.contains(reason)), "{plan}");
     }
     replica.close().await;
 }
@@ -162,7 +144,6 @@ async fn rule_46_restricted_source_of_a_later_stage_requires_a_login() {
     ]);
     let body = json!({"rollout": set(rollout(), "spec.rolloutStrategy", json!({"stages": stages}))});
     post_plan(&replica, LOCAL_CLIENT, &body).await.assert_contains(200, "requires a login");
-    post_plan(&replica, LOCAL_CLIENT, &set(body, "backTestSeconds", 60)).await.assert_contains(401, "requires a login");
     replica.close().await;
 }
 

@@ -24,8 +24,6 @@ pub(super) struct Planner {
     pub replica_id: String,
     pub measurer: Arc<Measurer>,
     pub preflight_permits: Arc<Semaphore>,
-    /// Allows one back-test at a time, because each can send thousands of queries to servers that gates depend on.
-    pub back_test_permit: Arc<Semaphore>,
     /// Parses and validates requests. Separate from the pool that validates the hub's rollouts, which must not wait.
     pub pool: Arc<FairPool>,
     puller: Arc<ArtifactPuller>,
@@ -40,7 +38,6 @@ impl Planner {
             replica_id: context.id.clone(),
             measurer: context.measurer(),
             preflight_permits: Arc::new(Semaphore::new(MAX_PREFLIGHTS)),
-            back_test_permit: Arc::new(Semaphore::new(1)),
             pool: Arc::default(),
             puller: Arc::clone(&context.artifacts),
             payloads: Arc::clone(&context.payloads),
