@@ -105,7 +105,7 @@ pub use v1alpha1::payload::{Content, FullPayload, OnNewRevision, Payload, Revisi
 pub use v1alpha1::policy::*;
 pub use v1alpha1::reason::Reason;
 pub use v1alpha1::rollout::{
-    ClusterScopeRollout, ClusterScopeRolloutSpec, Dependency, Rollback, RollbackMode, RolloutStrategy,
+    ClusterRetry, ClusterScopeRollout, ClusterScopeRolloutSpec, Dependency, Rollback, RollbackMode, RolloutStrategy,
     RolloutStrategySpec, StrategyReference, WaveOrder, spec_hash,
 };
 pub use v1alpha1::scopes::{KINDS_RESOURCE, NAMESPACES_RESOURCE, Scopes};

@@ -215,6 +215,7 @@ impl Revision {
                 omitted: _,
                 declared_workloads: _,
                 images: _,
+                has_hooks: _,
                 hash,
                 artifact: _,
             }) => {

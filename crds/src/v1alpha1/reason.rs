@@ -50,6 +50,8 @@ reasons! {
     MemberUnhealthy,
     Deferred,
     MemberRollback,
+    MemberRetry,
+    BaselineFailing,
     Rollback,
     Withdrawal,
     DependencyNotReady,

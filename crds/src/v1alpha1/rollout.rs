@@ -344,6 +344,12 @@ pub struct Rollback {
     /// stays on hold until the clusters are healthy or the payload changes. Defaults to Automatic.
     #[serde(default)]
     pub mode: RollbackMode,
+    /// What happens when the success rate fails on a minority of the updated clusters, or on clusters without the revision too.
+    /// Once: only the failing clusters are rolled back, and each is updated again after five healthy minutes. Its second
+    /// failure rejects the revision. Never: any failure rejects the revision. There is no retry with mode Manual, in an
+    /// expedited run, for manifests with hooks, or after a success. Defaults to Once.
+    #[serde(default)]
+    pub retry: ClusterRetry,
     /// The maximum number of clusters that can be rolling back at the same time. The value is an absolute number of at
     /// least 1, or a percentage of the updated clusters, rounded up. Defaults to "100%".
     #[serde(default = "default_rollback_concurrency")]
@@ -367,6 +373,16 @@ pub enum RollbackMode {
     Manual,
 }
 
+/// Whether a cluster whose success rate has failed is updated again.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum ClusterRetry {
+    /// The cluster is rolled back alone and updated a second time, unless the failure points to the revision.
+    #[default]
+    Once,
+    /// The failure rejects the revision.
+    Never,
+}
+
 /// The defaults of all fields, with neither `canary` nor `stages`.
 impl Default for RolloutStrategySpec {
     fn default() -> Self {
@@ -387,7 +403,12 @@ impl Default for RolloutStrategySpec {
 
 impl Default for Rollback {
     fn default() -> Self {
-        Self { mode: RollbackMode::default(), max_concurrency: default_rollback_concurrency(), window: None }
+        Self {
+            mode: RollbackMode::default(),
+            retry: ClusterRetry::default(),
+            max_concurrency: default_rollback_concurrency(),
+            window: None,
+        }
     }
 }
 

@@ -220,6 +220,8 @@ pub(crate) enum Waiver {
     RollbackCheck,
     /// The workload has no request metrics.
     MissingMetrics,
+    /// A member is already failing.
+    FailingBaseline,
     /// A member cannot have a pod canary.
     PodCanary,
     /// The evidence is bad, but the revision may not be the cause.
@@ -263,6 +265,7 @@ fn find_waiver(run: &Run, waiting: Option<&WaitingOn>) -> Option<Waiver> {
     match waiting? {
         WaitingOn::Preflight { finding: Finding::NoRequestMetrics, .. } => Some(Waiver::MissingMetrics),
         WaitingOn::Preflight { finding: Finding::PodCanaryUnsupported, .. } => Some(Waiver::PodCanary),
+        WaitingOn::Lagging { lag, .. } if lag.is_baseline_failing => Some(Waiver::FailingBaseline),
         WaitingOn::GateHold { hold, .. } => Some(Waiver::Gate(*hold)),
         _ => None,
     }

@@ -9,11 +9,13 @@
 //! Only evidence can pass or fail a gate. Empty results, errors and non-numeric values do neither (rule 27).
 
 pub(crate) mod baselines;
+pub(crate) mod blame;
 mod cancel;
 pub(crate) mod control_group;
 pub(crate) mod curve;
 pub(crate) mod evidence;
 pub(crate) mod holds;
+pub(crate) mod lag;
 pub(crate) mod live_images;
 pub(crate) mod preflight;
 pub(crate) mod quiet;
@@ -165,7 +167,7 @@ fn missing_prometheus_source(
 pub fn is_measured(state: &RolloutState) -> bool {
     state.run().is_some_and(|run| run.recheck().is_some())
         || state.measured_runs().any(|run| {
-            !AnalysisRun::of_stages(run).is_empty() || (run.gating.gate.is_some() && state.has_observed_members())
+            !AnalysisRun::of_stages(run).is_empty() || (run.gating.gate.is_some() && state.has_waiting_members())
         })
 }
 

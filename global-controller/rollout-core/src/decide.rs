@@ -20,6 +20,7 @@ mod gate;
 mod history;
 mod inherit;
 mod judge;
+mod lag;
 mod observe;
 mod plan;
 mod recover;
@@ -84,6 +85,7 @@ fn run_phases(draft: &mut Draft<'_>) -> bool {
     actions::apply_retries(draft);
     if !is_deleted {
         judge::judge_runs(draft);
+        lag::track_lagging_members(draft);
         window::check_window(draft);
     }
 

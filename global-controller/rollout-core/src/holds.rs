@@ -232,11 +232,12 @@ pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
         Some(gate) if gate.failure().is_some() => return Err(gate_reason(run, gate, inputs.now)),
         _ => {}
     }
-    // This reads all records, so it waits for the end of the wave.
-    if view.count(Category::Applying) + view.count(Category::Ready) == 0
-        && let Some(text) = find_stopped_member(run, state, inputs)
-    {
-        return Err(WaitingOn::GateHold { hold: GateHold::TrafficDropped, text, has_failures: false });
+    // These read many records, so they wait for the end of the wave.
+    if view.count(Category::Applying) + view.count(Category::Ready) == 0 {
+        if let Some(text) = find_stopped_member(run, state, inputs) {
+            return Err(WaitingOn::GateHold { hold: GateHold::TrafficDropped, text, has_failures: false });
+        }
+        members::check_baselines(view)?;
     }
     check_timer(view)?;
     members::check_updates(view)?;
@@ -259,6 +260,7 @@ pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
         }
         _ => {}
     }
+    members::check_lag(view)?;
     // An empty stage that does not hold the run is skipped, so there is nothing to approve (rule 54).
     if run.needs_approval() && run.stage().members > 0 {
         return Err(WaitingOn::approval(run, view.total().assigned, view.rollout.state));

@@ -56,6 +56,7 @@ mod waiting;
 
 pub use analysis::curve::{CompletedMeasurement, build_round};
 pub use analysis::holds::GateHold;
+pub use analysis::lag::Lag;
 pub use analysis::live_images::{ImageLookup, image_lookups, unreached_images};
 pub use analysis::preflight::Finding;
 pub use analysis::request::{DueMeasurements, MeasurementRequest};

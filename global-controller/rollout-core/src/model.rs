@@ -49,7 +49,7 @@ pub use failure_rules::FailureRules;
 pub use history::{History, MAX_PAST_RUNS, RunHistoryEntry};
 pub use hub::{HubInfo, HubMember, HubRestore, MemberInfo, Reachability, SeenSpec, SpecHash};
 pub use inputs::{DesiredState, Inputs, Recovery};
-pub use member::{AssignmentPolicy, MemberPhase, MemberRecord, Outage};
+pub use member::{AssignmentPolicy, Attempt, MemberPhase, MemberRecord, Outage};
 pub use pipeline::{Pipeline, Stage, Step, Weight, WeightError};
 pub use pod_canary::PodCanary;
 pub use policy::{ClosedPeriod, Policies, Policy};

@@ -267,6 +267,7 @@ fn payload_of(assignment: &RolloutAssignment) -> crds::Payload {
             omitted: [].into(),
             declared_workloads: [].into(),
             images: crds::CopyOnWrite::default(),
+            has_hooks: false,
             hash: String::new(),
             artifact: None,
         });

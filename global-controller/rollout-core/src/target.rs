@@ -239,8 +239,9 @@ impl<'a> Member<'a> {
             return MemberTarget::Release;
         }
         // If dev is deselected as the canary of v3, it must still roll back when v3 fails. If it has failed with v3 already, its
-        // record keeps it from getting v3 again when it is selected again.
-        let has_failed = state.active_runs().chain(state.run()).any(|run| self.has_failed_in(run));
+        // record keeps it from getting v3 again, or a fresh first attempt, when it is selected again.
+        let has_failed = state.active_runs().chain(state.run()).any(|run| self.has_failed_in(run))
+            || record.attempt.has_failed_once();
         if state.is_updated(record) || has_failed { MemberTarget::Keep } else { MemberTarget::Release }
     }
 
@@ -305,7 +306,7 @@ impl<'a> Member<'a> {
 
     /// Returns whether the member has failed in a run, which then never updates it again without a retry.
     pub fn has_failed_in(&self, run: &Run) -> bool {
-        self.record.is_some_and(|record| record.failed_in == Some(run.id))
+        self.record.is_some_and(|record| run.has_given_up_on(record))
     }
 
     /// Returns whether `run` has begun to replace what the member runs.

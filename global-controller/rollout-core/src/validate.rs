@@ -87,6 +87,7 @@ pub fn validate_with_artifact(
             manifests.objects = summary.objects.into();
             manifests.omitted = summary.omitted;
             manifests.images = summary.images.into();
+            manifests.has_hooks = summary.hooks.runs_any();
             if !summary.has_undeclared_workloads {
                 manifests.declared_workloads = summary.declared_workloads;
             }
@@ -117,6 +118,7 @@ pub fn validate_with_artifact(
         window_seconds,
         failures: FailureRules {
             mode: spec.rollback.mode,
+            retry: spec.rollback.retry,
             rollback_concurrency: spec.rollback.max_concurrency,
             ..failures
         },

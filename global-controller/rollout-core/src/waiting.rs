@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use crds::{PlanResponse, PodCanaryStatus, Reason, Revision, Verdict, WaitingOnStatus};
 
 use crate::analysis::holds::GateHold;
+use crate::analysis::lag::Lag;
 use crate::analysis::{Finding, MissingSource};
 use crate::common::{
     Diagnosis, MemberName, RolloutName, RunNumber, ShortList, StageName, TimeDelta, Timestamp, format,
@@ -155,6 +156,15 @@ pub enum WaitingOn {
     MemberRollback {
         /// The members and their latest reports.
         members: ShortList<MemberProblem>,
+    },
+    /// More members have fallen behind their wave than the step can leave behind (rule 93).
+    Lagging {
+        /// The names of the members.
+        members: ShortList<MemberName>,
+        /// What the first member waits for.
+        lag: Lag,
+        /// Whether that has lasted too long for a burst.
+        is_hold: bool,
     },
     /// A user paused the rollout.
     Paused {
@@ -454,6 +464,7 @@ impl WaitingOn {
             Self::StageFailed { .. } => Reason::StageFailed,
             Self::Rollback { .. } => Reason::Rollback,
             Self::MemberRollback { .. } => Reason::MemberRollback,
+            Self::Lagging { lag, .. } => lag.reason(),
             Self::MemberFailed { .. } => Reason::MemberFailed,
             Self::Paused { .. } => Reason::Paused,
             Self::HubUnreachable { .. } => Reason::HubUnreachable,
@@ -572,6 +583,7 @@ impl WaitingOn {
         match self {
             Self::Pause { until, .. } | Self::Soak { until, .. } => Some(*until),
             Self::MemberHealth { until, .. } | Self::MemberDisrupted { until, .. } => *until,
+            Self::Lagging { lag, .. } => lag.until,
             Self::Policy { opening, .. } => opening.time(),
             _ => None,
         }
@@ -615,7 +627,7 @@ impl WaitingOn {
             | Self::GateUnconfigured => true,
             Self::Dependency(wait) => wait.is_hold(),
             Self::Policy { block, .. } => block.is_hold(),
-            Self::Gate { is_hold, .. } => *is_hold,
+            Self::Gate { is_hold, .. } | Self::Lagging { is_hold, .. } => *is_hold,
             Self::Preflight { finding, .. } => *finding != Finding::Pending,
             Self::Withdrawal { .. }
             | Self::NoPayload

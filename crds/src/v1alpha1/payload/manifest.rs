@@ -107,6 +107,9 @@ pub struct Manifests {
     /// The [images](Manifest::images) of the `objects`, as written and with each override. Set by the hub's validation.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub images: CopyOnWrite<BTreeSet<String>>,
+    /// Whether an object is an install or upgrade hook, so that a second update would run it again. Set by the hub's validation.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_hooks: bool,
     /// The hash of the canonical JSON of all manifests, including excluded hooks, or [`Artifact::hash`].
     pub hash: String,
     /// The artifact that the manifests were read from. `None` for inline manifests.
@@ -129,6 +132,7 @@ impl Manifests {
             omitted: BTreeMap::new(),
             declared_workloads: BTreeMap::new(),
             images: CopyOnWrite::default(),
+            has_hooks: false,
             hash: artifact.hash(),
             artifact: Some(artifact.clone().into()),
         }
@@ -144,6 +148,7 @@ impl Manifests {
             omitted: BTreeMap::new(),
             declared_workloads: BTreeMap::new(),
             images: CopyOnWrite::default(),
+            has_hooks: false,
             hash: short_sha256(&text),
             artifact: None,
         }

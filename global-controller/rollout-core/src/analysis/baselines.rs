@@ -4,11 +4,11 @@ use std::ops::Range;
 
 use crds::{MetricConvention, QueryResult, Revision};
 
-use crate::common::{MemberName, TimeDelta, Timestamp};
+use crate::common::{MemberName, TimeDelta, Timestamp, format};
 use crate::gate::baseline::{BASELINE_SECONDS, BaselinePeriod, COMPARABLE_FOR, Discovery};
-use crate::gate::measure::parse_request_counts;
-use crate::gate::{Baseline, Condition, Instrumentation, Sample, SampleKey};
-use crate::model::{ClusterContent, Inputs, RolloutState, Run, UpdateStatus};
+use crate::gate::measure::{format_rate, format_rate_near_minimum, parse_request_counts};
+use crate::gate::{Baseline, Condition, Instrumentation, RateLimits, Requests, Sample, SampleKey, wilson};
+use crate::model::{ClusterContent, Inputs, RolloutState, Run};
 
 /// The metric name in the keys of preflight samples. It is not a DNS label, so no metric has it.
 pub(crate) const PREFLIGHT_SERIES: &str = "_preflight";
@@ -16,6 +16,12 @@ pub(crate) const PREFLIGHT_SERIES: &str = "_preflight";
 const PERIODS: [i64; 6] = [BASELINE_SECONDS, 480, 240, 120, 60, 30];
 /// The end of the period whose traffic counts if it is above the average, as that of a workload that is only minutes old.
 pub(super) const RECENT_SECONDS: i64 = 60;
+/// How long a member must have been healthy before its retry, in seconds (rule 92).
+pub(crate) const HEALTHY_SECONDS: i64 = 300;
+/// The end of the period that shows whether errors have just begun or ended, in seconds. It covers two scrapes.
+const CURRENT_SECONDS: i64 = 120;
+/// The time after a change in which the earlier pods may still serve: their default grace period.
+pub(super) const DRAIN: TimeDelta = TimeDelta::from_secs(30);
 /// The age at which a baseline no longer says anything about a workload.
 const MAX_AGE: TimeDelta = TimeDelta::from_days(1);
 /// The fewest requests that make a baseline.
@@ -24,6 +30,8 @@ pub(crate) const MIN_REQUESTS: f64 = 10.0;
 const MIN_SUCCESSFUL_SHARE: f64 = 0.75;
 /// Below this many requests per second, the time between two scrapes has too few to show that traffic has fallen.
 const MIN_CURRENT_RATE: f64 = 1.0;
+/// The share of the average traffic above which the rate between two scrapes is only noise.
+const FALLEN_SHARE: f64 = 0.7;
 
 pub(crate) fn preflight_key(member: &MemberName) -> SampleKey {
     SampleKey::new(PREFLIGHT_SERIES, Some(member))
@@ -56,29 +64,37 @@ pub(super) struct TrustedState {
     revision: Option<Revision>,
     /// The longest period until now in which the member ran only that state. `None` if it is too short.
     pub seconds: Option<i64>,
+    /// Whether the member has failed in its run, and has since run that state for [`HEALTHY_SECONDS`].
+    pub is_due_for_retry: bool,
 }
 
 impl TrustedState {
     /// Returns the state that a rollback of the member's next update would restore.
     pub fn of(member: &MemberName, state: &RolloutState, now: Timestamp) -> Self {
         let Some(record) = state.members.get(member) else {
-            return Self { revision: None, seconds: Some(BASELINE_SECONDS) };
+            return Self { revision: None, seconds: Some(BASELINE_SECONDS), is_due_for_retry: false };
         };
         // If v3 supersedes v2 on a cluster, a rollback restores v1. What the cluster serves now says nothing about v1.
         let is_rejected = record.content.revision().is_some_and(|revision| state.standing(revision).is_rejected());
-        if record.updated() != UpdateStatus::No || is_rejected {
+        if !record.is_at_previous() || is_rejected {
             let revision = record.previous().and_then(|previous| previous.revision.clone());
-            return Self { revision, seconds: None };
+            return Self { revision, seconds: None, is_due_for_retry: false };
         }
         let settled_seconds = match record.content {
             ClusterContent::At { since, .. } | ClusterContent::Restored { since } => (now - since).as_secs(),
             ClusterContent::Changing { .. } => 0,
-            ClusterContent::Untouched => BASELINE_SECONDS,
+            ClusterContent::Untouched => i64::MAX,
         };
         Self {
             revision: record.content.revision().cloned(),
-            seconds: PERIODS.into_iter().find(|one| *one <= settled_seconds),
+            seconds: PERIODS.into_iter().find(|one| *one <= settled_seconds - DRAIN.as_secs()),
+            is_due_for_retry: record.attempt.has_failed_once() && settled_seconds >= HEALTHY_SECONDS,
         }
+    }
+
+    /// Returns the length of the period that shows how the member is doing now, at the end of one of `seconds`.
+    pub fn current_seconds(&self, seconds: i64) -> i64 {
+        if self.is_due_for_retry { HEALTHY_SECONDS } else { CURRENT_SECONDS.min(seconds) }
     }
 }
 
@@ -107,9 +123,85 @@ pub(crate) struct BaselineProbe {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum ProbeKind {
     /// As the requests of a success rate.
-    Requests { min_requests: u32 },
+    Requests(RateProbe),
     /// As the value that this condition checks.
     Value(Condition),
+}
+
+/// What a probe needs to tell whether a member is already failing (rule 91).
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct RateProbe {
+    pub limits: RateLimits,
+    /// The indices of `good`, `total` and, if built in, `successful`, for the last `current_seconds`.
+    pub current: Range<usize>,
+    pub current_seconds: i64,
+    /// Whether the update would be the member's retry, for which only the current period counts.
+    pub is_retry: bool,
+}
+
+impl RateProbe {
+    fn budget(&self) -> f64 {
+        1.0 - self.limits.minimum.ratio()
+    }
+
+    fn current_results<'r>(&self, results: &'r [QueryResult]) -> &'r [QueryResult] {
+        results.get(self.current.clone()).unwrap_or_default()
+    }
+
+    /// Returns the `requests` of a period without errors that have clearly ended. Those belong to pods that are gone, as after a
+    /// manual rollback, or to an incident that is over.
+    fn without_past_errors(&self, requests: Requests, results: &[QueryResult]) -> Requests {
+        let Ok(current) = parse_request_counts(self.current_results(results)) else { return requests };
+        if current.total < MIN_REQUESTS || current.exceeds(self.budget()) || !requests.exceeds(self.budget()) {
+            return requests;
+        }
+        let (least_success_rate, _) = wilson::interval(current.total - current.failed, current.total);
+        let has_ended = 1.0 - least_success_rate < (1.0 - requests.success_rate()) / 2.0;
+        if has_ended { current.times(requests.total / current.total) } else { requests }
+    }
+
+    /// Returns [`Baseline::fault`]. `period` was just measured, and `stored` is from an earlier preflight.
+    fn find_fault(
+        &self,
+        period: Option<BaselinePeriod>,
+        stored: Option<BaselinePeriod>,
+        results: &[QueryResult],
+    ) -> Option<String> {
+        let results = self.current_results(results);
+        let current = parse_request_counts(results).unwrap_or_default();
+        let is_failing_now = if self.is_retry {
+            current.exceeds(self.budget())
+        } else {
+            current.total >= MIN_REQUESTS && current.clearly_exceeds(self.budget())
+        };
+        if is_failing_now {
+            return Some(self.describe(current, self.current_seconds));
+        }
+        if !self.is_retry {
+            let period = period.filter(|period| period.requests.exceeds(self.budget()))?;
+            return Some(self.describe(period.requests, period.seconds));
+        }
+        // If a shared login fails, the users get client errors, and a retry would fail for the same reason.
+        let successful = results.get(2)?.values().ok()?.first().copied().unwrap_or(0.0);
+        let client_errors = current.total - current.failed - successful;
+        let is_refusing =
+            client_errors >= MIN_REQUESTS && stored?.has_fewer_client_errors_than(client_errors, current.total);
+        is_refusing.then(|| {
+            let share = format_rate(client_errors / current.total);
+            format!("{share} of {} requests got client errors", current.total.round())
+        })
+    }
+
+    /// Formats requests as "97%, minimum 99.5%, 3000 requests in the last 10m".
+    fn describe(&self, requests: Requests, seconds: i64) -> String {
+        let minimum = self.limits.minimum;
+        let rate = format_rate_near_minimum(requests.success_rate(), minimum.ratio());
+        format!(
+            "{rate}, minimum {minimum}, {} requests in the last {}",
+            requests.total.round(),
+            format::duration(seconds)
+        )
+    }
 }
 
 impl Sample {
@@ -124,7 +216,7 @@ impl Baseline {
     /// Returns what remains valid for a member whose update is compared with `trusted`.
     pub(super) fn carry_over(&self, trusted: &TrustedState, now: Timestamp) -> Self {
         let is_valid = |period: &BaselinePeriod| self.revision == trusted.revision && now < period.at + MAX_AGE;
-        Self { discovery: self.discovery, period: self.period.filter(is_valid), revision: trusted.revision.clone() }
+        Self { discovery: self.discovery, period: self.period.filter(is_valid), ..Self::unknown(trusted) }
     }
 
     /// Returns the empty baseline of a member whose update is compared with `trusted`.
@@ -166,22 +258,37 @@ impl BaselineProbe {
                 return (baseline, true);
             }
         }
-        // Shortly after a rollback, the baseline from before the rejected revision covers more time.
-        let is_better = |seconds: &i64| {
-            baseline.period.is_none_or(|stored| stored.seconds <= *seconds || at > stored.at + COMPARABLE_FOR)
+        let Some(seconds) = self.seconds else { return (baseline, false) };
+        let empty = BaselinePeriod { at, seconds, ..BaselinePeriod::default() };
+        let period = match &self.kind {
+            ProbeKind::Requests(probe) => {
+                let period = requests.filter(|requests| requests.total >= MIN_REQUESTS).map(|requests| {
+                    let period = read_traffic(BaselinePeriod { requests, ..empty }, own, probe.limits.min_requests);
+                    BaselinePeriod { requests: probe.without_past_errors(requests, results), ..period }
+                });
+                baseline.fault = probe.find_fault(period, baseline.period, results);
+                period
+            }
+            ProbeKind::Value(condition) => {
+                read_value(condition, own).map(|value| BaselinePeriod { value: Some(value), ..empty })
+            }
         };
-        if let Some(seconds) = self.seconds.filter(is_better) {
-            let period = BaselinePeriod { at, seconds, ..BaselinePeriod::default() };
-            baseline.period = match &self.kind {
-                ProbeKind::Requests { min_requests } => requests
-                    .filter(|requests| requests.total >= MIN_REQUESTS)
-                    .map(|requests| read_traffic(BaselinePeriod { requests, ..period }, own, *min_requests)),
-                ProbeKind::Value(condition) => {
-                    read_value(condition, own).map(|value| BaselinePeriod { value: Some(value), ..period })
-                }
-            };
+        if !self.keeps_stored(&baseline, &empty) {
+            baseline.period = period;
         }
         (baseline, false)
+    }
+
+    /// Returns whether the stored period of `baseline` is a better one than `new`.
+    fn keeps_stored(&self, baseline: &Baseline, new: &BaselinePeriod) -> bool {
+        let Some(stored) = baseline.period else { return false };
+        let is_comparable = new.at <= stored.at + COMPARABLE_FOR;
+        match &self.kind {
+            // The time since a failed update may include the outage that made it fail.
+            ProbeKind::Requests(probe) if probe.is_retry => is_comparable || baseline.fault.is_some(),
+            // Shortly after a rollback, the baseline from before the rejected revision covers more time.
+            ProbeKind::Requests(_) | ProbeKind::Value(_) => is_comparable && stored.seconds > new.seconds,
+        }
     }
 }
 
@@ -208,9 +315,11 @@ fn read_traffic(period: BaselinePeriod, results: &[QueryResult], min_requests: u
     let client_errors = (period.requests.total - period.requests.failed - successful).max(0.0);
     // Traffic that has fallen just before the update did not fall because of it.
     let current_rate = current_rate.first_number().unwrap_or(0.0).max(MIN_CURRENT_RATE);
+    let average_rate = successful / seconds;
+    let usual_rate = if current_rate < FALLEN_SHARE * average_rate { current_rate } else { average_rate };
     let is_timed = timed >= f64::from(min_requests) && successful >= MIN_SUCCESSFUL_SHARE * timed;
     BaselinePeriod {
-        successful_rate: if successful >= MIN_REQUESTS { current_rate.min(successful / seconds) } else { 0.0 },
+        successful_rate: if successful >= MIN_REQUESTS { usual_rate } else { 0.0 },
         client_error_rate: client_errors / seconds,
         duration: duration.first_number().filter(|duration| is_timed && *duration > 0.0),
         ..period

@@ -57,7 +57,7 @@ pub(crate) fn compared_members(
     control.chain(updated).collect()
 }
 
-/// Returns a few reachable members without the run's revision that have not been updated since `since`. Those of the run's
+/// Returns a few reachable members without the run's revision that have neither been updated nor rolled back since `since`. Those of the run's
 /// next steps come first.
 pub(super) fn unchanged_members<'a>(
     run: &Run,
@@ -68,7 +68,10 @@ pub(super) fn unchanged_members<'a>(
     /// The median of five ignores two clusters that have problems of their own.
     const COUNT: usize = 5;
     let is_unchanged = |record: &MemberRecord| {
-        record.assigned_at.is_none_or(|at| at < since) && record.content.revision() != Some(&run.revision)
+        // A cluster that has just rolled back from v2 still has the errors of v2 in its window.
+        let changed_at = record.assigned_at.max(record.content.converged_at());
+        let is_changing = record.phase.is_updating() || record.phase.has_pending_rollback();
+        !is_changing && changed_at.is_none_or(|at| at < since) && record.content.revision() != Some(&run.revision)
     };
     let unchanged = state.plan.iter().filter(|name| state.members.get(*name).is_none_or(is_unchanged));
     unchanged.filter(|name| inputs.is_reachable(name)).take(COUNT).collect()

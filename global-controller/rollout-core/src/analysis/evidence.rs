@@ -1,6 +1,7 @@
 //! Turns the results of the default gate's queries into measurements: errors, traffic and duration (rules 23, 82 and 83).
 
 mod pod_canary;
+mod unchanged;
 
 use crds::{QueryResult, Verdict};
 
@@ -62,7 +63,12 @@ impl MeasurementRequest {
             measured = self.check_gross_faults(metric, limits, history, window, measured);
         }
         let unchanged = self.find_failing_clusters(window, limits, results);
-        history.is_unattributed = unchanged.is_some();
+        if unchanged.is_some() {
+            history.shared_at = Some(self.at);
+        }
+        let budget = 1.0 - limits.minimum.ratio();
+        history.is_below_minimum = measured.verdict != Verdict::Pass
+            && (history.rate.measured_with(window).exceeds(budget) || window.clearly_exceeds(budget));
         if let Some(rate) = unchanged
             && measured.verdict != Verdict::Pass
         {
@@ -171,7 +177,8 @@ impl MeasurementRequest {
         // If the baseline is from noon and the update at night, a drop did not come with the update.
         history.traffic.has_served |= self.context.is_baseline_stale;
         let new_seconds = seconds.min(f64::from(metric.schedule.interval_seconds));
-        history.traffic.observe(responses, new_seconds, baseline, self.context.pods);
+        let is_strict = !self.context.has_passed && !self.context.is_baseline_stale;
+        history.traffic.observe(responses, new_seconds, baseline, self.context.pods, is_strict);
         // A few long-lived connections may be all that a quiet service has. Client errors still count.
         if self.context.is_quiet && self.context.scope == PodScope::Canary && client_errors <= successful {
             history.traffic.finding = TrafficFinding::Usual;
@@ -185,23 +192,21 @@ impl MeasurementRequest {
             rate(successful / seconds),
             rate(history.traffic.usual_rate * self.context.pods.share())
         );
-        if client_errors > successful {
+        history.is_below_minimum |= history.traffic.finding != TrafficFinding::Usual;
+        if client_errors > successful || baseline.has_fewer_client_errors_than(client_errors, window.total) {
             let share = format_rate(client_errors / window.total);
             comparison = format!("{share} of {} requests got client errors; {comparison}", window.total.round());
+            if self.are_unchanged_clusters_refusing(baseline, results) {
+                history.shared_at = Some(self.at);
+                comparison.push_str("; clusters without the revision return client errors too");
+            }
         }
         let is_beside_canary = self.context.scope == PodScope::Mixed && self.context.may_hold;
         match history.traffic.finding {
-            TrafficFinding::Refused => {
-                if self.are_unchanged_clusters_refusing(results) {
-                    history.is_unattributed = true;
-                    comparison.push_str("; clusters without the revision return client errors too");
-                }
-                Some(Measurement::new(Verdict::Fail, &comparison))
-            }
+            TrafficFinding::Refused => Some(Measurement::new(Verdict::Fail, &comparison)),
             // A revision can rename its own metrics, but not those of the old pods. Either their requests hang, or the users
             // were moved away, and removing the canary is the cheapest way to find out.
             TrafficFinding::Dropped if is_beside_canary && has_full_window && !history.traffic.has_gap => {
-                history.is_unattributed = true;
                 Some(Measurement::new(Verdict::Fail, &comparison))
             }
             TrafficFinding::Doubtful | TrafficFinding::Dropped if self.context.may_hold => {

@@ -6,7 +6,7 @@
 use crds::{MeasuredWorkload, Verdict, short_sha256};
 
 use super::baselines::{
-    BaselineProbe, PREFLIGHT_SERIES, ProbeKind, RECENT_SECONDS, TrustedState, find_preflight, preflight_key,
+    BaselineProbe, PREFLIGHT_SERIES, ProbeKind, RECENT_SECONDS, RateProbe, TrustedState, find_preflight, preflight_key,
 };
 use super::control_group::{MAX_COMPARED, control_group_candidates};
 use super::missing_source_in_run;
@@ -14,7 +14,9 @@ use super::request::{DueMeasurements, MeasurementRequest, PreflightCheck, Prefli
 use super::series::series_name;
 use crate::common::{Diagnosis, MemberName, TimeDelta, Timestamp};
 use crate::gate::baseline::Discovery;
-use crate::gate::{AlertRule, Baseline, Condition, Gate, GateId, Metric, Query, Rule, Sample, SampleKey, Template};
+use crate::gate::{
+    AlertRule, Baseline, Condition, Gate, GateId, Metric, Query, RateLimits, Rule, Sample, SampleKey, Template,
+};
 use crate::model::placeholders::QueryScope;
 use crate::model::{Inputs, MemberPhase, MemberRecord, RolloutState, Run};
 use crate::progress::category::Category;
@@ -34,7 +36,7 @@ const RETRY_DELAY: TimeDelta = TimeDelta::from_secs(5);
 const REFRESH_INTERVAL: TimeDelta = TimeDelta::from_secs(30);
 /// How long a passed preflight counts. It outlasts a refresh by one query timeout, so that it does not expire while
 /// the run waits for another member.
-const VALID_FOR: TimeDelta = TimeDelta::from_secs(2 * REFRESH_INTERVAL.as_secs());
+pub(super) const VALID_FOR: TimeDelta = TimeDelta::from_secs(2 * REFRESH_INTERVAL.as_secs());
 
 /// Why the preflight does not admit a member, in ascending order of precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -81,14 +83,32 @@ pub(super) fn add_due(state: &RolloutState, inputs: &Inputs, due: &mut DueMeasur
     }
     // A tally reads every member, so it is built only once a run needs it.
     let mut tally = None;
-    for run in state.active_runs() {
-        let Some(preflight) = Preflight::of(run, state, inputs) else { continue };
-        if tally.is_none() && !state.has_observed_members() {
+    for run in state.active_runs().filter(|run| missing_source_in_run(run, &inputs.gates).is_none()) {
+        if tally.is_none() && !state.has_waiting_members() {
             return;
         }
         let tally = tally.get_or_insert_with(|| Tally::of(state, inputs));
-        if missing_source_in_run(run, &inputs.gates).is_none() {
-            preflight.add_due(RolloutView::new(state, inputs, tally).of(run), due);
+        let view = RolloutView::new(state, inputs, tally).of(run);
+        if let Some(preflight) = Preflight::of(run, state, inputs) {
+            preflight.add_due(view, due);
+        }
+        add_due_for_failing(view, due);
+    }
+}
+
+/// Repeats the preflights of the members that wait for a healthy baseline, also in a stage that the run has left (rule 91).
+fn add_due_for_failing(view: RunView<'_>, due: &mut DueMeasurements) {
+    let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
+    for stage in (0..run.stages.len()).filter(|stage| view.stage(*stage).lagging > 0) {
+        let Some(gate) = run.gate_of(stage) else { continue };
+        let is_awaited = stage == run.stage_index && run.measures_from(run.step);
+        let preflight = Preflight { run, gate: &gate, is_awaited, state, inputs };
+        for name in view.in_stage(stage, Category::AwaitingBaseline) {
+            let at = preflight.sample(name).map_or(inputs.now, repeat_at);
+            if at <= inputs.now {
+                due.requests.extend(preflight.request(name));
+            }
+            due.wake_at(if at <= inputs.now { inputs.now + REFRESH_INTERVAL } else { at });
         }
     }
 }
@@ -143,9 +163,7 @@ impl<'a> Preflight<'a> {
 
     /// Returns the finding that keeps the next members from being updated, with its member and sample.
     pub fn worst_finding<'t>(&self, view: RunView<'t>) -> Option<(Finding, &'t MemberName, Option<&'a Sample>)> {
-        // One decision assigns no more members than this.
-        let count = self.run.stage().concurrency_limit().min(self.inputs.batch_size + 1);
-        let findings = self.next_members(view, count).filter_map(|name| {
+        let findings = self.upcoming_members(view).filter_map(|name| {
             if !self.is_needed(name) {
                 return None;
             }
@@ -166,6 +184,12 @@ impl<'a> Preflight<'a> {
             pending @ (None | Some((Finding::Pending, ..))) => self.check_request_metrics(view).or(pending),
             worst => worst,
         }
+    }
+
+    /// Returns the members that a decision could update now.
+    pub fn upcoming_members<'t>(&self, view: RunView<'t>) -> impl Iterator<Item = &'t MemberName> + use<'t> {
+        // One decision assigns no more members than this.
+        self.next_members(view, self.run.stage().concurrency_limit().min(self.inputs.batch_size + 1))
     }
 
     /// Returns the first member if the default gate would have nothing to measure after the first change of a stage.
@@ -407,8 +431,8 @@ impl RequestBuilder<'_> {
         let name = series_name(&metric.rate_name(), series.workload.filter(|_| series.has_siblings));
         let first = self.queries.len();
         match &metric.rule {
-            Rule::SuccessRate { min_requests, .. } if series.scope.member.is_some() => {
-                self.add_rate_probe(series, name, *min_requests)?;
+            &Rule::SuccessRate { minimum, min_requests, .. } if series.scope.member.is_some() => {
+                self.add_rate_probe(series, name, RateLimits { minimum, min_requests, series: 1 })?;
             }
             Rule::Values { query, condition } => {
                 self.add_queries(series, &metric.templates(self.stored_baseline(metric, &name).discovery), None)?;
@@ -485,7 +509,7 @@ impl RequestBuilder<'_> {
     }
 
     /// Adds the queries of a success rate, which also take its baseline.
-    fn add_rate_probe(&mut self, mut series: PreflightSeries<'_>, name: String, min_requests: u32) -> Option<()> {
+    fn add_rate_probe(&mut self, mut series: PreflightSeries<'_>, name: String, limits: RateLimits) -> Option<()> {
         let metric = series.metric;
         let stored = self.stored_baseline(metric, &name);
         let instrumentation = metric.instrumentation(stored.discovery);
@@ -504,14 +528,25 @@ impl RequestBuilder<'_> {
         }
         let first_discovery = self.queries.len();
         self.add_queries(series, &metric.discovery_queries(stored.discovery), Some(QueryRole::Discovery))?;
+        let first_current = self.queries.len();
+        let current_seconds = self.trusted.current_seconds(series.scope.window_seconds);
+        let is_retry = self.trusted.is_due_for_retry;
+        if seconds.is_some() {
+            let mut templates = metric.templates(stored.discovery);
+            let successful = instrumentation.map(|found| &found.queries(metric.measured_from()).successful);
+            templates.extend(successful.filter(|_| is_retry));
+            let scope = QueryScope { window_seconds: current_seconds, ..series.scope };
+            self.add_queries(PreflightSeries { scope, ..series }, &templates, Some(QueryRole::Baseline))?;
+        }
+        let current = first_current..self.queries.len();
         self.check.probes.push(BaselineProbe {
             series: name,
             queries: first..first_discovery,
-            discovery: first_discovery..self.queries.len(),
+            discovery: first_discovery..first_current,
             instrumentation,
             convention: metric.built_in.and_then(|built_in| built_in.convention),
             seconds,
-            kind: ProbeKind::Requests { min_requests },
+            kind: ProbeKind::Requests(RateProbe { limits, current, current_seconds, is_retry }),
             stored,
         });
         Some(())

@@ -6,7 +6,7 @@
 use crds::Verdict;
 
 use super::AnalysisRun;
-use super::baselines::find_preflight;
+use super::baselines::{DRAIN, find_preflight};
 use super::request::{DueMeasurements, MeasurementRequest, QueryRole, RequestPurpose, SeriesContext};
 use super::series::PodScope;
 use crate::common::{TimeDelta, Timestamp};
@@ -17,8 +17,6 @@ use crate::model::{ClusterContent, Inputs, RolloutState, Run};
 
 /// The metric name in the key of the sample. It is not a DNS label, so no metric has it.
 pub(super) const SERIES: &str = "_recheck";
-/// The time after the rollback that is not measured: the default grace period of the terminating canary.
-const DRAIN: TimeDelta = TimeDelta::from_secs(30);
 /// How long a workload is measured without a verdict. At one request per minute, five errors take half of that.
 const PATIENCE: TimeDelta = TimeDelta::from_mins(15);
 

@@ -121,6 +121,10 @@ pub(crate) struct SeriesContext {
     pub can_recover: bool,
     /// The share of the members with a baseline on which the workload is slow, if it is on this one. From 0 to 1.
     pub slow_share: f64,
+    /// The time at which the member was assigned the pods that are measured. Earlier samples are of other pods.
+    pub assigned_at: Timestamp,
+    /// Set once the pause has ended, to the number of measurements with which the series passes it.
+    pub required_measurements: Option<u32>,
     /// The limit of the workload's pod canary.
     pub pod_limit: Option<crds::IntOrPercent>,
     pub scope: PodScope,
@@ -355,14 +359,18 @@ impl MeasurementRequest {
             let queries: Vec<Query> = self.queries.iter().skip(1).take(2).rev().cloned().collect();
             sample.queries = Sample::store_queries(&queries);
         }
+        let is_complete = self.context.required_measurements.is_some_and(|count| sample.count_with_data() >= count);
+        if is_complete && sample.verdict == Verdict::Pass {
+            sample.history.passed_pause = Some(self.gate.started_at);
+        }
         let has_no_requests = parse_request_counts(results).is_ok_and(|window| window.total <= 0.0);
         if has_no_requests && !self.context.is_quiet { sample } else { sample.with_undecided() }
     }
 
-    /// Returns the evidence that this measurement adds to. The promotion of a pod canary restarts it (rule 90).
+    /// Returns the evidence that this measurement adds to. A promotion or a retry restarts it (rules 90 and 92).
     fn history(&self, before: &Samples) -> SeriesHistory {
         let pod_limit = self.context.pod_limit;
-        let stored = before.get(&self.key).filter(|sample| sample.history.pod_limit == pod_limit);
+        let stored = before.get(&self.key).filter(|sample| sample.is_of_pods(self.context.assigned_at, pod_limit));
         if let Some(latest) = Sample::if_in_analysis(stored, self.analysis, &self.revision) {
             return latest.history;
         }
@@ -407,7 +415,7 @@ impl MeasurementRequest {
         if measured.verdict == Verdict::Inconclusive && history.counted_at != Some(self.at) {
             history.errored_at = self.at;
         }
-        let previous = before.get(&self.key);
+        let previous = before.get(&self.key).filter(|sample| sample.at >= self.context.assigned_at);
         Sample {
             history,
             ..Sample::with_measurement(previous, self.gate, &self.revision, measured, &self.queries, self.at)

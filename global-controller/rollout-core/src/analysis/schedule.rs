@@ -1,7 +1,7 @@
 //! Computes which measurements are due, and when.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{Check, CheckOperation, PodGroup, Verdict};
 
@@ -29,6 +29,9 @@ const MIN_WINDOW_SECONDS: u32 = 120;
 const MAX_WAITING_WINDOW_SECONDS: u32 = 600;
 /// How far back requests show that a silent workload used to serve. It outlasts a held run and the attempts to fix it.
 const SERVING_LOOKBACK_SECONDS: i64 = 86_400;
+/// The number of members whose success rate is compared with the members without the revision, apart from those beside a pod canary.
+/// An outage that all members share shows in any of them.
+const MAX_COMPARED_RATES: usize = 5;
 /// The shortest and the longest time between polls of a check. Each poll writes a sample, so the time grows.
 const POLL_INTERVALS: [TimeDelta; 2] = [TimeDelta::from_secs(2), TimeDelta::from_secs(30)];
 
@@ -91,10 +94,11 @@ fn add_series(
     let rate_count =
         u32::try_from(rates.count().max(active.run.stages.iter().map(|stage| stage.reached).sum())).unwrap_or(u32::MAX);
     let slowdowns = Slowdown::list(active.run, &all_series, state, inputs);
-    let has_canary = all_series.iter().any(|series| series.scope == PodScope::Mixed);
+    let compared = select_compared_rates(active, &all_series);
     // One that was updated a moment ago may still have the errors of its own update.
     let changed_before = now - TimeDelta::from_secs(MIN_WINDOW_SECONDS.into());
-    let unchanged = if has_canary { unchanged_members(active.run, changed_before, state, inputs) } else { Vec::new() };
+    let unchanged =
+        if compared.is_empty() { Vec::new() } else { unchanged_members(active.run, changed_before, state, inputs) };
     for series in all_series {
         // A run and the rollback window of the one before can have the same series for the rollout as a whole.
         if measured.insert(series.key.clone(), active.id).is_some()
@@ -113,7 +117,9 @@ fn add_series(
         if at <= now {
             let metric = series.metric;
             let scan = || metric.rule.templates().into_iter().map(QueryRanges::of).collect::<Vec<_>>();
-            let controls = Controls { slowdown: slowdowns.get(&Slowdown::key(&series)), unchanged: &unchanged };
+            let is_compared = series.key.member.as_ref().is_some_and(|member| compared.contains(member));
+            let unchanged = if is_compared && series.scope != PodScope::Canary { unchanged.as_slice() } else { &[] };
+            let controls = Controls { slowdown: slowdowns.get(&Slowdown::key(&series)), unchanged };
             let request = build_request(&series, active, controls, state, inputs);
             let ranges = ranges.entry(&metric.name).or_insert_with(scan);
             let range_violation = check_ranges(ranges, &request, active, state, inputs);
@@ -130,11 +136,23 @@ fn add_series(
     }
 }
 
+/// Returns the members whose success rate is compared with that of the members without the revision (rules 90 and 92).
+fn select_compared_rates(active: &AnalysisRun<'_>, all_series: &[Series<'_>]) -> BTreeSet<MemberName> {
+    let beside_canary = all_series.iter().filter(|series| series.scope == PodScope::Mixed);
+    let mut members: BTreeSet<_> = beside_canary.filter_map(Series::rated_member).collect();
+    if active.run.can_retry_members() {
+        let rated: BTreeSet<_> = all_series.iter().filter_map(Series::rated_member).collect();
+        // They are spread out, because neighbors by name often share a region.
+        members.extend(rated.iter().step_by(rated.len().div_ceil(MAX_COMPARED_RATES).max(1)));
+    }
+    members.into_iter().cloned().collect()
+}
+
 /// What a series is compared with, besides its baseline.
 #[derive(Clone, Copy)]
 struct Controls<'a> {
     slowdown: Option<&'a Slowdown<'a>>,
-    /// Some members without the revision, during a pod canary. All series query the same ones, so the queries are sent once.
+    /// Some members without the revision. All series query the same ones, so the queries are sent once.
     unchanged: &'a [&'a MemberName],
 }
 
@@ -345,6 +363,10 @@ fn build_context(
         has_passed: active.has_passed(series.since, now),
         can_recover: active.is_outweighed(),
         slow_share: slowdown.map_or(1.0, |slowdown| f64::from(slowdown.slow.max(1)) / f64::from(slowdown.timed.max(1))),
+        assigned_at: series.assigned_at,
+        required_measurements: active
+            .is_expired(now)
+            .then(|| series.metric.required_measurements(series.run.pause_seconds())),
         pod_limit: series.canary.as_ref().map(|canary| canary.limit),
         scope: series.scope,
         pods: match (series.scope, series.canary.as_ref().map(|canary| canary.pods.share())) {
@@ -415,12 +437,10 @@ fn list_extra_queries<'a>(
             if has_old_pods {
                 extra.extend(ExtraQuery::of_rule(QueryRole::Control, metric, discovery));
             }
-            if series.scope == PodScope::Mixed {
-                for member in controls.unchanged {
-                    let counts = ExtraQuery::of_rule(QueryRole::Unchanged, metric, discovery);
-                    let queries = counts.chain(successful.map(|query| own(QueryRole::UnchangedSuccessful, query)));
-                    extra.extend(queries.map(|query| ExtraQuery { control: Some(member), ..query }));
-                }
+            for member in controls.unchanged {
+                let counts = ExtraQuery::of_rule(QueryRole::Unchanged, metric, discovery);
+                let queries = counts.chain(successful.map(|query| own(QueryRole::UnchangedSuccessful, query)));
+                extra.extend(queries.map(|query| ExtraQuery { control: Some(member), ..query }));
             }
             // A workload that serves requests is spared the long query.
             if series.is_optional() && has_had_time && latest.is_none_or(|one| one.history.is_serving != Some(true)) {

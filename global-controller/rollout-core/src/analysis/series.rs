@@ -11,7 +11,7 @@ use crate::common::{MemberName, Timestamp, format};
 use crate::gate::baseline::{BaselinePeriod, COMPARABLE_FOR, Discovery};
 use crate::gate::{Metric, Sample, SampleKey, Template};
 use crate::model::pod_canary::MeasuredCanary;
-use crate::model::{Inputs, MemberPhase, MemberRecord, RolloutState, Run};
+use crate::model::{Attempt, Inputs, MemberPhase, MemberRecord, RolloutState, Run};
 use crate::planning::policy::policy_block;
 
 /// Ends the `metric` in the key of a series that measures only the canary pods.
@@ -46,6 +46,10 @@ pub(crate) struct Series<'a> {
     /// The time since which the series has been measurable: when its member, or the last of its members, became
     /// healthy.
     pub since: Timestamp,
+    /// The time at which the member was assigned the pods that are measured, or the epoch.
+    pub assigned_at: Timestamp,
+    /// The attempt of the member. `First` for a fleet-wide series.
+    pub attempt: Attempt,
     /// The start of the measurement schedule. The first measurement is one interval later.
     pub first_at: Timestamp,
     /// The sample of the series in this gate.
@@ -94,6 +98,11 @@ impl Series<'_> {
     /// Returns whether the workload is one of several in the payload, and may therefore serve no requests (rule 26).
     pub(super) fn is_optional(&self) -> bool {
         self.has_siblings && self.metric.workloads.is_empty()
+    }
+
+    /// Returns the member, if this is the success rate of one.
+    pub(super) fn rated_member(&self) -> Option<&MemberName> {
+        self.key.member.as_ref().filter(|_| self.metric.rule.is_success_rate())
     }
 
     /// Returns the `metric` in the key of the success rate series of this workload.
@@ -198,12 +207,13 @@ impl<'a> AnalysisRun<'a> {
                 let first_at =
                     if self.is_outside_pause { self.id.started_at.max(healthy_at) } else { self.id.started_at };
                 let record = member.and_then(|member| state.members.get(member));
+                let assigned_at = record.and_then(|record| record.assigned_at).unwrap_or(Timestamp::EPOCH);
                 for (workload, canary, scope) in list_scopes(metric, workloads, record) {
                     let key = scope.key(self.key(metric, workload.as_ref().filter(|_| has_siblings), member));
                     let is_waived = record.is_some_and(|record| self.waives(metric, scope, record));
                     let limit = canary.as_ref().map(|canary| canary.limit);
                     // What one pod has shown is no evidence for the pods that follow it.
-                    let stored = inputs.samples.get(&key).filter(|sample| sample.history.pod_limit == limit);
+                    let stored = inputs.samples.get(&key).filter(|sample| sample.is_of_pods(assigned_at, limit));
                     let sample = Sample::if_in_gate(stored, self.id, &self.run.revision);
                     let latest = sample.or(Sample::if_in_analysis(stored, self.run.analysis_id(), &self.run.revision));
                     let mut series = Series {
@@ -215,6 +225,8 @@ impl<'a> AnalysisRun<'a> {
                         has_siblings,
                         is_ambiguous,
                         since,
+                        assigned_at,
+                        attempt: record.map(|record| self.run.attempt_of(record)).unwrap_or_default(),
                         first_at,
                         sample,
                         latest,
@@ -235,10 +247,15 @@ impl<'a> AnalysisRun<'a> {
         all_series
     }
 
-    /// Returns whether the gate has a measurement of this member alone.
-    pub(crate) fn has_measured(&self, member: &MemberName, inputs: &Inputs) -> bool {
+    /// Returns whether the gate has a measurement of this member alone, by a metric that `is_wanted`.
+    pub(crate) fn has_measured(
+        &self,
+        member: &MemberName,
+        is_wanted: impl Fn(&Metric) -> bool,
+        inputs: &Inputs,
+    ) -> bool {
         let variant = self.run.measured_variant(Some(member), inputs);
-        self.gate.metrics.iter().any(|metric| {
+        self.gate.metrics.iter().filter(|metric| is_wanted(metric)).any(|metric| {
             // The key of a metric's only workload does not name it.
             let workloads = self.run.workloads_of(metric, variant).into_iter().chain([None]);
             let mut keys = workloads.map(|workload| self.key(metric, workload.as_ref(), Some(member)));

@@ -1,5 +1,7 @@
 //! Evaluates an active gate from all of its measurements.
 
+mod majority;
+
 use std::collections::BTreeSet;
 
 use crds::{OnNoData, Verdict};
@@ -8,7 +10,7 @@ use super::received_alerts::alert_failure;
 use super::run::Subject;
 use super::series::{PodScope, Series, format_workload};
 use super::{AMBIGUOUS_SUFFIX, AnalysisRun, UNDECIDED_GRACE};
-use crate::common::Timestamp;
+use crate::common::{TimeDelta, Timestamp, format};
 use crate::gate::baseline::TrafficFinding;
 use crate::gate::comparison::{ComparisonLimits, ControlHealth};
 use crate::gate::sample::CheckPhase;
@@ -20,6 +22,8 @@ use crate::progress::crashes::find_recent_crash;
 const STALE_INTERVALS: i64 = 3;
 /// Outside of a pause, the number of failed measurements after which a success rate stops waiting for its control group.
 const MAX_DOUBTED_FAILURES: u32 = 10;
+/// How long after a shared outage a series can still fail for it. At first, a failure needs more evidence (rule 23).
+const SHARED_OUTAGE_MEMORY: TimeDelta = TimeDelta::from_mins(5);
 /// The message for a gate that has no members to evaluate.
 const NO_MEMBERS_MESSAGE: &str = "no updated cluster is healthy, reachable and scaled above zero";
 
@@ -83,10 +87,7 @@ impl GateEvaluation {
         let all_series = active.series(state, inputs);
         let failed = || all_series.iter().filter(|series| series.exceeds_failure_limit());
         let whole = failed().find(|series| series.scope == PodScope::Mixed)?;
-        let is_unattributed = all_series
-            .iter()
-            .filter(|series| series.key.member == whole.key.member && series.workload == whole.workload)
-            .any(|series| series.latest.is_some_and(|latest| latest.history.is_unattributed));
+        let is_unattributed = whole.has_lost_traffic() || whole.is_outage_shared(inputs);
         // If the canary has failed too, its evidence is not diluted by the old pods.
         let canary = failed().find(|series| series.scope == PodScope::Canary);
         let quoted = canary.filter(|_| !is_unattributed).unwrap_or(whole);
@@ -101,7 +102,9 @@ impl GateEvaluation {
         let Some(current) = AnalysisRun::of_pause(run) else { return self };
         let stages = AnalysisRun::of_stages(run);
         for earlier in stages.iter().filter(|one| one.stage != current.stage && !run.ignores_failures_in(one.stage)) {
-            for series in earlier.series(state, inputs) {
+            let mut all_series = earlier.series(state, inputs);
+            earlier.excuse_undecided(&mut all_series, inputs.now);
+            for series in all_series {
                 if series.is_undecided() && !series.metric.rule.is_comparison() {
                     let verdict = (!series.is_within_grace(&current)).then_some(Verdict::Inconclusive);
                     return Self { verdict, text: series.describe(), evidence: series.query_evidence(), ..self };
@@ -157,7 +160,7 @@ impl GateEvaluation {
     /// Evaluates the gate of a pause or soak.
     fn evaluate_active(active: &AnalysisRun<'_>, state: &RolloutState, inputs: &Inputs) -> Self {
         let now = inputs.now;
-        let all_series = active.judged_series(state, inputs);
+        let mut all_series = active.judged_series(state, inputs);
         let is_expired = active.is_expired(now);
         let SeriesVerdict { verdict, text, is_fleet_wide, evidence } = if active.gate.metrics.is_empty() {
             evaluate_alerts_only(active, state, inputs, is_expired)
@@ -165,7 +168,7 @@ impl GateEvaluation {
             let text = "no updated cluster has requests, which a user has accepted".to_owned();
             SeriesVerdict::without_series(is_expired.then_some(Verdict::Pass), text)
         } else {
-            evaluate_series(active, &all_series, is_expired, now)
+            evaluate_series(active, &mut all_series, is_expired, now)
         };
         // A missing watchdog or an older alert only withholds a pass. It must not replace the verdict of a metric.
         let may_pass = is_expired && verdict.is_none_or(|verdict| verdict == Verdict::Pass);
@@ -283,7 +286,7 @@ impl SeriesVerdict {
 /// degradation, and a check that has ended without evidence.
 fn evaluate_series(
     active: &AnalysisRun<'_>,
-    all_series: &[Series<'_>],
+    all_series: &mut Vec<Series<'_>>,
     is_expired: bool,
     now: Timestamp,
 ) -> SeriesVerdict {
@@ -310,7 +313,7 @@ fn evaluate_series(
 /// Evaluates the series when none has exceeded its failure limit.
 fn evaluate_without_failures(
     active: &AnalysisRun<'_>,
-    all_series: &[Series<'_>],
+    all_series: &mut Vec<Series<'_>>,
     is_expired: bool,
     now: Timestamp,
 ) -> SeriesVerdict {
@@ -324,6 +327,7 @@ fn evaluate_without_failures(
     if let Some(series) = all_series.iter().find(|series| series.needs_retry()) {
         return SeriesVerdict::of(series, Some(Verdict::Inconclusive), series.describe());
     }
+    let excused = active.excuse_undecided(all_series, now);
     // An undecided series may only need time, so one without a usable result is reported first.
     let unpassed = all_series.iter().filter(|series| series.verdict().is_some_and(|verdict| verdict != Verdict::Pass));
     if let Some(series) =
@@ -335,14 +339,16 @@ fn evaluate_without_failures(
         let verdict = if lacks_data { Verdict::NoData } else { Verdict::Inconclusive };
         return SeriesVerdict::of(series, (is_expired && is_final).then_some(verdict), series.describe());
     }
-    let required = |series: &Series<'_>| series.metric.required_measurements(active.run.pause_seconds());
-    let incomplete_series = all_series
-        .iter()
-        .find(|series| !series.is_final(active) || series.is_stale(now) || series.count_with_data() < required(series));
-    match incomplete_series {
-        Some(series) => SeriesVerdict::of(series, None, series.describe_progress(required(series))),
-        None => SeriesVerdict::without_series(is_expired.then_some(Verdict::Pass), describe_pass(active, all_series)),
+    if let Some(series) = all_series.iter().find(|series| !series.is_complete(active, now)) {
+        let required = series.metric.required_measurements(active.run.pause_seconds());
+        return SeriesVerdict::of(series, None, series.describe_progress(required));
     }
+    let mut text = describe_pass(active, all_series);
+    if !excused.is_empty() {
+        let names = format::named_clusters(&Vec::from_iter(excused));
+        text = format!("{text}; undecided on {names}, but most clusters and the pooled rate pass");
+    }
+    SeriesVerdict::without_series(is_expired.then_some(Verdict::Pass), text)
 }
 
 impl<'a> AnalysisRun<'a> {
@@ -500,6 +506,27 @@ impl Series<'_> {
         self.latest.is_some_and(|sample| sample.history.has_failed)
     }
 
+    /// Returns whether the pods get no more requests. The users may have been moved away.
+    pub(super) fn has_lost_traffic(&self) -> bool {
+        self.latest.is_some_and(|latest| latest.history.traffic.finding == TrafficFinding::Dropped)
+    }
+
+    /// Returns whether clusters without the revision were failing too when this series was last measured (rule 92).
+    ///
+    /// Only some series query those clusters, and their members may have rolled back since. All samples therefore count.
+    pub(super) fn is_outage_shared(&self, inputs: &Inputs) -> bool {
+        let Some(latest) = self.latest else { return false };
+        let since = Some(latest.at - SHARED_OUTAGE_MEMORY);
+        let mut histories = inputs.samples.values().map(|sample| &sample.history);
+        histories.any(|history| history.analysis == latest.history.analysis && history.shared_at >= since)
+    }
+
+    /// Returns whether the series has all the measurements that the pause needs, and the last one is current.
+    fn is_complete(&self, active: &AnalysisRun<'_>, now: Timestamp) -> bool {
+        let required = self.metric.required_measurements(active.run.pause_seconds());
+        self.is_final(active) && !self.is_stale(now) && self.count_with_data() >= required
+    }
+
     /// Returns whether the series ended without data and that counts as a failure. A control group or a pod canary without
     /// traffic is not attributed to the revision.
     fn fails_without_data(&self, active: &AnalysisRun<'_>, is_expired: bool) -> bool {
@@ -543,11 +570,8 @@ impl Series<'_> {
 
     /// Returns whether the workload lost its requests with the update, and a user has accepted that.
     fn is_accepted_without_data(&self) -> bool {
-        self.is_waived
-            && self.latest.is_some_and(|latest| {
-                let has_dropped = latest.history.traffic.finding == TrafficFinding::Dropped;
-                latest.verdict == Verdict::NoData && (has_dropped || self.scope == PodScope::Canary)
-            })
+        let lacks_data = self.latest.is_some_and(|latest| latest.verdict == Verdict::NoData);
+        self.is_waived && lacks_data && (self.has_lost_traffic() || self.scope == PodScope::Canary)
     }
 
     /// Returns whether the series has data, and needs only more measurements to pass or to fail.

@@ -57,6 +57,14 @@ pub(crate) fn tolerated_suffix<T: AsRef<str>>(failed: &[T]) -> String {
     }
 }
 
+/// Formats the suffix for members that were updated twice: "; 2 passed on retry: a, b". Empty if there are none.
+pub(crate) fn retried_suffix(clusters: &[&MemberName]) -> String {
+    match clusters.len() {
+        0 => String::new(),
+        count => format!("; {count} passed on retry: {}", list(clusters)),
+    }
+}
+
 /// Formats the suffix for deferred members: "; 2 deferred (unreachable): a, b; 1 deferred (cordoned): c". Empty if
 /// there are none.
 pub(crate) fn deferred_suffix(unreachable: &[&MemberName], cordoned: &[&MemberName]) -> String {

@@ -372,6 +372,7 @@ fn describe_success(view: RunView<'_>) -> (Reason, String) {
     unreachable.retain(|name| rollout.inputs.is_unreachable(name));
     let details = [
         format::partial_suffix(&state.partial_members(run)),
+        format::retried_suffix(&state.retried_members(run)),
         format::tolerated_suffix(&state.failed_members(run)),
         format::deferred_suffix(&unreachable, &cordoned),
         format::skipped_suffix(&state.skipped_members()),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::domains::DomainLimits;
 use super::draft::Draft;
-use super::{build_assignment, release};
+use super::{build_assignment, lag, release};
 use crate::analysis::Preflight;
 use crate::common::{MemberName, RunId, format};
 use crate::holds::{may_follow_spec, may_observe, may_update};
@@ -51,6 +51,7 @@ pub(super) fn assign_updates(draft: &mut Draft<'_>) {
     for id in draft.live_run_ids() {
         if draft.is_current() {
             assign_observe(draft, id);
+            lag::postpone_failing_members(draft, id);
         }
         if draft.is_current() {
             assign_apply(draft, id);

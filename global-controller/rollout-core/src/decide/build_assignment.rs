@@ -202,7 +202,9 @@ fn repeat_pause(draft: &mut Draft<'_>, run: &Run, name: &MemberName) {
     let Draft { state, inputs, .. } = &*draft;
     let Some(pause) = state.find_run(run.id).and_then(AnalysisRun::of_pause) else { return };
     let keeps_pods = state.members.get(name).is_some_and(|record| is_confirmation(run, name, record, inputs));
-    if !keeps_pods && pause.has_measured(name, inputs) {
+    // A lagging member has a pause of its own, but a Job runs only once in a pause (rule 93).
+    let is_lagging = state.members.get(name).is_some_and(|record| run.attempt_of(record).is_lagging());
+    if !keeps_pods && pause.has_measured(name, |metric| !is_lagging || metric.rule.runs_once(), inputs) {
         draft.update_run(run.id, |run, _| run.phase = RunPhase::Updating);
         let message = format!("Pause will be repeated: an update replaces the measured pods of cluster {name}");
         draft.emit_run_event(run.id, EventKind::Normal, "PauseRepeated", &message);
@@ -269,7 +271,7 @@ pub(super) fn roll_back(draft: &mut Draft<'_>, id: RunId, name: &MemberName) {
     }
     convert_to_rollback(&mut spec, point);
     // After a store loss, the removal of an abandoned canary must not count as a failure of its member.
-    if record.failed_in != Some(id) {
+    if record.failed_in != Some(id) && record.attempt.waiting_since().is_none() {
         spec.pod_limit = pod_limit;
     }
     push_assignment(draft, spec);

@@ -6,8 +6,10 @@ use crds::Reason;
 use super::draft::Draft;
 use super::{authors, history, release, rollback, start};
 use crate::analysis::AnalysisRun;
-use crate::common::{RunId, Timestamp};
+use crate::analysis::lag::describe_lag;
+use crate::common::{MemberName, RunId, ShortList, Timestamp};
 use crate::model::{Decision, EventKind, RolloutState};
+use crate::progress::category::Category;
 use crate::recovery::hub::missing_hold_end;
 use crate::status::alerts;
 use crate::status::reason::{catch_up_hold, earlier_hold, select_reason};
@@ -104,6 +106,12 @@ fn next_decision_time(draft: &mut Draft<'_>) -> Option<Timestamp> {
         if let Some(pause) = AnalysisRun::of_pause(run) {
             times.extend([Some(pause.grace_ends_at()), pause.next_watchdog_expiry(inputs)]);
         }
+    }
+    for run in state.active_runs().map(|run| view.of(run)) {
+        // These are the members that a waiting reason can quote.
+        let waiting = run.members(Category::AwaitingBaseline).take(ShortList::<MemberName>::MAX_ITEMS);
+        let quoted = waiting.chain(run.lagging().take(ShortList::<MemberName>::MAX_ITEMS));
+        times.extend(quoted.filter_map(|name| describe_lag(run, name)).flat_map(|lag| [lag.until, lag.hold_at]));
     }
     times.into_iter().flatten().filter(|at| *at > inputs.now).min()
 }

@@ -4,11 +4,12 @@
 use crds::{ReportOutcome, RollbackMode};
 
 use super::draft::Draft;
-use super::{build_assignment, reject};
+use super::{build_assignment, lag, reject};
+use crate::analysis::blame::{Blame, assign_blame};
 use crate::analysis::recheck::RecheckResult;
 use crate::analysis::{GateEvaluation, recheck};
 use crate::common::{RunId, format};
-use crate::model::{Cause, EventKind};
+use crate::model::{Cause, EventKind, Run};
 use crate::progress::category::{Category, describe_unhealthy};
 use crate::progress::reports::MemberProblem;
 use crate::progress::view::RunView;
@@ -22,9 +23,9 @@ pub(super) fn judge_runs(draft: &mut Draft<'_>) {
         for (problem, failure_text) in draft.run_view(id).map(failed_members).unwrap_or_default() {
             fail_member(draft, id, &problem, &failure_text);
         }
-        let has_more = draft.has_more;
-        let Some(view) = draft.run_view(id).filter(|view| view.run.is_progressing()) else { continue };
-        let Some((cause, message)) = find_failure(view, has_more) else { continue };
+        let failure = draft.run_view(id).and_then(find_member_failure).map(|message| (Cause::Members, message));
+        let Some((cause, message)) = failure.or_else(|| judge_gate(draft, id)) else { continue };
+        let Some(view) = draft.run_view(id) else { continue };
         // A workload that failed its gate beside a pod canary is measured again after the rollback (rule 90).
         let recheck = if cause == Cause::Members {
             None
@@ -124,31 +125,49 @@ fn format_failure(problem: &MemberProblem, failure_text: &str) -> String {
     }
 }
 
-/// Returns why a run in progress must be rejected, if it must.
-fn find_failure(view: RunView<'_>, has_more: bool) -> Option<(Cause, String)> {
-    let RunView { run, rollout } = view;
+/// Returns whether a failure rejects a run without a user.
+fn is_judged(run: &Run) -> bool {
     // A retry first resets the failures.
-    if run.rules.mode == RollbackMode::Manual || (run.is_accepted() && run.retry_requested_at.is_some()) {
+    let awaits_retry = run.is_accepted() && run.retry_requested_at.is_some();
+    run.is_progressing() && run.rules.mode == RollbackMode::Automatic && !awaits_retry
+}
+
+/// Returns why the failed members of a run reject it, if they do.
+fn find_member_failure(view: RunView<'_>) -> Option<String> {
+    let run = view.run;
+    if !is_judged(run) {
         return None;
     }
     // Failures in the catch-up of an accepted revision only hold that catch-up.
     if run.stages.iter().any(|stage| stage.exceeds_budget() && !(run.is_accepted() && stage.has_succeeded())) {
-        return Some((Cause::Members, run.describe_member_failures()));
+        return Some(run.describe_member_failures());
     }
     let failed = view.stage(run.stage_index).failed;
     // Step 0 is the `approvalBefore`, which updates no member.
-    if failed > 0 && run.step_number() > 0 && have_all_failed(view) {
-        let location = format::in_stage(run.stage_name());
-        let message = format!("{} failed and no other cluster{location} was updated", format::clusters(failed));
-        return Some((Cause::Members, message));
+    (failed > 0 && run.step_number() > 0 && have_all_failed(view)).then(|| {
+        format!(
+            "{} failed and no other cluster{} was updated",
+            format::clusters(failed),
+            format::in_stage(run.stage_name())
+        )
+    })
+}
+
+/// Rolls back the members that fail the gate alone, and returns why the gate rejects the run, if it does (rule 92).
+fn judge_gate(draft: &mut Draft<'_>, id: RunId) -> Option<(Cause, String)> {
+    // The gate is evaluated only on complete records. Each iteration takes members out of it, which bounds the loop.
+    while !draft.has_more {
+        let Draft { state, inputs, .. } = &*draft;
+        let run = state.find_run(id).filter(|run| is_judged(run))?;
+        match assign_blame(GateEvaluation::find_failure(run, state, inputs)?, run, state, inputs) {
+            Blame::Members { failures, doubt } => lag::roll_back_for_retry(draft, id, &failures, &doubt),
+            Blame::Revision(gate) if gate.is_unattributed => {
+                return Some((Cause::Unattributed(gate.evidence), gate.text));
+            }
+            Blame::Revision(gate) => return Some((Cause::Analysis(gate.evidence), gate.text)),
+        }
     }
-    // The gate is evaluated only on complete records.
-    if has_more {
-        return None;
-    }
-    let gate = GateEvaluation::find_failure(run, rollout.state, rollout.inputs)?;
-    let cause = if gate.is_unattributed { Cause::Unattributed(gate.evidence) } else { Cause::Analysis(gate.evidence) };
-    Some((cause, gate.text))
+    None
 }
 
 /// Returns whether the current stage has no member left that could provide evidence (rule 24).

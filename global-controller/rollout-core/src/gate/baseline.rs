@@ -16,6 +16,8 @@ pub(crate) const COMPARABLE_FOR: TimeDelta = TimeDelta::from_hours(1);
 const COLLAPSED_SHARE: f64 = 0.2;
 /// That share if client errors have been the majority since the update. Probes on an unknown path keep succeeding.
 const REFUSED_SHARE: f64 = 0.5;
+/// The rise in the share of client errors from which they may have taken the place of successful requests.
+const CLIENT_ERROR_RISE: f64 = 0.25;
 /// The number of expected requests whose absence is no coincidence. Chance leaves fewer than 4 of 20 once in 300,000 times.
 const SIGNIFICANT_REQUESTS: f64 = 20.0;
 /// How long a collapse must last. Until Prometheus has scraped a new pod twice, its requests are invisible.
@@ -38,6 +40,9 @@ pub struct Baseline {
     pub(crate) period: Option<BaselinePeriod>,
     /// The revision that served the traffic. `None` for what the cluster ran before the rollout.
     pub(crate) revision: Option<Revision>,
+    /// Set if the pods that the latest preflight has measured are failing, with the evidence as a lowercase fragment (rule 91).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) fault: Option<String>,
 }
 
 /// The search for a workload's instrumentation.
@@ -75,6 +80,12 @@ impl BaselinePeriod {
     pub fn request_rate(&self) -> f64 {
         (self.requests.total / TimeDelta::from_secs(self.seconds.max(1)).as_secs_f64()).max(self.successful_rate)
     }
+
+    /// Returns whether a far larger share of `total` requests got client errors than in this period.
+    pub fn has_fewer_client_errors_than(&self, client_errors: f64, total: f64) -> bool {
+        let usual_share = self.client_error_rate / self.request_rate().max(f64::EPSILON);
+        client_errors > (usual_share + CLIENT_ERROR_RISE) * total
+    }
 }
 
 /// The requests in the latest window of a series.
@@ -85,6 +96,24 @@ pub(crate) struct Responses {
     pub total: f64,
     pub successful: f64,
     pub client_errors: f64,
+}
+
+impl Responses {
+    /// Returns the requests that got no client error. A pod that answers every request with 500 has not lost its traffic, and
+    /// the success rate judges it.
+    fn answered(self) -> f64 {
+        self.total - self.client_errors
+    }
+
+    /// Returns whether new client errors have taken the place of some of the `expected` answers.
+    ///
+    /// Of 100 usual requests, a revision that refuses 40 leaves 60. A scanner that adds 67 has the same share, but leaves all 100.
+    /// If the users were moved away, far more are missing than the scanner has added.
+    fn replaces_answers(self, expected: f64, usual_client_errors: f64) -> bool {
+        let missing = expected - self.answered();
+        let added = self.client_errors - usual_client_errors;
+        (added / 2.0..=added * 2.0).contains(&missing)
+    }
 }
 
 /// The pods whose requests a [`TrafficTest`] observes.
@@ -136,21 +165,33 @@ pub(crate) struct TrafficTest {
 }
 
 impl TrafficTest {
-    /// Adds the latest `window`, whose last `new_seconds` no earlier one has covered.
-    pub fn observe(&mut self, window: Responses, new_seconds: f64, baseline: &BaselinePeriod, pods: ObservedPods) {
+    /// Adds the latest `window`, whose last `new_seconds` no earlier one has covered. `is_strict` is whether a partial loss of
+    /// successful requests counts. Over hours, some dip in the traffic coincides with a scanner.
+    pub fn observe(
+        &mut self,
+        window: Responses,
+        new_seconds: f64,
+        baseline: &BaselinePeriod,
+        pods: ObservedPods,
+        is_strict: bool,
+    ) {
         let pod_share = pods.share();
         if self.usual_rate <= 0.0 {
             self.usual_rate = baseline.successful_rate;
         }
         let expected = self.usual_rate * pod_share * window.seconds;
+        let usual_client_errors = baseline.client_error_rate * pod_share * window.seconds;
         // A scanner's 404s are also the majority on a drained cluster, but they have not taken the place of the users.
-        let is_refusing = window.client_errors > window.total / 2.0
-            && window.client_errors > 1.5 * baseline.client_error_rate * pod_share * window.seconds
+        let is_refusing_most = window.client_errors > window.total / 2.0
+            && window.client_errors > 1.5 * usual_client_errors
             && window.client_errors > COLLAPSED_SHARE / 2.0 * expected;
-        let least_share = if is_refusing && !self.has_served { REFUSED_SHARE } else { COLLAPSED_SHARE };
-        // A pod that answers every request with 500 has not lost its traffic. The success rate judges that.
-        let answered = window.total - window.client_errors;
-        let has_collapsed = answered < least_share * expected;
+        let is_refusing_some = is_strict
+            && baseline.has_fewer_client_errors_than(window.client_errors, window.total)
+            && window.replaces_answers(expected, usual_client_errors);
+        let is_refusing = is_refusing_most || is_refusing_some;
+        let least_share = if is_refusing_most && !self.has_served { REFUSED_SHARE } else { COLLAPSED_SHARE };
+        let answered = window.answered();
+        let has_collapsed = answered < least_share * expected || is_refusing_some;
         if !has_collapsed || (self.has_served && !is_refusing) {
             let share = (new_seconds / FOLLOW_SECONDS).min(0.5);
             self.usual_rate += (answered / pod_share / window.seconds - self.usual_rate) * share;
@@ -160,6 +201,7 @@ impl TrafficTest {
             return;
         }
         self.collapsed.seconds += new_seconds;
+        self.collapsed.total += window.total * new_seconds / window.seconds;
         self.collapsed.client_errors += window.client_errors * new_seconds / window.seconds;
         let has_lasted = self.collapsed.seconds >= COLLAPSE_SECONDS;
         // Missing scrapes hide successful requests and client errors alike, so they cannot explain this.
@@ -167,8 +209,11 @@ impl TrafficTest {
         let spared = if let ObservedPods::WithCanary(share) = pods { 2.0 * share * window.total } else { 0.0 };
         let is_total = window.successful < spared + window.client_errors / 1000.0;
         // At night, a scanner may be the only client.
-        let misses_users = self.usual_rate * pod_share * self.collapsed.seconds >= SIGNIFICANT_REQUESTS;
-        let is_significant = misses_users && self.collapsed.client_errors >= SIGNIFICANT_REQUESTS;
+        let usual_answers = self.usual_rate * pod_share * self.collapsed.seconds;
+        let misses_users = usual_answers >= SIGNIFICANT_REQUESTS;
+        // Chance leaves a count three standard deviations short once in 700 times.
+        let is_beyond_chance = usual_answers - self.collapsed.answered() > 3.0 * usual_answers.sqrt();
+        let is_significant = misses_users && is_beyond_chance && self.collapsed.client_errors >= SIGNIFICANT_REQUESTS;
         self.finding = if is_refusing && is_significant && (has_lasted || is_total) {
             TrafficFinding::Refused
         } else if !is_refusing && has_lasted && misses_users {

@@ -195,7 +195,7 @@ pub(crate) fn format_rate(rate: f64) -> String {
 
 /// Formats a fraction as a percentage, with enough decimals to show that it meets the minimum. Minimums have up to four
 /// decimals.
-fn format_rate_near_minimum(rate: f64, minimum: f64) -> String {
+pub(crate) fn format_rate_near_minimum(rate: f64, minimum: f64) -> String {
     let truncated = (rate * 1e4).floor() / 1e4;
     format_percent(rate, if rate >= minimum && truncated < minimum { 4 } else { 2 })
 }

@@ -164,9 +164,15 @@ pub struct SeriesHistory {
     /// Set if the measurements were taken during a pod canary with this limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) pod_limit: Option<crds::IntOrPercent>,
-    /// Whether the latest measurement of a whole workload beside its canary points to another cause than the revision.
+    /// Whether the latest success rate was below the minimum, or users got client errors. That need not be a failure yet.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub(crate) is_unattributed: bool,
+    pub(crate) is_below_minimum: bool,
+    /// The last time at which clusters without the revision had the same errors as this series (rule 92).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) shared_at: Option<Timestamp>,
+    /// The start of the latest pause or soak that a success rate has passed (rule 93).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) passed_pause: Option<Timestamp>,
 }
 
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -322,6 +328,11 @@ impl Sample {
     /// Returns the sample if it belongs to this gate and revision.
     pub(crate) fn if_in_gate<'a>(sample: Option<&'a Self>, gate: GateId, revision: &Revision) -> Option<&'a Self> {
         sample.filter(|sample| sample.gate == gate && sample.revision == *revision)
+    }
+
+    /// Returns whether the sample has measured the pods of the update at `assigned_at`, which had this limit.
+    pub(crate) fn is_of_pods(&self, assigned_at: Timestamp, pod_limit: Option<crds::IntOrPercent>) -> bool {
+        self.at >= assigned_at && self.history.pod_limit == pod_limit
     }
 
     /// Returns the queries behind the sample's verdict.

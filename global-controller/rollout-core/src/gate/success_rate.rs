@@ -96,7 +96,7 @@ impl Bursts {
 }
 
 /// What a success rate must meet.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub struct RateLimits {
     /// The minimum fraction of requests that must succeed.
     pub minimum: Percentage,
@@ -172,6 +172,11 @@ impl RateTest {
         }
     }
 
+    /// Returns the requests behind the measured rate, as far as they are counted.
+    pub(crate) fn measured(&self) -> Requests {
+        self.measured
+    }
+
     /// Returns the requests behind the measured rate, given that about half of the latest `window` is not counted yet.
     pub(crate) fn measured_with(&self, window: Requests) -> Requests {
         let Requests { total, failed } = self.measured;
@@ -230,11 +235,11 @@ impl RateTest {
 }
 
 impl Requests {
-    fn plus(self, other: Self) -> Self {
+    pub(crate) fn plus(self, other: Self) -> Self {
         Self { total: self.total + other.total, failed: self.failed + other.failed }
     }
 
-    fn times(self, factor: f64) -> Self {
+    pub(crate) fn times(self, factor: f64) -> Self {
         Self { total: self.total * factor, failed: self.failed * factor }
     }
 

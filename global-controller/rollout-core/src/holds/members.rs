@@ -3,6 +3,7 @@
 use crds::RollbackMode;
 
 use crate::analysis::holds::GateHold;
+use crate::analysis::lag::{Lag, describe_lag};
 use crate::analysis::warnings::describe_preflight;
 use crate::analysis::{Finding, Preflight};
 use crate::common::{Diagnosis, MemberName, ShortList, Timestamp, format};
@@ -144,6 +145,37 @@ pub(crate) fn check_preflights(view: RunView<'_>) -> Result<(), WaitingOn> {
         _ => Diagnosis::new(format!("on cluster {member}")),
     };
     Err(WaitingOn::Preflight { finding, diagnosis })
+}
+
+/// Checks that few enough members wait for a healthy baseline for the step to go on without them (rule 93).
+pub(super) fn check_baselines(view: RunView<'_>) -> Result<(), WaitingOn> {
+    if view.count(Category::AwaitingBaseline) <= view.run.lag_limit() {
+        return Ok(());
+    }
+    lag_reason(view, view.names(Category::AwaitingBaseline))
+}
+
+/// Checks that a step leaves at most a tenth of its wave behind, and a stage no member (rule 93).
+pub(super) fn check_lag(view: RunView<'_>) -> Result<(), WaitingOn> {
+    let run = view.run;
+    let lagging = view.total().lagging;
+    // Once prod has passed a pause, a second failure in staging could no longer reject the run (rule 83).
+    let is_in_stage = lagging == view.stage(run.stage_index).lagging;
+    if lagging == 0 || (lagging <= run.lag_limit() && is_in_stage && !run.is_past_steps()) {
+        return Ok(());
+    }
+    lag_reason(view, view.lagging().cloned().collect())
+}
+
+/// Fails with the reason of the listed member that most needs a user.
+fn lag_reason(view: RunView<'_>, mut members: ShortList<MemberName>) -> Result<(), WaitingOn> {
+    let now = view.rollout.inputs.now;
+    let is_hold = |lag: &Lag| lag.hold_at.is_some_and(|at| at <= now);
+    let lags = members.first.iter().enumerate().filter_map(|(index, name)| Some((index, describe_lag(view, name)?)));
+    let worst = lags.min_by_key(|(_, lag)| (!is_hold(lag), !lag.is_baseline_failing));
+    let Some((index, lag)) = worst else { return Err(WaitingOn::Decision) };
+    members.first[..=index].rotate_right(1);
+    Err(WaitingOn::Lagging { members, is_hold: is_hold(&lag), lag })
 }
 
 /// Checks that every reachable member has finished its update or its rollback. Cordoned members are deferred, and so are those

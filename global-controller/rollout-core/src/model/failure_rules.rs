@@ -1,6 +1,6 @@
 //! The failure limits of a rollout or a shared strategy.
 
-use crds::{IntOrPercent, RollbackMode};
+use crds::{ClusterRetry, IntOrPercent, RollbackMode};
 use serde::{Deserialize, Serialize};
 
 use crate::common::TimeDelta;
@@ -24,6 +24,9 @@ pub struct FailureRules {
     pub max_unreachable: IntOrPercent,
     /// Whether failed members are rolled back automatically or manually.
     pub mode: RollbackMode,
+    /// Whether a member whose success rate has failed is updated again (rule 92).
+    #[serde(default)]
+    pub retry: ClusterRetry,
     /// The maximum number of members rolling back at once.
     pub rollback_concurrency: IntOrPercent,
 }
@@ -37,6 +40,7 @@ impl Default for FailureRules {
             min_ready_seconds: 5,
             max_unreachable: zero_members(),
             mode: RollbackMode::Automatic,
+            retry: ClusterRetry::Once,
             rollback_concurrency: IntOrPercent::Percent(100),
         }
     }
@@ -54,7 +58,7 @@ fn zero_members() -> IntOrPercent {
 impl FailureRules {
     /// Returns these limits of a strategy with the `spec.rollback` of `other`.
     pub(crate) fn with_rollback_of(self, other: Self) -> Self {
-        Self { mode: other.mode, rollback_concurrency: other.rollback_concurrency, ..self }
+        Self { mode: other.mode, retry: other.retry, rollback_concurrency: other.rollback_concurrency, ..self }
     }
 
     /// Returns the progress deadline.

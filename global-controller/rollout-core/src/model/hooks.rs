@@ -33,6 +33,11 @@ impl HookSummary {
         }
     }
 
+    /// Returns whether an update runs any hook.
+    pub(crate) fn runs_any(&self) -> bool {
+        !self.by_event.is_empty()
+    }
+
     /// Returns a lowercase sentence that lists up to `max_names` excluded hooks, or `None` if there are none.
     pub(crate) fn describe_excluded(&self, max_names: usize) -> Option<String> {
         let names = format::list_bounded(&self.excluded, max_names);

@@ -49,6 +49,9 @@ pub struct MemberRecord {
     /// again, even if it leaves and rejoins.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_in: Option<RunId>,
+    /// Whether the member's success rate has delayed or undone its update in this run.
+    #[serde(default, skip_serializing_if = "crate::gate::sample::is_default")]
+    pub attempt: Attempt,
     /// The policy of the member's assignment.
     #[serde(default)]
     pub policy: AssignmentPolicy,
@@ -76,6 +79,58 @@ pub struct MemberRecord {
     /// restarts in full afterward (rule 18).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_pod_deletion: bool,
+}
+
+/// Where a member stands with the success rate of its run (rules 91 to 93).
+///
+/// ```text
+/// First ── its baseline fails ──▶ Postponed ── healthy ──▶ Late ── passes a pause ──▶ First
+/// First, Late ── its update fails ──▶ RolledBack ── healthy for 5m ──▶ Retry ── passes a pause ──▶ Retried
+/// ```
+///
+/// Until its update, a `Late` or `Retry` member whose baseline fails goes back to waiting.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", tag = "name")]
+pub enum Attempt {
+    /// The member keeps up with its wave, and has not failed.
+    #[default]
+    First,
+    /// The member is not updated, because it is failing without the revision.
+    Postponed {
+        /// The time at which it began to wait.
+        since: Timestamp,
+    },
+    /// The member was postponed, may be updated now, and has yet to pass a pause.
+    Late,
+    /// The member has failed with the revision, and is not updated again until it is healthy without it.
+    RolledBack {
+        /// The time at which it began to wait.
+        since: Timestamp,
+    },
+    /// The member may be updated a second time, and has yet to pass a pause.
+    Retry,
+    /// The member has passed after its second update. Another failure still rejects the revision.
+    Retried,
+}
+
+impl Attempt {
+    /// Returns the time since which the member has been waiting to become healthy without the revision.
+    pub fn waiting_since(self) -> Option<Timestamp> {
+        match self {
+            Self::Postponed { since } | Self::RolledBack { since } => Some(since),
+            Self::First | Self::Late | Self::Retry | Self::Retried => None,
+        }
+    }
+
+    /// Returns whether the member has fallen behind its wave, and has not passed a pause since.
+    pub fn is_lagging(self) -> bool {
+        !matches!(self, Self::First | Self::Retried)
+    }
+
+    /// Returns whether the member has failed once in the run.
+    pub fn has_failed_once(self) -> bool {
+        matches!(self, Self::RolledBack { .. } | Self::Retry | Self::Retried)
+    }
 }
 
 /// The settings of an assignment other than its payload. They follow the spec while the assignment is active.
@@ -251,6 +306,7 @@ impl MemberRecord {
         self.run = id;
         self.phase = MemberPhase::Planned;
         self.stage = None;
+        self.attempt = Attempt::First;
         self.untested_content = None;
         self.ready_since = None;
         self.stability = Stability::default();

@@ -13,8 +13,8 @@ use crate::common::{MemberName, RunId, RunNumber, StageName, TimeDelta, Timestam
 use crate::gate::baseline::Discovery;
 use crate::gate::{Analysis, Gate, GateDefaults, Metric, QueryEvidence};
 use crate::model::{
-    AssignmentPolicy, ContentId, ContentProgress, Coverage, FailureRules, MemberPhase, MemberRecord, OnConflict,
-    Payload, Pipeline, Prerequisites, Rollout, Stage, StageProgress, Step, Weight,
+    AssignmentPolicy, Attempt, ContentId, ContentProgress, Coverage, FailureRules, MemberPhase, MemberRecord,
+    OnConflict, Payload, Pipeline, Prerequisites, Rollout, Stage, StageProgress, Step, Weight,
 };
 
 /// One attempt to bring the fleet to a revision.
@@ -164,6 +164,8 @@ pub struct GateProgress {
 pub struct Waivers {
     /// Whether members are updated although no workload has request metrics yet (rule 26).
     pub missing_metrics: bool,
+    /// Whether members are updated although they are already failing (rule 91).
+    pub failing_baseline: bool,
     /// The members that may have less traffic than their baseline (rule 82).
     pub traffic: UpdatedBefore,
     /// The members whose canary pods may have no traffic (rule 90).
@@ -456,6 +458,29 @@ impl Run {
             MemberPhase::Skipped if record.run > self.id => record.phase,
             _ => MemberPhase::Planned,
         }
+    }
+
+    /// Returns the attempt in this run of the member with this record.
+    pub(crate) fn attempt_of(&self, record: &MemberRecord) -> Attempt {
+        if record.run == self.id { record.attempt } else { Attempt::First }
+    }
+
+    /// Returns whether a member has failed in this run, and gets its revision again only if a user retries.
+    pub(crate) fn has_given_up_on(&self, record: &MemberRecord) -> bool {
+        // If prod fails with v2 and is cordoned before its retry, v2 succeeds without it. No catch-up may deliver v2 unmeasured.
+        let has_missed_retry = self.is_accepted() && matches!(self.attempt_of(record), Attempt::RolledBack { .. });
+        record.failed_in == Some(self.id) || has_missed_retry
+    }
+
+    /// Returns whether a member whose success rate fails may roll back alone and be updated again (rule 92).
+    pub(crate) fn can_retry_members(&self) -> bool {
+        // A hook, such as a migration, may not be safe to repeat. An expedited run has no pause in which a retry could pass.
+        let has_hooks = self.payload.manifests().is_some_and(|manifests| manifests.has_hooks);
+        self.is_candidate()
+            && self.rules.mode == crds::RollbackMode::Automatic
+            && self.rules.retry == crds::ClusterRetry::Once
+            && !has_hooks
+            && !self.stage().is_expedited
     }
 
     /// Returns what happens to the run when the payload changes. A run pins the value of a referenced strategy.

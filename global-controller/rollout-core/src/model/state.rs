@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use crate::common::run_id::UNKNOWN_GENERATION;
 use crate::common::{MemberMap, MemberName, RolloutName, RunId, RunNumber, StageName, Timestamp};
 use crate::model::{
-    ActionLog, Alerts, Cause, History, Inputs, MemberPhase, MemberRecord, Prerequisites, RevisionEvent, RevisionOrigin,
-    Revisions, RolledBackImages, Run, RunPhase, SeenSpec, Standing,
+    ActionLog, Alerts, Attempt, Cause, History, Inputs, MemberPhase, MemberRecord, Prerequisites, RevisionEvent,
+    RevisionOrigin, Revisions, RolledBackImages, Run, RunPhase, SeenSpec, Standing,
 };
 
 /// The maximum number of superseded runs that are kept. Each has a copy of its payload and its pipeline.
@@ -304,8 +304,15 @@ impl RolloutState {
         let mut members = self.members_in(run, MemberPhase::is_rollback_assigned);
         // A cluster also rolls back to remove an abandoned pod canary, which is no failure (rule 89).
         if !run.is_rolled_back() {
-            members.retain(|name| self.members.get(*name).is_some_and(|record| record.failed_in == Some(run.id)));
+            members.retain(|name| self.members.get(*name).is_some_and(|record| run.has_given_up_on(record)));
         }
+        members
+    }
+
+    /// Returns the planned members that have failed once in a run, and passed after their second update (rule 92).
+    pub(crate) fn retried_members(&self, run: &Run) -> Vec<&MemberName> {
+        let mut members = self.members_in(run, MemberPhase::is_assigned);
+        members.retain(|name| self.members.get(*name).is_some_and(|record| record.attempt == Attempt::Retried));
         members
     }
 
@@ -447,10 +454,11 @@ impl RolloutState {
         accepted.is_some_and(|run| run.number < self.header.runs_started)
     }
 
-    /// Returns whether a member is observed and waits for its update, so that it may need a preflight.
-    pub(crate) fn has_observed_members(&self) -> bool {
-        let mut observed = self.members.values().filter(|record| record.phase == MemberPhase::Observing);
-        observed.any(|record| self.live_runs().any(|run| run.id == record.run))
+    /// Returns whether a member waits for its update or its retry, so that it may need a preflight.
+    pub(crate) fn has_waiting_members(&self) -> bool {
+        let is_waiting =
+            |record: &&MemberRecord| record.phase == MemberPhase::Observing || record.attempt.waiting_since().is_some();
+        self.members.values().filter(is_waiting).any(|record| self.live_runs().any(|run| run.id == record.run))
     }
 
     /// Returns whether the pipeline or the payload of a run was lost with the store.

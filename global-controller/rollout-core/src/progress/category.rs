@@ -33,6 +33,8 @@ pub(crate) enum Category {
     PlaceholderUnresolved,
     /// The member was not assigned the revision, and cannot have the pod canary of its step.
     PodCanaryUnsupported,
+    /// The member waits until its success rate without the revision is healthy, for its first update or its retry.
+    AwaitingBaseline,
     /// The member's API server rejected the change.
     Rejected,
     /// Argo CD or Flux reverts the workload to the state in Git. No deadline applies.
@@ -75,6 +77,7 @@ pub(crate) enum Category {
 }
 
 /// A member's progress in the run that is responsible for it.
+#[allow(clippy::struct_excessive_bools)] // The flags are independent facts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Progress {
     pub run: RunId,
@@ -86,6 +89,8 @@ pub(crate) struct Progress {
     pub is_updating: bool,
     /// Whether the member needs an `Observe` assignment, and nothing about the member itself forbids one.
     pub needs_observe: bool,
+    /// Whether the member has fallen behind its wave, and must pass before its stage ends (rule 93).
+    pub is_lagging: bool,
 }
 
 /// Returns a member's progress, and the time at which it changes without new input. Returns `None` if no run is responsible.
@@ -93,6 +98,7 @@ pub(super) fn assess_progress(member: &Member<'_>, target: MemberTarget<'_>) -> 
     let Member { name, record, state, inputs, .. } = *member;
     let run = member.run?;
     let is_rolling_back = member.rollback_deadline().is_some_and(|deadline| deadline > inputs.now);
+    let is_lagging = run.is_progressing() && record.is_some_and(|record| run.attempt_of(record).is_lagging());
     let (category, due) = match (target, inputs.reachability(name)) {
         (MemberTarget::Advance(_), _) => categorize(member, run),
         (MemberTarget::Restore, Reachability::Unknown) => (Category::AwaitingHeartbeat, None),
@@ -100,8 +106,12 @@ pub(super) fn assess_progress(member: &Member<'_>, target: MemberTarget<'_>) -> 
         _ if member.has_failed_in(run) && is_rolling_back => (Category::RollingBack, None),
         _ if member.has_failed_in(run) => (Category::RollbackEnded, None),
         // If the member rolls back from v3, the accepted v2 does not wait for it. Only the latest run does.
-        (MemberTarget::Restore, _) if run.number < state.header.runs_started => return None,
+        (MemberTarget::Restore, _) if run.number < state.header.runs_started && !is_lagging => return None,
         (MemberTarget::Restore, Reachability::Unreachable) => (Category::UnreachableUnassigned, None),
+        // The rollback before a retry is overdue. A step treats that like any other wait for a healthy member.
+        (MemberTarget::Restore, Reachability::Reachable) if is_awaiting_baseline(member, run) && !is_rolling_back => {
+            (Category::AwaitingBaseline, None)
+        }
         (MemberTarget::Restore, Reachability::Reachable) => (Category::EarlierRollback, None),
         (MemberTarget::Keep | MemberTarget::Release, _) => return None,
     };
@@ -114,6 +124,9 @@ pub(super) fn assess_progress(member: &Member<'_>, target: MemberTarget<'_>) -> 
             && !run.judges_health(record)
             && (record.drifted || record.awaits_pod_deletion)
     });
+    let needs_no_pass =
+        matches!(category, Category::Cordoned | Category::UnreachableAssigned | Category::UnreachableUnassigned)
+            || member.has_failed_in(run);
     let progress = Progress {
         run: run.id,
         stage: inputs.stage_of(run, name, record),
@@ -121,14 +134,24 @@ pub(super) fn assess_progress(member: &Member<'_>, target: MemberTarget<'_>) -> 
         is_assigned: phase.is_assigned(),
         is_updating: phase.is_updating() && !inputs.is_unreachable(name) && !is_idle && category != Category::Ready,
         needs_observe: is_advancing && category != Category::Paused && needs_observe(member, run, phase),
+        is_lagging: is_lagging && !needs_no_pass,
     };
     Some((progress, due))
+}
+
+/// Returns whether a member's success rate without the revision keeps `run` from updating it (rules 91 and 92).
+fn is_awaiting_baseline(member: &Member<'_>, run: &Run) -> bool {
+    run.is_progressing() && member.record.is_some_and(|record| run.attempt_of(record).waiting_since().is_some())
 }
 
 /// Returns [`Progress::needs_observe`] for a member whose target is the revision of `run`.
 fn needs_observe(member: &Member<'_>, run: &Run, phase: MemberPhase) -> bool {
     let Member { name, record, inputs, .. } = *member;
     if phase.is_assigned() || (phase == MemberPhase::Observing && !inputs.has_outdated_observation(run, name)) {
+        return false;
+    }
+    // `Observe` would end the drift repair of a member that has rolled back.
+    if is_awaiting_baseline(member, run) {
         return false;
     }
     // An unreachable member with an untested variant is only listed as deferred. A step must admit it first (rule 80).
@@ -156,6 +179,7 @@ fn categorize(member: &Member<'_>, run: &Run) -> (Category, Option<Timestamp>) {
         (Reachability::Unreachable, None) if inputs.has_uploaded(name) => (Category::UnreachableUnassigned, None),
         (Reachability::Unreachable, _) => (Category::UnreachableAssigned, None),
         (Reachability::Unknown, _) => (Category::AwaitingHeartbeat, None),
+        (Reachability::Reachable, None) if is_awaiting_baseline(member, run) => (Category::AwaitingBaseline, None),
         (Reachability::Reachable, None) => (categorize_unassigned(member, run, phase), None),
         (Reachability::Reachable, Some(record)) => categorize_assigned(name, record, run, inputs),
     };

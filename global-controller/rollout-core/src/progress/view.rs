@@ -97,6 +97,17 @@ impl<'a> RunView<'a> {
         })
     }
 
+    /// Returns the category of a member, if the run is responsible for it.
+    pub fn category_of(&self, name: &MemberName) -> Option<Category> {
+        let progress = self.rollout.tally.progress_of(name)?;
+        (progress.run == self.run.id).then_some(progress.category)
+    }
+
+    /// Returns the members that have fallen behind their wave, in plan order (rule 93).
+    pub fn lagging(&self) -> impl Iterator<Item = &'a MemberName> + use<'a> {
+        self.rollout.tally.members(Group::Lagging(self.run.id))
+    }
+
     /// Returns the first members in a category.
     pub fn names(&self, category: Category) -> ShortList<MemberName> {
         self.rollout.names(Group::Progress(self.run.id, category))

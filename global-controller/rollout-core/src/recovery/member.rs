@@ -7,7 +7,7 @@ use crds::{
 
 use crate::common::{MemberName, RunId, RunNumber, Timestamp};
 use crate::model::{
-    AssignmentPolicy, ClusterContent, ContentId, Inputs, MemberPhase, MemberRecord, PodCanary, RestorePoint,
+    AssignmentPolicy, Attempt, ClusterContent, ContentId, Inputs, MemberPhase, MemberRecord, PodCanary, RestorePoint,
     RolloutState, Run, RunPhase, UpdateStatus,
 };
 use crate::progress::reports::proves_health;
@@ -59,7 +59,12 @@ pub(crate) fn adopt_member(
     }
     if record.phase.is_rollback_assigned() {
         // Only a failed member or an abandoned pod canary rolls back from a revision that is not rejected.
-        if !run.is_rolled_back() && adopted.assignment.pod_limit.is_none() {
+        if run.is_rolled_back() || adopted.assignment.pod_limit.is_some() {
+            return Some(adopted);
+        }
+        if spec.intent == Intent::Rollback && may_await_retry(run) {
+            record.attempt = Attempt::RolledBack { since: inputs.now };
+        } else {
             record.failed_in = Some(run.id);
         }
         return Some(adopted);
@@ -84,6 +89,13 @@ pub(crate) fn adopt_member(
         record.assigned_at = Some(inputs.now);
     }
     Some(adopted)
+}
+
+/// Returns whether a member that rolls back in a recovered run has probably failed only its success rate (rule 92). The
+/// checkpoint would have counted any other failure. If it is out of date, that failure recurs in the retry.
+fn may_await_retry(run: &Run) -> bool {
+    let mut metrics = run.gating.gate.iter().flat_map(|gate| &gate.metrics);
+    run.failures() == 0 && run.can_retry_members() && metrics.any(|metric| metric.rule.is_success_rate())
 }
 
 /// Rebuilds what the assignment and its report say about a member. `run` issued the assignment, if it is still known.

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use crds::{ClusterStatus, ReportOutcome};
 
 use super::StatusView;
+use crate::analysis::lag::describe_lag;
 use crate::common::{MAX_CLUSTERS_IN_STATUS, MemberName, ShortList, format};
 use crate::holds::rollback::describe_remaining;
 use crate::model::{MemberPhase, MemberRecord, Run};
@@ -68,6 +69,7 @@ pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterSt
     {
         live_runs(view).for_each(|run| list.add_problems(member_state, &run.problems(category)));
     }
+    add_lagging_members(view, &mut list);
     for name in state.skipped_members() {
         list.add(name, "Skipped", &skipped_message(view, name));
     }
@@ -220,6 +222,23 @@ fn add_members_ahead(view: &StatusView<'_>, list: &mut ClusterList) {
             let text =
                 format!("Runs {}, which has not entered its stage {}", run.revision_name(), run.stage_at(index).name);
             list.add(name, "AheadOfStage", &text);
+        }
+    }
+}
+
+/// Adds the members that have fallen behind their wave (rule 93).
+fn add_lagging_members(view: &StatusView<'_>, list: &mut ClusterList) {
+    for live in live_runs(view) {
+        // A closed window explains more than the lag does.
+        let is_blocked = |name: &&MemberName| live.category_of(name) == Some(Category::WindowClosed);
+        for name in live.lagging().filter(|name| !is_blocked(name)).take(MAX_CLUSTERS_IN_STATUS) {
+            let Some(lag) = describe_lag(live, name) else { continue };
+            let state = match (lag.is_retry, lag.is_baseline_failing) {
+                (true, _) => "Retrying",
+                (false, true) => "BaselineFailing",
+                (false, false) => "Progressing",
+            };
+            list.add(name, state, &format!("The cluster {}", lag.text));
         }
     }
 }

@@ -45,6 +45,9 @@ impl WaitingOn {
             | Self::CheckInconclusive { text } => {
                 return Some(text.clone());
             }
+            Self::Lagging { members, lag, .. } => {
+                return Some(format!("cluster {} {}", members.first.first()?, lag.text));
+            }
             Self::RollbackBlocked { member, reason } => {
                 return Some(format!("cluster {member} could not be rolled back: {reason}"));
             }
@@ -229,6 +232,7 @@ impl WaitingOn {
             Self::Gate { verdict, text, .. } => format_gate(*verdict, text),
             Self::CheckInconclusive { text } => format!("Gate inconclusive: {text}."),
             Self::Preflight { finding, diagnosis } => format_preflight(*finding, &diagnosis.text),
+            Self::Lagging { members, lag, .. } => format_lag(members, &lag.text),
             Self::GateHold { hold, text, .. } => format_gate_hold(*hold, text),
             Self::ControlGroupDegraded { text } => format!(
                 "Control group degraded along with the updated clusters: {text}. The failures are not attributed to the revision, so the rollout is on hold without a rollback."
@@ -238,6 +242,15 @@ impl WaitingOn {
             }
             _ => "Waiting for the controller's next decision".to_owned(),
         }
+    }
+}
+
+/// Returns the message for lagging members. `text` is about the first.
+fn format_lag(members: &ShortList<MemberName>, text: &str) -> String {
+    let first = members.first.first().map_or("", MemberName::as_str);
+    match members.len() {
+        0 | 1 => format!("Cluster {first} {text}."),
+        _ => format!("Cluster {first} {text}. The step waits for {}.", members.format_clusters()),
     }
 }
 

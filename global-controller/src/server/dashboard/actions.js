@@ -12,6 +12,7 @@ const RESUME_TEXTS = {
   EarlierRevisionRejected: "Resumes the revisions that may have the same defect as a rejected one. Their rolled-back images are allowed again.",
   RollbackBlocked: "Continues the run. A rollback will leave behind any changes that cannot be reverted.",
   NoRequestMetrics: "Updates the first clusters although the workload has no request metrics. The gate passes only if this revision adds them.",
+  BaselineFailing: "Updates the clusters that are already failing, for the rest of this run. They must meet the minimum with this revision.",
   PodCanaryUnsupported: "Updates all pods of the clusters that cannot have a pod canary.",
   PodCanaryNoTraffic: "Continues although too few requests reach the canary pods. Errors still fail the run.",
   TrafficDropped: "Accepts that the clusters that are updated so far have less traffic than before. Errors still fail the run.",

@@ -77,6 +77,8 @@ const WAITING_TITLES = {
   RollbackIncomplete: "Rollback incomplete",
   Rollback: "Rolling back",
   MemberRollback: "Rolling back a cluster",
+  MemberRetry: "Retrying a cluster",
+  BaselineFailing: "Cluster is failing without the release",
   Paused: "Paused by a user",
   HubUnreachable: "Hub unreachable",
   ProgressDeadlineExceeded: "Progress deadline exceeded",

@@ -205,10 +205,10 @@ fn detail_lines(status: &ClusterScopeRolloutStatus, trunk: &str, now: Timestamp)
     let members = status.clusters.iter().take(MAX_LISTED_CLUSTERS);
     texts.extend(members.map(|member| {
         let node_status = match member.state.as_str() {
-            "Progressing" | "Observing" => NodeStatus::Current,
+            "Progressing" | "Observing" | "Retrying" => NodeStatus::Current,
             "Partial" | "Excused" | "ConfigUntested" => NodeStatus::Done,
             "StageNotReached" | "AheadOfStage" | "WindowClosed" | "Frozen" | "Cordoned" | "Deferred" | "Skipped"
-            | "Unknown" => NodeStatus::Pending,
+            | "BaselineFailing" | "Unknown" => NodeStatus::Pending,
             _ => NodeStatus::Failed,
         };
         (Some(node_status), format!("{}  {}: {}", member.name, member.state, member.message))

@@ -1,5 +1,4 @@
-//! What a measurement during a pod canary is compared with: the old pods, its own past, and the clusters without the
-//! revision (rule 90).
+//! What a measurement during a pod canary is compared with: the old pods, and its own past (rule 90).
 
 use crds::{QueryResult, Verdict};
 
@@ -7,15 +6,13 @@ use crate::analysis::quiet::{MIN_TIMED_REQUESTS, QUIET_REQUESTS};
 use crate::analysis::request::{MeasurementRequest, QueryRole, SeriesContext};
 use crate::analysis::series::PodScope;
 use crate::common::{TimeDelta, format};
-use crate::gate::baseline::{BaselinePeriod, DurationMeasurement, ObservedPods, median};
+use crate::gate::baseline::{BaselinePeriod, DurationMeasurement, ObservedPods};
 use crate::gate::measure::{format_failures, format_rate, parse_request_counts};
 use crate::gate::{Measurement, Metric, RateLimits, Requests, SeriesHistory, wilson};
 
 /// How many times the error rate of the old pods, or of the baseline, a series may have from the same cause. Pods are
 /// scraped at different times, so one of them can show more of an outage that has just begun.
 const SHARED_ERROR_FACTOR: f64 = 2.0;
-/// The same factor for other clusters, which may also depend less on what has failed.
-const SHARED_OUTAGE_FACTOR: f64 = 4.0;
 /// How long a quiet canary may have nothing but errors. At one request per minute to eleven pods, five errors would take an
 /// hour, and the 200 requests that could excuse the first would take over a day.
 const ONLY_ERRORS_PERIOD: TimeDelta = TimeDelta::from_mins(8);
@@ -68,38 +65,6 @@ impl MeasurementRequest {
         }
         let [now, before] = [window, before].map(|requests| format_rate(requests.success_rate()));
         Some(Measurement::new(Verdict::Pass, &format!("{now}, but these pods were at {before} before the canary")))
-    }
-
-    /// Returns the median success rate of the clusters without the revision, if their errors can explain those in `window`.
-    pub(super) fn find_failing_clusters(
-        &self,
-        window: Requests,
-        limits: RateLimits,
-        results: &[QueryResult],
-    ) -> Option<f64> {
-        let budget = 1.0 - limits.minimum.ratio();
-        let results: Vec<_> = self.results_of(QueryRole::Unchanged, results).cloned().collect();
-        let clusters = results.chunks(2).filter_map(|pair| parse_request_counts(pair).ok());
-        let error_rate = |one: Requests| if one.clearly_exceeds(budget) { 1.0 - one.success_rate() } else { 0.0 };
-        let rate = median(clusters.filter(|one| one.total > 0.0).map(error_rate).collect())?;
-        let is_comparable = window.total <= 0.0 || least_error_rate(window) <= SHARED_OUTAGE_FACTOR * rate;
-        (rate > 0.0 && is_comparable).then_some(1.0 - rate)
-    }
-
-    /// Returns whether most requests to the clusters without the revision get client errors, as when a shared login fails.
-    pub(super) fn are_unchanged_clusters_refusing(&self, results: &[QueryResult]) -> bool {
-        let counts: Vec<_> = self.results_of(QueryRole::Unchanged, results).cloned().collect();
-        let mut shares = Vec::new();
-        for (pair, successful) in counts.chunks(2).zip(self.results_of(QueryRole::UnchangedSuccessful, results)) {
-            if let Ok(requests) = parse_request_counts(pair)
-                && requests.total > 0.0
-                && successful.values().is_ok()
-            {
-                let client_errors = requests.total - requests.failed - successful.first_number().unwrap_or(0.0);
-                shares.push(client_errors / requests.total);
-            }
-        }
-        median(shares).is_some_and(|share| share > 0.5)
     }
 
     /// Decides a series of a quiet canary that lacks only requests, if it has no errors or nothing else (rule 90).
@@ -214,7 +179,7 @@ impl EarlierRequests {
 }
 
 /// Returns the lowest error rate that is consistent with these requests, from 0 to 1.
-fn least_error_rate(requests: Requests) -> f64 {
+pub(super) fn least_error_rate(requests: Requests) -> f64 {
     let (_, highest_success_rate) = wilson::interval(requests.total - requests.failed, requests.total);
     1.0 - highest_success_rate
 }

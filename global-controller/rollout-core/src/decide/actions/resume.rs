@@ -82,6 +82,10 @@ fn apply_waiver(run: &mut Run, waiver: Waiver, now: Timestamp) -> &'static str {
             run.gating.waivers.missing_metrics = true;
             "The run continues. Its gate passes only if the revision adds request metrics."
         }
+        Waiver::FailingBaseline => {
+            run.gating.waivers.failing_baseline = true;
+            "The run updates clusters that are already failing. They must meet the minimum with the revision."
+        }
         Waiver::PodCanary => {
             run.gating.waivers.pod_canary = true;
             "The run continues. It updates all pods of the clusters that cannot have a pod canary."

@@ -12,7 +12,7 @@ use crate::common::{RunId, Timestamp, format};
 use crate::decide::draft::Draft;
 use crate::decide::{build_assignment, gate};
 use crate::holds::may_follow_spec;
-use crate::model::{ActionInfo, Cause, EventKind, Outage, RevisionEvent};
+use crate::model::{ActionInfo, Attempt, Cause, EventKind, Outage, RevisionEvent};
 use crate::planning::next_run::{NextRun, next_run};
 use crate::planning::stages::count_failures;
 
@@ -136,17 +136,19 @@ fn restart_blocked_members(draft: &mut Draft<'_>, id: RunId, requested_at: Times
 /// Lets the members that have failed and rolled back get the accepted revision again, like new members.
 fn forget_failures(draft: &mut Draft<'_>, id: RunId) {
     let inputs = draft.inputs;
+    let Some(run) = draft.state.find_run(id) else { return };
     let failed = draft
         .state
         .members
         .iter()
-        .filter(|(_, record)| record.failed_in == Some(id) && !record.phase.has_pending_rollback());
+        .filter(|(_, record)| run.has_given_up_on(record) && !record.phase.has_pending_rollback());
     for name in failed.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
         if !draft.reserve_member(&name) {
             return;
         }
         let Some(record) = draft.record_mut(&name) else { continue };
         record.failed_in = None;
+        record.attempt = Attempt::First;
         record.stage = None;
     }
     draft.update_run(id, |run, state| {

@@ -72,6 +72,28 @@ impl Run {
         self.weight().of(self.stage().step_members())
     }
 
+    /// Returns how many members may lag without holding the current step: a tenth of the latest wave (rule 93).
+    pub(crate) fn lag_limit(&self) -> usize {
+        // A lagging member may be the only one that tests its variant (rule 80).
+        if self.is_retesting() {
+            return 0;
+        }
+        let size = self.step_size();
+        let earlier = self.stage_spec().steps.iter().take(self.step);
+        let sizes = earlier.map(|step| step.weight.of(self.stage().step_members()));
+        (size - sizes.filter(|earlier| *earlier < size).max().unwrap_or(0)) / 10
+    }
+
+    /// Returns the seconds for which a lagging member of a stage must be measured to pass (rule 93). That is the stage's current
+    /// or next pause. If none is left, it is the shortest one.
+    pub(crate) fn own_pause_seconds(&self, index: usize) -> u32 {
+        let stage = self.pipeline.stage_at(index);
+        let pauses = stage.steps.iter().map(|step| step.pause_seconds).chain([stage.soak_seconds]);
+        let passed = if index == self.stage_index { self.step } else { usize::MAX };
+        let next = pauses.clone().skip(passed).find(|seconds| *seconds > 0);
+        next.or(pauses.filter(|seconds| *seconds > 0).min()).unwrap_or(self.pipeline.longest_pause())
+    }
+
     /// Returns whether an approval comes before any step that updates all pods of the current step's members (rule 9).
     pub(crate) fn guards_pods(&self) -> bool {
         let steps = self.unapproved_steps(self.stage_index);

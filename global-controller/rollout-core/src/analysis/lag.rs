@@ -1,0 +1,180 @@
+//! Follows the members that have fallen behind their wave, because they were already failing or have failed once (rules 91
+//! to 93). [`Attempt`] has the states.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crds::{Reason, Verdict};
+
+use super::baselines::{HEALTHY_SECONDS, find_preflight};
+use super::preflight::VALID_FOR;
+use super::run::Subject;
+use super::{AnalysisRun, Preflight, UNDECIDED_GRACE};
+use crate::common::{MemberName, TimeDelta, Timestamp, format};
+use crate::gate::Sample;
+use crate::model::{Attempt, Inputs, MemberPhase, MemberRecord, Run};
+use crate::progress::category::Category;
+use crate::progress::view::{RolloutView, RunView};
+use crate::target::rejected_revision;
+
+/// What a lagging member waits for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Lag {
+    /// Whether it waits because it is failing without the revision, which `resume` accepts.
+    pub is_baseline_failing: bool,
+    /// Whether it has failed with the revision.
+    pub is_retry: bool,
+    /// The state and its evidence, as a phrase that follows the name of the member.
+    pub text: String,
+    /// The earliest time at which the wait can end, if that is known.
+    pub until: Option<Timestamp>,
+    /// The time from which the wait is too long for a burst, and needs a user.
+    pub hold_at: Option<Timestamp>,
+}
+
+impl Lag {
+    /// Returns the machine-readable reason.
+    pub fn reason(&self) -> Reason {
+        match (self.is_baseline_failing, self.is_retry) {
+            (true, _) => Reason::BaselineFailing,
+            (false, true) => Reason::MemberRetry,
+            (false, false) => Reason::Measurement,
+        }
+    }
+}
+
+/// Returns the preflight of a member, if it shows how the member is doing now.
+fn current_preflight<'a>(run: &Run, name: &MemberName, inputs: &'a Inputs) -> Option<&'a Sample> {
+    let sample = find_preflight(run, name, inputs)?;
+    (sample.gate.run == run.number && sample.is_complete_preflight() && inputs.now < sample.at + VALID_FOR)
+        .then_some(sample)
+}
+
+/// Returns the evidence that a member is failing without the revision, unless the run updates it regardless.
+pub(crate) fn find_baseline_fault(view: RunView<'_>, name: &MemberName) -> Option<String> {
+    let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
+    if run.gating.waivers.failing_baseline || run.stage().is_expedited {
+        return None;
+    }
+    // A return to a revision that has served, and the replacement of a rejected one, may be what ends the errors.
+    if state.header.revisions.was_accepted(&run.revision) || rejected_revision(name, state, inputs).is_some() {
+        return None;
+    }
+    // The member has the revision already, so waiting would protect nothing.
+    if state.members.get(name).is_some_and(|record| record.content.revision() == Some(&run.revision)) {
+        return None;
+    }
+    let mut baselines =
+        find_preflight(run, name, inputs).filter(|sample| sample.gate.run == run.number)?.baselines.iter();
+    baselines.find_map(|(series, baseline)| Some(format!("{series} at {}", baseline.fault.as_ref()?)))
+}
+
+/// Returns the members that would be updated next, but are failing without the revision.
+pub(crate) fn find_failing_members(view: RunView<'_>) -> Vec<MemberName> {
+    let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
+    let Some(preflight) = Preflight::of(run, state, inputs) else { return Vec::new() };
+    let is_failing = |name: &&MemberName| {
+        current_preflight(run, name, inputs).is_some()
+            && find_baseline_fault(view, name).is_some()
+            && view.category_of(name) == Some(Category::Ready)
+    };
+    preflight.upcoming_members(view).filter(is_failing).cloned().collect()
+}
+
+/// Returns the waiting members that may now be updated.
+pub(crate) fn find_recovered_members(view: RunView<'_>) -> Vec<MemberName> {
+    let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
+    let has_recovered = |name: &&MemberName| {
+        let Some(record) = state.members.get(*name).filter(|record| !record.phase.has_pending_rollback()) else {
+            return false;
+        };
+        // A successor may have no gate, and then takes no baselines.
+        if run.stage().is_expedited || run.gate_of(inputs.stage_of(run, name, Some(record))).is_none() {
+            return true;
+        }
+        current_preflight(run, name, inputs).is_some_and(|sample| retry_at(record).is_none_or(|at| sample.at >= at))
+            && find_baseline_fault(view, name).is_none()
+    };
+    view.members(Category::AwaitingBaseline).filter(has_recovered).cloned().collect()
+}
+
+/// Returns the earliest time for the retry of a member that has rolled back.
+fn retry_at(record: &MemberRecord) -> Option<Timestamp> {
+    let restored_at = record.content.converged_at().filter(|_| record.attempt.has_failed_once())?;
+    Some(restored_at + TimeDelta::from_secs(HEALTHY_SECONDS))
+}
+
+/// Returns the time at which the pause of a lagging member ends, if it is healthy with the revision.
+fn own_pause_end(run: &Run, name: &MemberName, record: &MemberRecord, inputs: &Inputs) -> Option<Timestamp> {
+    let MemberPhase::Healthy { since } = record.phase else { return None };
+    let seconds = run.own_pause_seconds(inputs.stage_of(run, name, Some(record)));
+    // A restart of the analysis discards the evidence.
+    Some(since.max(run.gating.measured_since) + TimeDelta::from_secs(seconds.into()))
+}
+
+/// Returns the lagging members that have now passed a pause of their own.
+pub(crate) fn find_passed_members(view: RunView<'_>) -> BTreeSet<MemberName> {
+    let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
+    let is_expedited = run.stage().is_expedited;
+    let mut ends = BTreeMap::new();
+    for (name, record) in view.lagging().filter_map(|name| state.members.get_key_value(name)) {
+        let ends_at = own_pause_end(run, name, record, inputs).filter(|at| is_expedited || *at <= inputs.now);
+        ends.extend(ends_at.map(|at| (name, at)));
+    }
+    // Listing the series is far more work than the above.
+    let stages = if ends.is_empty() || is_expedited { Vec::new() } else { AnalysisRun::of_stages(run) };
+    for active in stages.iter().filter(|one| one.subject == Subject::Run && !run.ignores_failures_in(one.stage)) {
+        // The pause is repeated for a Job, so the gate waits for that itself.
+        for series in active.judged_series(state, inputs).iter().filter(|series| !series.metric.rule.runs_once()) {
+            let Some((name, ends_at)) = series.key.member.as_ref().and_then(|name| ends.get_key_value(name)) else {
+                continue;
+            };
+            let has_passed = series.latest.is_some_and(|latest| {
+                latest.verdict == Verdict::Pass
+                    && latest.at >= *ends_at
+                    && latest.history.passes >= series.metric.schedule.min_samples
+                    && !latest.history.has_failed
+            });
+            if !has_passed {
+                ends.remove(*name);
+            }
+        }
+    }
+    ends.into_keys().cloned().collect()
+}
+
+/// Describes what a lagging member waits for.
+pub(crate) fn describe_lag(view: RunView<'_>, name: &MemberName) -> Option<Lag> {
+    let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
+    let record = state.members.get(name)?;
+    let is_retry = record.attempt.has_failed_once();
+    let Some(since) = record.attempt.waiting_since() else {
+        let ends_at = own_pause_end(run, name, record, inputs);
+        let update = if is_retry { "gets its second update after a failed success rate" } else { "is updated late" };
+        return Some(Lag {
+            is_baseline_failing: false,
+            is_retry,
+            text: format!("{update}, and has yet to pass a pause"),
+            until: ends_at.filter(|at| *at > inputs.now),
+            hold_at: ends_at.map(|at| at + UNDECIDED_GRACE),
+        });
+    };
+    let until = retry_at(record).filter(|at| *at > inputs.now && !record.phase.has_pending_rollback());
+    let fault = find_baseline_fault(view, name).filter(|_| !record.phase.has_pending_rollback());
+    let healthy_for = format::duration(HEALTHY_SECONDS);
+    let text = match (record.attempt, &fault) {
+        (Attempt::Postponed { .. }, Some(fault)) => format!("is not updated, because it is already failing ({fault})"),
+        (Attempt::Postponed { .. }, None) => "was already failing, and is measured again before its update".to_owned(),
+        _ if record.phase.has_pending_rollback() => {
+            "failed the success rate, and has not finished its rollback".to_owned()
+        }
+        (_, Some(fault)) => {
+            format!(
+                "was rolled back and still fails ({fault}); it is updated again after {healthy_for} of meeting the minimum"
+            )
+        }
+        (_, None) => format!(
+            "failed the success rate and was rolled back; it is updated again after {healthy_for} of meeting the minimum"
+        ),
+    };
+    Some(Lag { is_baseline_failing: fault.is_some(), is_retry, text, until, hold_at: Some(since + UNDECIDED_GRACE) })
+}

@@ -1,0 +1,110 @@
+//! Moves members through their [`Attempt`]s: it postpones those that are already failing, rolls back those that fail alone, and
+//! lets both catch up with their wave (rules 91 to 93).
+
+use std::collections::BTreeMap;
+
+use super::build_assignment;
+use super::draft::Draft;
+use crate::analysis::baselines::HEALTHY_SECONDS;
+use crate::analysis::lag::{find_baseline_fault, find_failing_members, find_passed_members, find_recovered_members};
+use crate::common::{MemberName, RunId, format};
+use crate::model::{Attempt, EventKind};
+
+/// Rolls back members whose success rate has failed, and counts no failure. `doubt` says why the revision is not rejected.
+pub(super) fn roll_back_for_retry(
+    draft: &mut Draft<'_>,
+    id: RunId,
+    failures: &BTreeMap<MemberName, String>,
+    doubt: &str,
+) {
+    let since = draft.inputs.now;
+    let members = change_attempts(draft, failures.keys().cloned(), |_| Attempt::RolledBack { since });
+    let Some(evidence) = members.first().and_then(|name| failures.get(name)) else { return };
+    let message = format!(
+        "Rolling back {}: {evidence}. The revision is not rejected, because {doubt}. A cluster is updated again after {} of meeting the minimum.",
+        format::named_clusters(&members),
+        format::duration(HEALTHY_SECONDS)
+    );
+    draft.emit_run_event(id, EventKind::Warning, "MemberRetryPlanned", &message);
+    for name in &members {
+        build_assignment::roll_back(draft, id, name);
+    }
+}
+
+/// Records which lagging members have passed their pause, and which may be updated now.
+pub(super) fn track_lagging_members(draft: &mut Draft<'_>) {
+    for id in draft.active_run_ids() {
+        if !draft.has_more {
+            record_passes(draft, id);
+            release_recovered(draft, id);
+        }
+    }
+}
+
+fn record_passes(draft: &mut Draft<'_>, id: RunId) {
+    let passed = draft.run_view(id).map(find_passed_members).unwrap_or_default();
+    let members =
+        change_attempts(
+            draft,
+            passed,
+            |attempt| if attempt.has_failed_once() { Attempt::Retried } else { Attempt::First },
+        );
+    report_retries(draft, id, members, "MemberRetryPassed", "Second update passed a pause on");
+}
+
+fn release_recovered(draft: &mut Draft<'_>, id: RunId) {
+    let recovered = draft.run_view(id).map(find_recovered_members).unwrap_or_default();
+    let members =
+        change_attempts(
+            draft,
+            recovered,
+            |attempt| if attempt.has_failed_once() { Attempt::Retry } else { Attempt::Late },
+        );
+    report_retries(draft, id, members, "MemberRetryStarted", "Retrying the update of");
+}
+
+/// Makes the members wait that would be updated next, but are failing without the revision.
+pub(super) fn postpone_failing_members(draft: &mut Draft<'_>, id: RunId) {
+    let since = draft.inputs.now;
+    let mut members = Vec::new();
+    // Each postponed member makes room for another one, which may be failing too.
+    while !draft.has_more
+        && let Some(failing) = draft.run_view(id).map(find_failing_members).filter(|failing| !failing.is_empty())
+    {
+        members.extend(change_attempts(draft, failing, |attempt| {
+            if attempt.has_failed_once() { Attempt::RolledBack { since } } else { Attempt::Postponed { since } }
+        }));
+    }
+    let Some(first) = members.first() else { return };
+    let fault = draft.run_view(id).and_then(|view| find_baseline_fault(view, first)).unwrap_or_default();
+    let names = format::named_clusters(&members);
+    let message = format!("Update postponed on {names}: cluster {first} is failing without the revision ({fault})");
+    draft.emit_run_event(id, EventKind::Warning, "MemberPostponed", &message);
+}
+
+/// Changes the attempt of as many members as fit in the transaction, and returns those.
+fn change_attempts(
+    draft: &mut Draft<'_>,
+    members: impl IntoIterator<Item = MemberName>,
+    change: impl Fn(Attempt) -> Attempt,
+) -> Vec<MemberName> {
+    let mut changed = Vec::new();
+    for name in members {
+        if !draft.reserve_member(&name) {
+            break;
+        }
+        if let Some(record) = draft.record_mut(&name) {
+            record.attempt = change(record.attempt);
+        }
+        changed.push(name);
+    }
+    changed
+}
+
+/// Emits an Event about those of the `members` that have failed once. Their names follow `text`.
+fn report_retries(draft: &mut Draft<'_>, id: RunId, mut members: Vec<MemberName>, reason: &'static str, text: &str) {
+    members.retain(|name| draft.state.members.get(name).is_some_and(|record| record.attempt.has_failed_once()));
+    if !members.is_empty() {
+        draft.emit_run_event(id, EventKind::Normal, reason, &format!("{text} {}", format::named_clusters(&members)));
+    }
+}
