@@ -275,6 +275,13 @@ impl MeasurementRequest {
         if let RequestPurpose::Measure(metric) = &self.purpose { Some(metric) } else { None }
     }
 
+    /// Returns the queries without those that only look for a shared outage, and that no verdict depends on.
+    pub(crate) fn own_queries(&self) -> &[Query] {
+        let is_other = |role: &&QueryRole| matches!(role, QueryRole::Unchanged | QueryRole::UnchangedSuccessful);
+        let others = self.extra_roles.iter().rev().take_while(is_other).count();
+        &self.queries[..self.queries.len() - others]
+    }
+
     /// Returns the results of the queries with this role.
     pub(super) fn results_of<'r>(
         &'r self,

@@ -437,11 +437,6 @@ fn list_extra_queries<'a>(
             if has_old_pods {
                 extra.extend(ExtraQuery::of_rule(QueryRole::Control, metric, discovery));
             }
-            for member in controls.unchanged {
-                let counts = ExtraQuery::of_rule(QueryRole::Unchanged, metric, discovery);
-                let queries = counts.chain(successful.map(|query| own(QueryRole::UnchangedSuccessful, query)));
-                extra.extend(queries.map(|query| ExtraQuery { control: Some(member), ..query }));
-            }
             // A workload that serves requests is spared the long query.
             if series.is_optional() && has_had_time && latest.is_none_or(|one| one.history.is_serving != Some(true)) {
                 extra.extend(metric.templates(discovery).pop().map(|total| own(QueryRole::Lookback, total)));
@@ -452,6 +447,11 @@ fn list_extra_queries<'a>(
             if !series.sample.is_some_and(is_skipped) {
                 let queries = metric.discovery_queries(discovery);
                 extra.extend(queries.into_iter().map(|query| own(QueryRole::Discovery, query)));
+            }
+            for member in controls.unchanged {
+                let counts = ExtraQuery::of_rule(QueryRole::Unchanged, metric, discovery);
+                let queries = counts.chain(successful.map(|query| own(QueryRole::UnchangedSuccessful, query)));
+                extra.extend(queries.map(|query| ExtraQuery { control: Some(member), ..query }));
             }
         }
         Rule::Duration { .. } => {

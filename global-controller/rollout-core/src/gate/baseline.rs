@@ -112,7 +112,7 @@ impl Responses {
     fn replaces_answers(self, expected: f64, usual_client_errors: f64) -> bool {
         let missing = expected - self.answered();
         let added = self.client_errors - usual_client_errors;
-        (added / 2.0..=added * 2.0).contains(&missing)
+        added > CLIENT_ERROR_RISE * self.total && (added / 2.0..=added * 2.0).contains(&missing)
     }
 }
 
@@ -157,6 +157,8 @@ pub(crate) struct TrafficTest {
     pub has_served: bool,
     /// The usual successful requests per second. 0 until the first measurement.
     pub usual_rate: f64,
+    /// The usual client errors per second. They follow a scanner, so that a later dip in the traffic is not blamed on it.
+    usual_client_error_rate: f64,
     /// Whether the series has been absent since the collapse began, so that scrapes may be missing instead of requests.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_gap: bool,
@@ -178,16 +180,15 @@ impl TrafficTest {
         let pod_share = pods.share();
         if self.usual_rate <= 0.0 {
             self.usual_rate = baseline.successful_rate;
+            self.usual_client_error_rate = baseline.client_error_rate;
         }
         let expected = self.usual_rate * pod_share * window.seconds;
-        let usual_client_errors = baseline.client_error_rate * pod_share * window.seconds;
         // A scanner's 404s are also the majority on a drained cluster, but they have not taken the place of the users.
         let is_refusing_most = window.client_errors > window.total / 2.0
-            && window.client_errors > 1.5 * usual_client_errors
+            && window.client_errors > 1.5 * baseline.client_error_rate * pod_share * window.seconds
             && window.client_errors > COLLAPSED_SHARE / 2.0 * expected;
-        let is_refusing_some = is_strict
-            && baseline.has_fewer_client_errors_than(window.client_errors, window.total)
-            && window.replaces_answers(expected, usual_client_errors);
+        let usual_client_errors = self.usual_client_error_rate * pod_share * window.seconds;
+        let is_refusing_some = is_strict && window.replaces_answers(expected, usual_client_errors);
         let is_refusing = is_refusing_most || is_refusing_some;
         let least_share = if is_refusing_most && !self.has_served { REFUSED_SHARE } else { COLLAPSED_SHARE };
         let answered = window.answered();
@@ -195,6 +196,8 @@ impl TrafficTest {
         if !has_collapsed || (self.has_served && !is_refusing) {
             let share = (new_seconds / FOLLOW_SECONDS).min(0.5);
             self.usual_rate += (answered / pod_share / window.seconds - self.usual_rate) * share;
+            let client_error_rate = window.client_errors / pod_share / window.seconds;
+            self.usual_client_error_rate += (client_error_rate - self.usual_client_error_rate) * share;
             self.collapsed = Responses::default();
             self.has_gap = false;
             self.finding = TrafficFinding::Usual;

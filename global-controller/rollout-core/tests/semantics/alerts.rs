@@ -31,13 +31,13 @@ fn format_alert(alert: &Alert) -> String {
     labels.fold(alert.labels["alertname"].clone(), |text, (name, value)| format!("{text} {name}={value}"))
 }
 
-/// Returns four members with two canaries and a 60s pause. The success rate of m2 is failing.
+/// Returns four members with two canaries and a 60s pause. The success rate fails on both.
 fn failing_canary(analysis: &str) -> Simulation {
     let mut sim = canaries(60, analysis);
     sim.edit(|spec| spec.soak_seconds = None);
     sim.run_for(15);
     assert_eq!(sim.firing_alerts(), [""; 0], "a pause raises no alert");
-    sim.stub_metric("success-rate", Some("m2"), of_thousand(940.0));
+    sim.stub_on_updated("success-rate", &of_thousand(940.0));
     sim
 }
 
@@ -54,7 +54,7 @@ fn rule_29_failed_gate_and_rollback_alert_immediately_and_rolled_back_fires_unti
     assert_eq!((failed.since, failed.labels["severity"].as_str()), (started_at, "critical"));
     assert_eq!(failed.summary, "Rollout checkout failed its gate (Deployment shop/checkout)");
     assert!(
-        failed.description.contains("success-rate failed on cluster m2 (94%, minimum 99.5%, 1000 requests)"),
+        failed.description.contains("success-rate failed on cluster m1 (94%, minimum 99.5%, 1000 requests)"),
         "{failed:?}"
     );
     assert_eq!(sim.replace_hashes(failed.labels["revision"].clone()), "v2");

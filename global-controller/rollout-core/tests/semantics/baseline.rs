@@ -161,7 +161,9 @@ fn rule_82_leader_that_has_not_listed_the_members_yet_keeps_their_baselines() {
 #[test]
 fn rule_82_failure_says_that_the_previous_version_missed_the_minimum_too() {
     let mut sim = rollout(usual().failing(0.02));
-    sim.serve(300, |_| usual().failing(0.02));
+    sim.settle();
+    resume(&mut sim);
+    sim.serve(600, |_| usual().failing(0.02));
     assert!(
         sim.message().contains("baseline 98%, so the previous version missed the minimum too"),
         "{}",
@@ -415,7 +417,8 @@ fn rule_82_verdict_shows_the_baseline_or_says_that_there_is_none() {
         (Load::new(0.01, 100.0), "; no baseline)"),
     ] {
         let mut sim = rollout(before);
-        sim.serve(900, release(before, usual()));
+        sim.resume_if_failing();
+        sim.serve(1000, release(before, usual()));
         sim.assert_fleet("done", UPDATED);
         assert!(gate_message(&sim).contains(expected), "{}", gate_message(&sim));
     }
@@ -521,7 +524,7 @@ fn rule_83_pause_does_not_tolerate_a_burst() {
     let mut sim = rollout(usual());
     sim.serve(400, |_| usual());
     sim.serve(120, |pods| usual().failing(if pods.member == "m1" { 0.04 } else { 0.0 }));
-    sim.assert_fleet("Quarantined", UNCHANGED);
+    sim.assert_fleet("MemberRetry", "v1 v2 v1 v1");
 }
 
 /// Returns a rollout that has passed staging, and has spent `seconds` in production. Its first pause there takes 300s.

@@ -141,7 +141,7 @@ fn rule_09_analysis_runs_while_awaiting_approval_without_a_pause() {
     sim.edit(|spec| "[{setWeight: 50, approval: Required}]".clone_into(&mut spec.steps));
     sim.run_for(20);
     assert_eq!(sim.reason(), "Approval");
-    sim.stub_metric("success-rate", Some("m2"), of_thousand(900.0));
+    sim.stub_on_updated("success-rate", &of_thousand(900.0));
     sim.run_for(10);
     assert_eq!(sim.phase(), Phase::RolledBack);
 }
@@ -253,7 +253,7 @@ fn rule_23_blips_in_a_long_wait_do_not_add_up() {
 #[test]
 fn rule_23_analysis_without_a_pause_gets_a_soak_and_no_analysis_checks_only_health() {
     let mut sim = fixture("{successRate: {}}");
-    sim.stub_metric("success-rate", Some("m4"), of_thousand(0.0));
+    sim.stub_on_updated("success-rate", &of_thousand(0.0));
     sim.run_for(30);
     sim.assert_fleet("Quarantined", "v1 v1 v1 v1");
     sim.edit(|spec| spec.analysis = None);

@@ -33,7 +33,7 @@ fn rule_26_each_workload_that_serves_requests_is_judged_separately() {
     for (web, cache, reason) in [
         (of_thousand(1000.0), silent_after(0.0), "done"),
         (of_thousand(1000.0), silent_after(5000.0), "GateNoData"),
-        (of_thousand(1000.0), of_thousand(900.0), "Quarantined"),
+        (of_thousand(1000.0), of_thousand(900.0), "MemberRetry"),
         (of_thousand(1000.0), [3.0, 3.0, 5000.0].map(single_value).concat(), "done"),
         (silent_after(0.0), silent_after(0.0), "GateNoData"),
     ] {
@@ -70,7 +70,7 @@ fn rule_26_unknown_workloads_hold_before_any_change() {
         assert_eq!((sim.reason(), sim.applied_members().len()), ("PlaceholderUnresolved", 0));
         assert!(sim.message().contains("spec.analysis.successRate.workloads"), "{}", sim.message());
         sim.set_analysis("{successRate: {workloads: [{kind: Deployment, namespace: shop, name: web}]}}");
-        sim.stub_metric("success-rate", Some("m1"), of_thousand(0.0));
+        sim.stub_on_updated("success-rate", &of_thousand(0.0));
         sim.run_for(30);
         assert_eq!(sim.phase(), Phase::RolledBack);
     }
@@ -89,7 +89,7 @@ fn rule_88_gate_measures_the_workloads_that_a_helm_release_declares() {
         let manifests = format!("[{{{release}, metadata: {{namespace: shop, name: web, {annotations}}}}}, {other}]");
         let mut sim = with_objects(&["v1 Service web"]);
         sim.edit(|spec| spec.manifests = Some(manifests));
-        sim.stub_metric(CACHE, Some("m1"), of_thousand(900.0));
+        sim.stub_on_updated(CACHE, &of_thousand(900.0));
         sim.run_for(60);
         assert_eq!(sim.reason(), reason, "{}", sim.message());
     }
@@ -97,7 +97,7 @@ fn rule_88_gate_measures_the_workloads_that_a_helm_release_declares() {
 
 #[test]
 fn rule_23_late_failures_and_late_silence_do_not_pass() {
-    for (per_second, failure_rate, reason) in [(50.0, 0.02, "Quarantined"), (0.0, 0.0, "GateNoData")] {
+    for (per_second, failure_rate, reason) in [(50.0, 0.02, "MemberRetry"), (0.0, 0.0, "GateNoData")] {
         let mut sim = canaries(600, "");
         sim.start_traffic(&ALL, 50.0, 0.001);
         sim.run_for(if per_second > 0.0 { 500 } else { 450 });

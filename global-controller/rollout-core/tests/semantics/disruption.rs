@@ -168,7 +168,7 @@ fn rule_28_disrupted_member_is_still_measured() {
     sim.advance(30);
     sim.measure();
     sim.decide();
-    assert_eq!(sim.phase(), Phase::RollingBack);
+    assert!(sim.state.phase_of(&"m1".into()).is_rollback_assigned());
 }
 
 #[test]

@@ -38,7 +38,7 @@ fn member_queries_need_no_hub_prometheus_but_use_the_configured_minimum() {
     sim.run_for(60);
     assert_eq!(sim.reason(), "done", "{}", sim.message());
     sim.edit(|spec| spec.image = Some("v3".to_owned()));
-    sim.stub_metric("success-rate", Some("m1"), of_thousand(940.0));
+    sim.stub_on_updated("success-rate", &of_thousand(940.0));
     let lines = sim.run_for(10);
     let started = lines.iter().find(|line| line.contains("RollbackStarted")).unwrap();
     assert!(started.contains("success-rate failed on cluster m1 (94%, minimum 99.5%, 1000 requests)"), "{started}");

@@ -14,6 +14,7 @@ mod alerts;
 mod approval;
 mod baseline;
 mod binding;
+mod blame;
 mod budgets;
 mod catch_up;
 mod catch_up_after_failure;

@@ -27,10 +27,10 @@ fn rule_09_pause_passes_on_measurements_and_reports_them() {
 #[test]
 fn configured_success_rate_is_the_default_analysis() {
     let mut sim = canaries(60, "");
-    sim.stub_metric("success-rate", Some("m2"), of_thousand(940.0));
+    sim.stub_on_updated("success-rate", &of_thousand(940.0));
     let lines = sim.run_for(31);
     let [started] = events(&lines, "RollbackStarted").try_into().unwrap();
-    assert!(started.contains("success-rate failed on cluster m2 (94%, minimum 99.5%, 1000 requests)"), "{started}");
+    assert!(started.contains("success-rate failed on cluster m1 (94%, minimum 99.5%, 1000 requests)"), "{started}");
 }
 
 #[test]
@@ -38,10 +38,10 @@ fn failed_gate_stays_in_the_status_with_its_queries_and_time() {
     let mut sim = canaries(60, "{interval: 10}");
     sim.run_for(15);
     assert_eq!(sim.summary().status.gate.unwrap().queries, [""; 0], "a passing gate lists no queries");
-    sim.stub_metric("success-rate", Some("m2"), of_thousand(940.0));
+    sim.stub_on_updated("success-rate", &of_thousand(940.0));
     sim.run_for(10);
-    let queried_at = sim.samples[&key("success-rate", Some("m2"))].at;
-    let queries = ["good{cluster=\"m2\"}[20s]", "total{cluster=\"m2\"}[20s]"];
+    let queried_at = sim.samples[&key("success-rate", Some("m1"))].at;
+    let queries = ["good{cluster=\"m1\"}[20s]", "total{cluster=\"m1\"}[20s]"];
     sim.run_for(30);
     sim.run_to_completion();
     assert_eq!(sim.phase(), Phase::RolledBack);
@@ -49,7 +49,7 @@ fn failed_gate_stays_in_the_status_with_its_queries_and_time() {
     assert_eq!((gate.verdict, gate.queries), (Some(Verdict::Fail), queries.map(str::to_owned).to_vec()));
     assert_eq!(gate.measured_at, Some(crds::micro_time_from_millis(queried_at.as_millis())));
     assert!(
-        gate.message.starts_with("Metric success-rate failed on cluster m2 (94%, minimum 99.5%, 1000 requests)"),
+        gate.message.starts_with("Metric success-rate failed on cluster m1 (94%, minimum 99.5%, 1000 requests)"),
         "{}",
         gate.message
     );
@@ -59,11 +59,11 @@ fn failed_gate_stays_in_the_status_with_its_queries_and_time() {
 fn rule_29_failed_gate_rolls_back_the_fleet_and_quarantines_the_revision() {
     let mut sim = canaries(60, "{interval: 10}");
     sim.run_for(15);
-    sim.stub_metric("success-rate", Some("m2"), of_thousand(940.0));
+    sim.stub_on_updated("success-rate", &of_thousand(940.0));
     let lines = sim.run_for(10);
     let [started] = events(&lines, "RollbackStarted").try_into().unwrap();
     assert!(
-        started.starts_with("Warning RollbackStarted: Run 1 failed: metric success-rate failed on cluster m2 (94%, minimum 99.5%, 1000 requests)"),
+        started.starts_with("Warning RollbackStarted: Run 1 failed: metric success-rate failed on cluster m1 (94%, minimum 99.5%, 1000 requests)"),
         "{started}"
     );
     assert_eq!(sim.phase(), Phase::RolledBack);
@@ -73,7 +73,7 @@ fn rule_29_failed_gate_rolls_back_the_fleet_and_quarantines_the_revision() {
     }
     assert_eq!(sim.state.header.revisions.quarantined().count(), 1);
     let degraded = sim.condition("Degraded");
-    assert!(degraded.message.contains("success-rate failed on cluster m2 (94%"), "{degraded:?}");
+    assert!(degraded.message.contains("success-rate failed on cluster m1 (94%"), "{degraded:?}");
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn rule_23_failure_limit_applies_per_series() {
     assert_eq!(sim.reason(), "Pause", "two failures each are within the limit");
     sim.stub_metric("success-rate", Some("m1"), of_thousand(1000.0));
     let lines = sim.run_for(10);
-    let [started] = events(&lines, "RollbackStarted").try_into().unwrap();
+    let [started] = events(&lines, "MemberRetryPlanned").try_into().unwrap();
     assert!(
         started.contains("on cluster m2 (90%, minimum 99.5%, 1000 requests; 3 failed measurements, 2 allowed)"),
         "{started}"
@@ -199,7 +199,7 @@ fn rule_11_measuring_continues_while_paused_and_a_failure_rolls_back() {
     sim.run_for(100);
     assert_eq!(sim.reason(), "Paused");
     assert!(sim.samples[&key("success-rate", Some("m1"))].passed >= 9);
-    sim.stub_metric("success-rate", Some("m1"), of_thousand(0.0));
+    sim.stub_on_updated("success-rate", &of_thousand(0.0));
     sim.run_for(10);
     assert_eq!(sim.phase(), Phase::RolledBack);
 }
@@ -285,7 +285,7 @@ fn rule_25_window_starts_when_the_member_became_healthy() {
     sim.settle();
     sim.advance(10);
     let due = sim.due_measurements().requests;
-    let queries: Vec<&str> = due[0].queries.iter().map(|query| query.text.as_str()).collect();
+    let queries: Vec<&str> = due[0].queries.iter().take(2).map(|query| query.text.as_str()).collect();
     assert_eq!(queries, ["good{cluster=\"m1\"}[10s]", "total{cluster=\"m1\"}[10s]"]);
     assert_eq!((due[0].window_seconds, &due[0].queries[0].target), (10, &QueryTarget::Source("central".to_owned())));
 }
@@ -348,7 +348,7 @@ fn rule_32_status_before_an_automatic_rollback_is_no_hold() {
     for was_manual in [false, true] {
         let mut sim = canaries(60, "{interval: 10, failureLimit: 0}");
         sim.edit(|spec| spec.rollback = was_manual.then(|| "{mode: Manual}".to_owned()));
-        sim.stub_metric("success-rate", Some("m2"), of_thousand(0.0));
+        sim.stub_on_updated("success-rate", &of_thousand(0.0));
         sim.settle();
         sim.advance(10);
         sim.measure();
@@ -369,7 +369,7 @@ fn soak_is_gated_like_a_pause() {
     sim.edit(|spec| spec.soak_seconds = Some(30));
     sim.run_for(70);
     assert_eq!(sim.reason(), "Soak");
-    sim.stub_metric("success-rate", Some("m4"), of_thousand(900.0));
+    sim.stub_on_updated("success-rate", &of_thousand(900.0));
     sim.run_for(10);
     assert_eq!(sim.phase(), Phase::RolledBack);
 }
@@ -453,7 +453,7 @@ fn rule_09_gate_failure_while_awaiting_approval_rolls_back() {
     let mut sim = canaries(60, "{interval: 10}");
     sim.edit(|spec| "[{setWeight: 50, pause: 60, approval: Required}]".clone_into(&mut spec.steps));
     sim.run_for(100);
-    sim.stub_metric("success-rate", Some("m1"), of_thousand(0.0));
+    sim.stub_on_updated("success-rate", &of_thousand(0.0));
     sim.run_for(10);
     assert_eq!(sim.phase(), Phase::RolledBack);
 }

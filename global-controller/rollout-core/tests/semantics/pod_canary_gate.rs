@@ -43,6 +43,12 @@ fn rollout(steps: &str, before: Load) -> Simulation {
     sim
 }
 
+/// Turns off rule 92, under which a shared outage rolls back only the canary, and the run continues.
+fn without_retries(mut sim: Simulation) -> Simulation {
+    sim.edit(|spec| spec.rollback = Some("{retry: Never}".to_owned()));
+    sim
+}
+
 fn has_ended(sim: &Simulation) -> bool {
     matches!(sim.status.phase, Some(Phase::Succeeded | Phase::RolledBack))
 }
@@ -89,6 +95,7 @@ fn rule_90_fault_that_hits_the_old_pods_rolls_back_no_later_than_without_pods() 
         };
         let [with_pods, without_pods] = [README_STEPS, WITHOUT_PODS].map(|steps| {
             let mut sim = rollout(steps, usual);
+            sim.resume_if_failing();
             let seconds = sim.serve_until(900, has_ended, load);
             assert_eq!((sim.phase(), running_pods(&sim).as_str()), (Phase::RolledBack, UNCHANGED), "{name}, {steps}");
             seconds
@@ -113,13 +120,13 @@ fn rule_90_old_pods_can_fail_a_custom_metric_and_a_comparison_does_not_delay_tha
     sim.edit(|spec| spec.analysis = Some("{compare: {with: NotYetUpdated, maxDrop: '0.3%'}}".to_owned()));
     sim.start_service(|_| busy());
     sim.serve_until(2 * INTERVAL, has_ended, |_| busy().failing(1.0));
-    assert_pods(&sim, "RetryRequired", UNCHANGED);
+    assert_pods(&sim, "MemberRetry", UNCHANGED);
 }
 
 #[test]
 fn rule_90_shared_outage_removes_the_canary_without_a_quarantine() {
     for next in ["retry", "v3", "store loss"] {
-        let mut sim = rollout(README_STEPS, busy());
+        let mut sim = without_retries(rollout(README_STEPS, busy()));
         sim.is_thorough = true;
         assert_eq!(sim.serve_until(900, has_ended, |_| busy().failing(0.5)), INTERVAL);
         assert!(sim.message().contains("clusters without the revision are at 50%"), "{}", sim.message());
@@ -143,7 +150,7 @@ fn rule_90_shared_outage_removes_the_canary_without_a_quarantine() {
 #[test]
 fn rule_90_client_errors_of_all_clusters_quarantine_nothing() {
     let refused = Load::default().with_client_errors(110.0);
-    let mut sim = rollout(README_STEPS, busy());
+    let mut sim = without_retries(rollout(README_STEPS, busy()));
     sim.serve_until(900, has_ended, |_| refused);
     assert_pods(&sim, "RetryRequired", UNCHANGED);
 
@@ -211,7 +218,7 @@ fn rule_90_good_release_passes_with_a_scrape_per_minute() {
 #[test]
 fn rule_23_first_errors_fail_nothing_until_successes_could_have_been_scraped() {
     let mut sim = crate::simulation::metrics::canaries(300, "");
-    sim.stub_metric("success-rate", Some("m1"), vec![QueryResult::Values(vec![]), QueryResult::Values(vec![20.0])]);
+    sim.stub_on_updated("success-rate", &[QueryResult::Values(vec![]), QueryResult::Values(vec![20.0])]);
     sim.run_for(90);
     assert_eq!(sim.reason(), "Pause");
     sim.run_for(INTERVAL);
@@ -231,6 +238,7 @@ fn rule_90_failing_old_pods_do_not_stop_their_fix() {
         let mut sim = rollout(README_STEPS, busy());
         let load = |pods: Pods<'_>| if pods.tag == "v1" && pods.member == "m01" { fault } else { busy() };
         sim.serve_ticks(ticks, load);
+        sim.resume_if_failing();
         sim.serve_until(1500, has_ended, load);
         assert_eq!(running_pods(&sim), UPDATED, "{fault:?} for {ticks} ticks: {}", sim.message());
     }
@@ -255,6 +263,7 @@ fn rule_90_canary_that_waits_for_an_approval_without_a_pause_is_not_quiet() {
 fn rule_90_shared_outage_holds_the_later_revisions_of_a_pipeline() {
     let mut sim = staged("dev1 prod1 prod2", &[("dev", "soak: 60"), ("prod", &format!("steps: {README_STEPS}"))]);
     sim.edit(|spec| spec.pipeline = true);
+    let mut sim = without_retries(sim);
     sim.start_service(|_| busy());
     sim.serve(90, |_| busy());
     sim.release_image("v3");
@@ -281,6 +290,7 @@ fn rule_90_missing_scrapes_only_hold_the_canary() {
 fn rule_90_workload_that_already_missed_the_minimum_holds_its_canary() {
     let load = busy().failing(0.03);
     let mut sim = rollout(README_STEPS, load);
+    sim.resume_if_failing();
     sim.serve(900, |_| load);
     assert_pods(&sim, "GateInconclusive", CANARY);
     assert!(!sim.message().contains("resume"), "{}", sim.message());
@@ -366,6 +376,7 @@ fn rule_26_few_requests_with_failures_are_not_reported_as_missing_data() {
 fn rule_90_errors_from_before_the_canary_are_no_lasting_damage() {
     let usual = busy().failing(0.15);
     let mut sim = rollout(README_STEPS, usual);
+    sim.resume_if_failing();
     sim.serve(600, beside_new_pods(usual, busy().failing(1.0)));
     assert_pods(&sim, "Quarantined", UNCHANGED);
     assert!(!sim.message().contains("lasting") && !rollout_core::is_measured(&sim.state), "{}", sim.message());

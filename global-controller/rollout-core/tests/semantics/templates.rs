@@ -87,7 +87,7 @@ fn rule_70_alerts_and_metrics_of_each_template_fail_the_run() {
         sim.assert_fleet("Approval", "v2 v2 v1 v1");
         match alert {
             Some(team) => sim.fire_alert("1", &[("alertname", "Errors"), ("team", team), ("cluster", "m1")], 1),
-            None => sim.stub_metric("slo.success-rate", Some("m1"), of_thousand(900.0)),
+            None => sim.stub_on_updated("slo.success-rate", &of_thousand(900.0)),
         }
         sim.run_for(30);
         sim.assert_fleet("Quarantined", "v1 v1 v1 v1");

@@ -155,7 +155,11 @@ impl Simulation {
             .filter(|(key, item)| item.gate == gate && counts(key) && !is_optional(key, item))
             .collect();
         assert!(!samples.is_empty(), "advanced without any measurement");
-        for (key, sample) in samples {
+        let is_rate = |key: &SampleKey| key.member.is_some() && key.metric.contains("success-rate");
+        let rates = || samples.iter().filter(|(key, _)| is_rate(key));
+        let passing = rates().filter(|(_, sample)| sample.verdict == crds::Verdict::Pass && sample.at >= ends_at);
+        let has_majority = 2 * passing.count() > rates().count();
+        for (key, sample) in samples.iter().copied() {
             // A Job runs once, and a duration is no longer measured once its baseline has ceased to apply.
             let may_be_older = sample.check.is_some() || key.metric == rollout_core::MEAN_DURATION;
             let passed = sample.verdict == crds::Verdict::Pass && (sample.at >= ends_at || may_be_older);
@@ -173,7 +177,12 @@ impl Simulation {
                 _ => None,
             };
             let is_waived = record.is_some_and(|record| record.assigned_at < waived_before);
-            assert!(passed || is_waived, "advanced although {key} is {sample:?}");
+            // Rule 93: beside a passing majority, a member may be undecided if it has passed before, or lags within the stage.
+            let may_lag = !before.is_past_steps() && record.is_some_and(|record| record.attempt.is_lagging());
+            let is_excused = has_majority
+                && sample.verdict != crds::Verdict::Fail
+                && (may_lag || (is_rate(key) && has_passed_a_pause(sample)));
+            assert!(passed || is_waived || is_excused, "advanced although {key} is {sample:?}");
         }
     }
 
@@ -444,4 +453,8 @@ pub fn first_difference<T: std::fmt::Debug>(left: &T, right: &T) -> String {
     let texts = [format!("{left:?}"), format!("{right:?}")];
     let common = texts[0].chars().zip(texts[1].chars()).take_while(|(left, right)| left == right).count();
     texts.map(|text| text.chars().skip(common.saturating_sub(40)).take(110).collect::<String>()).join(" <> ")
+}
+
+fn has_passed_a_pause(sample: &rollout_core::Sample) -> bool {
+    serde_json::to_value(sample).unwrap().pointer("/history/passedPause").is_some()
 }

@@ -91,6 +91,13 @@ impl Simulation {
         self.stubbed_results.insert(key(metric, member), results);
     }
 
+    /// Stubs the query results of a metric on all members. Only the updated ones are measured with it.
+    pub fn stub_on_updated(&mut self, metric: &str, results: &[QueryResult]) {
+        for member in self.member_names() {
+            self.stub_metric(metric, Some(&member), results.to_vec());
+        }
+    }
+
     /// Starts sending `per_second` requests to each of these members, of which the fraction `failure_rate` fails.
     pub fn start_traffic(&mut self, members: &[&str], per_second: f64, failure_rate: f64) {
         for member in members {

@@ -174,6 +174,14 @@ impl Simulation {
         self.serve_ticks(600 / TICK, load);
     }
 
+    /// Starts the run of v2 as a fix: with `resume`, if its first clusters are already failing (rule 91).
+    pub fn resume_if_failing(&mut self) {
+        self.settle();
+        if self.reason() == "BaselineFailing" {
+            self.apply_action(crds::ActionKind::Resume, "v2");
+        }
+    }
+
     /// Serves requests without measuring or deciding.
     pub fn serve_ticks(&mut self, ticks: i64, mut load: impl FnMut(Pods<'_>) -> Load) {
         for _ in 0..ticks {

@@ -1,0 +1,471 @@
+//! Rules 91 to 93 with the default gate: one cluster's burst is not a bad release, and a bad release still is one.
+
+use crds::{ActionKind, Phase};
+
+use crate::pod_canary::running_pods;
+use crate::simulation::policies::freeze;
+use crate::simulation::service::{Load, Pods};
+use crate::simulation::stages::{APPROVAL, staged};
+use crate::simulation::{Simulation, Spec, events};
+
+const STEPS: &str = "[{setWeight: 10, pause: 300}, {setWeight: 50, pause: 300}]";
+const README_STEPS: &str =
+    "[{setWeight: 10, pods: 1, pause: 300}, {setWeight: 10, pause: 300}, {setWeight: 50, pause: 300}]";
+const HOUR: i64 = 3600;
+
+fn usual() -> Load {
+    Load::new(20.0, 100.0)
+}
+
+fn calm(_: Pods<'_>) -> Load {
+    usual()
+}
+
+/// Returns a load in which this share of the requests fails on one member, whatever it runs.
+fn burst_on(member: &str, share: f64) -> impl Fn(Pods<'_>) -> Load + Copy {
+    move |pods| usual().failing(if pods.member == member { share } else { 0.0 })
+}
+
+/// Returns a load in which v2 fails 10% of its requests on one member.
+fn fault_on(member: &str) -> impl Fn(Pods<'_>) -> Load + Copy {
+    move |pods| usual().failing(if pods.member == member && pods.tag == "v2" { 0.1 } else { 0.0 })
+}
+
+/// Returns a rollout of v2 that has not started, to members that have served `before` for ten minutes.
+fn rollout(members: usize, steps: &str, before: impl Fn(Pods<'_>) -> Load) -> Simulation {
+    let mut sim = Simulation::with_fleet(members, Spec::selecting(steps));
+    sim.edit(|spec| {
+        spec.soak_seconds = Some(300);
+        spec.max_concurrency = Some("'100%'".to_owned());
+    });
+    sim.is_thorough = members <= 6;
+    sim.agents.values_mut().for_each(|agent| agent.desired = 10);
+    sim.start_service(before);
+    sim
+}
+
+/// Returns six members, of which m01 to m03 are in the second pause.
+fn in_second_pause() -> Simulation {
+    let mut sim = rollout(6, STEPS, calm);
+    sim.serve(360, calm);
+    sim.assert_fleet("Pause", "v2 v2 v2 v1 v1 v1");
+    sim
+}
+
+/// Returns [`in_second_pause`] just after a burst has rolled back m02.
+fn after_burst() -> Simulation {
+    let mut sim = in_second_pause();
+    sim.serve(60, burst_on("m02", 0.2));
+    sim.assert_fleet("MemberRetry", "v2 v1 v2 v1 v1 v1");
+    sim
+}
+
+fn has_ended(sim: &Simulation) -> bool {
+    matches!(sim.status.phase, Some(Phase::Succeeded | Phase::RolledBack))
+}
+
+fn tag(sim: &Simulation, index: usize) -> String {
+    sim.running_tags().split(' ').nth(index).unwrap().to_owned()
+}
+
+fn assert_all(sim: &Simulation, reason: &str, tag: &str) {
+    sim.assert_fleet(reason, &vec![tag; sim.agents.len()].join(" "));
+}
+
+/// Like [`Simulation::serve`], and returns the commands.
+fn serve_logged(sim: &mut Simulation, seconds: i64, load: impl Fn(Pods<'_>) -> Load + Copy) -> Vec<String> {
+    let mut lines = sim.settle();
+    for _ in 0..seconds / 10 {
+        sim.serve_ticks(1, load);
+        sim.measure();
+        lines.extend(sim.settle());
+    }
+    lines
+}
+
+#[test]
+fn rule_91_failing_cluster_waits_and_continues_by_itself() {
+    let failing = burst_on("m01", 0.03);
+    let mut sim = rollout(4, STEPS, failing);
+    let lines = serve_logged(&mut sim, 600, failing);
+    assert_all(&sim, "BaselineFailing", "v1");
+    assert!(sim.message().contains("(success-rate at 97%, minimum 99.5%, "), "{}", sim.message());
+    assert!(sim.state_of("m01").starts_with("BaselineFailing"), "{}", sim.state_of("m01"));
+    assert_eq!((events(&lines, "MemberPostponed").len(), sim.phase()), (1, Phase::Progressing));
+    sim.serve(330, failing);
+    assert_eq!(sim.phase(), Phase::Holding, "this is no burst anymore");
+    sim.serve_until(HOUR, has_ended, calm);
+    assert_all(&sim, "done", "v2");
+}
+
+#[test]
+fn rule_91_fix_starts_with_one_resume_or_with_expedite() {
+    let broken = |pods: Pods<'_>| usual().failing(if pods.tag == "v1" { 0.3 } else { 0.0 });
+    for action in [ActionKind::Resume, ActionKind::Expedite] {
+        let mut sim = rollout(4, STEPS, broken);
+        sim.serve(60, broken);
+        assert_all(&sim, "BaselineFailing", "v1");
+        sim.apply_action(action, "v2");
+        sim.serve_until(1000, has_ended, broken);
+        assert_all(&sim, "done", "v2");
+    }
+}
+
+#[test]
+fn rule_91_fix_that_fixes_nothing_is_rejected() {
+    let broken = |_: Pods<'_>| usual().failing(0.3);
+    let mut sim = rollout(4, STEPS, broken);
+    sim.resume_if_failing();
+    sim.serve_until(HOUR, has_ended, broken);
+    assert_all(&sim, "Quarantined", "v1");
+}
+
+#[test]
+fn rule_91_cluster_without_a_baseline_does_not_wait() {
+    let mut sim = rollout(4, STEPS, |_| Load::new(0.01, 100.0).failing(0.5));
+    sim.serve(10, calm);
+    assert_eq!(tag(&sim, 0), "v2");
+}
+
+#[test]
+fn rule_91_return_to_a_revision_that_has_served_does_not_wait() {
+    let mut sim = rollout(2, STEPS, calm);
+    sim.is_thorough = false;
+    sim.serve_until(HOUR, has_ended, calm);
+    sim.release_image("v3");
+    sim.serve_until(HOUR, has_ended, calm);
+    let broken = |pods: Pods<'_>| usual().failing(if pods.tag == "v3" { 0.3 } else { 0.0 });
+    sim.serve(600, broken);
+    sim.release_image("v2");
+    sim.serve_until(1000, has_ended, broken);
+    assert_all(&sim, "done", "v2");
+}
+
+#[test]
+fn rule_91_errors_of_a_rolled_back_release_neither_delay_the_next_nor_blame_the_previous() {
+    let bad = |pods: Pods<'_>| usual().failing(if pods.tag == "v1" { 0.0 } else { 0.5 });
+    for (seconds, is_recreated) in [(0, false), (40, false), (70, false), (200, false), (500, false), (130, true)] {
+        let mut sim = rollout(2, STEPS, calm);
+        sim.serve_until(300, has_ended, bad);
+        sim.serve(seconds, bad);
+        if is_recreated {
+            sim.deleted = true;
+            sim.run_to_completion();
+            assert!(sim.recreate());
+        }
+        sim.release_image("v3");
+        assert_eq!(tag(&sim, 0), "v3", "after {seconds}s: {}", sim.message());
+        sim.serve_until(300, has_ended, bad);
+        assert_all(&sim, "Quarantined", "v1");
+        assert!(!sim.message().contains("previous version"), "after {seconds}s: {}", sim.message());
+    }
+}
+
+#[test]
+fn rule_92_burst_rolls_back_one_cluster_which_is_updated_again() {
+    let mut sim = in_second_pause();
+    let mut lines = serve_logged(&mut sim, 30, burst_on("m02", 0.2));
+    sim.assert_fleet("MemberRetry", "v2 v1 v2 v1 v1 v1");
+    assert!(sim.state_of("m02").starts_with("Retrying"), "{}", sim.state_of("m02"));
+    lines.extend(serve_logged(&mut sim, 290, calm));
+    assert_eq!(tag(&sim, 1), "v1");
+    lines.extend(serve_logged(&mut sim, 290, calm));
+    sim.assert_fleet("MemberRetry", "v2 v2 v2 v1 v1 v1");
+    lines.extend(serve_logged(&mut sim, 400, calm));
+    assert_all(&sim, "done", "v2");
+    assert_eq!((sim.state.run().unwrap().failures(), sim.condition("Complete").status), (0, Some(true)));
+    let story = ["MemberRetryPlanned", "MemberRetryStarted", "MemberRetryPassed", "Succeeded"];
+    let [planned, started, passed, succeeded] = story.map(|reason| events(&lines, reason).concat());
+    assert!(planned.contains("failed on cluster m02") && planned.contains("met on 2 of 3 updated"), "{planned}");
+    assert!(started.ends_with("cluster m02") && passed.ends_with("cluster m02"), "{started} {passed}");
+    assert!(succeeded.ends_with("1 passed on retry: m02"), "{succeeded}");
+}
+
+#[test]
+fn rule_92_retry_waits_for_five_healthy_minutes() {
+    let mut sim = after_burst();
+    sim.serve(400, burst_on("m02", 0.2));
+    sim.assert_fleet("BaselineFailing", "v2 v1 v2 v1 v1 v1");
+    let seconds = sim.serve_until(HOUR, |sim| tag(sim, 1) == "v2", calm);
+    assert!((290..=330).contains(&seconds), "{seconds}");
+}
+
+#[test]
+fn rule_92_lasting_fault_on_any_one_cluster_is_rejected() {
+    for (member, soak_seconds) in [("m01", 300), ("m02", 300), ("m06", 300), ("m03", 0)] {
+        let mut sim = rollout(6, STEPS, calm);
+        sim.is_thorough = false;
+        sim.edit(|spec| spec.soak_seconds = Some(soak_seconds));
+        sim.serve_until(HOUR, has_ended, fault_on(member));
+        assert_all(&sim, "Quarantined", "v1");
+        // The canary is alone, and is not retried.
+        assert_eq!(sim.message().contains("for the second time"), member != "m01", "{}", sim.message());
+    }
+}
+
+#[test]
+fn rule_92_second_failure_rejects_even_after_the_retry_has_passed() {
+    let mut sim = after_burst();
+    sim.serve_until(HOUR, |sim| sim.reason() == "Soak", calm);
+    sim.serve(60, burst_on("m02", 0.2));
+    assert_all(&sim, "Quarantined", "v1");
+}
+
+#[test]
+fn rule_92_fault_that_needs_half_of_the_fleet_is_rejected_at_once() {
+    let mut sim = in_second_pause();
+    let overloaded = |pods: Pods<'_>| usual().failing(if pods.tag == "v2" { 0.1 } else { 0.0 });
+    assert!(sim.serve_until(HOUR, has_ended, overloaded) <= 60);
+    assert_all(&sim, "Quarantined", "v1");
+}
+
+#[test]
+fn rule_92_other_stages_do_not_excuse_a_canary() {
+    let mut sim = staged("dev1 dev2 dev3 prod1 prod2", &[("dev", "soak: 60"), ("prod", &format!("steps: {STEPS}"))]);
+    sim.start_service(calm);
+    assert!(sim.serve_until(HOUR, has_ended, fault_on("prod1")) <= 120);
+    assert_all(&sim, "Quarantined", "v1");
+}
+
+#[test]
+fn rule_92_cluster_of_a_passed_stage_is_retried_before_the_next_stage_goes_on() {
+    for is_lasting in [false, true] {
+        let mut sim =
+            staged("dev1 dev2 dev3 prod1", &[("dev", "soak: 60"), ("prod", &format!("{APPROVAL}, soak: 60"))]);
+        sim.start_service(calm);
+        sim.serve(120, calm);
+        sim.assert_fleet("Approval", "v2 v2 v2 v1");
+        sim.serve(60, burst_on("dev2", 0.5));
+        sim.assert_fleet("MemberRetry", "v2 v1 v2 v1");
+        if is_lasting {
+            sim.serve(600, fault_on("dev2"));
+            assert_all(&sim, "Quarantined", "v1");
+        } else {
+            sim.serve(600, calm);
+            sim.assert_fleet("Approval", "v2 v2 v2 v1");
+        }
+    }
+}
+
+#[test]
+fn rule_92_shared_outage_needs_no_person() {
+    let outages = [usual().failing(0.1), usual().failing(1.0), Load::default().with_client_errors(20.0)];
+    for (steps, start) in [(README_STEPS, 60), (STEPS, 60), (STEPS, 400)] {
+        for outage in outages {
+            let mut sim = rollout(6, steps, calm);
+            sim.is_thorough = false;
+            sim.serve(start, calm);
+            sim.serve(600, |_| outage);
+            assert_eq!(
+                (sim.reason(), running_pods(&sim).as_str()),
+                ("BaselineFailing", "v1 v1 v1 v1 v1 v1"),
+                "{outage:?}"
+            );
+            sim.serve_until(HOUR, has_ended, calm);
+            assert_all(&sim, "done", "v2");
+        }
+    }
+}
+
+#[test]
+fn rule_92_release_that_breaks_a_shared_dependency_is_rejected() {
+    for steps in [README_STEPS, STEPS] {
+        let mut sim = rollout(6, steps, calm);
+        for _ in 0..50 {
+            let is_broken = running_pods(&sim).contains("v2");
+            sim.serve(10, |_| usual().failing(if is_broken { 0.1 } else { 0.0 }));
+        }
+        assert_all(&sim, "Quarantined", "v1");
+    }
+}
+
+#[test]
+fn rule_92_cluster_that_just_rolled_back_is_no_evidence_of_a_shared_outage() {
+    let mut sim = rollout(3, "[{setWeight: 100, pause: 900}]", calm);
+    sim.serve(300, calm);
+    sim.serve(60, burst_on("m01", 0.3));
+    sim.serve(60, |pods| usual().failing(if pods.tag == "v2" { 0.3 } else { 0.0 }));
+    assert_all(&sim, "Quarantined", "v1");
+}
+
+#[test]
+fn rule_92_no_retry_if_turned_off_or_with_manual_rollback() {
+    for (rollback, reason, tags) in
+        [("{retry: Never}", "Quarantined", "v1 v1 v1 v1 v1 v1"), ("{mode: Manual}", "GateFailed", "v2 v2 v2 v1 v1 v1")]
+    {
+        let mut sim = in_second_pause();
+        sim.edit(|spec| spec.rollback = Some(rollback.to_owned()));
+        sim.serve(60, burst_on("m02", 0.2));
+        sim.assert_fleet(reason, tags);
+    }
+}
+
+#[test]
+fn rule_92_no_retry_with_hooks() {
+    let deployment = "{apiVersion: apps/v1, kind: Deployment, metadata: {namespace: shop, name: checkout}}";
+    let hook = "{apiVersion: batch/v1, kind: Job, metadata: {namespace: shop, name: migrate, annotations: {helm.sh/hook: pre-upgrade}}}";
+    for (other, reason) in [(hook, "Quarantined"), ("", "MemberRetry")] {
+        let mut sim = rollout(3, "[{setWeight: 100, pause: 300}]", calm);
+        sim.edit(|spec| spec.manifests = Some(format!("[{deployment}, {other}]")));
+        sim.serve(60, burst_on("m02", 0.2));
+        assert_eq!(sim.reason(), reason, "{}", sim.message());
+    }
+}
+
+#[test]
+fn rule_92_no_retry_after_a_success() {
+    let mut sim = rollout(4, STEPS, calm);
+    sim.edit(|spec| spec.rollback = Some("{window: 1h}".to_owned()));
+    sim.serve_until(HOUR, has_ended, calm);
+    sim.serve(180, burst_on("m02", 0.5));
+    assert_all(&sim, "Quarantined", "v1");
+}
+
+#[test]
+fn rule_92_alert_on_the_failing_cluster_still_rejects() {
+    let mut sim = rollout(3, "[{setWeight: 100, pause: 300}]", calm);
+    sim.edit(|spec| spec.analysis = Some("{successRate: {}, alerts: {match: {team: own}}}".to_owned()));
+    sim.serve(20, calm);
+    sim.serve_ticks(1, burst_on("m02", 1.0));
+    sim.measure();
+    sim.fire_alert("1", &[("alertname", "Errors"), ("team", "own"), ("cluster", "m02")], 1);
+    sim.settle();
+    assert_all(&sim, "Quarantined", "v1");
+}
+
+#[test]
+fn rule_92_retry_obeys_a_pause_and_a_freeze() {
+    for is_frozen in [false, true] {
+        let mut sim = after_burst();
+        if is_frozen {
+            sim.set_policies([freeze()]);
+        } else {
+            sim.edit(|spec| spec.paused = true);
+        }
+        sim.serve(900, calm);
+        sim.assert_fleet(if is_frozen { "Frozen" } else { "Paused" }, "v2 v1 v2 v1 v1 v1");
+        sim.set_policies([]);
+        sim.edit(|spec| spec.paused = false);
+        sim.serve_until(HOUR, has_ended, calm);
+        assert_all(&sim, "done", "v2");
+    }
+}
+
+#[test]
+fn rule_92_retry_survives_a_new_leader_an_edit_and_a_store_loss() {
+    for (event, is_lasting) in ["leader", "edit", "store"].into_iter().flat_map(|one| [(one, false), (one, true)]) {
+        let mut sim = after_burst();
+        match event {
+            "leader" => sim.start_term(),
+            "edit" => sim.edit(|spec| spec.soak_seconds = Some(200)),
+            _ => {
+                sim.lose_and_adopt();
+                sim.resolve_hold(ActionKind::Resume);
+            }
+        }
+        sim.is_thorough = false;
+        sim.serve_until(HOUR, has_ended, fault_on(if is_lasting { "m02" } else { "" }));
+        if is_lasting {
+            assert_all(&sim, "Quarantined", "v1");
+            assert!(sim.message().contains("for the second time"), "{event}: {}", sim.message());
+        } else {
+            assert_all(&sim, "done", "v2");
+        }
+    }
+}
+
+#[test]
+fn rule_92_cluster_that_missed_its_retry_gets_the_revision_only_from_a_user() {
+    let mut sim = after_burst();
+    sim.cordon("m02", true);
+    sim.serve_until(HOUR, has_ended, calm);
+    sim.cordon("m02", false);
+    sim.serve(600, calm);
+    assert_eq!((sim.phase(), sim.running_tags().as_str()), (Phase::Succeeded, "v2 v1 v2 v2 v2 v2"));
+    assert_eq!(sim.condition("Complete").status, Some(false));
+    sim.apply_action(ActionKind::Retry, "v2");
+    sim.serve(10, calm);
+    assert_all(&sim, "done", "v2");
+}
+
+#[test]
+fn rule_93_tenth_of_a_wave_may_lag_but_not_past_the_stage() {
+    for (lagging, updated) in [(&["m05"][..], 19), (&["m05", "m06"], 8)] {
+        let failing = |pods: Pods<'_>| usual().failing(if lagging.contains(&pods.member) { 0.05 } else { 0.0 });
+        let mut sim = rollout(20, "[{setWeight: 50, pause: 300}]", failing);
+        sim.serve(800, failing);
+        assert_eq!((sim.reason(), sim.count_running("v2")), ("BaselineFailing", updated));
+        sim.serve_until(HOUR, |sim| tag(sim, 4) == "v2", calm);
+        let seconds = sim.serve_until(HOUR, has_ended, calm);
+        assert!(seconds >= 300, "m05 passed after {seconds}s");
+        assert_all(&sim, "done", "v2");
+    }
+}
+
+#[test]
+fn rule_93_retry_within_the_tenth_does_not_delay_a_pause() {
+    let mut sim = rollout(20, "[{setWeight: 50, pause: 600}]", calm);
+    sim.serve(150, calm);
+    sim.serve(30, burst_on("m05", 0.5));
+    assert_eq!((sim.reason(), tag(&sim, 4).as_str()), ("Pause", "v1"));
+    sim.serve(420, calm);
+    assert_all(&sim, "Soak", "v2");
+}
+
+#[test]
+fn rule_93_later_pause_needs_a_majority_and_the_last_one_a_verdict_of_each_cluster() {
+    let silent = |members: &'static [&str]| {
+        move |pods: Pods<'_>| if members.contains(&pods.member) { Load::default() } else { usual() }
+    };
+    let mut sim = in_second_pause();
+    sim.serve(900, silent(&["m01"]));
+    assert_all(&sim, "GateNoData", "v2");
+
+    // m02 has not passed a pause yet.
+    let mut sim = in_second_pause();
+    sim.serve(900, silent(&["m02"]));
+    assert_eq!(sim.count_running("v2"), 3, "{}", sim.message());
+
+    let steps = "[{setWeight: 30, pause: 300}, {setWeight: 50, pause: 300}]";
+    let mut sim = rollout(6, steps, calm);
+    sim.serve(360, calm);
+    sim.serve(900, silent(&["m01", "m02"]));
+    sim.assert_fleet("GateNoData", "v2 v2 v2 v1 v1 v1");
+}
+
+#[test]
+fn rule_93_later_pause_needs_the_pooled_rate() {
+    for (per_second, updated) in [(20.0, 6), (0.5, 3)] {
+        let others = Load::new(per_second, 100.0);
+        let load =
+            |share: f64| move |pods: Pods<'_>| if pods.member == "m01" { usual().failing(share) } else { others };
+        let mut sim = rollout(6, STEPS, load(0.005));
+        // The measured rate of m01 slips just below the minimum, which chance can explain for a long time.
+        sim.serve(300, load(0.005));
+        sim.serve(360, load(0.0062));
+        assert_eq!(sim.count_running("v2"), updated, "{}", sim.message());
+    }
+}
+
+#[test]
+fn rule_82_client_errors_that_replace_two_fifths_of_the_requests_do_not_pass() {
+    for (per_second, steps) in [(20.0, STEPS), (20.0, README_STEPS), (1.0, STEPS), (1.0, README_STEPS)] {
+        let before = Load::new(per_second, 100.0);
+        let refusing = Load::new(0.6 * per_second, 100.0).with_client_errors(0.4 * per_second);
+        let mut sim = rollout(2, steps, |_| before);
+        sim.serve_until(HOUR, has_ended, |pods| if pods.tag == "v2" { refusing } else { before });
+        assert_all(&sim, "Quarantined", "v1");
+        assert!(sim.message().contains("40% of"), "{}", sim.message());
+    }
+}
+
+#[test]
+fn rule_82_scanner_beside_normal_traffic_passes() {
+    for (users, scanner) in [(20.0, 13.3), (18.0, 13.3), (20.0, 100.0), (8.0, 4.0)] {
+        let mut sim = rollout(2, README_STEPS, calm);
+        sim.is_thorough = false;
+        let scanned = Load::new(users, 100.0).with_client_errors(scanner);
+        sim.serve_until(HOUR, has_ended, |pods| if pods.member == "m01" { scanned } else { usual() });
+        assert_all(&sim, "done", "v2");
+    }
+}
