@@ -63,9 +63,7 @@ pub(crate) fn find_baseline_fault(view: RunView<'_>, name: &MemberName) -> Optio
     if state.members.get(name).is_some_and(|record| record.content.revision() == Some(&run.revision)) {
         return None;
     }
-    let mut baselines =
-        find_preflight(run, name, inputs).filter(|sample| sample.gate.run == run.number)?.baselines.iter();
-    baselines.find_map(|(series, baseline)| Some(format!("{series} at {}", baseline.fault.as_ref()?)))
+    find_preflight(run, name, inputs).filter(|sample| sample.gate.run == run.number)?.find_fault()
 }
 
 /// Returns the members that would be updated next, but are failing without the revision.

@@ -161,6 +161,7 @@ pub struct GateProgress {
 /// What a user has accepted with `resume`. A failure is never waived.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
+#[allow(clippy::struct_excessive_bools)] // The waivers are independent.
 pub struct Waivers {
     /// Whether members are updated although no workload has request metrics yet (rule 26).
     pub missing_metrics: bool,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crds::PlanResponse;
 
 use super::running_version::RunningVersion;
-use crate::analysis::baselines::PREFLIGHT_SERIES;
+use crate::analysis::baselines::{PREFLIGHT_SERIES, preflight_key};
 use crate::analysis::request::MeasurementRequest;
 use crate::analysis::warnings::{describe_preflight, gate_warnings};
 use crate::analysis::{Finding, MAX_COMPARED, Preflight, missing_source};
@@ -157,6 +157,7 @@ impl StagePreflight {
             ));
         }
         plan.warnings.extend(gate_warnings(&self.run, samples, &self.inputs));
+        plan.warnings.extend(self.describe_failing_members(samples));
         plan.warnings.extend(self.running_version().warnings(samples));
         super::pauses::add_estimate(&self.run, &self.inputs, plan);
         if self.members.len() > self.queried && !samples.is_empty() {
@@ -166,6 +167,20 @@ impl StagePreflight {
                 format::in_stage(self.run.stage_name())
             ));
         }
+    }
+
+    /// Returns a warning about the members that a run would postpone (rule 91).
+    fn describe_failing_members(&self, samples: &Samples) -> Option<String> {
+        let faults =
+            self.members.iter().filter_map(|name| Some((name, samples.get(&preflight_key(name))?.find_fault()?)));
+        let (names, faults): (Vec<_>, Vec<_>) = faults.unzip();
+        Some(format!(
+            "the update of {} would wait with {} while it is failing ({} on {}); to ship a fix, resume or expedite the run",
+            format::named_clusters(&names),
+            crds::Reason::BaselineFailing,
+            faults.first()?,
+            names.first()?
+        ))
     }
 
     /// Returns each kind of finding, with the position of its first member and its description.

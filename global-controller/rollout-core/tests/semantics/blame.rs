@@ -3,6 +3,7 @@
 use crds::{ActionKind, Phase};
 
 use crate::pod_canary::running_pods;
+use crate::simulation::metrics::plan;
 use crate::simulation::policies::freeze;
 use crate::simulation::service::{Load, Pods};
 use crate::simulation::stages::{APPROVAL, staged};
@@ -307,6 +308,8 @@ fn rule_92_no_retry_with_hooks() {
     for (other, reason) in [(hook, "Quarantined"), ("", "MemberRetry")] {
         let mut sim = rollout(3, "[{setWeight: 100, pause: 300}]", calm);
         sim.edit(|spec| spec.manifests = Some(format!("[{deployment}, {other}]")));
+        let notes = rollout_core::preview(&sim.state, sim.rollout().unwrap(), &sim.inputs()).notes.concat();
+        assert_eq!(notes.contains("without a retry"), other == hook);
         sim.serve(60, burst_on("m02", 0.2));
         assert_eq!(sim.reason(), reason, "{}", sim.message());
     }
@@ -468,4 +471,12 @@ fn rule_82_scanner_beside_normal_traffic_passes() {
         sim.serve_until(HOUR, has_ended, |pods| if pods.member == "m01" { scanned } else { usual() });
         assert_all(&sim, "done", "v2");
     }
+}
+
+#[test]
+fn rule_91_plan_names_the_clusters_that_would_wait() {
+    let sim = rollout(4, STEPS, burst_on("m03", 0.03));
+    let plan = plan(&sim, |query| sim.service.as_ref().unwrap().evaluate(query, sim.now).unwrap());
+    let expected = "the update of cluster m03 would wait with BaselineFailing while it is failing (success-rate at 97%";
+    assert!(plan.warnings.iter().any(|warning| warning.starts_with(expected)), "{:?}", plan.warnings);
 }
