@@ -67,11 +67,12 @@ const WITHOUT_PROMETHEUS: [(&str, Check); 16] = [
     ("agentless.yaml", Check::Agentless),
 ];
 
-const WITH_PROMETHEUS: [(&str, Check); 11] = [
+const WITH_PROMETHEUS: [(&str, Check); 12] = [
     ("analysis-template.yaml", Check::Image),
     ("annotated.yaml", Check::Approval),
     ("baseline.yaml", Check::Image),
     ("canary.yaml", Check::Image),
+    ("cluster-retry.yaml", Check::Image),
     ("control-group.yaml", Check::Image),
     ("latency-gate.yaml", Check::NoData),
     ("metric-analysis.yaml", Check::Image),
