@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use rollout::Outcome;
+use rollout::ReleaseOutcome;
 use scenarios::Scenario;
 use traces::Traces;
 
@@ -34,7 +34,7 @@ use crate::traffic::Random;
 struct Release<'a> {
     scenario: &'a str,
     seed: u64,
-    outcome: Outcome,
+    outcome: ReleaseOutcome,
 }
 
 fn read_variable(name: &str) -> Option<String> {

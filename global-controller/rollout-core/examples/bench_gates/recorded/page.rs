@@ -1,7 +1,7 @@
 //! Formats `recorded.md`. The prose states methods and exclusions, and only the tables state results.
 
 use super::Release;
-use super::rollout::{Ending, Outcome};
+use super::rollout::{Ending, ReleaseOutcome};
 use super::scenarios::{FLEETS, SIMULATED};
 use super::traces::Traces;
 
@@ -54,13 +54,13 @@ impl Column {
         }
     }
 
-    fn format_cell(self, all: &[Outcome]) -> String {
-        let counted: Vec<&Outcome> = all.iter().filter(|outcome| outcome.ending != Ending::Excluded).collect();
-        let share = |matches: &dyn Fn(&Outcome) -> bool| {
+    fn format_cell(self, all: &[ReleaseOutcome]) -> String {
+        let counted: Vec<&ReleaseOutcome> = all.iter().filter(|outcome| outcome.ending != Ending::Excluded).collect();
+        let share = |matches: &dyn Fn(&ReleaseOutcome) -> bool| {
             let count = counted.iter().filter(|outcome| matches(outcome)).count();
             format!("{:.1}%", 100.0 * count as f64 / counted.len().max(1) as f64)
         };
-        let sorted = |seconds: fn(&Outcome) -> Option<i64>| {
+        let sorted = |seconds: fn(&ReleaseOutcome) -> Option<i64>| {
             let mut all: Vec<i64> = counted.iter().copied().filter_map(seconds).collect();
             all.sort_unstable();
             all
@@ -120,7 +120,7 @@ impl Section {
         for Line { title, path } in &self.lines {
             let prefix = format!("{path}/");
             let selected = releases.iter().filter(|one| one.scenario == path || one.scenario.starts_with(&prefix));
-            let outcomes: Vec<Outcome> = selected.map(|release| release.outcome).collect();
+            let outcomes: Vec<ReleaseOutcome> = selected.map(|release| release.outcome).collect();
             if !outcomes.is_empty() {
                 let cells: Vec<String> = self.columns.iter().map(|column| column.format_cell(&outcomes)).collect();
                 rows.push(format!("| {title} | {} |\n", cells.join(" | ")));

@@ -50,7 +50,7 @@ pub enum Ending {
 
 /// The result of one release. Times are in seconds.
 #[derive(Clone, Copy)]
-pub struct Outcome {
+pub struct ReleaseOutcome {
     pub ending: Ending,
     /// From the start of the release until its ending, or until the replay stops.
     pub duration: i64,
@@ -131,7 +131,7 @@ impl Rollout {
     }
 
     /// Runs the release, and counts times from its first update.
-    pub fn run(self, load: impl Fn(Pods<'_>) -> Load) -> Outcome {
+    pub fn run(self, load: impl Fn(Pods<'_>) -> Load) -> ReleaseOutcome {
         self.run_with_onset(|pods, _| load(pods), Timeline::first_update)
     }
 
@@ -140,7 +140,7 @@ impl Rollout {
         self,
         load: impl Fn(Pods<'_>, &Timeline) -> Load,
         onset: impl Fn(&Timeline) -> Option<i64>,
-    ) -> Outcome {
+    ) -> ReleaseOutcome {
         let timeline = RefCell::new(Timeline {
             is_updated: vec![false; self.clusters],
             updated_at: vec![None; self.clusters],
@@ -167,7 +167,7 @@ impl Rollout {
         };
         let onset = onset(&timeline);
         let since_onset = |at: i64| onset.filter(|onset| *onset <= at).map(|onset| at - onset);
-        Outcome {
+        ReleaseOutcome {
             ending,
             duration,
             is_late: duration > self.steps.late_after(),

@@ -2,7 +2,7 @@
 
 use super::flagger;
 use super::rollout::{
-    BASELINE_SECONDS, Ending, Outcome, PAUSE_SECONDS, Rollout, Steps, Timeline, cluster_index, on_pods,
+    BASELINE_SECONDS, Ending, PAUSE_SECONDS, ReleaseOutcome, Rollout, Steps, Timeline, cluster_index, on_pods,
 };
 use super::traces::{Fault, Row, Ticks, Traces, total_seconds};
 use crate::simulation::service::{Load, Pods};
@@ -17,45 +17,45 @@ const RELEASES_PER_SITUATION: usize = 20;
 pub const FLEETS: [(usize, usize); 3] = [(3, 400), (10, 200), (100, 50)];
 
 /// A good release that no recording has. Its mean duration is otherwise 100 ms.
-pub struct Simulated {
+pub struct SimulatedRelease {
     pub name: &'static str,
     pub title: &'static str,
     window: i64,
     slowdown: fn(Pods<'_>) -> f64,
 }
 
-pub const SIMULATED: [Simulated; 6] = [
-    Simulated {
+pub const SIMULATED: [SimulatedRelease; 6] = [
+    SimulatedRelease {
         name: "simulated/warm-up-1m",
         title: "5 times slower for its first 1 min",
         window: 0,
         slowdown: |pods| warm_up(pods, 1),
     },
-    Simulated {
+    SimulatedRelease {
         name: "simulated/warm-up-4m",
         title: "5 times slower for its first 4 min",
         window: 0,
         slowdown: |pods| warm_up(pods, 4),
     },
-    Simulated {
+    SimulatedRelease {
         name: "simulated/warm-up-10m",
         title: "5 times slower for its first 10 min",
         window: 0,
         slowdown: |pods| warm_up(pods, 10),
     },
-    Simulated {
+    SimulatedRelease {
         name: "simulated/fading",
         title: "5 times slower at first, fading over 10 min",
         window: 0,
         slowdown: |pods| if pods.tag == "v2" { 1.0 + 4.0 * (-pods.age as f64 / 240.0).exp() } else { 1.0 },
     },
-    Simulated {
+    SimulatedRelease {
         name: "simulated/daily-cycle",
         title: "Daily cycle of 3 to 1, released at its steepest rise, with a 24h window",
         window: DAY,
         slowdown: |pods| 2.0 + (std::f64::consts::TAU * pods.elapsed as f64 / DAY as f64).sin(),
     },
-    Simulated {
+    SimulatedRelease {
         name: "simulated/rush",
         title: "Every cluster doubles 15 min after the success, with a 24h window",
         window: DAY,
@@ -71,11 +71,15 @@ pub struct Scenario<'a> {
     pub name: String,
     pub releases: usize,
     /// Replays one release. All its traffic is drawn before it starts, so that no decision changes a draw.
-    pub replay: Box<dyn Fn(&mut Random) -> Outcome + Sync + 'a>,
+    pub replay: Box<dyn Fn(&mut Random) -> ReleaseOutcome + Sync + 'a>,
 }
 
 impl<'a> Scenario<'a> {
-    fn new(name: impl Into<String>, releases: usize, replay: impl Fn(&mut Random) -> Outcome + Sync + 'a) -> Self {
+    fn new(
+        name: impl Into<String>,
+        releases: usize,
+        replay: impl Fn(&mut Random) -> ReleaseOutcome + Sync + 'a,
+    ) -> Self {
         Self { name: name.into(), releases, replay: Box::new(replay) }
     }
 }
@@ -235,23 +239,23 @@ fn add_errors(load: Load, share: f64) -> Load {
     Load { server_errors, seconds: load.seconds * (1.0 - share), ..load }
 }
 
-fn compare_with_flagger(healthy: &[Row], load: impl Fn(Pods<'_>) -> Load) -> Outcome {
-    Outcome { flagger: Some(flagger::roll_out(healthy, &load)), ..Rollout::readme().run(&load) }
+fn compare_with_flagger(healthy: &[Row], load: impl Fn(Pods<'_>) -> Load) -> ReleaseOutcome {
+    ReleaseOutcome { flagger: Some(flagger::roll_out(healthy, &load)), ..Rollout::readme().run(&load) }
 }
 
-fn replay_good(healthy: &[Row], random: &mut Random) -> Outcome {
+fn replay_good(healthy: &[Row], random: &mut Random) -> ReleaseOutcome {
     let traffic = Traffic::draw(healthy, Position::Separate, Rollout::readme(), random);
     compare_with_flagger(healthy, |pods| traffic.now(pods))
 }
 
 /// Replays a release whose pods repeat the fault's rows on every cluster.
-fn replay_fault(healthy: &[Row], fault: &Fault, random: &mut Random) -> Outcome {
+fn replay_fault(healthy: &[Row], fault: &Fault, random: &mut Random) -> ReleaseOutcome {
     let usual = Traffic::draw(healthy, Position::Separate, Rollout::readme(), random);
     let faulty = Traffic::draw(&fault.rows, Position::Shared(0), Rollout::readme(), random);
     compare_with_flagger(healthy, |pods| if pods.tag == "v2" { faulty.at(pods, pods.age) } else { usual.now(pods) })
 }
 
-fn replay_one_cluster_fault(healthy: &[Row], fault: &Fault, random: &mut Random) -> Outcome {
+fn replay_one_cluster_fault(healthy: &[Row], fault: &Fault, random: &mut Random) -> ReleaseOutcome {
     let rollout = for_two_hours();
     let cluster = random.next() as usize % rollout.clusters;
     let usual = Traffic::draw(healthy, Position::Separate, rollout, random);
@@ -262,7 +266,7 @@ fn replay_one_cluster_fault(healthy: &[Row], fault: &Fault, random: &mut Random)
     rollout.run_with_onset(load, |timeline| timeline.updated_at[cluster])
 }
 
-fn replay_half_fleet_fault(healthy: &[Row], random: &mut Random) -> Outcome {
+fn replay_half_fleet_fault(healthy: &[Row], random: &mut Random) -> ReleaseOutcome {
     let traffic = Traffic::draw(healthy, Position::Separate, for_two_hours(), random);
     let load = |pods: Pods<'_>, timeline: &Timeline| {
         let is_faulty = pods.tag == "v2" && timeline.is_half_updated();
@@ -271,7 +275,7 @@ fn replay_half_fleet_fault(healthy: &[Row], random: &mut Random) -> Outcome {
     for_two_hours().run_with_onset(load, |timeline| timeline.half_updated_at)
 }
 
-fn replay_broken_dependency(healthy: &[Row], random: &mut Random) -> Outcome {
+fn replay_broken_dependency(healthy: &[Row], random: &mut Random) -> ReleaseOutcome {
     let traffic = Traffic::draw(healthy, Position::Separate, for_two_hours(), random);
     let load = |pods: Pods<'_>, timeline: &Timeline| {
         add_errors(traffic.now(pods), if timeline.is_any_updated() { 0.1 } else { 0.0 })
@@ -280,7 +284,7 @@ fn replay_broken_dependency(healthy: &[Row], random: &mut Random) -> Outcome {
 }
 
 /// Replays a good release. An outage of all clusters starts at a random time in the planned pause with this index.
-fn replay_outage(healthy: &[Row], pause: i64, random: &mut Random) -> Outcome {
+fn replay_outage(healthy: &[Row], pause: i64, random: &mut Random) -> ReleaseOutcome {
     let traffic = Traffic::draw(healthy, Position::Separate, for_two_hours(), random);
     // The pause has at least a minute left, so that the outage is measured in it.
     let start = pause * PAUSE_SECONDS + 10 * (1 + random.next() % 24) as i64;
@@ -293,13 +297,13 @@ fn replay_outage(healthy: &[Row], pause: i64, random: &mut Random) -> Outcome {
 
 /// Replays a good release on one cluster that gets a burst in its rollback window. The release is excluded if the healthy
 /// rows alone would be rolled back, or would keep the run in a pause until the burst.
-fn replay_burst(healthy: &[Row], burst: &[Row], random: &mut Random) -> Outcome {
+fn replay_burst(healthy: &[Row], burst: &[Row], random: &mut Random) -> ReleaseOutcome {
     let rollout = Rollout::with_window(1, HOUR);
     let usual = Traffic::draw(healthy, Position::Separate, rollout, random);
     for control in [Rollout::with_window(1, 0), rollout] {
         let outcome = control.run(|pods| usual.now(pods));
         if outcome.ending != Ending::Passed {
-            return Outcome { ending: Ending::Excluded, ..outcome };
+            return ReleaseOutcome { ending: Ending::Excluded, ..outcome };
         }
     }
     let start = rollout.steps.late_after();
@@ -312,14 +316,14 @@ fn replay_burst(healthy: &[Row], burst: &[Row], random: &mut Random) -> Outcome 
     rollout.run_with_onset(load, |_| Some(start))
 }
 
-fn replay_day(healthy: &[Row], random: &mut Random) -> Outcome {
+fn replay_day(healthy: &[Row], random: &mut Random) -> ReleaseOutcome {
     let rollout = Rollout::with_window(1, DAY);
     // The day starts in the middle, so that a burst at the start of the recording is not in the first pause.
     let traffic = Traffic::draw(healthy, Position::Shared(healthy.len() / 2), rollout, random);
     rollout.run(|pods| traffic.now(pods))
 }
 
-fn replay_simulated(case: &Simulated) -> Outcome {
+fn replay_simulated(case: &SimulatedRelease) -> ReleaseOutcome {
     let rollout = if case.window > 0 { Rollout::with_window(3, case.window) } else { Rollout::readme() };
     rollout.run(|pods| Load::new(5.0, 100.0 * (case.slowdown)(pods)))
 }
