@@ -9,7 +9,7 @@ use crds::{ActionKind, Revision};
 use crate::analysis::holds::GateHold;
 use crate::analysis::{Finding, GateEvaluation};
 use crate::common::{RunId, RunNumber, StageName, format};
-use crate::model::{Inputs, RollbackCheck, RolloutState, Run, RunPhase};
+use crate::model::{Attempt, Inputs, MemberRecord, RollbackCheck, RolloutState, Run, RunPhase};
 use crate::planning::next_run::run_ahead_of_queue;
 use crate::recovery::is_store_behind;
 use crate::waiting::WaitingOn;
@@ -243,7 +243,7 @@ pub(crate) fn check_resume(
         return Ok(ResumeEffect::ReleaseRevisions { rejected: rejected.clone() });
     }
     if let Some(run) = state.runs.iter().find(|run| run.number == number)
-        && let Some(waiver) = find_waiver(run, waiting)
+        && let Some(waiver) = find_waiver(run, waiting).or_else(|| waive_postponed(run, state))
     {
         return Ok(ResumeEffect::Waive(run.id, waiver));
     }
@@ -255,6 +255,13 @@ pub(crate) fn check_resume(
     Err(Rejection(format!(
         "Run {number} is not waiting for an operator's decision, so there is nothing to resume. To end a manual pause, set spec.paused to false."
     )))
+}
+
+/// Returns the waiver for a postponed member that the run goes on without. The revision may be the fix for that member.
+fn waive_postponed(run: &Run, state: &RolloutState) -> Option<Waiver> {
+    let is_postponed = |record: &MemberRecord| matches!(run.attempt_of(record), Attempt::Postponed { .. });
+    let may_waive = run.is_progressing() && run.gating.waivers.failing_baseline.is_none();
+    (may_waive && state.members.values().any(is_postponed)).then_some(Waiver::FailingBaseline)
 }
 
 /// Returns the finding that holds a run, if a user can accept it.

@@ -211,10 +211,10 @@ pub(crate) fn may_update(view: RunView<'_>) -> Result<(), WaitingOn> {
     if let Some(failed) = GateEvaluation::find_failure(run, state, inputs) {
         return Err(gate_reason(run, &failed, inputs.now));
     }
-    match find_gate_hold(run, state, inputs) {
-        Some(HeldGate { hold, text, has_failures }) => Err(WaitingOn::GateHold { hold, text, has_failures }),
-        None => Ok(()),
+    if let Some(HeldGate { hold, text, has_failures }) = find_gate_hold(run, state, inputs) {
+        return Err(WaitingOn::GateHold { hold, text, has_failures });
     }
+    members::check_rolled_back(view)
 }
 
 /// Checks whether a run in progress may end its current phase: the updates of a step, its pause, or the soak. If only an

@@ -110,12 +110,12 @@ impl<'a> Member<'a> {
         }
     }
 
-    /// Returns whether the member is rolling back, and must finish that before any update.
+    /// Returns whether the member is rolling back or due to for its retry, and must finish that before any update.
     fn continues_rollback(&self, record: &MemberRecord, update: Option<&Run>) -> bool {
         // If the rollback of v3 is stuck on prod, the run of v4 takes over there, because it may be the fix.
         let is_overdue = self.rollback_deadline().is_some_and(|deadline| deadline <= self.inputs.now);
         let has_later_run = update.is_some_and(|run| run.started_after(record.run) && run.id != record.run);
-        record.phase.has_pending_rollback() && !(is_overdue && has_later_run)
+        (record.phase.has_pending_rollback() || record.is_rolling_back_for_retry()) && !(is_overdue && has_later_run)
     }
 
     /// Returns whether the member has a pod canary that no step will promote, and that would stall its workloads (rule 89).

@@ -6,7 +6,7 @@ use super::{Rejection, check_revision};
 use crate::analysis::GateEvaluation;
 use crate::analysis::window::window_failure;
 use crate::common::{MemberName, RunId, format};
-use crate::model::{Inputs, MemberPhase, Rollout, RolloutState, RunPhase};
+use crate::model::{Inputs, Rollout, RolloutState, RunPhase};
 use crate::planning::next_run::run_ahead_of_queue;
 use crate::planning::policy::policy_block;
 use crate::progress::category::Category;
@@ -133,9 +133,9 @@ fn describe_retry_in_run(view: RunView<'_>, gate: Option<&GateEvaluation>) -> Re
 /// Describes what a retry does for the members that have failed with the accepted revision.
 fn describe_retry_after_success(view: RunView<'_>) -> Result<String, Rejection> {
     let RunView { run, rollout } = view;
-    let failed = rollout.state.members_in(run, MemberPhase::is_rollback_assigned);
+    let failed = rollout.state.failed_members(run);
     let mut rolled_back = failed.clone();
-    rolled_back.retain(|name| matches!(rollout.state.phase_in(run, name), MemberPhase::RolledBack { .. }));
+    rolled_back.retain(|name| !rollout.state.phase_in(run, name).has_pending_rollback());
     if !rolled_back.is_empty() {
         let names = format::named_clusters(&rolled_back);
         return Ok(format!("Revision {} is applied again to {names}.", run.revision.short()));

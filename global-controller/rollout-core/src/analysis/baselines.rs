@@ -5,7 +5,7 @@ use std::ops::Range;
 use crds::{MetricConvention, QueryResult, Revision};
 
 use crate::common::{MemberName, TimeDelta, Timestamp, format};
-use crate::gate::baseline::{BASELINE_SECONDS, BaselinePeriod, COMPARABLE_FOR, Discovery};
+use crate::gate::baseline::{BASELINE_SECONDS, BaselinePeriod, COMPARABLE_FOR, Discovery, SCANNED_PER_ERROR};
 use crate::gate::measure::{format_rate, format_rate_near_minimum, parse_request_counts};
 use crate::gate::{Baseline, Condition, Instrumentation, RateLimits, Requests, Sample, SampleKey, wilson};
 use crate::model::{ClusterContent, Inputs, RolloutState, Run};
@@ -184,20 +184,22 @@ impl RateProbe {
         // If a shared login fails, the users get client errors, and a retry would fail for the same reason.
         let successful = results.get(2)?.values().ok()?.first().copied().unwrap_or(0.0);
         let client_errors = current.total - current.failed - successful;
-        let is_refusing =
-            client_errors >= MIN_REQUESTS && stored?.has_fewer_client_errors_than(client_errors, current.total);
+        let missing = stored?.successful_rate * TimeDelta::from_secs(self.current_seconds).as_secs_f64() - successful;
+        let is_refusing = client_errors >= MIN_REQUESTS
+            && stored?.has_fewer_client_errors_than(client_errors, current.total)
+            && missing > SCANNED_PER_ERROR * client_errors;
         is_refusing.then(|| {
             let share = format_rate(client_errors / current.total);
-            format!("{share} of {} requests got client errors", current.total.round())
+            format!("with client errors for {share} of {} requests", current.total.round())
         })
     }
 
-    /// Formats requests as "97%, minimum 99.5%, 3000 requests in the last 10m".
+    /// Formats requests as "at 97%, minimum 99.5%, 3000 requests in the last 10m".
     fn describe(&self, requests: Requests, seconds: i64) -> String {
         let minimum = self.limits.minimum;
         let rate = format_rate_near_minimum(requests.success_rate(), minimum.ratio());
         format!(
-            "{rate}, minimum {minimum}, {} requests in the last {}",
+            "at {rate}, minimum {minimum}, {} requests in the last {}",
             requests.total.round(),
             format::duration(seconds)
         )
@@ -207,7 +209,7 @@ impl RateProbe {
 impl Sample {
     /// Returns the first [`Baseline::fault`] of a preflight, with the name of its series.
     pub(crate) fn find_fault(&self) -> Option<String> {
-        self.baselines.iter().find_map(|(series, baseline)| Some(format!("{series} at {}", baseline.fault.as_ref()?)))
+        self.baselines.iter().find_map(|(series, baseline)| Some(format!("{series} {}", baseline.fault.as_ref()?)))
     }
 
     /// Returns whether this is a preflight that needs no immediate repeat. One that does is stored without its hash, so
@@ -236,13 +238,18 @@ impl BaselineProbe {
         results.get(self.queries.start + 1).is_some_and(|total| total.values().is_ok_and(<[f64]>::is_empty))
     }
 
+    /// Returns the baseline after queries that have failed.
+    pub fn unread(&self) -> Baseline {
+        Baseline { is_unread: matches!(self.kind, ProbeKind::Requests(_)), ..self.stored.clone() }
+    }
+
     /// Returns the baseline, and whether the preflight must be repeated with other queries.
     pub fn read(&self, results: &[QueryResult], at: Timestamp) -> (Baseline, bool) {
         let mut baseline = self.stored.clone();
         let own = results.get(self.queries.clone()).unwrap_or_default();
         // The first two are `good` and `total`, or the only query of a value. The others are optional.
         if own.iter().take(2).any(|result| result.values().is_err()) {
-            return (baseline, false);
+            return (self.unread(), false);
         }
         let requests = parse_request_counts(own).ok().filter(|requests| requests.total > 0.0);
         if self.instrumentation.is_some() {
@@ -271,6 +278,7 @@ impl BaselineProbe {
                     let period = read_traffic(BaselinePeriod { requests, ..empty }, own, probe.limits.min_requests);
                     BaselinePeriod { requests: probe.without_past_errors(requests, results), ..period }
                 });
+                baseline.is_unread = probe.current_results(results).iter().take(2).any(|one| one.values().is_err());
                 baseline.fault = probe.find_fault(period, baseline.period, results);
                 period
             }

@@ -9,7 +9,7 @@ use super::run::Subject;
 use super::series::{PodScope, Series};
 use super::verdict::GateEvaluation;
 use crate::common::MemberName;
-use crate::model::{Inputs, RolloutState, Run};
+use crate::model::{Attempt, Inputs, RolloutState, Run};
 
 /// What a failed gate says about the revision.
 pub(crate) enum Blame {
@@ -46,30 +46,40 @@ fn blame_in_stage(
 ) -> Option<Blame> {
     let all_series = active.series(state, inputs);
     let failed: Vec<_> = all_series.iter().filter(|series| series.exceeds_failure_limit()).collect();
-    if failed.is_empty() {
-        return None;
-    }
-    let mut failures = BTreeMap::new();
-    for series in &failed {
-        // In a pipeline, a later run may have taken the member over.
-        let can_undo = |name: &&MemberName| state.members.get(*name).is_some_and(|record| active.run.can_undo(record));
-        let Some(member) = series.rated_member().filter(can_undo) else { return Some(Blame::Revision(gate.clone())) };
-        if series.attempt.has_failed_once() {
-            let text = format!("{}, for the second time in this run", series.describe_failure());
-            let failed = GateEvaluation::failed(text, series.query_evidence());
-            return Some(Blame::Revision(GateEvaluation { is_unattributed: series.has_lost_traffic(), ..failed }));
-        }
-        failures.entry(member.clone()).or_insert_with(|| series.describe_failure());
-    }
-    if failed.iter().any(|series| series.is_outage_shared(inputs)) {
-        return Some(Blame::Members { failures, doubt: "clusters without the revision fail too".to_owned() });
-    }
-    let has_canary_failed = failed.iter().any(|series| series.scope == PodScope::Canary);
-    let Census { updated, below, meeting } = Census::of(&all_series, has_canary_failed);
-    if 2 * below > updated || meeting == 0 {
+    let first = failed.first()?;
+    let run = active.run;
+    // In a pipeline, v3 may have entered dev after v2 had passed it. It then replaces v2 there before any retry.
+    if state.run_in_stage(&run.stage_at(active.stage).name).is_some_and(|later| later.id > run.id) {
         return Some(Blame::Revision(gate.clone()));
     }
-    Some(Blame::Members { failures, doubt: format!("the minimum is met on {meeting} of {updated} updated clusters") })
+    if let Some(series) =
+        failed.iter().find(|series| series.rated_member().is_some() && series.attempt.has_failed_once())
+    {
+        let text = format!("{}, for the second time in this run", series.describe_failure());
+        let failed = GateEvaluation::failed(text, series.query_evidence());
+        return Some(Blame::Revision(GateEvaluation { is_unattributed: series.has_lost_traffic(), ..failed }));
+    }
+    let doubt = if first.is_outage_shared(inputs) {
+        "clusters without the revision fail too".to_owned()
+    } else {
+        let has_canary_failed = failed.iter().any(|series| series.scope == PodScope::Canary);
+        let Census { updated, below, meeting } = Census::of(active, &all_series, has_canary_failed, state, inputs);
+        if 2 * below > updated || meeting == 0 {
+            return Some(Blame::Revision(gate.clone()));
+        }
+        format!("the minimum is met on {meeting} of {updated} updated clusters")
+    };
+    let mut failures = BTreeMap::new();
+    for series in failed {
+        let can_undo = |name: &&MemberName| state.members.get(*name).is_some_and(|record| run.can_undo(record));
+        // Any other metric rejects the revision, and the message must name that one.
+        let Some(member) = series.rated_member().filter(can_undo) else {
+            let failed = GateEvaluation::failed(series.describe_failure(), series.query_evidence());
+            return Some(Blame::Revision(GateEvaluation { is_unattributed: gate.is_unattributed, ..failed }));
+        };
+        failures.entry(member.clone()).or_insert_with(|| series.describe_failure());
+    }
+    Some(Blame::Members { failures, doubt })
 }
 
 /// The numbers of a stage's updated clusters, by their latest success rates. Some have too few requests to count either way.
@@ -81,9 +91,20 @@ struct Census {
 
 impl Census {
     /// `has_canary_failed` is whether canary pods have failed. The requests to old pods then show nothing.
-    fn of(all_series: &[Series<'_>], has_canary_failed: bool) -> Self {
-        let mut updated = BTreeSet::new();
-        let mut below = BTreeSet::new();
+    fn of(
+        active: &AnalysisRun<'_>,
+        all_series: &[Series<'_>],
+        has_canary_failed: bool,
+        state: &RolloutState,
+        inputs: &Inputs,
+    ) -> Self {
+        // Members that wait for their retry still count. Otherwise v2 could fail on each new cluster beside one healthy canary.
+        let rolled_back = state.members.iter().filter(|(name, record)| {
+            matches!(active.run.attempt_of(record), Attempt::RolledBack { .. })
+                && inputs.stage_of(active.run, name, Some(record)) == active.stage
+        });
+        let mut below: BTreeSet<_> = rolled_back.map(|(name, _)| name).collect();
+        let mut updated = below.clone();
         let mut measured = BTreeSet::new();
         for series in all_series {
             let Some(member) = series.rated_member() else { continue };

@@ -193,7 +193,8 @@ impl MeasurementRequest {
             rate(history.traffic.usual_rate * self.context.pods.share())
         );
         history.is_below_minimum |= history.traffic.finding != TrafficFinding::Usual;
-        if client_errors > successful || baseline.has_fewer_client_errors_than(client_errors, window.total) {
+        let has_new_client_errors = baseline.has_fewer_client_errors_than(client_errors, window.total);
+        if client_errors > successful || has_new_client_errors {
             let share = format_rate(client_errors / window.total);
             comparison = format!("{share} of {} requests got client errors; {comparison}", window.total.round());
             if self.are_unchanged_clusters_refusing(baseline, results) {
@@ -201,7 +202,9 @@ impl MeasurementRequest {
                 comparison.push_str("; clusters without the revision return client errors too");
             }
         }
-        let is_beside_canary = self.context.scope == PodScope::Mixed && self.context.may_hold;
+        // A dip beside a scanner also counts as a drop, but most users are still served.
+        let is_dip = has_new_client_errors && successful > history.traffic.usual_rate * seconds / 2.0;
+        let is_beside_canary = self.context.scope == PodScope::Mixed && self.context.may_hold && !is_dip;
         match history.traffic.finding {
             TrafficFinding::Refused => Some(Measurement::new(Verdict::Fail, &comparison)),
             // A revision can rename its own metrics, but not those of the old pods. Either their requests hang, or the users

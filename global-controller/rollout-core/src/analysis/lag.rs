@@ -1,5 +1,5 @@
 //! Follows the members that have fallen behind their wave, because they were already failing or have failed once (rules 91
-//! to 93). [`Attempt`] has the states.
+//! to 93). [`Attempt`](crate::model::Attempt) has the states.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use super::run::Subject;
 use super::{AnalysisRun, Preflight, UNDECIDED_GRACE};
 use crate::common::{MemberName, TimeDelta, Timestamp, format};
 use crate::gate::Sample;
-use crate::model::{Attempt, Inputs, MemberPhase, MemberRecord, Run};
+use crate::model::{Inputs, MemberPhase, MemberRecord, Run};
 use crate::progress::category::Category;
 use crate::progress::view::{RolloutView, RunView};
 use crate::target::rejected_revision;
@@ -49,21 +49,29 @@ fn current_preflight<'a>(run: &Run, name: &MemberName, inputs: &'a Inputs) -> Op
         .then_some(sample)
 }
 
+/// Returns whether a member is updated even if it is failing without the revision.
+fn may_update_failing(view: RunView<'_>, name: &MemberName, record: &MemberRecord) -> bool {
+    let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
+    // A `resume` at noon says nothing about a cluster that fails at one o'clock, and whose retry would fail for the same cause.
+    let rolled_back_at = record.content.converged_at().filter(|_| record.attempt.has_failed_once());
+    if run.stage().is_expedited || run.gating.waivers.failing_baseline.is_some_and(|at| Some(at) >= rolled_back_at) {
+        return true;
+    }
+    // A return to what has served, and the replacement of a rejected revision, may be what ends the errors.
+    let is_return = state.header.revisions.was_accepted(&run.revision)
+        || record.previous().is_some_and(|previous| inputs.runs_revision(run, name, &previous.images));
+    // If the member has the revision already, waiting protects nothing.
+    is_return || rejected_revision(name, state, inputs).is_some() || record.content.revision() == Some(&run.revision)
+}
+
 /// Returns the evidence that a member is failing without the revision, unless the run updates it regardless.
 pub(crate) fn find_baseline_fault(view: RunView<'_>, name: &MemberName) -> Option<String> {
     let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
-    if run.gating.waivers.failing_baseline || run.stage().is_expedited {
-        return None;
-    }
-    // A return to a revision that has served, and the replacement of a rejected one, may be what ends the errors.
-    if state.header.revisions.was_accepted(&run.revision) || rejected_revision(name, state, inputs).is_some() {
-        return None;
-    }
-    // The member has the revision already, so waiting would protect nothing.
-    if state.members.get(name).is_some_and(|record| record.content.revision() == Some(&run.revision)) {
-        return None;
-    }
-    find_preflight(run, name, inputs).filter(|sample| sample.gate.run == run.number)?.find_fault()
+    let record = state.members.get(name).filter(|record| !may_update_failing(view, name, record))?;
+    let sample = find_preflight(run, name, inputs).filter(|sample| sample.gate.run == run.number)?;
+    // Only evidence ends a wait.
+    let is_unread = record.attempt.waiting_since().is_some() && sample.baselines.values().any(|one| one.is_unread);
+    sample.find_fault().or_else(|| is_unread.then(|| "no new evidence, because its queries fail".to_owned()))
 }
 
 /// Returns the members that would be updated next, but are failing without the revision.
@@ -82,7 +90,7 @@ pub(crate) fn find_failing_members(view: RunView<'_>) -> Vec<MemberName> {
 pub(crate) fn find_recovered_members(view: RunView<'_>) -> Vec<MemberName> {
     let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
     let has_recovered = |name: &&MemberName| {
-        let Some(record) = state.members.get(*name).filter(|record| !record.phase.has_pending_rollback()) else {
+        let Some(record) = state.members.get(*name).filter(|record| !record.is_rolling_back_for_retry()) else {
             return false;
         };
         // A successor may have no gate, and then takes no baselines.
@@ -103,10 +111,20 @@ fn retry_at(record: &MemberRecord) -> Option<Timestamp> {
 
 /// Returns the time at which the pause of a lagging member ends, if it is healthy with the revision.
 fn own_pause_end(run: &Run, name: &MemberName, record: &MemberRecord, inputs: &Inputs) -> Option<Timestamp> {
-    let MemberPhase::Healthy { since } = record.phase else { return None };
-    let seconds = run.own_pause_seconds(inputs.stage_of(run, name, Some(record)));
+    // A member whose rollback waits for its turn is still healthy, with the update that has failed.
+    let (MemberPhase::Healthy { since }, None) = (record.phase, record.attempt.waiting_since()) else { return None };
+    let pause = run.own_pause(inputs.stage_of(run, name, Some(record)), record.attempt);
     // A restart of the analysis discards the evidence.
-    Some(since.max(run.gating.measured_since) + TimeDelta::from_secs(seconds.into()))
+    Some(since.max(run.gating.measured_since) + pause)
+}
+
+/// Returns why an updated member has no series that could pass.
+fn find_obstacle(run: &Run, name: &MemberName, record: &MemberRecord, inputs: &Inputs) -> Option<&'static str> {
+    if !inputs.is_reachable(name) {
+        return Some("its agent is unreachable");
+    }
+    let lacks_pods = record.idle && record.attempt.has_failed_once() && !run.gating.waivers.covers_traffic(record);
+    lacks_pods.then_some("it has no pods")
 }
 
 /// Returns the lagging members that have now passed a pause of their own.
@@ -115,7 +133,8 @@ pub(crate) fn find_passed_members(view: RunView<'_>) -> BTreeSet<MemberName> {
     let is_expedited = run.stage().is_expedited;
     let mut ends = BTreeMap::new();
     for (name, record) in view.lagging().filter_map(|name| state.members.get_key_value(name)) {
-        let ends_at = own_pause_end(run, name, record, inputs).filter(|at| is_expedited || *at <= inputs.now);
+        let ends_at = own_pause_end(run, name, record, inputs)
+            .filter(|at| is_expedited || (*at <= inputs.now && find_obstacle(run, name, record, inputs).is_none()));
         ends.extend(ends_at.map(|at| (name, at)));
     }
     // Listing the series is far more work than the above.
@@ -142,37 +161,58 @@ pub(crate) fn find_passed_members(view: RunView<'_>) -> BTreeSet<MemberName> {
 
 /// Describes what a lagging member waits for.
 pub(crate) fn describe_lag(view: RunView<'_>, name: &MemberName) -> Option<Lag> {
-    let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
-    let record = state.members.get(name)?;
-    let is_retry = record.attempt.has_failed_once();
-    let Some(since) = record.attempt.waiting_since() else {
-        let ends_at = own_pause_end(run, name, record, inputs);
-        let update = if is_retry { "gets its second update after a failed success rate" } else { "is updated late" };
-        return Some(Lag {
-            is_baseline_failing: false,
-            is_retry,
-            text: format!("{update}, and has yet to pass a pause"),
-            until: ends_at.filter(|at| *at > inputs.now),
-            hold_at: ends_at.map(|at| at + UNDECIDED_GRACE),
-        });
+    let record = view.rollout.state.members.get(name)?;
+    let lag = Lag {
+        is_baseline_failing: false,
+        is_retry: record.attempt.has_failed_once(),
+        text: String::new(),
+        until: None,
+        hold_at: None,
     };
-    let until = retry_at(record).filter(|at| *at > inputs.now && !record.phase.has_pending_rollback());
-    let fault = find_baseline_fault(view, name).filter(|_| !record.phase.has_pending_rollback());
-    let healthy_for = format::duration(HEALTHY_SECONDS);
-    let text = match (record.attempt, &fault) {
-        (Attempt::Postponed { .. }, Some(fault)) => format!("is not updated, because it is already failing ({fault})"),
-        (Attempt::Postponed { .. }, None) => "was already failing, and is measured again before its update".to_owned(),
-        _ if record.phase.has_pending_rollback() => {
-            "failed the success rate, and has not finished its rollback".to_owned()
-        }
-        (_, Some(fault)) => {
-            format!(
-                "was rolled back and still fails ({fault}); it is updated again after {healthy_for} of meeting the minimum"
-            )
-        }
-        (_, None) => format!(
-            "failed the success rate and was rolled back; it is updated again after {healthy_for} of meeting the minimum"
-        ),
+    if matches!(view.category_of(name), Some(Category::WindowClosed | Category::PolicyHeld)) {
+        return Some(Lag { text: "has fallen behind its wave, and a policy delays its update".to_owned(), ..lag });
+    }
+    Some(match record.attempt.waiting_since() {
+        Some(since) if record.is_rolling_back_for_retry() => Lag {
+            text: "failed the success rate, and has not finished its rollback".to_owned(),
+            hold_at: Some(since + UNDECIDED_GRACE),
+            ..lag
+        },
+        Some(since) => describe_wait(view, name, record, since, lag),
+        None => describe_own_pause(view, name, record, lag),
+    })
+}
+
+/// Completes the `lag` of a member that has been waiting for a healthy baseline `since` then.
+fn describe_wait(view: RunView<'_>, name: &MemberName, record: &MemberRecord, since: Timestamp, lag: Lag) -> Lag {
+    let fault = find_baseline_fault(view, name);
+    let next = format!("it is updated again after {} of meeting the minimum", format::duration(HEALTHY_SECONDS));
+    let text = match (lag.is_retry, &fault) {
+        (false, Some(fault)) => format!("is not updated, because it is already failing ({fault})"),
+        (false, None) => "was already failing, and is measured again before its update".to_owned(),
+        (true, Some(fault)) => format!("was rolled back and still fails ({fault}); {next}"),
+        (true, None) => format!("failed the success rate and was rolled back; {next}"),
     };
-    Some(Lag { is_baseline_failing: fault.is_some(), is_retry, text, until, hold_at: Some(since + UNDECIDED_GRACE) })
+    let until = retry_at(record).filter(|at| *at > view.rollout.inputs.now);
+    let is_baseline_failing = fault.is_some();
+    Lag { is_baseline_failing, text, until, hold_at: is_baseline_failing.then_some(since + UNDECIDED_GRACE), ..lag }
+}
+
+/// Completes the `lag` of a member that may be updated, or has been.
+fn describe_own_pause(view: RunView<'_>, name: &MemberName, record: &MemberRecord, lag: Lag) -> Lag {
+    let RunView { run, rollout: RolloutView { inputs, .. } } = view;
+    let ends_at = own_pause_end(run, name, record, inputs);
+    let update = if lag.is_retry { "gets its second update after a failed success rate" } else { "is updated late" };
+    let mut text = format!("{update}, and has yet to pass a pause");
+    if let Some(obstacle) = find_obstacle(run, name, record, inputs) {
+        text = format!("{text} ({obstacle})");
+    } else if ends_at.is_some_and(|at| at <= inputs.now) {
+        let own = inputs.samples.iter().filter(|(key, _)| key.member.as_ref() == Some(name));
+        let mut current =
+            own.filter(|(_, sample)| sample.history.analysis == run.analysis_id() && Some(sample.at) >= ends_at);
+        if let Some((key, sample)) = current.find(|(_, sample)| sample.verdict != Verdict::Pass) {
+            text = format!("{text} ({}: {})", key.metric, sample.detail);
+        }
+    }
+    Lag { text, until: ends_at.filter(|at| *at > inputs.now), hold_at: ends_at.map(|at| at + UNDECIDED_GRACE), ..lag }
 }

@@ -470,7 +470,7 @@ impl MeasurementRequest {
         let has_error = matches!(sample.verdict, Verdict::Fail | Verdict::Inconclusive);
         for probe in &check.probes {
             let (baseline, needs_repeat) =
-                if has_error { (probe.stored.clone(), false) } else { probe.read(results, self.at) };
+                if has_error { (probe.unread(), false) } else { probe.read(results, self.at) };
             sample.baselines.insert(probe.series.clone(), baseline);
             if needs_repeat {
                 // Without its hash, the sample matches no queries, so the preflight is due again at once.

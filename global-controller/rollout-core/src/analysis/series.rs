@@ -331,6 +331,7 @@ impl<'a> AnalysisRun<'a> {
             let is_measurable = inputs.stage_of(self.run, name, Some(record)) == self.stage
                 && inputs.is_reachable(name)
                 && !record.idle
+                && !record.is_rolling_back_for_retry()
                 && self.run.counts_for(self.subject, self.stage, record);
             is_measurable.then_some((name, since.max(self.run.gating.degraded_until)))
         };

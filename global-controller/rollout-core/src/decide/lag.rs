@@ -3,14 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use super::build_assignment;
 use super::draft::Draft;
 use crate::analysis::baselines::HEALTHY_SECONDS;
 use crate::analysis::lag::{find_baseline_fault, find_failing_members, find_passed_members, find_recovered_members};
 use crate::common::{MemberName, RunId, format};
-use crate::model::{Attempt, EventKind};
+use crate::model::{Attempt, EventKind, MemberRecord};
 
-/// Rolls back members whose success rate has failed, and counts no failure. `doubt` says why the revision is not rejected.
+/// Makes members whose success rate has failed roll back, and counts no failure. `doubt` says why the revision is not rejected.
 pub(super) fn roll_back_for_retry(
     draft: &mut Draft<'_>,
     id: RunId,
@@ -18,7 +17,10 @@ pub(super) fn roll_back_for_retry(
     doubt: &str,
 ) {
     let since = draft.inputs.now;
-    let members = change_attempts(draft, failures.keys().cloned(), |_| Attempt::RolledBack { since });
+    let members = change_attempts(draft, failures.keys().cloned(), |record| Attempt::RolledBack {
+        since,
+        failed_after: (since - record.assigned_at.unwrap_or(since)).as_secs(),
+    });
     let Some(evidence) = members.first().and_then(|name| failures.get(name)) else { return };
     let message = format!(
         "Rolling back {}: {evidence}. The revision is not rejected, because {doubt}. A cluster is updated again after {} of meeting the minimum.",
@@ -26,9 +28,6 @@ pub(super) fn roll_back_for_retry(
         format::duration(HEALTHY_SECONDS)
     );
     draft.emit_run_event(id, EventKind::Warning, "MemberRetryPlanned", &message);
-    for name in &members {
-        build_assignment::roll_back(draft, id, name);
-    }
 }
 
 /// Records which lagging members have passed their pause, and which may be updated now.
@@ -43,23 +42,13 @@ pub(super) fn track_lagging_members(draft: &mut Draft<'_>) {
 
 fn record_passes(draft: &mut Draft<'_>, id: RunId) {
     let passed = draft.run_view(id).map(find_passed_members).unwrap_or_default();
-    let members =
-        change_attempts(
-            draft,
-            passed,
-            |attempt| if attempt.has_failed_once() { Attempt::Retried } else { Attempt::First },
-        );
+    let members = change_attempts(draft, passed, |record| record.attempt.passed());
     report_retries(draft, id, members, "MemberRetryPassed", "Second update passed a pause on");
 }
 
 fn release_recovered(draft: &mut Draft<'_>, id: RunId) {
     let recovered = draft.run_view(id).map(find_recovered_members).unwrap_or_default();
-    let members =
-        change_attempts(
-            draft,
-            recovered,
-            |attempt| if attempt.has_failed_once() { Attempt::Retry } else { Attempt::Late },
-        );
+    let members = change_attempts(draft, recovered, |record| record.attempt.released());
     report_retries(draft, id, members, "MemberRetryStarted", "Retrying the update of");
 }
 
@@ -71,9 +60,7 @@ pub(super) fn postpone_failing_members(draft: &mut Draft<'_>, id: RunId) {
     while !draft.has_more
         && let Some(failing) = draft.run_view(id).map(find_failing_members).filter(|failing| !failing.is_empty())
     {
-        members.extend(change_attempts(draft, failing, |attempt| {
-            if attempt.has_failed_once() { Attempt::RolledBack { since } } else { Attempt::Postponed { since } }
-        }));
+        members.extend(change_attempts(draft, failing, |record| record.attempt.postponed(since)));
     }
     let Some(first) = members.first() else { return };
     let fault = draft.run_view(id).and_then(|view| find_baseline_fault(view, first)).unwrap_or_default();
@@ -86,7 +73,7 @@ pub(super) fn postpone_failing_members(draft: &mut Draft<'_>, id: RunId) {
 fn change_attempts(
     draft: &mut Draft<'_>,
     members: impl IntoIterator<Item = MemberName>,
-    change: impl Fn(Attempt) -> Attempt,
+    change: impl Fn(&MemberRecord) -> Attempt,
 ) -> Vec<MemberName> {
     let mut changed = Vec::new();
     for name in members {
@@ -94,7 +81,7 @@ fn change_attempts(
             break;
         }
         if let Some(record) = draft.record_mut(&name) {
-            record.attempt = change(record.attempt);
+            record.attempt = change(record);
         }
         changed.push(name);
     }

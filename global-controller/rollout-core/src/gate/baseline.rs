@@ -1,6 +1,8 @@
 //! What a workload did in one cluster before its update, and the tests that compare a revision with that (rule 82,
 //! [ADR 90](../../../../docs/adr/0090-baseline.md)).
 
+use std::ops::RangeInclusive;
+
 use crds::Revision;
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +20,10 @@ const COLLAPSED_SHARE: f64 = 0.2;
 const REFUSED_SHARE: f64 = 0.5;
 /// The rise in the share of client errors from which they may have taken the place of successful requests.
 const CLIENT_ERROR_RISE: f64 = 0.25;
+/// The missing answers per new client error at which those errors have replaced them. Above the range, users have also left.
+const REPLACED_PER_ERROR: RangeInclusive<f64> = 0.75..=2.0;
+/// The same ratio up to which the client errors are those of a scanner. Between the two, the traffic may also have shifted.
+pub(crate) const SCANNED_PER_ERROR: f64 = 1.0 / 3.0;
 /// The number of expected requests whose absence is no coincidence. Chance leaves fewer than 4 of 20 once in 300,000 times.
 const SIGNIFICANT_REQUESTS: f64 = 20.0;
 /// How long a collapse must last. Until Prometheus has scraped a new pod twice, its requests are invisible.
@@ -40,9 +46,12 @@ pub struct Baseline {
     pub(crate) period: Option<BaselinePeriod>,
     /// The revision that served the traffic. `None` for what the cluster ran before the rollout.
     pub(crate) revision: Option<Revision>,
-    /// Set if the pods that the latest preflight has measured are failing, with the evidence as a lowercase fragment (rule 91).
+    /// Set if the pods that the latest preflight has measured are failing, with the evidence as a phrase that follows the metric (rule 91).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) fault: Option<String>,
+    /// Whether the queries of the latest preflight have failed, so that the lack of a `fault` shows nothing.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_unread: bool,
 }
 
 /// The search for a workload's instrumentation.
@@ -105,14 +114,13 @@ impl Responses {
         self.total - self.client_errors
     }
 
-    /// Returns whether new client errors have taken the place of some of the `expected` answers.
+    /// Returns the client errors beyond the `usual` ones, and how many of the `expected` answers are missing for each of them.
     ///
-    /// Of 100 usual requests, a revision that refuses 40 leaves 60. A scanner that adds 67 has the same share, but leaves all 100.
-    /// If the users were moved away, far more are missing than the scanner has added.
-    fn replaces_answers(self, expected: f64, usual_client_errors: f64) -> bool {
-        let missing = expected - self.answered();
-        let added = self.client_errors - usual_client_errors;
-        added > CLIENT_ERROR_RISE * self.total && (added / 2.0..=added * 2.0).contains(&missing)
+    /// Of 100 usual requests, a revision that refuses 40 leaves 60, so one is missing for each. A scanner that adds 67 has the same
+    /// share, but leaves all 100. If the users were moved away, far more are missing than the scanner has added.
+    fn compare_client_errors(self, expected: f64, usual: f64) -> (f64, f64) {
+        let added = self.client_errors - usual;
+        (added, (expected - self.answered()) / added.max(f64::EPSILON))
     }
 }
 
@@ -188,13 +196,17 @@ impl TrafficTest {
             && window.client_errors > 1.5 * baseline.client_error_rate * pod_share * window.seconds
             && window.client_errors > COLLAPSED_SHARE / 2.0 * expected;
         let usual_client_errors = self.usual_client_error_rate * pod_share * window.seconds;
-        let is_refusing_some = is_strict && window.replaces_answers(expected, usual_client_errors);
-        let is_refusing = is_refusing_most || is_refusing_some;
+        let (added, missing_per_error) = window.compare_client_errors(expected, usual_client_errors);
+        let are_replacing = is_strict && added > 0.0 && REPLACED_PER_ERROR.contains(&missing_per_error);
+        let has_lost_some =
+            is_strict && added > CLIENT_ERROR_RISE * window.total && missing_per_error > SCANNED_PER_ERROR;
+        let is_refusing = is_refusing_most || (has_lost_some && are_replacing);
         let least_share = if is_refusing_most && !self.has_served { REFUSED_SHARE } else { COLLAPSED_SHARE };
         let answered = window.answered();
-        let has_collapsed = answered < least_share * expected || is_refusing_some;
+        let has_collapsed = answered < least_share * expected || has_lost_some;
         if !has_collapsed || (self.has_served && !is_refusing) {
-            let share = (new_seconds / FOLLOW_SECONDS).min(0.5);
+            // Client errors that replace the answers little by little must not become the usual ones.
+            let share = if are_replacing { 0.0 } else { (new_seconds / FOLLOW_SECONDS).min(0.5) };
             self.usual_rate += (answered / pod_share / window.seconds - self.usual_rate) * share;
             let client_error_rate = window.client_errors / pod_share / window.seconds;
             self.usual_client_error_rate += (client_error_rate - self.usual_client_error_rate) * share;
@@ -219,7 +231,7 @@ impl TrafficTest {
         let is_significant = misses_users && is_beyond_chance && self.collapsed.client_errors >= SIGNIFICANT_REQUESTS;
         self.finding = if is_refusing && is_significant && (has_lasted || is_total) {
             TrafficFinding::Refused
-        } else if !is_refusing && has_lasted && misses_users {
+        } else if !is_refusing && has_lasted && misses_users && is_beyond_chance {
             TrafficFinding::Dropped
         } else {
             TrafficFinding::Doubtful

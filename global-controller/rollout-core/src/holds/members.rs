@@ -8,7 +8,7 @@ use crate::analysis::warnings::describe_preflight;
 use crate::analysis::{Finding, Preflight};
 use crate::common::{Diagnosis, MemberName, ShortList, Timestamp, format};
 use crate::model::stability::Instability;
-use crate::model::{Inputs, MemberPhase, Rollout, Run};
+use crate::model::{Attempt, Inputs, MemberPhase, Rollout, Run};
 use crate::planning::claims::ClaimAvailability;
 use crate::planning::selection::select_members;
 use crate::progress::category::{Category, describe_unhealthy, progress_deadline};
@@ -145,6 +145,21 @@ pub(crate) fn check_preflights(view: RunView<'_>) -> Result<(), WaitingOn> {
         _ => Diagnosis::new(format!("on cluster {member}")),
     };
     Err(WaitingOn::Preflight { finding, diagnosis })
+}
+
+/// Stops the updates while more members wait for their retry than a step can leave behind. The revision may be the cause, and
+/// would otherwise break the rest of the wave before a second failure rejects it (rule 92).
+pub(super) fn check_rolled_back(view: RunView<'_>) -> Result<(), WaitingOn> {
+    let limit = view.run.lag_limit();
+    if view.count(Category::Ready) == 0 || view.total().lagging <= limit {
+        return Ok(());
+    }
+    let records = &view.rollout.state.members;
+    let is_rolled_back = |name: &&MemberName| {
+        records.get(*name).is_some_and(|record| matches!(record.attempt, Attempt::RolledBack { .. }))
+    };
+    let members: ShortList<_> = view.lagging().filter(is_rolled_back).cloned().collect();
+    if members.len() > limit { lag_reason(view, members) } else { Ok(()) }
 }
 
 /// Checks that few enough members wait for a healthy baseline for the step to go on without them (rule 93).

@@ -90,7 +90,7 @@ pub struct MemberRecord {
 ///
 /// Until its update, a `Late` or `Retry` member whose baseline fails goes back to waiting.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", tag = "name")]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase", tag = "name")]
 pub enum Attempt {
     /// The member keeps up with its wave, and has not failed.
     #[default]
@@ -106,9 +106,15 @@ pub enum Attempt {
     RolledBack {
         /// The time at which it began to wait.
         since: Timestamp,
+        /// The seconds from its update to its failure.
+        #[serde(default)]
+        failed_after: i64,
     },
     /// The member may be updated a second time, and has yet to pass a pause.
-    Retry,
+    Retry {
+        /// The seconds from its first update to its failure. The second one must last longer.
+        failed_after: i64,
+    },
     /// The member has passed after its second update. Another failure still rejects the revision.
     Retried,
 }
@@ -117,8 +123,8 @@ impl Attempt {
     /// Returns the time since which the member has been waiting to become healthy without the revision.
     pub fn waiting_since(self) -> Option<Timestamp> {
         match self {
-            Self::Postponed { since } | Self::RolledBack { since } => Some(since),
-            Self::First | Self::Late | Self::Retry | Self::Retried => None,
+            Self::Postponed { since } | Self::RolledBack { since, .. } => Some(since),
+            Self::First | Self::Late | Self::Retry { .. } | Self::Retried => None,
         }
     }
 
@@ -129,7 +135,30 @@ impl Attempt {
 
     /// Returns whether the member has failed once in the run.
     pub fn has_failed_once(self) -> bool {
-        matches!(self, Self::RolledBack { .. } | Self::Retry | Self::Retried)
+        self.failed_after().is_some() || self == Self::Retried
+    }
+
+    /// Returns the seconds after which the member's first update failed, until its second one has passed.
+    pub(crate) fn failed_after(self) -> Option<i64> {
+        match self {
+            Self::RolledBack { failed_after, .. } | Self::Retry { failed_after } => Some(failed_after),
+            Self::First | Self::Postponed { .. } | Self::Late | Self::Retried => None,
+        }
+    }
+
+    /// Returns the attempt of a member that starts to wait at `since`, because it is failing without the revision.
+    pub(crate) fn postponed(self, since: Timestamp) -> Self {
+        self.failed_after().map_or(Self::Postponed { since }, |failed_after| Self::RolledBack { since, failed_after })
+    }
+
+    /// Returns the attempt of a waiting member that may be updated now.
+    pub(crate) fn released(self) -> Self {
+        self.failed_after().map_or(Self::Late, |failed_after| Self::Retry { failed_after })
+    }
+
+    /// Returns the attempt of a lagging member that has passed its pause.
+    pub(crate) fn passed(self) -> Self {
+        if self.has_failed_once() { Self::Retried } else { Self::First }
     }
 }
 
@@ -228,6 +257,12 @@ impl MemberRecord {
     pub(crate) fn has_other_pod_limit(&self, assignment: &RolloutAssignmentSpec) -> bool {
         self.phase.is_assigned()
             && assignment.pod_limit.as_deref() != self.pod_canary.as_ref().map(|canary| &canary.limit)
+    }
+
+    /// Returns whether the member has failed its success rate, and has not finished or even begun its rollback (rule 92).
+    pub(crate) fn is_rolling_back_for_retry(&self) -> bool {
+        matches!(self.attempt, Attempt::RolledBack { .. })
+            && (self.phase.is_assigned() || self.phase.has_pending_rollback())
     }
 
     /// Returns the state that a rollback restores.

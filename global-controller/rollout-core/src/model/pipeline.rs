@@ -205,7 +205,12 @@ impl Stage {
 
     /// Returns the longest pause or the soak, in seconds.
     pub(crate) fn longest_pause(&self) -> u32 {
-        self.steps.iter().map(|step| step.pause_seconds).fold(self.soak_seconds, u32::max)
+        self.pauses().max().unwrap_or(0)
+    }
+
+    /// Returns the seconds of each step's pause, followed by those of the soak. Any of them may be 0.
+    pub(crate) fn pauses(&self) -> impl Iterator<Item = u32> {
+        self.steps.iter().map(|step| step.pause_seconds).chain([self.soak_seconds])
     }
 
     /// Returns the weight of each approval, in ascending order.

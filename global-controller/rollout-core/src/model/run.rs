@@ -161,12 +161,11 @@ pub struct GateProgress {
 /// What a user has accepted with `resume`. A failure is never waived.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-#[allow(clippy::struct_excessive_bools)] // The waivers are independent.
 pub struct Waivers {
     /// Whether members are updated although no workload has request metrics yet (rule 26).
     pub missing_metrics: bool,
-    /// Whether members are updated although they are already failing (rule 91).
-    pub failing_baseline: bool,
+    /// The time from which members are updated although they are already failing (rule 91).
+    pub failing_baseline: Option<Timestamp>,
     /// The members that may have less traffic than their baseline (rule 82).
     pub traffic: UpdatedBefore,
     /// The members whose canary pods may have no traffic (rule 90).
@@ -469,7 +468,8 @@ impl Run {
     /// Returns whether a member has failed in this run, and gets its revision again only if a user retries.
     pub(crate) fn has_given_up_on(&self, record: &MemberRecord) -> bool {
         // If prod fails with v2 and is cordoned before its retry, v2 succeeds without it. No catch-up may deliver v2 unmeasured.
-        let has_missed_retry = self.is_accepted() && matches!(self.attempt_of(record), Attempt::RolledBack { .. });
+        let has_missed_retry =
+            self.is_accepted() && self.attempt_of(record).failed_after().is_some() && !record.phase.is_assigned();
         record.failed_in == Some(self.id) || has_missed_retry
     }
 

@@ -301,11 +301,14 @@ impl RolloutState {
 
     /// Returns the planned members that roll back in a run because it or they failed.
     pub(crate) fn failed_members(&self, run: &Run) -> Vec<&MemberName> {
-        let mut members = self.members_in(run, MemberPhase::is_rollback_assigned);
-        // A cluster also rolls back to remove an abandoned pod canary, which is no failure (rule 89).
-        if !run.is_rolled_back() {
-            members.retain(|name| self.members.get(*name).is_some_and(|record| run.has_given_up_on(record)));
+        if run.is_rolled_back() {
+            return self.members_in(run, MemberPhase::is_rollback_assigned);
         }
+        // A cluster also rolls back to remove an abandoned pod canary, which is no failure (rule 89).
+        let mut members = self.members_in(run, |phase| !phase.is_assigned());
+        members.retain(|name| {
+            self.members.get(*name).is_some_and(|record| record.run == run.id && run.has_given_up_on(record))
+        });
         members
     }
 

@@ -36,8 +36,19 @@ pub(crate) fn find_occupant<'a>(state: &'a RolloutState, run: &'a Run, inputs: &
     if run.stage().is_expedited {
         return None;
     }
-    let mut caught = runs_caught_by(state, run).map(|(other, _)| other);
-    caught.find(|other| !other.admitted.is_empty() && can_finish(state, other, &run.revision, inputs))
+    let caught = runs_caught_by(state, run).map(|(other, _)| other).filter(|other| !other.admitted.is_empty());
+    // If v2 is in prod and retries a cluster of dev, v3 must not take that cluster before v2 has its verdict (rule 92).
+    let retrying = state.active_runs().filter(|other| other.id < run.id && has_open_retry(state, other, run, inputs));
+    caught.chain(retrying).find(|other| can_finish(state, other, &run.revision, inputs))
+}
+
+/// Returns whether a member of the stage that `later` is in has failed once in `run`, and has yet to pass.
+fn has_open_retry(state: &RolloutState, run: &Run, later: &Run, inputs: &Inputs) -> bool {
+    state.members.iter().any(|(name, record)| {
+        run.attempt_of(record).failed_after().is_some()
+            && inputs.is_available(name)
+            && inputs.stage_of(later, name, None) == later.stage_index
+    })
 }
 
 /// Returns an earlier run that can no longer continue, and the run that replaces it.

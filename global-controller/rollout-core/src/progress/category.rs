@@ -98,6 +98,7 @@ pub(super) fn assess_progress(member: &Member<'_>, target: MemberTarget<'_>) -> 
     let Member { name, record, state, inputs, .. } = *member;
     let run = member.run?;
     let is_rolling_back = member.rollback_deadline().is_some_and(|deadline| deadline > inputs.now);
+    let is_overdue = member.rollback_deadline().is_some() && !is_rolling_back;
     let is_lagging = run.is_progressing() && record.is_some_and(|record| run.attempt_of(record).is_lagging());
     let (category, due) = match (target, inputs.reachability(name)) {
         (MemberTarget::Advance(_), _) => categorize(member, run),
@@ -109,7 +110,7 @@ pub(super) fn assess_progress(member: &Member<'_>, target: MemberTarget<'_>) -> 
         (MemberTarget::Restore, _) if run.number < state.header.runs_started && !is_lagging => return None,
         (MemberTarget::Restore, Reachability::Unreachable) => (Category::UnreachableUnassigned, None),
         // The rollback before a retry is overdue. A step treats that like any other wait for a healthy member.
-        (MemberTarget::Restore, Reachability::Reachable) if is_awaiting_baseline(member, run) && !is_rolling_back => {
+        (MemberTarget::Restore, Reachability::Reachable) if is_awaiting_baseline(member, run) && is_overdue => {
             (Category::AwaitingBaseline, None)
         }
         (MemberTarget::Restore, Reachability::Reachable) => (Category::EarlierRollback, None),
@@ -124,9 +125,10 @@ pub(super) fn assess_progress(member: &Member<'_>, target: MemberTarget<'_>) -> 
             && !run.judges_health(record)
             && (record.drifted || record.awaits_pod_deletion)
     });
+    // If prod has failed once and is unreachable with its second update, it may be failing unseen.
+    let is_suspect = phase.is_assigned() && record.is_some_and(|record| record.attempt.has_failed_once());
     let needs_no_pass =
-        matches!(category, Category::Cordoned | Category::UnreachableAssigned | Category::UnreachableUnassigned)
-            || member.has_failed_in(run);
+        inputs.is_cordoned(name) || (inputs.is_unreachable(name) && !is_suspect) || member.has_failed_in(run);
     let progress = Progress {
         run: run.id,
         stage: inputs.stage_of(run, name, record),
@@ -194,8 +196,9 @@ fn categorize(member: &Member<'_>, run: &Run) -> (Category, Option<Timestamp>) {
     }
     // A policy is the reason only if the update would otherwise be next. In a freeze, an unreachable member still
     // counts as unreachable.
-    let is_next = matches!(category, Category::Ready | Category::NotRequested | Category::Observing)
-        || (inputs.is_reachable(name) && record.is_some_and(|record| is_withheld(run, name, record, inputs)));
+    let is_next =
+        matches!(category, Category::Ready | Category::NotRequested | Category::Observing | Category::AwaitingBaseline)
+            || (inputs.is_reachable(name) && record.is_some_and(|record| is_withheld(run, name, record, inputs)));
     let category = match policy_block(run, name, record, inputs) {
         Some(block) if is_next && block.is_hold() => Category::PolicyHeld,
         Some(_) if is_next => Category::WindowClosed,

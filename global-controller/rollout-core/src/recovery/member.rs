@@ -63,7 +63,8 @@ pub(crate) fn adopt_member(
             return Some(adopted);
         }
         if spec.intent == Intent::Rollback && may_await_retry(run) {
-            record.attempt = Attempt::RolledBack { since: inputs.now };
+            // It is unknown how long the update lasted, so the retry gets the longest pause.
+            record.attempt = Attempt::RolledBack { since: inputs.now, failed_after: i64::MAX };
         } else {
             record.failed_in = Some(run.id);
         }

@@ -209,10 +209,11 @@ impl Steps<'_> {
                 .advise(WITHOUT_REQUESTS)
                 .advise("To measure only some workloads, list them in spec.analysis.successRate.workloads"),
             WaitingOn::CheckInconclusive { .. } => self.run_action("To restart the pause and its Jobs", Retry),
-            WaitingOn::Lagging { lag, is_hold, .. } if lag.is_baseline_failing || *is_hold => self
-                .advise("Look for the cause on the cluster. The run continues by itself once the cluster meets the minimum")
-                .run_action("If this revision is the fix", Resume)
-                .advise("To continue without a cluster that waits, set spec.cordoned to true on its MemberCluster"),
+            WaitingOn::Lagging { lag, is_hold, .. } if lag.is_baseline_failing || *is_hold => {
+                let steps = self.advise("Look for the cause on the cluster. The run continues by itself once the cluster meets the minimum");
+                let steps = if lag.is_baseline_failing { steps.run_action("If this revision is the fix", Resume) } else { steps };
+                steps.advise("To continue without the cluster, set spec.cordoned to true on its MemberCluster")
+            }
             WaitingOn::GateHold { has_failures: true, .. } => self
                 .advise("Look for the failed requests in the logs of the pods. Measuring continues, and more errors fail the run")
                 .run_action("To roll back now", Abort),

@@ -161,9 +161,11 @@ fn rule_82_leader_that_has_not_listed_the_members_yet_keeps_their_baselines() {
 #[test]
 fn rule_82_failure_says_that_the_previous_version_missed_the_minimum_too() {
     let mut sim = rollout(usual().failing(0.02));
-    sim.settle();
-    resume(&mut sim);
-    sim.serve(600, |_| usual().failing(0.02));
+    // Once for the first update, and once for the retry.
+    for _ in 0..2 {
+        sim.resume_if_failing();
+        sim.serve(600, |_| usual().failing(0.02));
+    }
     assert!(
         sim.message().contains("baseline 98%, so the previous version missed the minimum too"),
         "{}",

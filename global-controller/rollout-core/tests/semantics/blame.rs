@@ -1,9 +1,12 @@
 //! Rules 91 to 93 with the default gate: one cluster's burst is not a bad release, and a bad release still is one.
 
-use crds::{ActionKind, Phase};
+use std::collections::BTreeSet;
+
+use crds::{ActionKind, Phase, QueryResult, Verdict};
+use rollout_core::MemberName;
 
 use crate::pod_canary::running_pods;
-use crate::simulation::metrics::plan;
+use crate::simulation::metrics::{configured, of_thousand, plan};
 use crate::simulation::policies::freeze;
 use crate::simulation::service::{Load, Pods};
 use crate::simulation::stages::{APPROVAL, staged};
@@ -117,6 +120,10 @@ fn rule_91_fix_that_fixes_nothing_is_rejected() {
     let broken = |_: Pods<'_>| usual().failing(0.3);
     let mut sim = rollout(4, STEPS, broken);
     sim.resume_if_failing();
+    sim.serve(600, broken);
+    // The unchanged clusters fail too, so this may be an outage, until the user insists.
+    assert_all(&sim, "BaselineFailing", "v1");
+    sim.apply_action(ActionKind::Resume, "v2");
     sim.serve_until(HOUR, has_ended, broken);
     assert_all(&sim, "Quarantined", "v1");
 }
@@ -379,16 +386,217 @@ fn rule_92_retry_survives_a_new_leader_an_edit_and_a_store_loss() {
 
 #[test]
 fn rule_92_cluster_that_missed_its_retry_gets_the_revision_only_from_a_user() {
-    let mut sim = after_burst();
-    sim.cordon("m02", true);
+    for is_observed in [false, true] {
+        let mut sim = after_burst();
+        if is_observed {
+            // The cordon comes between the end of the wait and the second update.
+            while sim.state.members[&MemberName::from("m02")].attempt.waiting_since().is_some() {
+                sim.serve_ticks(1, calm);
+                sim.measure();
+                sim.decide();
+            }
+        }
+        sim.cordon("m02", true);
+        sim.serve_until(HOUR, has_ended, calm);
+        sim.cordon("m02", false);
+        sim.serve(600, calm);
+        assert_eq!((sim.phase(), sim.running_tags().as_str()), (Phase::Succeeded, "v2 v1 v2 v2 v2 v2"));
+        assert_eq!(sim.condition("Complete").status, Some(false));
+        sim.apply_action(ActionKind::Retry, "v2");
+        sim.serve(10, calm);
+        assert_all(&sim, "done", "v2");
+    }
+}
+
+#[test]
+fn rule_92_retry_must_outlast_the_first_update() {
+    let leak = |pods: Pods<'_>| {
+        usual().failing(if pods.member == "m05" && pods.tag == "v2" && pods.age >= 900 { 0.3 } else { 0.0 })
+    };
+    for (steps, soak_seconds) in [("[{setWeight: 50, pause: 1200}]", 60), ("[{setWeight: 50, pause: 500}]", 500)] {
+        let mut sim = rollout(20, steps, calm);
+        sim.edit(|spec| spec.soak_seconds = Some(soak_seconds));
+        sim.serve_until(HOUR, has_ended, leak);
+        assert_all(&sim, "Quarantined", "v1");
+    }
+}
+
+#[test]
+fn rule_92_retry_does_not_pass_without_evidence() {
+    for obstacle in ["it has no pods", "its agent is unreachable"] {
+        let mut sim = after_burst();
+        sim.is_thorough = false;
+        sim.edit(|spec| spec.max_unreachable = Some("1".to_owned()));
+        if obstacle.ends_with("pods") {
+            sim.agents.get_mut("m02").unwrap().desired = 0;
+        } else {
+            sim.serve_until(HOUR, |sim| tag(sim, 1) == "v2", calm);
+            sim.set_unreachable("m02");
+        }
+        sim.serve(HOUR, calm);
+        assert_eq!(sim.phase(), Phase::Holding);
+        assert!(sim.message().contains(obstacle), "{}", sim.message());
+        sim.cordon("m02", true);
+        sim.serve_until(HOUR, has_ended, calm);
+        assert_eq!(sim.phase(), Phase::Succeeded);
+    }
+}
+
+#[test]
+fn rule_92_bad_release_does_not_walk_through_its_wave() {
+    for is_damage_lasting in [false, true] {
+        let mut sim = rollout(12, "[{setWeight: 8, pause: 300}]", calm);
+        sim.edit(|spec| {
+            spec.max_concurrency = Some("1".to_owned());
+            spec.min_ready_seconds = Some(60);
+        });
+        let mut broken = BTreeSet::new();
+        for _ in 0..150 {
+            broken.extend(
+                sim.member_names()
+                    .into_iter()
+                    .enumerate()
+                    .skip(1)
+                    .filter(|(at, _)| tag(&sim, *at) == "v2")
+                    .map(|(_, name)| name),
+            );
+            let is_failing = |pods: Pods<'_>| broken.contains(pods.member) && (is_damage_lasting || pods.tag == "v2");
+            sim.serve(10, |pods| usual().failing(if is_failing(pods) { 0.5 } else { 0.0 }));
+        }
+        assert_all(&sim, "Quarantined", "v1");
+        assert_eq!(broken.len(), 3, "one that may lag, one that is the majority, and one that was being updated");
+    }
+}
+
+#[test]
+fn rule_92_updates_stop_while_too_many_clusters_wait_for_a_retry() {
+    let mut sim = rollout(12, STEPS, calm);
+    sim.serve(500, calm);
+    sim.edit(|spec| spec.max_concurrency = Some("1".to_owned()));
+    sim.edit(|spec| spec.min_ready_seconds = Some(100));
+    sim.serve_until(HOUR, |sim| sim.count_running("v2") == 8, calm);
+    sim.serve(280, fault_on("m07"));
+    assert_eq!((sim.reason(), sim.count_running("v2")), ("MemberRetry", 7));
+}
+
+#[test]
+fn rule_92_rollbacks_before_a_retry_obey_their_concurrency_limit() {
+    let mut sim = in_second_pause();
+    sim.edit(|spec| spec.rollback = Some("{maxConcurrency: 1}".to_owned()));
+    sim.serve_ticks(3, |_| usual().failing(0.5));
+    sim.measure();
+    let lines = sim.decide();
+    assert_eq!(lines.iter().filter(|line| line.starts_with("Rollback ")).count(), 1, "{lines:#?}");
+    sim.settle();
+    assert_all(&sim, "MemberRetry", "v1");
+}
+
+#[test]
+fn rule_92_earlier_resume_failed_queries_and_a_freeze_do_not_start_a_retry_in_a_burst() {
+    for event in ["resume", "queries", "freeze"] {
+        let mut sim =
+            staged("dev1 dev2 dev3 prod1", &[("dev", "soak: 60"), ("prod", &format!("{APPROVAL}, soak: 60"))]);
+        sim.is_thorough = false;
+        let before = |pods: Pods<'_>| {
+            usual().failing(if event == "resume" && pods.tag == "v1" && pods.member == "dev1" { 0.3 } else { 0.0 })
+        };
+        sim.start_service(before);
+        sim.resume_if_failing();
+        sim.serve(120, before);
+        let burst = burst_on("dev2", 0.5);
+        sim.serve(60, burst);
+        if event == "freeze" {
+            sim.set_policies([freeze()]);
+            sim.serve(600, calm);
+        }
+        sim.serve(400, burst);
+        sim.set_policies([]);
+        sim.service.as_mut().unwrap().rejected = (event == "queries").then_some("cluster");
+        sim.serve(120, burst);
+        sim.assert_fleet("BaselineFailing", "v2 v1 v2 v1");
+    }
+}
+
+#[test]
+fn rule_92_cluster_with_its_own_problem_is_no_evidence_of_a_shared_outage() {
+    let mut sim = rollout(20, "[{setWeight: 50, pause: 300}]", burst_on("m05", 0.05));
+    sim.serve(300, burst_on("m05", 0.05));
+    sim.serve(60, |_| usual().failing(0.1));
+    assert_all(&sim, "Quarantined", "v1");
+}
+
+#[test]
+fn rule_92_outage_of_one_region_needs_no_person() {
+    let mut sim =
+        staged("eu1 eu2 eu3 us1 us2 us3", &[("eu", "steps: [{setWeight: 30, pause: 600}]"), ("us", "soak: 60")]);
+    sim.is_thorough = false;
+    sim.start_service(calm);
+    sim.serve(200, calm);
+    sim.serve(300, |pods| usual().failing(if pods.member.starts_with("eu") { 0.2 } else { 0.0 }));
     sim.serve_until(HOUR, has_ended, calm);
-    sim.cordon("m02", false);
-    sim.serve(600, calm);
-    assert_eq!((sim.phase(), sim.running_tags().as_str()), (Phase::Succeeded, "v2 v1 v2 v2 v2 v2"));
-    assert_eq!(sim.condition("Complete").status, Some(false));
-    sim.apply_action(ActionKind::Retry, "v2");
-    sim.serve(10, calm);
     assert_all(&sim, "done", "v2");
+}
+
+#[test]
+fn rule_92_scanner_does_not_delay_a_retry() {
+    let mut sim = after_burst();
+    sim.is_thorough = false;
+    sim.serve_until(HOUR, has_ended, |_| usual().with_client_errors(13.0));
+    assert_all(&sim, "done", "v2");
+}
+
+#[test]
+fn rule_92_later_revision_of_a_pipeline_waits_for_the_retry() {
+    let mut sim = staged("dev1 dev2 dev3 prod1", &[("dev", "soak: 120"), ("prod", "soak: 300")]);
+    sim.edit(|spec| spec.pipeline = true);
+    sim.start_service(calm);
+    let late = |pods: Pods<'_>| {
+        usual().failing(if pods.member == "dev2" && pods.tag == "v2" && pods.age > 120 { 0.5 } else { 0.0 })
+    };
+    sim.serve(200, late);
+    sim.release_image("v3");
+    sim.assert_fleet("StageBusy", "v2 v1 v2 v2");
+    sim.serve(600, late);
+    assert_eq!(sim.status.quarantined_revisions, [sim.revision_of("v2")]);
+}
+
+#[test]
+fn rule_91_return_to_the_version_before_the_rollout_does_not_wait() {
+    let mut sim = rollout(2, STEPS, calm);
+    sim.is_thorough = false;
+    sim.serve_until(HOUR, has_ended, calm);
+    let broken = |pods: Pods<'_>| usual().failing(if pods.tag == "v2" { 0.3 } else { 0.0 });
+    sim.serve(600, broken);
+    sim.release_image("v1");
+    sim.serve_until(1000, has_ended, broken);
+    assert_all(&sim, "done", "v1");
+}
+
+#[test]
+fn rule_91_fix_for_a_cluster_that_a_step_leaves_behind_can_be_resumed() {
+    let broken = |pods: Pods<'_>| usual().failing(if pods.member == "m05" && pods.tag == "v1" { 0.3 } else { 0.0 });
+    let mut sim = rollout(20, "[{setWeight: 50, pause: 300}]", broken);
+    sim.serve(60, broken);
+    assert_eq!((sim.reason(), sim.count_running("v2")), ("Pause", 9));
+    sim.apply_action(ActionKind::Resume, "v2");
+    sim.serve(10, broken);
+    assert_eq!(sim.count_running("v2"), 10);
+}
+
+#[test]
+fn rule_93_postponed_cluster_still_runs_its_job() {
+    let job = "{name: smoke, job: {spec: {template: {spec: {containers: [{name: test}]}}}}}";
+    let mut sim = Simulation::with_fleet(10, Spec::selecting("[{setWeight: 100, pause: 60}]"));
+    sim.gates = configured();
+    sim.edit(|spec| spec.soak_seconds = Some(0));
+    sim.set_analysis(&format!("{{successRate: {{}}, metrics: [{job}]}}"));
+    sim.stub_on_updated("smoke", &[QueryResult::Finished(Verdict::Pass, String::new())]);
+    sim.stub_metric("smoke", Some("m05"), vec![QueryResult::Finished(Verdict::Fail, String::new())]);
+    sim.stub_metric("_preflight", Some("m05"), of_thousand(900.0));
+    sim.run_for(100);
+    sim.stub_metric("_preflight", Some("m05"), of_thousand(1000.0));
+    sim.run_for(100);
+    assert_all(&sim, "Quarantined", "v1");
 }
 
 #[test]
@@ -464,7 +672,7 @@ fn rule_82_client_errors_that_replace_two_fifths_of_the_requests_do_not_pass() {
 
 #[test]
 fn rule_82_scanner_beside_normal_traffic_passes() {
-    for (users, scanner) in [(20.0, 13.3), (18.0, 13.3), (20.0, 100.0), (8.0, 4.0)] {
+    for (users, scanner) in [(20.0, 13.3), (18.0, 13.3), (20.0, 100.0), (8.0, 1.0)] {
         let mut sim = rollout(2, README_STEPS, calm);
         sim.is_thorough = false;
         let scanned = Load::new(users, 100.0).with_client_errors(scanner);
@@ -479,4 +687,26 @@ fn rule_91_plan_names_the_clusters_that_would_wait() {
     let plan = plan(&sim, |query| sim.service.as_ref().unwrap().evaluate(query, sim.now).unwrap());
     let expected = "the update of cluster m03 would wait with BaselineFailing while it is failing (success-rate at 97%";
     assert!(plan.warnings.iter().any(|warning| warning.starts_with(expected)), "{:?}", plan.warnings);
+}
+
+#[test]
+fn rule_82_client_errors_do_not_pass_if_they_ramp_up_or_the_traffic_shifts() {
+    for (traffic, ramp_seconds) in [(0.6, 1), (0.8, 1), (1.15, 1), (1.3, 1), (1.0, 600)] {
+        let mut sim = rollout(2, STEPS, calm);
+        sim.is_thorough = false;
+        sim.serve_until(1500, has_ended, |pods| {
+            let share =
+                0.4 * f64::from(i32::try_from(pods.age.min(ramp_seconds) * 100 / ramp_seconds).unwrap()) / 100.0;
+            let refusing = Load::new(20.0 * traffic * (1.0 - share), 100.0).with_client_errors(20.0 * traffic * share);
+            if pods.tag == "v2" { refusing } else { usual() }
+        });
+        assert!(["Quarantined", "TrafficDropped"].contains(&sim.reason()), "{traffic}: {}", sim.message());
+    }
+}
+
+#[test]
+fn rule_82_scanner_in_a_dip_of_the_traffic_only_holds() {
+    let mut sim = rollout(2, STEPS, calm);
+    sim.serve(600, |_| Load::new(16.0, 100.0).with_client_errors(7.0));
+    sim.assert_fleet("TrafficDropped", "v2 v1");
 }

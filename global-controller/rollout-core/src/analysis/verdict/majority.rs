@@ -39,7 +39,7 @@ impl AnalysisRun<'_> {
         }
         let Some(passed) = series.latest.and_then(|latest| latest.history.passed_pause) else { return false };
         // No later pause would catch a fault that began after the member's pass, so the last one waits until it is decided.
-        let is_last = self.run.is_past_steps() || !self.run.measures_from(self.run.step + 1);
+        let is_last = self.run.is_last_pause();
         // A pod canary may have passed with a handful of requests.
         passed == self.id.started_at || (!is_last && series.scope == PodScope::Updated)
     }

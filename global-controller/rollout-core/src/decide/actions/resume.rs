@@ -83,7 +83,7 @@ fn apply_waiver(run: &mut Run, waiver: Waiver, now: Timestamp) -> &'static str {
             "The run continues. Its gate passes only if the revision adds request metrics."
         }
         Waiver::FailingBaseline => {
-            run.gating.waivers.failing_baseline = true;
+            run.gating.waivers.failing_baseline = Some(now);
             "The run updates clusters that are already failing. They must meet the minimum with the revision."
         }
         Waiver::PodCanary => {

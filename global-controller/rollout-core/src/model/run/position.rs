@@ -5,8 +5,8 @@ use std::sync::Arc;
 use crds::{IntOrPercent, StagePhase};
 
 use super::{Run, RunPhase};
-use crate::common::{MemberName, Timestamp};
-use crate::model::{MemberRecord, StageProgress};
+use crate::common::{MemberName, TimeDelta, Timestamp};
+use crate::model::{Attempt, MemberRecord, Stage, StageProgress};
 
 impl Run {
     /// Moves the run to the first step of a stage. If the current stage has not succeeded, it is pending again.
@@ -78,20 +78,36 @@ impl Run {
         if self.is_retesting() {
             return 0;
         }
+        // A Job runs only in a pause.
+        let mut metrics = self.gating.gate.iter().flat_map(|gate| &gate.metrics);
+        if self.is_last_pause() && metrics.any(|metric| metric.rule.runs_once()) {
+            return 0;
+        }
         let size = self.step_size();
         let earlier = self.stage_spec().steps.iter().take(self.step);
         let sizes = earlier.map(|step| step.weight.of(self.stage().step_members()));
         (size - sizes.filter(|earlier| *earlier < size).max().unwrap_or(0)) / 10
     }
 
-    /// Returns the seconds for which a lagging member of a stage must be measured to pass (rule 93). That is the stage's current
-    /// or next pause. If none is left, it is the shortest one.
-    pub(crate) fn own_pause_seconds(&self, index: usize) -> u32 {
+    /// Returns whether no pause or soak follows the current step in its stage.
+    pub(crate) fn is_last_pause(&self) -> bool {
+        let mut later = self.stage_spec().steps.iter().skip(self.step + 1);
+        self.is_past_steps() || (self.stage_spec().soak_seconds == 0 && later.all(|step| step.pause_seconds == 0))
+    }
+
+    /// Returns how long a lagging member of a stage must be measured to pass (rule 93).
+    pub(crate) fn own_pause(&self, index: usize, attempt: Attempt) -> TimeDelta {
         let stage = self.pipeline.stage_at(index);
-        let pauses = stage.steps.iter().map(|step| step.pause_seconds).chain([stage.soak_seconds]);
         let passed = if index == self.stage_index { self.step } else { usize::MAX };
-        let next = pauses.clone().skip(passed).find(|seconds| *seconds > 0);
-        next.or(pauses.filter(|seconds| *seconds > 0).min()).unwrap_or(self.pipeline.longest_pause())
+        let next = stage.pauses().skip(passed).find(|seconds| *seconds > 0);
+        let shortest_in = |stage: &Stage| stage.pauses().filter(|seconds| *seconds > 0).min();
+        let shortest = || shortest_in(stage).or(self.pipeline.stages.iter().filter_map(shortest_in).min());
+        let pause = i64::from(next.or_else(shortest).unwrap_or(0));
+        // If v2 failed after twelve minutes, as with a leak, a pause of five shows nothing. The sum of all pauses is the limit,
+        // because a failure on the third day of an approval wait must not delay the run for three more.
+        let all_pauses: i64 = self.pipeline.stages.iter().flat_map(Stage::pauses).map(i64::from).sum();
+        let first_update = attempt.failed_after().map_or(0, |seconds| seconds.min(all_pauses));
+        TimeDelta::from_secs(pause.max(first_update))
     }
 
     /// Returns whether an approval comes before any step that updates all pods of the current step's members (rule 9).
