@@ -17,6 +17,14 @@ const PAINT = {
     fill(context, colors.busy, x, y + size / 2, size, size / 2);
     outline(context, colors.busy, x, y, size);
   },
+  awaitingRetry: (context, x, y, size) => {
+    fill(context, colors.busy, x + size / 2, y, size / 2, size);
+    outline(context, colors.busy, x, y, size);
+  },
+  postponed: (context, x, y, size) => {
+    fill(context, colors.busy, x, y + size * 0.4, size, size * 0.2);
+    outline(context, colors.busy, x, y, size);
+  },
   rolledBack: (context, x, y, size) => {
     fill(context, colors.bad, x, y, size / 2, size);
     outline(context, colors.bad, x, y, size);

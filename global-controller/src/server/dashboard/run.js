@@ -7,7 +7,7 @@ import {
   timeElement, versionOf, viewLink,
 } from "./common.js";
 import { fold, queryFold, snippet } from "./details.js";
-import { waitingTitle } from "./states.js";
+import { STATES, waitingTitle } from "./states.js";
 
 // Poll interval while the run is in progress or in its rollback window.
 const POLL_MILLIS = 5_000;
@@ -26,6 +26,13 @@ const PLANNED_HOLDS = { Paused: { tone: "busy", text: "paused by a user" }, Appr
 export const OUTCOME_TONES = { Succeeded: "good", RolledBack: "bad", Failed: "bad", Aborted: "bad", Superseded: "neutral", Reverted: "neutral", Abandoned: "neutral" };
 // Reasons of the events that a user causes.
 const USER_EVENTS = new Set(["Approved", "Aborted", "Expedited", "Retried", "Paused", "Resumed", "HubAccepted"]);
+// The icons and tones of the events about clusters that fall behind. The run continues, so none of them is an error.
+const LAG_EVENTS = {
+  MemberPostponed: STATES.postponed,
+  MemberRetryPlanned: STATES.awaitingRetry,
+  MemberRetryStarted: STATES.updating,
+  MemberRetryPassed: STATES.updated,
+};
 // Reasons of the events that repeat the cause at the top of the page.
 const CAUSE_EVENTS = new Set(["RollbackStarted", "Quarantined"]);
 
@@ -207,11 +214,13 @@ function drawEvents({ decisions, reason: cause }, started) {
   };
   patch(byId("run-events"), ...entries.map((entry, index) => {
     const { kind, reason, message, repeats } = entry;
-    const icon = USER_EVENTS.has(reason) ? "☻" : kind === "Warning" ? "▲" : "·";
+    const usual = kind === "Warning" ? { tone: "bad", icon: "▲" } : { icon: "·" };
+    const { tone, icon: usualIcon } = LAG_EVENTS[reason] ?? usual;
+    const icon = USER_EVENTS.has(reason) ? "☻" : usualIcon;
     const title = sentenceCase(reason);
     const text = cause && CAUSE_EVENTS.has(reason) ? [fold(`event ${index}`, title, [message])] : [element("b", "", title), ` ${message}`];
     const more = fold(`repeats ${index}`, `${repeats.length} more`, repeats.map((one) => group("p", "", timeOf(one), ` ${one.message}`)));
-    const item = group("li", kind === "Warning" ? "warning" : "", timeOf(entry), element("span", "icon", icon), group("div", "", ...text, more));
+    const item = group("li", tone ?? "", timeOf(entry), element("span", "icon", icon), group("div", "", ...text, more));
     item.dataset.reason = reason;
     return item;
   }));

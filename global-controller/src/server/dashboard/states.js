@@ -10,6 +10,8 @@ export const STATES = {
   unknown: { tone: "neutral", icon: "◌", text: "no heartbeat yet" },
   updating: { tone: "busy", icon: "◐", text: "in progress" },
   paused: { tone: "busy", icon: "❚❚", text: "paused" },
+  awaitingRetry: { tone: "busy", icon: "↻", text: "awaiting retry" },
+  postponed: { tone: "busy", icon: "◷", text: "postponed" },
   rolledBack: { tone: "bad", icon: "↩", text: "rolled back" },
   pending: { tone: "neutral", icon: "○", text: "not updated" },
   updated: { tone: "good", icon: "✓", text: "updated" },

@@ -6,7 +6,7 @@ use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 
 use crds::{Intent, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation, truncate_middle, version_of_images};
-use rollout_core::{ClusterContent, MemberInfo, MemberName, MemberPhase, PodCanary, RolloutState};
+use rollout_core::{ClusterContent, MemberInfo, MemberName, MemberPhase, MemberRecord, PodCanary, RolloutState};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -56,6 +56,9 @@ impl<'a> Placement<'a> {
         let state = connection_state(info).unwrap_or_else(|| {
             match progress_state(current_phase(&snapshot.state, member), outcome) {
                 DisplayState::Updated if canary.is_some() => DisplayState::Updating,
+                state @ (DisplayState::Pending | DisplayState::RolledBack) => {
+                    waiting_state(&snapshot.state, member).unwrap_or(state)
+                }
                 state => state,
             }
         });
@@ -146,7 +149,15 @@ impl<'a> Placement<'a> {
     fn message(&self) -> &str {
         let problem =
             self.info.problem.as_deref().or(self.info.mismatch.as_deref()).or(self.variable_problem.as_deref());
-        problem.unwrap_or_else(|| self.report.map_or("", |report| &report.message))
+        problem.unwrap_or_else(|| match self.state {
+            DisplayState::AwaitingRetry => {
+                "The success rate failed with this release. The cluster is updated again once it stays healthy."
+            }
+            DisplayState::Postponed => {
+                "The success rate fails without this release. The cluster is updated once it recovers."
+            }
+            _ => self.report.map_or("", |report| &report.message),
+        })
     }
 
     pub fn to_json(&self) -> Value {
@@ -178,6 +189,16 @@ pub(super) fn current_phase(state: &RolloutState, member: &MemberName) -> Member
         Some(record) if state.find_run(record.run).is_some_and(|run| !run.is_finished()) => record.phase,
         _ => state.phase_of(member),
     }
+}
+
+/// Returns the state of a member whose run will update it once its success rate allows that (rules 91 and 92).
+pub(super) fn waiting_state(state: &RolloutState, member: &MemberName) -> Option<DisplayState> {
+    let MemberRecord { run, attempt, .. } = state.members.get(member)?;
+    let run = state.find_run(*run)?;
+    if run.is_finished() || run.is_rolled_back() || attempt.waiting_since().is_none() {
+        return None;
+    }
+    Some(if attempt.has_failed_once() { DisplayState::AwaitingRetry } else { DisplayState::Postponed })
 }
 
 /// Returns the state of a reachable member. A healthy report alone does not make it updated, because the report may be

@@ -66,6 +66,8 @@ pub(super) enum DisplayState {
     Unknown,
     Updating,
     Paused,
+    AwaitingRetry,
+    Postponed,
     RolledBack,
     Pending,
     Updated,

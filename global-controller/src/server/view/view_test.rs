@@ -221,6 +221,24 @@ fn member_is_updated_only_if_it_is_healthy_in_the_latest_run() {
 }
 
 #[test]
+fn rule_92_member_waits_only_while_its_run_can_update_it() {
+    let mut state = crate::testing::objects::pipeline_state(&[json!({})]);
+    for (attempt, phase, expected) in [
+        ("first", state.runs[0].phase, None),
+        ("postponed", state.runs[0].phase, Some(DisplayState::Postponed)),
+        ("rolledBack", state.runs[0].phase, Some(DisplayState::AwaitingRetry)),
+        ("rolledBack", rollout_core::RunPhase::RollingBack, None),
+        ("rolledBack", rollout_core::RunPhase::Succeeded, None),
+    ] {
+        let mut record = rollout_core::MemberRecord::new(RunId::starting_with(RunNumber::new(1)));
+        record.attempt = serde_json::from_value(json!({"name": attempt, "since": Timestamp::EPOCH})).unwrap();
+        state.members.insert("m1".into(), record);
+        state.runs[0].phase = phase;
+        assert_eq!(placement::waiting_state(&state, &"m1".into()), expected, "{attempt} {phase:?}");
+    }
+}
+
+#[test]
 fn rule_79_member_has_its_phase_in_an_earlier_run_until_that_run_ends() {
     let mut state = crate::testing::objects::pipeline_state(&[json!({}), json!({})]);
     let phase = MemberPhase::Unhealthy { since: Timestamp::from_millis(1) };
