@@ -103,6 +103,20 @@ pub(crate) fn find_recovered_members(view: RunView<'_>) -> Vec<MemberName> {
     view.members(Category::AwaitingBaseline).filter(has_recovered).cloned().collect()
 }
 
+/// Returns the members that still fail after their rollback. That was no slow fault of the revision, so their retry needs no
+/// longer pause.
+pub(crate) fn find_members_failing_after_rollback(view: RunView<'_>) -> Vec<MemberName> {
+    let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
+    let is_failing = |name: &&MemberName| {
+        let Some(record) = state.members.get(*name).filter(|record| record.attempt.failed_after() > Some(0)) else {
+            return false;
+        };
+        let sample = current_preflight(run, name, inputs);
+        sample.is_some_and(|sample| Some(sample.at) > record.attempt.waiting_since() && sample.find_fault().is_some())
+    };
+    view.members(Category::AwaitingBaseline).filter(is_failing).cloned().collect()
+}
+
 /// Returns the earliest time for the retry of a member that has rolled back.
 fn retry_at(record: &MemberRecord) -> Option<Timestamp> {
     let restored_at = record.content.converged_at().filter(|_| record.attempt.has_failed_once())?;

@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 
 use super::draft::Draft;
 use crate::analysis::baselines::HEALTHY_SECONDS;
-use crate::analysis::lag::{find_baseline_fault, find_failing_members, find_passed_members, find_recovered_members};
+use crate::analysis::lag::{
+    find_baseline_fault, find_failing_members, find_members_failing_after_rollback, find_passed_members,
+    find_recovered_members,
+};
 use crate::common::{MemberName, RunId, format};
 use crate::model::{Attempt, EventKind, MemberRecord};
 
@@ -35,6 +38,7 @@ pub(super) fn track_lagging_members(draft: &mut Draft<'_>) {
     for id in draft.active_run_ids() {
         if !draft.has_more {
             record_passes(draft, id);
+            shorten_retries(draft, id);
             release_recovered(draft, id);
         }
     }
@@ -44,6 +48,14 @@ fn record_passes(draft: &mut Draft<'_>, id: RunId) {
     let passed = draft.run_view(id).map(find_passed_members).unwrap_or_default();
     let members = change_attempts(draft, passed, |record| record.attempt.passed());
     report_retries(draft, id, members, "MemberRetryPassed", "Second update passed a pause on");
+}
+
+fn shorten_retries(draft: &mut Draft<'_>, id: RunId) {
+    let failing = draft.run_view(id).map(find_members_failing_after_rollback).unwrap_or_default();
+    change_attempts(draft, failing, |record| match record.attempt {
+        Attempt::RolledBack { since, .. } => Attempt::RolledBack { since, failed_after: 0 },
+        other => other,
+    });
 }
 
 fn release_recovered(draft: &mut Draft<'_>, id: RunId) {

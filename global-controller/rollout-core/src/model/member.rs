@@ -106,7 +106,7 @@ pub enum Attempt {
     RolledBack {
         /// The time at which it began to wait.
         since: Timestamp,
-        /// The seconds from its update to its failure.
+        /// The seconds from its update to its failure, or 0 if it went on failing without the revision.
         #[serde(default)]
         failed_after: i64,
     },

@@ -305,7 +305,7 @@ impl RolloutState {
             return self.members_in(run, MemberPhase::is_rollback_assigned);
         }
         // A cluster also rolls back to remove an abandoned pod canary, which is no failure (rule 89).
-        let mut members = self.members_in(run, |phase| !phase.is_assigned());
+        let mut members = self.members_in(run, |phase| phase.is_rollback_assigned() || phase == MemberPhase::Observing);
         members.retain(|name| {
             self.members.get(*name).is_some_and(|record| record.run == run.id && run.has_given_up_on(record))
         });

@@ -267,7 +267,9 @@ fn complete_condition(view: &StatusView<'_>) -> ConditionSummary {
         return condition("Complete", Some(false), reason, &text);
     }
     let failed = view.failed_members();
-    let pending = view.members_in(MemberPhase::is_pending);
+    let mut pending = view.members_in(MemberPhase::is_pending);
+    // A member that has missed its retry may have been observed for it (rule 92).
+    pending.retain(|name| !failed.contains(name));
     let partial = format::partial_suffix(&view.partial_members());
     let total = format::clusters(view.state().plan.len() - failed.len() - pending.len());
     let number = run.number;

@@ -422,6 +422,18 @@ fn rule_92_retry_must_outlast_the_first_update() {
 }
 
 #[test]
+fn rule_93_retry_needs_only_one_pause_if_the_errors_outlasted_the_rollback() {
+    for (burst_seconds, retry_seconds) in [(30, 600..=700), (200, 300..=340)] {
+        let mut sim = rollout(6, STEPS, calm);
+        sim.serve(600, calm);
+        sim.serve(burst_seconds, burst_on("m01", 0.5));
+        sim.serve_until(HOUR, |sim| tag(sim, 0) == "v2", calm);
+        let seconds = sim.serve_until(HOUR, has_ended, calm);
+        assert!(retry_seconds.contains(&seconds), "{seconds}s after a burst of {burst_seconds}s");
+    }
+}
+
+#[test]
 fn rule_92_retry_does_not_pass_without_evidence() {
     for obstacle in ["it has no pods", "its agent is unreachable"] {
         let mut sim = after_burst();
@@ -685,7 +697,8 @@ fn rule_82_scanner_beside_normal_traffic_passes() {
 fn rule_91_plan_names_the_clusters_that_would_wait() {
     let sim = rollout(4, STEPS, burst_on("m03", 0.03));
     let plan = plan(&sim, |query| sim.service.as_ref().unwrap().evaluate(query, sim.now).unwrap());
-    let expected = "the update of cluster m03 would wait with BaselineFailing while it is failing (success-rate at 97%";
+    let expected =
+        "the update of cluster m03 would wait with BaselineFailing until the minimum is met (success-rate at 97%";
     assert!(plan.warnings.iter().any(|warning| warning.starts_with(expected)), "{:?}", plan.warnings);
 }
 

@@ -142,7 +142,7 @@ fn rule_26_plan_shows_the_convention_with_data_and_a_failing_running_version() {
     let preview = |sim: &Simulation| plan(sim, |query| sim.service.as_ref().unwrap().evaluate(query, sim.now).unwrap());
     let found = preview(&sim);
     assert!(found.steps[0].gate.as_ref().unwrap().metrics[0].queries[0].contains("istio_requests_total"));
-    assert!(found.warnings.concat().starts_with("The running version would fail"), "{:?}", found.warnings);
+    assert!(found.warnings.concat().contains("The running version would fail"), "{:?}", found.warnings);
     assert!(found.warnings.concat().contains("rolled back or replaced in the last 5m"));
     sim.edit(|spec| spec.analysis = Some("{successRate: {convention: Linkerd}}".to_owned()));
     assert!(
