@@ -62,6 +62,7 @@ impl Prometheus {
             .arg(write_file(dir, "prometheus.yml", &render_config(targets)?)?)
             .arg("--storage.tsdb.path")
             .arg(dir.join("data"))
+            .arg("--web.enable-admin-api")
             .args(["--web.listen-address", &address, "--web.external-url", &url, "--log.level", "warn"]);
         let mut ready = Readiness::Http { url: format!("{url}/-/ready"), ca: None };
         if let Some(web) = web {
@@ -89,6 +90,13 @@ impl Prometheus {
     /// Runs an instant query at the given RFC 3339 time.
     pub async fn query_at(&self, promql: &str, at: &str) -> Result<Vec<Series>> {
         run_query(&self.url, &[("query", promql), ("time", at)]).await
+    }
+
+    /// Deletes the samples that the series of a selector have had so far.
+    pub async fn delete_samples(&self, selector: &str) -> Result<()> {
+        let request = http_client(None)?.post(format!("{}/api/v1/admin/tsdb/delete_series", self.url));
+        request.query(&[("match[]", selector)]).send().await?.error_for_status()?;
+        Ok(())
     }
 }
 

@@ -3,7 +3,7 @@
 
 use crate::common::{
     CANARY, V2, apply, checkout_states, members_with, rollout, shared, wait_for_describe, wait_for_phase,
-    wait_for_reason,
+    wait_for_reason, wait_minutes_for_phase,
 };
 use crds::{Phase, Verdict};
 use e2e::playground::{ALL_MEMBERS, Playground, Rule};
@@ -63,7 +63,8 @@ async fn fleet_wide_degradation_holds_until_recovery(playground: &Playground) {
     assert_eq!(members_with(playground, V2).await, [CANARY], "the rollout neither rolls back nor advances");
 
     playground.set_traffic_rules(&[(ALL_MEMBERS, BASELINE_TRAFFIC)]).unwrap();
-    let done = wait_for_phase(playground, "checkout", Phase::Succeeded).await;
+    // The other members are postponed until their last two minutes are free of the errors (rule 91).
+    let done = wait_minutes_for_phase(playground, "checkout", Phase::Succeeded, 3).await;
     assert_eq!((done.counts.healthy, done.counts.failed), (3, 0));
     wait_for_describe(playground, "checkout", &["ControlGroupRecovered", "Pause restarted", "GatePassed"]).await;
 }

@@ -34,13 +34,17 @@ pub fn whole_cluster_example(image: &str) -> String {
     rollout.to_string()
 }
 
-/// Waits until `checkout` has served enough requests for a baseline on both members.
+/// Waits until `checkout` has served enough requests for a baseline on all members.
 pub async fn wait_for_baseline(playground: &Playground) {
     let prometheus = playground.prometheus().unwrap();
     eventually("enough requests for a baseline", || async {
         let query = r#"sum by (cluster) (increase(http_requests_total{workload="checkout"}[10m])) > 1000"#;
         let members = prometheus.query(query).await?.len();
-        Ok(if members == 2 { Ok(()) } else { Err(format!("{members} members have them")) })
+        Ok(if members == playground.member_names().len() {
+            Ok(())
+        } else {
+            Err(format!("{members} members have them"))
+        })
     })
     .await;
 }

@@ -29,12 +29,16 @@ enum ProxyMode {
 
 const HTML: &str = "<html>log in</html>";
 const QUERY_ERROR: &str = r#"{"status":"error","errorType":"execution","error":"many-to-many matching"}"#;
-const NAN: &str = r#"{"status":"success","data":{"resultType":"vector","result":[{"metric":{},"value":[1,"NaN"]}]}}"#;
+/// The canary shares its queries with the unchanged member, so a series needs the label `cluster`.
+const NAN: &str = r#"{"status":"success","data":{"resultType":"vector","result":[
+    {"metric":{"cluster":"member-1"},"value":[1,"NaN"]}]}}"#;
 const EMPTY: &str = r#"{"status":"success","data":{"resultType":"vector","result":[]}}"#;
 const TWO_SERIES: &str = r#"{"status":"success","data":{"resultType":"vector","result":[
-    {"metric":{"a":"1"},"value":[1,"500"]},{"metric":{"a":"2"},"value":[1,"500"]}]}}"#;
+    {"metric":{"cluster":"member-1","a":"1"},"value":[1,"500"]},
+    {"metric":{"cluster":"member-1","a":"2"},"value":[1,"500"]}]}}"#;
 /// A partial response whose data would pass the gate.
-const PARTIAL: &str = r#"{"status":"success","data":{"resultType":"vector","result":[{"metric":{},"value":[1,"500"]}]},
+const PARTIAL: &str = r#"{"status":"success","data":{"resultType":"vector","result":[
+    {"metric":{"cluster":"member-1"},"value":[1,"500"]}]},
     "warnings":["store member-1-sidecar:10901 did not answer: context deadline exceeded"]}"#;
 
 /// Proxy mode, expected verdict, and expected substring of the gate's message.

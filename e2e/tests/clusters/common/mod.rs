@@ -243,6 +243,22 @@ pub async fn wait_for_phase(playground: &Playground, name: &str, phase: Phase) -
     wait_for_status(playground, name, &format!("to be {}", phase.as_str()), |status| status.phase == Some(phase)).await
 }
 
+/// Like [`wait_for_phase`], for a run whose rules make it wait for minutes. Allows [`TIMEOUT`] on top of those.
+pub async fn wait_minutes_for_phase(
+    playground: &Playground,
+    name: &str,
+    phase: Phase,
+    minutes: u64,
+) -> ClusterScopeRolloutStatus {
+    let description = format!("rollout {name} to be {}", phase.as_str());
+    wait_for(&description, Duration::from_mins(minutes) + TIMEOUT, || async {
+        let status = status(playground, name).await?;
+        Ok(if status.phase == Some(phase) { Ok(status) } else { Err(format!("{status:#?}")) })
+    })
+    .await
+    .unwrap()
+}
+
 /// Waits until the given run reaches a phase.
 pub async fn wait_for_run(playground: &Playground, name: &str, run: i64, phase: Phase) -> ClusterScopeRolloutStatus {
     let description = format!("to be {} in run {run}", phase.as_str());

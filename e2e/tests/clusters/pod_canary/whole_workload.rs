@@ -9,17 +9,19 @@ use serde_json::{Value, json};
 
 use crate::common::pods::Pods;
 use crate::common::{
-    EAST, V1, V2, WEST, apply, members_with, shared, status, wait_for_describe, wait_for_phase, wait_for_status,
+    EAST, V1, V2, WEST, apply, members_with, shared, status, wait_for_describe, wait_for_phase, wait_for_reason,
+    wait_for_status,
 };
 use crate::default_gate::{readme_example, wait_for_baseline};
 
 const OUTAGE: Rule = Rule { error_permille: Some(1000.0), ..Rule::NONE };
 
 /// Starts the README's rollout with a first pause that outlasts the test, and waits for its canary.
-async fn start_canary(playground: &Playground) {
+async fn start_canary(playground: &Playground, rollback: Value) {
     wait_for_baseline(playground).await;
     let mut rollout: Value = serde_json::from_str(&readme_example(V2)).unwrap();
     rollout["spec"]["rolloutStrategy"]["canary"]["steps"][0]["pause"] = json!(3600);
+    rollout["spec"]["rollback"] = rollback;
     apply(playground, &rollout.to_string()).await;
     wait_for_status(playground, "checkout", "a pod canary", |status| !status.pod_canaries.is_empty()).await;
 }
@@ -30,7 +32,7 @@ fn rule_90_outage_beside_a_canary_is_rolled_back_and_reported_if_it_lasts() {
     shared::HALF_AGENTLESS.run(async |playground| {
         let pods = Pods::of_workload(playground, EAST, "checkout").await;
         let uids = pods.list_uids().await;
-        start_canary(playground).await;
+        start_canary(playground, Value::Null).await;
         playground.set_traffic_rules(&[(EAST, OUTAGE)]).unwrap();
         let rolled_back = wait_for_phase(playground, "checkout", Phase::RolledBack).await;
         assert_eq!(rolled_back.waiting_on.unwrap().reason, Reason::Quarantined);
@@ -48,9 +50,26 @@ fn rule_90_outage_beside_a_canary_is_rolled_back_and_reported_if_it_lasts() {
 
 #[test]
 #[ignore = "make test-long"]
-fn rule_90_outage_of_all_clusters_removes_the_canary_without_a_quarantine() {
+fn rule_92_outage_of_all_clusters_removes_the_canary_and_keeps_the_run() {
     shared::HALF_AGENTLESS.run(async |playground| {
-        start_canary(playground).await;
+        let pods = Pods::of_workload(playground, EAST, "checkout").await;
+        let uids = pods.list_uids().await;
+        start_canary(playground, Value::Null).await;
+        playground.set_traffic_rules(&[(ALL_MEMBERS, OUTAGE)]).unwrap();
+        wait_for_describe(playground, "checkout", &["MemberRetryPlanned", "clusters without the revision fail too"])
+            .await;
+        let waiting = wait_for_reason(playground, "checkout", "BaselineFailing").await;
+        assert_eq!((waiting.finished_at, waiting.quarantined_revisions), (None, vec![]));
+        assert_eq!(members_with(playground, V1).await, [EAST, WEST]);
+        assert_eq!(pods.list_uids().await, uids, "only the canary pod is removed");
+    });
+}
+
+#[test]
+#[ignore = "make test-long"]
+fn rule_90_outage_of_all_clusters_ends_a_run_without_retries_but_is_not_quarantined() {
+    shared::HALF_AGENTLESS.run(async |playground| {
+        start_canary(playground, json!({"retry": "Never"})).await;
         playground.set_traffic_rules(&[(ALL_MEMBERS, OUTAGE)]).unwrap();
         let rolled_back = wait_for_phase(playground, "checkout", Phase::RolledBack).await;
         assert_eq!(rolled_back.waiting_on.unwrap().reason, Reason::RetryRequired);

@@ -3,7 +3,7 @@
 //! After a reset, all parts run with their initial configuration and default traffic. The hub has no rollouts, actions
 //! or Events. The members have no assignments, their nodes are schedulable, and their sample workloads are pristine.
 //! Other objects that a test created remain, so tests must use unique names. The controllers' history and counters and
-//! the Prometheus series also remain.
+//! the Prometheus series also remain, except for past errors.
 
 use std::fmt::Debug;
 
@@ -64,6 +64,10 @@ impl Baseline {
             for workload in [CHECKOUT, LEDGER, EDGE] {
                 wait_for_rolled_out(playground, None, workload).await;
             }
+        }
+        if let Ok(prometheus) = playground.prometheus() {
+            // The errors of one test would postpone the updates of the next for two minutes (rule 91).
+            prometheus.delete_samples(r#"http_requests_total{code!="200"}"#).await.unwrap();
         }
         let events: Api<Event> = Api::default_namespaced(playground.hub().client().await.unwrap());
         events.delete_collection(&DeleteParams::default(), &ListParams::default()).await.unwrap();
