@@ -19,6 +19,7 @@ mod alerts;
 mod api_validation;
 mod artifacts;
 mod bad_image;
+mod bursts;
 mod certificates;
 mod changing_fleet;
 mod check;
