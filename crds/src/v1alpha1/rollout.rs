@@ -348,8 +348,8 @@ pub struct Rollback {
     /// Once: only the failing clusters are rolled back, and each is updated again after five healthy minutes. Its second
     /// failure rejects the revision. Never: any failure rejects the revision. There is no retry with mode Manual, in an
     /// expedited run, for manifests with hooks, or after a success. Defaults to Once.
-    #[serde(default)]
-    pub retry: ClusterRetry,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry: Option<ClusterRetry>,
     /// The maximum number of clusters that can be rolling back at the same time. The value is an absolute number of at
     /// least 1, or a percentage of the updated clusters, rounded up. Defaults to "100%".
     #[serde(default = "default_rollback_concurrency")]
@@ -405,7 +405,7 @@ impl Default for Rollback {
     fn default() -> Self {
         Self {
             mode: RollbackMode::default(),
-            retry: ClusterRetry::default(),
+            retry: None,
             max_concurrency: default_rollback_concurrency(),
             window: None,
         }

@@ -118,7 +118,7 @@ pub fn validate_with_artifact(
         window_seconds,
         failures: FailureRules {
             mode: spec.rollback.mode,
-            retry: spec.rollback.retry,
+            retry: spec.rollback.retry.unwrap_or_default(),
             rollback_concurrency: spec.rollback.max_concurrency,
             ..failures
         },

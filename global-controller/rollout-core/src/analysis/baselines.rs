@@ -64,6 +64,8 @@ pub(super) struct TrustedState {
     revision: Option<Revision>,
     /// The longest period until now in which the member ran only that state. `None` if it is too short.
     pub seconds: Option<i64>,
+    /// The longest such period that begins after the earlier pods have drained. Only its errors can postpone the member.
+    pub drained_seconds: Option<i64>,
     /// Whether the member has failed in its run, and has since run that state for [`HEALTHY_SECONDS`].
     pub is_due_for_retry: bool,
 }
@@ -72,13 +74,14 @@ impl TrustedState {
     /// Returns the state that a rollback of the member's next update would restore.
     pub fn of(member: &MemberName, state: &RolloutState, now: Timestamp) -> Self {
         let Some(record) = state.members.get(member) else {
-            return Self { revision: None, seconds: Some(BASELINE_SECONDS), is_due_for_retry: false };
+            let seconds = Some(BASELINE_SECONDS);
+            return Self { revision: None, seconds, drained_seconds: seconds, is_due_for_retry: false };
         };
         // If v3 supersedes v2 on a cluster, a rollback restores v1. What the cluster serves now says nothing about v1.
         let is_rejected = record.content.revision().is_some_and(|revision| state.standing(revision).is_rejected());
         if !record.is_at_previous() || is_rejected {
             let revision = record.previous().and_then(|previous| previous.revision.clone());
-            return Self { revision, seconds: None, is_due_for_retry: false };
+            return Self { revision, seconds: None, drained_seconds: None, is_due_for_retry: false };
         }
         let settled_seconds = match record.content {
             ClusterContent::At { since, .. } | ClusterContent::Restored { since } => (now - since).as_secs(),
@@ -87,14 +90,19 @@ impl TrustedState {
         };
         Self {
             revision: record.content.revision().cloned(),
-            seconds: PERIODS.into_iter().find(|one| *one <= settled_seconds - DRAIN.as_secs()),
+            seconds: PERIODS.into_iter().find(|one| *one <= settled_seconds),
+            drained_seconds: PERIODS.into_iter().find(|one| *one <= settled_seconds - DRAIN.as_secs()),
             is_due_for_retry: record.attempt.has_failed_once() && settled_seconds >= HEALTHY_SECONDS,
         }
     }
 
-    /// Returns the length of the period that shows how the member is doing now, at the end of one of `seconds`.
-    pub fn current_seconds(&self, seconds: i64) -> i64 {
-        if self.is_due_for_retry { HEALTHY_SECONDS } else { CURRENT_SECONDS.min(seconds) }
+    /// Returns the length of the period that shows how the member is doing now, unless it has only just changed.
+    pub fn current_seconds(&self) -> Option<i64> {
+        if self.is_due_for_retry {
+            Some(HEALTHY_SECONDS)
+        } else {
+            self.drained_seconds.map(|one| one.min(CURRENT_SECONDS))
+        }
     }
 }
 
@@ -135,6 +143,8 @@ pub(crate) struct RateProbe {
     /// The indices of `good`, `total` and, if built in, `successful`, for the last `current_seconds`.
     pub current: Range<usize>,
     pub current_seconds: i64,
+    /// Whether the period of the baseline begins after the earlier pods have drained.
+    pub is_drained: bool,
     /// Whether the update would be the member's retry, for which only the current period counts.
     pub is_retry: bool,
 }
@@ -171,14 +181,17 @@ impl RateProbe {
         let current = parse_request_counts(results).unwrap_or_default();
         let is_failing_now = if self.is_retry {
             current.exceeds(self.budget())
-        } else {
+        } else if self.is_drained {
             current.total >= MIN_REQUESTS && current.clearly_exceeds(self.budget())
+        } else {
+            // The errors in the baseline may be those of a revision that was just rolled back, so only these requests count.
+            current.total >= MIN_REQUESTS && current.exceeds(self.budget())
         };
         if is_failing_now {
             return Some(self.describe(current, self.current_seconds));
         }
         if !self.is_retry {
-            let period = period.filter(|period| period.requests.exceeds(self.budget()))?;
+            let period = period.filter(|period| self.is_drained && period.requests.exceeds(self.budget()))?;
             return Some(self.describe(period.requests, period.seconds));
         }
         // If a shared login fails, the users get client errors, and a retry would fail for the same reason.

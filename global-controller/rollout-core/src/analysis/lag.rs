@@ -176,32 +176,26 @@ pub(crate) fn find_passed_members(view: RunView<'_>) -> BTreeSet<MemberName> {
 /// Describes what a lagging member waits for.
 pub(crate) fn describe_lag(view: RunView<'_>, name: &MemberName) -> Option<Lag> {
     let record = view.rollout.state.members.get(name)?;
-    let lag = Lag {
-        is_baseline_failing: false,
-        is_retry: record.attempt.has_failed_once(),
-        text: String::new(),
-        until: None,
-        hold_at: None,
+    let is_retry = record.attempt.has_failed_once();
+    let (text, hold_at) = match record.attempt.waiting_since() {
+        _ if matches!(view.category_of(name), Some(Category::WindowClosed | Category::PolicyHeld)) => {
+            ("has fallen behind its wave, and a policy delays its update", None)
+        }
+        Some(since) if record.is_rolling_back_for_retry() => {
+            ("failed the success rate, and has not finished its rollback", Some(since + UNDECIDED_GRACE))
+        }
+        Some(since) => return Some(describe_wait(view, name, record, since)),
+        None => return Some(describe_own_pause(view, name, record)),
     };
-    if matches!(view.category_of(name), Some(Category::WindowClosed | Category::PolicyHeld)) {
-        return Some(Lag { text: "has fallen behind its wave, and a policy delays its update".to_owned(), ..lag });
-    }
-    Some(match record.attempt.waiting_since() {
-        Some(since) if record.is_rolling_back_for_retry() => Lag {
-            text: "failed the success rate, and has not finished its rollback".to_owned(),
-            hold_at: Some(since + UNDECIDED_GRACE),
-            ..lag
-        },
-        Some(since) => describe_wait(view, name, record, since, lag),
-        None => describe_own_pause(view, name, record, lag),
-    })
+    Some(Lag { is_baseline_failing: false, is_retry, text: text.to_owned(), until: None, hold_at })
 }
 
-/// Completes the `lag` of a member that has been waiting for a healthy baseline `since` then.
-fn describe_wait(view: RunView<'_>, name: &MemberName, record: &MemberRecord, since: Timestamp, lag: Lag) -> Lag {
+/// Describes a member that has been waiting for a healthy baseline `since` then.
+fn describe_wait(view: RunView<'_>, name: &MemberName, record: &MemberRecord, since: Timestamp) -> Lag {
+    let is_retry = record.attempt.has_failed_once();
     let fault = find_baseline_fault(view, name);
     let next = format!("it is updated again after {} of meeting the minimum", format::duration(HEALTHY_SECONDS));
-    let text = match (lag.is_retry, &fault) {
+    let text = match (is_retry, &fault) {
         (false, Some(fault)) => format!("is not updated, because it is already failing ({fault})"),
         (false, None) => "was already failing, and is measured again before its update".to_owned(),
         (true, Some(fault)) => format!("was rolled back and still fails ({fault}); {next}"),
@@ -209,14 +203,15 @@ fn describe_wait(view: RunView<'_>, name: &MemberName, record: &MemberRecord, si
     };
     let until = retry_at(record).filter(|at| *at > view.rollout.inputs.now);
     let is_baseline_failing = fault.is_some();
-    Lag { is_baseline_failing, text, until, hold_at: is_baseline_failing.then_some(since + UNDECIDED_GRACE), ..lag }
+    Lag { is_baseline_failing, is_retry, text, until, hold_at: is_baseline_failing.then_some(since + UNDECIDED_GRACE) }
 }
 
-/// Completes the `lag` of a member that may be updated, or has been.
-fn describe_own_pause(view: RunView<'_>, name: &MemberName, record: &MemberRecord, lag: Lag) -> Lag {
+/// Describes a member that may be updated, or has been.
+fn describe_own_pause(view: RunView<'_>, name: &MemberName, record: &MemberRecord) -> Lag {
+    let is_retry = record.attempt.has_failed_once();
     let RunView { run, rollout: RolloutView { inputs, .. } } = view;
     let ends_at = own_pause_end(run, name, record, inputs);
-    let update = if lag.is_retry { "gets its second update after a failed success rate" } else { "is updated late" };
+    let update = if is_retry { "gets its second update after a failed success rate" } else { "is updated late" };
     let mut text = format!("{update}, and has yet to pass a pause");
     if let Some(obstacle) = find_obstacle(run, name, record, inputs) {
         text = format!("{text} ({obstacle})");
@@ -228,5 +223,6 @@ fn describe_own_pause(view: RunView<'_>, name: &MemberName, record: &MemberRecor
             text = format!("{text} ({}: {})", key.metric, sample.detail);
         }
     }
-    Lag { text, until: ends_at.filter(|at| *at > inputs.now), hold_at: ends_at.map(|at| at + UNDECIDED_GRACE), ..lag }
+    let until = ends_at.filter(|at| *at > inputs.now);
+    Lag { is_baseline_failing: false, is_retry, text, until, hold_at: ends_at.map(|at| at + UNDECIDED_GRACE) }
 }

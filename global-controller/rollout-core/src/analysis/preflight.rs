@@ -529,13 +529,14 @@ impl RequestBuilder<'_> {
         let first_discovery = self.queries.len();
         self.add_queries(series, &metric.discovery_queries(stored.discovery), Some(QueryRole::Discovery))?;
         let first_current = self.queries.len();
-        let current_seconds = self.trusted.current_seconds(series.scope.window_seconds);
+        let current_seconds = self.trusted.current_seconds();
+        let is_drained = self.trusted.drained_seconds >= seconds;
         let is_retry = self.trusted.is_due_for_retry;
-        if seconds.is_some() {
+        if let Some(window_seconds) = current_seconds {
             let mut templates = metric.templates(stored.discovery);
             let successful = instrumentation.map(|found| &found.queries(metric.measured_from()).successful);
             templates.extend(successful.filter(|_| is_retry));
-            let scope = QueryScope { window_seconds: current_seconds, ..series.scope };
+            let scope = QueryScope { window_seconds, ..series.scope };
             self.add_queries(PreflightSeries { scope, ..series }, &templates, Some(QueryRole::Baseline))?;
         }
         let current = first_current..self.queries.len();
@@ -546,7 +547,13 @@ impl RequestBuilder<'_> {
             instrumentation,
             convention: metric.built_in.and_then(|built_in| built_in.convention),
             seconds,
-            kind: ProbeKind::Requests(RateProbe { limits, current, current_seconds, is_retry }),
+            kind: ProbeKind::Requests(RateProbe {
+                limits,
+                current,
+                current_seconds: current_seconds.unwrap_or(0),
+                is_drained,
+                is_retry,
+            }),
             stored,
         });
         Some(())

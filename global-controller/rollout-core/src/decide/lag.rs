@@ -77,7 +77,8 @@ pub(super) fn postpone_failing_members(draft: &mut Draft<'_>, id: RunId) {
     let Some(first) = members.first() else { return };
     let fault = draft.run_view(id).and_then(|view| find_baseline_fault(view, first)).unwrap_or_default();
     let names = format::named_clusters(&members);
-    let message = format!("Update postponed on {names}: cluster {first} is failing without the revision ({fault})");
+    let location = if members.len() > 1 { format!(" on {first}") } else { String::new() };
+    let message = format!("Update postponed on {names}: failing without the revision ({fault}{location})");
     draft.emit_run_event(id, EventKind::Warning, "MemberPostponed", &message);
 }
 

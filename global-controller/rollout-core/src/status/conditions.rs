@@ -293,8 +293,9 @@ fn complete_condition(view: &StatusView<'_>) -> ConditionSummary {
         return waiting_condition("Complete", false, waiting, view);
     }
     let skipped = format::skipped_suffix(&view.state().skipped_members());
+    let retried = format::retried_suffix(&view.state().retried_members(run));
     if run.effect == Effect::Changed {
-        let text = format!("Run {number} updated {total} to revision {revision}{partial}{skipped}");
+        let text = format!("Run {number} updated {total} to revision {revision}{partial}{retried}{skipped}");
         return condition("Complete", Some(true), "Succeeded", &text);
     }
     let text = format!("Run {number} changed nothing: {total} already ran revision {revision}{partial}{skipped}");

@@ -170,6 +170,23 @@ fn rule_91_errors_of_a_rolled_back_release_neither_delay_the_next_nor_blame_the_
 }
 
 #[test]
+fn rule_91_errors_of_draining_pods_do_not_delay_the_next_release_which_still_has_a_baseline() {
+    let bad = |pods: Pods<'_>| usual().failing(if pods.tag == "v1" { 0.0 } else { 0.5 });
+    for seconds in [10, 40, 100] {
+        let mut sim = rollout(2, STEPS, calm);
+        sim.serve_until(300, has_ended, bad);
+        sim.serve(20, burst_on("m01", 0.1));
+        sim.serve(seconds, calm);
+        // Without the baseline from before v2, only the time since the rollback is left.
+        sim.samples = rollout_core::Samples::new();
+        sim.release_image("v3");
+        assert_eq!(tag(&sim, 0), "v3", "after {seconds}s: {}", sim.message());
+        sim.serve_until(900, has_ended, |pods| if pods.tag == "v3" { Load::new(20.0, 1000.0) } else { usual() });
+        assert_all(&sim, "Quarantined", "v1");
+    }
+}
+
+#[test]
 fn rule_92_burst_rolls_back_one_cluster_which_is_updated_again() {
     let mut sim = in_second_pause();
     let mut lines = serve_logged(&mut sim, 30, burst_on("m02", 0.2));
@@ -182,6 +199,7 @@ fn rule_92_burst_rolls_back_one_cluster_which_is_updated_again() {
     lines.extend(serve_logged(&mut sim, 400, calm));
     assert_all(&sim, "done", "v2");
     assert_eq!((sim.state.run().unwrap().failures(), sim.condition("Complete").status), (0, Some(true)));
+    assert!(sim.condition("Complete").message.ends_with("1 passed on retry: m02"));
     let story = ["MemberRetryPlanned", "MemberRetryStarted", "MemberRetryPassed", "Succeeded"];
     let [planned, started, passed, succeeded] = story.map(|reason| events(&lines, reason).concat());
     assert!(planned.contains("failed on cluster m02") && planned.contains("met on 2 of 3 updated"), "{planned}");
