@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+7c3a6f70
+    rollout.example.com/release: 0.1.0+0ebb78da
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -1161,7 +1161,11 @@ spec:
                     - Manual
                     type: string
                   retry:
-                    description: Whether a cluster whose success rate has failed is updated again.
+                    description: |-
+                      What happens when the success rate fails on a minority of the updated clusters, or on clusters without the revision too.
+                      Once: only the failing clusters are rolled back, and each is updated again after five healthy minutes. Its second
+                      failure rejects the revision. Never: any failure rejects the revision. There is no retry with mode Manual, in an
+                      expedited run, for manifests with hooks, or after a success. Defaults to Once.
                     enum:
                     - Once
                     - Never

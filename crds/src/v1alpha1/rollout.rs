@@ -344,10 +344,7 @@ pub struct Rollback {
     /// stays on hold until the clusters are healthy or the payload changes. Defaults to Automatic.
     #[serde(default)]
     pub mode: RollbackMode,
-    /// What happens when the success rate fails on a minority of the updated clusters, or on clusters without the revision too.
-    /// Once: only the failing clusters are rolled back, and each is updated again after five healthy minutes. Its second
-    /// failure rejects the revision. Never: any failure rejects the revision. There is no retry with mode Manual, in an
-    /// expedited run, for manifests with hooks, or after a success. Defaults to Once.
+    /// Whether a cluster whose success rate has failed is updated again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry: Option<ClusterRetry>,
     /// The maximum number of clusters that can be rolling back at the same time. The value is an absolute number of at
@@ -373,7 +370,10 @@ pub enum RollbackMode {
     Manual,
 }
 
-/// Whether a cluster whose success rate has failed is updated again.
+/// What happens when the success rate fails on a minority of the updated clusters, or on clusters without the revision too.
+/// Once: only the failing clusters are rolled back, and each is updated again after five healthy minutes. Its second
+/// failure rejects the revision. Never: any failure rejects the revision. There is no retry with mode Manual, in an
+/// expedited run, for manifests with hooks, or after a success. Defaults to Once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ClusterRetry {
     /// The cluster is rolled back alone and updated a second time, unless the failure points to the revision.

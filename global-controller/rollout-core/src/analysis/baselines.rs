@@ -220,11 +220,6 @@ impl RateProbe {
 }
 
 impl Sample {
-    /// Returns the first [`Baseline::fault`] of a preflight, with the name of its series.
-    pub(crate) fn find_fault(&self) -> Option<String> {
-        self.baselines.iter().find_map(|(series, baseline)| Some(format!("{series} {}", baseline.fault.as_ref()?)))
-    }
-
     /// Returns whether this is a preflight that needs no immediate repeat. One that does is stored without its hash, so
     /// that it matches no queries.
     pub(super) fn is_complete_preflight(&self) -> bool {

@@ -14,8 +14,8 @@ use crate::analysis::AnalysisRun;
 use crate::common::{MemberName, RunId};
 use crate::model::content::MemberContent;
 use crate::model::{
-    AssignmentPolicy, ClusterContent, Command, EventKind, Inputs, MemberPhase, MemberRecord, Outage, PodCanary,
-    Reachability, RestorePoint, RevisionEvent, RolloutState, Run, RunPhase, UpdateStatus,
+    AssignmentPolicy, Attempt, ClusterContent, Command, EventKind, Inputs, MemberPhase, MemberRecord, Outage,
+    PodCanary, Reachability, RestorePoint, RevisionEvent, RolloutState, Run, RunPhase, UpdateStatus,
 };
 use crate::planning::untested::{unplan_content, untested_content};
 use crate::progress::pod_canary::plan_pod_canary;
@@ -180,6 +180,10 @@ pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observe
         record.phase = MemberPhase::Applying { since };
         record.assigned_at = Some(since);
         record.untested_content = content;
+        // A member that was cordoned while it was postponed catches up after the success, and then waits no longer.
+        if matches!(record.attempt, Attempt::Postponed { .. }) {
+            record.attempt = Attempt::First;
+        }
         record.stage = stage.map(|stage| stage.name.clone());
         record.policy = run.apply_policy(record);
         record.outage = Outage::None;

@@ -335,6 +335,11 @@ impl Sample {
         self.at >= assigned_at && self.history.pod_limit == pod_limit
     }
 
+    /// Returns the first [`Baseline::fault`] of a preflight, with the name of its series.
+    pub(crate) fn find_fault(&self) -> Option<String> {
+        self.baselines.iter().find_map(|(series, baseline)| Some(format!("{series} {}", baseline.fault.as_ref()?)))
+    }
+
     /// Returns the queries behind the sample's verdict.
     pub(crate) fn query_evidence(&self) -> QueryEvidence {
         let at = if self.queries.is_empty() { Timestamp::EPOCH } else { self.at };

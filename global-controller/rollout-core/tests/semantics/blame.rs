@@ -614,6 +614,21 @@ fn rule_91_fix_for_a_cluster_that_a_step_leaves_behind_can_be_resumed() {
 }
 
 #[test]
+fn rule_93_postponed_cluster_that_caught_up_after_the_success_holds_no_later_stage() {
+    let mut sim =
+        staged("dev1 dev2", &[("dev", "soak: 60"), ("prod", "optional: true, soak: 60, analysis: {timerOnly: true}")]);
+    sim.start_service(burst_on("dev2", 0.5));
+    sim.settle();
+    sim.cordon("dev2", true);
+    sim.serve_until(HOUR, has_ended, calm);
+    sim.cordon("dev2", false);
+    sim.serve(60, calm);
+    sim.join("prod1");
+    sim.serve(300, calm);
+    assert_all(&sim, "done", "v2");
+}
+
+#[test]
 fn rule_93_postponed_cluster_still_runs_its_job() {
     let job = "{name: smoke, job: {spec: {template: {spec: {containers: [{name: test}]}}}}}";
     let mut sim = Simulation::with_fleet(10, Spec::selecting("[{setWeight: 100, pause: 60}]"));
