@@ -30,6 +30,9 @@ fn updated_members_are_compared_with_control_group() {
         playground.set_traffic_rules(&[(ALL_MEMBERS, BASELINE_TRAFFIC)]).unwrap();
         regression_above_minimum_is_rolled_back(playground).await;
         fleet_wide_degradation_holds_until_recovery(playground).await;
+        // The next test on this fleet would take this traffic as its baseline, and see its own as a collapse.
+        playground.set_traffic_rules(&[]).unwrap();
+        playground.prometheus().unwrap().delete_samples("http_requests_total").await.unwrap();
     });
 }
 

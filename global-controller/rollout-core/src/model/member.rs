@@ -88,7 +88,7 @@ pub struct MemberRecord {
 /// First, Late ── its update fails ──▶ RolledBack ── healthy for 5m ──▶ Retry ── passes a pause ──▶ Retried
 /// ```
 ///
-/// Until its update, a `Late` or `Retry` member whose baseline fails goes back to waiting.
+/// Until its update, a `Late` or `Retry` member whose baseline fails waits again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase", tag = "name")]
 pub enum Attempt {
