@@ -1,4 +1,4 @@
-//! One cluster's errors during a good release, under the default gate: what the members run, and what users are told.
+//! One cluster's errors during a good release, under the default gate: what the members run, and what the status reports.
 
 use std::time::{Duration, Instant};
 

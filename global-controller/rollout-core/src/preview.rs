@@ -484,7 +484,6 @@ fn plan_notes(rollout: &Rollout, members: &[MemberName], waves: &[Wave], inputs:
         };
         notes.push(format!("no Prometheus source is configured: {effect}"));
     }
-    let has_gate = waves.iter().any(|wave| wave.run.gating.gate.is_some());
     if has_gate && rollout.hooks.runs_any() && rollout.failures.retry == crds::ClusterRetry::Once {
         notes.push(
             "the manifests have hooks, so a failed success rate on any cluster rejects the revision without a retry"

@@ -110,7 +110,7 @@ impl<'a> Member<'a> {
         }
     }
 
-    /// Returns whether the member is rolling back or due to for its retry, and must finish that before any update.
+    /// Returns whether the member must finish a rollback before any update. That includes the rollback before its retry.
     fn continues_rollback(&self, record: &MemberRecord, update: Option<&Run>) -> bool {
         // If the rollback of v3 is stuck on prod, the run of v4 takes over there, because it may be the fix.
         let is_overdue = self.rollback_deadline().is_some_and(|deadline| deadline <= self.inputs.now);
