@@ -583,7 +583,8 @@ impl WaitingOn {
         match self {
             Self::Pause { until, .. } | Self::Soak { until, .. } => Some(*until),
             Self::MemberHealth { until, .. } | Self::MemberDisrupted { until, .. } => *until,
-            Self::Lagging { lag, .. } => lag.until,
+            // The errors of a failing member may never end.
+            Self::Lagging { lag, .. } if !lag.is_baseline_failing => lag.until,
             Self::Policy { opening, .. } => opening.time(),
             _ => None,
         }

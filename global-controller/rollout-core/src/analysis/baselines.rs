@@ -106,6 +106,11 @@ impl TrustedState {
     }
 }
 
+/// Returns whether the longest baseline of a member would measure only the state that its next update is compared with.
+pub(crate) fn is_settled(member: &MemberName, state: &RolloutState, now: Timestamp) -> bool {
+    TrustedState::of(member, state, now).drained_seconds == Some(BASELINE_SECONDS)
+}
+
 /// The queries of a preflight that take the baseline of one series.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct BaselineProbe {

@@ -49,12 +49,17 @@ fn current_preflight<'a>(run: &Run, name: &MemberName, inputs: &'a Inputs) -> Op
         .then_some(sample)
 }
 
+/// Returns whether a user has accepted that a member is failing without the revision.
+fn is_failure_accepted(run: &Run, record: &MemberRecord) -> bool {
+    // A `resume` at noon says nothing about a cluster that fails at one o'clock, and whose retry would fail for the same cause.
+    let rolled_back_at = record.content.converged_at().filter(|_| record.attempt.has_failed_once());
+    run.stage().is_expedited || run.gating.waivers.failing_baseline.is_some_and(|at| Some(at) >= rolled_back_at)
+}
+
 /// Returns whether a member is updated even if it is failing without the revision.
 fn may_update_failing(view: RunView<'_>, name: &MemberName, record: &MemberRecord) -> bool {
     let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
-    // A `resume` at noon says nothing about a cluster that fails at one o'clock, and whose retry would fail for the same cause.
-    let rolled_back_at = record.content.converged_at().filter(|_| record.attempt.has_failed_once());
-    if run.stage().is_expedited || run.gating.waivers.failing_baseline.is_some_and(|at| Some(at) >= rolled_back_at) {
+    if is_failure_accepted(run, record) {
         return true;
     }
     // A return to what has served, and the replacement of a rejected revision, may be what ends the errors.
@@ -127,7 +132,8 @@ fn retry_at(record: &MemberRecord) -> Option<Timestamp> {
 fn own_pause_end(run: &Run, name: &MemberName, record: &MemberRecord, inputs: &Inputs) -> Option<Timestamp> {
     // A member whose rollback waits for its turn is still healthy, with the update that has failed.
     let (MemberPhase::Healthy { since }, None) = (record.phase, record.attempt.waiting_since()) else { return None };
-    let pause = run.own_pause(inputs.stage_of(run, name, Some(record)), record.attempt);
+    let stage = inputs.stage_of(run, name, Some(record));
+    let pause = if run.stage().is_expedited { TimeDelta::ZERO } else { run.own_pause(stage, record.attempt) };
     // A restart of the analysis discards the evidence.
     Some(since.max(run.gating.measured_since) + pause)
 }
@@ -144,15 +150,19 @@ fn find_obstacle(run: &Run, name: &MemberName, record: &MemberRecord, inputs: &I
 /// Returns the lagging members that have now passed a pause of their own.
 pub(crate) fn find_passed_members(view: RunView<'_>) -> BTreeSet<MemberName> {
     let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
-    let is_expedited = run.stage().is_expedited;
+    let mut unmeasured = BTreeSet::new();
     let mut ends = BTreeMap::new();
     for (name, record) in view.lagging().filter_map(|name| state.members.get_key_value(name)) {
-        let ends_at = own_pause_end(run, name, record, inputs)
-            .filter(|at| is_expedited || (*at <= inputs.now && find_obstacle(run, name, record, inputs).is_none()));
-        ends.extend(ends_at.map(|at| (name, at)));
+        let Some(ends_at) = own_pause_end(run, name, record, inputs) else { continue };
+        // `expedite` skips the pause. A member that has failed with this revision still needs a passing measurement.
+        if run.stage().is_expedited && !record.attempt.has_failed_once() {
+            unmeasured.insert(name);
+        } else if ends_at <= inputs.now && find_obstacle(run, name, record, inputs).is_none() {
+            ends.insert(name, ends_at);
+        }
     }
     // Listing the series is far more work than the above.
-    let stages = if ends.is_empty() || is_expedited { Vec::new() } else { AnalysisRun::of_stages(run) };
+    let stages = if ends.is_empty() { Vec::new() } else { AnalysisRun::of_stages(run) };
     for active in stages.iter().filter(|one| one.subject == Subject::Run && !run.ignores_failures_in(one.stage)) {
         // The pause is repeated for a Job, so the gate waits for that itself.
         for series in active.judged_series(state, inputs).iter().filter(|series| !series.metric.rule.runs_once()) {
@@ -170,7 +180,7 @@ pub(crate) fn find_passed_members(view: RunView<'_>) -> BTreeSet<MemberName> {
             }
         }
     }
-    ends.into_keys().cloned().collect()
+    ends.into_keys().chain(unmeasured).cloned().collect()
 }
 
 /// Describes what a lagging member waits for.
@@ -194,11 +204,18 @@ pub(crate) fn describe_lag(view: RunView<'_>, name: &MemberName) -> Option<Lag> 
 fn describe_wait(view: RunView<'_>, name: &MemberName, record: &MemberRecord, since: Timestamp) -> Lag {
     let is_retry = record.attempt.has_failed_once();
     let fault = find_baseline_fault(view, name);
-    let next = format!("it is updated again after {} of meeting the minimum", format::duration(HEALTHY_SECONDS));
+    let healthy_for = format::duration(HEALTHY_SECONDS);
+    let next = if is_failure_accepted(view.run, record) {
+        format!("it is updated again {healthy_for} after its rollback")
+    } else {
+        format!("it is updated again after {healthy_for} of meeting the minimum")
+    };
     let text = match (is_retry, &fault) {
         (false, Some(fault)) => format!("is not updated, because it is already failing ({fault})"),
         (false, None) => "was already failing, and is measured again before its update".to_owned(),
-        (true, Some(fault)) => format!("was rolled back and still fails ({fault}); {next}"),
+        (true, Some(fault)) => {
+            format!("was rolled back, and has had errors without the revision too ({fault}); {next}")
+        }
         (true, None) => format!("failed the success rate and was rolled back; {next}"),
     };
     let until = retry_at(record).filter(|at| *at > view.rollout.inputs.now);

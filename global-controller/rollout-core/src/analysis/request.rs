@@ -275,7 +275,7 @@ impl MeasurementRequest {
         if let RequestPurpose::Measure(metric) = &self.purpose { Some(metric) } else { None }
     }
 
-    /// Returns the queries without those that only look for a shared outage, and that no verdict depends on.
+    /// Returns the queries without those of other clusters, which only look for a shared outage.
     pub(crate) fn own_queries(&self) -> &[Query] {
         let is_other = |role: &&QueryRole| matches!(role, QueryRole::Unchanged | QueryRole::UnchangedSuccessful);
         let others = self.extra_roles.iter().rev().take_while(is_other).count();

@@ -24,6 +24,8 @@ const STALE_INTERVALS: i64 = 3;
 const MAX_DOUBTED_FAILURES: u32 = 10;
 /// How long after a shared outage a series can still fail for it. At first, a failure needs more evidence (rule 23).
 const SHARED_OUTAGE_MEMORY: TimeDelta = TimeDelta::from_mins(5);
+/// How long a member must have been measurable before a lack of evidence is a finding. It covers two scrapes.
+const FIRST_SCRAPES: TimeDelta = TimeDelta::from_mins(2);
 /// The message for a gate that has no members to evaluate.
 const NO_MEMBERS_MESSAGE: &str = "no updated cluster is healthy, reachable and scaled above zero";
 
@@ -333,7 +335,7 @@ fn evaluate_without_failures(
     if let Some(series) =
         unpassed.min_by_key(|series| (series.is_undecided(), series.verdict() == Some(Verdict::NoData)))
     {
-        let is_final = series.is_final(active) && !series.is_within_grace(active);
+        let is_final = series.has_had_time(active) && !series.is_within_grace(active);
         // A failed measurement within the failure limit does not fail the gate.
         let lacks_data = series.verdict() == Some(Verdict::NoData) && !series.has_failures();
         let verdict = if lacks_data { Verdict::NoData } else { Verdict::Inconclusive };
@@ -540,7 +542,7 @@ impl Series<'_> {
         if self.sample.is_some_and(|sample| sample.at < sample.history.errored_at + gap) {
             return false;
         }
-        fails_on_no_data && is_expired && self.is_final(active) && self.verdict() == Some(Verdict::NoData)
+        fails_on_no_data && is_expired && self.has_had_time(active) && self.verdict() == Some(Verdict::NoData)
     }
 
     /// Returns the verdict of the latest measurement in this gate. A check that is still running has none.
@@ -590,7 +592,9 @@ impl Series<'_> {
             return false;
         }
         let Some(sample) = self.sample else { return false };
-        let since = sample.history.passed_at.max(active.ends_at).unwrap_or(Timestamp::EPOCH);
+        // A retry can begin long after the end of the pause.
+        let updated_at = self.attempt.is_lagging().then_some(self.since);
+        let since = sample.history.passed_at.max(active.ends_at).max(updated_at).unwrap_or(Timestamp::EPOCH);
         sample.at < since + UNDECIDED_GRACE
     }
 
@@ -617,6 +621,14 @@ impl Series<'_> {
         self.sample.is_some_and(|sample| {
             self.metric.rule.runs_once() || active.ends_at.is_some_and(|ends_at| sample.at >= ends_at)
         })
+    }
+
+    /// Returns whether the latest measurement is final, and late enough to have data. A member that is retried or reconnects after
+    /// the end of the pause is measured at once, before its new pods have been scraped.
+    fn has_had_time(&self, active: &AnalysisRun<'_>) -> bool {
+        let needed = FIRST_SCRAPES.min(TimeDelta::from_secs(active.run.pause_seconds().into()));
+        let is_late_enough = |sample: &Sample| self.metric.rule.runs_once() || sample.at >= self.since + needed;
+        self.is_final(active) && self.sample.is_some_and(is_late_enough)
     }
 
     /// Returns whether the latest measurement is too old to reflect the current state.

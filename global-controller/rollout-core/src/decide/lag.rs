@@ -47,7 +47,7 @@ pub(super) fn track_lagging_members(draft: &mut Draft<'_>) {
 fn record_passes(draft: &mut Draft<'_>, id: RunId) {
     let passed = draft.run_view(id).map(find_passed_members).unwrap_or_default();
     let members = change_attempts(draft, passed, |record| record.attempt.passed());
-    report_retries(draft, id, members, "MemberRetryPassed", "Second update passed a pause on");
+    report_retries(draft, id, members, "MemberRetryPassed", "Second update passed the analysis on");
 }
 
 fn shorten_retries(draft: &mut Draft<'_>, id: RunId) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crds::PlanResponse;
 
 use super::running_version::RunningVersion;
-use crate::analysis::baselines::{PREFLIGHT_SERIES, preflight_key};
+use crate::analysis::baselines::{PREFLIGHT_SERIES, is_settled, preflight_key};
 use crate::analysis::request::MeasurementRequest;
 use crate::analysis::warnings::{describe_preflight, gate_warnings};
 use crate::analysis::{Finding, MAX_COMPARED, Preflight, missing_source};
@@ -97,7 +97,8 @@ impl PlanPreflight {
         for stage in &self.stages {
             let own =
                 samples.iter().filter(|(key, _)| key.member.as_ref().is_some_and(|name| stage.members.contains(name)));
-            stage.with_samples(samples).report(&own.map(|(key, sample)| (key.clone(), sample.clone())).collect(), plan);
+            let own = own.map(|(key, sample)| (key.clone(), sample.clone())).collect();
+            stage.with_samples(samples).report(&own, &self.state, plan);
         }
         let mut seen = BTreeSet::new();
         plan.warnings.retain(|warning| seen.insert(warning.clone()));
@@ -132,7 +133,7 @@ impl StagePreflight {
         RunningVersion { run: &self.run, members, inputs: &self.inputs }
     }
 
-    fn report(&self, samples: &Samples, plan: &mut PlanResponse) {
+    fn report(&self, samples: &Samples, state: &RolloutState, plan: &mut PlanResponse) {
         let has_comparison =
             self.run.gating.gate.iter().flat_map(|gate| &gate.metrics).any(|one| one.rule.is_comparison());
         for (finding, position, diagnosis) in self.findings(samples) {
@@ -157,7 +158,7 @@ impl StagePreflight {
             ));
         }
         plan.warnings.extend(gate_warnings(&self.run, samples, &self.inputs));
-        plan.warnings.extend(self.describe_failing_members(samples));
+        plan.warnings.extend(self.describe_failing_members(samples, state));
         plan.warnings.extend(self.running_version().warnings(samples));
         super::pauses::add_estimate(&self.run, &self.inputs, plan);
         if self.members.len() > self.queried && !samples.is_empty() {
@@ -170,9 +171,10 @@ impl StagePreflight {
     }
 
     /// Returns a warning about the members that a run would postpone (rule 91).
-    fn describe_failing_members(&self, samples: &Samples) -> Option<String> {
-        let faults =
-            self.members.iter().filter_map(|name| Some((name, samples.get(&preflight_key(name))?.find_fault()?)));
+    fn describe_failing_members(&self, samples: &Samples, state: &RolloutState) -> Option<String> {
+        // A plan always reads ten minutes. After a recent rollback, they include errors that a run would not count.
+        let settled = self.members.iter().filter(|name| is_settled(name, state, self.inputs.now));
+        let faults = settled.filter_map(|name| Some((name, samples.get(&preflight_key(name))?.find_fault()?)));
         let (names, faults): (Vec<_>, Vec<_>) = faults.unzip();
         Some(format!(
             "the update of {} would wait with {} until the minimum is met ({} on {}); to ship a fix, resume or expedite the run",

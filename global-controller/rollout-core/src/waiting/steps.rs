@@ -214,6 +214,9 @@ impl Steps<'_> {
                 let steps = if lag.is_baseline_failing { steps.run_action("If this revision is the fix", Resume) } else { steps };
                 steps.advise("To continue without the cluster, set spec.cordoned to true on its MemberCluster")
             }
+            WaitingOn::Lagging { lag, .. } if lag.is_retry => self
+                .advise("No action is needed. A second failure on the cluster rejects the revision")
+                .advise("The Event MemberRetryPlanned has the evidence of the first failure"),
             WaitingOn::GateHold { has_failures: true, .. } => self
                 .advise("Look for the failed requests in the logs of the pods. Measuring continues, and more errors fail the run")
                 .run_action("To roll back now", Abort),

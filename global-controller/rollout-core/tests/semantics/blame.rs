@@ -756,3 +756,49 @@ fn rule_82_scanner_in_a_dip_of_the_traffic_only_holds() {
     sim.serve(600, |_| Load::new(16.0, 100.0).with_client_errors(7.0));
     sim.assert_fleet("TrafficDropped", "v2 v1");
 }
+
+#[test]
+fn rule_93_retry_after_the_end_of_the_pause_has_time_for_its_first_scrapes() {
+    for analysis in ["{}", "{onNoData: Rollback}"] {
+        let mut sim = rollout(4, "[{setWeight: 50, pause: 300}]", calm);
+        sim.edit(|spec| spec.analysis = Some(analysis.to_owned()));
+        sim.service.as_mut().unwrap().scrape_seconds = 30;
+        sim.serve_until(HOUR, |sim| sim.reason() == "MemberRetry", burst_on("m02", 0.2));
+        let needs_user = |sim: &Simulation| has_ended(sim) || sim.phase() == Phase::Holding;
+        sim.serve_until(HOUR, needs_user, calm);
+        assert_all(&sim, "done", "v2");
+    }
+}
+
+#[test]
+fn rule_92_expedite_starts_a_retry_at_once_but_does_not_pass_it_without_a_measurement() {
+    for (member, reason, tag) in [("m02", "Quarantined", "v1"), ("none", "done", "v2")] {
+        let mut sim = after_burst();
+        sim.apply_action(ActionKind::Expedite, "v2");
+        sim.settle();
+        assert!(!has_ended(&sim), "{}", sim.message());
+        sim.serve_until(120, has_ended, fault_on(member));
+        assert_all(&sim, reason, tag);
+    }
+}
+
+#[test]
+fn rule_92_wait_for_a_retry_has_an_end_only_while_the_cluster_is_healthy() {
+    let mut sim = after_burst();
+    let waiting = sim.status.waiting_on.clone().unwrap();
+    assert!(
+        waiting.until.is_some() && waiting.next_steps[0].description.starts_with("No action is needed"),
+        "{waiting:?}"
+    );
+    sim.serve(120, burst_on("m02", 0.2));
+    assert_eq!((sim.reason(), sim.status.waiting_on.as_ref().unwrap().until.is_some()), ("BaselineFailing", false));
+}
+
+#[test]
+fn rule_91_plan_predicts_no_wait_for_the_errors_of_a_rolled_back_release() {
+    let mut sim = rollout(2, STEPS, calm);
+    sim.serve_until(300, has_ended, fault_on("m01"));
+    sim.serve(20, calm);
+    let plan = plan(&sim, |query| sim.service.as_ref().unwrap().evaluate(query, sim.now).unwrap());
+    assert!(!plan.warnings.concat().contains("BaselineFailing"), "{:?}", plan.warnings);
+}
