@@ -26,7 +26,7 @@ spec:
         approval: Required          # after the pause, wait for `approve`. Default: none
       - setWeight: 50
         pause: 10m
-      soakSeconds: 900              # time to measure after the last step. Default: the longest pause
+      soak: 15m              # time to measure after the last step. Default: the longest pause
     order:
       spreadBy: region              # alternate between the values of this label. Default: order by name
     maxConcurrency: 2               # clusters that update at once. Default: 10%
@@ -60,6 +60,6 @@ spec:
     maxConcurrency: 100%            # clusters that roll back at once. Default: 100%
     window: 1h                      # time to keep measuring after a success. Default: 0
 
-  paused: false                     # true starts no updates; rollbacks continue. Default: false
+  # paused: true                    # Starts no updates; rollbacks continue. Omit it in Git, or a sync ends a pause.
   enforce: true                     # repair drift after a success, or only report it. Default: true
   revisionHistoryLimit: 20          # earlier runs to keep for `undo`. Default: 20

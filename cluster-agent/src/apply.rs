@@ -11,6 +11,7 @@ pub mod contention;
 mod deletion;
 pub mod desired;
 pub mod diff;
+pub mod drift_events;
 mod dry_run;
 mod enforce;
 pub mod errors;
@@ -18,7 +19,7 @@ mod helm_release;
 pub mod images;
 pub mod manifests;
 mod ownership;
-mod pod_canary;
+pub(crate) mod pod_canary;
 pub mod policy;
 mod prune;
 pub mod snapshot;
@@ -34,6 +35,7 @@ use self::change_log::UnsavedChanges;
 use self::contention::DriftRepairs;
 use self::desired::DesiredObjects;
 use self::diff::ManifestDiff;
+use self::drift_events::DriftEvents;
 use self::dry_run::DryRunResults;
 use self::errors::{Error, Rejection, SyncError};
 use self::policy::Policy;
@@ -74,6 +76,8 @@ pub struct Applier {
     pub resync: Arc<Resync>,
     /// Recent drift repairs, counted to detect another field manager that keeps reverting them.
     pub drift_repairs: DriftRepairs,
+    /// Writes an Event on each repaired workload.
+    pub drift_events: DriftEvents,
     /// The writes that the next status must log.
     pub changes: UnsavedChanges,
     /// Persistent state of manifest rollouts.

@@ -14,9 +14,12 @@ pub enum Obstacle {
     /// The payload is a field patch.
     #[error("is changed by a field patch, and pods needs images or manifests")]
     FieldPatch,
-    /// The object deploys others, or would have its borrowed fields reverted.
-    #[error("is deployed by Argo CD or Flux")]
+    /// The object deploys others, or Argo CD or Flux would revert its manifest.
+    #[error("is reconciled by Argo CD or Flux, so pods needs a rollout that sets only the image of the workload")]
     GitOps,
+    /// Argo CD or Flux would revert the borrowed fields. The text has the configuration that prevents this.
+    #[error("{0}")]
+    Reverted(String),
     /// The workload has this strategy instead of `RollingUpdate`.
     #[error("has the {0} strategy")]
     Strategy(String),

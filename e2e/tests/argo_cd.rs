@@ -8,6 +8,7 @@
 #[path = "clusters/common/mod.rs"]
 mod common;
 mod gitops_example;
+mod gitops_sync;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use common::{
 };
 use crds::Phase;
 use e2e::assets::{Assets, Tool};
+use e2e::control_plane::ControlPlane;
 use e2e::harness::{TestDir, wait_for};
 use e2e::kubectl::Kubectl;
 use e2e::part::{Part, Readiness};
@@ -28,6 +30,7 @@ use e2e::ports::Port;
 use e2e::process::Launch;
 use e2e::progress::Progress;
 use gitops_example::{CLUSTERS, Example, GitOpsTool, commit, git};
+use gitops_sync::{GitWorkload, Source, pause_survives_unless_git_sets_it};
 use serde_json::{Value, json};
 
 const NAMESPACE: &str = "argocd";
@@ -134,7 +137,7 @@ async fn cluster_with_exec_credentials_can_be_enrolled_later(playground: &Playgr
     playground.plugin().ok(&["enroll", EAST, "--agentless", "--member-kubeconfig", kubeconfig]).await.unwrap();
     // The member still follows its origin, and keeps its new connection.
     hub.ok(&["label", "secret", "-n", NAMESPACE, EAST, "tier=gold"]).await.unwrap();
-    let get = ["get", "mc", EAST, "-o=jsonpath={.metadata.labels.tier} {.spec.connection.type}"];
+    let get = ["get", "membercluster", EAST, "-o=jsonpath={.metadata.labels.tier} {.spec.connection.type}"];
     wait_for_output(&hub, &get, "gold Kubeconfig").await;
     wait_for_phase(playground, "ledger", Phase::Succeeded).await;
 }
@@ -157,6 +160,88 @@ async fn canary_works_with_real_argo_cd_once_fields_are_ignored() {
     revision_rolls_out_once_application_set_ignores_it(&playground).await;
     image_is_reverted_until_argo_cd_ignores_it(&playground).await;
     argo_cd.stop().await;
+    stop_fleet(playground).await;
+}
+
+/// An Application with `selfHeal` and its own repository.
+struct Application<'a> {
+    /// The cluster that runs Argo CD.
+    host: Kubectl,
+    /// The cluster that gets the object, and its name in Argo CD.
+    destination: (Kubectl, &'a str),
+    repository: PathBuf,
+    name: &'a str,
+}
+
+impl Source for Application<'_> {
+    fn destination(&self) -> Kubectl {
+        self.destination.0.clone()
+    }
+
+    async fn publish(&self, object: &Value, tag: &str) {
+        std::fs::create_dir_all(&self.repository).unwrap();
+        git(&self.repository, &["init", "--quiet", "--initial-branch=main"]).await;
+        std::fs::write(self.repository.join("object.yaml"), crds::yaml::to_string(object).unwrap()).unwrap();
+        commit(&self.repository, tag).await;
+        git(&self.repository, &["tag", tag]).await;
+        let url = format!("file://{}", self.repository.display());
+        let options = ["RespectIgnoreDifferences=true", &format!("ServerSideApply={}", self.name.ends_with("-ssa"))];
+        let application = json!({"apiVersion": "argoproj.io/v1alpha1", "kind": "Application",
+            "metadata": {"namespace": NAMESPACE, "name": self.name, "annotations": {"argocd.argoproj.io/refresh": "hard"}},
+            "spec": {"project": "default", "destination": {"name": self.destination.1},
+                     "source": {"repoURL": url, "path": ".", "targetRevision": tag},
+                     "syncPolicy": {"automated": {"selfHeal": true}, "syncOptions": options}}});
+        self.host.apply_server_side(&application.to_string()).await.unwrap();
+    }
+
+    async fn ignore(&self, rule: &str) {
+        let patch = format!("spec: {{{rule}}}");
+        self.host
+            .ok(&["patch", "application", "-n", NAMESPACE, self.name, "--type=merge", "-p", &patch])
+            .await
+            .unwrap();
+    }
+}
+
+/// The member's agent can read the Applications of its own Argo CD, but not those of the central one. A name that ends in `-ssa`
+/// selects server-side apply.
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_89_pause_and_pod_canary_survive_real_argo_cd() {
+    let dir = TestDir::new("argo-cd-sync").unwrap();
+    let playground = start_fleet(Options::new(dir.path(), 0, 1).named(&[EAST])).await;
+    let (hub, member) = (playground.kubectl(), member_kubectl(&playground, EAST));
+    let mut installations = Vec::new();
+    for (name, cluster) in [("central", playground.hub()), ("local", playground.member(EAST).unwrap())] {
+        cluster.kubectl().ok(&["create", "namespace", NAMESPACE]).await.unwrap();
+        installations.push(ArgoCd::start_in(cluster, &dir.path().join(name), ResourceHealth::InCache).await);
+    }
+    hub.apply_server_side(&admin_cluster_secret(&playground, EAST).to_string()).await.unwrap();
+    let application = |host: &Kubectl, destination: &Kubectl, cluster, name| Application {
+        host: host.clone(),
+        destination: (destination.clone(), cluster),
+        repository: dir.path().join("git").join(name),
+        name,
+    };
+    let canaries = [
+        ("plain", GitWorkload::plain()),
+        ("all-fields", GitWorkload::with_all_fields()),
+        ("all-fields-ssa", GitWorkload::with_all_fields()),
+        ("only-type", GitWorkload::with(json!({"strategy": {"type": "RollingUpdate"}}))),
+        ("partitioned", GitWorkload::partitioned()),
+        ("central-plain-ssa", GitWorkload::plain()),
+        ("central-all-fields", GitWorkload::with_all_fields()),
+    ]
+    .map(async |(name, workload)| {
+        let (host, cluster) = if name.starts_with("central") { (&hub, EAST) } else { (&member, "in-cluster") };
+        workload.has_a_canary(&playground, &application(host, &member, cluster, name), name).await;
+    });
+    let pauses = ["paused", "paused-ssa"].map(async |name| {
+        pause_survives_unless_git_sets_it(&playground, &application(&hub, &hub, "in-cluster", name), name, false).await;
+    });
+    tokio::join!(futures::future::join_all(canaries), futures::future::join_all(pauses));
+    for argo_cd in installations {
+        argo_cd.stop().await;
+    }
     stop_fleet(playground).await;
 }
 
@@ -278,6 +363,10 @@ async fn wait_for_sync(playground: &Playground, member: &str) {
 
 impl ArgoCd {
     async fn start(playground: &Playground, dir: &Path, health: ResourceHealth) -> Self {
+        Self::start_in(playground.hub(), dir, health).await
+    }
+
+    async fn start_in(cluster: &ControlPlane, dir: &Path, health: ResourceHealth) -> Self {
         let assets = Assets::ensure(&Tool::ARGO_CD, &Progress::stderr()).await.unwrap();
         let logs = dir.join("argo-cd");
         std::fs::create_dir_all(&logs).unwrap();
@@ -285,13 +374,13 @@ impl ArgoCd {
         let number = |index: usize| ports[index].number().to_string();
         let address_at = |index: usize| format!("127.0.0.1:{}", ports[index].number());
         let crd_files = crd_files().await;
-        let kubectl = playground.kubectl();
+        let kubectl = cluster.kubectl();
         for file in &crd_files {
             kubectl.apply_server_side(&std::fs::read_to_string(file).unwrap()).await.unwrap();
         }
         kubectl.wait_for_resources(&["applications", "applicationsets", "appprojects"]).await.unwrap();
         kubectl.apply_server_side(&settings_manifest()).await.unwrap();
-        let kubeconfig = playground.hub().kubeconfig().display().to_string();
+        let kubeconfig = cluster.kubeconfig().display().to_string();
         let launch = |tool: Tool| {
             let home = logs.display().to_string();
             Launch::new(assets.path(tool)).env("ARGOCD_GPG_ENABLED", "false").env("HOME", &home).env("TMPDIR", &home)
@@ -394,14 +483,18 @@ fn cluster_secret(member: &str, server: &Value, config: &Value) -> Value {
            "stringData": {"name": member, "server": server, "config": config.to_string()}})
 }
 
+fn admin_cluster_secret(playground: &Playground, member: &str) -> Value {
+    let kubeconfig = admin_kubeconfig(playground, member);
+    let (cluster, user) = (&kubeconfig["clusters"][0]["cluster"], &kubeconfig["users"][0]["user"]);
+    let tls = json!({"caData": cluster["certificate-authority-data"], "certData": user["client-certificate-data"],
+                     "keyData": user["client-key-data"]});
+    cluster_secret(member, &cluster["server"], &json!({"tlsClientConfig": tls}))
+}
+
 /// Returns the cluster Secrets and an `ApplicationSet` that generates one application per cluster.
 fn cluster_secrets_and_application_set(playground: &Playground, repository: &str) -> String {
     let clusters = MEMBERS.map(|member| {
-        let kubeconfig = admin_kubeconfig(playground, member);
-        let (cluster, user) = (&kubeconfig["clusters"][0]["cluster"], &kubeconfig["users"][0]["user"]);
-        let tls = json!({"caData": cluster["certificate-authority-data"], "certData": user["client-certificate-data"],
-                         "keyData": user["client-key-data"]});
-        let mut secret = cluster_secret(member, &cluster["server"], &json!({"tlsClientConfig": tls}));
+        let mut secret = admin_cluster_secret(playground, member);
         secret["metadata"]["labels"]["env"] = "prod".into();
         secret
     });

@@ -9,6 +9,7 @@
 mod common;
 mod flux_install;
 mod gitops_example;
+mod gitops_sync;
 mod helm_release;
 
 use std::path::{Path, PathBuf};
@@ -32,6 +33,7 @@ use e2e::ports::Port;
 use e2e::process::Launch;
 use e2e::progress::Progress;
 use gitops_example::{CLUSTERS, Example, GitOpsTool, VENUS};
+use gitops_sync::{GitWorkload, Source, pause_survives_unless_git_sets_it};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 use tokio::process::Command;
@@ -121,6 +123,60 @@ async fn canary_works_with_real_flux_once_image_is_ignored() {
     tag_rolls_out_and_bad_tag_rolls_back(&playground).await;
     rollout_waits_until_flux_ignores_image(&playground).await;
     rule_48_flux_waits_for_success(&playground, &flux, dir.path()).await;
+    flux.stop().await;
+    stop_fleet(playground).await;
+}
+
+/// An `OCIRepository` and a Kustomization with the same name, in the namespace `default`.
+struct Artifact<'a> {
+    flux: &'a Flux,
+    dir: &'a Path,
+    cluster: Kubectl,
+    name: &'a str,
+}
+
+impl Source for Artifact<'_> {
+    fn destination(&self) -> Kubectl {
+        self.cluster.clone()
+    }
+
+    async fn publish(&self, object: &Value, commit: &str) {
+        self.flux.push(self.dir, commit, &object.to_string()).await;
+        let mut list: Value = self.flux.objects("default", commit).parse().unwrap();
+        let kustomization = &mut list["items"][1]["spec"];
+        (kustomization["wait"], kustomization["sourceRef"]["name"]) = (false.into(), self.name.into());
+        for index in [0, 1] {
+            list["items"][index]["metadata"]["name"] = self.name.into();
+        }
+        self.cluster.apply_server_side(&list.to_string()).await.unwrap();
+    }
+
+    async fn ignore(&self, rule: &str) {
+        let patch = ["patch", "kustomization", self.name, "--type=merge", "-p", &format!("spec: {{{rule}}}")];
+        self.cluster.ok(&patch).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_89_pause_and_pod_canary_survive_real_flux() {
+    let dir = TestDir::new("flux-sync").unwrap();
+    let playground = start_fleet(Options::new(dir.path(), 0, 1).named(&[EAST])).await;
+    let flux = Flux::start(&playground, dir.path()).await;
+    let source = |cluster, name| Artifact { flux: &flux, dir: dir.path(), cluster, name };
+    let canaries = [
+        ("plain", GitWorkload::plain()),
+        ("all-fields", GitWorkload::with_all_fields()),
+        ("deadline", GitWorkload::with(json!({"progressDeadlineSeconds": 300}))),
+        ("partitioned", GitWorkload::partitioned()),
+    ]
+    .map(async |(name, workload)| {
+        workload.has_a_canary(&playground, &source(member_kubectl(&playground, EAST), name), name).await;
+    });
+    let on_hub = source(playground.kubectl(), "paused");
+    tokio::join!(
+        futures::future::join_all(canaries),
+        pause_survives_unless_git_sets_it(&playground, &on_hub, "paused", true)
+    );
     flux.stop().await;
     stop_fleet(playground).await;
 }
@@ -454,6 +510,10 @@ impl BlockedApp<'_> {
 
 impl Flux {
     async fn start(playground: &Playground, dir: &Path) -> Self {
+        Self::start_with(playground, dir, &[]).await
+    }
+
+    async fn start_with(playground: &Playground, dir: &Path, helm_controller_flags: &[&str]) -> Self {
         let assets = Assets::ensure(&Tool::FLUX, &Progress::stderr()).await.unwrap();
         let logs = dir.join("flux");
         std::fs::create_dir_all(&logs).unwrap();
@@ -486,6 +546,8 @@ impl Flux {
                     std::fs::create_dir_all(&data).unwrap();
                     launch = launch.arg("--storage-path").arg(data);
                     launch = launch.args(["--storage-addr", &storage, "--storage-adv-addr", &storage]);
+                } else if tool == Tool::HelmController {
+                    launch = launch.args(helm_controller_flags.iter().copied());
                 } else if tool == Tool::KustomizeController {
                     // Otherwise each rollback first waits for a health check, which takes at least 30s to fail.
                     launch = launch.arg("--feature-gates=CancelHealthCheckOnNewRevision=true");

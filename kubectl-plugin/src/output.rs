@@ -58,10 +58,12 @@ pub(crate) fn format_waiting_run(run: &RunStatus, now: Timestamp) -> String {
     format!("{}: {}", format_run(run), format_waiting(&run.waiting_on, now))
 }
 
-/// Formats the health of the clusters: "1/4 healthy" or, after a rollback, "healthy: 4/4 at ab12cd3".
+/// Formats the count of updated clusters: "1/4 updated" or, after a rollback, "0/4 updated (4 healthy at v1)".
 pub(crate) fn format_health(status: &ClusterScopeRolloutStatus) -> String {
-    let summary = &status.healthy_summary;
-    if status.phase == Some(Phase::RolledBack) { format!("healthy: {summary}") } else { format!("{summary} healthy") }
+    match status.healthy_summary.split_once(' ') {
+        Some((count, note)) => format!("{count} updated {note}"),
+        None => format!("{} updated", status.healthy_summary),
+    }
 }
 
 /// Formats the changes to one object, after an empty line.
@@ -107,7 +109,7 @@ pub(crate) fn format_notes(
     notes.into_iter().flatten().collect()
 }
 
-/// Formats the progress of a stage, for example "prod: Pending, 0/4 healthy, approval required". If the stage
+/// Formats the progress of a stage, for example "prod: Pending, 0/4 updated, approval required". If the stage
 /// runs an earlier revision instead, only the health at that revision is shown.
 pub(crate) fn format_stage(stage: &StageStatus, status: &ClusterScopeRolloutStatus) -> String {
     let StageStatus { name, phase, total, healthy, failed, pending_approvals, running } = stage;
@@ -115,7 +117,7 @@ pub(crate) fn format_stage(stage: &StageStatus, status: &ClusterScopeRolloutStat
     let approval = if pending_approvals.is_empty() { "" } else { ", approval required" };
     let earlier = running.as_ref().filter(|running| Some(&running.revision) != status.revision.as_ref());
     let lacks_revision = status.phase == Some(Phase::RolledBack) || (earlier.is_some() && *healthy == 0);
-    let health = if lacks_revision { String::new() } else { format!(", {healthy}/{total} healthy") };
+    let health = if lacks_revision { String::new() } else { format!(", {healthy}/{total} updated") };
     let earlier = earlier
         .map(|one| format!("; runs {}, {}/{total} healthy", one.revision.with_version(&one.version), one.healthy));
     format!("{name}: {}{health}{failed}{approval}{}", phase.as_str(), earlier.unwrap_or_default())
@@ -157,6 +159,13 @@ pub(crate) fn print_sanitized(lines: &str) {
 
 pub(crate) fn sanitize_lines(lines: &str) -> String {
     lines.split('\n').map(sanitize_line).collect::<Vec<_>>().join("\n")
+}
+
+/// Warns if Argo CD or Flux will revert a merge patch. `object` is the state before the patch.
+pub(crate) fn warn_of_revert(object: &impl serde::Serialize, patch: &serde_json::Value) {
+    if let Some(revert) = rollout_client::gitops::find_revert(object, patch) {
+        eprintln!("Warning: {revert}. Make the same change in Git.");
+    }
 }
 
 #[cfg(test)]

@@ -1,20 +1,27 @@
 //! Checks the payload of a planned rollout. Reads only what the policy would let that rollout read.
 
+use std::collections::BTreeMap;
+
 use crds::permissions::RequiredPermissions;
+use crds::pod_canary::is_supported_kind;
 use crds::{Manifest, ObjectRef, PayloadFinding, PayloadQuery, QueryResult, Verdict, WorkloadKind};
 use field_ownership::handover::helm_release;
+use field_ownership::pod_canary::without_canary;
 use kube::api::DynamicObject;
 use kube::{Api, Client};
 use prometheus_query::with_causes;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::apply::errors::Error;
+use crate::apply::images::field_manager_name;
 use crate::apply::manifests::permissions::PermissionCheck;
+use crate::apply::pod_canary::support::find_obstacle;
 use crate::apply::policy::Policy;
 use crate::cluster;
 use crate::cluster::discovery::DiscoveryCache;
-use crate::cluster::gitops::GitOpsOwner;
+use crate::cluster::gitops::{FieldsToSet, GitOpsOwner};
 use crate::cluster::permissions::PermissionCache;
+use crate::cluster::workload::Workload;
 
 pub(super) async fn check_payload(client: &Client, policy: &Policy, query: &PayloadQuery) -> QueryResult {
     // A plan has its own caches, so that it cannot evict the entries of runs.
@@ -22,7 +29,7 @@ pub(super) async fn check_payload(client: &Client, policy: &Policy, query: &Payl
     let permissions = PermissionCache::default();
     let check = PermissionCheck { client, policy, kinds: &kinds, permissions: &permissions };
     let result = match query {
-        PayloadQuery::Images(object) | PayloadQuery::Fields(object) => read_object(&check, object, query).await,
+        PayloadQuery::Images { object, .. } | PayloadQuery::Fields(object) => read_object(&check, object, query).await,
         PayloadQuery::Manifests(outlines) => check_manifests(&check, outlines).await,
     };
     let finding = match result {
@@ -53,7 +60,7 @@ async fn read_object(
     query: &PayloadQuery,
 ) -> Result<PayloadFinding, Error> {
     let PermissionCheck { client, policy, kinds, .. } = *check;
-    let sets_images = matches!(query, PayloadQuery::Images(_));
+    let sets_images = matches!(query, PayloadQuery::Images { .. });
     let is_plain = sets_images && object.group() == "apps" && WorkloadKind::from_name(&object.kind).is_some();
     if is_plain {
         policy.check_images_of(object)?;
@@ -81,5 +88,37 @@ async fn read_object(
         Some(_) => None,
         None => helm_release(&json!(live)).map(|(namespace, name)| format!("{namespace}/{name}")),
     };
-    Ok(PayloadFinding::Found { containers, release })
+    let (conflict, obstacle) = match query {
+        PayloadQuery::Images { rollout, images, .. } if is_plain => {
+            predict_holds(client, object, json!(live), rollout, images).await?
+        }
+        _ => (None, None),
+    };
+    Ok(PayloadFinding::Found { containers, release, conflict, obstacle })
+}
+
+/// Returns the GitOps conflict and the obstacle to a pod canary that an update of `live` to `images` would report.
+async fn predict_holds(
+    client: &Client,
+    object: &ObjectRef,
+    live: Value,
+    rollout: &str,
+    images: &BTreeMap<String, String>,
+) -> Result<(Option<String>, Option<String>), Error> {
+    let Some(workload) = Workload::from_json(&live).filter(|workload| !workload.runs_images(images)) else {
+        return Ok((None, None));
+    };
+    let paths = &workload.paths_of(images);
+    let manager = &field_manager_name(rollout);
+    let fields = FieldsToSet { object: ("apps", &object.kind, &object.name), paths, manager };
+    let conflict = match &workload.gitops_owner {
+        Some(owner) => owner.predict_conflict(client, fields).await,
+        None => None,
+    };
+    // The hub itself knows that other kinds have no pod canary.
+    if workload.desired == 0 || !is_supported_kind(object) {
+        return Ok((conflict, None));
+    }
+    let obstacle = find_obstacle(client, object, &without_canary(live), Some(fields)).await?;
+    Ok((conflict, obstacle.map(|obstacle| format!("{object} {obstacle}"))))
 }

@@ -12,9 +12,10 @@ use std::time::Instant;
 use crds::{AssignedWorkload, Intent, ReportOutcome, images_hash};
 use kube::api::PatchParams;
 
-pub(super) use self::patch::field_manager_name;
+pub(crate) use self::patch::field_manager_name;
 use self::plan::{ImageStep, plan_image_step};
 use super::change_log::{WritePurpose, describe_images};
+use super::drift_events::RepairedWorkload;
 use super::errors::{Error, Rejection};
 use super::pod_canary::{CanaryAction, CanaryTarget};
 use super::state_machine::{Assessment, apply_result_label};
@@ -54,12 +55,12 @@ impl Applier {
         }
         if let Some(live) = &mut live {
             self.detect_rewritten_images(assignment, target, live).await;
+            Box::pin(self.sync_image_canary(assignment, target, live)).await?;
             if let Some(message) = self.find_image_gitops_conflict(assignment, target, live).await {
                 let assessment =
                     plan::build_assessment(assignment, Some(live), ReportOutcome::ManagedByGitOps, message);
                 return Ok(Some(assessment.into()));
             }
-            Box::pin(self.sync_image_canary(assignment, target, live)).await?;
         }
         match (plan_image_step(assignment, live.as_ref()), live.as_ref()) {
             (ImageStep::Report(mut assessment), live) => {
@@ -76,8 +77,7 @@ impl Applier {
                     && replaces_pods
                     && let Some(observed) = &mut assessment.workload
                 {
-                    let support =
-                        Box::pin(self.find_image_support(&target.object(), &Kind::of_workload(target.kind))).await?;
+                    let support = Box::pin(self.find_image_support(assignment, target)).await?;
                     observed.pod_canary_support = Some(Box::new(support));
                 }
                 let images = plan::desired_images(assignment);
@@ -146,7 +146,7 @@ impl Applier {
         let owner = live.gitops_owner.as_ref()?;
         let desired = plan::desired_images(assignment).filter(|desired| !live.runs_images(desired))?;
         let manager = field_manager_name(&assignment.spec.rollout.name);
-        let paths: Vec<String> = desired.keys().filter_map(|name| live.image_paths.get(name).cloned()).collect();
+        let paths = live.paths_of(&desired);
         let fields =
             FieldsToSet { object: ("apps", target.kind.as_str(), &target.name), paths: &paths, manager: &manager };
         let is_reverted = |name: &String| {
@@ -285,8 +285,11 @@ impl Applier {
         let intent = assignment.spec.intent.as_str();
         tracing::info!(rollout, intent, fence = %assignment.spec.fence, drifted, "applied images");
         let purpose = if drifted { WritePurpose::Repair } else { WritePurpose::Apply };
-        self.changes.record(assignment, purpose, &describe_images(assignment, &live.images(), &applied.images()));
+        let change = &describe_images(assignment, &live.images(), &applied.images());
+        self.changes.record(assignment, purpose, change);
         if drifted {
+            let workload = RepairedWorkload { object: &target.object(), uid: &applied.uid, change };
+            self.drift_events.publish(&self.client, assignment, &workload);
             self.drift_repairs.record(assignment, Instant::now());
         }
         // Treat any image that an admission policy rewrote as equivalent to the requested one.

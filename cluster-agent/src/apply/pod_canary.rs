@@ -3,7 +3,7 @@
 //! The rest of the applier sees a workload without its borrowed fields, so they are neither drift nor part of a snapshot.
 //! Only the writes here know about them.
 
-mod support;
+pub(crate) mod support;
 
 use crds::pod_canary::{check_workload, is_supported_kind, is_used_by, replaces_pods};
 use crds::{Intent, ObjectRef, ReportOutcome};
@@ -38,15 +38,17 @@ pub(super) enum CanaryAction {
     Sync,
     /// Restore the old template, because no field makes Kubernetes take new pods back. The next apply ends this.
     Recreate,
-    /// Remove the canary if a user has undone it.
+    /// Remove the canary if a user or a GitOps tool has undone it.
     FinishUndo,
 }
 
 impl CanaryAction {
     /// Returns the action for a workload that has borrowed fields.
     pub(super) fn choose(assignment: &Assignment, is_in_sync: bool, recreation: Option<Recreation>) -> Option<Self> {
-        let leaves_drift =
-            matches!(assignment.reported_outcome(), Some(ReportOutcome::Contended | ReportOutcome::Drifted));
+        let leaves_drift = matches!(
+            assignment.reported_outcome(),
+            Some(ReportOutcome::Contended | ReportOutcome::Drifted | ReportOutcome::ManagedByGitOps)
+        );
         match (is_in_sync, recreation) {
             _ if assignment.spec.intent == Intent::Observe => None,
             (true, Some(Recreation::Needed)) => Some(Self::Recreate),

@@ -2,6 +2,8 @@
 //!
 //! Finding the owner and evaluating its ignore rules is pure. Reading the owner object requires a client.
 
+mod pod_canary;
+
 use crds::{Intent, OnDrift, ReportOutcome};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::DynamicObject;
@@ -142,16 +144,29 @@ impl GitOpsOwner {
         reverts.then(|| self.conflict_message(fields))
     }
 
+    /// Returns a message for the user if the configuration of the owner shows that it would revert these fields.
+    pub async fn predict_conflict(&self, client: &Client, fields: FieldsToSet<'_>) -> Option<String> {
+        let handling = self.read_field_handling(client, fields).await;
+        (handling == FieldHandling::Reverted).then(|| self.conflict_message(fields))
+    }
+
     async fn read_field_handling(&self, client: &Client, fields: FieldsToSet<'_>) -> FieldHandling {
+        match self.read(client).await {
+            Some(object) if self.ignores_fields(&object, fields) => FieldHandling::Ignored,
+            Some(_) => FieldHandling::Reverted,
+            None => FieldHandling::Unknown,
+        }
+    }
+
+    /// Returns the owner, if it is in this cluster and the agent can read it.
+    async fn read(&self, client: &Client) -> Option<Value> {
         let resource = self.tool.resource();
         let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), &self.namespace, &resource);
         match call("read the GitOps owner", api.get_opt(&self.name)).await {
-            Ok(Some(object)) if self.ignores_fields(&object.data, fields) => FieldHandling::Ignored,
-            Ok(Some(_)) => FieldHandling::Reverted,
-            Ok(None) => FieldHandling::Unknown,
+            Ok(object) => object.map(|object| object.data),
             Err(error) => {
                 tracing::debug!(error = with_causes(&error), owner = %self, "failed to check whether the GitOps owner ignores the fields");
-                FieldHandling::Unknown
+                None
             }
         }
     }
@@ -166,16 +181,13 @@ impl GitOpsOwner {
                 is_true(at("/spec/suspend")) || array_items(at("/spec/ignore")).any(|entry| flux_ignores(entry, fields))
             }
             OwnerKind::HelmRelease => {
-                let corrects_drift = at("/spec/driftDetection/mode").and_then(Value::as_str) == Some("enabled");
                 let ignored = array_items(at("/spec/driftDetection/ignore")).any(|entry| flux_ignores(entry, fields));
-                is_true(at("/spec/suspend")) || !corrects_drift || ignored
+                is_true(at("/spec/suspend")) || !corrects_helm_drift(object) || ignored
             }
             OwnerKind::Application => {
                 let self_heals = is_true(at("/spec/syncPolicy/automated/selfHeal"));
-                let respects_ignore_differences =
-                    array_items(at("/spec/syncPolicy/syncOptions")).any(|item| item == "RespectIgnoreDifferences=true");
                 !self_heals
-                    || (respects_ignore_differences
+                    || (respects_ignore_differences(object)
                         && array_items(at("/spec/ignoreDifferences")).any(|entry| application_ignores(entry, fields)))
             }
             OwnerKind::ApplicationSet => {
@@ -189,10 +201,18 @@ impl GitOpsOwner {
 
     /// Formats a message that names the owner and the configuration that makes it ignore the fields.
     pub fn conflict_message(&self, fields: FieldsToSet<'_>) -> String {
+        let (_, kind, name) = fields.object;
+        let config = self.format_ignore_rule(fields);
+        format!(
+            "{kind} {name} is managed by {self}, which reverts it to the state in Git. To ignore the field, set {config}"
+        )
+    }
+
+    fn format_ignore_rule(&self, fields: FieldsToSet<'_>) -> String {
         let (group, kind, name) = fields.object;
         let quoted: Vec<String> = fields.paths.iter().map(|path| format!("\"{path}\"")).collect();
         let ignore = format!("{{target: {{kind: {kind}, name: {name}}}, paths: [{}]}}", quoted.join(", "));
-        let config = match self.tool {
+        match self.tool {
             OwnerKind::Kustomization => format!("spec.ignore: [{ignore}] (Flux 2.9 or newer)"),
             OwnerKind::HelmRelease => format!("spec.driftDetection.ignore: [{ignore}]"),
             // `managedFieldsManagers` would be simpler, but it fails silently if Kubernetes is newer than Argo CD's
@@ -205,10 +225,7 @@ impl GitOpsOwner {
             OwnerKind::ApplicationSet => {
                 format!("spec.ignoreApplicationDifferences: [{{jsonPointers: [{}]}}]", quoted.join(", "))
             }
-        };
-        format!(
-            "{kind} {name} is managed by {self}, which reverts it to the state in Git. To ignore the field, set {config}"
-        )
+        }
     }
 }
 
@@ -240,6 +257,15 @@ impl OwnerKind {
             Self::Application | Self::ApplicationSet => manager.starts_with("argocd-"),
         }
     }
+}
+
+fn corrects_helm_drift(release: &Value) -> bool {
+    release["spec"]["driftDetection"]["mode"] == "enabled"
+}
+
+/// Returns true if a sync of the Application keeps the ignored fields.
+fn respects_ignore_differences(application: &Value) -> bool {
+    array_items(application.pointer("/spec/syncPolicy/syncOptions")).any(|item| item == "RespectIgnoreDifferences=true")
 }
 
 fn is_true(value: Option<&Value>) -> bool {
@@ -278,15 +304,15 @@ fn flux_ignores(entry: &Value, FieldsToSet { object: (_, kind, name), paths, .. 
         && are_covered(entry.get("paths"), paths)
 }
 
+/// Returns true if an entry of Argo CD's `ignoreDifferences` may be about the object of these fields.
+fn targets_object(entry: &Value, FieldsToSet { object: (group, kind, name), .. }: FieldsToSet<'_>) -> bool {
+    may_match(entry.get("group"), group) && may_match(entry.get("kind"), kind) && may_match(entry.get("name"), name)
+}
+
 /// Returns true if an entry of Argo CD's `ignoreDifferences` covers these fields.
-fn application_ignores(
-    entry: &Value,
-    FieldsToSet { object: (group, kind, name), paths, manager }: FieldsToSet<'_>,
-) -> bool {
-    let matches_target = may_match(entry.get("group"), group)
-        && may_match(entry.get("kind"), kind)
-        && may_match(entry.get("name"), name);
-    matches_target
+fn application_ignores(entry: &Value, fields: FieldsToSet<'_>) -> bool {
+    let FieldsToSet { paths, manager, .. } = fields;
+    targets_object(entry, fields)
         && (array_items(entry.get("managedFieldsManagers")).any(|ignored_manager| ignored_manager == manager)
             || are_covered(entry.get("jsonPointers"), paths)
             || array_items(entry.get("jqPathExpressions")).next().is_some())

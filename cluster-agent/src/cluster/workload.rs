@@ -149,6 +149,11 @@ impl Workload {
             .all(|(name, image)| [&live, &self.rewritten].iter().any(|observed| observed.get(name) == Some(image)))
     }
 
+    /// Returns the JSON pointers to the images of the containers in `images`.
+    pub fn paths_of(&self, images: &BTreeMap<String, String>) -> Vec<String> {
+        images.keys().filter_map(|name| self.image_paths.get(name).cloned()).collect()
+    }
+
     /// Records a requested image as rewritten if the live image equals the one in `admitted`, the API server's response
     /// to the request.
     pub fn record_rewritten(&mut self, requested: &BTreeMap<String, String>, admitted: &Self) {

@@ -1,5 +1,7 @@
 //! Queries that an agent runs in its cluster on behalf of the leader, and their results.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{Check, Verdict};
@@ -41,7 +43,14 @@ pub enum ProviderQuery {
 #[serde(rename_all = "camelCase")]
 pub enum PayloadQuery {
     /// Only the images of a workload or `CronJob`.
-    Images(crate::ObjectRef),
+    Images {
+        /// The workload.
+        object: crate::ObjectRef,
+        /// The name of the rollout.
+        rollout: String,
+        /// The member's new images by container.
+        images: BTreeMap<String, String>,
+    },
     /// Fields of any object.
     Fields(crate::ObjectRef),
     /// Manifests, each as the JSON of its [`crate::permissions::RequiredPermissions::outline`].
@@ -66,6 +75,10 @@ pub enum PayloadFinding {
         containers: Vec<String>,
         /// `NAMESPACE/NAME` of the release, if the Helm CLI manages the object.
         release: Option<String>,
+        /// The message of `ManagedByGitOps`, if Argo CD or Flux is known to revert the new images.
+        conflict: Option<String>,
+        /// Why the update to the new images cannot have a pod canary.
+        obstacle: Option<String>,
     },
 }
 

@@ -101,6 +101,10 @@ fn every_example_is_tested_and_indexed() {
     let mut tested: BTreeSet<_> = WITHOUT_PROMETHEUS.iter().chain(&WITH_PROMETHEUS).map(|(file, _)| *file).collect();
     // `notifications.rs` configures these receivers.
     tested.insert("notifications-values.yaml");
+    // `ci.rs` validates this one.
+    tested.insert("image-automation.yaml");
+    // `adopt.rs` generates and applies this one.
+    tested.insert("adopted.yaml");
     // `freeze.rs` applies this one.
     tested.insert("freeze.yaml");
     // `render.rs` generates and applies this one.
@@ -280,7 +284,7 @@ fn adapt_rollout(manifest: &str, name: &str, image: &str, pause_seconds: u32) ->
         ("/spec/workload/namespace", json!("shop")),
         ("/spec/analysis/interval", json!(5)),
         ("/spec/analysis/initialDelay", json!(0)),
-        ("/spec/rolloutStrategy/canary/soakSeconds", json!(pause_seconds)),
+        ("/spec/rolloutStrategy/canary/soak", json!(pause_seconds)),
         ("/spec/dependsOn/0/name", json!(DEPENDENCY)),
         ("/spec/rolloutStrategy/stages/0/soak", json!(pause_seconds)),
     ];
@@ -394,7 +398,7 @@ async fn check_argo_cd(playground: &Playground, name: &str) {
 
 /// The kubeconfig is a placeholder, so the controller tracks the member but never reaches it.
 async fn check_agentless(playground: &Playground) {
-    let get = ["get", "mc", "prod-eu", r#"-o=jsonpath={.status.conditions[?(@.type=="Reachable")].reason}"#];
+    let get = ["get", "membercluster", "prod-eu", r#"-o=jsonpath={.status.conditions[?(@.type=="Reachable")].reason}"#];
     wait_for_output(&playground.kubectl(), &get, "NeverConnected").await;
 }
 

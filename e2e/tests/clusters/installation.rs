@@ -29,7 +29,7 @@ async fn install_enroll_and_first_rollout_succeed() {
     // Enroll in two steps, as when no machine can reach both clusters.
     let printed = fleet.plugin.ok(&["enroll", MEMBERS[1], "--label", "env=prod"]).await.unwrap();
     fleet.members[1].kubectl().ok_with_input(&["apply", "--server-side", "-f", "-"], &printed).await.unwrap();
-    fleet.hub.kubectl().ok(&["wait", "mc", MEMBERS[1], "--for=condition=Reachable", "--timeout=110s"]).await.unwrap();
+    fleet.hub.kubectl().ok(&["wait", "membercluster", MEMBERS[1], "--for=condition=Reachable", "--timeout=110s"]).await.unwrap();
     fleet.roll_out("first", V2).await;
     // Without an address, the plugin connects through the hub's API server.
     let runs = fleet.plugin.ok(&["history", "first"]).await.unwrap();
@@ -115,7 +115,7 @@ async fn local_dashboard_acts_as_current_user(fleet: &InstalledFleet) {
     assert_eq!(dashboard.get("/api/v1/me").await.unwrap().text().await.unwrap(), r#"{"user":"admin"}"#);
     let mut events = dashboard.get("/api/v1/rollouts?watch=true").await.unwrap();
     assert!(events.chunk().await.unwrap().is_some(), "the event stream is proxied too");
-    for (button, paused) in [("Pause", "true"), ("Continue", "false")] {
+    for (button, paused) in [("Pause", "true"), ("Continue", "")] {
         let body = serde_json::json!({"rollout": "first", "button": button, "run": 1, "step": 2});
         let action = http.post(format!("{url}/api/v1/actions")).header("cookie", cookie).json(&body);
         let forged = action.try_clone().unwrap().send().await.unwrap();
@@ -198,7 +198,7 @@ async fn certificate_is_bound_to_name_and_membership(fleet: &InstalledFleet) {
     let mut stream = member_client.post(format!("{}/v1/assignments", agent.controller_url)).send().await.unwrap();
     assert!(stream.chunk().await.unwrap().is_some());
 
-    fleet.hub.kubectl().ok(&["delete", "mc", "simulated-3"]).await.unwrap();
+    fleet.hub.kubectl().ok(&["delete", "membercluster", "simulated-3"]).await.unwrap();
     let end = async { while stream.chunk().await.is_ok_and(|chunk| chunk.is_some()) {} };
     tokio::time::timeout(Duration::from_secs(5), end).await.expect("the stream of a deleted member is closed");
     let deleted_error = renew("simulated-3").await.unwrap_err();
@@ -238,7 +238,7 @@ async fn undoing_a_change_does_not_undo_its_revocation(fleet: &InstalledFleet) {
         })
         .await;
         let annotated = r"--for=jsonpath={.metadata.annotations.rollout\.example\.com/enrolled-at}";
-        hub.ok(&["wait", "mc", name, annotated, "--timeout=60s"]).await.unwrap();
+        hub.ok(&["wait", "membercluster", name, annotated, "--timeout=60s"]).await.unwrap();
         renew().await.unwrap();
         let unused_token = fleet.simulated_agent(name, &[]).await;
         let mut stream = member_client.post(format!("{}/v1/assignments", agent.controller_url)).send().await.unwrap();
@@ -258,7 +258,7 @@ async fn undoing_a_change_does_not_undo_its_revocation(fleet: &InstalledFleet) {
         }
     }
     let revoked = r#"--for=jsonpath={.status.conditions[?(@.type=="Reachable")].reason}=CertificateRevoked"#;
-    hub.ok(&["wait", "mc", name, revoked, "--timeout=60s"]).await.unwrap();
+    hub.ok(&["wait", "membercluster", name, revoked, "--timeout=60s"]).await.unwrap();
 }
 
 /// An agent keeps its state when it is enrolled again, as is needed after its certificate expires or is stolen.

@@ -97,6 +97,44 @@ fn rule_89_recreate_holds_until_resumed() {
     });
 }
 
+/// The agent cannot read the Kustomization. `flux.rs` and `argo_cd.rs` have the same cases with the real tools.
+#[test]
+fn rule_89_canary_needs_flux_to_ignore_the_fields_in_git() {
+    CANARIES.run(async |playground| {
+        let mut case = Case::new(playground, EAST, "pods-flux");
+        let mut object = workload("Deployment", &case.name, "v1", deployment_spec(2));
+        object["metadata"]["namespace"] = IMAGES_NAMESPACE.into();
+        for key in ["name", "namespace"] {
+            object["metadata"]["labels"][format!("kustomize.toolkit.fluxcd.io/{key}")] = "pods-flux".into();
+        }
+        let (kubectl, manifest) = (case.kubectl(), object.to_string());
+        let as_flux = ["apply", "--server-side", "--force-conflicts", "--field-manager=kustomize-controller", "-f-"];
+        kubectl.ok_with_input(&as_flux, &manifest).await.unwrap();
+        case.run(&["rollout", "status", "deployment", &case.name]).await;
+        case.record().await;
+
+        case.release("v2", ONE_POD).await;
+        let message = wait_for_reason(playground, &case.name, "PodCanaryUnsupported").await.waiting_on.unwrap().message;
+        let declaration = "rollout.example.com/gitops-ignores-pod-canary=true";
+        assert_contains_all(
+            &message,
+            &[r#"/image", "/spec/minReadySeconds", "/spec/strategy/rollingUpdate"]"#, declaration],
+        );
+        let plan = playground.plugin().run(&["plan", &case.name]).await.unwrap();
+        assert_eq!(plan.code, Some(1), "{}", plan.stdout);
+        assert_contains_all(&plan.stdout, &["PodCanaryUnsupported", "/spec/minReadySeconds"]);
+        case.run(&["annotate", "deployment", &case.name, declaration]).await;
+        case.wait_for_canary("v1", "v2").await;
+
+        // Flux reverts the image after all, and the canary must not outlive it.
+        kubectl.ok_with_input(&as_flux, &manifest).await.unwrap();
+        wait_for_reason(playground, &case.name, "ManagedByGitOps").await;
+        let get = ["get", "deployment", &case.name, "-o=jsonpath={.spec.progressDeadlineSeconds}"];
+        wait_for_output(&kubectl, &get, "600").await;
+        case.wait_for_pods(&[("v1", 2)]).await;
+    });
+}
+
 /// Returns a Deployment with its own strategy and the `ConfigMap` that it reads. `v1` also has an unused `ConfigMap`.
 fn manifests(name: &str, tag: &str, currency: &str) -> String {
     let config_map = |name: &str| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"namespace": "shop", "name": name}, "data": {"CURRENCY": currency}});

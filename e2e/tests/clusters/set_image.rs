@@ -40,6 +40,11 @@ fn set_image_starts_a_run_that_status_follows() {
         assert_eq!(revisions.iter().find(|one| one.revision.short() == revision).unwrap().info.commit, "");
         let repeated = plugin.ok(&["set", "image", "checkout", &format!("app={V2}")]).await.unwrap();
         assert_contains_all(&repeated, &["unchanged", revision]);
+        // The old file wins on the client side, and conflicts on the server side.
+        let reapply = ["apply", "--dry-run=server", "-f-", "-o=jsonpath={.spec.workload.images.app}"];
+        assert_eq!(hub.ok_with_input(&reapply, &manifest).await.unwrap(), V1);
+        let conflict = hub.run_with_input(&[&reapply[..], &["--server-side"]].concat(), &manifest).await.unwrap();
+        assert_fails(&conflict, &[r#"conflict with "clusterrollout""#]);
 
         assert_fails(&plugin.run(&["pause", "--all"]).await.unwrap(), &["checkout", "--yes"]);
         let partial = plugin.run(&["pause", "absent", "csro/checkout", "-n", "shop", "--yes"]).await.unwrap();

@@ -448,7 +448,7 @@ async fn create_or_update_member(
     if is_agentless && connection.is_none() {
         bail!(
             "cluster {name} is agentless; add --agentless to replace its kubeconfig. To switch to an agent, first run: \
-            kubectl patch mc {name} --type=json --patch='[{{\"op\": \"remove\", \"path\": \"/spec/connection\"}}]'"
+            kubectl patch membercluster {name} --type=json --patch='[{{\"op\": \"remove\", \"path\": \"/spec/connection\"}}]'"
         );
     }
     let Some(existing) = existing else {
@@ -463,7 +463,8 @@ async fn create_or_update_member(
             patch["spec"]["connection"]["endpoint"] = Value::Null;
         }
         let parameters = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
-        with_timeout(members.patch(name, &parameters, &Patch::Merge(patch))).await?;
+        with_timeout(members.patch(name, &parameters, &Patch::Merge(&patch))).await?;
+        crate::output::warn_of_revert(&existing, &patch);
     }
     Ok(existing.metadata.uid.unwrap_or_default())
 }

@@ -23,11 +23,12 @@ pub(crate) async fn run(hub: &HubClient, arguments: &RebindArguments) -> Result<
         return Ok(());
     };
     let annotations = json!({BINDING_ANNOTATION: binding.to_annotation(name, mode)});
-    let patch = Patch::Merge(json!({"metadata": {"uid": member.uid(), "annotations": annotations}}));
+    let patch = json!({"metadata": {"uid": member.uid(), "annotations": annotations}});
     let parameters = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
-    with_timeout(members.patch(name, &parameters, &patch))
+    with_timeout(members.patch(name, &parameters, &Patch::Merge(&patch)))
         .await
         .context("rebinding requires patch on memberclusters")?;
+    crate::output::warn_of_revert(&member, &patch);
     match (mode, binding.cluster_id.as_str()) {
         (BindingMode::Ignored, _) => println!("{name}: left out of rollouts while it is a duplicate"),
         (_, "") => println!("{name}: unbound; previous states are discarded"),

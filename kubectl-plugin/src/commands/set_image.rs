@@ -38,7 +38,8 @@ pub(crate) async fn run(hub: &HubClient, name: &str, requested: Vec<(String, Str
         let annotations =
             json!({VERSION_ANNOTATION: null, COMMIT_ANNOTATION: null, "kubernetes.io/change-cause": null});
         let patch = json!({"metadata": {"annotations": annotations}, "spec": {"workload": {"images": images}}});
-        write_spec(hub, rollout, |_| patch.clone()).await?;
+        write_spec(hub, rollout.clone(), |_| patch.clone()).await?;
+        crate::output::warn_of_revert(&rollout, &patch);
         println!("clusterscoperollout/{name} image updated");
     }
     super::action::warn_if_paused(&updated);

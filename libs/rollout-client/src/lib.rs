@@ -10,6 +10,7 @@
 pub mod action;
 pub mod dashboard_api;
 pub mod diff;
+pub mod gitops;
 mod hub;
 pub mod pause;
 pub mod revision;
@@ -20,4 +21,6 @@ pub mod undo;
 pub use hub::{HubClient, UnauthenticatedError, with_timeout, write_unless_conflict};
 
 /// The field manager for writes made through this crate.
-pub const FIELD_MANAGER: &str = "kubectl-clusterrollout";
+///
+/// It must not start with `kubectl`. Flux takes over the fields of such managers, and removes those that Git lacks.
+pub const FIELD_MANAGER: &str = "clusterrollout";

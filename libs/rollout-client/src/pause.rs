@@ -5,6 +5,7 @@ use crds::{ActionKind, ClusterScopeRollout, Reason, WaitingOnStatus};
 use kube::ResourceExt as _;
 use serde_json::json;
 
+use crate::gitops::find_revert;
 use crate::run::{runs_with_action, shared_hold};
 use crate::{HubClient, with_timeout};
 
@@ -36,6 +37,8 @@ pub fn find_hold(rollout: &ClusterScopeRollout) -> Option<&WaitingOnStatus> {
 }
 
 /// Sets `spec.paused` and returns a message that describes the result, even if nothing changed.
+///
+/// Fails after the write if Argo CD or Flux will revert it, because a pause must not end unnoticed.
 pub async fn set_paused(hub: &HubClient, name: &str, paused: bool) -> Result<String> {
     let rollout = hub.rollout(name).await?;
     let verb = if paused { "paused" } else { "resumed" };
@@ -43,8 +46,13 @@ pub async fn set_paused(hub: &HubClient, name: &str, paused: bool) -> Result<Str
         return Ok(format!("clusterscoperollout/{name} unchanged (spec.paused is already {paused})"));
     }
     // The UID precondition prevents patching a recreated rollout with the same name.
-    let patch = json!({"metadata": {"uid": rollout.uid()}, "spec": {"paused": paused}});
+    // A resume removes the field, so that a GitOps tool that sets it owns it again.
+    let patch = json!({"metadata": {"uid": rollout.uid()}, "spec": {"paused": paused.then_some(true)}});
     with_timeout(hub.patch_rollout(name, &patch)).await?;
+    if let Some(revert) = find_revert(&rollout, &patch) {
+        let alternative = if paused { " To stop the run regardless, abort it or create a freeze." } else { "" };
+        bail!("rollout {name} is {verb} only temporarily: {revert}. Change the rollout in Git.{alternative}");
+    }
     Ok(match find_hold(&rollout) {
         Some(WaitingOnStatus { reason, message, .. }) if !paused && *reason != Reason::Paused => format!(
             "clusterscoperollout/{name} is no longer paused, but remains on hold ({reason}): {message} For the next steps, run: kubectl clusterrollout explain {name}"

@@ -11,6 +11,7 @@ use crds::{
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
+use crate::gitops::find_revert;
 use crate::revision::{find_unique, spec_revision, version_in_history};
 use crate::{HubClient, write_unless_conflict};
 
@@ -19,7 +20,16 @@ use crate::{HubClient, write_unless_conflict};
 const MAX_ATTEMPTS: usize = 5;
 
 /// Writes `payload` into the spec with [`write_spec`].
+///
+/// Fails if Argo CD or Flux would revert it. The tool would roll out the undone revision again, mixed with the fields that only
+/// the earlier payload has.
 pub async fn write_payload(hub: &HubClient, rollout: ClusterScopeRollout, payload: &FullPayload) -> Result<()> {
+    if let Some(revert) = find_revert(&rollout, &patch(&rollout, payload)) {
+        let name = rollout.name_any();
+        bail!(
+            "cannot undo rollout {name}: {revert}. Revert the commit instead. To take a revision back at once, run: kubectl clusterrollout rollback {name} --reason REASON"
+        );
+    }
     write_spec(hub, rollout, |current| patch(current, payload)).await
 }
 
@@ -165,8 +175,9 @@ fn patch(rollout: &ClusterScopeRollout, FullPayload { payload, manifests }: &Ful
         spec["substitute"][name] = json!(substitute.get(name));
     }
     let mut metadata = json!({"uid": rollout.uid(), "resourceVersion": rollout.resource_version()});
-    // A version can also come from an image tag. An annotation that no file sets would then name all later revisions too.
-    let version = if rollout.annotations().contains_key(crds::VERSION_ANNOTATION) { info.version.as_str() } else { "" };
+    // An annotation that no file sets would stay for all later revisions too.
+    let is_annotated = rollout.annotations().contains_key(crds::VERSION_ANNOTATION);
+    let version = if is_annotated { info.declared_version.as_str() } else { "" };
     for (key, value) in [
         (crds::VERSION_ANNOTATION, version),
         (crds::COMMIT_ANNOTATION, info.commit.as_str()),
@@ -376,9 +387,13 @@ mod tests {
     #[test]
     fn rule_81_undo_finds_a_version_and_restores_its_annotations() {
         let (mut rollout, mut history) = (rollout(4), history());
-        history.payloads.get_mut(&revision_of(1)).unwrap().info =
-            crds::RevisionInfo { version: "1.0".into(), commit: "c1".into(), source: String::new() };
-        let restored = full(select_revision(&rollout, &history, Some("1.0"), false).unwrap().1.clone());
+        history.payloads.get_mut(&revision_of(1)).unwrap().info = crds::RevisionInfo {
+            version: "v2".into(),
+            declared_version: "1.0".into(),
+            commit: "c1".into(),
+            source: String::new(),
+        };
+        let restored = full(select_revision(&rollout, &history, Some("v2"), false).unwrap().1.clone());
         assert_eq!(patch(&rollout, &restored)["metadata"]["annotations"], json!({crds::COMMIT_ANNOTATION: "c1"}));
         for key in [crds::VERSION_ANNOTATION, crds::SOURCE_ANNOTATION] {
             rollout.annotations_mut().insert(key.to_owned(), "later".to_owned());

@@ -1,15 +1,18 @@
 //! Determines before an update whether it could start with a pod canary. The hub knows whether its step asks for one.
 
 use crds::pod_canary::{Obstacle, check_workload, has_other_content, is_reloaded, is_used_by, replaces_pods};
-use crds::{CanaryPods, ObjectRef, PodCanarySupport};
+use crds::{AssignedWorkload, CanaryPods, ObjectRef, PodCanarySupport};
 use field_ownership::pod_canary::without_canary;
+use kube::Client;
 use serde_json::Value;
 
 use crate::apply::desired::DesiredObject;
 use crate::apply::errors::Error;
+use crate::apply::images::field_manager_name;
 use crate::apply::{Applier, SyncContext};
-use crate::cluster::assignment::truncate_message;
+use crate::cluster::assignment::{Assignment, MAX_MESSAGE_CHARS, truncate_message};
 use crate::cluster::discovery::Kind;
+use crate::cluster::gitops::FieldsToSet;
 use crate::cluster::workload::Workload;
 use crate::cluster::{claims, objects};
 use crate::health::readiness::items_at;
@@ -18,11 +21,16 @@ impl Applier {
     /// Returns the support for a change to the images of a workload.
     pub(in crate::apply) async fn find_image_support(
         &self,
-        object: &ObjectRef,
-        kind: &Kind,
+        assignment: &Assignment,
+        target: &AssignedWorkload,
     ) -> Result<PodCanarySupport, Error> {
-        let live = without_canary(objects::read(&self.client, object, kind).await?.unwrap_or_default());
-        Ok(self.find_obstacle(object, &live).await?.map(|obstacle| refuse(object, &obstacle)).unwrap_or_default())
+        let object = &target.object();
+        let live = objects::read(&self.client, object, &Kind::of_workload(target.kind)).await?.unwrap_or_default();
+        let paths = Workload::from_json(&live).map(|live| live.paths_of(&target.images)).unwrap_or_default();
+        let manager = &field_manager_name(&assignment.spec.rollout.name);
+        let images = FieldsToSet { object: ("apps", &object.kind, &object.name), paths: &paths, manager };
+        let obstacle = find_obstacle(&self.client, object, &without_canary(live), Some(images)).await?;
+        Ok(obstacle.map(|obstacle| refuse(object, &obstacle)).unwrap_or_default())
     }
 
     /// Returns the support for a change to manifests or fields, or `None` if it replaces no pod.
@@ -48,7 +56,7 @@ impl Applier {
             } else if workloads.len() == CanaryPods::MAX_WORKLOADS {
                 Some(Obstacle::TooMany)
             } else {
-                self.find_obstacle(object, &next).await?
+                find_obstacle(&self.client, object, &next, None).await?
             };
             if let Some(obstacle) = obstacle {
                 return Ok(Some(refuse(object, &obstacle)));
@@ -57,24 +65,29 @@ impl Applier {
         }
         Ok((!workloads.is_empty()).then(|| ctx.find_shared_objects(&workloads)))
     }
+}
 
-    async fn find_obstacle(&self, object: &ObjectRef, next: &Value) -> Result<Option<Obstacle>, Error> {
-        if let Err(obstacle) = check_workload(object, next) {
-            return Ok(Some(obstacle));
-        }
-        if Workload::from_json(next).is_some_and(|workload| workload.gitops_owner.is_some()) {
-            return Ok(Some(Obstacle::GitOps));
-        }
-        for volume in items_at(next, "/spec/template/spec/volumes") {
-            if let Some(claim) = volume["persistentVolumeClaim"]["claimName"].as_str()
-                && object.kind == "Deployment"
-                && claims::is_exclusive(&self.client, &object.namespace, claim).await?
-            {
-                return Ok(Some(Obstacle::Volume(claim.to_owned())));
-            }
-        }
-        Ok(None)
+/// Checks a workload whose update replaces pods. `images` are the changed fields, or `None` if the payload is its manifest.
+pub(crate) async fn find_obstacle(
+    client: &Client,
+    object: &ObjectRef,
+    next: &Value,
+    images: Option<FieldsToSet<'_>>,
+) -> Result<Option<Obstacle>, Error> {
+    if let Err(obstacle) = check_workload(object, next) {
+        return Ok(Some(obstacle));
     }
+    for volume in items_at(next, "/spec/template/spec/volumes") {
+        if let Some(claim) = volume["persistentVolumeClaim"]["claimName"].as_str()
+            && object.kind == "Deployment"
+            && claims::is_exclusive(client, &object.namespace, claim).await?
+        {
+            return Ok(Some(Obstacle::Volume(claim.to_owned())));
+        }
+    }
+    let Some(owner) = Workload::from_json(next).and_then(|workload| workload.gitops_owner) else { return Ok(None) };
+    let Some(images) = images else { return Ok(Some(Obstacle::GitOps)) };
+    Ok(owner.find_canary_conflict(client, next, images).await.map(Obstacle::Reverted))
 }
 
 impl SyncContext<'_> {
@@ -119,5 +132,7 @@ impl SyncContext<'_> {
 }
 
 fn refuse(object: &ObjectRef, obstacle: &Obstacle) -> PodCanarySupport {
-    PodCanarySupport { obstacle: Some(truncate_message(&format!("{object} {obstacle}"))), ..Default::default() }
+    // The text can have configuration to copy, whose values must not be elided.
+    let text = crds::truncate_middle(&format!("{object} {obstacle}"), MAX_MESSAGE_CHARS);
+    PodCanarySupport { obstacle: Some(text), ..Default::default() }
 }

@@ -93,7 +93,7 @@ pub(crate) fn check_obstacles(view: RunView<'_>) -> Result<(), WaitingOn> {
         let obstacle =
             members.first.first().and_then(|name| find_canary_obstacle(run, name, view.rollout.state, inputs));
         let obstacle = obstacle.map(|cause| cause.to_string()).unwrap_or_default();
-        let obstacle = format::truncate_middle(&obstacle, format::MAX_MESSAGE_CHARS / 2);
+        let obstacle = format::truncate_middle(&obstacle, format::MAX_MESSAGE_CHARS * 3 / 4);
         let text = format!("on {}: {obstacle}", members.format_clusters());
         // After `{pods: 1, approval: Required}`, a full update would pass the approval, so `resume` is not enough (rule
         // 9).

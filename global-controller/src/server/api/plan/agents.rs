@@ -1,4 +1,5 @@
-//! Asks the agents what only they know: their permissions, the workload and its containers, and whether Helm manages it.
+//! Asks the agents what only they know: their permissions, the workload and its containers, whether it can have
+//! a pod canary, and whether Helm, Argo CD or Flux manages it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,7 +10,7 @@ use crds::{
     PlannedContent, ProviderQuery, QueryResult, Scopes, Verdict, WaitingOnStatus, Workload, truncate_middle,
 };
 use futures::future::join_all;
-use rollout_core::{Reachability, RolloutName, ShortList, WaitingOn, named_clusters};
+use rollout_core::{Diagnosis, Finding, Reachability, RolloutName, ShortList, WaitingOn, named_clusters};
 use tokio::time::timeout;
 
 use super::payloads::PayloadReader;
@@ -32,6 +33,8 @@ const UNCHECKED: &str = "could not check the workload and the agent's permission
 enum Problem {
     Denied,
     Missing,
+    NoPodCanary,
+    GitOps,
     MaybeDenied,
     Unchecked,
     Helm,
@@ -94,8 +97,13 @@ impl AgentCheck {
     async fn ask_member(&self, planner: &Planner, member: &str, plan: &PlanResponse) -> Result<PayloadFinding, String> {
         let content = find_content(plan, member).ok_or("no variant matches")?;
         let query = self.queries.get(&content.variant).ok_or("the payload has too many objects or RBAC rules")?;
+        let mut query = query.clone();
+        if let PayloadQuery::Images { rollout, images, .. } = &mut query {
+            rollout.clone_from(&plan.name);
+            images.clone_from(&content.images);
+        }
         let agents = planner.measurer.agent_queries(PLAN_TENANT);
-        let sent = agents.send(member, vec![ProviderQuery::Payload(Box::new(query.clone()))], clock::now());
+        let sent = agents.send(member, vec![ProviderQuery::Payload(Box::new(query))], clock::now());
         let results = timeout(TIMEOUT, sent).await.or(Err("the agent did not respond"))?;
         match results.map_err(|error| error.to_string())?.pop() {
             Some(QueryResult::Finished(Verdict::Pass, json)) => {
@@ -114,7 +122,7 @@ impl AgentCheck {
         let mut groups: BTreeMap<_, Vec<String>> = BTreeMap::new();
         let mut missing = 0;
         for (member, answer) in answers {
-            if let Some((problem, text)) = self.find_problem(answer, find_content(plan, &member)) {
+            if let Some((problem, text)) = self.find_problem(answer, &member, plan) {
                 missing += usize::from(problem == Problem::Missing);
                 let text = truncate_middle(&text, MAX_TEXT_CHARS).replace(char::is_control, " ");
                 groups.entry((problem, text)).or_default().push(member);
@@ -124,10 +132,15 @@ impl AgentCheck {
             missing < plan.members && self.workload.as_ref().is_some_and(|one| one.if_missing == IfMissing::Skip);
         let rejected = WaitingOn::Rejected { members: ShortList::default() };
         let absent = WaitingOn::WorkloadMissing { members: ShortList::default(), workload: String::new() };
+        let no_canary =
+            WaitingOn::Preflight { finding: Finding::PodCanaryUnsupported, diagnosis: Diagnosis::default() };
+        let reverted = WaitingOn::ManagedByGitOps { members: ShortList::default() };
         for ((problem, text), members) in groups {
             let clusters = named_clusters(&members);
             match problem {
                 Problem::Denied => add_hold(&rejected, &text, &members, plan),
+                Problem::NoPodCanary => add_hold(&no_canary, &text, &members, plan),
+                Problem::GitOps => add_hold(&reverted, &text, &members, plan),
                 Problem::Missing if skips => plan.warnings.push(format!("a run would skip {clusters}: {text}")),
                 Problem::Missing if !self.has_dependencies => add_hold(&absent, &text, &members, plan),
                 Problem::Missing | Problem::MaybeDenied => plan.warnings.push(format!("a run may hold on {clusters}: {text}")),
@@ -142,7 +155,8 @@ impl AgentCheck {
     fn find_problem(
         &self,
         answer: Result<PayloadFinding, String>,
-        content: Option<&PlannedContent>,
+        member: &str,
+        plan: &PlanResponse,
     ) -> Option<(Problem, String)> {
         let object = self.workload.as_ref().map(Workload::object).unwrap_or_default();
         match answer {
@@ -151,18 +165,22 @@ impl AgentCheck {
             Ok(PayloadFinding::Denied(message)) => Some((Problem::Denied, message)),
             Ok(PayloadFinding::MaybeDenied(message)) => Some((Problem::MaybeDenied, message)),
             Ok(PayloadFinding::Missing) => Some((Problem::Missing, format!("{object} does not exist"))),
-            Ok(PayloadFinding::Found { containers, release }) => {
-                let wanted: BTreeSet<_> = self.workload.as_ref()?.images.keys().chain(content?.images.keys()).collect();
-                match wanted.iter().find(|name| !containers.contains(**name)) {
-                    Some(name) => {
-                        let names = containers.join(", ");
-                        Some((
-                            Problem::Missing,
-                            format!("{object} has no container '{name}'; its containers are {names}"),
-                        ))
-                    }
-                    None if wanted.is_empty() => None,
-                    None => Some((Problem::Helm, format!("{object} belongs to Helm release {}", release?))),
+            Ok(PayloadFinding::Found { containers, release, conflict, obstacle }) => {
+                let content = find_content(plan, member)?;
+                let wanted: BTreeSet<_> = self.workload.as_ref()?.images.keys().chain(content.images.keys()).collect();
+                if let Some(name) = wanted.iter().find(|name| !containers.contains(**name)) {
+                    let text =
+                        format!("{object} has no container '{name}'; its containers are {}", containers.join(", "));
+                    return Some((Problem::Missing, text));
+                }
+                let has_canary =
+                    plan.steps.iter().any(|step| step.pods.is_some() && step.adds.iter().any(|name| name == member));
+                // The configuration for a pod canary includes that for the images.
+                match (obstacle, conflict) {
+                    (Some(obstacle), _) if has_canary => Some((Problem::NoPodCanary, obstacle)),
+                    (_, Some(conflict)) => Some((Problem::GitOps, conflict)),
+                    _ if wanted.is_empty() => None,
+                    _ => Some((Problem::Helm, format!("{object} belongs to Helm release {}", release?))),
                 }
             }
         }
@@ -172,7 +190,11 @@ impl AgentCheck {
 fn build_workload_query(workload: &Workload) -> PayloadQuery {
     let object = workload.object();
     let sets_only_images = workload.set.iter().all(|field| object.is_cron_job() && field.container(&object).is_some());
-    if sets_only_images { PayloadQuery::Images(object) } else { PayloadQuery::Fields(object) }
+    if !sets_only_images {
+        return PayloadQuery::Fields(object);
+    }
+    // Each member gets its own images.
+    PayloadQuery::Images { object, rollout: String::new(), images: BTreeMap::new() }
 }
 
 fn build_manifest_queries(
@@ -239,13 +261,16 @@ mod tests {
     use crate::testing::objects::{checkout, config_map, set};
 
     fn found(container: &str) -> PayloadFinding {
-        PayloadFinding::Found { containers: vec![container.to_owned()], release: None }
+        PayloadFinding::Found { containers: vec![container.to_owned()], release: None, conflict: None, obstacle: None }
     }
 
     fn report(spec: &Value, answers: [Result<PayloadFinding, String>; 2]) -> PlanResponse {
         let members = vec!["m1".to_owned(), "m2".to_owned()];
         let delivers = vec![PlannedContent { members: members.clone(), ..PlannedContent::default() }];
-        let mut plan = PlanResponse { members: 2, delivers, ..PlanResponse::default() };
+        let step = json!({"number": 1, "weight": 50, "members": 1, "adds": ["m1"], "pods": 1, "maxConcurrency": 1,
+                          "maxFailures": 0, "maxUnreachable": 0, "pauseSeconds": 0});
+        let steps = vec![serde_json::from_value(step).unwrap()];
+        let mut plan = PlanResponse { members: 2, delivers, steps, ..PlanResponse::default() };
         let check = AgentCheck::new(&checkout(&json!({"spec": spec})).spec, None).unwrap();
         check.report(members.into_iter().zip(answers).collect(), &mut plan);
         plan
@@ -265,6 +290,23 @@ mod tests {
             assert!(!plan.warnings.is_empty());
             assert!(plan.needs_action.iter().all(|hold| !hold.next_steps.is_empty()));
             assert_eq!(plan.needs_action.map(|hold| hold.reason), expected, "{:?}", plan.warnings);
+        }
+    }
+
+    #[test]
+    fn rule_89_obstacle_counts_only_on_a_cluster_with_a_pod_canary() {
+        let held = |conflict: Option<&str>| PayloadFinding::Found {
+            containers: vec!["app".to_owned()],
+            release: None,
+            conflict: conflict.map(str::to_owned),
+            obstacle: Some("no".to_owned()),
+        };
+        for (findings, expected) in [
+            ([held(Some("reverted")), found("app")], Some(Reason::PodCanaryUnsupported)),
+            ([found("app"), held(None)], None),
+            ([found("app"), held(Some("reverted"))], Some(Reason::ManagedByGitOps)),
+        ] {
+            assert_eq!(report(&json!({}), findings.map(Ok)).needs_action.map(|hold| hold.reason), expected);
         }
     }
 

@@ -79,7 +79,8 @@ impl Findings {
             let may_exist = before.is_none() || !old.is_null();
             if may_exist && replaces_pods(object, &old, &next) {
                 if let Err(obstacle) = check_workload(object, &next) {
-                    if old.is_null() {
+                    // Every later change to such an object holds, even if this one creates it.
+                    if old.is_null() && obstacle != Obstacle::GitOps {
                         self.warnings.insert(format!("if {object} exists and changes, {hold}: {object} {obstacle}"));
                     } else {
                         self.obstacles.insert(format!("{object} {obstacle}"));
@@ -167,6 +168,13 @@ mod tests {
         assert!(plan_change("later", &old, &new).warnings.is_empty());
         assert!(plan_change("canary", &new, &new).warnings.is_empty());
         assert!(plan_change("canary", &[config_map("red")], &new).warnings.is_empty(), "the workload is new");
+    }
+
+    #[test]
+    fn rule_89_helm_release_needs_action_without_a_record() {
+        let release = json!({"apiVersion": "helm.toolkit.fluxcd.io/v2", "kind": "HelmRelease",
+                             "metadata": {"namespace": "shop", "name": "web"}, "spec": {"interval": "5m"}});
+        assert_eq!(plan_change("canary", &[], &[release]).needs_action.unwrap().reason, Reason::PodCanaryUnsupported);
     }
 
     #[test]
