@@ -24,6 +24,7 @@ use crate::analysis::prometheus::MemberPrometheus;
 use crate::apply::Applier;
 use crate::apply::change_log::UnsavedChanges;
 use crate::apply::contention::DriftRepairs;
+use crate::apply::drift_events::DriftEvents;
 use crate::apply::policy::Policy;
 use crate::apply::snapshot::config_map::StateStore;
 use crate::cluster::assignment_cache::{AssignmentCache, Writer};
@@ -148,6 +149,7 @@ impl MemberController {
             lease_watch: lease_watch.clone(),
             resync: Arc::clone(&resync),
             drift_repairs: DriftRepairs::default(),
+            drift_events: DriftEvents::default(),
             changes: UnsavedChanges::default(),
             state_store: StateStore::new(client.clone(), namespace),
             kinds: DiscoveryCache::default(),

@@ -70,6 +70,12 @@ rules:
   verbs:
   - list
 - apiGroups:
+  - events.k8s.io
+  resources:
+  - events
+  verbs:
+  - create
+- apiGroups:
   - ''
   resources:
   - pods
@@ -669,6 +675,17 @@ spec:
       - jobs
       scope: '*'
     - apiGroups:
+      - events.k8s.io
+      apiVersions:
+      - '*'
+      operations:
+      - CREATE
+      - UPDATE
+      - DELETE
+      resources:
+      - events
+      scope: '*'
+    - apiGroups:
       - coordination.k8s.io
       apiVersions:
       - '*'
@@ -705,11 +722,14 @@ spec:
   - expression: variables.inAgentNamespace || !(variables.target in ["rollout-members","rollout-enrollment"] + [variables.controllerNamespace])
     messageExpression: '''the agent may not change objects in namespace '' + variables.target + '', which is reserved for the hub'''
     reason: Forbidden
-  - expression: '!(variables.target == ''kube-system'' || variables.inAgentNamespace) || variables.isState || variables.manifestsEnabled || (variables.isImageRollout && variables.target in []) || variables.resource == ''batch/jobs'''
+  - expression: '!(variables.target == ''kube-system'' || variables.inAgentNamespace) || variables.isState || variables.manifestsEnabled || (variables.isImageRollout && variables.target in []) || variables.resource == ''batch/jobs'' || (variables.resource == ''events.k8s.io/events'' && variables.target in ["rollout-system"])'
     message: the agent may not change workloads in kube-system or its own namespace, nor other objects there; to allow image changes, list the namespace in workloads.namespaces in the rollout-member chart; to allow other changes in kube-system, list it in manifests.namespaced
     reason: Forbidden
   - expression: '!variables.isState || variables.resource == ''rollout.example.com/rolloutassignments'' || (variables.isCrd && variables.objectName == ''rolloutassignments.rollout.example.com'') || (variables.inAgentNamespace && (variables.stateId.matches(''^/configmaps/cluster-agent-(manifests|bundle|chunk)-'') || variables.stateId in [''/configmaps/cluster-agent-fences'', ''/secrets/cluster-agent-tls'', ''coordination.k8s.io/leases/cluster-agent'']))'
     messageExpression: '''the agent may not write '' + request.resource.resource + '' '' + variables.objectName + '', which is not one of its own objects'''
+    reason: Forbidden
+  - expression: variables.resource != 'events.k8s.io/events' || variables.manifestsEnabled || (object != null && has(dyn(object).reason) && dyn(object).reason == 'DriftRepaired')
+    message: the agent may only create Events with the reason DriftRepaired
     reason: Forbidden
   - expression: variables.resource != '/secrets' || object == null || dyn(object).type in ['Opaque', 'kubernetes.io/tls']
     message: the agent may only write Secrets of type Opaque or kubernetes.io/tls
@@ -729,7 +749,7 @@ spec:
   - expression: variables.resource != 'rbac.authorization.k8s.io/rolebindings' || object == null || !(variables.target in variables.guardedNamespaces) || !(dyn(object).roleRef.name in ['cluster-agent', 'cluster-agent-manifests'])
     message: the agent may not bind its own roles without rbacEscalation in the rollout-member chart
     reason: Forbidden
-  - expression: '!(variables.isCrd && variables.isState) || (object != null && (!has(dyn(object).spec.conversion) || dyn(object).spec.conversion.strategy == ''None'') && [dyn(object).spec.names].all(names, names.kind == ''RolloutAssignment'' && names.listKind == ''RolloutAssignmentList'' && names.singular == ''rolloutassignment'' && (!has(names.shortNames) || names.shortNames.all(name, name == ''roas'')) && (!has(names.categories) || names.categories.all(name, name == ''rollouts''))))'
+  - expression: '!(variables.isCrd && variables.isState) || (object != null && (!has(dyn(object).spec.conversion) || dyn(object).spec.conversion.strategy == ''None'') && [dyn(object).spec.names].all(names, names.kind == ''RolloutAssignment'' && names.listKind == ''RolloutAssignmentList'' && names.singular == ''rolloutassignment'' && (!has(names.shortNames) || names.shortNames.all(name, name == ''roas'')) && (!has(names.categories) || names.categories.all(name, name == ''clusterrollout-api''))))'
     message: the agent may not delete its CRD, change the CRD's names, or add a conversion webhook
     reason: Forbidden
   - expression: 'object == null || !(variables.isState || variables.isGuardedNamespace || (variables.isImageRollout && !variables.manifestsEnabled)) || (has(object.metadata.ownerReferences) ? dyn(object.metadata.ownerReferences) : dyn([])) == (oldObject != null && has(oldObject.metadata.ownerReferences) ? dyn(oldObject.metadata.ownerReferences) : dyn([]))'

@@ -133,7 +133,24 @@ pub(crate) struct RebindArguments {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    /// Write a rollout for each live workload of a namespace
+    ///
+    /// Reads the Deployments, StatefulSets and DaemonSets of the selected clusters with your kubeconfig, and writes rollouts
+    /// of the images that they run. The rollouts share one strategy, which is named after the namespace. Applying them
+    /// restarts no pod, and needs no metrics, pauses or approvals.
+    ///
+    /// A workload is left out if its images differ between clusters, or if it already has a rollout. Unless you name it, so
+    /// is one that an operator, Flux or Argo CD manages. This command changes no cluster, and overwrites no file.
+    #[command(after_long_help = "Examples:
+  # Adopt all workloads of a namespace, with staging before production
+  kubectl clusterrollout adopt -n shop --stages env=staging,prod --approval-before prod --output-dir rollouts
+  kubectl apply -f rollouts
+
+  # Add a workload whose images differ, and release the images of prod-eu everywhere
+  kubectl clusterrollout adopt cart -n shop -l env --strategy shop --images-from prod-eu --output-dir rollouts")]
+    Adopt(Box<AdoptArguments>),
     /// Display one or many rollouts
+    #[command(visible_alias = "list")]
     #[command(after_help = "Examples:
   # List all rollouts
   kubectl clusterrollout get
@@ -163,8 +180,11 @@ pub(crate) enum Command {
     /// if the rollout was rolled back, failed, is invalid or was deleted, or if the stage is unknown or was skipped. Exits with
     /// 2 if the outcome is unknown because of an error, such as an expired credential.
     ///
-    /// With files, waits for the revision of each rollout in them. The output of kubectl apply -o json is used as it is. Other
-    /// files get a server-side dry run, which requires the same permissions as kubectl apply.
+    /// Exits with 5 if the revision needs a user, as for an approval, a pause or a missing permission.
+    ///
+    /// With files, waits for the revision of each rollout in them. If the output of kubectl apply -o json has several
+    /// rollouts, those that the apply left unchanged are skipped. Other files do not show what was changed, so all of their
+    /// rollouts count. They get a server-side dry run, which requires the same permissions as kubectl apply.
     #[command(visible_alias = "status")]
     #[command(after_help = "Examples:
   # Wait up to 30 minutes for the rollout checkout, for example in a CI job
@@ -172,7 +192,10 @@ pub(crate) enum Command {
 
   # Wait until this change has passed the stage staging, even if other pipelines apply theirs
   kubectl apply -f rollout.yaml -o json > applied.json
-  kubectl clusterrollout wait -f applied.json --stage=staging")]
+  kubectl clusterrollout wait -f applied.json --stage=staging
+
+  # Apply a directory, and wait for the rollouts that have changed
+  kubectl apply -f rollouts/ -o json | kubectl clusterrollout wait -f -")]
     #[command(group(ArgGroup::new("input").required(true).args(["name", "filename", "kustomize"])))]
     Wait {
         /// Name of the rollout
@@ -184,25 +207,21 @@ pub(crate) enum Command {
         /// Defaults to the revision in the files, or else to the one that is in the spec when the command starts
         #[arg(long, conflicts_with_all = ["filename", "kustomize"])]
         revision: Option<String>,
-        /// Wait only until the revision has passed this stage
-        #[arg(long)]
-        stage: Option<String>,
-        /// The length of time to wait before giving up, such as 90s, 30m or 2h
-        #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_duration)]
-        timeout: Duration,
+        #[command(flatten)]
+        limits: WaitLimits,
     },
     /// Print a rollout for a Helm chart, a Kustomize overlay or a directory of manifests
     ///
-    /// Runs helm or kubectl from your PATH, and does not connect to the hub. Without --steps or --soak, the rollout
-    /// checks only the health of the objects and needs no metrics.
-    /// It records its source in an annotation, except for the values of --set.
+    /// Runs helm or kubectl from your PATH, and does not connect to the hub. By default, the rollout checks the
+    /// success rate and latency of its workloads for 5 minutes after each step or stage.
+    /// It records its source in an annotation, except for values of --set that may be confidential.
     #[command(after_help = "Examples:
   # Roll out an overlay to the production clusters
   kubectl clusterrollout render checkout -k overlays/prod -l env=prod | kubectl apply -f -
 
-  # Publish a large chart as an OCI artifact, and print a rollout that updates staging before production
+  # Publish a large chart that has no request metrics as an OCI artifact, and update staging before production
   kubectl clusterrollout render kyverno --chart kyverno/kyverno -n kyverno --stages env=staging,prod \\
-    --push oci://registry.example.com/platform/kyverno
+    --push oci://registry.example.com/platform/kyverno --no-analysis
 
   # Update one pod, then 10%, 50% and all of the clusters, and check the success rate for 10 minutes each time
   kubectl clusterrollout render checkout -k overlays/prod -l env=prod --steps 10:pods=1,10,50 --soak 10m
@@ -315,6 +334,8 @@ pub(crate) enum Command {
     /// its variants, overrides, health checks and version. The change is then rolled out like any other.
     ///
     /// In a queue or a pipeline, the default is to revert only the newest revision. The earlier runs continue.
+    ///
+    /// Fails if Argo CD or Flux sets the payload from Git. Revert the commit, or use rollback.
     #[command(after_help = format!("{ROLLBACK_COMPARISON}
 
 Examples:
@@ -417,11 +438,13 @@ Examples:
   kubectl clusterrollout approve checkout --step=2
 
   # Approve the start of the stage prod for the revision that you reviewed
-  kubectl clusterrollout approve checkout --stage=prod --step=0 --revision=ccaf0e5")]
+  kubectl clusterrollout approve checkout --stage=prod --step=0 --revision=ccaf0e5
+
+  # List the revisions of a team that wait at the stage prod, and approve exactly those after a confirmation
+  kubectl clusterrollout approve -l team=shop --stage=prod")]
     Approve {
-        /// Name of the rollout
-        #[arg(add = ArgValueCandidates::new(rollout_names), value_parser = parse_rollout_name)]
-        name: String,
+        #[command(flatten)]
+        selection: Selection,
         /// Only approve if the rollout is at this stage
         #[arg(long)]
         stage: Option<String>,
@@ -465,6 +488,9 @@ Examples:
   # Roll back all rollouts of a team, after a confirmation
   kubectl clusterrollout rollback -l team=shop --reason=INC-1234
 
+  # Roll back the rollouts that have an image, unless they would return to a revision that has it too
+  kubectl clusterrollout rollback --image envoy:v1.31 --reason=INC-1234
+
   # Roll back the accepted revision while a later one is in progress
   kubectl clusterrollout rollback checkout --revision=ccaf0e5 --reason=INC-1234"))]
     Rollback {
@@ -477,8 +503,15 @@ Examples:
         /// Confirm the rollback of a successful first installation of manifests, which deletes the objects that it created
         #[arg(long)]
         uninstall: bool,
+        /// Roll back the rollouts with an image that contains this text, as get --image lists them. Names or a selector
+        /// narrow the search. Refuses a rollback that may leave the image running
+        #[arg(long, value_name = "TEXT", value_parser = parse_image_text)]
+        #[arg(group = "rollouts", conflicts_with_all = ["revision", "uninstall"])]
+        image: Option<String>,
         #[command(flatten)]
         options: RequiredReason,
+        #[command(flatten)]
+        controller: ControllerOptions,
     },
     /// Take an urgent revision past the queue, pauses and soaks
     ///
@@ -487,25 +520,30 @@ Examples:
     /// Requires the RBAC verb expedite.
     #[command(after_help = "Examples:
   # Expedite a hotfix that has been applied to the rollout checkout
-  kubectl clusterrollout expedite checkout --revision=ccaf0e5 --reason=INC-1234")]
+  kubectl clusterrollout expedite checkout --revision=ccaf0e5 --reason=INC-1234
+
+  # Expedite the revisions in the specs of two rollouts, after a confirmation
+  kubectl clusterrollout expedite catalog shipping --reason=INC-1234")]
     Expedite {
-        /// Name of the rollout
-        #[arg(add = ArgValueCandidates::new(rollout_names), value_parser = parse_rollout_name)]
-        name: String,
-        /// The revision of the spec or of a run in progress: its version, or at least 7 characters of its hash
+        #[command(flatten)]
+        selection: Selection,
+        /// The revision of the spec or of a run in progress: its version, or at least 7 characters of its hash. Defaults to
+        /// the revision in the spec, after a confirmation
         #[arg(long)]
-        revision: String,
+        revision: Option<String>,
         #[command(flatten)]
         options: RequiredReason,
     },
     /// Retry a rolled-back revision, or the clusters that failed
     #[command(after_help = "Examples:
   # Release the quarantined revision and roll it out again
-  kubectl clusterrollout retry checkout --reason=INC-1234")]
+  kubectl clusterrollout retry checkout --reason=INC-1234
+
+  # Retry the rollouts of a team that have failed, after a confirmation
+  kubectl clusterrollout retry -l team=shop --reason=INC-1234")]
     Retry {
-        /// Name of the rollout
-        #[arg(add = ArgValueCandidates::new(rollout_names), value_parser = parse_rollout_name)]
-        name: String,
+        #[command(flatten)]
+        selection: Selection,
         /// Retry the clusters that failed to catch up to the accepted revision, instead of the revision in the spec
         #[arg(long)]
         catch_up: bool,
@@ -541,11 +579,13 @@ Examples:
     /// Pause one or many rollouts.
     ///
     /// Sets spec.paused to true. No new cluster updates are started, and the timer of the current step's pause stops.
+    ///
+    /// Exits with 1 if Argo CD or Flux sets spec.paused from Git, because its next sync ends the pause.
     Pause {
         #[command(flatten)]
         selection: Selection,
         /// Pause all rollouts
-        #[arg(long, group = "rollouts")]
+        #[arg(long, group = "rollouts", conflicts_with_all = ["names", "selector"])]
         all: bool,
     },
     /// Accept a hub that was restored from an older backup.
@@ -572,7 +612,7 @@ Examples:
     },
     /// Resume a paused or held rollout
     ///
-    /// If the rollout is paused, only sets spec.paused to false, even with --reason. Otherwise, ends a hold, which
+    /// If the rollout is paused, only removes spec.paused, even with --reason. Otherwise, ends a hold, which
     /// requires --reason. The holds after store loss and after a rejected revision end for all runs at once.
     Resume {
         #[command(flatten)]
@@ -590,17 +630,31 @@ Examples:
     },
 }
 
+/// The flags of `wait` that end it before the revision has finished.
+#[derive(Debug, Args)]
+pub(crate) struct WaitLimits {
+    /// Wait only until the revision has passed this stage
+    #[arg(long)]
+    pub stage: Option<String>,
+    /// The length of time to wait before giving up, such as 90s, 30m or 2h
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_duration)]
+    pub timeout: Duration,
+    /// Keep waiting while the revision needs a user, as for an approval, instead of exiting with 5
+    #[arg(long)]
+    pub wait_on_hold: bool,
+}
+
 /// The rollouts that a command acts on.
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("rollouts").required(true).args(["names", "selector"])))]
+#[command(group(ArgGroup::new("rollouts").required(true).multiple(true).args(["names", "selector"])))]
 pub(crate) struct Selection {
     /// Names of the rollouts
     #[arg(add = ArgValueCandidates::new(rollout_names), value_parser = parse_rollout_name, value_name = "NAME")]
     pub names: Vec<String>,
     /// Select rollouts by label, such as team=shop
-    #[arg(short = 'l', long, value_parser = parse_selector)]
+    #[arg(short = 'l', long, value_parser = parse_selector, conflicts_with = "names")]
     pub selector: Option<ClusterSelector>,
-    /// Do not ask before acting on several rollouts. Required without a terminal
+    /// Do not ask for confirmation. Required without a terminal if the command would ask, as for several rollouts
     #[arg(short, long)]
     pub yes: bool,
 }
@@ -627,7 +681,8 @@ pub(crate) fn ignore_namespace(command: clap::Command) -> clap::Command {
     // The flag does not narrow a selection either.
     let namespace = match command.get_name() {
         "pause" => namespace.conflicts_with_all(["selector", "all"]),
-        "resume" | "abort" | "rollback" => namespace.conflicts_with("selector"),
+        "rollback" => namespace.conflicts_with_all(["selector", "image"]),
+        "approve" | "expedite" | "retry" | "resume" | "abort" => namespace.conflicts_with("selector"),
         _ => namespace,
     };
     command.arg(namespace)
@@ -645,6 +700,12 @@ pub(crate) struct GetArguments {
     /// List the images that contain this text, and the clusters that run them
     #[arg(long, value_name = "TEXT", value_parser = parse_image_text)]
     pub image: Option<String>,
+    /// Watch for changes, as the watch command does
+    #[arg(short, long, conflicts_with = "image")]
+    pub watch: bool,
+    /// Accepted as in kubectl. Rollouts are cluster-scoped, so they are always listed for all namespaces
+    #[arg(short = 'A', long = "all-namespaces")]
+    _all_namespaces: bool,
     #[arg(short, long, value_enum, default_value_t)]
     pub output: ListFormat,
     #[command(flatten)]
@@ -766,8 +827,8 @@ pub(crate) struct Files {
 /// Options for connecting to the controller's dashboard API.
 #[derive(Debug, Args)]
 pub(crate) struct ControllerOptions {
-    /// URL of the controller's dashboard API. If omitted, a port-forward through the hub is used, which requires the
-    /// pods/portforward permission
+    /// URL of the exposed dashboard, which takes a hub token from `CLUSTERROLLOUT_TOKEN`. If omitted, a port-forward
+    /// through the hub is used, which requires the pods/portforward permission
     #[arg(long = "controller", value_name = "URL", env = "CLUSTERROLLOUT_CONTROLLER")]
     pub url: Option<String>,
     /// Namespace of the controller on the hub. Detected by default
@@ -960,8 +1021,32 @@ pub(crate) struct RenderArguments {
     pub targets: TargetOptions,
 }
 
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("selection").required(true).multiple(true).args(["selector", "clusters", "stages"])))]
+pub(crate) struct AdoptArguments {
+    /// Names of the workloads. Defaults to all
+    pub workloads: Vec<String>,
+    /// Namespace of the workloads
+    #[arg(short, long, value_parser = parse_dns_label)]
+    pub namespace: String,
+    #[command(flatten)]
+    pub targets: TargetOptions,
+    /// For workloads whose images differ, take those of this cluster. Applying such a rollout updates the other clusters
+    #[arg(long, value_name = "CLUSTER")]
+    pub images_from: Option<String>,
+    /// Write one file per object to this directory, instead of printing the objects
+    #[arg(long, value_name = "DIR")]
+    pub output_dir: Option<PathBuf>,
+    /// Comma-separated kubeconfig contexts of the clusters. By default, each is found by its cluster's name
+    #[arg(long, value_name = "[NAME=]CONTEXT", value_delimiter = ',')]
+    pub contexts: Vec<String>,
+    /// The kubeconfig file with the contexts of the clusters
+    #[arg(long, value_name = "FILE")]
+    pub member_kubeconfig: Option<PathBuf>,
+}
+
 /// The clusters and stages of a rendered rollout.
-#[derive(Debug, Default, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub(crate) struct TargetOptions {
     /// Select clusters by label. Supports KEY=VALUE, KEY!=VALUE, KEY in (A,B), KEY notin (A,B), KEY and !KEY, separated by commas
     #[arg(short = 'l', long, value_delimiter = ',')]
@@ -977,9 +1062,13 @@ pub(crate) struct TargetOptions {
     /// clusters. The default gate checks request metrics in each PAUSE, which defaults to --soak, or else to 5m
     #[arg(long, value_name = "WEIGHT[:PAUSE][:pods=N]", value_delimiter = ',', conflicts_with = "strategy")]
     pub steps: Vec<String>,
-    /// How long the default gate checks request metrics at the end of the rollout or of each stage, such as 10m
+    /// How long the default gate checks request metrics at the end of the rollout or of each stage. Defaults to the
+    /// longest pause in --steps, or else to 5m
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "strategy")]
     pub soak: Option<Duration>,
+    /// Check only health, for workloads without request metrics. The rollout then pauses only as --steps and --soak say
+    #[arg(long, conflicts_with = "strategy")]
+    pub no_analysis: bool,
     /// Comma-separated stages that wait for a manual approval
     #[arg(long, value_name = "STAGES", value_delimiter = ',')]
     pub approval_before: Vec<String>,
@@ -1044,9 +1133,9 @@ pub(crate) struct RenderSource {
     /// Values file or URL. Can be repeated
     #[arg(short = 'f', long, value_name = "FILE", value_delimiter = ',', group = "helm", help_heading = HELM_HEADING)]
     pub values: Vec<String>,
-    /// Set a value. Can be repeated. Only the key is recorded, so --update and --check need the flag again
+    /// Set a value. Can be repeated. A value that names an image, such as image.tag, is recorded. Of any other,
+    /// only the key is, so --update and --check need the flag again
     #[arg(long, value_name = "KEY=VALUE", group = "helm", help_heading = HELM_HEADING)]
-    #[serde(skip)]
     pub set: Vec<String>,
     /// Kubernetes version that the chart sees. Defaults to the version that Helm was built for
     #[arg(long, value_name = "VERSION", group = "helm", help_heading = HELM_HEADING)]
@@ -1067,7 +1156,7 @@ pub(crate) struct RenderSource {
     /// PEM file with additional CA certificates for the registry
     #[arg(long, value_name = "FILE", conflicts_with = "plain_http", help_heading = ARTIFACT_HEADING)]
     pub ca_file: Option<String>,
-    /// The flags whose values are not recorded, such as `--set image.tag`.
+    /// The flags whose values are not recorded, such as `--set password`.
     #[arg(skip)]
     pub required_flags: Vec<String>,
 }
@@ -1238,6 +1327,22 @@ mod tests {
         for line in ["pause", "pause -y", "pause --selector=", "pause a --all", "pause a -l b", "resume --all"] {
             assert!(!is_valid(line), "{line}");
         }
+    }
+
+    #[test]
+    fn actions_share_one_selection_and_get_follows_kubectl() {
+        let command = <Arguments as clap::CommandFactory>::command().mut_subcommands(ignore_namespace);
+        let is_valid = |line: &str| command.clone().try_get_matches_from(format!("cr {line}").split(' ')).is_ok();
+        for verb in ["approve", "expedite", "resume", "retry", "abort", "rollback"] {
+            let accepts = |selection: &str| is_valid(&format!("{verb} --reason r {selection}"));
+            assert!(accepts("a b") && accepts("-l a=b -y"), "{verb}");
+            assert!(!accepts("-y") && !accepts("a -l a=b") && !accepts("-l a=b -n shop"), "{verb}");
+        }
+        for line in ["rollback --image a --reason r", "rollback --image a -l b --reason r", "list -A", "get a --watch"]
+        {
+            assert!(is_valid(line), "{line}");
+        }
+        assert!(!is_valid("rollback --image a -n shop --reason r") && !is_valid("pause --all -l a"));
     }
 
     #[test]

@@ -60,12 +60,23 @@ pub(crate) async fn search_images(controller_url: &str, text: &str) -> Result<cr
     send(controller_url, http::Request::get(format!("/api/v1/images?search={text}")).body(Vec::new())?, TIMEOUT).await
 }
 
-/// The part of a rollout's page that lists its workloads.
+/// The part of a rollout's page that lists its workloads and the versions in its stages.
 #[derive(serde::Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RolloutPage {
     pub workloads: Vec<crds::WorkloadTotals>,
     pub workloads_truncated: bool,
+    #[serde(default)]
+    pub stage_totals: Vec<StageTotals>,
+}
+
+/// What the clusters of one stage report, also before a run has reached them.
+#[derive(serde::Deserialize)]
+pub(crate) struct StageTotals {
+    #[serde(rename = "value")]
+    pub stage: String,
+    /// The most common versions first, each with its number of clusters. `None` stands for an unknown version.
+    pub versions: Vec<(Option<String>, usize)>,
 }
 
 /// Fetches the workloads of a rollout.

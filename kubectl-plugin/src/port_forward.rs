@@ -104,11 +104,13 @@ fn add_hint(stderr: &str, namespace: &str) -> String {
     }
     format!(
         "{stderr}
-This command needs a port-forward to the controller. These alternatives do not:
+You may not port-forward to the controller. For your team's rollouts, use the exposed dashboard instead:
+  export CLUSTERROLLOUT_CONTROLLER=https://DASHBOARD_HOST CLUSTERROLLOUT_TOKEN=YOUR_HUB_TOKEN
+An administrator exposes it with dashboard.exposed=true in the hub chart. These commands need no controller:
   for plan      kubectl clusterrollout diff -f FILE
   for history   kubectl clusterrollout get NAME
   for undo      kubectl clusterrollout rollback NAME --reason REASON, or apply the earlier file
-An administrator can grant get and list on pods, and create on pods/portforward, in the namespace {namespace}. \
-That reveals the rollouts of all teams. If the dashboard is exposed, {URL_HINT}."
+A port-forward requires get and list on pods, and create on pods/portforward, in the namespace {namespace}. \
+It reveals the rollouts of all teams."
     )
 }

@@ -235,6 +235,7 @@ impl Applier {
             (_, Some(error)) => Err(error.into()),
             (NextStep::Report(mut assessment), None) => {
                 self.add_pod_state(ctx, &mut assessment).await;
+                Box::pin(self.report_exposed_pods(ctx, &mut assessment)).await?;
                 let assessment = Box::pin(self.run_post_hooks(ctx, assessment)).await?;
                 self.finish_sync(ctx, assessment).await
             }
@@ -306,6 +307,8 @@ impl Applier {
         }
         if ctx.desired.is_rollback && ctx.diff().is_in_sync() && ctx.stored.state.clear_other_change(&ctx.desired.hash)
         {
+            // Someone else has restored the objects, but not the pods.
+            ctx.stored.state.config.exposed.clone_from(&ctx.config.exposed);
             self.check_fence(assignment).await?;
             self.check_lease()?;
             self.save_state(ctx).await?;

@@ -79,8 +79,20 @@ pub struct ConfigRestarts {
     pub revisions: BTreeMap<String, String>,
     /// The workloads that are not restarted for their changed `ConfigMap`, each with an explanation.
     pub untested: Vec<(ObjectRef, String)>,
-    /// The ID of a snapshot, and the time of the first restart since it was taken, in Unix seconds.
-    pub first_restart: Option<(String, i64)>,
+    /// The ID of a snapshot, and the time at which a `ConfigMap` with readers first changed since, in Unix seconds.
+    pub first_change: Option<(String, i64)>,
+    /// The pods that have read a rejected `ConfigMap`, and that the rollback may not restart.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exposed: Vec<ExposedPods>,
+}
+
+/// The pods of one workload that started while a rejected `ConfigMap` was live.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExposedPods {
+    /// The workload.
+    pub workload: ObjectRef,
+    /// When those pods started, in Unix seconds.
+    pub started: std::ops::RangeInclusive<i64>,
 }
 
 /// A change that has been started.

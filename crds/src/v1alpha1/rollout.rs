@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::canary::Canary;
-use super::duration::duration_schema;
+use super::duration::{deadline_schema, duration_schema, min_ready_schema};
 use super::payload::substitution::variables_schema;
 use super::payload::{Content, OnNewRevision, Payload};
 use crate::{
@@ -23,7 +23,7 @@ use crate::{
     kind = "ClusterScopeRollout",
     plural = "clusterscoperollouts",
     shortname = "csro",
-    category = "rollouts",
+    category = "clusterrollout-api",
     status = "ClusterScopeRolloutStatus",
     derive = "PartialEq",
     doc = "A ClusterScopeRollout delivers one change to a fleet of clusters in steps. It updates a few clusters first and continues only while they stay healthy.",
@@ -34,7 +34,7 @@ use crate::{
     printcolumn(name = "Stage", type_ = "string", json_path = ".status.stage", description = "Name of the current stage"),
     printcolumn(name = "Step", type_ = "string", json_path = ".status.stepSummary", description = "Current step and total number of steps, including any implicit final step"),
     printcolumn(name = "Weight", type_ = "integer", json_path = ".status.weight", description = "Percentage of clusters that the current step may update"),
-    printcolumn(name = "Healthy", type_ = "string", json_path = ".status.healthySummary", description = "Clusters that are healthy at the revision, out of all planned clusters"),
+    printcolumn(name = "Updated", type_ = "string", json_path = ".status.healthySummary", description = "Clusters that are updated to the revision and healthy, out of all planned clusters"),
     printcolumn(name = "Waiting", type_ = "string", json_path = ".status.waitingOn.reason", description = "Reason that the rollout is waiting"),
     printcolumn(name = "Revision", type_ = "string", json_path = ".status.revision", description = "Hash of the payload", priority = 1),
     printcolumn(name = "Queued", type_ = "string", json_path = ".status.queuedRevision", description = "Revision that starts after the current run", priority = 1),
@@ -226,7 +226,7 @@ fn is_default_history_limit(limit: &i32) -> bool {
     kind = "RolloutStrategy",
     plural = "rolloutstrategies",
     shortname = "rostrat",
-    category = "rollouts",
+    category = "clusterrollout-api",
     derive = "PartialEq",
     doc = "A RolloutStrategy is a strategy that rollouts reference in strategyRef, and that a RolloutPolicy can require. A run pins its strategy when it starts, so editing or deleting a strategy does not affect a run in progress.",
     validation = Rule::new("self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$') && size(self.metadata.name) <= 63").message("metadata.name must be a DNS label of at most 63 characters").reason(Reason::FieldValueInvalid),
@@ -234,7 +234,7 @@ fn is_default_history_limit(limit: &i32) -> bool {
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("self.minReadySeconds < self.progressDeadlineSeconds").message("minReadySeconds must be less than progressDeadlineSeconds").reason(Reason::FieldValueInvalid).field_path(".minReadySeconds"))]
+#[x_kube(validation = Rule::new("(type(self.minReadySeconds) in [int] ? int(self.minReadySeconds) : duration(self.minReadySeconds).getSeconds()) < (type(self.progressDeadlineSeconds) in [int] ? int(self.progressDeadlineSeconds) : duration(self.progressDeadlineSeconds).getSeconds())").message("minReadySeconds must be less than progressDeadlineSeconds").reason(Reason::FieldValueInvalid).field_path(".minReadySeconds"))]
 #[x_kube(validation = Rule::new("has(self.canary) != has(self.stages)").message("exactly one of canary and stages is required").reason(Reason::FieldValueInvalid))]
 pub struct RolloutStrategySpec {
     /// The canary steps and the final soak, as a single stage that has all clusters. Mutually exclusive with stages.
@@ -280,25 +280,25 @@ pub struct RolloutStrategySpec {
     #[serde(default = "default_max_failures")]
     #[schemars(extend("minimum" = 0, "pattern" = "^(100|[1-9]?[0-9])%$"))]
     pub max_unreachable: IntOrPercent,
-    /// The maximum time for which a cluster's update or rollback may make no progress, in seconds. As in a Deployment,
-    /// each replaced pod restarts this time. A cluster that exceeds it has failed. It also limits the recovery from a
-    /// disruption later in the run, such as scaling, a node drain, an eviction or a restart. 1 to 86400. Defaults to 600.
+    /// The maximum time for which a cluster's update or rollback may make no progress, as seconds or a string such as
+    /// 10m. As in a Deployment, each replaced pod restarts this time. A cluster that exceeds it has failed. It also limits the recovery from a
+    /// disruption later in the run, such as scaling, a node drain, an eviction or a restart. 1s to 24h. Defaults to 10m.
     #[serde(default = "default_progress_deadline")]
-    #[schemars(range(min = 1, max = 86_400))]
-    pub progress_deadline_seconds: i64,
-    /// The time for which a cluster that was healthy in the run can be unhealthy before it fails, in seconds. It applies
-    /// when a container cannot start or a pod stops being ready, and when the pods do not reveal the cause. If pods are
-    /// only pending, starting, restarting or being replaced, progressDeadlineSeconds applies instead. 1 to 86400.
-    /// Defaults to 60.
+    #[schemars(schema_with = "deadline_schema")]
+    pub progress_deadline_seconds: Seconds,
+    /// The time for which a cluster that was healthy in the run can be unhealthy before it fails, as seconds or a string
+    /// such as 5m. It applies when a container cannot start or a pod stops being ready, and when the pods do not reveal the cause. If pods are
+    /// only pending, starting, restarting or being replaced, progressDeadlineSeconds applies instead. 1s to 24h.
+    /// Defaults to 1m.
     #[serde(default = "default_unhealthy_grace_period")]
-    #[schemars(range(min = 1, max = 86_400))]
-    pub unhealthy_grace_period_seconds: i64,
-    /// The minimum time that a cluster must be continuously healthy before it counts as healthy, in seconds. Until then
-    /// it counts as updating. This time counts toward progressDeadlineSeconds and must be less than it. 0 to 86399.
-    /// Defaults to 5, which catches a container that has no readiness probe and exits at once.
+    #[schemars(schema_with = "deadline_schema")]
+    pub unhealthy_grace_period_seconds: Seconds,
+    /// The minimum time that a cluster must be continuously healthy before it counts as healthy, as seconds or a string
+    /// such as 1m. Until then it counts as updating. This time counts toward progressDeadlineSeconds and must be less than it.
+    /// Defaults to 5s, which catches a container that has no readiness probe and exits at once.
     #[serde(default = "default_min_ready")]
-    #[schemars(range(min = 0, max = 86_399))]
-    pub min_ready_seconds: i64,
+    #[schemars(schema_with = "min_ready_schema")]
+    pub min_ready_seconds: Seconds,
 }
 
 /// The order in which selected clusters are updated, and the concurrency limit per failure domain. Clusters in
@@ -424,16 +424,16 @@ fn default_rollback_concurrency() -> IntOrPercent {
     IntOrPercent::Percent(100)
 }
 
-fn default_min_ready() -> i64 {
-    5
+fn default_min_ready() -> Seconds {
+    Seconds(5)
 }
 
-fn default_unhealthy_grace_period() -> i64 {
-    60
+fn default_unhealthy_grace_period() -> Seconds {
+    Seconds(60)
 }
 
-fn default_progress_deadline() -> i64 {
-    600
+fn default_progress_deadline() -> Seconds {
+    Seconds(600)
 }
 
 impl Payload {

@@ -25,6 +25,10 @@ pub struct ClusterScopeRolloutStatus {
     /// A high-level summary of where the rollout is in its lifecycle.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phase: Option<Phase>,
+    /// Whether acceptedRevision succeeded although no analysis had passed: its run had no pause or only timers, was expedited,
+    /// or changed nothing. Only the health of the pods was checked.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub not_measured: bool,
     /// The number of the current run, starting at 1. A run is one attempt to bring the fleet to a revision.
     #[serde(default)]
     pub run: i64,
@@ -60,7 +64,8 @@ pub struct ClusterScopeRolloutStatus {
     #[serde(default)]
     pub counts: Counts,
     /// The number of clusters that are healthy at the revision out of all planned clusters, for display, such as "5/10"
-    /// or "5/10 (2 partial)". In the phase RolledBack, it describes what the clusters run again, such as "4/4 at ab12cd3".
+    /// or "5/10 (2 partial)". It is the column UPDATED, and says nothing about clusters on other revisions. After a
+    /// rollback, it adds what the clusters run again, such as "0/4 (4 healthy at v1)" or "0/4 (1 rolled back)".
     #[serde(default)]
     #[schemars(length(max = 40))]
     pub healthy_summary: String,
@@ -125,6 +130,11 @@ pub struct ClusterScopeRolloutStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "atomic"))]
     pub quarantined_revisions: Vec<Revision>,
+    /// The images that users have rolled back, oldest first. A new revision with one of them waits for resume. At most 64
+    /// are listed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64), inner(length(max = 512)), extend("x-kubernetes-list-type" = "atomic"))]
+    pub rolled_back_images: Vec<String>,
     /// The number of the last run that has ended other than by being superseded, or 0 if there is none.
     #[serde(default)]
     pub settled_run: i64,
@@ -158,6 +168,14 @@ pub struct ClusterScopeRolloutStatus {
 }
 
 impl ClusterScopeRolloutStatus {
+    /// Returns the phase for display, which marks a success without analysis. `None` until the controller has set one.
+    pub fn phase_summary(&self) -> Option<&'static str> {
+        match self.phase? {
+            Phase::Succeeded if self.not_measured => Some("Succeeded (not measured)"),
+            phase => Some(phase.as_str()),
+        }
+    }
+
     /// Returns the available actions of a revision. Empty if the status does not list the revision.
     pub fn actions_of(&self, revision: &Revision) -> &[ActionKind] {
         match self.revisions.iter().find(|listed| listed.revision == *revision) {

@@ -119,7 +119,7 @@ fn render_headline(snapshot: &Snapshot, colors: ColorMode) -> String {
     let phase = colors.paint(color, &snapshot.phase);
     let step = if snapshot.step.is_empty() { "–" } else { &snapshot.step };
     format!(
-        "Rollout {NAME}  {phase}  step {step}  weight {}%  {}/{} clusters healthy  {}",
+        "Rollout {NAME}  {phase}  step {step}  weight {}%  {}/{} clusters updated  {}",
         snapshot.weight,
         snapshot.healthy,
         snapshot.total,
@@ -189,7 +189,7 @@ mod tests {
         let text = render_table(&example(), ColorMode::Plain).join("\n");
         assert_eq!(
             text,
-            "Rollout checkout  Verifying  step 1/3  weight 10%  1/2 clusters healthy  7.0s
+            "Rollout checkout  Verifying  step 1/3  weight 10%  1/2 clusters updated  7.0s
   ███████████████░░░░░░░░░░░░░░░
   Pause (12s left): step 1 is healthy
 

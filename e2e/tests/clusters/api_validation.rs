@@ -106,6 +106,14 @@ const INVALID_CASES: &[InvalidCase] = &[
     ("failures below 0", "rolloutStrategy: {", "rolloutStrategy: {maxFailures: -1, ", &["maxFailures"]),
     ("failures over 100 %", "rolloutStrategy: {", "rolloutStrategy: {maxFailures: \"101%\", ", &["maxFailures"]),
     ("an unknown mode", "rolloutStrategy: {", "rollback: {mode: Perhaps}\n  rolloutStrategy: {", &["rollback.mode"]),
+    ("Argo's pause", "{setWeight: 50}", "{pause: {duration: 10m}}", &["steps[1].pause", "{setWeight: 10, pause: 10m}"]),
+    (
+        "a ratio as a percentage",
+        "rolloutStrategy: {",
+        "analysis: {successRate: {minimum: 0.99%}}\n  rolloutStrategy: {",
+        &["successRate.minimum", "write 99%"],
+    ),
+    ("minReadySeconds at the deadline", "rolloutStrategy: {", "rolloutStrategy: {minReadySeconds: 10m, ", &["less than"]),
     ("a deadline of 0", "rolloutStrategy: {", "rolloutStrategy: {progressDeadlineSeconds: 0, ", &["progressDeadline"]),
 ];
 
@@ -118,7 +126,11 @@ spec:
   targetClusters: [east, west]
   dependsOn: [{name: database}]
   rollback: {window: 720h}
+  analysis: {alerts: {match: {severity: page}, watchdog: {silentSeconds: 6m}}}
   rolloutStrategy:
+    progressDeadlineSeconds: 2m
+    unhealthyGracePeriodSeconds: 3m
+    minReadySeconds: 119
     stages:
     - {name: staging, targetClusters: [east], soak: 1h30m, analysis: {interval: 5s, maxPause: 24h}}
     - name: prod
@@ -246,7 +258,7 @@ spec: {{rollout: {{name: good, uid: u}}, run: 1, step: 1, revision: r, action: {
     assert_accepted(&hub.kubectl().apply(&action("Approve", "")).await.unwrap());
     let output = hub.kubectl().apply(&action("Abort", ", reason: orders fail")).await.unwrap();
     assert_rejected("a changed action", &output, &["spec", "immutable"]);
-    let table = hub.kubectl().ok(&["get", "ra"]).await.unwrap();
+    let table = hub.kubectl().ok(&["get", "roact"]).await.unwrap();
     assert_contains_all(
         table.lines().next().unwrap(),
         &["NAME", "ROLLOUT", "ACTION", "RUN", "STEP", "USER", "OUTCOME", "AGE"],
@@ -265,7 +277,7 @@ async fn rule_03_design_example_is_accepted_with_and_without_workload() {
     let table = kubectl.ok(&["get", "csro"]).await.unwrap();
     assert_contains_all(
         table.lines().next().unwrap(),
-        &["NAME", "VERSION", "PHASE", "STEP", "WEIGHT", "HEALTHY", "WAITING", "AGE"],
+        &["NAME", "VERSION", "PHASE", "STEP", "WEIGHT", "UPDATED", "WAITING", "AGE"],
     );
     let defaults = kubectl.ok(&["get", "csro", "fragment", "-o", "jsonpath={.spec.rolloutStrategy}"]).await.unwrap();
     assert!(defaults.contains(r#""maxConcurrency":"10%""#), "{defaults}");
@@ -281,7 +293,7 @@ async fn kubectl_explain_documents_every_field() {
         &["setWeight", "The cumulative percentage of clusters", "pause", "The time to wait", "seconds", "-required-"],
     );
     // Every field is documented, not only every type.
-    for resource in ["csro", "mc", "ra"] {
+    for resource in ["csro", "romc", "roact"] {
         for part in ["spec", "status"] {
             let path = format!("{resource}.{part}");
             let text = explain(&hub, &path).await;
@@ -317,7 +329,7 @@ async fn shared_hub() -> Arc<Hub> {
     let output = hub.kubectl().run(&["apply", "--server-side", "-f", &crds]).await.unwrap();
     assert!(output.success, "the CRDs were rejected: {}", output.stderr);
     assert!(!output.stderr.to_lowercase().contains("warning"), "the API server returned a warning: {}", output.stderr);
-    hub.kubectl().wait_for_resources(&["csro", "mc", "ra", "roas"]).await.unwrap();
+    hub.kubectl().wait_for_resources(&["csro", "romc", "roact", "roas"]).await.unwrap();
     let hub = Arc::new(Hub { cluster: hub, _dir: dir });
     *shared = Arc::downgrade(&hub);
     hub

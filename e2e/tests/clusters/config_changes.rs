@@ -25,9 +25,9 @@ use crate::common::{
 const INVALID: &str = "invalid";
 const REPLICAS: usize = 2;
 
-const ALL_AT_ONCE: &str = "{minReadySeconds: 0, canary: {steps: [{setWeight: 100}], soakSeconds: 0}}";
+const ALL_AT_ONCE: &str = "{minReadySeconds: 0, canary: {steps: [{setWeight: 100}], soak: 0}}";
 const WITH_APPROVAL: &str =
-    "{minReadySeconds: 0, canary: {steps: [{setWeight: 50, pause: 1, approval: Required}], soakSeconds: 0}}";
+    "{minReadySeconds: 0, canary: {steps: [{setWeight: 50, pause: 1, approval: Required}], soak: 0}}";
 const WITH_DEADLINE: &str = "{progressDeadlineSeconds: 15, minReadySeconds: 0, canary: {steps: [{setWeight: 50}]}}";
 
 #[test]
@@ -48,6 +48,7 @@ fn rule_84_rollback_leaves_no_pod_with_the_rejected_config() {
             abort_and_rollback_restart_again(playground).boxed_local(),
             bad_config_stops_at_the_canary(playground).boxed_local(),
             rollback_replaces_an_exposed_pod(playground).boxed_local(),
+            rollback_waits_for_an_exposed_pod_that_may_not_restart(playground).boxed_local(),
         ];
         run_cases(playground, cases).await;
     });
@@ -76,6 +77,9 @@ async fn change_restarts_in_waves(playground: &Playground) {
     assert_eq!(blue[0], halfway[0], "the canary restarts only once");
     blue[1].assert_replaced(&red[1], "blue");
     drift_and_unrelated_revision_restart_nothing(playground, name, 4, "blue").await;
+
+    kubectl_on(playground, CANARY, &["rollout", "undo", "-n", "shop", "deployment", name]).await;
+    crate::drift::wait_for_repair_event(playground, name).await;
 }
 
 async fn drift_and_unrelated_revision_restart_nothing(playground: &Playground, name: &str, run: i64, color: &str) {
@@ -203,6 +207,43 @@ async fn rollback_replaces_an_exposed_pod(playground: &Playground) {
     playground.plugin().ok(&["abort", name, "--reason=test"]).await.unwrap();
     wait_for_run(playground, name, 2, Phase::RolledBack).await;
     assert_eq!(snapshot(playground, CANARY, name).await.colors, ["red"; REPLICAS]);
+}
+
+/// A pod of a `Recreate` Deployment is evicted after an untested change, and its successor reads that change.
+async fn rollback_waits_for_an_exposed_pod_that_may_not_restart(playground: &Playground) {
+    let name = "config-evicted";
+    let objects = |color| {
+        let mut objects = application(name, color);
+        objects[1]["spec"]["strategy"] = json!({"type": "Recreate"});
+        objects
+    };
+    release(playground, name, 1, &objects("red")).await;
+    let pods = Pods::of_workload(playground, CANARY, name).await;
+    // Start times are in seconds, and a pod that started in the second of the change counts as exposed.
+    let released_at = jiff::Timestamp::now().as_second();
+    eventually("the next second", || async {
+        Ok(if jiff::Timestamp::now().as_second() > released_at { Ok(()) } else { Err(String::new()) })
+    })
+    .await;
+    release(playground, name, 2, &objects("blue")).await;
+    let west = snapshot(playground, WEST, name).await;
+    pods.delete(&pods.list().await.unwrap()[0]).await.unwrap();
+    let is_exposed = |pod: &PodView| running_color(pod) == Some("blue");
+    pods.wait_for(1, "exposed", is_exposed).await;
+    let exposed = pods.list().await.unwrap().into_iter().find(is_exposed).unwrap();
+
+    playground.plugin().ok(&["rollback", name, "--reason=test"]).await.unwrap();
+    let command = format!("kubectl delete pod --namespace shop {}", exposed.name);
+    let status = crate::common::wait_for_status(playground, name, "to name the exposed pod", |status| {
+        status.counts.rolled_back == 1 && status.waiting_on.as_ref().is_some_and(|one| one.message.contains(&command))
+    })
+    .await;
+    assert_eq!(status.phase, Some(Phase::RollingBack));
+    pods.delete(&exposed).await.unwrap();
+    let status = wait_for_run(playground, name, 2, Phase::RolledBack).await;
+    assert!(status.healthy_summary.starts_with("0/2 (2 healthy at "), "{}", status.healthy_summary);
+    assert_eq!(snapshot(playground, CANARY, name).await.colors, ["red"; REPLICAS]);
+    assert_eq!(snapshot(playground, WEST, name).await, west, "pods that never read the change keep running");
 }
 
 #[test]

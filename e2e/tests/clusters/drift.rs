@@ -19,7 +19,7 @@ const V4: &str = "registry.example.com/checkout:v4";
 /// Returns a rollout of `image` to both members, canary first.
 fn checkout(image: &str, deadline_seconds: u32) -> String {
     let targets = format!("targetClusters: [{CANARY}, {WEST}]");
-    let steps = "steps: [{setWeight: 50, pause: 1}], soakSeconds: 1";
+    let steps = "steps: [{setWeight: 50, pause: 1}], soak: 1";
     let strategy = format!("{{progressDeadlineSeconds: {deadline_seconds}, canary: {{{steps}}}}}");
     rollout("checkout", &targets, image, &strategy)
 }
@@ -45,6 +45,17 @@ async fn drift_after_success_is_repaired(playground: &Playground) {
     assert_eq!((after[0].2, after[1].2), (before[0].2 + 2, before[1].2), "only the canary is changed and repaired");
     let current = assignment(playground, CANARY, "checkout").await.unwrap();
     assert_eq!((current.spec.intent, current.spec.on_drift), (Intent::Apply, OnDrift::Repair));
+    wait_for_repair_event(playground, "checkout").await;
+}
+
+/// Waits until `kubectl describe` of the canary's Deployment explains a repair by the rollout of the same name.
+pub async fn wait_for_repair_event(playground: &Playground, name: &str) {
+    eventually("the Event of the drift repair", || async {
+        let text = kubectl_on(playground, CANARY, &["-n", "shop", "describe", "deployment", name]).await;
+        let has_event = text.contains("DriftRepaired") && text.contains(&format!("clusterrollout rollback {name} "));
+        Ok(if has_event { Ok(()) } else { Err(text) })
+    })
+    .await;
 }
 
 async fn drift_without_enforce_is_reported(playground: &Playground) {

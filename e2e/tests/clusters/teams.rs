@@ -6,7 +6,11 @@ use e2e::playground::Playground;
 use serde_json::{Value, json};
 
 use crate::common::agent_token::{CRDS, StolenToken, Write, apps, core, crd, harmful_metadata};
-use crate::common::{V1, V2, apply, member_kubectl, rollout, shared, wait_for_image, wait_for_phase, wait_for_reason};
+use crate::common::docs::Shell;
+use crate::common::{
+    V1, V2, apply, assert_contains_all, controllers, member_kubectl, rollout, shared, wait_for_image, wait_for_phase,
+    wait_for_reason, wait_for_run,
+};
 
 const MEMBER: &str = "prod-us-east";
 /// Service accounts of the controllers and of the agent.
@@ -51,7 +55,7 @@ subjects: [{{apiGroup: rbac.authorization.k8s.io, kind: User, name: {user}}}]
 
 /// Returns a rollout of a namespace's checkout that requires approval after its only member.
 fn rollout_with_approval(name: &str, namespace: &str, image: &str) -> String {
-    let strategy = "{canary: {steps: [{setWeight: 100, approval: Required}], soakSeconds: 0}}";
+    let strategy = "{canary: {steps: [{setWeight: 100, approval: Required}], soak: 0}}";
     rollout(name, &format!("targetClusters: [{MEMBER}]"), image, strategy)
         .replace("namespace: shop", &format!("namespace: {namespace}"))
 }
@@ -104,6 +108,67 @@ fn rule_44_teams_control_only_their_own_rollouts() {
     });
 }
 
+/// Binds the roles of the example to a `ServiceAccount`, because only that has a token here.
+const EXAMPLE_TEAM: &str = "---
+{apiVersion: v1, kind: ServiceAccount, metadata: {namespace: default, name: shop-team}}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: shop-team-rollout-user}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: rollout-user}
+subjects: [{kind: ServiceAccount, namespace: default, name: shop-team}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: shop-team-team-shop}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: team-shop}
+subjects: [{kind: ServiceAccount, namespace: default, name: shop-team}]
+";
+
+#[test]
+fn rule_44_example_role_reads_and_plans_only_its_own_rollouts() {
+    shared::THREE.run(async |playground| {
+        let hub = playground.kubectl();
+        let roles = format!("{}{EXAMPLE_TEAM}", include_str!("../../../examples/rbac.yaml"));
+        hub.apply_server_side(&roles).await.unwrap();
+        let strategy = "{minReadySeconds: 0, canary: {steps: [{setWeight: 100}], soak: 0}}";
+        let own = |image| rollout("own", &format!("targetClusters: [{MEMBER}]"), image, strategy);
+        apply(playground, &own(V2).replace("own", "foreign").replace("namespace: shop", "namespace: elsewhere")).await;
+        for (run, image) in [(1, V1), (2, V2)] {
+            apply(playground, &own(image)).await;
+            wait_for_run(playground, "own", run, Phase::Succeeded).await;
+        }
+        let dir = playground.dir().join("team");
+        std::fs::create_dir_all(&dir).unwrap();
+        std::fs::write(dir.join("own.yaml"), own(V1)).unwrap();
+        let shell = Shell::with_tools(&dir).await.with_env("KUBECONFIG", playground.hub().kubeconfig());
+        let command =
+            |text: &str| format!("kubectl clusterrollout {text} --as system:serviceaccount:default:shop-team 2>&1");
+        let refusal = shell.run(&format!("! {}", command("history own"))).await;
+        assert_contains_all(&refusal, &["exposed dashboard", "CLUSTERROLLOUT_CONTROLLER", "CLUSTERROLLOUT_TOKEN"]);
+
+        let token = hub.ok(&["-n", "default", "create", "token", "shop-team"]).await.unwrap();
+        let shell = shell.with_env("CLUSTERROLLOUT_TOKEN", token);
+        let shell = shell.with_env("CLUSTERROLLOUT_CONTROLLER", controllers::dashboard_url(playground));
+        for (text, expected) in [
+            ("history own", "Succeeded"),
+            ("history own --all", "Succeeded"),
+            ("history own --run 1", "RunStarted"),
+            ("plan -f own.yaml --diff", V1),
+            ("get --image checkout", "own"),
+            ("undo own", "spec restored"),
+        ] {
+            let output = shell.run(&command(text)).await;
+            assert!(output.contains(expected) && !output.contains("foreign"), "{text}: {output}");
+        }
+        for text in ["history foreign", "plan foreign", "undo foreign"] {
+            assert_contains_all(&shell.run(&format!("! {}", command(text))).await, &["(403)"]);
+        }
+        wait_for_image(playground, MEMBER, V1).await;
+        hub.ok_with_input(&["delete", "-f", "-"], &roles).await.unwrap();
+    });
+}
+
 /// Every operation on a rollout is rejected for the other team and allowed for the owning team.
 async fn check_each_verb(playground: &Playground, name: &str, other_user: &str, owner: &str) {
     let (hub, plugin) = (playground.kubectl(), playground.plugin());
@@ -152,6 +217,17 @@ async fn manifests_need_permission_per_namespace_and_kind(hub: &Kubectl) {
     let create = ["create", "-f", "-"];
     let mixed = rollout("mixed", &[config("shop", "a"), config("pay", "b")]);
     assert_rejected(&run_as(hub, "ann", &create, &mixed).await, "on namespaces pay");
+    // Flux would write to Ben's namespace on Ann's behalf.
+    let release = |spec: Value| {
+        let metadata = json!({"namespace": "shop", "name": "a"});
+        let object = json!({"apiVersion": "helm.toolkit.fluxcd.io/v2", "kind": "HelmRelease", "metadata": metadata, "spec": spec});
+        rollout("release", &[object, config("shop", "a")])
+    };
+    for field in crds::TARGET_NAMESPACE_FIELDS {
+        assert_rejected(&run_as(hub, "ann", &create, &release(json!({field: "pay"}))).await, "on namespaces pay");
+    }
+    let own = release(json!({"targetNamespace": "shop", "storageNamespace": null}));
+    assert_succeeded(&run_as(hub, "ann", &["create", "--dry-run=server", "-f", "-"], &own).await);
     let classes = rollout("classes", &[config("shop", "a"), class.clone()]);
     assert_rejected(&run_as(hub, "ann", &create, &classes).await, "on kinds storageclass.storage.k8s.io");
     // The same applies to single fields of a cluster-scoped object.
@@ -235,9 +311,9 @@ async fn action_with_wrong_scopes_is_rejected(playground: &Playground) {
     assert_rejected(&run_as(&hub, "ann", &dry_run, &of_pay).await, "requires verb abort");
     assert_rejected(&run_as(&hub, "ann", &dry_run, &forged.replace("Approve", "Expedite")).await, "verb expedite");
     assert_succeeded(&run_as(&hub, "ann", &create, &forged).await);
-    let outcome = ["wait", "ra/forged", "--for=jsonpath={.status.outcome}=Rejected", "--timeout=60s"];
+    let outcome = ["wait", "rolloutaction/forged", "--for=jsonpath={.status.outcome}=Rejected", "--timeout=60s"];
     assert_succeeded(&hub.run(&outcome).await.unwrap());
-    let message = hub.ok(&["get", "ra", "forged", "-o", "jsonpath={.status.message}"]).await.unwrap();
+    let message = hub.ok(&["get", "rolloutaction", "forged", "-o", "jsonpath={.status.message}"]).await.unwrap();
     assert!(message.contains("namespaces shop") && message.contains("namespaces pay"), "{message}");
     wait_for_reason(playground, "of-pay", "Approval").await;
 }
@@ -263,6 +339,15 @@ async fn controller_token_has_no_indirect_uses(playground: &Playground) {
 async fn agent_token_cannot_change_metadata(playground: &Playground) {
     let token = StolenToken::of(playground.member(MEMBER).unwrap(), "rollout-system", "cluster-agent").await;
     token.assert_limited_to_own_state().await;
+    for (namespace, reason, expected) in
+        [("shop", "Forged", "reason DriftRepaired"), ("kube-system", "DriftRepaired", "nor other objects there")]
+    {
+        let event = json!({"metadata": {"name": "forged"}, "type": "Warning", "action": "Repair", "reason": reason,
+            "eventTime": "2026-01-01T00:00:00.000000Z", "reportingController": "a", "reportingInstance": "a",
+            "regarding": {"namespace": namespace}});
+        let path = format!("/apis/events.k8s.io/v1/namespaces/{namespace}/events");
+        token.assert_denied(Write::Create(&path, event), expected).await;
+    }
     let deployments = apps("shop", "deployments");
     let assignments = "/apis/rollout.example.com/v1alpha1/rolloutassignments";
     for (metadata, expected) in harmful_metadata() {
@@ -277,13 +362,13 @@ async fn service_accounts_have_least_privilege(playground: &Playground) {
     let hub = playground.kubectl();
     let patch = ["patch", "csro", "of-pay", "--type", "merge", "--patch", &image("evil:v1")];
     assert_rejected(&run_as(&hub, CONTROLLER, &patch, "").await, "may only change metadata and status");
-    let cordon = ["patch", "mc", MEMBER, "--type", "merge", "--patch", r#"{"spec": {"cordoned": true}}"#];
+    let cordon = ["patch", "membercluster", MEMBER, "--type", "merge", "--patch", r#"{"spec": {"cordoned": true}}"#];
     assert_rejected(&run_as(&hub, CONTROLLER, &cordon, "").await, "may only change metadata and status");
     // A member's only hub account is for enrollment, and the controller cannot act on behalf of users.
     let enrollment = "system:serviceaccount:rollout-enrollment:prod-us-east";
     for (account, arguments) in [
         (enrollment, &["get", "csro"][..]),
-        (enrollment, &["get", "mc"]),
+        (enrollment, &["get", "membercluster"]),
         (enrollment, &["get", "secrets", "-A"]),
         (enrollment, &["create", "namespace", "more"]),
         (CONTROLLER, &["delete", "csro", "of-pay"]),

@@ -28,6 +28,7 @@ use crate::holds::{may_enter_stage, may_observe};
 use crate::model::{Cause, Inputs, MemberPhase, RolloutState, Run, RunPhase, StageProgress, strategy_key};
 use crate::planning::next_run::{current_run, queued_revision};
 use crate::planning::selection::select_members;
+use crate::planning::version::describe_revision;
 use crate::progress::reports::{MemberProblem, member_problem};
 use crate::progress::rollback::RollbackCategory;
 use crate::progress::tally::Tally;
@@ -37,8 +38,8 @@ use crate::waiting::{CommandTarget, WaitingOn};
 use actions::AvailableActions;
 use version::summarize_version;
 
-/// The longest version that fits in `healthySummary`.
-const MAX_SUMMARY_VERSION_CHARS: usize = 24;
+/// The maximum length of `healthySummary`.
+const MAX_SUMMARY_CHARS: usize = 40;
 /// The maximum length of the gate's message.
 const MAX_GATE_MESSAGE_CHARS: usize = 512;
 
@@ -169,10 +170,12 @@ impl StatusView<'_> {
         let steps = run.map_or(0, |run| run.stage_spec().step_count());
         let step = run.map_or(0, Run::step_number);
         let runs: Vec<RunStatus> = self.state().active_runs().map(|run| self.run_status(run)).collect();
+        let accepted_payload = self.state().accepted_run().map(|run| &run.payload);
         ClusterScopeRolloutStatus {
             observed_generation: self.inputs().desired.generation(),
             conditions: Vec::new(),
             phase: Some(self.phase()),
+            not_measured: self.state().accepted_run().is_some_and(Run::is_unmeasured),
             run: run.map_or(0, |run| run.number.get()),
             stage: run
                 .filter(|run| run.stage().members > 0 || !run.is_finished())
@@ -212,6 +215,7 @@ impl StatusView<'_> {
             revisions: self.revisions(),
             accepted_revision: self.state().accepted_revision().cloned(),
             quarantined_revisions: self.state().header.revisions.quarantined().cloned().collect(),
+            rolled_back_images: self.state().header.rolled_back_images.list(accepted_payload),
             settled_run: self.state().header.settled_run.get(),
             checkpoint: Checkpoint::encode(self.state()),
             waiting_on: self.waiting.as_ref().map(|waiting| self.waiting_with_queries(waiting, self.current_run())),
@@ -282,16 +286,17 @@ impl StatusView<'_> {
     /// Lists the revisions of all runs and of the spec, each once.
     fn revisions(&self) -> Vec<RevisionStatus> {
         let desired = self.inputs().desired.rollout().and_then(|rollout| rollout.payload.as_ref());
-        let of_runs = self.state().runs.iter().map(|run| (&run.revision, &run.payload));
+        let of_runs = self.state().runs.iter().map(|run| (&run.revision, run.payload.info.clone()));
+        let waiting = desired.filter(|payload| self.state().runs.iter().all(|run| run.revision != payload.revision));
+        let waiting = waiting.map(|one| (&one.revision, describe_revision(&one.revision, &one.content, self.state())));
         let mut seen = BTreeSet::new();
-        let all = of_runs.chain(desired.map(|payload| (&payload.revision, &payload.content)));
-        all.filter(|(revision, _)| seen.insert(*revision))
-            .map(|(revision, payload)| RevisionStatus {
-                revision: revision.clone(),
-                info: payload.info.clone(),
-                available_actions: self.actions.of_revision(revision),
-            })
-            .collect()
+        let all = of_runs.chain(waiting).filter(|(revision, _)| seen.insert(*revision));
+        all.map(|(revision, info)| RevisionStatus {
+            revision: revision.clone(),
+            info,
+            available_actions: self.actions.of_revision(revision),
+        })
+        .collect()
     }
 
     /// Describes the revision that a stage runs. A member that has rolled back to it counts as well.
@@ -387,15 +392,24 @@ impl StatusView<'_> {
         self.state().run().is_some_and(Run::is_accepted)
     }
 
-    /// Summarizes the health of the latest run's revision or, after its rollback, that of what the members run again.
-    /// A member that was never observed counts in neither number.
+    /// Counts the members that are healthy at the latest run's revision. After its rollback, it adds what they run again.
     fn healthy_summary(&self, counts: Counts) -> String {
-        let inputs = self.inputs();
-        if self.phase() != Phase::RolledBack {
-            return format::healthy_summary(counts);
+        let Counts { healthy: updated, total, updating, rolled_back, .. } = counts;
+        match self.phase() {
+            // Without an earlier revision, a member that the run never reached has not reported its health.
+            Phase::RolledBack if self.state().accepted_revision().is_none() => {
+                format!("0/{total} ({rolled_back} rolled back)")
+            }
+            Phase::RolledBack => self.summarize_restored_health(total),
+            Phase::Succeeded if updating > 0 => format!("{updated}/{total} ({updating} not ready)"),
+            _ => format::healthy_summary(counts),
         }
+    }
+
+    /// Counts the members that are healthy at the accepted revision, or at that of an earlier run in progress.
+    fn summarize_restored_health(&self, total: i32) -> String {
+        let inputs = self.inputs();
         let accepted = self.state().accepted_revision();
-        let total = self.state().members.iter().count();
         let mut healthy = 0;
         for (name, record) in self.state().members.iter() {
             let observed = inputs.reports.get(name).and_then(|report| report.workload.as_ref());
@@ -403,12 +417,14 @@ impl StatusView<'_> {
             let is_in_progress = self.state().active_runs().any(|run| record.content.revision() == Some(&run.revision));
             healthy += usize::from(is_healthy && (record.content.revision() == accepted || is_in_progress));
         }
+        let without_version = format!("0/{total} ({healthy} healthy)");
         if self.state().active_runs().next().is_some() {
-            return format!("{healthy}/{total} at earlier revisions");
+            return without_version;
         }
         let version = self.state().accepted_run().map(|run| run.payload.info.version.as_str());
-        let version = version.filter(|version| (1..=MAX_SUMMARY_VERSION_CHARS).contains(&version.len()));
-        format!("{healthy}/{total} at {}", version.or(accepted.map(Revision::short)).unwrap_or("previous state"))
+        let names = version.filter(|version| !version.is_empty()).into_iter().chain(accepted.map(Revision::short));
+        let mut summaries = names.map(|name| format!("0/{total} ({healthy} healthy at {name})"));
+        summaries.find(|summary| summary.len() <= MAX_SUMMARY_CHARS).unwrap_or(without_version)
     }
 
     fn current_run(&self) -> Option<&Run> {

@@ -82,7 +82,7 @@ pub(crate) fn router(
     access: DashboardAccess,
 ) -> Router {
     let Context { caches, store, metrics, payloads, .. } = context;
-    let authenticator = Authenticator::new(hub_config, access == DashboardAccess::Token);
+    let authenticator = Authenticator::new(hub_config, Arc::clone(&caches.hub), access == DashboardAccess::Token);
     let rejections = &metrics.rejections.dashboard;
     let body_limiters = BodyLimiters {
         authenticated: BodyLimiter::new(BODY_LIMITS, Arc::clone(rejections)),

@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use crate::server::auth::login::bearer_token;
 use crate::testing::environment::serve;
 
-/// The permission that the dashboard requires.
-pub(crate) const VIEW_PERMISSION: &str = "list clusterscoperollouts";
+/// The permissions with which a user sees all rollouts.
+pub(crate) const VIEW_PERMISSION: &str = "list clusterscoperollouts, get namespaces";
 
 /// The users of a fake hub. Each user's token is the user's name.
 #[derive(Clone, Default)]
@@ -21,7 +21,7 @@ pub(crate) struct FakeUsers(Arc<Mutex<Directory>>);
 
 #[derive(Default)]
 struct Directory {
-    /// One permission per user: a verb, a resource or path, and optionally an object name.
+    /// Comma-separated permissions by user. Each is a verb, a resource or path, and optionally an object name.
     permissions: BTreeMap<String, String>,
     is_failing: bool,
     requests: usize,
@@ -74,19 +74,21 @@ async fn review(
     }
     let user = bearer_token(&headers).unwrap_or_default();
     let Some(permission) = directory.permissions.get(user) else { return failure(StatusCode::UNAUTHORIZED) };
-    let (verb, object) = permission.split_once(' ').unwrap();
-    let (object, name) = object.split_once(' ').map_or((object, None), |(object, name)| (object, Some(name)));
-    let allowed = [("resourceAttributes", "resource"), ("nonResourceAttributes", "path")].into_iter().any(
-        |(attributes_key, field)| {
+    let mut allowed = false;
+    let mut rules = Vec::new();
+    for permission in permission.split(", ") {
+        let (verb, object) = permission.split_once(' ').unwrap();
+        let (object, name) = object.split_once(' ').map_or((object, None), |(object, name)| (object, Some(name)));
+        for (attributes_key, field) in [("resourceAttributes", "resource"), ("nonResourceAttributes", "path")] {
             let attributes = &review["spec"][attributes_key];
-            attributes["verb"] == verb
+            allowed |= attributes["verb"] == verb
                 && attributes[field] == object
-                && name.is_none_or(|name| attributes["name"] == name)
-        },
-    );
-    // The rules also include a namespaced role, which grants no access to cluster-scoped rollouts.
-    let names: Vec<&str> = name.into_iter().chain(["of-a-namespaced-role"]).collect();
-    let rules = json!([{"verbs": [verb], "apiGroups": ["*"], "resources": [object], "resourceNames": names}]);
+                && name.is_none_or(|name| attributes["name"] == name);
+        }
+        // The rules also include a namespaced role, which grants no access to cluster-scoped rollouts.
+        let names = name.map(|name| [name, "of-a-namespaced-role"]);
+        rules.push(json!({"verbs": [verb], "apiGroups": ["*"], "resources": [object], "resourceNames": names}));
+    }
     review["status"] = json!({"allowed": allowed, "userInfo": {"username": user},
         "resourceRules": rules, "nonResourceRules": [], "incomplete": false});
     (StatusCode::CREATED, Json(review))

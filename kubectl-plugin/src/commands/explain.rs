@@ -173,7 +173,7 @@ fn format_summary(status: &ClusterScopeRolloutStatus) -> String {
     let counts = &status.counts;
     let partial = if counts.partial == 0 { String::new() } else { format!(" ({} partial)", counts.partial) };
     format!(
-        "{phase}, run {}, {} ({}%), {} of {} clusters healthy{partial}",
+        "{phase}, run {}, {} ({}%), {} of {} clusters updated{partial}",
         status.run,
         format_step(&status.stage, &status.step_summary),
         status.weight,
@@ -306,7 +306,7 @@ mod tests {
             "spec": {"targetClusters": ["east"], "paused": phase == "Paused",
                      "rolloutStrategy": {"canary": {"steps": [{"setWeight": 10, "approval": "Required"}]}}},
             "status": {"observedGeneration": 3, "phase": phase, "run": 2, "step": 1, "stepSummary": "1/2", "weight": 10,
-                       "healthySummary": "4/4 at ab12cd3", "availableActions": actions,
+                       "healthySummary": "0/4 (4 healthy at ab12cd3)", "availableActions": actions,
                        "counts": {"assigned": 1, "healthy": 1, "total": 4}, "waitingOn": {"reason": reason, "message": "details"}},
         });
         if phase == "Holding" {
@@ -322,7 +322,7 @@ mod tests {
     fn step_awaiting_approval_also_suggests_pause_and_abort() {
         assert_eq!(
             explain("Holding", "Approval", &["Approve", "Abort"]),
-            "checkout: Holding, run 2, step 1/2 (10%), 1 of 4 clusters healthy\n\
+            "checkout: Holding, run 2, step 1/2 (10%), 1 of 4 clusters updated\n\
              Waiting:   Approval: details\n\
              Actions:   Approve, Abort\n\
              Next:      Pause the rollout: kubectl clusterrollout pause checkout\n\
@@ -340,7 +340,7 @@ mod tests {
             ..ClusterScopeRolloutStatus::default()
         };
         assert!(
-            format_summary(&status).ends_with("3 of 4 clusters healthy (2 partial)"),
+            format_summary(&status).ends_with("3 of 4 clusters updated (2 partial)"),
             "{}",
             format_summary(&status)
         );
@@ -350,7 +350,7 @@ mod tests {
     fn only_the_controller_recommends_a_retry_after_a_failure() {
         assert_eq!(
             explain("RolledBack", "Quarantined", &["Retry"]),
-            "checkout: RolledBack, run 2, healthy: 4/4 at ab12cd3\n\
+            "checkout: RolledBack, run 2, 0/4 updated (4 healthy at ab12cd3)\n\
              Waiting:   Quarantined: details\n\
              Actions:   Retry\n\
              Next:      To see the evidence, run: kubectl clusterrollout history checkout --run 2\n\

@@ -1,12 +1,12 @@
 //! `get`: lists rollouts, finds an image in them, or shows one with its workloads and pipeline.
 
-mod images;
+pub(super) mod images;
 mod pipeline;
 
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
-use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Phase, PodCanaryStatus, Revision};
+use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, PodCanaryStatus, Revision};
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::api::ListParams;
@@ -16,7 +16,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use crate::arguments::{Connection, ControllerOptions, Format, GetArguments, ListFormat};
-use crate::controller::{get_workloads, search_images};
+use crate::controller::{StageTotals, get_workloads, search_images};
 use crate::output::{fit_columns, print, print_sanitized, rollback_window_end, sanitize_line};
 use crate::port_forward::connect_to_controller;
 use crate::time::format_age;
@@ -34,7 +34,7 @@ const HEADER: [&str; 15] = [
     "STAGE",
     "STEP",
     "WEIGHT",
-    "HEALTHY",
+    "UPDATED",
     "CANARY",
     "WAITING",
     "QUEUED",
@@ -53,6 +53,9 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, options: &GetA
     if let Some(text) = &options.image {
         return find_image(hub, connection, options, text).await;
     }
+    if options.watch {
+        return watch(hub, options).await;
+    }
     if options.names.is_empty() {
         return print_rollouts(&list_rollouts(hub, options.selector.as_deref()).await?, connection, options).await;
     }
@@ -69,6 +72,17 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, options: &GetA
         print_rollouts(&rollouts, connection, options).await?;
     }
     failure.map_or(Ok(()), Err)
+}
+
+async fn watch(hub: &HubClient, options: &GetArguments) -> Result<()> {
+    let format = match options.output {
+        ListFormat::Table | ListFormat::Wide => Format::Table,
+        ListFormat::Json => Format::Json,
+        ListFormat::Yaml => Format::Yaml,
+        ListFormat::Name => anyhow::bail!("--watch does not support -o name"),
+    };
+    anyhow::ensure!(options.names.len() <= 1, "--watch takes one name. To watch several rollouts, use -l");
+    super::watch::run(hub, options.names.first().map(String::as_str), options.selector.as_deref(), format).await
 }
 
 async fn find_image(hub: &HubClient, connection: &Connection, options: &GetArguments, text: &str) -> Result<()> {
@@ -96,7 +110,8 @@ fn print_name(name: &str) {
     println!("clusterscoperollout.{}/{name}", crds::GROUP);
 }
 
-async fn print_workloads(connection: &Connection, controller: &ControllerOptions, name: &str) {
+/// Prints the workloads of a rollout, and returns what its stages report.
+async fn print_workloads(connection: &Connection, controller: &ControllerOptions, name: &str) -> Vec<StageTotals> {
     let request = Box::pin(async {
         let address = connect_to_controller(connection, controller).await?;
         get_workloads(&address.url, name).await
@@ -105,12 +120,13 @@ async fn print_workloads(connection: &Connection, controller: &ControllerOptions
         eprintln!(
             "Warning: the controller did not list the workloads. For the cause: kubectl clusterrollout history {name}"
         );
-        return;
+        return Vec::new();
     };
     print_sanitized(&images::format_workloads(&page.workloads));
     if page.workloads_truncated {
         eprintln!("Warning: only the first workloads are listed");
     }
+    page.stage_totals
 }
 
 async fn print_rollouts(
@@ -127,8 +143,8 @@ async fn print_rollouts(
         ListFormat::Table | ListFormat::Wide => {
             print_sanitized(&format_table(rollouts, options.output, Timestamp::now()));
             if let Some(rollout) = single {
-                print_workloads(connection, &options.controller, &rollout.name_any()).await;
-                print_sanitized(&pipeline::format_pipeline(rollout, Timestamp::now()));
+                let reported = print_workloads(connection, &options.controller, &rollout.name_any()).await;
+                print_sanitized(&pipeline::format_pipeline(rollout, &reported, Timestamp::now()));
             }
             return Ok(());
         }
@@ -202,7 +218,7 @@ fn table_row(rollout: &ClusterScopeRollout, format: ListFormat, now: Timestamp) 
     [
         rollout.name_any(),
         status.version_summary.clone(),
-        status.phase.map_or("-", Phase::as_str).to_owned(),
+        status.phase_summary().unwrap_or("-").to_owned(),
         status.run.to_string(),
         status.stage.clone(),
         status.step_summary.clone(),
@@ -240,7 +256,7 @@ mod tests {
         let text = format_table(&rollouts, ListFormat::Table, "2026-01-01T00:02:05Z".parse().unwrap());
         assert_eq!(
             text,
-            "NAME       PHASE     RUN   STEP   WEIGHT   HEALTHY   WAITING    AGE\n\
+            "NAME       PHASE     RUN   STEP   WEIGHT   UPDATED   WAITING    AGE\n\
              checkout   Holding   2     1/2    10%      1/4       Approval   2m\n\
              checkout   -         0            0%                 -          2m\n"
         );
@@ -256,7 +272,7 @@ mod tests {
         let object =
             json!({"metadata": {"name": "r"}, "spec": {"rolloutStrategy": {}}, "status": {"podCanaries": [canary]}});
         let rollout: ClusterScopeRollout = serde_json::from_value(object).unwrap();
-        let details = pipeline::format_pipeline(&rollout, Timestamp::UNIX_EPOCH);
+        let details = pipeline::format_pipeline(&rollout, &[], Timestamp::UNIX_EPOCH);
         assert!(details.contains("1 new + 10 old pods") && details.contains("ConfigMap shop/settings"), "{details}");
         let table = format_table(&[rollout], ListFormat::Table, Timestamp::UNIX_EPOCH);
         assert!(table.contains("CANARY") && table.contains("1 new + 10 old pods"), "{table}");

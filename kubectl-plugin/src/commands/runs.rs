@@ -5,7 +5,8 @@ use std::fmt::Write as _;
 
 use anyhow::{Result, anyhow};
 use crds::{
-    HistoryGaps, MetricRound, PodEvidence, RolloutHistory, RunDetails, RunList, RunOutcome, RunRecord, Verdict,
+    HistoryGaps, MetricRound, MetricUnit, PodEvidence, RolloutHistory, RunDetails, RunList, RunOutcome, RunRecord,
+    Verdict,
 };
 use jiff::Timestamp;
 
@@ -180,11 +181,19 @@ fn format_metric(name: &str, measurements: &[&MetricRound], options: RunOutput) 
     let failed_rounds = measurements.iter().filter(|round| round.failed > 0).count();
     let min_value = measurements.iter().filter_map(|round| Some(round.spread?[0])).fold(f64::INFINITY, f64::min);
     let max_value = measurements.iter().filter_map(|round| Some(round.spread?[2])).fold(f64::NEG_INFINITY, f64::max);
-    let range =
-        if min_value <= max_value { format!(", range {min_value:.4} to {max_value:.4}") } else { String::new() };
+    let unit = measurements.iter().find_map(|round| round.unit);
+    let [lowest, highest] = [min_value, max_value].map(|value| format_value(value, unit));
+    let range = if min_value > max_value {
+        String::new()
+    } else if lowest == highest {
+        format!(", value {lowest}")
+    } else {
+        format!(", range {lowest} to {highest}")
+    };
     let baseline = measurements.iter().rev().find_map(|round| round.baseline);
-    let baseline = baseline.map(|value| format!(", baseline {value:.4}")).unwrap_or_default();
-    let mut text = format!("Metric {name}: {} rounds, {failed_rounds} failed{range}{baseline}\n", measurements.len());
+    let baseline = baseline.map(|value| format!(", baseline {}", format_value(value, unit))).unwrap_or_default();
+    let rounds = if measurements.len() == 1 { "1 round".to_owned() } else { format!("{} rounds", measurements.len()) };
+    let mut text = format!("Metric {name}: {rounds}, {failed_rounds} failed{range}{baseline}\n");
     match measurements.iter().rfind(|round| !round.queries.is_empty()) {
         // Queries are not wrapped, so that they can be copied.
         Some(round) if options.verbose => {
@@ -206,6 +215,16 @@ fn format_metric(name: &str, measurements: &[&MetricRound], options: RunOutput) 
         }
     }
     text
+}
+
+/// Formats a measured value with its unit. A ratio is rounded down, so that a failing one never reads as its minimum.
+fn format_value(value: f64, unit: Option<MetricUnit>) -> String {
+    match unit {
+        Some(MetricUnit::Ratio) => format!("{}%", (value * 1e4 + 1e-6).floor() / 100.0),
+        Some(MetricUnit::Seconds) if value < 1.0 => format!("{}ms", (value * 1e4).round() / 10.0),
+        Some(MetricUnit::Seconds) => format!("{}s", (value * 100.0).round() / 100.0),
+        None => format!("{value:.4}"),
+    }
 }
 
 fn format_evidence(cluster: &str, evidence: &PodEvidence) -> String {
@@ -242,6 +261,23 @@ mod tests {
         assert!(format_evidence("east", &evidence).contains("failures.logLines"));
         evidence.log_lines = Some(vec!["no\ndatabase".to_owned()]);
         assert!(format_evidence("east", &evidence).ends_with("exit code 2\n            Log: no database\n"));
+    }
+
+    #[test]
+    fn values_of_built_in_metrics_have_units() {
+        for (unit, spread, expected) in [
+            (MetricUnit::Ratio, [0.488_49; 3], "value 48.84%, baseline 99.77%"),
+            (MetricUnit::Seconds, [0.046_71, 1.0, 2.5], "range 46.7ms to 2.5s, baseline 997.7ms"),
+        ] {
+            let round = MetricRound {
+                unit: Some(unit),
+                spread: Some(spread),
+                baseline: Some(0.9977),
+                ..MetricRound::default()
+            };
+            let text = format_metric("m", &[&round], RunOutput { format: Format::Table, verbose: false });
+            assert_eq!(text, format!("Metric m: 1 round, 0 failed, {expected}\n"));
+        }
     }
 
     #[test]

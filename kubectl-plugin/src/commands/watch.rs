@@ -8,10 +8,11 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use anyhow::Result;
-use crds::{ClusterScopeRollout, Phase};
+use crds::ClusterScopeRollout;
 use futures::{Stream, StreamExt as _};
 use jiff::Timestamp;
 use kube::ResourceExt as _;
+use kube::api::ListParams;
 use kube::runtime::watcher::Event;
 use kube::runtime::{WatchStreamExt as _, watcher};
 use rollout_client::HubClient;
@@ -45,8 +46,13 @@ pub(super) struct RolloutWatcher {
 }
 
 impl RolloutWatcher {
-    pub(super) async fn new(hub: &HubClient, name: Option<&str>) -> Result<Self> {
+    pub(super) async fn new(hub: &HubClient, name: Option<&str>, selector: Option<&str>) -> Result<Self> {
         let mut watcher_config = watcher::Config::default();
+        if let Some(selector) = selector {
+            // The watcher would retry an invalid selector forever.
+            hub.list_page(&ListParams::default().labels(selector).limit(1)).await?;
+            watcher_config = watcher_config.labels(selector);
+        }
         if let Some(name) = name {
             // Fail early, because watching a nonexistent name would block forever.
             hub.rollout(name).await?;
@@ -86,9 +92,9 @@ impl RolloutWatcher {
     }
 }
 
-/// Watches one rollout or all of them until the process is interrupted.
-pub(crate) async fn run(hub: &HubClient, name: Option<&str>, format: Format) -> Result<()> {
-    let mut rollout_watcher = RolloutWatcher::new(hub, name).await?;
+/// Watches one rollout, those that match a selector, or all of them until the process is interrupted.
+pub(crate) async fn run(hub: &HubClient, name: Option<&str>, selector: Option<&str>, format: Format) -> Result<()> {
+    let mut rollout_watcher = RolloutWatcher::new(hub, name, selector).await?;
     if format == Format::Table && stdout().is_terminal() {
         return draw_trees(rollout_watcher).await;
     }
@@ -145,11 +151,11 @@ pub(super) fn print_status(
     Ok(())
 }
 
-/// Formats a status line, for example "checkout v2 (ccaf0e5): Holding, run 2, step 1/2 (10%), 1/4 healthy: …".
+/// Formats a status line, for example "checkout v2 (ccaf0e5): Holding, run 2, step 1/2 (10%), 1/4 updated: …".
 fn format_status(rollout: &ClusterScopeRollout) -> String {
     let name = rollout.name_any();
     let status = rollout.status.clone().unwrap_or_default();
-    let mut parts = vec![status.phase.map_or("not observed yet", Phase::as_str).to_owned()];
+    let mut parts = vec![status.phase_summary().unwrap_or("not observed yet").to_owned()];
     if status.run > 0 {
         let step = format_step(&status.stage, &status.step_summary);
         parts.push(format!("run {}, {step} ({}%), {}", status.run, status.weight, output::format_health(&status)));

@@ -4,12 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use crds::{
-    ClusterScopeRollout, ClusterScopeRolloutSpec, ClusterScopeRolloutStatus, GROUP, ObjectRef, RolloutAction, Scopes,
-};
+use crds::{ClusterScopeRollout, ClusterScopeRolloutSpec, ClusterScopeRolloutStatus, GROUP, RolloutAction, Scopes};
 use k8s_openapi::api::authentication::v1::SelfSubjectReview;
 use k8s_openapi::api::authorization::v1::{
-    NonResourceAttributes, ResourceAttributes, SelfSubjectAccessReview, SelfSubjectAccessReviewSpec,
+    NonResourceAttributes, ResourceAttributes, ResourceRule, SelfSubjectAccessReview, SelfSubjectAccessReviewSpec,
     SelfSubjectRulesReview, SelfSubjectRulesReviewSpec,
 };
 use kube::api::{GetParams, ListParams, ObjectList, ObjectMeta, Patch, PatchParams, PostParams, Request};
@@ -23,7 +21,7 @@ use crate::FIELD_MANAGER;
 /// Timeout of one hub request.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Maximum number of rollout names checked per user. Each costs one hub request.
+/// Maximum number of rollout names, and of scopes, checked per user. Each costs one hub request.
 const MAX_CHECKED_NAMES: usize = 100;
 
 /// Maximum memory of a parsed rollout or payload, in bytes: the largest valid spec with its status and metadata. The
@@ -126,21 +124,9 @@ impl HubClient {
     /// Returns up to 100 rollout names that the user may get through `resourceNames` rules, whether or not the rollouts
     /// exist.
     pub async fn gettable_rollout_names(&self) -> Result<BTreeSet<String>> {
-        let spec = SelfSubjectRulesReviewSpec { namespace: Some("default".to_owned()) };
-        let request = SelfSubjectRulesReview { metadata: ObjectMeta::default(), spec, status: None };
-        let reviews: Api<SelfSubjectRulesReview> = Api::all(self.client.clone());
-        let review = with_timeout(reviews.create(&PostParams::default(), &request)).await?;
-        let mut candidates = BTreeSet::new();
-        for rule in review.status.map(|status| status.resource_rules).unwrap_or_default() {
-            let groups = rule.api_groups.unwrap_or_default();
-            let resources = rule.resources.unwrap_or_default();
-            if rule_list_contains(&rule.verbs, "get")
-                && rule_list_contains(&groups, GROUP)
-                && rule_list_contains(&resources, "clusterscoperollouts")
-            {
-                candidates.extend(rule.resource_names.unwrap_or_default());
-            }
-        }
+        let rules = self.list_rules().await?.into_iter();
+        let rules = rules.filter(|rule| covers(rule, "clusterscoperollouts") && rule_list_contains(&rule.verbs, "get"));
+        let candidates: BTreeSet<String> = rules.flat_map(|rule| rule.resource_names.unwrap_or_default()).collect();
         // Verify each candidate. The rules include namespaced roles, which do not apply to cluster-scoped rollouts.
         let mut gettable_names = BTreeSet::new();
         for name in candidates.into_iter().take(MAX_CHECKED_NAMES) {
@@ -149,6 +135,38 @@ impl HubClient {
             }
         }
         Ok(gettable_names)
+    }
+
+    /// Returns up to 100 scopes in which the user has one of `verbs`. A rule without `resourceNames` yields the name `*`.
+    pub async fn granted_scopes(&self, verbs: &[&str]) -> Result<Scopes> {
+        let mut candidates = BTreeSet::new();
+        for rule in self.list_rules().await? {
+            let Some(verb) = verbs.iter().find(|verb| rule_list_contains(&rule.verbs, verb)) else { continue };
+            let names = rule.resource_names.clone().filter(|names| !names.is_empty());
+            let names = names.unwrap_or_else(|| vec!["*".to_owned()]);
+            for resource in [crds::NAMESPACES_RESOURCE, crds::KINDS_RESOURCE] {
+                if covers(&rule, resource) {
+                    candidates.extend(names.iter().map(|name| (name.clone(), resource, *verb)));
+                }
+            }
+        }
+        let mut scopes = Scopes::default();
+        for (name, resource, verb) in candidates.into_iter().take(MAX_CHECKED_NAMES) {
+            let granted = if resource == crds::KINDS_RESOURCE { &mut scopes.kinds } else { &mut scopes.namespaces };
+            if !granted.contains(&name) && self.can_in_scope(verb, resource, &name).await? {
+                granted.insert(name);
+            }
+        }
+        Ok(scopes)
+    }
+
+    /// Returns the user's rules. They include those of namespaced roles, so each needs an access review.
+    async fn list_rules(&self) -> Result<Vec<ResourceRule>> {
+        let spec = SelfSubjectRulesReviewSpec { namespace: Some("default".to_owned()) };
+        let request = SelfSubjectRulesReview { metadata: ObjectMeta::default(), spec, status: None };
+        let reviews: Api<SelfSubjectRulesReview> = Api::all(self.client.clone());
+        let review = with_timeout(reviews.create(&PostParams::default(), &request)).await?;
+        Ok(review.status.map(|status| status.resource_rules).unwrap_or_default())
     }
 
     /// Returns true if the user has `verb` in all of these scopes (namespaces and cluster-scoped kinds). Returns false
@@ -229,16 +247,18 @@ fn outline(json: &str) -> Result<ClusterScopeRollout> {
         artifact: Option<crds::Artifact>,
     }
     let Parts { metadata: Identity { name, uid }, spec, status } = serde_json::from_str(json)?;
-    let objects = ClusterScopeRolloutSpec::objects_in_json(spec.get()).context("its objects are unreadable")?;
-    let manifests = objects.into_iter().map(|ObjectRef { api_version, kind, namespace, name }| {
-        json!({"apiVersion": api_version, "kind": kind, "metadata": {"namespace": namespace, "name": name}})
-    });
+    let manifests = ClusterScopeRolloutSpec::outlines_in_json(spec.get()).context("its objects are unreadable")?;
     let SpecOutline { artifact, paused } = serde_json::from_str(spec.get())?;
-    let manifests: Value = manifests.collect();
     let spec = json!({"manifests": manifests, "artifact": artifact, "paused": paused,
                       "rolloutStrategy": {"canary": {"steps": []}}});
     let metadata = ObjectMeta { name: Some(name), uid: Some(uid), ..ObjectMeta::default() };
     Ok(ClusterScopeRollout { metadata, spec: serde_json::from_value(spec)?, status })
+}
+
+/// Returns true if a rule names this resource of the project's API group.
+fn covers(rule: &ResourceRule, resource: &str) -> bool {
+    rule_list_contains(rule.api_groups.as_deref().unwrap_or_default(), GROUP)
+        && rule_list_contains(rule.resources.as_deref().unwrap_or_default(), resource)
 }
 
 /// Returns true if a list in an RBAC rule contains `value` or the wildcard.

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use crds::config_changes::{CONFIG_REVISION_ANNOTATION, ConfigChanges, ConfigEffect};
-use crds::short_sha256;
+use crds::{ReportOutcome, RetainedObjects, short_sha256};
 use field_ownership::path::{FieldPath, PathStep};
 use field_ownership::{FieldSet, entry_fields, entry_string, managed_entries};
 use k8s_openapi::api::core::v1::Pod;
@@ -17,15 +17,19 @@ use serde_json::{Value, json};
 
 use crate::apply::desired::{DesiredObject, DesiredObjects};
 use crate::apply::errors::Error;
-use crate::apply::snapshot::ManifestState;
+use crate::apply::snapshot::{ExposedPods, ManifestState};
+use crate::apply::state_machine::Assessment;
 use crate::apply::{Applier, SyncContext};
 use crate::cluster::assignment::truncate_message;
 use crate::cluster::pods;
 use crate::common::clock::now;
+use crate::common::logging::with_causes;
 use crate::common::packed::PackedJson;
 use crate::health::footprint::pod_selector;
 use crate::health::live_objects::LiveObjects;
 
+/// Maximum number of pods in a message. The next report names the next ones.
+const MAX_NAMED_PODS: usize = 5;
 const ANNOTATION_PATH: [&str; 5] = ["spec", "template", "metadata", "annotations", CONFIG_REVISION_ANNOTATION];
 
 impl SyncContext<'_> {
@@ -40,7 +44,10 @@ impl SyncContext<'_> {
         let mut earlier = BTreeMap::new();
         if has_started || !desired.is_rollback {
             earlier = state.config.revisions.clone();
-            self.config.first_restart = state.config.first_restart.clone().filter(|(id, _)| id == snapshot);
+            self.config.first_change = state.config.first_change.clone().filter(|(id, _)| id == snapshot);
+        }
+        if desired.is_rollback {
+            self.config.exposed = state.config.exposed.clone();
         }
         let mut changes = ConfigChanges::default();
         if has_started {
@@ -55,11 +62,14 @@ impl SyncContext<'_> {
             if revision.is_none() && !desired.is_rollback {
                 revision = config_revision(&live).map(str::to_owned);
             }
-            match changes.effect_on(&live, &target.manifest.unpack()) {
+            let effect = changes.effect_on(&live, &target.manifest.unpack());
+            if effect.is_some() {
+                self.config.first_change.get_or_insert_with(|| (snapshot.to_owned(), now().0.as_second()));
+            }
+            match effect {
                 Some(ConfigEffect::Restart(_)) => {
                     // A return to earlier content must not revive the pods of its `ReplicaSet`.
                     revision = Some(short_sha256(&format!("{} {}", desired.hash, revision.unwrap_or_default())));
-                    self.config.first_restart.get_or_insert_with(|| (snapshot.to_owned(), now().0.as_second()));
                 }
                 Some(ConfigEffect::Untested(message)) => self.config.untested.push((target.object.clone(), message)),
                 None => {}
@@ -94,7 +104,8 @@ impl Applier {
     /// Makes a rollback restart all pods of a workload if restoring its template is not enough.
     ///
     /// An update that is stuck leaves pods of the previous template. If an autoscaler has added one since the
-    /// `ConfigMap` changed, that pod runs the rejected configuration, and its controller would keep it.
+    /// `ConfigMap` changed, that pod runs the rejected configuration, and its controller would keep it. If the workload
+    /// may not be restarted, such pods are recorded for [`Self::report_exposed_pods`].
     pub(super) async fn restart_exposed_pods(&self, ctx: &mut SyncContext<'_>) -> Result<(), Error> {
         // After the rollback, a difference is drift.
         if !ctx.desired.is_rollback || ctx.assignment.applied_hash() == Some(&ctx.desired.hash) {
@@ -103,11 +114,11 @@ impl Applier {
         let state = &ctx.stored.state;
         let mut changes = ConfigChanges::default();
         // A superseded revision may have changed the `ConfigMap` before its last write.
-        let first_restart = state.config.first_restart.as_ref().filter(|(id, _)| *id == ctx.desired.hash);
-        let mut write_times = Vec::from_iter(first_restart.map(|(_, at)| *at));
+        let first_change = state.config.first_change.as_ref().filter(|(id, _)| *id == ctx.desired.hash);
+        let mut write_times = Vec::from_iter(first_change.map(|(_, at)| *at));
         for target in ctx.desired.objects.iter().filter(|target| target.object.is_config_map()) {
             // Someone may have restored or deleted the `ConfigMap` since the pods read it.
-            if first_restart.is_some()
+            if first_change.is_some()
                 && let Some(applied) = state.find_last_applied(&target.object)
                 && let Some(rejected) = &applied.fields
             {
@@ -126,23 +137,73 @@ impl Applier {
         {
             let live = ctx.live_objects.value(&target.object).unwrap_or_default();
             let restored = target.patch(&live).unwrap_or_default();
-            let Some(ConfigEffect::Restart(_)) = changes.effect_on(&restored, &restored) else { continue };
+            let Some(effect) = changes.effect_on(&restored, &restored) else { continue };
             let Some(selector) = pod_selector(&live) else { continue };
+            let may_restart = matches!(effect, ConfigEffect::Restart(_));
             let find_exposed = |pod: &Pod| {
                 let revision = pod.annotations().get(CONFIG_REVISION_ANNOTATION).map(String::as_str);
-                (revision == config_revision(&restored) && pods::last_start(pod)?.as_second() >= changed_at)
-                    .then_some(())
+                if may_restart && revision != config_revision(&restored) {
+                    return None;
+                }
+                Some(pods::last_start(pod)?.as_second()).filter(|started_at| *started_at >= changed_at)
             };
-            let exposed = match pods::list_mapped(&self.client, &target.object.namespace, &selector, find_exposed).await
-            {
+            let namespace = &target.object.namespace;
+            let last_start = match pods::list_mapped(&self.client, namespace, &selector, find_exposed).await {
+                Ok(starts) => starts.into_iter().max(),
                 Err(error) if error.is_overload() => return Err(error.into()),
-                exposed => exposed,
+                Err(_) => Some(now().0.as_second()),
             };
-            if !exposed.is_ok_and(|exposed| exposed.is_empty()) {
+            let Some(last_start) = last_start else { continue };
+            if may_restart {
                 let revision = short_sha256(&format!("{} {}", ctx.desired.hash, live["metadata"]["generation"]));
                 annotate(target, &revision);
                 ctx.config.revisions.insert(target.object.to_string(), revision);
+            } else {
+                // An earlier rollback, or an earlier attempt at this one, may have recorded older pods.
+                let earlier = ctx.config.exposed.extract_if(.., |one| one.workload == target.object);
+                let first_start = earlier.map(|one| *one.started.start()).fold(changed_at, i64::min);
+                let started = first_start..=last_start;
+                ctx.config.exposed.push(ExposedPods { workload: target.object.clone(), started });
             }
+        }
+        Ok(())
+    }
+
+    /// Keeps a rollback from completing while a pod that it may not restart runs the rejected configuration.
+    pub(super) async fn report_exposed_pods(
+        &self,
+        ctx: &SyncContext<'_>,
+        assessment: &mut Assessment,
+    ) -> Result<(), Error> {
+        let Some(observed) = &mut assessment.workload else { return Ok(()) };
+        for ExposedPods { workload, started } in &ctx.config.exposed {
+            let Some(selector) = ctx.live_objects.value(workload).as_ref().and_then(pod_selector) else { continue };
+            let find_exposed = |pod: &Pod| {
+                let is_exposed = started.contains(&pods::last_start(pod)?.as_second()) && !pods::is_terminating(pod);
+                let has_ended = matches!(pod.status.as_ref()?.phase.as_deref(), Some("Succeeded" | "Failed"));
+                (is_exposed && !has_ended).then(|| pod.name_any())
+            };
+            let namespace = &workload.namespace;
+            let message = match pods::list_mapped(&self.client, namespace, &selector, find_exposed).await {
+                Ok(names) if names.is_empty() => continue,
+                Ok(names) => format!(
+                    "{workload} is not restarted automatically, and has pods that started with the rejected configuration; run: kubectl delete pod --namespace {namespace} {}",
+                    names[..names.len().min(MAX_NAMED_PODS)].join(" ")
+                ),
+                Err(error) if error.is_overload() => return Err(error.into()),
+                Err(error) => {
+                    format!("the pods of {workload} may run the rejected configuration: {}", with_causes(&error))
+                }
+            };
+            let message = truncate_message(&message);
+            if assessment.outcome == ReportOutcome::Healthy {
+                assessment.outcome = ReportOutcome::UpdateBlocked;
+            }
+            assessment.message = format!("{message}; {}", assessment.message);
+            assessment.cause.get_or_insert_with(|| message.clone());
+            observed.healthy = false;
+            observed.retained = Some(Box::new(RetainedObjects { message, runs_rejected_revision: true }));
+            break;
         }
         Ok(())
     }

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use crate::apply::change_log::{WritePurpose, describe_objects, is_workload};
 use crate::apply::desired::{DesiredObject, order};
 use crate::apply::diff::completed_jobs::is_job;
+use crate::apply::drift_events::RepairedWorkload;
 use crate::apply::dry_run::staged;
 use crate::apply::errors::{ApplyErrors, Error, SyncError, rejections};
 use crate::apply::snapshot::{InventoryEntry, SavedObject, is_creator, uid};
@@ -208,6 +209,9 @@ impl Applier {
         if has_applied {
             self.log_objects(ctx, &written, is_repair);
         }
+        if is_repair {
+            self.publish_repairs(ctx, &written);
+        }
         fatal?;
         let state = &mut ctx.stored.state;
         let is_partial = !continue_on_error && (!pending.is_empty() || !errors.is_empty());
@@ -237,6 +241,18 @@ impl Applier {
             summary = format!("{summary}: {}", values.join(", "));
         }
         self.changes.record(ctx.assignment, purpose, &summary);
+    }
+
+    /// Writes an Event on each workload among the repaired objects.
+    fn publish_repairs(&self, ctx: &SyncContext<'_>, repaired: &[DesiredObject]) {
+        for DesiredObject { object, has_pod_template, .. } in repaired {
+            if (*has_pod_template || is_workload(object) || object.is_cron_job())
+                && let Some(live) = ctx.live_objects.get(object)
+            {
+                let workload = RepairedWorkload { object, uid: &live.uid, change: &object.to_string() };
+                self.drift_events.publish(&self.client, ctx.assignment, &workload);
+            }
+        }
     }
 
     /// Applies one object and records it in the inventory, or returns a wait reason.

@@ -112,6 +112,7 @@ spec:
       (dict "apiGroups" (list "rbac.authorization.k8s.io") "resources" (list "rolebindings" "roles"))
       (dict "apiGroups" (list "apps") "resources" (list "daemonsets" "deployments" "statefulsets"))
       (dict "apiGroups" (list "batch") "resources" (list "cronjobs" "jobs"))
+      (dict "apiGroups" (list "events.k8s.io") "resources" (list "events"))
       (dict "apiGroups" (list "coordination.k8s.io") "resources" (list "leases"))
       (dict "apiGroups" (list "apiextensions.k8s.io") "resources" (list "customresourcedefinitions"))
       (dict "apiGroups" (list "rollout.example.com") "resources" (list "rolloutassignments")) }}
@@ -159,6 +160,7 @@ spec:
       !(variables.target == 'kube-system' || variables.inAgentNamespace) || variables.isState || variables.manifestsEnabled
       || (variables.isImageRollout && variables.target in {{ toJson .Values.workloads.namespaces }})
       || variables.resource == 'batch/jobs'
+      || (variables.resource == 'events.k8s.io/events' && variables.target in {{ toJson $listedNamespaces }})
     reason: Forbidden
     message: "the agent may not change workloads in kube-system or its own namespace, nor other objects there; to allow image changes, list the namespace in workloads.namespaces in the rollout-member chart; to allow other changes in kube-system, list it in manifests.namespaced"
   - expression: >-
@@ -168,6 +170,11 @@ spec:
       ['/configmaps/cluster-agent-fences', '/secrets/cluster-agent-tls', 'coordination.k8s.io/leases/cluster-agent']))
     reason: Forbidden
     messageExpression: "'the agent may not write ' + request.resource.resource + ' ' + variables.objectName + ', which is not one of its own objects'"
+  - expression: >-
+      variables.resource != 'events.k8s.io/events' || variables.manifestsEnabled
+      || (object != null && has(dyn(object).reason) && dyn(object).reason == 'DriftRepaired')
+    reason: Forbidden
+    message: the agent may only create Events with the reason DriftRepaired
   # Kubernetes fills a Secret of type kubernetes.io/service-account-token with the token of any account in the namespace.
   - expression: "variables.resource != '/secrets' || object == null || dyn(object).type in ['Opaque', 'kubernetes.io/tls']"
     reason: Forbidden
@@ -212,7 +219,7 @@ spec:
       && (!has(dyn(object).spec.conversion) || dyn(object).spec.conversion.strategy == 'None')
       && [dyn(object).spec.names].all(names, names.kind == 'RolloutAssignment' && names.listKind == 'RolloutAssignmentList'
       && names.singular == 'rolloutassignment' && (!has(names.shortNames) || names.shortNames.all(name, name == 'roas'))
-      && (!has(names.categories) || names.categories.all(name, name == 'rollouts'))))
+      && (!has(names.categories) || names.categories.all(name, name == 'clusterrollout-api'))))
     reason: Forbidden
     message: the agent may not delete its CRD, change the CRD's names, or add a conversion webhook
   # The garbage collector deletes an object whose owner does not exist, and a finalizer blocks deletion.

@@ -1,6 +1,6 @@
 {{- include "rollout-member.completeValues" . -}}
 {{- $manifests := include "rollout-member.manifests" . | fromJson -}}
-{{- /* Permissions to assess workload health, run analyses and delete stuck pods. */ -}}
+{{- /* Permissions to assess workload health, run analyses, report drift repairs and delete stuck pods. */ -}}
 {{- define "rollout-member.healthRules" -}}
 - apiGroups: [apps]
   resources: [deployments, statefulsets, daemonsets]
@@ -38,6 +38,10 @@
 - apiGroups: [""]
   resources: [events]
   verbs: [list]
+# A workload whose drift was repaired gets an Event. An admission policy allows no other Events.
+- apiGroups: [events.k8s.io]
+  resources: [events]
+  verbs: [create]
 {{- if .Values.failures.logLines }}
 # Reports the last log lines of a failed container to the hub.
 - apiGroups: [""]

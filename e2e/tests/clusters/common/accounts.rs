@@ -25,6 +25,7 @@ kind: ClusterRole
 metadata: {name: view}
 rules:
 - {apiGroups: [rollout.example.com], resources: [clusterscoperollouts], verbs: [get, list]}
+- {apiGroups: [rollout.example.com], resources: [namespaces], verbs: [get]}
 - {apiGroups: [rollout.example.com], resources: [rolloutactions], verbs: [get, list, watch, create]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -128,6 +128,10 @@ fn ready_condition(view: &StatusView<'_>) -> ConditionSummary {
 fn reconciling_condition(view: &StatusView<'_>) -> ConditionSummary {
     match &view.waiting {
         None => condition("Reconciling", Some(false), "Done", "Nothing left to reconcile"),
+        // `Stalled` has the cause and the next steps, so `kubectl describe` need not repeat them.
+        Some(waiting) if waiting.is_hold() => {
+            condition("Reconciling", Some(false), waiting.reason().as_str(), "On hold; see the Stalled condition")
+        }
         Some(waiting) => {
             let is_idle = matches!(
                 waiting,
@@ -137,7 +141,7 @@ fn reconciling_condition(view: &StatusView<'_>) -> ConditionSummary {
                     | WaitingOn::Approval { .. }
                     | WaitingOn::Deferred { .. }
             );
-            waiting_condition("Reconciling", !is_idle && !waiting.is_hold(), waiting, view)
+            waiting_condition("Reconciling", !is_idle, waiting, view)
         }
     }
 }
@@ -295,7 +299,10 @@ fn complete_condition(view: &StatusView<'_>) -> ConditionSummary {
     let skipped = format::skipped_suffix(&view.state().skipped_members());
     let retried = format::retried_suffix(&view.state().retried_members(run));
     if run.effect == Effect::Changed {
-        let text = format!("Run {number} updated {total} to revision {revision}{partial}{retried}{skipped}");
+        let text = format!(
+            "Run {number} updated {total} to revision {revision}{partial}{retried}{skipped}{}",
+            run.unmeasured_suffix()
+        );
         return condition("Complete", Some(true), "Succeeded", &text);
     }
     let text = format!("Run {number} changed nothing: {total} already ran revision {revision}{partial}{skipped}");

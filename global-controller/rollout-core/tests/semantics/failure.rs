@@ -286,4 +286,7 @@ fn rule_81_version_leads_with_the_image_from_before_the_first_run() {
     sim.decide();
     sim.settle();
     assert_eq!(sim.summary().status.version_summary, "v1 (v2 rolled back)");
+    assert_eq!(sim.summary().status.healthy_summary, "0/4 (1 rolled back)", "the total is that of the fleet");
+    let conditions = sim.summary().conditions;
+    assert!(conditions[2].message.contains("see the Stalled condition") && conditions[3].status == Some(true));
 }

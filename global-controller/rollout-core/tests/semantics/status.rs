@@ -184,6 +184,9 @@ fn status_has_run_step_weight_and_times() {
     assert_eq!((status.waiting_on, status.healthy_summary.as_str()), (None, "4/4"));
     assert_eq!(status.finished_at, Some((START + secs(240)).to_time()));
     assert_eq!(status.clusters, []);
+    sim.send_report_with_message("m01", ReportOutcome::Progressing, "0 of 2 pods");
+    sim.decide();
+    assert_eq!(sim.summary().status.healthy_summary, "3/4 (1 not ready)");
 }
 
 #[test]

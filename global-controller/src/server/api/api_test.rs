@@ -37,8 +37,15 @@ async fn setup(mode: AccessMode, records: Vec<Op>) -> (TestReplica, Router) {
     let replica = TestReplica::with_records(records).await;
     replica.add_rollout(rollout());
     let view = DashboardView::new(Arc::clone(&replica.caches), replica.store.leadership(), "fleet".to_owned());
-    let (_, hub_config) =
-        FakeUsers::serve(&[("una", "get clusterscoperollouts mine"), ("ada", "get clusterscoperollouts")]).await;
+    let (_, hub_config) = FakeUsers::serve(&[
+        ("una", "get clusterscoperollouts mine"),
+        ("ada", "get clusterscoperollouts, get namespaces"),
+        ("shop", "list clusterscoperollouts, deploy namespaces shop"),
+        ("pay", "list clusterscoperollouts, deploy namespaces pay"),
+        ("approver", "list clusterscoperollouts, approve namespaces shop"),
+        ("reader", "list clusterscoperollouts"),
+    ])
+    .await;
     let access = match mode {
         AccessMode::Login => DashboardAccess::Token,
         AccessMode::PortForward => DashboardAccess::Loopback,
@@ -81,6 +88,33 @@ fn finished_run(name: &str, number: i64) -> Op {
 /// Returns the numeric `field` of each list item.
 fn field_values(list: &Value, field: &str) -> Vec<u64> {
     list.as_array().unwrap().iter().map(|item| item[field].as_u64().unwrap()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn team_sees_and_plans_only_the_rollouts_of_its_namespaces() {
+    // The finished run belongs to a deleted rollout of the same name.
+    let header = crate::common::records::HeaderRecord::of(&RolloutState::new(&"r".into(), "u"));
+    let records = vec![finished_run("r", 1), put(keys::header("u"), &header).unwrap()];
+    let (replica, routes) = setup(AccessMode::Login, records).await;
+    let client = axum::extract::ConnectInfo("10.0.0.7:5".parse::<std::net::SocketAddr>().unwrap());
+    let routes = routes.layer(axum::Extension(client));
+    let mut with_foreign_uid = rollout();
+    with_foreign_uid["spec"]["workload"]["namespace"] = json!("pay");
+    for (user, history, own_plan) in
+        [("shop", 200, 200), ("approver", 200, 403), ("pay", 403, 403), ("reader", 403, 403)]
+    {
+        assert_eq!(api_request("rollouts/r/history").bearer(user).send(&routes).await.status, history, "{user}");
+        for (object, status) in [(rollout(), own_plan), (with_foreign_uid.clone(), 403)] {
+            let request = TestRequest::post("/api/v1/plan", &json!({"rollout": object})).bearer(user);
+            assert_eq!(request.send(&routes).await.status, status, "{user} {object}");
+        }
+    }
+    for (user, runs, status) in [("ada", 1, 200), ("shop", 0, 404)] {
+        let list = api_request("runs?rollout=r").bearer(user).send(&routes).await.json();
+        assert_eq!(list["runs"].as_array().unwrap().len(), runs, "{user}");
+        assert_eq!(api_request("runs/r/1").bearer(user).send(&routes).await.status, status, "{user}");
+    }
+    replica.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -256,11 +290,10 @@ async fn user_sees_only_the_history_of_permitted_rollouts() {
     for path in ["decisions", "rollouts/r/history", "rollouts/r/payloads/7a"] {
         get_as("una", path).await.assert_contains(403, "cannot view the requested rollouts");
     }
-    TestRequest::stalled_post("/api/v1/plan")
-        .bearer("una")
-        .send(&routes)
-        .await
-        .assert_contains(403, "cannot view the requested rollouts");
+    let routes =
+        routes.layer(axum::Extension(axum::extract::ConnectInfo(std::net::SocketAddr::from(([10, 0, 0, 7], 5)))));
+    let plan = TestRequest::post("/api/v1/plan", &json!({"rollout": rollout()})).bearer("una");
+    plan.send(&routes).await.assert_contains(403, "requires the deploy verb");
     replica.close().await;
 }
 

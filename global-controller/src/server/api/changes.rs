@@ -46,13 +46,16 @@ pub(super) async fn list_changes(
         if !mirror.is_consistent() {
             return Err((StatusCode::SERVICE_UNAVAILABLE, "this replica is loading the store; try again".to_owned()));
         }
-        let assignments = mirror.assignments_of(&cluster).filter(|(rollout, _)| visibility.includes(rollout));
+        let assignments = mirror
+            .assignments_of(&cluster)
+            .filter(|(rollout, spec)| visibility.includes_records(rollout, &spec.rollout.uid));
         let pending = assignments.filter_map(|(_, spec)| find_pending(&mirror, spec)).collect();
         let gaps = [agent_gap(&mirror, &cluster, exists), store_gap(&mirror, since), visibility_gap(&visibility)];
         (pending, gaps, exists && may_see(&mirror, &visibility, &cluster))
     };
     let list = changes::list_changes(&store, &cluster, |rollout| visibility.includes(rollout), since, limit).await;
     let mut list = ClusterChanges { pending, ..list.map_err(read_error_response)? };
+    list.changes.retain(|change| visibility.includes_records(&change.rollout, &change.uid));
     if !is_visible && list.changes.is_empty() {
         let message = format!("cluster \"{cluster}\" not found. To list clusters, run: kubectl get memberclusters");
         return Err((StatusCode::NOT_FOUND, message));
@@ -66,7 +69,7 @@ fn may_see(mirror: &Mirror, visibility: &Visibility, cluster: &str) -> bool {
     let states = mirror.rollout_uids().filter_map(|uid| Some(&mirror.rollout(uid)?.state));
     *visibility == Visibility::All
         || states
-            .filter(|state| visibility.includes(&state.header.name))
+            .filter(|state| visibility.includes_records(&state.header.name, &state.header.uid))
             .any(|state| state.members.contains_key(cluster) || state.plan.iter().any(|member| member == cluster))
 }
 

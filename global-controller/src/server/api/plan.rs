@@ -43,6 +43,7 @@ use crate::cache::hub::raw_object::check_spec_size;
 use crate::context::Context;
 use crate::server::ErrorResponse;
 use crate::server::auth::login::auth_error_response;
+use crate::server::auth::visibility::Visibility;
 use crate::server::guard::is_local;
 
 /// Maximum body size. A Kubernetes object is at most 1.5 MiB.
@@ -94,6 +95,7 @@ async fn post_plan(
     State(planner): State<Planner>,
     ConnectInfo(client_address): ConnectInfo<SocketAddr>,
     user_client: Option<Extension<HubClient>>,
+    Extension(visibility): Extension<Visibility>,
     headers: HeaderMap,
     request: Result<Json<Box<RawValue>>, JsonRejection>,
 ) -> Response {
@@ -101,10 +103,40 @@ async fn post_plan(
         Ok(Json(request)) => request,
         Err(rejection) => return (rejection.status(), rejection.body_text()).into_response(),
     };
+    if visibility != Visibility::All
+        && let Err(rejection) = authorize_plan(&planner, &visibility, user_client.as_deref(), request.clone()).await
+    {
+        return rejection.into_response();
+    }
     match build_plan(&planner, is_local(client_address, &headers), user_client.as_deref(), request).await {
         Ok(response) => Json(response).into_response(),
         Err(rejection) => rejection.into_response(),
     }
+}
+
+/// Lets a user who sees only some rollouts plan what that user could apply.
+async fn authorize_plan(
+    planner: &Planner,
+    visibility: &Visibility,
+    user_client: Option<&HubClient>,
+    json: Box<RawValue>,
+) -> Result<(), ErrorResponse> {
+    let identify = move || {
+        let rollout = parse_request(json.get())?.rollout;
+        Ok::<_, ErrorResponse>((Scopes::from_spec(&rollout.spec), rollout.uid().unwrap_or_default()))
+    };
+    let (scopes, uid) = planner.pool.run(&[], identify).await?;
+    // The plan describes the runs that are stored under the UID, which the user can choose freely.
+    let stored_name = planner.measurer.caches.mirror.read().rollout(&uid).map(|one| one.state.header.name.to_string());
+    let denied = |message: String| Err((StatusCode::FORBIDDEN, message));
+    if stored_name.is_some_and(|name| !visibility.includes_records(&name, &uid)) {
+        return denied("you cannot plan this rollout, because you cannot view it".to_owned());
+    }
+    let Some(hub) = user_client else { return denied("planning requires a login".to_owned()) };
+    if !hub.can_in_scopes("deploy", &scopes).await.map_err(|error| auth_error_response(&error))? {
+        return denied(format!("planning this rollout requires the deploy verb on {scopes}"));
+    }
+    Ok(())
 }
 
 async fn build_plan(

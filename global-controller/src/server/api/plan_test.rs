@@ -29,7 +29,7 @@ const LOCAL_CLIENT: TestClient = TestClient { address: "127.0.0.1:5", host: "loc
 async fn post_plan(replica: &TestReplica, TestClient { address, host }: TestClient, body: &Value) -> TestResponse {
     let client = ConnectInfo(address.parse::<SocketAddr>().unwrap());
     let planner = route(replica);
-    let routes = Router::new().route("/", planner).layer(Extension(client));
+    let routes = Router::new().route("/", planner).layer(Extension(client)).layer(Extension(super::Visibility::All));
     TestRequest::post("/", body).header("host", host).header("x-forwarded-for", "127.0.0.1").send(&routes).await
 }
 

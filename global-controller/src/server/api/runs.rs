@@ -35,7 +35,9 @@ pub(super) async fn list_runs(
     let should_include =
         |name: &str| visibility.includes(name) && query.rollout.as_ref().is_none_or(|requested| requested == name);
     let result = history::list_runs(&store, should_include, query.before.as_deref(), limit).await;
-    result.map(Json).map_err(read_error_response)
+    let mut list = result.map_err(read_error_response)?;
+    list.runs.retain(|record| visibility.includes_records(&record.rollout, &record.uid));
+    Ok(Json(list))
 }
 
 pub(super) async fn get_run(
@@ -51,5 +53,8 @@ pub(super) async fn get_run(
         return Err((StatusCode::SERVICE_UNAVAILABLE, message.to_owned()));
     }
     let not_found = || (StatusCode::NOT_FOUND, format!("run {run} of rollout {uid} not found"));
-    run_details.filter(|details| visibility.includes(&details.record.rollout)).map(Json).ok_or_else(not_found)
+    run_details
+        .filter(|details| visibility.includes_records(&details.record.rollout, &uid))
+        .map(Json)
+        .ok_or_else(not_found)
 }

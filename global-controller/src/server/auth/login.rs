@@ -23,7 +23,8 @@ use serde::Deserialize;
 use tokio::time::Instant;
 
 use super::review_queue::{Caller, ReviewQueue};
-use super::visibility::Visibility;
+use super::visibility::{Grants, REQUIREMENT, Visibility};
+use crate::cache::SharedHub;
 use crate::server::dashboard;
 
 /// Name of the cookie that holds the token.
@@ -48,6 +49,8 @@ const PUBLIC_PATHS: [&str; 3] = ["/api/v1/login", "/api/v1/me", "/api/v1/leader"
 pub(crate) struct Authenticator {
     /// Connection settings for the hub.
     hub_config: Arc<Config>,
+    /// The rollouts, whose scopes decide who sees them.
+    hub: Arc<SharedHub>,
     /// Whether a token is required.
     login_required: bool,
     cache: Arc<Mutex<BTreeMap<String, (Instant, AuthDecision)>>>,
@@ -61,7 +64,7 @@ pub(crate) struct Authenticator {
 #[derive(Clone)]
 enum AuthDecision {
     /// The token is valid and the user may see these rollouts.
-    Allowed(HubClient, Visibility, Username),
+    Allowed(HubClient, Arc<Grants>, Username),
     Denied(StatusCode, String),
 }
 
@@ -90,7 +93,7 @@ impl Session {
 
     async fn is_valid(&self) -> bool {
         match self.authenticator.check_token(&self.token, Caller::Known).await {
-            AuthDecision::Allowed(_, visibility, _) => visibility == self.visibility,
+            AuthDecision::Allowed(_, grants, _) => grants.resolve(&self.authenticator.hub) == self.visibility,
             AuthDecision::Denied(status, _) => status.is_server_error(),
         }
     }
@@ -103,9 +106,10 @@ struct LoginRequest {
 
 impl Authenticator {
     /// Creates an authenticator that checks tokens against this hub.
-    pub fn new(hub_config: Config, login_required: bool) -> Self {
+    pub fn new(hub_config: Config, hub: Arc<SharedHub>, login_required: bool) -> Self {
         Self {
             hub_config: Arc::new(hub_config),
+            hub,
             login_required,
             cache: Arc::default(),
             known_tokens: Arc::default(),
@@ -163,11 +167,10 @@ impl Authenticator {
             Ok(hub_client) => hub_client,
             Err(error) => return AuthDecision::Denied(StatusCode::BAD_REQUEST, format!("malformed token: {error}")),
         };
-        match async { anyhow::Ok((hub_client.username().await?, Visibility::for_user(&hub_client).await?)) }.await {
-            Ok((user, Some(visibility))) => AuthDecision::Allowed(hub_client, visibility, Username(user.into())),
+        match async { anyhow::Ok((hub_client.username().await?, Grants::of_user(&hub_client).await?)) }.await {
+            Ok((user, Some(grants))) => AuthDecision::Allowed(hub_client, Arc::new(grants), Username(user.into())),
             Ok((user, None)) => {
-                let message =
-                    format!("user \"{user}\" cannot view rollouts: requires the get verb on clusterscoperollouts");
+                let message = format!("user \"{user}\" cannot view rollouts: {REQUIREMENT}");
                 AuthDecision::Denied(StatusCode::FORBIDDEN, message)
             }
             Err(error) => {
@@ -196,11 +199,12 @@ pub(crate) async fn authenticate(
         None => None,
     };
     match decision_and_token {
-        Some((AuthDecision::Allowed(_, visibility, _), _)) if !is_public && !visibility.allows_path(path) => {
-            let message = "you cannot view the requested rollouts: requires the get verb on clusterscoperollouts";
-            return (StatusCode::FORBIDDEN, message).into_response();
-        }
-        Some((AuthDecision::Allowed(hub_client, visibility, username), token)) => {
+        Some((AuthDecision::Allowed(hub_client, grants, username), token)) => {
+            let visibility = grants.resolve(&authenticator.hub);
+            if !is_public && !visibility.allows_path(path) {
+                let message = format!("you cannot view the requested rollouts, or they do not exist: {REQUIREMENT}");
+                return (StatusCode::FORBIDDEN, message).into_response();
+            }
             let extensions = request.extensions_mut();
             extensions.insert(hub_client);
             extensions.insert(username);

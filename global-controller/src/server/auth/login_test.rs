@@ -10,13 +10,14 @@ use super::{
     AuthDecision, Authenticator, Caller, MAX_CACHED_DENIALS, MAX_CACHED_TOKENS, MAX_CONCURRENT_CHECKS, Session,
     TOKEN_CACHE_TTL, Visibility, authenticate,
 };
+use crate::testing::environment::unsynced_caches;
 use crate::testing::requests::{TestRequest, TestResponse};
 use crate::testing::users::{FakeUsers, VIEW_PERMISSION};
 
 /// Returns routes that "ada" may view and "bob" may not.
 async fn setup(required: bool) -> (FakeUsers, Authenticator, Router) {
     let (users, config) = FakeUsers::serve(&[("ada", VIEW_PERMISSION), ("bob", "watch clusterscoperollouts")]).await;
-    let authenticator = Authenticator::new(config, required);
+    let authenticator = Authenticator::new(config, std::sync::Arc::clone(&unsynced_caches().hub), required);
     let routes = authenticator.routes().merge(rollout_client::dashboard_api::routes()).route("/data", get(|| async {}));
     (users, authenticator.clone(), routes.layer(middleware::from_fn_with_state(authenticator, authenticate)))
 }

@@ -138,7 +138,7 @@ function rolloutColumns({ items }) {
 }
 
 function progressCell({ phase, healthySummary, counts: { total = 0, healthy = 0, updating = 0, rollingBack = 0, rolledBack = 0 } }) {
-  const text = phase === "RolledBack" ? `Healthy: ${healthySummary}` : `${healthy} of ${total} updated`;
+  const text = phase === "RolledBack" ? `Updated: ${healthySummary}` : `${healthy} of ${total} updated`;
   return [thinBar({ updated: healthy, updating: updating + rollingBack, rolledBack }, total), line(text, "message nowrap")];
 }
 

@@ -210,7 +210,7 @@ function fillBar(card, counts, { phase, healthySummary }) {
   // The bar measures the revision of the run, which no cluster has after a rollback.
   const isRolledBack = phase === "RolledBack";
   card.bar.hidden = isRolledBack;
-  const items = isRolledBack ? [group("li", "", "Healthy: ", element("b", "", healthySummary))]
+  const items = isRolledBack ? [group("li", "", "Updated: ", element("b", "", healthySummary))]
     : [countItem(`${healthy} of ${total}`, "updated")];
   if (partial > 0) items.push(countItem(partial, "partially updated"));
   if (updating > 0) items.push(countItem(updating, "updating", "tone-busy"));

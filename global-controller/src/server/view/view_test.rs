@@ -291,7 +291,7 @@ fn tenant_sees_only_its_rollouts_and_their_members() {
     {
         hub.visibility = Visibility::All;
         assert!(hub.page(kind.clone(), "").to_string().contains("secret"));
-        hub.visibility = Visibility::Only(Arc::new(["checkout".to_owned()].into()));
+        hub.visibility = Visibility::Only(Arc::new([("checkout".to_owned(), None)].into()));
         let page = hub.page(kind, "group=label:secret");
         assert_eq!(json!([page["total"], page["fleet"]["total"]]), json!([1, 1]));
         assert!(!["secret", "m001", "attention"].iter().any(|word| page.to_string().contains(word)), "{page}");
@@ -356,9 +356,28 @@ fn rule_81_search_by_digest_ignores_the_name_and_cannot_rule_out_a_tag() {
     let found = hub.page(PageKind::Images, "search=vault@sha256:ab")["rollouts"]["checkout"].take();
     assert_eq!(found["images"][0]["running"]["count"], 1);
     assert_eq!(found["unknown"], "the digest of v2 is unknown; search by tag");
-    hub.visibility = Visibility::Only(Arc::new(["other".to_owned()].into()));
+    hub.visibility = Visibility::Only(Arc::new([("other".to_owned(), None)].into()));
     let page = hub.page(PageKind::Images, "search=vault");
     assert_eq!((&page["rollouts"], &page["restricted"]), (&json!({}), &json!(true)));
+}
+
+#[test]
+fn rule_81_cluster_with_a_sidecar_shows_the_version_of_its_revision() {
+    let hub = TestHub::new();
+    hub.report("checkout", "m000", "shop:v1", ReportOutcome::Healthy);
+    let mut snapshot = hub.index.snapshot("checkout").unwrap();
+    let images = |proxy: &str| json!({"app": "shop:v1", "proxy": format!("envoy:{proxy}")});
+    let workload = json!({"kind": "Deployment", "namespace": "shop", "name": "checkout", "images": images("1.31")});
+    let mut payload: crds::Payload = serde_json::from_value(workload).unwrap();
+    payload.info.version = "1.31".to_owned();
+    snapshot.state.history.payloads.insert(crds::Revision::of(&payload), payload);
+    for (proxy, expected) in [("1.31", "1.31"), ("1.30", "v1")] {
+        let observed =
+            WorkloadObservation { images: serde_json::from_value(images(proxy)).unwrap(), ..Default::default() };
+        let report = RolloutAssignmentStatus { workload: Some(observed), ..Default::default() };
+        snapshot.inputs.reports.insert("m000".into(), report);
+        assert_eq!(placement::Placement::of(&snapshot, "m000").unwrap().to_json()["version"], expected);
+    }
 }
 
 #[test]

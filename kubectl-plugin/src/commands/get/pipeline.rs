@@ -8,6 +8,7 @@ use kube::ResourceExt as _;
 use rollout_client::revision::{find_info, format_revision};
 
 use crate::commands::explain::{is_held_before_update, required_steps};
+use crate::controller::StageTotals;
 use crate::output::{align_columns, format_waiting, sanitize_line};
 use crate::time::format_duration;
 
@@ -18,14 +19,16 @@ const HEADER: [&str; 7] = ["STAGE", "VERSION", "HEALTHY", "WAITING", "TIME-LEFT"
 struct Row<'a> {
     stage: &'a str,
     revision: Option<&'a Revision>,
+    /// The versions that the clusters report, which are shown if there is no revision.
+    reported: String,
     healthy: String,
     waiting: Option<&'a WaitingOnStatus>,
 }
 
 /// Returns the sections that apply, each after an empty line.
-pub(super) fn format_pipeline(rollout: &ClusterScopeRollout, now: Timestamp) -> String {
+pub(super) fn format_pipeline(rollout: &ClusterScopeRollout, reported: &[StageTotals], now: Timestamp) -> String {
     let Some(status) = &rollout.status else { return String::new() };
-    let stages: Vec<Row<'_>> = status.stages.iter().map(|stage| stage_row(status, stage)).collect();
+    let stages: Vec<Row<'_>> = status.stages.iter().map(|stage| stage_row(status, stage, reported)).collect();
     let mut revisions: Vec<Row<'_>> = status.runs.iter().filter(|run| !has_entered(status, run)).map(run_row).collect();
     if stages.is_empty() && revisions.is_empty() && status.revision.is_some() {
         let is_rolled_back = status.phase == Some(crds::Phase::RolledBack)
@@ -77,31 +80,34 @@ fn has_entered(status: &ClusterScopeRolloutStatus, run: &RunStatus) -> bool {
 }
 
 /// Describes a stage. A free stage waits for the same as the oldest run at its entry.
-fn stage_row<'a>(status: &'a ClusterScopeRolloutStatus, stage: &'a StageStatus) -> Row<'a> {
+fn stage_row<'a>(status: &'a ClusterScopeRolloutStatus, stage: &'a StageStatus, reported: &[StageTotals]) -> Row<'a> {
+    let totals = reported.iter().filter(|totals| totals.stage == stage.name);
+    let versions = totals.flat_map(|totals| &totals.versions).filter_map(|(version, _)| version.as_deref());
     let runs = status.runs.iter().filter(|run| run.stage == stage.name);
     let run = runs.min_by_key(|run| !has_entered(status, run));
     let healthy = stage.running.as_ref().map_or_else(|| "-".to_owned(), |running| running.healthy.to_string());
     Row {
         stage: &stage.name,
         revision: stage.running.as_ref().map(|running| &running.revision),
+        reported: sanitize_line(&versions.collect::<Vec<_>>().join(", ")),
         healthy: format!("{healthy}/{}", stage.total),
         waiting: run.map(|run| &run.waiting_on),
     }
 }
 
 fn run_row(run: &RunStatus) -> Row<'_> {
-    Row { stage: &run.stage, revision: Some(&run.revision), healthy: String::new(), waiting: Some(&run.waiting_on) }
+    Row { stage: &run.stage, revision: Some(&run.revision), waiting: Some(&run.waiting_on), ..Row::default() }
 }
 
 fn format_rows(status: &ClusterScopeRolloutStatus, rows: Vec<Row<'_>>, now: Timestamp) -> String {
     let mut lines = vec![HEADER.map(str::to_owned)];
-    for Row { stage, revision, healthy, waiting } in rows {
+    for Row { stage, revision, reported, healthy, waiting } in rows {
         let info = revision.and_then(|revision| find_info(status, revision)).cloned().unwrap_or_default();
         let until = waiting.and_then(|waiting| waiting.until.as_ref());
         let seconds_left = until.map(|until| until.0.as_second() - now.as_second()).filter(|seconds| *seconds > 0);
         lines.push([
             stage.to_owned(),
-            revision.map(|revision| format_revision(status, revision)).unwrap_or_default(),
+            revision.map_or(reported, |revision| format_revision(status, revision)),
             healthy,
             waiting.map(|waiting| waiting.reason.to_string()).unwrap_or_default(),
             seconds_left.map(format_duration).unwrap_or_default(),
@@ -120,7 +126,11 @@ mod tests {
 
     fn format(status: &Value) -> String {
         let object = json!({"metadata": {"name": "shop"}, "spec": {"rolloutStrategy": {}}, "status": status});
-        format_pipeline(&serde_json::from_value(object).unwrap(), Timestamp::UNIX_EPOCH)
+        let reported = ["prod", "edge"].map(|stage| StageTotals {
+            stage: stage.to_owned(),
+            versions: vec![(Some("v0".to_owned()), 1), (None, 1)],
+        });
+        format_pipeline(&serde_json::from_value(object).unwrap(), &reported, Timestamp::UNIX_EPOCH)
     }
 
     #[test]
@@ -142,7 +152,7 @@ mod tests {
 STAGE   VERSION   HEALTHY   WAITING    TIME-LEFT
 qa      v3 (c)    1/1       Soak       5m
 prod    v1 (a)    3/4       Approval   -
-edge    -         -/2       -          -
+edge    v0        -/2       -          -
 
 Waiting revisions:
 STAGE   VERSION   WAITING    COMMIT

@@ -102,7 +102,7 @@ pub(crate) fn render(rollout: &ClusterScopeRollout, now: Timestamp, style: Style
 
 fn format_header(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutStatus, now: Timestamp) -> String {
     let name = format_title(&rollout.name_any(), status);
-    let phase = status.phase.map_or("not observed yet", Phase::as_str);
+    let phase = status.phase_summary().unwrap_or("not observed yet");
     if status.run == 0 {
         return format!("{name}  {phase}");
     }
@@ -153,12 +153,15 @@ fn steps_in_spec(rollout: &ClusterScopeRollout, stage_name: &str) -> Option<Cana
         return strategy.canary.clone();
     }
     let stage = strategy.stages.iter().find(|stage| stage.name == stage_name)?;
-    Some(Canary { steps: stage.steps.clone(), soak_seconds: stage.soak.map(|Seconds(soak)| soak) })
+    Some(Canary { steps: stage.steps.clone(), soak: stage.soak })
 }
 
 /// Describes each step, including any implicit final step. The last one includes the soak.
 fn format_steps(canary: &Canary) -> Vec<String> {
-    let soak = canary.soak_seconds.or_else(|| canary.steps.iter().filter_map(|step| Some(step.pause?.0)).max());
+    let soak = canary
+        .soak
+        .map(|Seconds(soak)| soak)
+        .or_else(|| canary.steps.iter().filter_map(|step| Some(step.pause?.0)).max());
     let describe = |step: &Step| {
         let pause = step.pause.filter(|pause| pause.0 > 0).map(|pause| format!(", pause {}", format_age(pause.0)));
         let approval = step.approval.map(|Approval::Required| ", approval required").unwrap_or_default();
@@ -270,7 +273,7 @@ mod tests {
             "clusters": [{"name": "prod-eu", "state": "Unhealthy", "message": "pod 'web-1'\tcrashes\u{1b}"}],
         });
         let expected = "\
-● checkout  Holding  run 2, 4/10 healthy, 1 failed, 10m
+● checkout  Holding  run 2, 4/10 updated, 1 failed, 10m
 ├─ ✔ 10%, pause 5m
 ├─ ● 50%, approval required
 │  ├─ 4 healthy, 1 updating, 5 not started
@@ -317,9 +320,9 @@ mod tests {
                 {"name": "prod", "phase": "Progressing", "total": 2, "pendingApprovals": [0]}]},
         });
         let expected = "\
-● checkout  Holding  run 2, 1/3 healthy
-├─ ✔ qa: Succeeded, 1/1 healthy
-└─ ● prod: Progressing, 0/2 healthy, approval required
+● checkout  Holding  run 2, 1/3 updated
+├─ ✔ qa: Succeeded, 1/1 updated
+└─ ● prod: Progressing, 0/2 updated, approval required
    ├─ ● approval before the stage
    │  └─ Approval: m
    └─ ○ 100%, soak 5m";
@@ -345,12 +348,12 @@ mod tests {
     fn rule_79_tree_shows_earlier_runs() {
         let soak = json!({"reason": "Soak", "message": "m", "until": "2026-01-01T00:15:00Z"});
         let status = json!({
-            "phase": "RolledBack", "run": 3, "revision": "c", "version": "v3", "healthySummary": "2/2 at earlier revisions",
+            "phase": "RolledBack", "run": 3, "revision": "c", "version": "v3", "healthySummary": "0/2 (2 healthy)",
             "runs": [{"run": 2, "revision": "b", "version": "v2", "stage": "prod", "step": 1, "waitingOn": soak}],
             "stages": [{"name": "prod", "phase": "Pending", "total": 2, "running": {"revision": "b", "version": "v2", "healthy": 1}}],
         });
         let expected = "\
-✖ checkout v3 (c)  RolledBack  run 3, healthy: 2/2 at earlier revisions
+✖ checkout v3 (c)  RolledBack  run 3, 0/2 updated (2 healthy)
 │  ● v2 (b), run 2, stage prod, step 1: Soak (ends in 5m): m
 └─ ○ prod: Pending; runs v2 (b), 1/2 healthy";
         assert_eq!(rendered(&status, 100), expected);
