@@ -17,10 +17,12 @@ spec:
         matchLabels:
           env: staging
       name: staging
+      soak: "5m"
     - clusterSelector:
         matchLabels:
           env: prod
       name: prod
+      soak: "5m"
   manifests:
   - apiVersion: source.toolkit.fluxcd.io/v1
     kind: HelmRepository

@@ -14,10 +14,12 @@ spec:
         matchLabels:
           env: staging
       name: staging
+      soak: "5m"
     - clusterSelector:
         matchLabels:
           env: prod
       name: prod
+      soak: "5m"
   manifests:
   - apiVersion: apps/v1
     kind: Deployment

@@ -20,7 +20,7 @@ pub const KEEP_ANNOTATIONS: [(&str, &str); 4] = [
     ("kustomize.toolkit.fluxcd.io/prune", "disabled"),
 ];
 
-/// The patch with which a `HelmRelease` from `render` makes Helm keep protected kinds and custom resources with dependents.
+/// The patch with which a `HelmRelease` from `render` makes Helm keep the objects that an agent would retain.
 pub const KEEP_PATCH: &str = "kind: Any\nmetadata: {name: any, annotations: {helm.sh/resource-policy: keep}}\n";
 
 /// Kinds whose deletion destroys objects or data that the rollout does not own, as (group, kind).

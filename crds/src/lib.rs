@@ -89,6 +89,7 @@ pub use v1alpha1::payload::fields::{
 };
 pub use v1alpha1::payload::health_check::HealthCheckExpr;
 pub use v1alpha1::payload::hook::{Hook, HookDeletePolicy, HookEvent};
+pub use v1alpha1::payload::image_list::is_same_image;
 pub use v1alpha1::payload::images::{IfMissing, WorkloadKind, WorkloadPayload, images_hash};
 pub use v1alpha1::payload::manifest::{AssignedManifests, Manifest, Manifests};
 pub use v1alpha1::payload::overrides::{Override, PatchOp, PatchOperation, PatchTarget};
@@ -98,9 +99,9 @@ pub use v1alpha1::payload::substitution::{
 };
 pub use v1alpha1::payload::variant::{VARIANTS_ANNOTATION, Variant};
 pub use v1alpha1::payload::version::{
-    COMMIT_ANNOTATION, RevisionInfo, SOURCE_ANNOTATION, VERSION_ANNOTATION, version_of_images,
+    COMMIT_ANNOTATION, RevisionInfo, SOURCE_ANNOTATION, VERSION_ANNOTATION, version_of_images, version_of_workload,
 };
-pub use v1alpha1::payload::workloads::WORKLOADS_ANNOTATION;
+pub use v1alpha1::payload::workloads::{TARGET_NAMESPACE_FIELDS, WORKLOADS_ANNOTATION};
 pub use v1alpha1::payload::{Content, FullPayload, OnNewRevision, Payload, Revision};
 pub use v1alpha1::policy::*;
 pub use v1alpha1::reason::Reason;

@@ -47,8 +47,7 @@ impl Registry {
 
     /// Publishes manifests, and returns the `spec.artifact` that declares their scopes.
     pub async fn push(&self, repository: &str, manifests: &[Manifest]) -> Result<Artifact> {
-        let Scopes { namespaces, kinds } =
-            Scopes::from_objects(&manifests.iter().map(Manifest::object).collect::<Vec<_>>());
+        let Scopes { namespaces, kinds } = Scopes::from_manifests(manifests);
         Ok(Artifact { namespaces, kinds, ..self.push_layer(repository, oci_artifact::pack(manifests)?).await? })
     }
 

@@ -224,7 +224,7 @@ async fn render_revisions(playground: &Playground, shell: &Shell, chart: &Chart)
     let push = (!chart.is_inline).then(|| format!("--push {}/{name} --plain-http", playground.registry().url()));
     let render = format!("kubectl clusterrollout render {name} -n {name} {arguments} {}", push.unwrap_or_default());
     for commands in [
-        format!(r#"{render} --chart "$OLD" --stages env=staging,prod > old.yaml"#),
+        format!(r#"{render} --chart "$OLD" --stages env=staging,prod --no-analysis > old.yaml"#),
         format!(r#"cp old.yaml new.yaml; {render} --chart "$NEW" --set {set_tag}v9.0.0 --update new.yaml"#),
         format!(
             r"sed '/^  rolloutStrategy:/a\    progressDeadlineSeconds: {SHORT_DEADLINE_SECONDS}' old.yaml > broken.yaml"

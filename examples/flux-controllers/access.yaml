@@ -10,7 +10,7 @@ apiVersion: v1
 kind: ServiceAccount
 metadata: {name: helm-controller}
 ---
-# A chart can contain any kind.
+# The controller reads Secrets and impersonates ServiceAccounts in all namespaces. Charts do not get this role.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata: {name: flux-helm-controller}

@@ -20,6 +20,8 @@ patches:
 - target: {kind: Deployment, name: helm-controller}
   patch: |
     - {op: add, path: /spec/template/spec/serviceAccountName, value: helm-controller}
+    # A HelmRelease gets the permissions of this ServiceAccount in its own namespace, instead of the controller's.
+    - {op: add, path: /spec/template/spec/containers/0/args/-, value: --default-service-account=helm-release}
 - target: {name: source-.*-rolebinding}
   patch: |
     - {op: replace, path: /subjects, value: [{kind: ServiceAccount, namespace: flux-system, name: source-controller}]}

@@ -119,8 +119,13 @@ pub(super) fn without_harmless_finalizer(release: &LiveObject) -> Value {
 
 /// Lists the objects that Helm keeps because of [`KEEP_PATCH`], or returns `None` if the release lacks that patch.
 fn list_kept_objects(release: &Value) -> Option<Vec<ObjectRef>> {
-    let mut patches = items_at(release, "/spec/postRenderers").flat_map(|one| items_at(one, "/kustomize/patches"));
-    patches.find(|patch| patch["patch"] == KEEP_PATCH)?;
+    let patches = items_at(release, "/spec/postRenderers").flat_map(|one| items_at(one, "/kustomize/patches"));
+    let targets: Vec<_> = patches.filter(|patch| patch["patch"] == KEEP_PATCH).map(|patch| &patch["target"]).collect();
+    if targets.is_empty() {
+        return None;
+    }
+    let is_named =
+        |object: &ObjectRef| targets.iter().any(|one| one["kind"] == object.kind && one["name"] == object.name);
     let objects = managed_objects(release).map(|[namespace, name, group, kind]| ObjectRef {
         // Only the group matters.
         api_version: format!("{group}/v1").trim_start_matches('/').to_owned(),
@@ -128,7 +133,9 @@ fn list_kept_objects(release: &Value) -> Option<Vec<ObjectRef>> {
         namespace: namespace.to_owned(),
         name: name.to_owned(),
     });
-    Some(objects.filter(|object| is_protected_kind(object) || may_have_dependents(object)).collect())
+    Some(
+        objects.filter(|object| is_protected_kind(object) || may_have_dependents(object) || is_named(object)).collect(),
+    )
 }
 
 impl SyncContext<'_> {

@@ -104,6 +104,11 @@ impl ObjectRef {
         }
     }
 
+    /// Returns true for a Flux `HelmRelease` or `Kustomization`, whose content Flux applies with its own permissions.
+    pub fn is_applied_by_flux(&self) -> bool {
+        matches!(self.group(), "helm.toolkit.fluxcd.io" | "kustomize.toolkit.fluxcd.io")
+    }
+
     /// Returns true if objects of this kind serve requests or manage workloads that do.
     pub fn serves_requests(&self) -> bool {
         SERVING_KINDS.contains(&(self.group(), self.kind.as_str()))

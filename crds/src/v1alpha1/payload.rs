@@ -5,7 +5,7 @@ pub(crate) mod bundle;
 pub(crate) mod fields;
 pub(crate) mod health_check;
 pub(crate) mod hook;
-mod image_list;
+pub(crate) mod image_list;
 pub(crate) mod images;
 pub(crate) mod manifest;
 pub(crate) mod overrides;
@@ -215,6 +215,8 @@ impl Revision {
                 omitted: _,
                 declared_workloads: _,
                 images: _,
+                image_tags: _,
+                target_namespaces: _,
                 has_hooks: _,
                 hash,
                 artifact: _,
@@ -243,9 +245,23 @@ impl Revision {
         Self(short_sha256(&text).into())
     }
 
-    /// Names the revision for users, such as "v2 (ccaf0e5)", or "ccaf0e5" if `version` is empty.
+    /// Names the revision for users, such as "v2 (ccaf0e5)", "v2+ccaf0e5", or "ccaf0e5" if `version` is empty.
     pub fn with_version(&self, version: &str) -> String {
-        if version.is_empty() { self.short().to_owned() } else { format!("{version} ({})", self.short()) }
+        match version {
+            "" => self.short().to_owned(),
+            _ if self.strip_from(version) != version => version.to_owned(),
+            _ => format!("{version} ({})", self.short()),
+        }
+    }
+
+    /// Distinguishes a version that another revision also has, as in "v2+ccaf0e5". The result has at most 64 characters.
+    pub fn append_to(&self, version: &str) -> String {
+        format!("{}+{}", crate::truncate_middle(version, 56), self.short())
+    }
+
+    /// Returns a version without what [`Self::append_to`] has added.
+    pub fn strip_from<'a>(&self, version: &'a str) -> &'a str {
+        version.strip_suffix(self.short()).and_then(|rest| rest.strip_suffix('+')).unwrap_or(version)
     }
 
     /// Returns the revision as a string.

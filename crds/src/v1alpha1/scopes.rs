@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::ObjectRef;
+use crate::{Manifest, ObjectRef};
 
 /// The virtual resource in [`crate::GROUP`] whose resource names grant permissions for namespaces. It has no objects.
 pub const NAMESPACES_RESOURCE: &str = "namespaces";
@@ -39,6 +39,14 @@ impl Scopes {
                 _ => scopes.namespaces.insert(object.namespace.clone()),
             };
         }
+        scopes
+    }
+
+    /// Returns the scopes that contain these manifests, and the namespaces that Flux deploys them to.
+    pub fn from_manifests(manifests: &[Manifest]) -> Self {
+        let mut scopes = Self::from_objects(&manifests.iter().map(Manifest::object).collect::<Vec<_>>());
+        let delivered = manifests.iter().flat_map(Manifest::target_namespaces);
+        scopes.namespaces.extend(delivered.map(str::to_owned));
         scopes
     }
 
@@ -116,5 +124,15 @@ mod tests {
         );
         assert_eq!(objects.to_string(), "namespaces pay, shop; kinds namespace, storageclass.storage.k8s.io");
         assert_eq!(scopes("paused: true").to_string(), "none");
+    }
+
+    #[test]
+    fn rule_44_namespaces_that_flux_writes_to_are_scopes() {
+        let spec = "metadata: {namespace: shop}, spec: {targetNamespace: pay, storageNamespace: helm}";
+        let of =
+            |version: &str| scopes(&format!("manifests: [{{apiVersion: {version}, kind: A, {spec}}}]")).to_string();
+        assert_eq!(of("helm.toolkit.fluxcd.io/v2"), "namespaces helm, pay, shop");
+        assert_eq!(of("kustomize.toolkit.fluxcd.io/v1"), "namespaces helm, pay, shop");
+        assert_eq!(of("example.com/v1"), "namespaces shop");
     }
 }

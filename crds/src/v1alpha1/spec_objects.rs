@@ -1,18 +1,20 @@
 //! Lists the objects that a rollout's spec changes, even if the spec is too large to parse.
 
 use serde::Deserialize;
+use serde_json::json;
+use serde_json::value::RawValue;
 
-use crate::{Artifact, ClusterScopeRolloutSpec, Manifest, ObjectRef, Scopes, Workload};
+use crate::{ClusterScopeRolloutSpec, Manifest, ObjectRef, Scopes, Workload};
 
 /// The maximum length of any part of a valid object reference, in bytes: that of an API group and version.
 const MAX_PART_BYTES: usize = 317;
 
 /// The fields of a spec that identify objects. Serde skips all others without building them.
 #[derive(Deserialize)]
-struct SpecIdentities {
+struct SpecIdentities<'a> {
     workload: Option<WorkloadIdentity>,
-    #[serde(default)]
-    manifests: Vec<ManifestIdentity>,
+    #[serde(default, borrow)]
+    manifests: Vec<ManifestIdentity<'a>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -26,10 +28,20 @@ struct WorkloadIdentity {
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct ManifestIdentity {
+struct ManifestIdentity<'a> {
     api_version: String,
     kind: String,
     metadata: Metadata,
+    /// The schema allows any value here, which must not make the object unreadable.
+    #[serde(borrow)]
+    spec: Option<&'a RawValue>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct TargetNamespaces {
+    target_namespace: Option<String>,
+    storage_namespace: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -45,48 +57,75 @@ impl ClusterScopeRolloutSpec {
         self.workload.iter().map(Workload::object).chain(self.manifests.iter().map(Manifest::object)).collect()
     }
 
-    /// Returns the same objects as [`Self::objects`] from the JSON of a spec that an API server has stored, without
-    /// parsing the rest. Each part of a reference is cut to 317 bytes, which affects no valid spec. Returns `None` if
-    /// the fields that identify the objects are unreadable.
-    pub fn objects_in_json(json: &str) -> Option<Vec<ObjectRef>> {
+    /// Returns a manifest for each of [`Self::objects`] from the JSON of a spec that an API server has stored, without
+    /// parsing the rest. It has only the fields that determine the object and its scopes. Each is cut to 317 bytes, which
+    /// affects no valid spec. Returns `None` if the fields that identify the objects are unreadable.
+    pub fn outlines_in_json(json: &str) -> Option<Vec<Manifest>> {
         let SpecIdentities { workload, manifests } = serde_json::from_str(json).ok()?;
-        let workload = workload.map(|WorkloadIdentity { api_version, kind, namespace, name }| {
-            [api_version.unwrap_or_else(|| "apps/v1".to_owned()), kind, namespace, name]
+        let workload = workload.map(|WorkloadIdentity { api_version, kind, namespace, name }| ManifestIdentity {
+            api_version: api_version.unwrap_or_else(|| "apps/v1".to_owned()),
+            kind,
+            metadata: Metadata { namespace: Some(namespace), name: Some(name) },
+            spec: None,
         });
-        let manifests = manifests.into_iter().map(|ManifestIdentity { api_version, kind, metadata }| {
-            [api_version, kind, metadata.namespace.unwrap_or_default(), metadata.name.unwrap_or_default()]
-        });
-        let objects = workload.into_iter().chain(manifests).map(|parts| {
-            let [api_version, kind, namespace, name] =
-                parts.map(|part| part[..part.floor_char_boundary(MAX_PART_BYTES)].to_owned());
-            ObjectRef { api_version, kind, namespace, name }
-        });
-        Some(objects.collect())
+        Some(workload.iter().chain(&manifests).map(ManifestIdentity::to_outline).collect())
     }
+}
+
+impl ManifestIdentity<'_> {
+    fn to_outline(&self) -> Manifest {
+        let targets: TargetNamespaces =
+            self.spec.and_then(|spec| serde_json::from_str(spec.get()).ok()).unwrap_or_default();
+        let [namespace, name, target, storage] =
+            [&self.metadata.namespace, &self.metadata.name, &targets.target_namespace, &targets.storage_namespace]
+                .map(|part| cut(part.as_deref().unwrap_or_default()));
+        Manifest(json!({
+            "apiVersion": cut(&self.api_version),
+            "kind": cut(&self.kind),
+            "metadata": {"namespace": namespace, "name": name},
+            "spec": {"targetNamespace": target, "storageNamespace": storage},
+        }))
+    }
+}
+
+fn cut(part: &str) -> &str {
+    &part[..part.floor_char_boundary(MAX_PART_BYTES)]
 }
 
 impl Scopes {
     /// Returns the scopes that a rollout with this spec changes. For an artifact, these are the declared ones.
     pub fn from_spec(spec: &ClusterScopeRolloutSpec) -> Self {
-        spec.artifact.as_ref().map_or_else(|| Self::from_objects(&spec.objects()), Artifact::scopes)
+        if let Some(artifact) = &spec.artifact {
+            return artifact.scopes();
+        }
+        let mut scopes = Self::from_objects(&spec.objects());
+        scopes.namespaces.extend(Self::from_manifests(&spec.manifests).namespaces);
+        scopes
     }
 }
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn objects_in_json_match_those_of_the_parsed_spec() {
+    fn outlines_have_the_objects_and_scopes_of_the_parsed_spec() {
         for payload in [
             r#""paused": true"#,
             r#""workload": {"kind": "Deployment", "namespace": "shop", "name": "a", "images": {"app": "a"}}"#,
             r#""workload": {"apiVersion": "a.io/v1", "kind": "A", "name": "{{cluster}}", "location": "Hub"}"#,
             r#""manifests": [{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "a"}, "name": 7},
                              {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"namespace": "a", "name": "b"}}]"#,
+            r#""manifests": [{"apiVersion": "helm.toolkit.fluxcd.io/v2", "kind": "HelmRelease",
+                              "metadata": {"namespace": "a"}, "spec": {"targetNamespace": "b", "storageNamespace": "c"}},
+                             {"apiVersion": "a.io/v1", "kind": "A", "spec": 7},
+                             {"apiVersion": "a.io/v1", "kind": "A", "spec": {"targetNamespace": "d"}}]"#,
         ] {
             let json = format!(r#"{{"rolloutStrategy": {{"canary": {{"steps": []}}}}, {payload}}}"#);
             let spec: ClusterScopeRolloutSpec = serde_json::from_str(&json).unwrap();
-            assert_eq!(ClusterScopeRolloutSpec::objects_in_json(&json), Some(spec.objects()), "{payload}");
+            let outlines = ClusterScopeRolloutSpec::outlines_in_json(&json).unwrap();
+            assert_eq!(outlines.iter().map(Manifest::object).collect::<Vec<_>>(), spec.objects(), "{payload}");
+            assert_eq!(Scopes::from_manifests(&outlines), Scopes::from_spec(&spec), "{payload}");
         }
     }
 }

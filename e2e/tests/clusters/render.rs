@@ -54,9 +54,11 @@ fn guide_installs_and_upgrades_a_chart() {
         let guide = std::fs::read_to_string(repository().join("docs/guides/helm-and-kustomize.md")).unwrap();
         let blocks = shell_blocks(&guide);
         label_member(playground, EAST, "env=staging").await;
-        shell.run(blocks[0]).await;
+        shell.run(blocks[0].trim_start().lines().next().unwrap()).await;
         shell.run(r#"diff rollout.yaml "$EXAMPLES/helm.yaml""#).await;
-        shell.run(blocks[1]).await;
+        // This fleet has no metrics.
+        shell.run(&blocks[0].replace(" > ", " --no-analysis > ")).await;
+        assert_contains_all(&shell.run(blocks[1]).await, &["revision v2 ("]);
         label_member(playground, EAST, "env=prod").await;
         for member in [EAST, WEST] {
             let get = ["get", "-n", "shop", "deployment/greeter", "-o=jsonpath={..image}"];
@@ -67,6 +69,26 @@ fn guide_installs_and_upgrades_a_chart() {
             kubectl_on(playground, member, &["delete", "-n", "shop", "deployment/greeter"]).await;
         }
     });
+}
+
+#[tokio::test]
+async fn strategy_fits_the_payload_and_an_image_tag_is_recorded() {
+    let (_dir, shell) = shell_with_files(&[("chart/templates/a.yaml", &config_map("a"))]).await;
+    let spec = render_spec(&shell, RENDER_CHART).await;
+    assert_eq!(spec["rolloutStrategy"]["canary"]["steps"], json!([{"setWeight": 10}, {"setWeight": 50}]));
+    assert_contains_all(&shell.run("cat stderr").await, &["not measured"]);
+    assert_contains_all(
+        &shell.run(&format!("! {RENDER_CHART} --steps 10:pods=1")).await,
+        &["pod canary is not possible"],
+    );
+
+    // The chart gains a workload.
+    let shell = shell.with_env("EXAMPLE", repository().join("examples/chart"));
+    shell.run(&format!(r#"{RENDER_CHART} --output-file rollout.yaml; cp -R "$EXAMPLE"/* chart"#)).await;
+    let update = "kubectl-clusterrollout render --update rollout.yaml --set image.tag=v2";
+    assert_contains_all(&shell.run(update).await, &["no pause or soak"]);
+    shell.run("kubectl-clusterrollout render --check rollout.yaml; grep greeter:v2 rollout.yaml").await;
+    assert_eq!(render_spec(&shell, RENDER_CHART).await["rolloutStrategy"]["canary"]["steps"][0]["pause"], "5m");
 }
 
 #[tokio::test]
@@ -225,6 +247,9 @@ async fn helm_release_example_is_the_output_of_render() {
     let script = r#"kubectl-clusterrollout render greeter --helm-release --chart greeter --repo http://$HOST -n shop \
         --stages env=staging,prod | sed "s|http://$HOST|https://charts.example.com|" | diff - "$EXAMPLE""#;
     shell.with_env("EXAMPLE", repository().join("examples/helm-release.yaml")).run(script).await;
+    let pods = "! kubectl-clusterrollout render greeter --helm-release --chart greeter --repo http://$HOST -n shop -l env \
+                --steps 10:pods=1,50";
+    assert_contains_all(&shell.run(pods).await, &["pod canary is not possible: HelmRelease shop/greeter"]);
 }
 
 #[tokio::test]

@@ -27,6 +27,8 @@ async fn rollout_installs_the_flux_controllers() {
         member.ok(&["get", resource, "--all-namespaces", &account]).await.unwrap();
         member.ok(&["-n", "flux-system", "auth", "can-i", "create", "leases", &account]).await.unwrap();
     }
+    let get = ["-n", "flux-system", "get", "deployment", "helm-controller", "-o=jsonpath={..args}"];
+    assert!(member.ok(&get).await.unwrap().contains(crate::helm_release::DEFAULT_ACCOUNT));
 }
 
 /// Copies the example, and replaces each URL with the same directory of the Go module. Fails if their versions differ.

@@ -6,12 +6,16 @@ use e2e::playground::Options;
 use serde_json::{Value, json};
 
 use crate::Flux;
-use crate::common::docs::operations_blocks;
+use crate::common::docs::{operations_blocks, shell_blocks};
 use crate::common::helm::HelmApp;
 use crate::common::pods::{PodView, Pods};
-use crate::common::{EAST, assert_contains_all, start_fleet, stop_fleet, wait_for_run, wait_for_status};
+use crate::common::{
+    EAST, assert_contains_all, start_fleet, stop_fleet, wait_for_reason, wait_for_run, wait_for_status,
+};
 
 const APPLY: &str = "kubectl apply --server-side -f rollout.yaml";
+/// The flag that `examples/flux-controllers` gives to helm-controller.
+pub const DEFAULT_ACCOUNT: &str = "--default-service-account=helm-release";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_88_helm_release_is_taken_over_upgraded_rolled_back_and_handed_back() {
@@ -23,15 +27,13 @@ async fn rule_88_helm_release_is_taken_over_upgraded_rolled_back_and_handed_back
     ]);
     let options = Options::new(dir.path(), 0, 1).named(&[EAST]).with_manifests("shop", rules).with_prometheus();
     let playground = start_fleet(Options { nodes: 3, ..options }).await;
-    let flux = Flux::start(&playground, dir.path()).await;
+    let flux = Flux::start_with(&playground, dir.path(), &[DEFAULT_ACCOUNT]).await;
     let new = async |name| Release { app: HelmApp::new(&playground, dir.path(), name).await, registry: &flux.registry };
-    new("charts").await.push_charts().await;
-    let [client, server, ledger, first, blocked, measured, fresh] =
-        futures::future::join_all(["client", "server", "ledger", "first", "blocked", "measured", "fresh"].map(new))
-            .await
-            .try_into()
-            .ok()
-            .unwrap();
+    let charts = new("charts").await;
+    tokio::join!(charts.push_charts(), charts.grant_namespace());
+    let names = ["client", "server", "ledger", "first", "blocked", "measured", "fresh", "tenant", "vault"];
+    let [client, server, ledger, first, blocked, measured, fresh, tenant, vault] =
+        futures::future::join_all(names.map(new)).await.try_into().ok().unwrap();
     tokio::join!(
         client.round_trip(false),
         server.round_trip(true),
@@ -40,6 +42,8 @@ async fn rule_88_helm_release_is_taken_over_upgraded_rolled_back_and_handed_back
         blocked.old_fault_does_not_fail_the_takeover(),
         fresh.own_release_is_uninstalled_without_its_secret(),
         measured.gate_measures_the_workloads(),
+        tenant.other_namespace_is_frozen_and_forbidden(),
+        vault.dropped_stateful_set_keeps_its_claims(),
     );
     flux.parts[0].stop().await;
     ledger.registry_outage_is_no_fault().await;
@@ -62,6 +66,15 @@ impl Release<'_> {
         }
     }
 
+    async fn grant_namespace(&self) {
+        let (_, section) = include_str!("../../../docs/guides/gitops.md").split_once("### Grant a namespace").unwrap();
+        self.app.run(shell_blocks(section)[0]).await;
+        // The playground does not aggregate these roles into `admin`.
+        let bind = "for role in admin edit view; do kubectl --context prod-eu -n shop create rolebinding helm-$role \
+                    --clusterrole=system:aggregate-to-$role --serviceaccount=shop:helm-release; done";
+        self.app.run(bind).await;
+    }
+
     /// Makes `./chart` this version.
     async fn check_out(&self, version: &str, tag: &str) {
         self.app.run(&format!("sed -i 's/^version:.*/version: {version}/; s/^tag:.*/tag: {tag}/' chart/*.yaml")).await;
@@ -71,12 +84,18 @@ impl Release<'_> {
         self.app.run(&format!("echo '{line}' >> values.yaml")).await;
     }
 
-    /// Follows the page, and shortens the deadline of later revisions.
-    async fn adopt(&self) {
+    /// Runs the page's `render` with more flags.
+    async fn render(&self, flags: &str) {
         let commands = operations_blocks("adopt-and-leave", "Adopting with a Flux HelmRelease").concat();
-        let commands =
-            commands.replace("registry.example.com", self.registry).replace("1.0.0", "1.0.0 -- --plain-http");
-        self.app.run(&commands).await;
+        let (render, _) = commands.split_once(APPLY).unwrap();
+        let flags = format!("1.0.0 {flags} -- --plain-http");
+        self.app.run(&render.replace("registry.example.com", self.registry).replace("1.0.0", &flags)).await;
+    }
+
+    /// Follows the page without analysis, and shortens the deadline of later revisions.
+    async fn adopt(&self) {
+        self.render("--no-analysis").await;
+        self.app.run(&format!("{APPLY}; kubectl clusterrollout wait greeter")).await;
         self.edit(r"s/  rolloutStrategy:/&\n    progressDeadlineSeconds: 60/").await;
     }
 
@@ -220,7 +239,10 @@ impl Release<'_> {
     async fn gate_measures_the_workloads(&self) {
         self.app.install(true).await;
         self.adopt().await;
-        self.edit("s/setWeight: 10/{&, pause: 60}/").await;
+        // The default strategy has a gate.
+        self.app.run("rm rollout.yaml").await;
+        self.render("").await;
+        self.edit(r#"s/pause: "5m"/pause: 1m/; s/  rolloutStrategy:/&\n    progressDeadlineSeconds: 60/"#).await;
         self.update("4.0.0").await;
         let status: Value = self.roll_out(2, Phase::RolledBack).await.parse().unwrap();
         assert_eq!(status["gate"]["verdict"], "Fail");
@@ -228,6 +250,33 @@ impl Release<'_> {
         self.edit("s/4.0.0/5.0.0/").await;
         assert_contains_all(&self.roll_out(3, Phase::RolledBack).await, &["HelmChart"]);
         self.assert_runs("1.0.0", "v1").await;
+    }
+
+    async fn other_namespace_is_frozen_and_forbidden(&self) {
+        let app = &self.app;
+        self.render("--no-analysis").await;
+        self.edit("s/targetNamespace: shop/targetNamespace: kube-system/").await;
+        assert_contains_all(&app.run("kubectl clusterrollout permissions -f rollout.yaml").await, &["cluster-admin"]);
+        app.run("kubectl clusterrollout freeze --all -n kube-system --reason=test").await;
+        self.app.run(APPLY).await;
+        wait_for_reason(app.playground, &app.name, "Frozen").await;
+        assert!(app.get("helmrelease").await.is_null());
+        app.run("kubectl clusterrollout unfreeze --all").await;
+        self.wait_for_text("forbidden").await;
+        let get = "kubectl --context prod-eu -n kube-system get deployment greeter --ignore-not-found";
+        assert_eq!(app.run(get).await.trim(), "");
+    }
+
+    /// Without replicas, the test needs no volumes.
+    async fn dropped_stateful_set_keeps_its_claims(&self) {
+        self.add_value("kind: StatefulSet\nreplicas: 0\nclaims: true").await;
+        self.adopt().await;
+        self.app.run("printf 'replicas: 0\\ntag: v2\\n' > values.yaml").await;
+        self.update("1.0.0").await;
+        let status: Value = self.roll_out(2, Phase::Succeeded).await.parse().unwrap();
+        assert_eq!(status["version"], "v2");
+        self.wait_for_text("kept by Helm: StatefulSet shop/vault").await;
+        assert!(self.app.get("statefulset").await.is_object());
     }
 
     async fn wait_for_text(&self, text: &str) {

@@ -12,4 +12,5 @@ pub(crate) mod selection;
 pub(crate) mod stages;
 pub(crate) mod strategy;
 pub(crate) mod untested;
+pub(crate) mod version;
 pub(crate) mod withholding;

@@ -21,6 +21,7 @@ use crate::model::{
 };
 use crate::planning::promotion::MAX_ACTIVE_RUNS;
 use crate::planning::selection::select_members;
+use crate::planning::version::describe_revision;
 
 use checkpoint::{Checkpoint, SavedRun};
 pub(crate) use member::{AdoptedMember, adopt_member};
@@ -247,9 +248,10 @@ pub(crate) fn restore_payload(state: &mut RolloutState, payload: &Payload) {
     if state.history.payloads.contains_key(&payload.revision) {
         return;
     }
+    let info = describe_revision(&payload.revision, &payload.content, state);
     for run in state.runs.iter_mut().filter(|run| run.revision == payload.revision) {
-        run.payload.clone_from(&payload.content);
-        state.history.record_payload(&payload.revision, &payload.content);
+        run.payload = crds::Payload { info: info.clone(), ..payload.content.clone() };
+        state.history.record_payload(&payload.revision, &run.payload);
     }
 }
 
@@ -267,6 +269,8 @@ fn payload_of(assignment: &RolloutAssignment) -> crds::Payload {
             omitted: [].into(),
             declared_workloads: [].into(),
             images: crds::CopyOnWrite::default(),
+            image_tags: [].into(),
+            target_namespaces: [].into(),
             has_hooks: false,
             hash: String::new(),
             artifact: None,
@@ -293,9 +297,9 @@ pub(crate) fn recover_payloads(state: &mut RolloutState, assignment: &RolloutAss
             *image = before.images.get(container).cloned().unwrap_or_default();
         }
     }
-    for mut payload in [assigned, previous] {
-        let images = payload.workload().into_iter().flat_map(|workload| workload.images.values());
-        payload.info.version = crds::version_of_images(images.map(String::as_str)).unwrap_or_default();
+    for mut payload in [previous, assigned] {
+        let version = payload.workload().and_then(|one| crds::version_of_workload(&one.name, one.images.iter()));
+        payload.info.version = version.unwrap_or_default();
         restore_payload(state, &Payload::new(payload));
     }
 }

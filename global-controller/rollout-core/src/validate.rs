@@ -21,7 +21,7 @@ use std::ops::RangeInclusive;
 
 use crds::{
     ClusterScopeRollout, ClusterScopeRolloutSpec, ClusterSelector, Content, IntOrPercent, ManifestBundle, OnDrift,
-    RevisionInfo, SelectorOperator, SelectorRequirement, is_dns_label, truncate_middle, version_of_images,
+    RevisionInfo, SelectorOperator, SelectorRequirement, is_dns_label, truncate_middle, version_of_workload,
 };
 
 use crate::common::{MemberName, RolloutName, Timestamp};
@@ -82,11 +82,13 @@ pub fn validate_with_artifact(
     let summary = objects::check_objects(spec, bundle, overrides, &mut problems);
     let mut payload = crds::Payload::from_spec(spec);
     if let Some(payload) = &mut payload {
-        payload.info = describe_revision(object, payload, summary.version);
+        payload.info = read_revision_info(object, payload, summary.version);
         if let Content::Manifests(manifests) = &mut payload.content {
             manifests.objects = summary.objects.into();
             manifests.omitted = summary.omitted;
             manifests.images = summary.images.into();
+            manifests.image_tags = summary.image_tags;
+            manifests.target_namespaces = summary.target_namespaces;
             manifests.has_hooks = summary.hooks.runs_any();
             if !summary.has_undeclared_workloads {
                 manifests.declared_workloads = summary.declared_workloads;
@@ -154,8 +156,8 @@ fn check_selection(spec: &ClusterScopeRolloutSpec, problems: &mut Problems) -> (
     (targets, selectors)
 }
 
-/// Returns the version, commit and source of a payload. `of_objects` is the version that its manifests suggest.
-fn describe_revision(
+/// Returns the version, commit and source of a payload as a first revision. `of_objects` is the version that its manifests suggest.
+fn read_revision_info(
     object: &ClusterScopeRollout,
     payload: &crds::Payload,
     of_objects: Option<String>,
@@ -163,8 +165,9 @@ fn describe_revision(
     let mut info = object.metadata.annotations.as_ref().map(RevisionInfo::from_annotations).unwrap_or_default();
     // An annotation is easily left behind by a command that only sets the image.
     if payload.workload().is_some() || info.version.is_empty() {
-        let images = object.spec.workload.iter().flat_map(|workload| workload.images.values());
-        info.version = version_of_images(images.map(String::as_str)).or(of_objects).unwrap_or_default();
+        let of_images = object.spec.workload.as_ref().and_then(|one| version_of_workload(&one.name, one.images.iter()));
+        info.version = of_images.or(of_objects).unwrap_or_default();
+        info.declared_version.clear();
     }
     info
 }

@@ -2,16 +2,17 @@
 
 mod chart;
 mod check;
+mod gate;
 mod helm_release;
 mod namespaces;
 mod record;
 mod rollout_file;
 mod source;
-mod strategy;
+pub(super) mod strategy;
 mod validate;
 mod values;
 mod variants;
-mod yaml;
+pub(super) mod yaml;
 
 use std::io::Write as _;
 use std::path::Path;
@@ -20,8 +21,9 @@ use anyhow::{Context as _, Result, bail, ensure};
 use crds::{Artifact, COMMIT_ANNOTATION, Manifest, SOURCE_ANNOTATION, Scopes, VERSION_ANNOTATION};
 use serde_json::{Value, json};
 
-use crate::arguments::{RenderArguments, RenderSource};
+use crate::arguments::{RenderArguments, RenderSource, TargetOptions};
 use crate::registry::configure_registry;
+use gate::Workloads;
 use rollout_file::RolloutFile;
 
 /// Prints, updates or checks the rollout. Nothing is printed, written or pushed unless all checks pass.
@@ -42,6 +44,10 @@ pub(crate) async fn run(arguments: &RenderArguments) -> Result<()> {
     } else {
         (chart::resolve_version(&mut source).await?, render_variants(&source, file.name()).await?)
     };
+
+    if arguments.check.is_none() {
+        fit_strategy(&mut file, arguments, &manifests)?;
+    }
 
     let record = record::build(&source, &dir);
     let version = metadata.version.as_deref();
@@ -95,6 +101,30 @@ fn open_file(arguments: &RenderArguments) -> Result<RolloutFile> {
     }
     let rollout = strategy::build_rollout(name.unwrap_or_default(), &arguments.targets)?;
     RolloutFile::parse(&yaml::format_block(&rollout, 0), name)
+}
+
+/// Checks the strategy against the payload. A new rollout loses its default pauses if the gate would have nothing to measure.
+fn fit_strategy(file: &mut RolloutFile, arguments: &RenderArguments, manifests: &[Manifest]) -> Result<()> {
+    let options = &arguments.targets;
+    let workloads = Workloads::of(manifests);
+    let has_choice =
+        options.no_analysis || options.strategy.is_some() || options.soak.is_some() || !options.steps.is_empty();
+    if arguments.update.is_none() && !has_choice {
+        if workloads == Workloads::Absent {
+            let mut ungated = strategy::build_rollout("", &TargetOptions { no_analysis: true, ..options.clone() })?;
+            file.set(&["spec"], "rolloutStrategy", ungated["spec"]["rolloutStrategy"].take())?;
+        } else {
+            eprintln!(
+                "Note: the rollout checks request metrics for 5m after each step or stage, and holds without them. To \
+                 check only health, add --no-analysis."
+            );
+        }
+    }
+    let spec = &file.rollout["spec"];
+    for warning in gate::check_pod_steps(spec, manifests)?.into_iter().chain(gate::describe_gap(spec, workloads)) {
+        eprintln!("Warning: {warning}");
+    }
+    Ok(())
 }
 
 fn write_file(file: &RolloutFile, path: Option<&Path>) -> Result<()> {
@@ -180,8 +210,7 @@ fn set_payload(
     };
     let layer = oci_artifact::pack(manifests)?;
     let (url, digest) = oci_artifact::locate(url, &layer, version)?;
-    let objects: Vec<_> = manifests.iter().map(Manifest::object).collect();
-    let Scopes { namespaces, kinds } = Scopes::from_objects(&objects);
+    let Scopes { namespaces, kinds } = Scopes::from_manifests(manifests);
     file.set(&["spec"], "artifact", json!(Artifact { url, digest, namespaces, kinds }))?;
     Ok(Some(layer))
 }

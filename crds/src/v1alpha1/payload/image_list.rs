@@ -8,6 +8,8 @@ use crate::{Content, Manifest, Payload, Substitution};
 
 /// The maximum length of an image, as in `workload.images`. A longer value is not an image.
 const MAX_IMAGE_BYTES: usize = 512;
+/// The maximum length of a tag, as in the OCI distribution specification.
+const MAX_TAG_BYTES: usize = 128;
 
 impl Payload {
     /// Returns the images that any member receives, including those of all variants and overrides. A variable is replaced
@@ -28,6 +30,16 @@ impl Payload {
         images.into_iter().map(|image| self.expand_image(image)).collect()
     }
 
+    /// Returns the tags in the Helm values of a `HelmRelease` that have no repository, so that [`Self::images`] omits them.
+    pub fn image_tags(&self) -> BTreeSet<String> {
+        let mut tags = self.manifests().map(|manifests| manifests.image_tags.clone()).unwrap_or_default();
+        let fields = self.fields().into_iter().flat_map(|fields| &fields.set);
+        for field in fields.filter(|field| field.path.starts_with("spec.values")) {
+            collect_tags(field.path.rsplit('.').next().unwrap_or_default(), &field.value, &mut tags);
+        }
+        tags
+    }
+
     /// Replaces the variables in an image with their entries in `substitute`, unless the result is too long.
     pub fn expand_image(&self, mut image: String) -> String {
         // An error leaves the image unchanged.
@@ -43,6 +55,38 @@ impl Manifest {
         let mut images = BTreeSet::new();
         collect_images("", &self.0, &mut images);
         images
+    }
+
+    /// Returns the values named `tag` or `imageTag` of a `HelmRelease`, where the chart chooses the repository.
+    pub fn image_tags(&self) -> BTreeSet<String> {
+        let mut tags = BTreeSet::new();
+        if crate::deletion::is_helm_release(&self.object()) {
+            collect_tags("", &self.0["spec"]["values"], &mut tags);
+        }
+        tags
+    }
+}
+
+/// Compares the digests if both images have one, and otherwise the names and tags.
+pub fn is_same_image(one: &str, other: &str) -> bool {
+    match (one.split_once('@'), other.split_once('@')) {
+        (Some((_, digest)), Some((_, other_digest))) => digest == other_digest,
+        _ => one.split('@').next() == other.split('@').next(),
+    }
+}
+
+fn collect_tags(key: &str, value: &Value, tags: &mut BTreeSet<String>) {
+    if matches!(key, "tag" | "imageTag")
+        && let Some(tag) = value.as_str().map(str::to_owned).or_else(|| value.as_number().map(ToString::to_string))
+        && (1..=MAX_TAG_BYTES).contains(&tag.len())
+    {
+        tags.insert(tag);
+    }
+    if key == "image" && join_helm_image(value).is_some() {
+        return;
+    }
+    for (key, field) in value.as_object().into_iter().flatten() {
+        collect_tags(key, field, tags);
     }
 }
 

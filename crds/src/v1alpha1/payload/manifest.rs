@@ -107,6 +107,12 @@ pub struct Manifests {
     /// The [images](Manifest::images) of the `objects`, as written and with each override. Set by the hub's validation.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub images: CopyOnWrite<BTreeSet<String>>,
+    /// The [bare image tags](Manifest::image_tags) of the `objects`, which can name the revision. Set by the hub's validation.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub image_tags: BTreeSet<String>,
+    /// The [namespaces that Flux deploys to](Manifest::target_namespaces). Set by the hub's validation.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub target_namespaces: BTreeSet<String>,
     /// Whether an object is an install or upgrade hook, so that a second update would run it again. Set by the hub's validation.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_hooks: bool,
@@ -132,6 +138,8 @@ impl Manifests {
             omitted: BTreeMap::new(),
             declared_workloads: BTreeMap::new(),
             images: CopyOnWrite::default(),
+            image_tags: BTreeSet::new(),
+            target_namespaces: BTreeSet::new(),
             has_hooks: false,
             hash: artifact.hash(),
             artifact: Some(artifact.clone().into()),
@@ -148,6 +156,8 @@ impl Manifests {
             omitted: BTreeMap::new(),
             declared_workloads: BTreeMap::new(),
             images: CopyOnWrite::default(),
+            image_tags: BTreeSet::new(),
+            target_namespaces: BTreeSet::new(),
             has_hooks: false,
             hash: short_sha256(&text),
             artifact: None,

@@ -1,6 +1,6 @@
 //! What users call a revision, and where it comes from.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -21,15 +21,19 @@ const MAX_NAME_CHARS: usize = 64;
 /// The maximum length of a link, in bytes.
 const MAX_SOURCE_BYTES: usize = 256;
 
-/// Describes a revision to users. It is not part of the revision's hash, so several revisions can have the same version.
+/// Describes a revision to users. It is not part of the revision's hash.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 pub struct RevisionInfo {
-    /// The display name: the image tag or, for manifests and fields, the rollout's org.opencontainers.image.version annotation.
-    /// Without that annotation, it is the image tag of the first workload. Unset if unknown.
+    /// The display name: declaredVersion if that is new, or else the tags of the images that the revision changes. If an
+    /// earlier revision has the same name, the start of the hash follows, as in v2+ccaf0e5. Unset if unknown.
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schemars(length(max = 64))]
     pub version: String,
+    /// The rollout's org.opencontainers.image.version annotation, such as the version of a chart. Unset for images.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    #[schemars(length(max = 64))]
+    pub declared_version: String,
     /// The commit, from the rollout's org.opencontainers.image.revision annotation.
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schemars(length(max = 64))]
@@ -46,8 +50,10 @@ impl RevisionInfo {
         let read = |key: &str| annotations.get(key).map(|text| text.replace(char::is_control, "")).unwrap_or_default();
         let source = read(SOURCE_ANNOTATION);
         let is_link = source.starts_with("https://") || source.starts_with("http://");
+        let version = truncate_middle(&read(VERSION_ANNOTATION), MAX_NAME_CHARS);
         Self {
-            version: truncate_middle(&read(VERSION_ANNOTATION), MAX_NAME_CHARS),
+            declared_version: version.clone(),
+            version,
             commit: truncate_middle(&read(COMMIT_ANNOTATION), MAX_NAME_CHARS),
             source: if is_link && source.len() <= MAX_SOURCE_BYTES { source } else { String::new() },
         }
@@ -73,6 +79,21 @@ pub fn version_of_images<'a>(images: impl IntoIterator<Item = &'a str>) -> Optio
         }
     };
     let mut tags: Vec<String> = images.into_iter().map(abbreviate).collect();
-    tags.dedup();
+    let mut seen = BTreeSet::new();
+    tags.retain(|tag| seen.insert(tag.clone()));
     (!tags.is_empty()).then(|| truncate_middle(&tags.join(",").replace(char::is_control, ""), MAX_NAME_CHARS))
+}
+
+/// Returns the version of a workload if it is unknown which of its `images`, by container, have changed. That is the tag
+/// of the container or the image with the workload's name, or of the container `app` or `main`, or else all tags.
+pub fn version_of_workload<'a>(
+    name: &str,
+    images: impl Iterator<Item = (&'a String, &'a String)> + Clone,
+) -> Option<String> {
+    let is_named = |image: &str| image.rsplit('/').next().and_then(|last| last.split([':', '@']).next()) == Some(name);
+    let named = images.clone().find(|(container, image)| *container == name || is_named(image));
+    match named.or_else(|| images.clone().find(|(container, _)| matches!(container.as_str(), "app" | "main"))) {
+        Some((_, image)) => version_of_images([image.as_str()]),
+        None => version_of_images(images.map(|(_, image)| image.as_str())),
+    }
 }

@@ -1,10 +1,13 @@
-//! The workloads that a manifest deploys through Flux or Argo CD, which the hub cannot see.
+//! What a manifest deploys through Flux or Argo CD, which the hub cannot see: workloads and their namespaces.
 
 use crate::{Manifest, MeasuredWorkload, ObjectRef, is_dns_label, is_dns_part};
 
 /// The annotation that lists those workloads as `KIND/NAMESPACE/NAME`, separated by white space. The gate measures them as
 /// if the payload contained them.
 pub const WORKLOADS_ANNOTATION: &str = "rollout.example.com/workloads";
+
+/// The fields of a Flux `HelmRelease` or `Kustomization` that name a namespace in which Flux writes.
+pub const TARGET_NAMESPACE_FIELDS: [&str; 2] = ["targetNamespace", "storageNamespace"];
 
 const KINDS: [&str; 6] = ["Deployment", "StatefulSet", "DaemonSet", "Rollout", "CloneSet", "KnativeService"];
 const MAX_NAME_BYTES: usize = 253;
@@ -34,6 +37,15 @@ impl MeasuredWorkload {
 }
 
 impl Manifest {
+    /// Returns the values of the [`TARGET_NAMESPACE_FIELDS`]. Scopes and policies count them like the object's own namespace.
+    pub fn target_namespaces(&self) -> Vec<&str> {
+        if !self.object().is_applied_by_flux() {
+            return Vec::new();
+        }
+        let names = TARGET_NAMESPACE_FIELDS.iter().filter_map(|field| self.0["spec"][field].as_str());
+        names.filter(|name| !name.is_empty()).collect()
+    }
+
     /// Returns the entries of [`WORKLOADS_ANNOTATION`], or `None` without it. A malformed entry is an error with its text.
     pub fn declared_workloads(&self) -> Option<impl Iterator<Item = Result<MeasuredWorkload, &str>>> {
         let text = self.0["metadata"]["annotations"][WORKLOADS_ANNOTATION].as_str()?;

@@ -19,6 +19,13 @@ authorizer checks per policy, so a rollout with more than $maxScopes scopes requ
     + (has({{ $object }}.spec.manifests) ? {{ $object }}.spec.manifests : []).map(item,
     has(item.metadata) && has(item.metadata.namespace) && item.metadata.namespace != '' ? 'namespaces/' + item.metadata.namespace
     : 'kinds/' + item.kind.lowerAscii() + (item.apiVersion.contains('/') ? '.' + item.apiVersion.split('/')[0] : ''))
+    {{- /* Flux writes to these namespaces on behalf of the rollout. */}}
+    {{- range $field := list "targetNamespace" "storageNamespace" }}
+    + (has({{ $object }}.spec.manifests) ? dyn({{ $object }}.spec.manifests) : []).map(item,
+    item.apiVersion.split('/')[0] in ['helm.toolkit.fluxcd.io', 'kustomize.toolkit.fluxcd.io']
+    && has(item.spec) && has(item.spec.{{ $field }}) && !(item.spec.{{ $field }} in [dyn(null), dyn('')]),
+    'namespaces/' + item.spec.{{ $field }})
+    {{- end }}
     {{- /* Admission cannot read an artifact. The controller refuses objects outside the declared scopes. */}}
     {{- range $field := list "namespaces" "kinds" }}
     + (has({{ $object }}.spec.artifact) && has({{ $object }}.spec.artifact.{{ $field }})

@@ -36,8 +36,10 @@ impl<'a> HelmApp<'a> {
         self.shell.run(&commands.replace("prod-eu", EAST)).await
     }
 
+    /// Runs the commands of a section, without analysis.
     pub async fn follow(&self, heading: &str) {
-        self.run(&operations_blocks("adopt-and-leave", heading).concat()).await;
+        let commands = operations_blocks("adopt-and-leave", heading).concat();
+        self.run(&commands.replace("--output-file", "--no-analysis --output-file")).await;
     }
 
     pub async fn helm(&self, arguments: &str) -> String {

@@ -12,6 +12,7 @@ use crate::planning::next_run::NextRun;
 use crate::planning::policy::previous_namespaces;
 use crate::planning::stages::{count_failures, count_members};
 use crate::planning::strategy::{initial_coverage, needs_restart, protect_stages};
+use crate::planning::version::describe_revision;
 
 /// Builds the next run for the members in `plan`. It has not entered a stage.
 pub(crate) fn build_run(
@@ -26,10 +27,13 @@ pub(crate) fn build_run(
         NextRun::Successor(base) => Payload { revision: base.revision.clone(), content: base.payload.clone() },
     };
     let mut run = Run::new(state.header.runs_started.next(), payload, Arc::clone(&rollout.pipeline), inputs.now);
+    run.payload.info = describe_revision(&run.revision, &run.payload, state);
     // If the version changed from 1.4 to 1.5 but the commit annotation did not, it still names the commit of 1.4.
     let info = &mut run.payload.info;
-    let last_info = state.run().map(|last| &last.payload.info);
-    if last_info.is_some_and(|last| last.commit == info.commit && last.version != info.version) {
+    if let Some(last) = state.run()
+        && last.payload.info.commit == info.commit
+        && last.revision.strip_from(&last.payload.info.version) != run.revision.strip_from(&info.version)
+    {
         info.commit.clear();
     }
     run.rules = rollout.failures;

@@ -141,8 +141,8 @@ impl Run {
     }
 }
 
-/// Returns the namespace of each object in a payload. It is empty for a cluster-scoped object and for an object on the
-/// hub that represents the member, because those can affect any namespace.
+/// Returns the namespace of each object in a payload, and those that Flux deploys to. It is empty for a cluster-scoped
+/// object and for an object on the hub that represents the member, because those can affect any namespace.
 pub(crate) fn namespaces_of(payload: &Payload) -> impl Iterator<Item = &str> {
     let single = match &payload.content {
         Content::Images(workload) => Some(workload.namespace.as_str()),
@@ -151,5 +151,6 @@ pub(crate) fn namespaces_of(payload: &Payload) -> impl Iterator<Item = &str> {
         Content::Manifests(_) => None,
     };
     let objects = payload.manifests().into_iter().flat_map(|manifests| manifests.objects.iter());
-    single.into_iter().chain(objects.map(|object| object.namespace.as_str()))
+    let targets = payload.manifests().into_iter().flat_map(|manifests| &manifests.target_namespaces);
+    single.into_iter().chain(objects.map(|object| &object.namespace).chain(targets).map(String::as_str))
 }

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use crds::{Phase, Revision, version_of_images};
+use crds::{Phase, Revision, version_of_images, version_of_workload};
 
 use crate::common::MemberName;
 use crate::model::{Inputs, RolloutState, Run, RunPhase};
@@ -33,7 +33,7 @@ pub(super) fn summarize_version(run: &Run, phase: Phase, state: &RolloutState, i
         return if is_held { name.to_owned() } else { format!("previous state ({name} rolled back)") };
     };
     let others = if counts.len() > 1 { " and others" } else { "" };
-    // A change of values alone keeps the version, so only the hash identifies what was rolled back.
+    // The first revision can have the version that ran before it.
     let rejected = if running == name { run.revision.short() } else { name };
     let outcome = if is_held { "held" } else { "rolled back" };
     format!("{running}{others} ({rejected} {outcome})")
@@ -46,13 +46,14 @@ fn name_revision(revision: &Revision, state: &RolloutState) -> String {
     version.unwrap_or(revision.short()).to_owned()
 }
 
-/// Returns the tags of the containers that the run changes, or else the tag of the first workload.
+/// Returns the version of the containers that the run sets, or else the tag of the first workload.
 fn find_reported_version(run: &Run, member: &MemberName, inputs: &Inputs) -> Option<String> {
     let observed = inputs.reports.get(member)?.workload.as_ref()?;
     match run.payload.workload() {
-        Some(workload) => {
-            version_of_images(workload.images.keys().filter_map(|name| observed.images.get(name)).map(String::as_str))
-        }
+        Some(workload) => version_of_workload(
+            &workload.name,
+            observed.images.iter().filter(|(name, _)| workload.images.contains_key(*name)),
+        ),
         None => version_of_images(observed.workloads.first()?.images.first().map(String::as_str)),
     }
 }

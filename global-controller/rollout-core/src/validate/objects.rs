@@ -45,6 +45,9 @@ const IMAGES_LIMIT: FieldLimit<'static> = FieldLimit {
     ..ARTIFACT_LIMIT
 };
 
+/// The maximum number of bare image tags. They only name the revision, so the others are dropped.
+const MAX_IMAGE_TAGS: usize = 32;
+
 /// What decisions need to know about the objects of a payload.
 #[derive(Default)]
 pub(super) struct ObjectSummary {
@@ -56,6 +59,9 @@ pub(super) struct ObjectSummary {
     pub declared_workloads: BTreeMap<String, Vec<MeasuredWorkload>>,
     pub has_undeclared_workloads: bool,
     pub images: BTreeSet<String>,
+    pub image_tags: BTreeSet<String>,
+    /// The namespaces that Flux deploys to.
+    pub target_namespaces: BTreeSet<String>,
     pub hooks: HookSummary,
     /// The image tag of the first container of the first workload.
     pub version: Option<String>,
@@ -161,6 +167,9 @@ impl ObjectPass<'_> {
             let declared: Vec<&str> = declared.iter().map(String::as_str).collect();
             self.problems.require(objects.is_empty(), field, &declared.join(", "), &message);
         }
+        for namespace in self.summary.target_namespaces.difference(&declared.namespaces) {
+            self.problems.add("spec.artifact.namespaces", namespace, "must be listed, because Flux deploys to it");
+        }
     }
 
     fn check_object(&mut self, field: &str, manifest: &Manifest) {
@@ -176,6 +185,9 @@ impl ObjectPass<'_> {
         }
         if object.deploys_other_objects() {
             self.add_declared_workloads(field, manifest, &variants);
+            self.add_target_namespaces(field, manifest);
+            let room = MAX_IMAGE_TAGS.saturating_sub(self.summary.image_tags.len());
+            self.summary.image_tags.extend(manifest.image_tags().into_iter().take(room));
         }
         let events = manifest.hook().map(|hook| hook.events).unwrap_or_default();
         if self.summary.version.is_none() && events.is_empty() {
@@ -201,6 +213,18 @@ impl ObjectPass<'_> {
         // An image takes at least four bytes as JSON, so a longer list already exceeds the limit.
         if !manifest.is_excluded_hook() && self.summary.images.len() <= IMAGES_LIMIT.size.bytes / 4 {
             self.summary.images.extend(manifest.images());
+        }
+    }
+
+    /// Admission has authorized the namespaces as written, so a variable must not change them (rule 44).
+    fn add_target_namespaces(&mut self, field: &str, manifest: &Manifest) {
+        for namespace in manifest.target_namespaces() {
+            if crds::is_dns_label(namespace) {
+                self.summary.target_namespaces.insert(namespace.to_owned());
+            } else {
+                let message = "must be a namespace without variables in targetNamespace and storageNamespace";
+                self.problems.add(&format!("{field}.spec"), namespace, message);
+            }
         }
     }
 
@@ -237,6 +261,12 @@ impl ObjectPass<'_> {
                 Ok(patched) => {
                     check_manifest_variables(&field, &patched, self.variables, self.problems);
                     check_manifest(&field, &patched, object, self.problems);
+                    self.problems.require(
+                        patched.target_namespaces() == manifest.target_namespaces(),
+                        &field,
+                        &object.to_string(),
+                        "must not change targetNamespace or storageNamespace; use a variant instead",
+                    );
                     self.add_images(&patched);
                     let largest = largest.get_or_insert_with(|| JsonSize::of_value(manifest));
                     let size = JsonSize::of_value(&patched).max(*largest);

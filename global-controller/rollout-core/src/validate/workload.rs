@@ -1,6 +1,8 @@
 //! Validates `spec.workload`: the existing object on each member and the changes to make to it.
 
-use crds::{CLUSTER_PLACEHOLDER, FieldValue, PathSegment, Workload, WorkloadKind, is_dns_part};
+use crds::{
+    CLUSTER_PLACEHOLDER, FieldValue, PathSegment, TARGET_NAMESPACE_FIELDS, Workload, WorkloadKind, is_dns_part,
+};
 
 use super::{Problems, check_images, manifests};
 use crate::model::manifests::{MAX_DEPTH, depth};
@@ -80,6 +82,12 @@ fn check_fields(workload: &Workload, problems: &mut Problems) {
         };
         let forbidden_message = "must not refer to apiVersion, kind or status; under metadata, only a single label or annotation is allowed";
         problems.require(is_allowed_path(&segments), &path, &entry.path, forbidden_message);
+        problems.require(
+            !workload.object().is_applied_by_flux() || !sets_target_namespace(&segments, entry),
+            &path,
+            &entry.path,
+            "must not set targetNamespace or storageNamespace; roll out the whole object in manifests instead",
+        );
         problems.require(!entry.value.is_null(), &format!("{field}[{index}].value"), "null", "must not be null");
         let value_fits_path = entry.value.is_object() || !matches!(segments.last(), Some(PathSegment::Element(..)));
         problems.require(
@@ -98,6 +106,19 @@ fn check_fields(workload: &Workload, problems: &mut Problems) {
         let overlapping =
             all_paths.iter().filter(|(_, other)| segments.starts_with(other) || other.starts_with(&segments)).count();
         problems.require(overlapping <= 1, &path, &entry.path, "must not duplicate or overlap another path or images");
+    }
+}
+
+/// Admission does not read the fields, so it cannot authorize a namespace in them (rule 44).
+fn sets_target_namespace(segments: &[PathSegment], entry: &FieldValue) -> bool {
+    match segments {
+        [PathSegment::Field(spec)] if spec == "spec" => {
+            TARGET_NAMESPACE_FIELDS.iter().any(|field| entry.value.get(field).is_some())
+        }
+        [PathSegment::Field(spec), PathSegment::Field(field)] if spec == "spec" => {
+            TARGET_NAMESPACE_FIELDS.contains(&field.as_str())
+        }
+        _ => false,
     }
 }
 

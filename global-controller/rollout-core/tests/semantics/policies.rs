@@ -56,6 +56,60 @@ fn rule_73_any_namespace_or_cluster_scoped_object_matches() {
     }
 }
 
+fn helm_release(spec: &str) -> String {
+    let kind = "apiVersion: helm.toolkit.fluxcd.io/v2, kind: HelmRelease";
+    format!("[{{{kind}, metadata: {{namespace: shop, name: a}}, spec: {{{spec}}}}}]")
+}
+
+#[test]
+fn rule_73_namespace_that_flux_deploys_to_matches() {
+    for (fields, reason) in
+        [("targetNamespace: pay", "Frozen"), ("storageNamespace: pay", "Frozen"), ("targetNamespace: web", "done")]
+    {
+        let mut sim = one_wave("eu1");
+        sim.set_policies([pay_freeze()]);
+        sim.edit(|spec| spec.manifests = Some(helm_release(fields)));
+        sim.settle();
+        assert_eq!(sim.reason(), reason, "{fields}");
+    }
+}
+
+#[test]
+fn rule_44_target_namespace_cannot_be_set_where_admission_does_not_see_it() {
+    let invalid_field = |change: &dyn Fn(&mut crate::simulation::Spec)| {
+        let mut spec = one_wave("eu1").spec.clone();
+        change(&mut spec);
+        let problem = spec.validate().unwrap_err().remove(0);
+        assert!(problem.message.contains("targetNamespace"), "{problem:?}");
+        problem.field
+    };
+    let variable = invalid_field(&|spec| {
+        spec.manifests = Some(helm_release("targetNamespace: '${NS}'"));
+        spec.substitute = Some("{NS: pay}".to_owned());
+    });
+    assert_eq!(variable, "spec.manifests[0].spec");
+    let patch = invalid_field(&|spec| {
+        spec.manifests = Some(helm_release(""));
+        let patch = "target: {kind: HelmRelease, namespace: shop, name: a}, jsonPatch: [{op: add, path: /spec/targetNamespace, value: pay}]";
+        spec.overrides = Some(format!("[{{clusterSelector: {{matchLabels: {{env: eu}}}}, {patch}}}]"));
+    });
+    assert_eq!(patch, "spec.overrides[0].jsonPatch");
+    for set in ["path: spec.targetNamespace, value: pay", "path: spec, value: {storageNamespace: pay}"] {
+        let object = "apiVersion: helm.toolkit.fluxcd.io/v2, kind: HelmRelease, namespace: shop, name: a";
+        let field = invalid_field(&|spec| spec.workload = Some(format!("{{{object}, set: [{{{set}}}]}}")));
+        assert_eq!(field, "spec.workload.set[0].path");
+    }
+
+    let mut object: crds::ClusterScopeRollout = crds::yaml::from_str(&one_wave("eu1").spec.yaml()).unwrap();
+    let digest = format!("sha256:{}", "0".repeat(64));
+    let artifact = format!("{{url: 'oci://example.com/a', digest: '{digest}', namespaces: [shop]}}");
+    (object.spec.workload, object.spec.artifact) = (None, crds::yaml::from_str(&artifact).unwrap());
+    let manifests: Vec<crds::Manifest> = crds::yaml::from_str(&helm_release("targetNamespace: pay")).unwrap();
+    let bundle = crds::ManifestBundle::build(manifests.into_iter().map(Ok::<_, crds::BundleError>)).unwrap();
+    let problem = rollout_core::validate_with_artifact(&object, Some(&bundle)).unwrap_err().remove(0);
+    assert_eq!((problem.field.as_str(), problem.value.as_str()), ("spec.artifact.namespaces", "pay"));
+}
+
 #[test]
 fn rule_73_pruning_matches_until_every_member_has_pruned() {
     let mut sim = one_wave("eu1 eu2");

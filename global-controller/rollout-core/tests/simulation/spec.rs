@@ -21,6 +21,8 @@ pub struct Spec {
     pub workload: Option<String>,
     /// The field `manifests` as YAML. Takes precedence over `image`.
     pub manifests: Option<String>,
+    /// The version annotation, such as that of a chart.
+    pub declared_version: Option<String>,
     pub force_conflicts: bool,
     /// The steps as YAML, for example `[{setWeight: 10, pause: 300}]`.
     pub steps: String,
@@ -104,10 +106,12 @@ impl Spec {
     }
 
     pub fn yaml(&self) -> String {
+        let annotate = |version| format!(", annotations: {{{}: '{version}'}}", crds::VERSION_ANNOTATION);
+        let annotations = self.declared_version.as_ref().map(annotate).unwrap_or_default();
         let mut text = format!(
             "apiVersion: rollout.example.com/v1alpha1
 kind: ClusterScopeRollout
-metadata: {{name: checkout, uid: {}, generation: {}, creationTimestamp: '2025-12-31T23:59:00Z'}}
+metadata: {{name: checkout, uid: {}, generation: {}, creationTimestamp: '2025-12-31T23:59:00Z'{annotations}}}
 spec:
   targetClusters: {:?}
   paused: {}
@@ -159,7 +163,7 @@ spec:
         if self.stages.is_none() {
             line("    canary", Some(String::new()));
             line("      steps", Some(self.steps.clone()));
-            line("      soakSeconds", self.soak_seconds.map(|seconds| seconds.to_string()));
+            line("      soak", self.soak_seconds.map(|seconds| seconds.to_string()));
         }
         text
     }

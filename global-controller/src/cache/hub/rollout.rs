@@ -10,7 +10,8 @@ use std::sync::Arc;
 
 use crds::{
     Artifact, COMMIT_ANNOTATION, ClusterScopeRollout, ClusterScopeRolloutSpec, ClusterScopeRolloutStatus, FINALIZER,
-    ManifestBundle, Manifests, ObjectRef, SOURCE_ANNOTATION, Scopes, VERSION_ANNOTATION, short_sha256, spec_hash,
+    Manifest, ManifestBundle, Manifests, ObjectRef, SOURCE_ANNOTATION, Scopes, VERSION_ANNOTATION, short_sha256,
+    spec_hash,
 };
 use kube::api::{ObjectMeta, PartialObjectMeta, PartialObjectMetaExt as _};
 use rollout_core::{
@@ -43,10 +44,9 @@ struct CachedSpec {
     /// `None` if they are.
     invalid_promql: Vec<Option<DesiredState>>,
     hash: SpecHash,
-    /// The objects that the spec changes, or `None` if their names are unreadable.
-    objects: Option<Vec<ObjectRef>>,
-    /// The scopes that `spec.artifact` declares, which replace those of `objects`.
-    declared_scopes: Option<Scopes>,
+    /// The objects that the spec changes. Empty if their names are unreadable.
+    objects: Vec<ObjectRef>,
+    scopes: Scopes,
     /// The hash of the raw spec JSON. Empty if the rollout was not read from JSON.
     raw_hash: String,
     content: SpecContent,
@@ -104,17 +104,10 @@ impl HubRollout {
             (json.map_or(SpecContent::Dropped, SpecContent::Manifests), objects)
         };
         let hash = parsed_hash(&spec);
-        let declared_scopes = spec.artifact.as_ref().map(Artifact::scopes);
+        let scopes = Scopes::from_spec(&spec);
         let invalid_promql = invalid_promql(&desired);
-        let spec = Arc::new(CachedSpec {
-            desired,
-            invalid_promql,
-            hash,
-            objects: Some(objects),
-            declared_scopes,
-            raw_hash: String::new(),
-            content,
-        });
+        let spec =
+            Arc::new(CachedSpec { desired, invalid_promql, hash, objects, scopes, raw_hash: String::new(), content });
         let names = metadata.finalizers.as_deref().unwrap_or_default();
         let finalizers = Finalizers { count: names.len(), own_index: names.iter().position(|name| name == FINALIZER) };
         Self { object: metadata.into_response_partial(), status, finalizers, provenance: Provenance::default(), spec }
@@ -319,13 +312,12 @@ impl HubRollout {
 
     /// Returns the objects that the spec changes in each member, even if it is invalid.
     pub fn objects(&self) -> &[ObjectRef] {
-        self.spec.objects.as_deref().unwrap_or_default()
+        &self.spec.objects
     }
 
     /// Returns the scopes (namespaces and cluster-scoped kinds) that the spec changes, even if it is invalid.
     pub fn scopes(&self) -> Scopes {
-        let of_objects = || self.spec.objects.as_deref().map_or_else(Scopes::unknown, Scopes::from_objects);
-        self.spec.declared_scopes.clone().unwrap_or_else(of_objects)
+        self.spec.scopes.clone()
     }
 
     /// Returns the name under which the rollout shares queues and quotas: its first scope. An author needs permission in
@@ -353,12 +345,16 @@ impl CachedSpec {
         // Use a distinct release string, so that this hash of the raw JSON is never compared with the hash of the
         // parsed spec.
         let release = concat!(env!("CARGO_PKG_VERSION"), ", unread").to_owned();
+        let outlines = ClusterScopeRolloutSpec::outlines_in_json(json);
+        let declared = serde_json::from_str(json).ok().and_then(|spec: DeclaredScopes| spec.artifact);
         Self {
             desired: desired(metadata, || Err(vec![problem])),
             invalid_promql: Vec::new(),
             hash: SpecHash { release, hash: raw_hash.clone() },
-            objects: ClusterScopeRolloutSpec::objects_in_json(json),
-            declared_scopes: serde_json::from_str(json).ok().and_then(|spec: DeclaredScopes| spec.artifact),
+            objects: outlines.iter().flatten().map(Manifest::object).collect(),
+            scopes: declared
+                .or_else(|| outlines.as_deref().map(Scopes::from_manifests))
+                .unwrap_or_else(Scopes::unknown),
             raw_hash,
             content: SpecContent::Dropped,
         }

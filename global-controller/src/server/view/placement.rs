@@ -5,7 +5,10 @@
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 
-use crds::{Intent, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation, truncate_middle, version_of_images};
+use crds::{
+    Intent, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation, truncate_middle, version_of_images,
+    version_of_workload,
+};
 use rollout_core::{ClusterContent, MemberInfo, MemberName, MemberPhase, MemberRecord, PodCanary, RolloutState};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -106,12 +109,31 @@ impl<'a> Placement<'a> {
         images.map(|(_, image)| image.as_str()).take(MAX_IMAGES).collect()
     }
 
-    /// Returns the reported image tags. For manifests and fields, returns the version of the revision that the agent
+    /// Returns the version of the revision that has the reported tags. With a sidecar, that names only one of them.
+    fn name_images(&self) -> Option<String> {
+        let images = self.images();
+        let tags = version_of_images(images.iter().copied())?;
+        let payloads = &self.snapshot.state.history.payloads;
+        let Some(workload) = payloads.values().find_map(crds::Payload::workload).filter(|_| images.len() > 1) else {
+            return Some(tags);
+        };
+        let known = payloads.values().filter(|payload| {
+            let images = payload.workload().into_iter().flat_map(|workload| workload.images.values());
+            version_of_images(images.map(String::as_str)).as_ref() == Some(&tags)
+        });
+        // Of several revisions with these tags, the first has no hash in its version.
+        let version = known.map(|payload| &payload.info.version).min_by_key(|version| version.len());
+        let reported = self.unreached_images.as_ref().or(self.observed().map(|observed| &*observed.images))?;
+        let reported = reported.iter().filter(|(_, image)| images.contains(&image.as_str()));
+        version.cloned().or_else(|| version_of_workload(&workload.name, reported))
+    }
+
+    /// Returns the version of the reported images. For manifests and fields, returns the version of the revision that the agent
     /// reports as applied, or else of the last one that was healthy.
     fn find_version(&self) -> Option<String> {
         let Some(spec) = self.snapshot.inputs.assignments.get(self.member).filter(|spec| spec.manifests.is_some())
         else {
-            return version_of_images(self.images());
+            return self.name_images();
         };
         let revision = match (spec.intent, self.report.map(|report| report.outcome)) {
             (_, Some(ReportOutcome::Drifted | ReportOutcome::Contended | ReportOutcome::WorkloadMissing)) => {

@@ -363,8 +363,9 @@ fn rule_81_search_by_digest_ignores_the_name_and_cannot_rule_out_a_tag() {
 
 #[test]
 fn rule_81_cluster_with_a_sidecar_shows_the_version_of_its_revision() {
-    let hub = TestHub::new();
+    let mut hub = TestHub::new();
     hub.report("checkout", "m000", "shop:v1", ReportOutcome::Healthy);
+    hub.index.apply_changes();
     let mut snapshot = hub.index.snapshot("checkout").unwrap();
     let images = |proxy: &str| json!({"app": "shop:v1", "proxy": format!("envoy:{proxy}")});
     let workload = json!({"kind": "Deployment", "namespace": "shop", "name": "checkout", "images": images("1.31")});

@@ -121,6 +121,7 @@ impl Requirements {
         parse(manifests)?;
 
         let mut warnings: Vec<String> = describe_privileges(&rules).into_iter().collect();
+        warnings.extend(describe_gitops_privileges(&rules));
         for entry in rules.namespaced.iter().filter(|entry| entry.rbac_escalation) {
             warnings.push(format!(
                 "rbacEscalation gives full control of namespace {}, including its Secrets",
@@ -212,6 +213,23 @@ fn describe_privileges(rules: &ManifestRules) -> Option<String> {
     ))
 }
 
+/// Returns a warning if the rules allow objects whose content Flux or Argo CD applies with its own permissions.
+fn describe_gitops_privileges(rules: &ManifestRules) -> Option<String> {
+    let all = rules.cluster.rules.iter().chain(rules.namespaced.iter().flat_map(|entry| &entry.rules));
+    let deploys = |(group, resource): &(&str, &str)| {
+        group.ends_with(".toolkit.fluxcd.io") && ["helmreleases", "kustomizations"].contains(resource)
+            || *group == "argoproj.io" && ["applications", "applicationsets"].contains(resource)
+    };
+    let resources: BTreeSet<_> = all.flat_map(Rule::pairs).filter(deploys).map(|(_, resource)| resource).collect();
+    (!resources.is_empty()).then(|| {
+        format!(
+            "these values amount to cluster-admin, for the agent and for everyone who may roll out {}, unless Flux runs \
+             with --default-service-account or an Argo CD project limits them",
+            Vec::from_iter(resources).join(", ")
+        )
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -237,6 +255,20 @@ mod tests {
             metadata: {namespace: b, name: x}, spec: {targetNamespace: c}}]";
         assert_eq!(extend("workloads: {namespaces: [a]}", spec).unwrap().0["workloads"], yaml("namespaces: [a, c]"));
         assert_eq!(extend("null", spec).unwrap().0["workloads"], Value::Null);
+    }
+
+    #[test]
+    fn kinds_that_flux_or_argo_cd_applies_get_a_warning() {
+        for (version, kind, is_admin) in [
+            ("helm.toolkit.fluxcd.io/v2", "HelmRelease", true),
+            ("kustomize.toolkit.fluxcd.io/v1", "Kustomization", true),
+            ("argoproj.io/v1alpha1", "Application", true),
+            ("argoproj.io/v1alpha1", "Rollout", false),
+        ] {
+            let spec =
+                format!("manifests: [{{apiVersion: {version}, kind: {kind}, metadata: {{namespace: a, name: x}}}}]");
+            assert_eq!(extend("null", &spec).unwrap().1.contains("amount to cluster-admin"), is_admin, "{kind}");
+        }
     }
 
     #[test]

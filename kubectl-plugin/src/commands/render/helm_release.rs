@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
-use crds::deletion::{ALLOW_DATA_LOSS_ANNOTATION, KEEP_PATCH, PROTECTED_KINDS, may_have_dependents};
+use crds::deletion::{ALLOW_DATA_LOSS_ANNOTATION, KEEP_PATCH, PROTECTED_KINDS, Retention, may_have_dependents};
 use crds::{Manifest, MeasuredWorkload, ObjectRef, VARIANTS_ANNOTATION, WORKLOADS_ANNOTATION};
 use serde_json::{Value, json};
 
@@ -52,9 +52,9 @@ pub(super) async fn render(source: &RenderSource, chart: &RemoteChart, rollout: 
         let [mut repository, mut release] = defaults.each_ref().map(|new| find_base(&previous, new, &variant.name));
         configure_repository(&mut repository, &source, chart)?;
         configure_release(&mut release, &source, chart, values)?;
-        let objects: Vec<ObjectRef> = preview.iter().filter(|one| !is_helm_hook(one)).map(Manifest::object).collect();
-        describe_workloads(&mut release, &objects)?;
-        protect_data(&mut release, &objects)?;
+        preview.retain(|manifest| !is_helm_hook(manifest));
+        describe_workloads(&mut release, &preview.iter().map(Manifest::object).collect::<Vec<_>>())?;
+        protect_data(&mut release, &preview)?;
         let mut manifests = vec![repository, release];
         if source.create_namespace {
             namespaces::add_namespace(&mut manifests, namespace);
@@ -190,13 +190,25 @@ fn describe_workloads(release: &mut Manifest, objects: &[ObjectRef]) -> Result<(
 }
 
 /// Makes Helm keep the objects that an agent would not prune. Otherwise a wrong value deletes them before the gate.
-fn protect_data(release: &mut Manifest, objects: &[ObjectRef]) -> Result<()> {
+fn protect_data(release: &mut Manifest, preview: &[Manifest]) -> Result<()> {
+    let objects: Vec<ObjectRef> = preview.iter().map(Manifest::object).collect();
     let owners = objects.iter().filter(|object| may_have_dependents(object));
     let kinds: BTreeSet<_> = owners.map(|object| (object.group(), &object.kind)).collect();
     let mut targets = vec![json!({"kind": PROTECTED_KINDS.map(|(_, kind)| kind).join("|")})];
     for (group, kind) in kinds {
         let selector = format!("{ALLOW_DATA_LOSS_ANNOTATION}!=true");
         targets.push(json!({"group": group, "kind": kind, "annotationSelector": selector}));
+    }
+    for (object, Manifest(content)) in objects.iter().zip(preview) {
+        if Retention::of(object, content).is_some_and(|retention| retention != Retention::ProtectedKind) {
+            targets.push(json!({"kind": object.kind, "name": object.name}));
+        }
+        if Retention::of_scaling(content, &json!({"spec": {"replicas": 0}})).is_some() {
+            eprintln!(
+                "Warning: {object} has whenScaled: Delete, so a value that lowers its replicas deletes volume claims \
+                 before the gate can roll it back."
+            );
+        }
     }
     let patches: Vec<Value> = targets.iter().map(|target| json!({"target": target, "patch": KEEP_PATCH})).collect();
     let mut renderers = release.0["spec"]["postRenderers"].as_array().cloned().unwrap_or_default();
@@ -279,6 +291,24 @@ mod tests {
         let previous = variants::merge(vec![("a", vec![edited("a")]), ("b", vec![edited("b")])]).unwrap();
         assert_eq!(find_base(&previous, &new, "b"), edited("b"));
         assert_eq!(find_base(&previous, &new, "added"), edited("a"));
+    }
+
+    #[test]
+    fn rule_20_helm_keeps_what_the_agent_would_retain() {
+        let claims = "spec: {persistentVolumeClaimRetentionPolicy: {whenDeleted: Delete}, volumeClaimTemplates: [{}]}";
+        let allowed = format!("annotations: {{{ALLOW_DATA_LOSS_ANNOTATION}: 'true'}}");
+        let preview = format!(
+            "[{{apiVersion: apps/v1, kind: StatefulSet, metadata: {{name: db}}, {claims}}},
+              {{apiVersion: apps/v1, kind: StatefulSet, metadata: {{name: cache, {allowed}}}, {claims}}},
+              {{apiVersion: apps/v1, kind: StatefulSet, metadata: {{name: plain}}}},
+              {{apiVersion: snapshot.storage.k8s.io/v1, kind: VolumeSnapshot, metadata: {{name: backup}}}}]"
+        );
+        let preview: Vec<Manifest> = crds::yaml::from_str(&preview).unwrap();
+        let [_, mut release] = build_defaults("web", "web", "shop");
+        protect_data(&mut release, &preview).unwrap();
+        let patches = release.0["spec"]["postRenderers"][0]["kustomize"]["patches"].as_array().unwrap();
+        let names: Vec<_> = patches.iter().filter_map(|patch| patch["target"]["name"].as_str()).collect();
+        assert_eq!(names, ["db", "backup"]);
     }
 
     #[test]

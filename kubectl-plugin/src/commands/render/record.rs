@@ -1,5 +1,6 @@
 //! Records the source of a rollout in an annotation, without the values that may be confidential.
 
+use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
@@ -39,6 +40,10 @@ pub(super) fn read(rollout: &Value) -> Result<RenderSource> {
         record.args.iter().all(|word| is_recorded(word)),
         "args in the annotation {ANNOTATION} may only be {allowed}"
     );
+    ensure!(
+        parse_set(&record.set).into_iter().all(|(key, value)| is_image_value(key, value)),
+        "set in the annotation {ANNOTATION} may only name images; move other values to a values file"
+    );
     Ok(record)
 }
 
@@ -46,11 +51,13 @@ pub(super) fn read(rollout: &Value) -> Result<RenderSource> {
 pub(super) fn apply_flags(recorded: &RenderSource, flags: &RenderSource, dir: &Path) -> Result<RenderSource> {
     let given = build(flags, dir);
     let mut missing = recorded.required_flags.clone();
+    let given_values = parse_set(&flags.set);
     missing.retain(|flag| !given.required_flags.contains(flag));
+    missing.retain(|flag| flag.strip_prefix("--set ").is_none_or(|key| !given_values.contains_key(key)));
     ensure!(
         missing.is_empty(),
-        "the rollout was rendered with flags whose values are not recorded: {}. Pass them again, or remove them from \
-         requiredFlags in the annotation {ANNOTATION}",
+        "the rollout was rendered with flags whose values are not recorded: {}. Pass them again, or move the values to a \
+         values file and remove them from requiredFlags in the annotation {ANNOTATION}",
         missing.join(", ")
     );
     let mut base = recorded.clone();
@@ -62,6 +69,7 @@ pub(super) fn apply_flags(recorded: &RenderSource, flags: &RenderSource, dir: &P
             repo: None,
             version: None,
             values: Vec::new(),
+            set: Vec::new(),
             ..base
         };
     } else if flags.chart.is_some() && given.chart != recorded.chart && flags.chart != recorded.chart {
@@ -74,16 +82,25 @@ pub(super) fn apply_flags(recorded: &RenderSource, flags: &RenderSource, dir: &P
     }
     let mut fields = set_fields(&base);
     fields.extend(set_fields(flags));
-    Ok(RenderSource { set: flags.set.clone(), ..serde_json::from_value(fields.into())? })
+    let mut set = Vec::new();
+    for (key, value) in parse_set(&base.set).into_iter().filter(|(key, _)| !given_values.contains_key(key)) {
+        eprintln!("Note: using the recorded --set {key}={value}, which overrides values files.");
+        set.push(format!("{key}={value}"));
+    }
+    set.extend_from_slice(&flags.set);
+    Ok(RenderSource { set, ..serde_json::from_value(fields.into())? })
 }
 
 /// Returns what is recorded of a source, for a file in `dir`.
 pub(super) fn build(source: &RenderSource, dir: &Path) -> RenderSource {
-    let mut record = RenderSource { set: Vec::new(), ..source.clone() };
-    record.required_flags =
-        source.set.iter().flat_map(|text| list_keys(text)).map(|key| format!("--set {key}")).collect();
-    record.required_flags.sort();
-    record.required_flags.dedup();
+    let mut record = RenderSource { set: Vec::new(), required_flags: Vec::new(), ..source.clone() };
+    for (key, value) in parse_set(&source.set) {
+        if is_image_value(key, value) {
+            record.set.push(format!("{key}={value}"));
+        } else {
+            record.required_flags.push(format!("--set {key}"));
+        }
+    }
     record.args.retain(|word| is_recorded(word));
     if record.args != source.args {
         record.required_flags.push("-- ARGS".to_owned());
@@ -172,8 +189,26 @@ pub(super) fn remove_credentials(url: &str) -> String {
     format!("{scheme}://{}", &rest[authority.rfind('@').map_or(0, |index| index + 1)..])
 }
 
-/// Returns the keys in the value of a `--set` flag, such as `a=1,b={2,3},c=4\,5`.
-fn list_keys(text: &str) -> Vec<&str> {
+/// Returns true for a value that names an image or a part of one, such as `image.tag=v2`. The status shows images anyway.
+fn is_image_value(key: &str, value: &str) -> bool {
+    let key = key.to_ascii_lowercase();
+    let mut segments = key.rsplit('.');
+    let last = segments.next().unwrap_or_default();
+    let is_in_image = segments.next().is_some_and(|parent| parent.ends_with("image"));
+    let is_image_key = ["tag", "image", "imagetag"].contains(&last)
+        || (is_in_image && ["digest", "name", "registry", "repository"].contains(&last));
+    // Any other `@` may follow a password.
+    let reference = value.replacen("@sha256:", "", 1);
+    is_image_key && reference.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-/:".contains(&byte))
+}
+
+/// Returns the last value of each key in these `--set` flags.
+fn parse_set(flags: &[String]) -> BTreeMap<&str, &str> {
+    flags.iter().flat_map(|text| list_pairs(text)).collect()
+}
+
+/// Returns the keys and values of a `--set` flag, such as `a=1,b={2,3},c=4\,5`.
+fn list_pairs(text: &str) -> Vec<(&str, &str)> {
     let mut is_escaped = false;
     let mut is_in_list = false;
     let pairs = text.split(|character| {
@@ -184,7 +219,7 @@ fn list_keys(text: &str) -> Vec<&str> {
         is_in_list = character == '{' || (is_in_list && character != '}');
         character == ',' && !is_in_list
     });
-    pairs.filter_map(|pair| Some(pair.split_once('=')?.0)).collect()
+    pairs.filter_map(|pair| pair.split_once('=')).collect()
 }
 
 #[cfg(test)]
@@ -233,6 +268,22 @@ mod tests {
         let set = |text: &str| RenderSource { set: vec![text.into()], ..RenderSource::default() };
         assert!(apply(recorded, &set("a=1")).unwrap_err().to_string().contains("recorded: --set b."));
         assert_eq!(apply(recorded, &set("b=2,a=1")).unwrap().set, ["b=2,a=1"]);
+    }
+
+    #[test]
+    fn only_values_that_name_an_image_are_recorded_and_reused() {
+        let set = |text: &str| RenderSource { set: vec![text.into()], ..RenderSource::default() };
+        let flags = set("image.tag=v1,image.pullPassword=hunter,git.repository=hunter,image.registry=ci:hunter@host");
+        let record = build(&flags, Path::new("/"));
+        assert_eq!(record.set, ["image.tag=v1"]);
+        assert_eq!(record.required_flags.len(), 3);
+
+        let recorded = "{chart: web, set: [image.tag=v1, proxy.image=envoy:1]}";
+        assert_eq!(apply(recorded, &RenderSource::default()).unwrap(), parse(recorded));
+        assert_eq!(apply(recorded, &set("image.tag=v2")).unwrap().set, ["proxy.image=envoy:1", "image.tag=v2"]);
+        assert!(apply(recorded, &parse("path: a")).unwrap().set.is_empty());
+        let source = apply("requiredFlags: [--set image.tag]", &set("image.tag=v2")).unwrap();
+        assert!(build(&source, Path::new("/")).required_flags.is_empty());
     }
 
     #[test]

@@ -10,21 +10,24 @@ use crate::arguments::TargetOptions;
 use crate::selector::parse_selector;
 use crate::time::parse_duration;
 
-/// The pause of a step if neither the step nor `--soak` sets one.
+/// The pause of a step, or the soak of a stage without steps, if no flag sets one.
 const DEFAULT_PAUSE: Duration = Duration::from_mins(5);
 
-/// Returns a rollout without a payload.
-///
-/// By default, it has no pause or soak. Either runs the default gate, which never passes without request metrics.
-pub(super) fn build_rollout(name: &str, options: &TargetOptions) -> Result<Value> {
+/// Returns a rollout without a payload. The default gate runs in its pauses and soaks, so it has one unless the user opts out.
+pub(crate) fn build_rollout(name: &str, options: &TargetOptions) -> Result<Value> {
     let mut selector = match options.selector.as_slice() {
         [] => ClusterSelector::default(),
         terms => parse_selector(&terms.join(",")).map_err(|error| anyhow!("invalid --selector: {error}"))?,
     };
     let steps = build_steps(options)?;
+    let has_pause = steps.iter().any(|step| !step["pause"].is_null());
+    ensure!(
+        has_pause || options.no_analysis || options.soak.is_some_and(|soak| !soak.is_zero()),
+        "without a pause or soak, no metric is checked. To check only health, add --no-analysis"
+    );
     let mut spec = json!({"rolloutStrategy": {"canary": {"steps": steps}}});
     if let Some(soak) = options.soak {
-        spec["rolloutStrategy"]["canary"]["soakSeconds"] = json!(soak.as_secs());
+        spec["rolloutStrategy"]["canary"]["soak"] = json!(format_exact(soak));
     }
     if let Some(name) = &options.strategy {
         spec = json!({"strategyRef": {"name": name}});
@@ -48,6 +51,9 @@ pub(super) fn build_rollout(name: &str, options: &TargetOptions) -> Result<Value
     if !options.selector.is_empty() {
         spec["clusterSelector"] = json!(selector);
     }
+    if options.no_analysis {
+        spec["analysis"] = json!({"timerOnly": true});
+    }
     if !options.clusters.is_empty() {
         spec["targetClusters"] = json!(options.clusters);
     }
@@ -57,7 +63,8 @@ pub(super) fn build_rollout(name: &str, options: &TargetOptions) -> Result<Value
 
 fn build_steps(options: &TargetOptions) -> Result<Vec<Value>> {
     if options.steps.is_empty() {
-        return ["10", "50"].into_iter().map(|text| parse_step(text, options.soak.unwrap_or_default())).collect();
+        let pause = soak_without_steps(options).unwrap_or_default();
+        return ["10", "50"].into_iter().map(|text| parse_step(text, pause)).collect();
     }
     let parse = |text: &String| {
         parse_step(text, options.soak.unwrap_or(DEFAULT_PAUSE))
@@ -69,6 +76,19 @@ fn build_steps(options: &TargetOptions) -> Result<Vec<Value>> {
         "the weights in --steps must not decrease, and a step with pods must precede the full step of its weight"
     );
     Ok(steps)
+}
+
+fn soak_without_steps(options: &TargetOptions) -> Option<Duration> {
+    options.soak.or((!options.no_analysis).then_some(DEFAULT_PAUSE))
+}
+
+/// Formats a duration exactly, as the API reads it: `90s`, `5m` or `2h`.
+fn format_exact(duration: Duration) -> String {
+    match duration.as_secs() {
+        seconds @ 1.. if seconds % 3600 == 0 => format!("{}h", seconds / 3600),
+        seconds @ 1.. if seconds % 60 == 0 => format!("{}m", seconds / 60),
+        seconds => format!("{seconds}s"),
+    }
 }
 
 fn parse_step(text: &str, mut pause: Duration) -> Result<Value> {
@@ -86,7 +106,7 @@ fn parse_step(text: &str, mut pause: Duration) -> Result<Value> {
         }
     }
     if !pause.is_zero() {
-        step["pause"] = json!(pause.as_secs());
+        step["pause"] = json!(format_exact(pause));
     }
     Ok(step)
 }
@@ -98,8 +118,9 @@ fn build_stage(key: &str, value: &str, steps: &[Value], options: &TargetOptions)
     if !options.steps.is_empty() {
         stage["steps"] = json!(steps);
     }
-    if let Some(soak) = options.soak {
-        stage["soak"] = json!(soak.as_secs());
+    let soak = if options.steps.is_empty() { soak_without_steps(options) } else { options.soak };
+    if let Some(soak) = soak {
+        stage["soak"] = json!(format_exact(soak));
     }
     if options.approval_before.iter().any(|stage| stage == value) {
         stage["approvalBefore"] = json!(crds::Approval::Required);
@@ -124,7 +145,7 @@ mod tests {
         let stages = Some(("env".to_owned(), "prod".to_owned()));
         let mut options =
             TargetOptions { stages, on_new_revision: Some("Pipeline".into()), ..TargetOptions::default() };
-        let stage = json!({"name": "prod", "clusterSelector": {"matchLabels": {"env": "prod"}}});
+        let stage = json!({"name": "prod", "clusterSelector": {"matchLabels": {"env": "prod"}}, "soak": "5m"});
         let expected = json!({"rolloutStrategy": {"onNewRevision": "Pipeline", "stages": [stage]}});
         assert_eq!(build_rollout("web", &options).unwrap()["spec"], expected);
         options.selector.push("team=shop".into());
@@ -147,17 +168,31 @@ mod tests {
     fn steps_and_soak_apply_to_the_rollout_or_to_each_stage() {
         let strategy =
             |options: &TargetOptions| build_rollout("web", options).unwrap()["spec"]["rolloutStrategy"].take();
-        let expected = json!({"steps": [{"setWeight": 10, "pods": 1, "pause": 300}]});
+        let expected = json!({"steps": [{"setWeight": 10, "pods": 1, "pause": "5m"}]});
         assert_eq!(strategy(&with_steps("10:pods=1"))["canary"], expected);
 
         let mut options = TargetOptions { soak: Some(Duration::from_mins(1)), ..with_steps("10:2m:pods=5%,10,50%:0s") };
-        let steps =
-            json!([{"setWeight": 10, "pods": "5%", "pause": 120}, {"setWeight": 10, "pause": 60}, {"setWeight": 50}]);
-        assert_eq!(strategy(&options)["canary"], json!({"steps": steps, "soakSeconds": 60}));
+        let steps = json!([{"setWeight": 10, "pods": "5%", "pause": "2m"}, {"setWeight": 10, "pause": "1m"}, {"setWeight": 50}]);
+        assert_eq!(strategy(&options)["canary"], json!({"steps": steps, "soak": "1m"}));
         options.stages = Some(("env".to_owned(), "qa,prod".to_owned()));
         for stage in strategy(&options)["stages"].as_array().unwrap() {
-            assert_eq!([&stage["steps"], &stage["soak"]], [&steps, &json!(60)]);
+            assert_eq!([&stage["steps"], &stage["soak"]], [&steps, &json!("1m")]);
         }
+    }
+
+    #[test]
+    fn only_the_flag_turns_the_gate_off() {
+        let spec = |options: &TargetOptions| build_rollout("web", options).map(|mut rollout| rollout["spec"].take());
+        let steps = json!([{"setWeight": 10, "pause": "5m"}, {"setWeight": 50, "pause": "5m"}]);
+        assert_eq!(spec(&TargetOptions::default()).unwrap(), json!({"rolloutStrategy": {"canary": {"steps": steps}}}));
+        let no_soak = TargetOptions { soak: Some(Duration::ZERO), ..TargetOptions::default() };
+        let staged = TargetOptions { stages: Some(("env".to_owned(), "qa".to_owned())), ..no_soak.clone() };
+        for options in [no_soak, staged, with_steps("10:0s,50:0s")] {
+            assert!(spec(&options).is_err(), "{options:?}");
+            assert_eq!(spec(&TargetOptions { no_analysis: true, ..options }).unwrap()["analysis"]["timerOnly"], true);
+        }
+        let opted_out = spec(&TargetOptions { no_analysis: true, ..TargetOptions::default() }).unwrap();
+        assert_eq!(opted_out["rolloutStrategy"]["canary"], json!({"steps": [{"setWeight": 10}, {"setWeight": 50}]}));
     }
 
     #[test]

@@ -63,7 +63,11 @@ impl PayloadReader<'_> {
             else {
                 continue;
             };
-            let scopes = full.payload.manifests().map(|manifests| Scopes::from_objects(&manifests.objects));
+            let scopes = full.payload.manifests().map(|manifests| {
+                let mut scopes = Scopes::from_objects(&manifests.objects);
+                scopes.namespaces.extend(manifests.target_namespaces.iter().cloned());
+                scopes
+            });
             self.authorize(&scopes.unwrap_or_default(), full.payload.artifact()).await?;
             payloads.insert(revision.clone(), (full, bundle));
         }

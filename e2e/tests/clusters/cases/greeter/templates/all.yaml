@@ -6,6 +6,12 @@ spec:
   {{- if ne .Values.kind "DaemonSet" }}
   replicas: {{ .Values.replicas }}
   {{- end }}
+  {{- if .Values.claims }}
+  persistentVolumeClaimRetentionPolicy: {whenDeleted: Delete}
+  volumeClaimTemplates:
+  - metadata: {name: data}
+    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+  {{- end }}
   selector:
     matchLabels: {app: {{ .Release.Name }} }
   template:
