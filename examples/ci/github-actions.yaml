@@ -3,10 +3,10 @@ name: Rollout
 
 on:
   pull_request:
-    paths: [rollout.yaml]
+    paths: [rollouts/*]
   push:
     branches: [main]
-    paths: [rollout.yaml]
+    paths: [rollouts/*]
 
 permissions:
   contents: read
@@ -26,7 +26,7 @@ jobs:
     - run: printenv HUB_KUBECONFIG > "$KUBECONFIG"
       env: {HUB_KUBECONFIG: "${{ secrets.HUB_KUBECONFIG }}"}
     # Exit code 1 means that there are differences.
-    - run: kubectl clusterrollout diff -f rollout.yaml || [ $? -eq 1 ]
+    - run: kubectl clusterrollout diff -f rollouts/ || [ $? -eq 1 ]
 
   apply:
     if: github.event_name == 'push'
@@ -38,7 +38,7 @@ jobs:
     - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
     - run: printenv HUB_KUBECONFIG > "$KUBECONFIG"
       env: {HUB_KUBECONFIG: "${{ secrets.HUB_KUBECONFIG }}"}
-    - run: kubectl apply -f rollout.yaml -o json > applied.json
+    - run: kubectl apply -f rollouts/ -o json > applied.json
     - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
       with: {name: applied, path: applied.json}
 
@@ -52,4 +52,5 @@ jobs:
       with: {name: applied}
     - run: printenv HUB_KUBECONFIG > "$KUBECONFIG"
       env: {HUB_KUBECONFIG: "${{ secrets.HUB_KUBECONFIG }}"}
+    # Waits only for the rollouts that changed. To wait for approvals too, add --wait-on-hold.
     - run: kubectl clusterrollout wait -f applied.json --timeout 2h

@@ -9,22 +9,22 @@ diff:
   stage: test
   rules:
   - if: $CI_PIPELINE_SOURCE == "merge_request_event"
-    changes: [rollout.yaml]
+    changes: [rollouts/*]
   # Anyone who can push a branch can read this environment's variable.
   environment: {name: review, action: verify}
   script:
   # Exit code 1 means that there are differences.
-  - kubectl clusterrollout diff -f rollout.yaml || [ $? -eq 1 ]
+  - kubectl clusterrollout diff -f rollouts/ || [ $? -eq 1 ]
 
 apply:
   stage: deploy
   rules: &release
   - if: $CI_PIPELINE_SOURCE == "push" && $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
-    changes: [rollout.yaml]
+    changes: [rollouts/*]
   environment: production  # Protect its variable.
   resource_group: apply  # One apply at a time. The next one does not wait for the rollout.
   script:
-  - kubectl apply -f rollout.yaml -o json > applied.json
+  - kubectl apply -f rollouts/ -o json > applied.json
   artifacts:
     paths: [applied.json]
 
@@ -35,6 +35,7 @@ wait:
   environment: {name: production, action: verify}
   timeout: 2h 10m
   script:
+  # Waits only for the rollouts that changed. To wait for approvals too, add --wait-on-hold.
   - kubectl clusterrollout wait -f applied.json --timeout 2h
   allow_failure:
     exit_codes: [4]  # A superseded revision is a warning.

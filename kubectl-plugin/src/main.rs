@@ -86,14 +86,15 @@ async fn run(arguments: Arguments) -> Result<ExitCode> {
 async fn run_on_hub(hub: HubClient, arguments: Arguments) -> Result<ExitCode> {
     match arguments.command {
         Command::Get(options) => get::run(&hub, &arguments.connection, &options).await?,
-        Command::Watch { name, output } => watch::run(&hub, name.as_deref(), output).await?,
-        Command::Wait { name: None, files, stage, timeout, .. } => {
-            return wait::run_for_files(&hub, &arguments.connection, &files, stage.as_deref(), timeout).await;
+        Command::Watch { name, output } => watch::run(&hub, name.as_deref(), None, output).await?,
+        Command::Wait { name: None, files, limits, .. } => {
+            return wait::run_for_files(&hub, &arguments.connection, &files, &limits).await;
         }
         Command::Diff(options) => return commands::diff::run(&hub, &arguments.connection, &options).await,
-        Command::Wait { name: Some(name), revision, stage, timeout, .. } => {
-            return wait::run(&hub, &name, revision.as_deref(), stage.as_deref(), timeout).await;
+        Command::Wait { name: Some(name), revision, limits, .. } => {
+            return wait::run(&hub, &name, revision.as_deref(), &limits).await;
         }
+        Command::Adopt(options) => commands::adopt::run(&hub, &arguments.connection, &options).await?,
         Command::Plan(plan_arguments) => plan::run(&hub, &arguments.connection, &plan_arguments).await?,
         Command::Set(SetCommand::Image { name, images }) => {
             Box::pin(commands::set_image::run(&hub, &name, images)).await?;
@@ -132,25 +133,29 @@ async fn run_on_hub(hub: HubClient, arguments: Arguments) -> Result<ExitCode> {
         Command::Freeze(options) => commands::freeze::freeze(&hub, &options).await?,
         Command::Unfreeze(options) => commands::freeze::unfreeze(&hub, &options).await?,
         Command::Rebind(rebind_arguments) => rebind::run(&hub, &rebind_arguments).await?,
-        Command::Approve { name, stage, step, revision, options } => {
+        Command::Approve { selection, stage, step, revision, options } => {
             let request = ActionRequest::Approve { stage: stage.as_deref(), step, revision: revision.as_deref() };
-            return action::run(&hub, &name, request, &options.reason, options.wait).await;
+            return bulk::act(&hub, &selection, request, &options.reason, options.wait).await;
         }
-        Command::Rollback { selection, revision, uninstall, options } => {
+        Command::Rollback { selection, image: Some(text), options, controller, .. } => {
+            let address = connect_to_controller(&arguments.connection, &controller).await?;
+            return Box::pin(bulk::roll_back_image(&hub, &address.url, &selection, &text, &options)).await;
+        }
+        Command::Rollback { selection, revision, uninstall, options, .. } => {
             let request = ActionRequest::Rollback { revision: revision.as_deref(), uninstall };
             return bulk::act(&hub, &selection, request, &options.reason, options.wait).await;
         }
-        Command::Expedite { name, revision, options } => {
-            let request = ActionRequest::Expedite { revision: &revision };
-            return action::run(&hub, &name, request, &options.reason, options.wait).await;
+        Command::Expedite { selection, revision, options } => {
+            let request = ActionRequest::Expedite { revision: revision.as_deref() };
+            return bulk::act(&hub, &selection, request, &options.reason, options.wait).await;
         }
         Command::Abort { selection, revision, options } => {
             let request = ActionRequest::Abort { revision: revision.as_deref() };
             return bulk::act(&hub, &selection, request, &options.reason, options.wait).await;
         }
-        Command::Retry { name, catch_up, revision, options } => {
+        Command::Retry { selection, catch_up, revision, options } => {
             let request = ActionRequest::Retry { catch_up, revision: revision.as_deref() };
-            return action::run(&hub, &name, request, &options.reason, options.wait).await;
+            return bulk::act(&hub, &selection, request, &options.reason, options.wait).await;
         }
         Command::AcceptHub { name, options } => {
             return action::run(&hub, &name, ActionRequest::AcceptHub, &options.reason, options.wait).await;

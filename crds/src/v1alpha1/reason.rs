@@ -146,6 +146,58 @@ reasons! {
     RevertCompleted,
 }
 
+impl Reason {
+    /// Returns whether a revision that waits for this reason continues only after a user acts. A hold that can end by
+    /// itself, such as an outage or a lack of traffic, does not count. Nor does the failure of a run that has ended.
+    pub fn needs_user(&self) -> bool {
+        matches!(
+            self,
+            Self::Approval
+                | Self::Paused
+                | Self::NoPayload
+                | Self::NoMembersSelected
+                | Self::Invalid
+                | Self::StrategyMissing
+                | Self::StrategyInvalid
+                | Self::StrategyNotAllowed
+                | Self::PayloadTooLarge
+                | Self::TargetMissing
+                | Self::VariantMissing
+                | Self::Conflicted
+                | Self::Quarantined
+                | Self::RetryRequired
+                | Self::StageEmpty
+                | Self::DependencyMissing
+                | Self::DependencyCycle
+                | Self::WorkloadMissing
+                | Self::Rejected
+                | Self::ManagedByGitOps
+                | Self::RollbackBlocked
+                | Self::AgentTooOld
+                | Self::ClusterMismatch
+                | Self::Cordoned
+                | Self::ProgressDeadlineExceeded
+                | Self::MemberFailed
+                | Self::DependencyFailed
+                | Self::EarlierRevisionRejected
+                | Self::NoRequestMetrics
+                | Self::PodCanaryUnsupported
+                | Self::GateFailed
+                | Self::PlaceholderUnresolved
+                | Self::QueryRejected
+                | Self::GateUnconfigured
+                | Self::SourceMissing
+                | Self::SourceNotAllowed
+                | Self::TemplateMissing
+                | Self::ArgumentMissing
+                | Self::TemplateInvalid
+                | Self::PolicyUnreadable
+                | Self::HubRestored
+                | Self::StoreRebuilt
+        )
+    }
+}
+
 impl From<&str> for Reason {
     fn from(name: &str) -> Self {
         let known = Self::KNOWN.iter().find(|reason| reason.as_str() == name);

@@ -46,7 +46,7 @@ subjects: [{apiGroup: rbac.authorization.k8s.io, kind: User, name: alice}]
 /// Returns a rollout to both members that requires approval after the first, and soaks for `soak` seconds.
 fn manifest(image: &str, soak: u32) -> String {
     let strategy = format!(
-        "{{progressDeadlineSeconds: 20, canary: {{steps: [{{setWeight: 50, pause: 1, approval: Required}}], soakSeconds: {soak}}}}}"
+        "{{progressDeadlineSeconds: 20, canary: {{steps: [{{setWeight: 50, pause: 1, approval: Required}}], soak: {soak}}}}}"
     );
     rollout(ROLLOUT, &format!("targetClusters: [{EAST}, {WEST}]"), image, &strategy)
 }
@@ -82,7 +82,7 @@ async fn rule_09_step_waits_for_approval(playground: &Playground) {
     assert!(table.contains("Holding") && table.contains("Approval"), "{table}");
     let names = playground.plugin().ok(&["get", "-o", "name"]).await.unwrap();
     assert_eq!(names.trim(), "clusterscoperollout.rollout.example.com/checkout");
-    let late = playground.plugin().run(&["wait", ROLLOUT, "--timeout", "1s"]).await.unwrap();
+    let late = playground.plugin().run(&["wait", ROLLOUT, "--wait-on-hold", "--timeout", "1s"]).await.unwrap();
     assert!(!late.success && late.stderr.contains("timed out waiting for rollout checkout"), "{}", late.stderr);
     let completed = playground.plugin().ok(&["complete", "--", "ab"]).await.unwrap();
     assert!(completed.starts_with("abort\t") && completed.ends_with(":4\n"), "{completed}");
@@ -305,7 +305,7 @@ async fn retry_succeeds_after_fix(playground: &Playground) {
     wait_for_reason(playground, ROLLOUT, "Approval").await;
     playground.plugin().ok(&["--as", "alice", "approve", ROLLOUT]).await.unwrap();
     let waited = playground.plugin().ok(&["wait", ROLLOUT]).await.unwrap();
-    assert!(waited.contains("): Succeeded, run 6") && waited.ends_with(") succeeded\n"), "{waited}");
+    assert!(waited.contains(", run 6") && waited.ends_with(") succeeded (not measured)\n"), "{waited}");
     let done = wait_for_phase(playground, ROLLOUT, Phase::Succeeded).await;
     assert_eq!((done.run, done.counts.healthy), (6, 2));
     assert_eq!(done.quarantined_revisions, []);

@@ -5,14 +5,15 @@ use e2e::playground::{Playground, samples};
 use serde_json::{Value, json};
 
 use crate::common::{
-    EAST, V2 as GOOD, V3 as FAULTY, V4 as HOTFIX, apply, assert_contains_all, assert_fails, controllers, kubectl_on,
-    member_kubectl, rollout_of, shared, wait_for_output, wait_for_reason, wait_for_run,
+    EAST, V2 as GOOD, V3 as FAULTY, V4 as HOTFIX, apply, assert_contains_all, assert_fails, assert_wait_exits,
+    controllers, kubectl_on, member_kubectl, rollout_of, shared, status, wait_for_output, wait_for_reason,
+    wait_for_run,
 };
 
 /// The name, namespace and kind of each rollout's workload. The rollout `billing` has manifests.
 const ROLLOUTS: [(&str, &str, &str); 3] =
     [("billing", "on-call", "Deployment"), ("checkout", "shop", "Deployment"), ("ledger", "shop", "StatefulSet")];
-const STRATEGY: &str = "{minReadySeconds: 0, canary: {steps: [{setWeight: 100}], soakSeconds: 0}}";
+const STRATEGY: &str = "{minReadySeconds: 0, canary: {steps: [{setWeight: 100}], soak: 0}}";
 const ROLLBACK: [&str; 3] = ["rollback", "--selector=team=shop", "--reason=INC-1"];
 
 /// Olga may roll back only in the namespace `shop`.
@@ -49,6 +50,8 @@ fn bad_image_is_found_rolled_back_everywhere_and_fixed() {
         // An unrelated edit must not bring the image back.
         apply_billing(playground, FAULTY, 2).await;
         wait_for_reason(playground, "billing", "EarlierRevisionRejected").await;
+        assert_eq!(status(playground, "billing").await.unwrap().rolled_back_images, [FAULTY]);
+        assert_wait_exits(playground, &["billing"], 5).await;
         let resumed = playground.plugin().run(&["resume", "-l", "team=shop", "--yes"]).await.unwrap();
         assert_fails(&resumed, &["billing is on hold"]);
         wait_for_pods(playground, [GOOD; 3]).await;
@@ -61,7 +64,14 @@ fn bad_image_is_found_rolled_back_everywhere_and_fixed() {
 }
 
 async fn roll_back_together(playground: &Playground) {
-    let rollback = async |flags: &[&str]| playground.plugin().run(&[&ROLLBACK[..], flags].concat()).await.unwrap();
+    let url = controllers::dashboard_url(playground);
+    let by_image = async |image: &str, flags: &[&str]| {
+        let arguments = [&ROLLBACK[..], &["--image", image, "--controller", &url], flags].concat();
+        playground.plugin().run(&arguments).await.unwrap()
+    };
+    let rollback = async |flags: &[&str]| by_image(FAULTY, flags).await;
+    // Both revisions have an image of this repository.
+    assert_fails(&by_image("checkout:", &["--yes"]).await, &["does not remove the image", "3 of 3 rollouts"]);
     assert_fails(&rollback(&[]).await, &["roll back to v2", "--yes"]);
     assert_eq!(playground.kubectl().ok(&["get", "rolloutactions", "-o=name"]).await.unwrap(), "");
     assert_fails(&rollback(&["--yes", "--as=olga"]).await, &["1 of 3 rollouts: billing"]);
@@ -83,12 +93,14 @@ async fn ship_hotfix(playground: &Playground) {
     apply_billing(playground, HOTFIX, 2).await;
     for name in ["csro/checkout", "csro/ledger"] {
         plugin.ok(&["set", "image", name, &format!("app={HOTFIX}")]).await.unwrap();
-        plugin.ok(&["expedite", name, "--revision=v4", "--reason=INC-1"]).await.unwrap();
     }
+    assert_fails(&plugin.run(&["expedite", "checkout", "--reason=INC-1"]).await.unwrap(), &["v4 (", "--yes"]);
+    plugin.ok(&["expedite", "checkout", "ledger", "--reason=INC-1", "--yes"]).await.unwrap();
     plugin.ok(&["resume", "checkout", "ledger", "--yes"]).await.unwrap();
     for (name, ..) in ROLLOUTS {
         plugin.ok(&["wait", name, "--timeout=2m"]).await.unwrap();
     }
+    assert_eq!(plugin.ok(&["list", "-A", "-o=name"]).await.unwrap().lines().count(), ROLLOUTS.len());
 }
 
 async fn release(playground: &Playground, run: i64, image: &str) {

@@ -83,7 +83,7 @@ async fn create_deployments(playground: &Playground) {
 #[ignore = "make test-long"]
 fn rule_56_every_member_advances_during_stream_of_releases() {
     ORDERING.run(async |playground| {
-        let strategy = "{onNewRevision: Queue, canary: {steps: [{setWeight: 50, pause: 3s}], soakSeconds: 1}}";
+        let strategy = "{onNewRevision: Queue, canary: {steps: [{setWeight: 50, pause: 3s}], soak: 1}}";
         let (started, mut version) = (Instant::now(), 1);
         let mut seen = [BTreeSet::new(), BTreeSet::new()];
         // The releases are faster than the pause, so with Supersede, the second member would stay at v1.
@@ -121,7 +121,7 @@ fn rule_59_expedite_skips_queue_and_pauses_but_not_approval() {
         assert_eq!((ready.status.as_str(), ready.reason.as_str()), ("False", "Queued"));
         assert_eq!(status.revision, first.revision);
         let (running, queued) = (status.revision.unwrap(), status.queued_revision.unwrap());
-        assert_wait_exits(playground, &[name, "--revision", queued.short(), "--timeout", "1s"], 3).await;
+        assert_wait_exits(playground, &[name, "--revision", queued.short(), "--wait-on-hold", "--timeout=1s"], 3).await;
         assert_eq!(tags(playground, name).await, ["v2", "v1"]);
 
         playground.plugin().ok(&["expedite", name, "--revision", queued.short(), "--reason", "outage"]).await.unwrap();
@@ -345,7 +345,7 @@ fn rule_58_revision_that_degrades_after_success_is_rolled_back() {
     shared::TWO_WITH_PROMETHEUS.run(async |playground| {
         let name = "degrading";
         playground.set_traffic_rules(&[(ALL_MEMBERS, HIGH_TRAFFIC)]).unwrap();
-        let strategy = "{maxConcurrency: 2, canary: {steps: [{setWeight: 100}], soakSeconds: 5}}
+        let strategy = "{maxConcurrency: 2, canary: {steps: [{setWeight: 100}], soak: 5}}
   analysis: {interval: 5s, failureLimit: 0, successRate: {minimum: 99.5%}}
   rollback: {window: 1h}";
         apply(playground, &rollout_of(name, SELECTOR, &image_payload("checkout", "v2"), strategy)).await;

@@ -50,7 +50,7 @@ fn rule_54_55_failed_stage_rolls_back_changing_fleet_after_leader_crash() {
         let held = wait_for_approval(playground, NAME, "canary", 0).await;
         assert_eq!(stage_phases(&held), [StagePhase::Succeeded, StagePhase::Progressing, StagePhase::Pending]);
         assert_contains_all(&playground.kubectl().ok(&["get", "csro", NAME]).await.unwrap(), &["STAGE", "canary"]);
-        assert_wait_exits(playground, &[NAME, "--stage", "canary", "--timeout", "1s"], 3).await;
+        assert_wait_exits(playground, &[NAME, "--stage", "canary", "--timeout", "1s"], 5).await;
 
         // The labels change after the crash, so the status that reflects them comes from the new leader.
         playground.kill_part(&controllers::leader(playground).await).await.unwrap();

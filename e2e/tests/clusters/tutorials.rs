@@ -53,7 +53,9 @@ async fn plugin_works_in_terminals_and_scripts(shell: &Shell) {
         format!("exec 3< <({command} 2>&1); sed '/{last_line}/q' <&3; kill $! 2>/dev/null || true")
     };
     let watch = "exec kubectl clusterrollout watch checkout";
-    assert_contains_all(&shell.run(&first(watch, "healthy")).await, &["checkout v2 (", "): Succeeded, run"]);
+    for command in [watch, "exec kubectl clusterrollout get --watch -l '!other'"] {
+        assert_contains_all(&shell.run(&first(command, ", run ")).await, &["checkout v2 (", "): Succeeded"]);
+    }
     let on_terminal = format!("exec script --quiet --flush --command 'stty cols 100 rows 30; {watch}' /dev/null");
     assert_contains_all(&shell.run(&first(&on_terminal, "─ 2 healthy")).await, &["\x1b[32m✔", "├─ ", "100%"]);
     assert_contains_all(&shell.run("kubectl clusterrollout explain checkout").await.to_lowercase(), &["trace"]);
@@ -70,5 +72,5 @@ async fn plugin_works_in_terminals_and_scripts(shell: &Shell) {
     let invalid = r#"{"analysis": {"successRate": {"good": "{{nonsense}}", "total": "up"}}}"#;
     assert_contains_all(&shell.run(&wait_after(invalid)).await, &["nonsense", "exit code 1"]);
     let paused = r#"{"analysis": null, "paused": true, "workload": {"images": {"app": "later"}}}"#;
-    assert_contains_all(&shell.with_env("TIME", "2s").run(&wait_after(paused)).await, &["exit code 3"]);
+    assert_contains_all(&shell.run(&wait_after(paused)).await, &["(Paused)", "exit code 5"]);
 }

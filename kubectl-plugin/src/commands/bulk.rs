@@ -1,5 +1,6 @@
-//! `pause`, `resume`, `abort` and `rollback`. For several rollouts, they print a plan and ask for confirmation.
+//! `pause` and the actions on runs. For several rollouts, they print a plan and ask for confirmation.
 
+mod image;
 mod plan;
 
 use std::collections::BTreeSet;
@@ -7,7 +8,7 @@ use std::io::{IsTerminal as _, stdin};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use crds::{ActionOutcome, RolloutAction};
 use futures::{StreamExt as _, stream};
 use kube::ResourceExt as _;
@@ -18,6 +19,7 @@ use rollout_client::{HubClient, pause, with_timeout};
 use super::action;
 use crate::arguments::{Format, Selection, WaitOptions};
 use crate::output::{self, sanitize_line};
+pub(crate) use image::roll_back_image;
 pub(crate) use plan::Operation;
 use plan::{Effect, Plan};
 
@@ -37,7 +39,10 @@ pub(crate) async fn act(
 
 /// Applies an operation to the selected rollouts. An error for one rollout does not stop the others.
 pub(crate) async fn run(hub: &HubClient, selection: &Selection, operation: Operation<'_>) -> Result<ExitCode> {
-    let [name] = selection.names.as_slice() else { return Box::pin(run_many(hub, selection, operation)).await };
+    let name = match selection.names.as_slice() {
+        [name] if !operation.needs_review() => name,
+        _ => return Box::pin(run_many(hub, selection, operation)).await,
+    };
     match operation {
         Operation::Pause => println!("{}", pause::set_paused(hub, name, true).await?),
         Operation::Action { request, reason, wait }
@@ -60,12 +65,19 @@ fn print_result(operation: Operation<'_>, message: &str) {
 
 async fn run_many(hub: &HubClient, selection: &Selection, operation: Operation<'_>) -> Result<ExitCode> {
     let names = select_names(hub, selection).await?;
-    let earlier = &operation.list_earlier_rollbacks(hub).await;
-    let plans = stream::iter(&names).map(|name| async move { (name, operation.fetch_plan(hub, name, earlier).await) });
-    let mut plans: Vec<_> = plans.buffer_unordered(CONCURRENCY).collect().await;
-    plans.sort_by_key(|(name, _)| *name);
+    let earlier = operation.list_earlier_rollbacks(hub).await;
+    let plans = plan_each(&names, async |name| operation.fetch_plan(hub, name, &earlier).await).await;
+    execute(hub, selection, operation, plans).await
+}
 
-    let mut failures = Failures::default();
+/// Returns the name of each rollout with its plan, in the order of `names`.
+async fn plan_each(names: &BTreeSet<String>, plan: impl AsyncFn(&str) -> Result<Plan>) -> Vec<(&String, Result<Plan>)> {
+    let plans = stream::iter(names).map(async |name| (name, plan(name).await));
+    plans.buffered(CONCURRENCY).collect().await
+}
+
+/// Prints the plans, and returns those that change something.
+fn list_changes(plans: Vec<(&String, Result<Plan>)>, allows_skips: bool, failures: &mut Failures) -> Vec<Plan> {
     let mut lines = vec![["NAME", "REVISION", "ACTION", "DETAILS"].map(str::to_owned)];
     let mut changes = Vec::new();
     for (name, plan) in plans {
@@ -75,11 +87,26 @@ async fn run_many(hub: &HubClient, selection: &Selection, operation: Operation<'
         };
         let revision = plan.revision.with_version(&plan.version);
         lines.push([name.clone(), revision, plan.effect.to_string(), plan.details.join("; ")]);
-        if !matches!(plan.effect, Effect::Skip(_)) {
-            changes.push(plan);
+        match plan.effect {
+            Effect::Skip(_) if allows_skips => {}
+            Effect::Skip(reason) => drop(failures.record::<()>(name, Err(anyhow!(reason)))),
+            _ => changes.push(plan),
         }
     }
     eprintln!("{}", output::align_columns(&lines, &["DETAILS"]));
+    changes
+}
+
+/// Lists the plans, asks for confirmation, and carries them out.
+async fn execute(
+    hub: &HubClient,
+    selection: &Selection,
+    operation: Operation<'_>,
+    plans: Vec<(&String, Result<Plan>)>,
+) -> Result<ExitCode> {
+    let total = plans.len();
+    let mut failures = Failures::default();
+    let changes = list_changes(plans, operation.is_idempotent() || selection.names.is_empty(), &mut failures);
     if !changes.is_empty() && !selection.yes {
         confirm()?;
     }
@@ -101,13 +128,8 @@ async fn run_many(hub: &HubClient, selection: &Selection, operation: Operation<'
             code = ExitCode::from(action::EXIT_TIMEOUT);
         }
     }
-    ensure!(
-        failures.0.is_empty(),
-        "failed for {} of {} rollouts: {}",
-        failures.0.len(),
-        names.len(),
-        failures.0.join(" ")
-    );
+    ensure!(failures.0.is_empty(), "failed for {} of {total} rollouts: {}", failures.0.len(), failures.0.join(" "));
+    ensure!(operation.is_idempotent() || !changes.is_empty(), "nothing was changed, because all rollouts were skipped");
     Ok(code)
 }
 

@@ -32,7 +32,7 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Di
         is_validated || (!files.server_side && files.field_manager.is_none()),
         "--server-side and --field-manager require --dry-run=server"
     );
-    let AppliedObjects { rollouts, policies, members, templates, strategies, mut errors } =
+    let AppliedObjects { rollouts, policies, members, templates, strategies, mut errors, .. } =
         read_files(connection, files, |_| is_validated).await?;
     let mut differs = false;
     for rollout in &rollouts {
@@ -74,6 +74,7 @@ async fn print_diff(hub: &HubClient, new: &ClusterScopeRollout, arguments: &Diff
         print_sanitized(
             &compare_objects(&old_objects, &new_objects).iter().map(format_object_diff).collect::<String>(),
         );
+        print_sanitized(&old.and_then(|old| format_image_hold(old, new, &new_objects.manifests)).unwrap_or_default());
     }
     println!();
     Ok(differs)
@@ -103,6 +104,28 @@ fn format_warnings(old: &ClusterScopeRollout, new: &ClusterScopeRollout) -> Stri
         ));
     }
     warnings.concat()
+}
+
+/// Warns if the new revision has an image that a user has rolled back. `manifests` are its inline or published objects.
+fn format_image_hold(old: &ClusterScopeRollout, new: &ClusterScopeRollout, manifests: &[Manifest]) -> Option<String> {
+    let status = old.status.as_ref()?;
+    let payload = crds::Payload::from_spec(&new.spec)?;
+    if status.quarantined_revisions.contains(&crds::Revision::of(&payload)) {
+        return None;
+    }
+    let delivered = manifests.iter().filter(|manifest| !manifest.is_excluded_hook());
+    let mut images = payload.images();
+    images.extend(delivered.flat_map(Manifest::images).map(|image| payload.expand_image(image)));
+    images.retain(|image| status.rolled_back_images.iter().any(|other| crds::is_same_image(image, other)));
+    if images.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "\nWarning: this revision would be held, because a user rolled back image {}. Replace the image, or apply the \
+         revision and run: kubectl clusterrollout resume {} --reason REASON\n",
+        Vec::from_iter(images).join(", "),
+        old.name_any()
+    ))
 }
 
 /// Compares the rollout itself and its workload, but not its manifests.
@@ -242,6 +265,22 @@ mod tests {
             "\nConfigMap c in variant prod (removed from the payload)\n",
         ];
         assert_eq!(text, expected.concat());
+    }
+
+    #[test]
+    fn rule_57_diff_warns_of_a_rolled_back_image_in_images_and_manifests() {
+        let warns = |spec: Value| {
+            let status = json!({"rolledBackImages": ["envoy:bad"]});
+            let rollout: ClusterScopeRollout =
+                serde_json::from_value(json!({"metadata": {"name": "web"}, "spec": spec, "status": status})).unwrap();
+            format_image_hold(&rollout, &rollout, &rollout.spec.manifests).is_some()
+        };
+        for (image, expected) in [("envoy:bad", true), ("envoy:bad@sha256:00", true), ("envoy:bad.1", false)] {
+            let workload = json!({"kind": "Deployment", "name": "web", "images": {"app": "web:3", "proxy": image}});
+            assert_eq!(warns(json!({"workload": workload})), expected, "{image}");
+            let pod = json!({"apiVersion": "v1", "kind": "Pod", "spec": {"containers": [{"image": "${PROXY}"}]}});
+            assert_eq!(warns(json!({"manifests": [pod], "substitute": {"PROXY": image}})), expected, "{image}");
+        }
     }
 
     #[test]

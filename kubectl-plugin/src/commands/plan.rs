@@ -23,7 +23,7 @@ use crate::time::format_duration;
 const MAX_VALUE_CHARS: usize = 80;
 
 pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &PlanArguments) -> Result<()> {
-    let AppliedObjects { rollouts, members, templates, strategies, policies, mut errors } = match &arguments.name {
+    let AppliedObjects { rollouts, members, templates, strategies, policies, mut errors, .. } = match &arguments.name {
         Some(name) => AppliedObjects { rollouts: vec![hub.rollout(name).await?], ..AppliedObjects::default() },
         None => files::dry_run_files(connection, &arguments.files).await?,
     };

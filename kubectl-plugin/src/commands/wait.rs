@@ -1,27 +1,32 @@
 //! `wait`: waits for a revision or one of its stages, and reports the outcome as an exit code.
 
+mod files;
+
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::Result;
 use crds::{
     ClusterScopeRollout, ClusterScopeRolloutStatus, IMPLICIT_STAGE, OnNewRevision, Phase, Reason, Revision, RunStatus,
-    Stage, StagePhase,
+    Stage, StagePhase, WaitingOnStatus,
 };
-use futures::TryStreamExt as _;
-use futures::stream::FuturesUnordered;
-use kube::ResourceExt as _;
 use rollout_client::HubClient;
 use rollout_client::revision::{format_revision, resolve, spec_revision};
+use tokio::time::Instant;
 
-use crate::arguments::{Connection, Files, Format};
+use crate::arguments::{Format, WaitLimits};
 use crate::commands::action::EXIT_TIMEOUT;
-use crate::commands::plan::files::read_files;
 use crate::commands::watch::{RolloutEvent, RolloutWatcher, print_status};
+use crate::output::sanitize_line;
+pub(crate) use files::run_for_files;
 
 /// Exit code when another revision replaced the awaited one. Code 2 is an error.
 const EXIT_SUPERSEDED: u8 = 4;
+/// Exit code when the revision needs a user.
+const EXIT_HELD: u8 = 5;
+/// How long a hold must last. The status can lag behind an approval, or behind a strategy that was applied with the rollout.
+const HOLD_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// Why the wait ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +41,8 @@ enum WaitResult {
     StageSkipped,
     /// The revision succeeded, but the stage may have been skipped.
     StageUnconfirmed,
+    /// The timeout or the grace period of a hold has expired.
+    Unfinished,
 }
 
 /// What the user is waiting for.
@@ -53,76 +60,47 @@ struct Target<'a> {
     /// Whether the stage had clusters when the revision's run was last seen. The next run replaces `status.stages`,
     /// possibly before the last stage was ever shown as succeeded.
     stage_had_clusters: Option<bool>,
+    /// What the revision waits for, if that needs a user.
+    hold: Option<WaitingOnStatus>,
+    /// Whether the revision was accepted although no analysis had passed.
+    is_unmeasured: bool,
 }
 
 /// Prints status changes until the revision or stage has an outcome, and returns the matching exit code.
-pub(crate) async fn run(
-    hub: &HubClient,
-    name: &str,
-    revision: Option<&str>,
-    stage: Option<&str>,
-    timeout: Duration,
-) -> Result<ExitCode> {
-    wait_for_target(hub, name, Target { requested: revision, stage, ..Target::default() }, timeout).await
+pub(crate) async fn run(hub: &HubClient, name: &str, revision: Option<&str>, limits: &WaitLimits) -> Result<ExitCode> {
+    let target = Target { requested: revision, stage: limits.stage.as_deref(), ..Target::default() };
+    wait_for_target(hub, name, target, limits).await
 }
 
-/// Waits for the revisions of all rollouts in the files. The first failure ends the wait, and a timeout outranks a
-/// superseded revision.
-pub(crate) async fn run_for_files(
-    hub: &HubClient,
-    connection: &Connection,
-    files: &Files,
-    stage: Option<&str>,
-    timeout: Duration,
-) -> Result<ExitCode> {
-    // An object with a UID is what the hub has stored. In others, it may drop, default or retain fields of the payload.
-    let applied = read_files(connection, files, |object| object.0["metadata"]["uid"].is_null()).await?;
-    ensure!(applied.errors.is_empty(), applied.errors.join("\n"));
-    let mut waits = FuturesUnordered::new();
-    for rollout in &applied.rollouts {
-        let name = rollout.name_any();
-        let target = Target::of_applied(rollout, stage).with_context(|| format!("rollout {name} has no payload"))?;
-        waits.push(async move { wait_for_target(hub, &name, target, timeout).await });
-    }
-    let mut result = ExitCode::SUCCESS;
-    while let Some(code) = waits.try_next().await? {
-        if code == ExitCode::FAILURE {
-            return Ok(code);
-        }
-        if result == ExitCode::SUCCESS || code == ExitCode::from(EXIT_TIMEOUT) {
-            result = code;
-        }
-    }
-    Ok(result)
-}
-
-async fn wait_for_target(hub: &HubClient, name: &str, mut target: Target<'_>, timeout: Duration) -> Result<ExitCode> {
-    let rollout_watcher = RolloutWatcher::new(hub, Some(name)).await?;
-    let Ok(outcome) = tokio::time::timeout(timeout, wait_for_outcome(rollout_watcher, &mut target)).await else {
-        eprintln!("error: timed out waiting for rollout {name}; it is still in progress");
-        return Ok(ExitCode::from(EXIT_TIMEOUT));
-    };
+async fn wait_for_target(hub: &HubClient, name: &str, mut target: Target<'_>, limits: &WaitLimits) -> Result<ExitCode> {
+    let rollout_watcher = RolloutWatcher::new(hub, Some(name), None).await?;
+    let waiting = wait_for_outcome(rollout_watcher, &mut target, limits);
+    let outcome = tokio::time::timeout(limits.timeout, waiting).await.unwrap_or(Ok(WaitResult::Unfinished));
     let subject = format!("revision {}", target.label.as_deref().or(target.requested).unwrap_or_default());
     let stage = target.stage.unwrap_or_default();
     let failure = match outcome? {
         WaitResult::Succeeded => {
             // The last status line may already describe the next stage or run.
             if stage.is_empty() {
-                println!("{name}: {subject} succeeded");
+                let suffix = if target.is_unmeasured { " (not measured)" } else { "" };
+                println!("{name}: {subject} succeeded{suffix}");
             } else {
                 println!("{name}: {subject} passed stage {stage}");
             }
             return Ok(ExitCode::SUCCESS);
         }
-        WaitResult::Failed => return Ok(ExitCode::FAILURE),
+        WaitResult::Unfinished => return Ok(report_unfinished(name, &subject, target.hold.as_ref(), limits)),
+        WaitResult::Failed => {
+            format!("rollout {name} failed. For the cause, run: kubectl clusterrollout explain {name}")
+        }
         WaitResult::Superseded => {
             eprintln!("error: {subject} was superseded, or has not been applied to rollout {name}");
             return Ok(ExitCode::from(EXIT_SUPERSEDED));
         }
         WaitResult::Deleted => format!("rollout {name} was deleted"),
-        WaitResult::Quarantined => format!("{subject} was rolled back and is quarantined"),
+        WaitResult::Quarantined => format!("{subject} of rollout {name} was rolled back and is quarantined"),
         WaitResult::StageUnknown => format!("rollout {name} has no stage \"{stage}\""),
-        WaitResult::StageSkipped => format!("stage {stage} was skipped because it had no clusters"),
+        WaitResult::StageSkipped => format!("stage {stage} of rollout {name} was skipped because it had no clusters"),
         WaitResult::StageUnconfirmed => format!(
             "{subject} succeeded, but the status does not show that stage {stage} ran. To find the run, use: kubectl clusterrollout history {name}"
         ),
@@ -131,15 +109,41 @@ async fn wait_for_target(hub: &HubClient, name: &str, mut target: Target<'_>, ti
     Ok(ExitCode::FAILURE)
 }
 
-async fn wait_for_outcome(mut rollout_watcher: RolloutWatcher, target: &mut Target<'_>) -> Result<WaitResult> {
+fn report_unfinished(name: &str, subject: &str, hold: Option<&WaitingOnStatus>, limits: &WaitLimits) -> ExitCode {
+    let Some(hold) = hold.filter(|_| !limits.wait_on_hold) else {
+        eprintln!("error: timed out waiting for rollout {name}; it is still in progress");
+        return ExitCode::from(EXIT_TIMEOUT);
+    };
+    let message = sanitize_line(&hold.message_with_steps());
+    eprintln!("error: {subject} of rollout {name} needs a user ({}): {message}", hold.reason);
+    eprintln!("To keep waiting in such a case, add --wait-on-hold.");
+    ExitCode::from(EXIT_HELD)
+}
+
+async fn wait_for_outcome(
+    mut rollout_watcher: RolloutWatcher,
+    target: &mut Target<'_>,
+    limits: &WaitLimits,
+) -> Result<WaitResult> {
     let mut last_lines = BTreeMap::new();
-    while let Some(RolloutEvent::Applied(rollout)) = rollout_watcher.next().await {
+    let mut hold_deadline = None;
+    loop {
+        let event = match hold_deadline {
+            Some(deadline) => tokio::time::timeout_at(deadline, rollout_watcher.next()).await,
+            None => Ok(rollout_watcher.next().await),
+        };
+        let Ok(event) = event else { return Ok(WaitResult::Unfinished) };
+        let Some(RolloutEvent::Applied(rollout)) = event else { return Ok(WaitResult::Deleted) };
         print_status(&rollout, Format::Table, &mut last_lines)?;
         if let Some(outcome) = target.observe(&rollout)? {
             return Ok(outcome);
         }
+        if target.hold.is_none() || limits.wait_on_hold {
+            hold_deadline = None;
+        } else {
+            hold_deadline.get_or_insert_with(|| Instant::now() + HOLD_GRACE_PERIOD);
+        }
     }
-    Ok(WaitResult::Deleted)
 }
 
 impl<'a> Target<'a> {
@@ -152,6 +156,7 @@ impl<'a> Target<'a> {
 
     /// Returns the outcome, or `None` if there is none yet or the status describes an earlier spec.
     fn observe(&mut self, rollout: &ClusterScopeRollout) -> Result<Option<WaitResult>> {
+        self.hold = None;
         if self.requested.is_none() && self.revision.is_none() {
             self.revision = spec_revision(rollout);
         }
@@ -169,7 +174,27 @@ impl<'a> Target<'a> {
         if self.label.is_none() {
             self.label = self.revision.as_ref().map(|revision| format_revision(status, revision));
         }
+        self.is_unmeasured = status.not_measured && status.accepted_revision == self.revision;
+        self.hold = self.find_hold(rollout, status).cloned();
         Ok(self.find_outcome(rollout, status))
+    }
+
+    /// Returns the reason that the revision, or a run that it waits behind, needs a user.
+    fn find_hold<'s>(
+        &self,
+        rollout: &ClusterScopeRollout,
+        status: &'s ClusterScopeRolloutStatus,
+    ) -> Option<&'s WaitingOnStatus> {
+        let waiting = match status.runs.iter().find(|run| Some(&run.revision) == self.revision.as_ref()) {
+            Some(run) if run.waiting_on.reason == Reason::StageBusy => {
+                &status.runs.iter().find(|ahead| ahead.stage == run.stage)?.waiting_on
+            }
+            Some(run) => &run.waiting_on,
+            // This is why the revision cannot start, or what the run ahead of it in the queue waits for.
+            None if self.revision == spec_revision(rollout) => status.waiting_on.as_ref()?,
+            None => return None,
+        };
+        waiting.reason.needs_user().then_some(waiting)
     }
 
     fn find_outcome(
@@ -340,6 +365,37 @@ mod tests {
             assert_eq!(target.observe(&rollout).unwrap(), expected, "{phase} {reason}");
             rollout.metadata.generation = Some(4);
             assert_eq!(target.observe(&rollout).unwrap(), None, "{phase} {reason}");
+        }
+    }
+
+    #[test]
+    fn only_a_hold_that_delays_the_awaited_revision_and_needs_a_user_counts() {
+        let is_held = |rollout: &ClusterScopeRollout| {
+            let mut target = Target { revision: Some(revision(2)), ..Target::default() };
+            assert_eq!(target.observe(rollout).unwrap(), None);
+            target.hold.is_some()
+        };
+        for (reason, expected) in
+            [("Approval", true), ("EarlierRevisionRejected", true), ("MemberUnreachable", false), ("Newer", false)]
+        {
+            let mut queued = rollout(2, 1, "Holding", waiting(reason));
+            assert_eq!(is_held(&queued), expected, "{reason}");
+            queued.metadata.generation = Some(4);
+            assert!(!is_held(&queued), "{reason}");
+        }
+        for (runs, expected) in [
+            ([(2, "Approval"), (3, "StageBusy")], true),
+            ([(2, "Soak"), (3, "Approval")], false),
+            ([(1, "Approval"), (2, "StageBusy")], true),
+            ([(1, "Soak"), (2, "StageBusy")], false),
+        ] {
+            let (latest, reason) = runs[1];
+            let mut status = waiting(reason);
+            status["run"] = json!(latest);
+            status["runs"] = json!(runs.map(|(version, reason)| {
+                json!({"run": version, "revision": revision(version), "stage": "qa", "waitingOn": waiting(reason)["waitingOn"]})
+            }));
+            assert_eq!(is_held(&rollout(latest, latest, "Holding", status)), expected, "{runs:?}");
         }
     }
 

@@ -19,6 +19,8 @@ use crate::{FIELD_MANAGER, HubClient, rollback, with_timeout};
 const STATUS_POLLS: u32 = 40;
 const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
+const NO_PAYLOAD: &str = "nothing to roll out: set spec.workload, spec.manifests or spec.artifact";
+
 /// An action that a user requests on a run. A revision is a version, or a full or abbreviated hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ActionRequest<'a> {
@@ -45,8 +47,9 @@ pub enum ActionRequest<'a> {
     },
     /// Takes a revision past the queue, pauses and soaks.
     Expedite {
-        /// The revision of the spec or of a run in progress.
-        revision: &'a str,
+        /// The revision of the spec or of a run in progress. Defaults to that of the spec, which the user must confirm:
+        /// if the fix has not been applied yet, the spec still has the faulty revision.
+        revision: Option<&'a str>,
     },
     /// Retries after a failure.
     Retry {
@@ -87,7 +90,8 @@ impl ActionRequest<'_> {
             Self::Rollback { revision, uninstall } => {
                 return rollback::select_revision(rollout, status, revision, uninstall).map(Some);
             }
-            Self::Approve { revision: Some(text), .. } | Self::Expedite { revision: text } => {
+            Self::Expedite { revision: None } => return spec_revision(rollout).context(NO_PAYLOAD).map(Some),
+            Self::Approve { revision: Some(text), .. } | Self::Expedite { revision: Some(text) } => {
                 (text, resolve_reviewed(rollout, text)?)
             }
             Self::Abort { revision: Some(text) }
@@ -147,8 +151,7 @@ impl ActionRequest<'_> {
                 accepted.with_context(|| format!("rollout {name} has no accepted revision to catch up to"))
             }
             // A retry applies to the revision in the spec, which may differ from the last run's, unless it is queued.
-            Self::Retry { .. } if status.queued_revision.is_none() => spec_revision(rollout)
-                .context("nothing to roll out: set spec.workload, spec.manifests or spec.artifact"),
+            Self::Retry { .. } if status.queued_revision.is_none() => spec_revision(rollout).context(NO_PAYLOAD),
             // This action is not about a run, and a recreated rollout may have none.
             Self::AcceptHub => Ok(latest.or_else(|| spec_revision(rollout)).unwrap_or_else(|| Revision("none".into()))),
             _ => latest.with_context(|| format!("rollout {name} has no runs yet")),
@@ -233,6 +236,14 @@ pub async fn create_action(
     seen_run: Option<i64>,
     reason: &str,
 ) -> Result<(RolloutAction, String)> {
+    let rollout = fetch_rollout(hub, name, request).await?;
+    let spec = request.to_spec(&rollout, seen_run)?;
+    let version = version_in_status(&rollout.status.unwrap_or_default(), &spec.revision).to_owned();
+    Ok((submit_action(hub, spec, reason).await?, version))
+}
+
+/// Fetches the rollout to build an action from.
+pub async fn fetch_rollout(hub: &HubClient, name: &str, request: ActionRequest<'_>) -> Result<ClusterScopeRollout> {
     let mut rollout = hub.rollout_for_action(name).await?;
     // Only the status has the version of a revision that was just applied.
     for _ in 0..STATUS_POLLS {
@@ -242,9 +253,7 @@ pub async fn create_action(
         tokio::time::sleep(STATUS_POLL_INTERVAL).await;
         rollout = hub.rollout_for_action(name).await?;
     }
-    let spec = request.to_spec(&rollout, seen_run)?;
-    let version = version_in_status(&rollout.status.unwrap_or_default(), &spec.revision).to_owned();
-    Ok((submit_action(hub, spec, reason).await?, version))
+    Ok(rollout)
 }
 
 /// Returns whether the status describes the current spec.
@@ -432,7 +441,7 @@ mod tests {
     fn rule_59_expedite_names_the_revision_of_the_spec_or_the_run() {
         let rollout = rollout(&json!({"run": 2, "revision": "aaaaaaaa"}));
         let desired = spec_revision(&rollout).unwrap();
-        let expand = |revision: &str| ActionRequest::Expedite { revision }.to_spec(&rollout, None);
+        let expand = |revision: &str| ActionRequest::Expedite { revision: Some(revision) }.to_spec(&rollout, None);
         assert_eq!(expand(desired.short()).unwrap().revision, desired);
         assert_eq!(expand("aaaaaaa").unwrap().revision.as_str(), "aaaaaaaa");
         for revision in ["", "a", "bbbbbbb"] {
@@ -450,7 +459,7 @@ mod tests {
             ActionRequest::Rollback { revision, uninstall: false },
             ActionRequest::Retry { catch_up: false, revision },
             ActionRequest::Resume { revision },
-            ActionRequest::Expedite { revision: "1111111" },
+            ActionRequest::Expedite { revision: Some("1111111") },
         ] {
             assert_eq!(target(request, &rollout, None), "1 prod 11111111", "{request:?}");
         }

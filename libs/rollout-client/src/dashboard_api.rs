@@ -160,7 +160,9 @@ async fn perform_action(hub: &HubClient, body: ActionBody) -> Result<String> {
         Button::Rollback => {
             ActionRequest::Rollback { revision: Some(revision.context("rollback requires a revision")?), uninstall }
         }
-        Button::Expedite => ActionRequest::Expedite { revision: revision.context("expedite requires a revision")? },
+        Button::Expedite => {
+            ActionRequest::Expedite { revision: Some(revision.context("expedite requires a revision")?) }
+        }
         Button::Abort => ActionRequest::Abort { revision },
         // On the latest run, a retry is for the revision of the spec, which may not have started.
         Button::Retry => ActionRequest::Retry { catch_up: false, revision: None },

@@ -50,7 +50,7 @@ pub fn runs_to_retry(status: &ClusterScopeRolloutStatus) -> Vec<&RunStatus> {
 }
 
 /// Returns the runs at this stage and step that await approval, or else those that can be approved in advance.
-pub(crate) fn approvable_runs<'a>(
+pub fn approvable_runs<'a>(
     status: &'a ClusterScopeRolloutStatus,
     stage: Option<&str>,
     step: Option<i32>,

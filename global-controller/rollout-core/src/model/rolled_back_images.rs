@@ -2,13 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use crds::{Payload, Revision};
+use crds::{Payload, Revision, is_same_image};
 use serde::{Deserialize, Serialize};
 
 use crate::model::JsonSize;
 
 /// The maximum size of all entries as JSON: an eighth of `status.checkpoint`, or about 50 rollbacks of one image.
 const MAX_BYTES: usize = 8 * 1024;
+/// The limits of `status.rolledBackImages` in the schema.
+const MAX_LISTED: usize = 64;
+const MAX_LISTED_BYTES: usize = 512;
 
 /// The images that each rolled-back revision introduced, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,14 +37,6 @@ pub struct RolledBackImage {
     pub revision: Revision,
     /// The version of that revision. Empty if unknown.
     pub version: String,
-}
-
-/// Compares the digests if both images have one, and otherwise the names and tags.
-fn is_same_image(one: &str, other: &str) -> bool {
-    match (one.split_once('@'), other.split_once('@')) {
-        (Some((_, digest)), Some((_, other_digest))) => digest == other_digest,
-        _ => one.split('@').next() == other.split('@').next(),
-    }
 }
 
 fn has_image(images: &BTreeSet<String>, image: &str) -> bool {
@@ -90,6 +85,18 @@ impl RolledBackImages {
             }
         }
         found
+    }
+
+    /// Returns the most recent images that hold a revision whatever its other images are, oldest first.
+    pub(crate) fn list(&self, accepted: Option<&Payload>) -> Vec<String> {
+        if self.0.is_empty() {
+            return Vec::new();
+        }
+        let accepted = accepted.map(Payload::images).unwrap_or_default();
+        let entries = self.0.iter().filter(|entry| !entry.needs_all || entry.images.len() == 1);
+        let mut images: Vec<String> = entries.flat_map(|entry| entry.images.difference(&accepted)).cloned().collect();
+        images.retain(|image| image.len() <= MAX_LISTED_BYTES);
+        images.split_off(images.len().saturating_sub(MAX_LISTED))
     }
 
     /// Forgets the images of a revision that a user has retried.

@@ -70,7 +70,9 @@ fn rule_57_rolled_back_image_outlasts_edits_a_revert_and_a_hotfix_until_it_is_re
         sim.assert_fleet(reason, tags);
     }
     assert_eq!(held_image(&sim).as_deref(), Some("shop:v3"));
+    assert_eq!(sim.summary().status.rolled_back_images, ["shop:v3"]);
     assert!(act(&mut sim, Resume).contains("image shop:v3 is allowed again"));
+    assert!(sim.summary().status.rolled_back_images.is_empty());
     sim.assert_fleet("done", "v3 v3");
     release(&mut sim, "v5", "v1");
     release(&mut sim, "v3", "v4");

@@ -3,10 +3,13 @@
 use std::fmt;
 
 use anyhow::{Result, bail, ensure};
-use crds::{ActionKind, ActionOutcome, ClusterScopeRollout, Phase, Reason, Revision, RolloutActionSpec};
+use crds::{
+    ActionKind, ActionOutcome, ClusterScopeRollout, ClusterScopeRolloutStatus, Phase, Reason, Revision,
+    RolloutActionSpec, RunStatus,
+};
 use kube::ResourceExt as _;
 use kube::api::ListParams;
-use rollout_client::action::{ActionRequest, is_observed, outcome};
+use rollout_client::action::{ActionRequest, fetch_rollout, is_observed, outcome};
 use rollout_client::revision::{format_revision, spec_revision, version_in_status};
 use rollout_client::{HubClient, pause, run, with_timeout};
 
@@ -32,7 +35,7 @@ pub(super) struct Plan {
     pub revision: Revision,
     pub version: String,
     pub effect: Effect,
-    /// The details of a hold on revisions, which list the rolled-back images that a resume allows.
+    /// What else the user should know, such as the rolled-back images that a resume allows.
     pub details: Vec<String>,
     /// Names the UID, run and revision, so it cannot affect a release that arrives during the prompt.
     pub action: Option<RolloutActionSpec>,
@@ -45,6 +48,10 @@ pub(super) enum Effect {
     Unpause,
     Waive(Reason),
     RollBackTo(String),
+    /// Approves this stage and step.
+    Approve(String),
+    Expedite,
+    Retry,
 }
 
 impl fmt::Display for Effect {
@@ -55,6 +62,9 @@ impl fmt::Display for Effect {
             Self::Unpause => write!(formatter, "end the pause"),
             Self::Waive(hold) => write!(formatter, "continue despite the hold {hold}"),
             Self::RollBackTo(target) => write!(formatter, "roll back to {target}"),
+            Self::Approve(position) => write!(formatter, "approve {position}"),
+            Self::Expedite => write!(formatter, "expedite"),
+            Self::Retry => write!(formatter, "retry"),
         }
     }
 }
@@ -63,6 +73,19 @@ impl Operation<'_> {
     /// Returns whether this is `resume`. With or without a reason, it ends only the pause of a paused rollout.
     pub(super) fn is_resume(self) -> bool {
         matches!(self, Self::Unpause | Self::Action { request: ActionRequest::Resume { .. }, .. })
+    }
+
+    /// Returns whether the user must see the revision first, even for one rollout. If a hotfix has not been applied yet,
+    /// `expedite` would default to the faulty revision.
+    pub(super) fn needs_review(self) -> bool {
+        matches!(self, Self::Action { request: ActionRequest::Expedite { revision: None }, .. })
+    }
+
+    /// Returns whether a skipped rollout is in the requested state already. A skipped approval, in contrast, is still
+    /// missing when the rollout reaches its step.
+    pub(super) fn is_idempotent(self) -> bool {
+        let Self::Action { request, .. } = self else { return true };
+        !matches!(request, ActionRequest::Approve { .. } | ActionRequest::Expedite { .. } | ActionRequest::Retry { .. })
     }
 
     /// Returns the rollbacks and aborts that had the same reason, if this is one that names no revision. They show that
@@ -85,13 +108,13 @@ impl Operation<'_> {
 
     pub(super) async fn fetch_plan(self, hub: &HubClient, name: &str, earlier: &[RolloutActionSpec]) -> Result<Plan> {
         let rollout = match self {
-            Self::Action { .. } => hub.rollout_for_action(name).await?,
+            Self::Action { request, .. } => fetch_rollout(hub, name, request).await?,
             Self::Pause | Self::Unpause => hub.rollout(name).await?,
         };
         self.plan(&rollout, earlier)
     }
 
-    fn plan(self, rollout: &ClusterScopeRollout, earlier: &[RolloutActionSpec]) -> Result<Plan> {
+    pub(super) fn plan(self, rollout: &ClusterScopeRollout, earlier: &[RolloutActionSpec]) -> Result<Plan> {
         let mut action = None;
         let effect = match self {
             Self::Pause if rollout.spec.paused => Effect::Skip("already paused"),
@@ -101,18 +124,37 @@ impl Operation<'_> {
                 pause::check_can_unpause(rollout)?;
                 Effect::Skip("not paused")
             }
-            Self::Action { request, .. } => {
-                plan_action(rollout, action.insert(request.to_spec(rollout, None)?), earlier)?
-            }
+            Self::Action { request, .. } => match find_skip_reason(request, rollout) {
+                Some(reason) => Effect::Skip(reason),
+                None => plan_action(rollout, action.insert(request.to_spec(rollout, None)?), earlier)?,
+            },
         };
         let revision = action.as_ref().map(|spec| spec.revision.clone()).or_else(|| spec_revision(rollout));
         let revision = revision.unwrap_or_else(|| Revision("none".into()));
         let version = rollout.status.as_ref().map_or("", |status| version_in_status(status, &revision)).to_owned();
         let details = match (&effect, pause::find_hold(rollout)) {
             (Effect::Waive(Reason::EarlierRevisionRejected | Reason::Rollback), Some(hold)) => hold.details.clone(),
+            (Effect::Approve(_) | Effect::Expedite | Effect::Retry, _) if rollout.spec.paused => {
+                vec!["stays paused until resume".to_owned()]
+            }
             _ => Vec::new(),
         };
         Ok(Plan { name: rollout.name_any(), revision, version, effect, details, action })
+    }
+}
+
+/// Returns why there is no run to build an action for. A selector usually matches such rollouts too.
+fn find_skip_reason(request: ActionRequest<'_>, rollout: &ClusterScopeRollout) -> Option<&'static str> {
+    let status = &rollout.status.clone().unwrap_or_default();
+    match request {
+        ActionRequest::Approve { stage, step, .. } => {
+            // Only an approval that names its step may be given in advance.
+            let may_approve = |run: &&RunStatus| step.is_some() || run.available_actions.contains(&ActionKind::Approve);
+            let has_run = run::approvable_runs(status, stage, step).iter().any(may_approve);
+            (!has_run).then_some("not waiting for this approval")
+        }
+        ActionRequest::Retry { .. } if status.run == 0 => Some("no run has started"),
+        _ => None,
     }
 }
 
@@ -122,12 +164,48 @@ fn plan_action(
     earlier: &[RolloutActionSpec],
 ) -> Result<Effect> {
     let status = &rollout.status.clone().unwrap_or_default();
-    let available = run::runs_with_action(status, spec.action).into_iter().find(|run| run.run == spec.run);
-    if spec.action == ActionKind::Resume {
-        let hold = run::shared_hold(status).or(available.map(|run| &run.waiting_on.reason));
-        return Ok(hold.cloned().map_or(Effect::Skip("not on hold"), Effect::Waive));
+    let is_available = status.actions_of(&spec.revision).contains(&spec.action);
+    Ok(match spec.action {
+        ActionKind::Approve => Effect::Approve(run::format_step(&spec.stage, spec.step)),
+        ActionKind::Expedite | ActionKind::Retry if !is_observed(rollout) => {
+            bail!("the controller has not seen the latest spec yet. Try again")
+        }
+        ActionKind::Expedite if is_available => Effect::Expedite,
+        ActionKind::Expedite => Effect::Skip("already finished, failed or expedited"),
+        // After an edit of a shared strategy, all of its rollouts offer a retry.
+        ActionKind::Retry if is_available && (spec.run != status.run || !run::is_retry_optional(status)) => {
+            Effect::Retry
+        }
+        ActionKind::Retry if status.phase == Some(Phase::RollingBack) => bail!("still rolling back. Retry after that"),
+        ActionKind::Retry => Effect::Skip("nothing to retry"),
+        ActionKind::Resume => {
+            let hold = run::shared_hold(status).or(find_run(status, spec).map(|run| &run.waiting_on.reason));
+            hold.cloned().map_or(Effect::Skip("not on hold"), Effect::Waive)
+        }
+        _ => plan_rollback(rollout, status, spec, earlier)?,
+    })
+}
+
+/// Returns the run of an action, if it is in progress and offers that action.
+fn find_run<'a>(status: &'a ClusterScopeRolloutStatus, spec: &RolloutActionSpec) -> Option<&'a RunStatus> {
+    run::runs_with_action(status, spec.action).into_iter().find(|run| run.run == spec.run)
+}
+
+/// Returns the accepted revision after a rollback of `revision`. `None` stands for the state before the rollout.
+pub(super) fn find_predecessor<'a>(status: &'a ClusterScopeRolloutStatus, revision: &Revision) -> Option<&'a Revision> {
+    match &status.rollback {
+        Some(accepted) if accepted.revision == *revision => accepted.previous_revision.as_ref(),
+        _ => status.accepted_revision.as_ref(),
     }
-    if available.is_none() {
+}
+
+fn plan_rollback(
+    rollout: &ClusterScopeRollout,
+    status: &ClusterScopeRolloutStatus,
+    spec: &RolloutActionSpec,
+    earlier: &[RolloutActionSpec],
+) -> Result<Effect> {
+    if find_run(status, spec).is_none() {
         let is_abort = spec.action == ActionKind::Abort;
         ensure!(!is_abort || is_observed(rollout), "the spec has just changed, so a run may be starting. Try again");
         if status.quarantined_revisions.contains(&spec.revision) {
@@ -145,11 +223,7 @@ fn plan_action(
             format_revision(status, &spec.revision)
         );
     }
-    let previous = match &status.rollback {
-        Some(accepted) if accepted.revision == spec.revision => &accepted.previous_revision,
-        _ => &status.accepted_revision,
-    };
-    Ok(Effect::RollBackTo(match previous {
+    Ok(Effect::RollBackTo(match find_predecessor(status, &spec.revision) {
         _ if run::has_earlier_runs(status) => "the previous revision of each stage".to_owned(),
         Some(previous) if *previous == spec.revision => bail!("the revision has no predecessor to return to; use undo"),
         Some(previous) => format_revision(status, previous),
@@ -192,6 +266,48 @@ mod tests {
         assert!(matches!(rollback.plan(&rejected, &[]).unwrap().effect, Effect::Skip(_)));
         let before_hotfix = RolloutActionSpec { revision: Revision("bad".into()), ..plan.action.unwrap() };
         assert!(rollback.plan(&accepted, &[before_hotfix]).is_err());
+    }
+
+    #[test]
+    fn approval_is_bound_to_the_listed_revision_and_step() {
+        let at = |reason: &'static str, actions: &'static [&str]| {
+            rollout(move |revision| {
+                let run = json!({"run": 2, "revision": revision, "stage": "prod", "step": 1, "approval": "Required",
+                                 "waitingOn": {"reason": reason, "message": ""}, "availableActions": actions});
+                json!({"runs": [run]})
+            })
+        };
+        let plan = |stage, step, rollout: &ClusterScopeRollout| {
+            action(ActionRequest::Approve { stage, step, revision: None }).plan(rollout, &[]).unwrap()
+        };
+        let waiting = at("Approval", &["Approve"]);
+        let listed = plan(None, None, &waiting);
+        let spec = listed.action.unwrap();
+        assert_eq!((spec.revision, spec.run, spec.stage.as_str(), spec.step), (listed.revision, 2, "prod", 1));
+        assert!(plan(Some("qa"), None, &waiting).action.is_none());
+        assert!(plan(None, None, &at("Pause", &[])).action.is_none());
+        assert!(plan(None, Some(1), &at("Pause", &[])).action.is_some());
+        assert!(plan(None, None, &rollout(|_| json!({"phase": "Succeeded"}))).action.is_none());
+    }
+
+    #[test]
+    fn expedite_and_retry_skip_the_rollouts_that_do_not_need_them() {
+        let offering = |actions: &'static [&str], outdated: bool| {
+            rollout(move |revision| {
+                json!({"revisions": [{"revision": revision, "availableActions": actions}],
+                       "analysisTemplates": [{"name": "t", "generation": 1, "outdated": outdated}]})
+            })
+        };
+        let expedite = action(ActionRequest::Expedite { revision: None });
+        let retry = action(ActionRequest::Retry { catch_up: false, revision: None });
+        assert!(expedite.needs_review());
+        assert_eq!(expedite.plan(&offering(&["Expedite"], false), &[]).unwrap().effect, Effect::Expedite);
+        assert_eq!(retry.plan(&offering(&["Retry"], false), &[]).unwrap().effect, Effect::Retry);
+        for (operation, rollout) in
+            [(expedite, offering(&[], false)), (retry, offering(&[], false)), (retry, offering(&["Retry"], true))]
+        {
+            assert!(matches!(operation.plan(&rollout, &[]).unwrap().effect, Effect::Skip(_)));
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@ use crds::{ClusterNames, ImageMatches, ImageSearch, ImageUsage, WorkloadTotals};
 use crate::output::{align_columns, sanitize_line};
 
 /// Narrows a search to some rollouts. A rollout that the controller did not search has unknown images.
-pub(super) fn select_rollouts(search: &ImageSearch, names: Vec<String>) -> ImageSearch {
+pub(crate) fn select_rollouts(search: &ImageSearch, names: Vec<String>) -> ImageSearch {
     let reason = "the controller has no such rollout, or you may not view it";
     let missing = ImageMatches { images: Vec::new(), unknown: Some(reason.to_owned()) };
     let selected = names.into_iter().map(|name| {
@@ -16,7 +16,7 @@ pub(super) fn select_rollouts(search: &ImageSearch, names: Vec<String>) -> Image
 }
 
 /// Returns the rollouts that run a matching image, may run one, or have one in the spec.
-pub(super) fn affected_rollouts(search: &ImageSearch) -> impl Iterator<Item = &String> {
+pub(crate) fn affected_rollouts(search: &ImageSearch) -> impl Iterator<Item = &String> {
     let is_used = |usage: &ImageUsage| usage.in_spec || usage.running.count > 0 || usage.possible.count > 0;
     search.rollouts.iter().filter(move |(_, matches)| matches.images.iter().any(is_used)).map(|(name, _)| name)
 }
@@ -42,7 +42,7 @@ pub(super) fn format_matches(search: &ImageSearch) -> String {
 }
 
 /// Returns the reasons that the search may have missed an image.
-pub(super) fn list_gaps(search: &ImageSearch) -> Vec<String> {
+pub(crate) fn list_gaps(search: &ImageSearch) -> Vec<String> {
     let unknown = search.rollouts.iter().filter_map(|(name, matches)| {
         Some(sanitize_line(&format!("rollout {name} may run other images: {}", matches.unknown.as_ref()?)))
     });

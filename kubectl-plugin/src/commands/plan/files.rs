@@ -34,6 +34,8 @@ pub(crate) struct AppliedObjects {
     /// Errors for objects that could not be read or were rejected. As with `kubectl apply`, the other objects are still
     /// processed.
     pub errors: Vec<String>,
+    /// Whether an object is the result of a dry run.
+    pub has_dry_run: bool,
 }
 
 /// Reads the files and dry-runs each object in this project's API group. Other objects are ignored.
@@ -51,6 +53,7 @@ pub(crate) async fn read_files(
     let (rollout_objects, other_objects): (Vec<_>, Vec<_>) = objects.into_iter().partition(is_in_rollout_group);
     let mut applied = AppliedObjects { errors: read_error.into_iter().collect(), ..AppliedObjects::default() };
     for object in rollout_objects {
+        applied.has_dry_run |= needs_dry_run(&object);
         let result =
             if needs_dry_run(&object) { dry_run(connection, files, &object).await } else { Ok(object.0.clone()) };
         let result = match result {
