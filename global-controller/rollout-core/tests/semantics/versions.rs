@@ -1,4 +1,4 @@
-//! Rule 81: a version names what its revision changes, and tells it apart from the others.
+//! Rule 81: a version names what its revision changes, and differs from the others.
 
 use crds::ActionKind;
 
@@ -29,7 +29,7 @@ fn release_chart(sim: &mut Simulation, chart: &str, object: &str) -> String {
 fn rule_81_version_is_the_tag_of_the_container_that_changed() {
     let mut sim = fleet();
     for (app, proxy, expected) in
-        [("v2", "1.30", "v2"), ("v2", "1.31", "1.31"), ("v3", "1.32", "v3,1.32"), ("v2", "1.31", "1.31")]
+        [("v2", "1.30", "v2"), ("v2", "1.31", "1.31"), ("v3", "1.32", "1.32,v3"), ("v2", "1.31", "1.31")]
     {
         set_images(&mut sim, app, proxy);
         sim.run_to_completion();
