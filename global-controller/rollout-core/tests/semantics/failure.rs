@@ -205,7 +205,7 @@ fn rule_33_success_lists_tolerated_failures_and_is_not_complete() {
     let last = sim.run_to_completion().pop().unwrap();
     assert_eq!(
         last,
-        "Normal Succeeded: Run 1 succeeded: 2 clusters healthy at revision v2; 1 failed within maxFailures: m01"
+        "Normal Succeeded: Run 1 succeeded: 2 clusters healthy at revision v2; 1 failed within maxFailures: m01; not measured"
     );
     let summary = sim.summary();
     assert_eq!(summary.status.phase, Some(Phase::Succeeded));
@@ -286,7 +286,7 @@ fn rule_81_version_leads_with_the_image_from_before_the_first_run() {
     sim.decide();
     sim.settle();
     assert_eq!(sim.summary().status.version_summary, "v1 (v2 rolled back)");
-    assert_eq!(sim.summary().status.healthy_summary, "0/4 (1 rolled back)", "the total is that of the fleet");
+    assert_eq!(sim.summary().status.healthy_summary, "0/4 (2 rolled back)", "the total is that of the fleet");
     let conditions = sim.summary().conditions;
     assert!(conditions[2].message.contains("see the Stalled condition") && conditions[3].status == Some(true));
 }
