@@ -13,7 +13,7 @@ spec:
   rolloutStrategy:
     canary:
       steps:
-      - {setWeight: 10, pause: 300}
+      - {setWeight: 10, pause: 5m}
   analysis:
     alerts:
       match: {severity: critical}

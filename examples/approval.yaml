@@ -14,5 +14,5 @@ spec:
     canary:
       steps:
       - setWeight: 10
-        pause: 300
+        pause: 5m
         approval: Required  # after the pause, wait for a user to approve

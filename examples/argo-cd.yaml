@@ -15,7 +15,7 @@ spec:
   rolloutStrategy:
     canary:
       steps:
-      - {setWeight: 10, pause: 300}
+      - {setWeight: 10, pause: 5m}
   analysis:
     successRate:
       workloads:  # what the Application deploys

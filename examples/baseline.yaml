@@ -13,10 +13,10 @@ spec:
   rolloutStrategy:
     canary:
       steps:
-      - {setWeight: 10, pause: 300}
-      - {setWeight: 50, pause: 300}
+      - {setWeight: 10, pause: 5m}
+      - {setWeight: 50, pause: 5m}
   analysis:
-    interval: 60
+    interval: 1m
     successRate: {}  # also check the default success rate
     metrics:
     - name: more-errors-than-yesterday

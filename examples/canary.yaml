@@ -11,5 +11,5 @@ spec:
   rolloutStrategy:
     canary:
       steps:
-      - {setWeight: 10, pause: 300}  # 10% of the clusters, then 5 minutes of analysis
-      - {setWeight: 50, pause: 300}  # 50%, more analysis, then the rest
+      - {setWeight: 10, pause: 5m}  # 10% of the clusters, then 5 minutes of analysis
+      - {setWeight: 50, pause: 5m}  # 50%, more analysis, then the rest

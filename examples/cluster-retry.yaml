@@ -13,8 +13,8 @@ spec:
   rolloutStrategy:
     canary:
       steps:
-      - {setWeight: 10, pause: 300}  # a canary that is alone has no other updated cluster to compare with
-      - {setWeight: 50, pause: 300}
-      soakSeconds: 600               # a cluster that is retried in the last wave must pass for this long
+      - {setWeight: 10, pause: 5m}  # a canary that is alone has no other updated cluster to compare with
+      - {setWeight: 50, pause: 5m}
+      soak: 10m               # a cluster that is retried in the last wave must pass for this long
   rollback:
     retry: Once                      # the default; with Never, any failure rejects the release

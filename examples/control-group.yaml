@@ -13,7 +13,7 @@ spec:
   rolloutStrategy:
     canary:
       steps:
-      - {setWeight: 10, pause: 600}
+      - {setWeight: 10, pause: 10m}
   analysis:
     compare:
       with: NotYetUpdated

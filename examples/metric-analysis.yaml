@@ -13,9 +13,9 @@ spec:
   rolloutStrategy:
     canary:
       steps:
-      - {setWeight: 10, pause: 300}
+      - {setWeight: 10, pause: 5m}
   analysis:
-    interval: 30
+    interval: 30s
     successRate:
       minimum: "99%"
       maxSlowdown: 2x  # of the mean request duration; the default is 1.5x

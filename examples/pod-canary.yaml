@@ -13,6 +13,6 @@ spec:
   rolloutStrategy:
     canary:
       steps:
-      - {setWeight: 10, pods: 1, pause: 300}  # one pod in each cluster of the first wave
-      - {setWeight: 10, pause: 300}           # then all their pods
-      - {setWeight: 50, pause: 300}
+      - {setWeight: 10, pods: 1, pause: 5m}  # one pod in each cluster of the first wave
+      - {setWeight: 10, pause: 5m}           # then all their pods
+      - {setWeight: 50, pause: 5m}

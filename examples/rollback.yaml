@@ -15,7 +15,7 @@ spec:
     maxFailures: 1                # the second failed cluster fails the run
     canary:
       steps:
-      - {setWeight: 10, pause: 300}
+      - {setWeight: 10, pause: 5m}
   rollback:
     mode: Automatic
     maxConcurrency: 50%

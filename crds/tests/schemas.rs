@@ -86,8 +86,8 @@ fn crds_are_cluster_scoped_with_status_and_short_names() {
         .collect();
     let expected = [
         ("ClusterScopeRollout", "csro"),
-        ("MemberCluster", "mc"),
-        ("RolloutAction", "ra"),
+        ("MemberCluster", "romc"),
+        ("RolloutAction", "roact"),
         ("RolloutAnalysisTemplate", "roat"),
         ("RolloutPolicy", "ropol"),
         ("RolloutStrategy", "rostrat"),
@@ -101,6 +101,20 @@ fn crds_are_cluster_scoped_with_status_and_short_names() {
             !matches!(short, "roat" | "ropol" | "rostrat")
         ))
     );
+}
+
+#[test]
+fn names_shadow_no_common_resource() {
+    // kubectl prefers a category to a resource, and picks one of two resources with the same short name. These belong to Argo,
+    // Flagger, Flux, Istio, OpenShift, KubeFleet, Open Cluster Management, Cluster API and Kubernetes itself.
+    let taken = "all rollout rollouts ro ar at cat exp app apps appset canary ks hr gitrepo fluxcd ra pa ap vs dr gw se \
+                 mc mcp cluster clusters cl crp mcl mw ma md ms rs rc cs sa sc";
+    for (file, crd) in crds::custom_resource_definitions() {
+        let names = crd.spec.names;
+        for name in names.short_names.into_iter().chain(names.categories).flatten() {
+            assert!(!taken.split_whitespace().any(|other| other == name), "{file}: {name}");
+        }
+    }
 }
 
 #[test]

@@ -43,7 +43,7 @@ fn minimal_rollout_parses_with_defaults() {
         .collect();
     assert_eq!(steps, [(10, Some(Seconds(300))), (50, None)]);
     assert_eq!(spec.rollout_strategy.as_ref().unwrap().max_concurrency, IntOrPercent::Percent(10));
-    assert_eq!(spec.rollout_strategy.as_ref().unwrap().progress_deadline_seconds, 600);
+    assert_eq!(spec.rollout_strategy.as_ref().unwrap().progress_deadline_seconds.0, 600);
 }
 
 #[test]

@@ -3,13 +3,13 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+0ebb78da
+    rollout.example.com/release: 0.1.0+b24b89d4
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
   names:
     categories:
-    - rollouts
+    - clusterrollout-api
     kind: ClusterScopeRollout
     plural: clusterscoperollouts
     shortNames:
@@ -38,9 +38,9 @@ spec:
       jsonPath: .status.weight
       name: Weight
       type: integer
-    - description: Clusters that are healthy at the revision, out of all planned clusters
+    - description: Clusters that are updated to the revision and healthy, out of all planned clusters
       jsonPath: .status.healthySummary
-      name: Healthy
+      name: Updated
       type: string
     - description: Reason that the rollout is waiting
       jsonPath: .status.waitingOn.reason
@@ -131,12 +131,16 @@ spec:
                           silentSeconds:
                             default: 300
                             description: |-
-                              The time without a notification after which the alert is considered missing, in seconds. Must be greater than
-                              Alertmanager's repeat_interval for the alert. 30 to 86400. Defaults to 300.
-                            format: int64
+                              The time without a notification after which the alert is considered missing, as seconds or a string such as 5m. Must
+                              be greater than Alertmanager's repeat_interval for the alert. 30s to 24h. Defaults to 5m.
                             maximum: 86400.0
                             minimum: 30.0
-                            type: integer
+                            nullable: true
+                            pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                            x-kubernetes-int-or-string: true
+                            x-kubernetes-validations:
+                            - message: must be 30s to 24h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                              rule: type(self) in [int] || (duration(self) >= duration('30s') && duration(self) <= duration('86400s'))
                         type: object
                     required:
                     - match
@@ -585,7 +589,7 @@ spec:
                         type: integer
                       minimum:
                         description: |-
-                          The minimum success rate, from "0%" to "100%" with up to four decimal places. Defaults to the controller's
+                          The minimum success rate: "0%", or "1%" to "100%" with up to four decimal places. Defaults to the controller's
                           configured value, which is "99.5%" unless overridden.
                         maxLength: 9
                         nullable: true
@@ -652,6 +656,10 @@ spec:
                       message: set either convention, or good and total
                       reason: FieldValueInvalid
                       rule: '!(has(self.convention) && has(self.good))'
+                    - fieldPath: .minimum
+                      message: a minimum below 1% would pass almost any release; for a ratio of 0.99, write 99%
+                      reason: FieldValueInvalid
+                      rule: '!has(self.minimum) || !self.minimum.matches(''^0[.]0*[1-9]'')'
                   templates:
                     description: |-
                       The RolloutAnalysisTemplates that are measured in addition to the metrics here. Their metrics are named
@@ -1198,16 +1206,19 @@ spec:
                     description: The canary steps and the final soak, as a single stage that has all clusters. Mutually exclusive with stages.
                     nullable: true
                     properties:
-                      soakSeconds:
+                      soak:
                         description: |-
-                          The time that all clusters must stay healthy before the rollout has Succeeded, in seconds. The soak ends the
-                          final step, after any pause and approval of that step. 0 to 2592000 (30 days). Defaults to the longest pause in
-                          steps. A rollout with an analysis and no pause soaks for 60s if this is unset or 0.
-                        format: int64
+                          The time that all clusters must stay healthy before the rollout has Succeeded, as seconds or a string such as
+                          90s, 15m or 24h. The soak ends the final step, after any pause and approval of that step. At most 720h. Defaults to
+                          the longest pause in steps. A rollout with an analysis and no pause soaks for 60s if this is unset or 0.
                         maximum: 2592000.0
                         minimum: 0.0
                         nullable: true
-                        type: integer
+                        pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                        x-kubernetes-int-or-string: true
+                        x-kubernetes-validations:
+                        - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                          rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
                       steps:
                         description: |-
                           The steps, in order. If the last one sets pods, or a setWeight below 100, an implicit final step to 100% follows.
@@ -1229,6 +1240,13 @@ spec:
                               minimum: 0.0
                               nullable: true
                               pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                              properties:
+                                duration:
+                                  description: Not supported. Unlike in Argo Rollouts, pause is the duration itself.
+                                  enum:
+                                  - 'none; a pause belongs to the step that sets the weight, as in {setWeight: 10, pause: 10m}'
+                                  nullable: true
+                                  x-kubernetes-int-or-string: true
                               x-kubernetes-int-or-string: true
                               x-kubernetes-validations:
                               - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
@@ -1304,13 +1322,17 @@ spec:
                   minReadySeconds:
                     default: 5
                     description: |-
-                      The minimum time that a cluster must be continuously healthy before it counts as healthy, in seconds. Until then
-                      it counts as updating. This time counts toward progressDeadlineSeconds and must be less than it. 0 to 86399.
-                      Defaults to 5, which catches a container that has no readiness probe and exits at once.
-                    format: int64
-                    maximum: 86399.0
+                      The minimum time that a cluster must be continuously healthy before it counts as healthy, as seconds or a string
+                      such as 1m. Until then it counts as updating. This time counts toward progressDeadlineSeconds and must be less than it.
+                      Defaults to 5s, which catches a container that has no readiness probe and exits at once.
+                    maximum: 86400.0
                     minimum: 0.0
-                    type: integer
+                    nullable: true
+                    pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: must be 0s to 24h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                      rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('86400s'))
                   onNewRevision:
                     default: Supersede
                     description: |-
@@ -1374,13 +1396,17 @@ spec:
                   progressDeadlineSeconds:
                     default: 600
                     description: |-
-                      The maximum time for which a cluster's update or rollback may make no progress, in seconds. As in a Deployment,
-                      each replaced pod restarts this time. A cluster that exceeds it has failed. It also limits the recovery from a
-                      disruption later in the run, such as scaling, a node drain, an eviction or a restart. 1 to 86400. Defaults to 600.
-                    format: int64
+                      The maximum time for which a cluster's update or rollback may make no progress, as seconds or a string such as
+                      10m. As in a Deployment, each replaced pod restarts this time. A cluster that exceeds it has failed. It also limits the recovery from a
+                      disruption later in the run, such as scaling, a node drain, an eviction or a restart. 1s to 24h. Defaults to 10m.
                     maximum: 86400.0
                     minimum: 1.0
-                    type: integer
+                    nullable: true
+                    pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: must be 1s to 24h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                      rule: type(self) in [int] || (duration(self) >= duration('1s') && duration(self) <= duration('86400s'))
                   stages:
                     description: |-
                       The groups of clusters to update, in order, such as staging and then production. A cluster belongs to the first
@@ -1448,12 +1474,16 @@ spec:
                                     silentSeconds:
                                       default: 300
                                       description: |-
-                                        The time without a notification after which the alert is considered missing, in seconds. Must be greater than
-                                        Alertmanager's repeat_interval for the alert. 30 to 86400. Defaults to 300.
-                                      format: int64
+                                        The time without a notification after which the alert is considered missing, as seconds or a string such as 5m. Must
+                                        be greater than Alertmanager's repeat_interval for the alert. 30s to 24h. Defaults to 5m.
                                       maximum: 86400.0
                                       minimum: 30.0
-                                      type: integer
+                                      nullable: true
+                                      pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                                      x-kubernetes-int-or-string: true
+                                      x-kubernetes-validations:
+                                      - message: must be 30s to 24h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                                        rule: type(self) in [int] || (duration(self) >= duration('30s') && duration(self) <= duration('86400s'))
                                   type: object
                               required:
                               - match
@@ -1902,7 +1932,7 @@ spec:
                                   type: integer
                                 minimum:
                                   description: |-
-                                    The minimum success rate, from "0%" to "100%" with up to four decimal places. Defaults to the controller's
+                                    The minimum success rate: "0%", or "1%" to "100%" with up to four decimal places. Defaults to the controller's
                                     configured value, which is "99.5%" unless overridden.
                                   maxLength: 9
                                   nullable: true
@@ -1969,6 +1999,10 @@ spec:
                                 message: set either convention, or good and total
                                 reason: FieldValueInvalid
                                 rule: '!(has(self.convention) && has(self.good))'
+                              - fieldPath: .minimum
+                                message: a minimum below 1% would pass almost any release; for a ratio of 0.99, write 99%
+                                reason: FieldValueInvalid
+                                rule: '!has(self.minimum) || !self.minimum.matches(''^0[.]0*[1-9]'')'
                             templates:
                               description: |-
                                 The RolloutAnalysisTemplates that are measured in addition to the metrics here. Their metrics are named
@@ -2140,6 +2174,13 @@ spec:
                                 minimum: 0.0
                                 nullable: true
                                 pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                                properties:
+                                  duration:
+                                    description: Not supported. Unlike in Argo Rollouts, pause is the duration itself.
+                                    enum:
+                                    - 'none; a pause belongs to the step that sets the weight, as in {setWeight: 10, pause: 10m}'
+                                    nullable: true
+                                    x-kubernetes-int-or-string: true
                                 x-kubernetes-int-or-string: true
                                 x-kubernetes-validations:
                                 - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
@@ -2207,20 +2248,24 @@ spec:
                   unhealthyGracePeriodSeconds:
                     default: 60
                     description: |-
-                      The time for which a cluster that was healthy in the run can be unhealthy before it fails, in seconds. It applies
-                      when a container cannot start or a pod stops being ready, and when the pods do not reveal the cause. If pods are
-                      only pending, starting, restarting or being replaced, progressDeadlineSeconds applies instead. 1 to 86400.
-                      Defaults to 60.
-                    format: int64
+                      The time for which a cluster that was healthy in the run can be unhealthy before it fails, as seconds or a string
+                      such as 5m. It applies when a container cannot start or a pod stops being ready, and when the pods do not reveal the cause. If pods are
+                      only pending, starting, restarting or being replaced, progressDeadlineSeconds applies instead. 1s to 24h.
+                      Defaults to 1m.
                     maximum: 86400.0
                     minimum: 1.0
-                    type: integer
+                    nullable: true
+                    pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: must be 1s to 24h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                      rule: type(self) in [int] || (duration(self) >= duration('1s') && duration(self) <= duration('86400s'))
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .minReadySeconds
                   message: minReadySeconds must be less than progressDeadlineSeconds
                   reason: FieldValueInvalid
-                  rule: self.minReadySeconds < self.progressDeadlineSeconds
+                  rule: '(type(self.minReadySeconds) in [int] ? int(self.minReadySeconds) : duration(self.minReadySeconds).getSeconds()) < (type(self.progressDeadlineSeconds) in [int] ? int(self.progressDeadlineSeconds) : duration(self.progressDeadlineSeconds).getSeconds())'
                 - message: exactly one of canary and stages is required
                   reason: FieldValueInvalid
                   rule: has(self.canary) != has(self.stages)
@@ -2831,9 +2876,15 @@ spec:
                 default: ''
                 description: |-
                   The number of clusters that are healthy at the revision out of all planned clusters, for display, such as "5/10"
-                  or "5/10 (2 partial)". In the phase RolledBack, it describes what the clusters run again, such as "4/4 at ab12cd3".
+                  or "5/10 (2 partial)". It is the column UPDATED, and says nothing about clusters on other revisions. After a
+                  rollback, it adds what the clusters run again, such as "0/4 (4 healthy at v1)" or "0/4 (1 rolled back)".
                 maxLength: 40
                 type: string
+              notMeasured:
+                description: |-
+                  Whether acceptedRevision succeeded although no analysis had passed: its run had no pause or only timers, was expedited,
+                  or changed nothing. Only the health of the pods was checked.
+                type: boolean
               observedGeneration:
                 default: 0
                 description: The metadata.generation that this status reflects, or -1 until the controller has seen the rollout.
@@ -2970,6 +3021,10 @@ spec:
                       description: The commit, from the rollout's org.opencontainers.image.revision annotation.
                       maxLength: 64
                       type: string
+                    declaredVersion:
+                      description: The rollout's org.opencontainers.image.version annotation, such as the version of a chart. Unset for images.
+                      maxLength: 64
+                      type: string
                     revision:
                       description: The hash of the payload.
                       maxLength: 64
@@ -2980,8 +3035,8 @@ spec:
                       type: string
                     version:
                       description: |-
-                        The display name: the image tag or, for manifests and fields, the rollout's org.opencontainers.image.version annotation.
-                        Without that annotation, it is the image tag of the first workload. Unset if unknown.
+                        The display name: declaredVersion if that is new, or else the tags of the images that the revision changes. If an
+                        earlier revision has the same name, the start of the hash follows, as in v2+ccaf0e5. Unset if unknown.
                       maxLength: 64
                       type: string
                   required:
@@ -3015,6 +3070,16 @@ spec:
                 required:
                 - revision
                 type: object
+              rolledBackImages:
+                description: |-
+                  The images that users have rolled back, oldest first. A new revision with one of them waits for resume. At most 64
+                  are listed.
+                items:
+                  maxLength: 512
+                  type: string
+                maxItems: 64
+                type: array
+                x-kubernetes-list-type: atomic
               run:
                 default: 0
                 description: The number of the current run, starting at 1. A run is one attempt to bring the fleet to a revision.

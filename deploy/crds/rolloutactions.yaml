@@ -3,17 +3,17 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+0784810c
+    rollout.example.com/release: 0.1.0+e52c24ba
   name: rolloutactions.rollout.example.com
 spec:
   group: rollout.example.com
   names:
     categories:
-    - rollouts
+    - clusterrollout-api
     kind: RolloutAction
     plural: rolloutactions
     shortNames:
-    - ra
+    - roact
     singular: rolloutaction
   scope: Cluster
   versions:

@@ -3,13 +3,13 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+d3e23000
+    rollout.example.com/release: 0.1.0+fd0505b2
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
   names:
     categories:
-    - rollouts
+    - clusterrollout-api
     kind: RolloutAssignment
     plural: rolloutassignments
     shortNames:

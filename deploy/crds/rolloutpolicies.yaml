@@ -3,13 +3,13 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+1a9755cb
+    rollout.example.com/release: 0.1.0+5d19dd8c
   name: rolloutpolicies.rollout.example.com
 spec:
   group: rollout.example.com
   names:
     categories:
-    - rollouts
+    - clusterrollout-api
     kind: RolloutPolicy
     plural: rolloutpolicies
     shortNames:

@@ -34,7 +34,7 @@ metadata: {name: checkout}
 spec:
   targetClusters: [member-1]
   workload: {kind: Deployment, namespace: shop, name: checkout, images: {app: 'registry.example.com/checkout:v2'}}
-  rolloutStrategy: {canary: {steps: [{setWeight: 100}], soakSeconds: 0}}
+  rolloutStrategy: {canary: {steps: [{setWeight: 100}], soak: 0}}
 ";
 
 #[tokio::main]

@@ -57,7 +57,7 @@ async fn run_is_one_trace_and_survives_collector_outage() {
     collector.start().await.unwrap();
 
     let playground = start_fleet(Options { collector: Some(address), ..Options::new(dir.path(), 2, 1) }).await;
-    let strategy = "{canary: {steps: [{setWeight: 50, pause: 2}], soakSeconds: 1}}";
+    let strategy = "{canary: {steps: [{setWeight: 50, pause: 2}], soak: 1}}";
     let checkout = |image| rollout("checkout", "clusterSelector: {matchLabels: {env: prod}}", image, strategy);
     apply(&playground, &checkout(V2)).await;
     wait_for_phase(&playground, "checkout", Phase::Succeeded).await;

@@ -57,7 +57,7 @@ async fn installation_guide_leads_from_release_to_first_rollout() {
     for block in installation_blocks() {
         // Simulated pods serve no requests, so this is the guide's variant without Prometheus.
         let block = block.replace("--set prometheus.url=http://prometheus.monitoring:9090", "");
-        shell.run(&format!("PATH=$PWD/bin:$PATH\n{}", block.replace(", pause: 60", ""))).await;
+        shell.run(&format!("PATH=$PWD/bin:$PATH\n{}", block.replace(", pause: 1m", ""))).await;
     }
     assert_eq!(fleet.generations().await, [2, 2], "each member is changed once");
     let get = ["get", "daemonset", "-n", "rollout-system", "cluster-agent", "-o=jsonpath={..nodeSelector}"];

@@ -182,9 +182,9 @@ pub(crate) enum Command {
     ///
     /// Exits with 5 if the revision needs a user, as for an approval, a pause or a missing permission.
     ///
-    /// With files, waits for the revision of each rollout in them. If the output of kubectl apply -o json has several
-    /// rollouts, those that the apply left unchanged are skipped. Other files do not show what was changed, so all of their
-    /// rollouts count. They get a server-side dry run, which requires the same permissions as kubectl apply.
+    /// With files, waits for the revision of each rollout in them. Of several rollouts, those that the last kubectl apply
+    /// left unchanged are skipped. The output of kubectl apply -o json shows that exactly. Other files get a server-side dry
+    /// run, which requires the same permissions as kubectl apply, and the times of the writes decide.
     #[command(visible_alias = "status")]
     #[command(after_help = "Examples:
   # Wait up to 30 minutes for the rollout checkout, for example in a CI job

@@ -1,6 +1,7 @@
 //! The subcommands.
 
 pub(crate) mod action;
+pub(crate) mod adopt;
 pub(crate) mod bulk;
 pub(crate) mod can_i;
 pub(crate) mod changes;

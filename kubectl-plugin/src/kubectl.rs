@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Output, Stdio};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, anyhow};
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
@@ -34,6 +34,27 @@ pub(crate) fn member_connection(hub: &Connection, kubeconfig: Option<&Path>, con
         as_user: None,
         as_groups: Vec::new(),
     }
+}
+
+/// Returns the names of the contexts in the kubeconfig of `connection`.
+pub(crate) async fn list_contexts(connection: &Connection) -> Result<Vec<String>> {
+    let output = kubectl(connection).args(["config", "get-contexts", "--output=name"]).output().await;
+    let output = output.context(KUBECTL_NOT_FOUND)?;
+    let names = check_output(&output).map_err(|stderr| anyhow!("failed to read the kubeconfig: {stderr}"))?;
+    Ok(String::from_utf8_lossy(names).lines().map(str::to_owned).collect())
+}
+
+/// Returns the cluster's name in a context of EKS, GKE, eksctl or kubeadm, and any other context as it is. Nothing is
+/// rewritten, because the name has to match the `cluster` label of the member's metrics.
+pub(crate) fn derive_name(context: &str) -> &str {
+    if context.starts_with("arn:") {
+        return context.rsplit('/').next().unwrap_or(context);
+    }
+    if context.starts_with("gke_") {
+        return context.rsplit('_').next().unwrap_or(context);
+    }
+    let cluster = context.rsplit('@').next().unwrap_or(context);
+    if cluster.ends_with(".eksctl.io") { cluster.split('.').next().unwrap_or(cluster) } else { cluster }
 }
 
 /// Runs `command` with `input` on stdin.

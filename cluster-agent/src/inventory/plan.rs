@@ -199,7 +199,7 @@ fn hub_name_conflict(claim: &Claim<'_>) -> Warning {
 fn lost_credentials_reason(member: &str) -> String {
     let patch = json!({"spec": {"connection": {"type": "Agent", "kubeconfig": null}}});
     format!(
-        "its credentials are missing. Restore them, or switch the member to an agent: kubectl patch mc {member} --type=merge -p '{patch}'"
+        "its credentials are missing. Restore them, or switch the member to an agent: kubectl patch membercluster {member} --type=merge -p '{patch}'"
     )
 }
 
@@ -212,7 +212,7 @@ pub(super) fn conflict_message(member: &ExistingMember, rival: &Owner) -> String
     // The name of a kubeconfig context can contain quotes.
     let patch = json!({"metadata": rival.to_metadata()}).to_string().replace('\'', r"'\''");
     format!(
-        "{} is not imported, because member {name} {holder}. Rename the cluster, or hand the member over: kubectl patch mc {name} --type=merge -p '{patch}'",
+        "{} is not imported, because member {name} {holder}. Rename the cluster, or hand the member over: kubectl patch membercluster {name} --type=merge -p '{patch}'",
         rival.origin,
         name = member.name,
     )

@@ -217,7 +217,7 @@ impl InventorySyncer {
         self.apply(member, body, CORDON_MANAGER).await?;
         tracing::warn!(member = member.name, origin, "cordoned a member that was removed from the inventory");
         let message = format!(
-            "{origin} no longer exists or has another name. The cluster is cordoned and its workloads are unchanged. To remove it, run: kubectl delete mc {}",
+            "{origin} no longer exists or has another name. The cluster is cordoned and its workloads are unchanged. To remove it, run: kubectl delete membercluster {}",
             member.name
         );
         Ok(self

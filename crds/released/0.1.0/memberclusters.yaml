@@ -3,17 +3,17 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+fe72b0d0
+    rollout.example.com/release: 0.1.0+5ccee8fe
   name: memberclusters.rollout.example.com
 spec:
   group: rollout.example.com
   names:
     categories:
-    - rollouts
+    - clusterrollout-api
     kind: MemberCluster
     plural: memberclusters
     shortNames:
-    - mc
+    - romc
     singular: membercluster
   scope: Cluster
   versions:

@@ -142,7 +142,7 @@ spec:
         name: db
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -283,7 +283,7 @@ spec:
         name: db
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -424,7 +424,7 @@ spec:
         name: db
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -535,7 +535,7 @@ spec:
       name: web
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - pause: 1
         setWeight: 33
@@ -647,7 +647,7 @@ spec:
       name: web
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - pause: 1
         setWeight: 33
@@ -729,7 +729,7 @@ spec:
       name: web
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - pause: 1
         setWeight: 33
@@ -806,7 +806,7 @@ spec:
           app: issuer
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -876,7 +876,7 @@ spec:
       size: 2
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -940,7 +940,7 @@ spec:
       port: 1
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -1002,7 +1002,7 @@ spec:
       version: one
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -1066,7 +1066,7 @@ spec:
       port: 2
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -1127,7 +1127,7 @@ spec:
       version: two
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -1190,7 +1190,7 @@ spec:
       size: 3
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -1253,7 +1253,7 @@ spec:
       size: 1
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -1315,7 +1315,7 @@ spec:
       name: web
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - pause: 1
         setWeight: 33
@@ -1378,7 +1378,7 @@ spec:
       size: 3
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -1437,7 +1437,7 @@ spec:
           terminationGracePeriodSeconds: 1
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -1496,7 +1496,7 @@ spec:
           terminationGracePeriodSeconds: 1
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -1553,7 +1553,7 @@ spec:
       size: 3
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -1610,7 +1610,7 @@ spec:
       size: 4
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -1666,7 +1666,7 @@ spec:
       name: web
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - pause: 1
         setWeight: 33
@@ -1722,7 +1722,7 @@ spec:
         name: app
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -1777,7 +1777,7 @@ spec:
         name: app
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -1830,7 +1830,7 @@ spec:
       namespace: blocked
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -1883,7 +1883,7 @@ spec:
       namespace: blocked
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -1936,7 +1936,7 @@ spec:
       size: 3
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -1991,7 +1991,7 @@ spec:
       name: web
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - pause: 1
         setWeight: 33
@@ -2046,7 +2046,7 @@ spec:
       name: web
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - pause: 1
         setWeight: 33
@@ -2098,7 +2098,7 @@ spec:
         type: RollingUpdate
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -2149,7 +2149,7 @@ spec:
         type: RollingUpdate
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -2200,7 +2200,7 @@ spec:
         type: RollingUpdate
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -2253,7 +2253,7 @@ spec:
         app: app
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -2296,7 +2296,7 @@ spec:
           terminationGracePeriodSeconds: 1
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -2339,7 +2339,7 @@ spec:
           terminationGracePeriodSeconds: 1
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -2361,7 +2361,7 @@ spec:
       total: sum(increase(http_requests_total{cluster="{{cluster}}",workload="checkout"}[{{window}}])) or vector(0)
   rolloutStrategy:
     canary:
-      soakSeconds: 10
+      soak: 10
       steps:
       - pause: 15
         setWeight: 10
@@ -2390,7 +2390,7 @@ spec:
       total: sum(increase(http_requests_total{cluster="{{cluster}}",workload="checkout"}[{{window}}])) or vector(0)
   rolloutStrategy:
     canary:
-      soakSeconds: 10
+      soak: 10
       steps:
       - pause: 15
         setWeight: 10
@@ -2437,7 +2437,7 @@ spec:
           terminationGracePeriodSeconds: 1
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -2506,7 +2506,7 @@ spec:
           terminationGracePeriodSeconds: 1
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -2580,7 +2580,7 @@ spec:
       - Ingress
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -2620,7 +2620,7 @@ spec:
       namespace: moved
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -2658,7 +2658,7 @@ spec:
           restartPolicy: Never
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - pause: 1
         setWeight: 50
@@ -2696,7 +2696,7 @@ spec:
           restartPolicy: Never
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - pause: 1
         setWeight: 50
@@ -2734,7 +2734,7 @@ spec:
       namespace: shop
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - pause: 1
         setWeight: 50
@@ -2771,7 +2771,7 @@ spec:
           terminationGracePeriodSeconds: 1
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -2807,7 +2807,7 @@ spec:
           terminationGracePeriodSeconds: 1
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -2844,7 +2844,7 @@ spec:
           terminationGracePeriodSeconds: 1
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -2880,7 +2880,7 @@ spec:
           terminationGracePeriodSeconds: 1
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -2918,7 +2918,7 @@ spec:
       namespace: moved
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -2954,7 +2954,7 @@ spec:
           terminationGracePeriodSeconds: 1
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -3024,7 +3024,7 @@ spec:
           terminationGracePeriodSeconds: 1
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -3060,7 +3060,7 @@ spec:
           terminationGracePeriodSeconds: 1
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -3096,7 +3096,7 @@ spec:
           terminationGracePeriodSeconds: 1
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -3132,7 +3132,7 @@ spec:
           terminationGracePeriodSeconds: 1
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -3169,7 +3169,7 @@ spec:
       - port: 80
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -3204,7 +3204,7 @@ spec:
       type: NodePort
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -3238,7 +3238,7 @@ spec:
       type: NodePort
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -3269,7 +3269,7 @@ spec:
           restartPolicy: Never
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - pause: 1
         setWeight: 50
@@ -3291,7 +3291,7 @@ spec:
       app: mirror.example.com/checkout:never-ready-2
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - setWeight: 34
     progressDeadlineSeconds: 10
@@ -3326,7 +3326,7 @@ spec:
         uid: 6f0f3c9e-6d7e-4c55-9c3e-0f5b7c1d2a10
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 20
         setWeight: 50
@@ -3357,7 +3357,7 @@ spec:
           restartPolicy: Never
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - pause: 1
         setWeight: 50
@@ -3379,7 +3379,7 @@ spec:
       app: mirror.example.com/checkout:v2
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - setWeight: 34
     maxConcurrency: 3
@@ -3408,7 +3408,7 @@ spec:
     successRate: {}
   rolloutStrategy:
     canary:
-      soakSeconds: 10
+      soak: 10
       steps:
       - pause: 15
         setWeight: 10
@@ -3464,7 +3464,7 @@ spec:
       query: sum(lag{cluster="{{cluster}}"}
   rolloutStrategy:
     canary:
-      soakSeconds: 10
+      soak: 10
       steps:
       - pause: 15
         setWeight: 10
@@ -3500,7 +3500,7 @@ spec:
       storageClassName: gp3-typo
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -3529,7 +3529,7 @@ spec:
           restartPolicy: Never
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -3558,7 +3558,7 @@ spec:
       storageClassName: enlarged
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -3587,7 +3587,7 @@ spec:
       storageClassName: enlarged
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -3607,7 +3607,7 @@ spec:
     kind: CloneSet
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -3660,7 +3660,7 @@ spec:
     interval: 5
   rolloutStrategy:
     canary:
-      soakSeconds: 5
+      soak: 5
       steps:
       - pause: 40
         setWeight: 10
@@ -3688,7 +3688,7 @@ spec:
     interval: 5
   rolloutStrategy:
     canary:
-      soakSeconds: 5
+      soak: 5
       steps:
       - pause: 40
         setWeight: 10
@@ -3717,7 +3717,7 @@ spec:
         silentSeconds: 30
   rolloutStrategy:
     canary:
-      soakSeconds: 6
+      soak: 6
       steps:
       - pause: 45
         setWeight: 10
@@ -3745,7 +3745,7 @@ spec:
         silentSeconds: 30
   rolloutStrategy:
     canary:
-      soakSeconds: 6
+      soak: 6
       steps:
       - pause: 10
         setWeight: 10
@@ -3773,7 +3773,7 @@ spec:
         silentSeconds: 30
   rolloutStrategy:
     canary:
-      soakSeconds: 6
+      soak: 6
       steps:
       - pause: 60
         setWeight: 10
@@ -3798,7 +3798,7 @@ spec:
       argo: hub
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 33
@@ -3823,7 +3823,7 @@ spec:
       argo: hub
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 33
@@ -3848,7 +3848,7 @@ spec:
       address: http://127.0.0.1:9090/base
   rolloutStrategy:
     canary:
-      soakSeconds: 10
+      soak: 10
       steps:
       - pause: 15
         setWeight: 10
@@ -3875,7 +3875,7 @@ spec:
       operator: Exists
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 6
         setWeight: 10
@@ -3898,7 +3898,7 @@ spec:
     interval: 5
   rolloutStrategy:
     canary:
-      soakSeconds: 600
+      soak: 600
       steps:
       - setWeight: 100
     maxConcurrency: 1
@@ -3922,7 +3922,7 @@ spec:
   paused: true
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - setWeight: 100
     maxConcurrency: 1
@@ -3974,7 +3974,7 @@ spec:
       source: elsewhere
   rolloutStrategy:
     canary:
-      soakSeconds: 10
+      soak: 10
       steps:
       - pause: 15
         setWeight: 10
@@ -3997,7 +3997,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - pause: 600
         setWeight: 33
@@ -4025,7 +4025,7 @@ spec:
     onNoData: Rollback
   rolloutStrategy:
     canary:
-      soakSeconds: 10
+      soak: 10
       steps:
       - pause: 15
         setWeight: 10
@@ -4048,7 +4048,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - pause: 0
         setWeight: 33
@@ -4095,7 +4095,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -4119,7 +4119,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -4143,7 +4143,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -4191,7 +4191,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - setWeight: 100
     maxConcurrency: 1
@@ -4222,7 +4222,7 @@ spec:
       env: prod
   rolloutStrategy:
     canary:
-      soakSeconds: 10
+      soak: 10
       steps:
       - pause: 15
         setWeight: 10
@@ -4247,7 +4247,7 @@ spec:
       env: prod
   rolloutStrategy:
     canary:
-      soakSeconds: 10
+      soak: 10
       steps:
       - pause: 15
         setWeight: 10
@@ -4291,7 +4291,7 @@ spec:
     interval: 5
   rolloutStrategy:
     canary:
-      soakSeconds: 10
+      soak: 10
       steps:
       - pause: 15
         setWeight: 10
@@ -4316,7 +4316,7 @@ spec:
     interval: 5
   rolloutStrategy:
     canary:
-      soakSeconds: 10
+      soak: 10
       steps:
       - pause: 15
         setWeight: 10
@@ -4341,7 +4341,7 @@ spec:
     interval: 5
   rolloutStrategy:
     canary:
-      soakSeconds: 10
+      soak: 10
       steps:
       - pause: 15
         setWeight: 10
@@ -4366,7 +4366,7 @@ spec:
     interval: 5
   rolloutStrategy:
     canary:
-      soakSeconds: 10
+      soak: 10
       steps:
       - approval: Required
         setWeight: 10
@@ -4390,7 +4390,7 @@ spec:
     interval: 5
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 15
         setWeight: 50
@@ -4412,7 +4412,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 3600
+      soak: 3600
       steps:
       - approval: Required
         pause: 1
@@ -4444,7 +4444,7 @@ spec:
       namespace: shop
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - pause: 1
         setWeight: 50
@@ -4460,7 +4460,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 10
@@ -4492,7 +4492,7 @@ spec:
       namespace: dropped
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -4508,7 +4508,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - approval: Required
         pause: 1
@@ -4533,7 +4533,7 @@ spec:
     interval: 5
   rolloutStrategy:
     canary:
-      soakSeconds: 10
+      soak: 10
       steps:
       - pause: 15
         setWeight: 10
@@ -4555,7 +4555,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - approval: Required
         pause: 1
@@ -4581,7 +4581,7 @@ spec:
       env: prod
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - pause: 600
         setWeight: 25
@@ -4605,7 +4605,7 @@ spec:
       env: prod
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - pause: 0
         setWeight: 25
@@ -4628,7 +4628,7 @@ spec:
     interval: 5
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 15
         setWeight: 50
@@ -4652,7 +4652,7 @@ spec:
     interval: 5
   rolloutStrategy:
     canary:
-      soakSeconds: 10
+      soak: 10
       steps:
       - pause: 15
         setWeight: 10
@@ -4676,7 +4676,7 @@ spec:
     interval: 5
   rolloutStrategy:
     canary:
-      soakSeconds: 10
+      soak: 10
       steps:
       - pause: 15
         setWeight: 10
@@ -4729,7 +4729,7 @@ spec:
       namespace: renamed
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -4748,7 +4748,7 @@ spec:
       env: prod
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - pause: 0
         setWeight: 25
@@ -4769,7 +4769,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 3600
         setWeight: 10
@@ -4792,7 +4792,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 3600
         setWeight: 10
@@ -4815,7 +4815,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -4859,7 +4859,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 10
@@ -4882,7 +4882,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 10
@@ -4905,7 +4905,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 10
@@ -4928,7 +4928,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -4950,7 +4950,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -4975,7 +4975,7 @@ spec:
     minSamples: 1000
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 5
         setWeight: 50
@@ -4997,7 +4997,7 @@ spec:
   overrides: []
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - setWeight: 34
     maxConcurrency: 3
@@ -5027,7 +5027,7 @@ spec:
       namespace: renamed
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -5043,7 +5043,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -5090,7 +5090,7 @@ spec:
       env: fake
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - setWeight: 10
     maxConcurrency: 50%
@@ -5112,7 +5112,7 @@ spec:
       env: fake
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - setWeight: 10
     maxConcurrency: 50%
@@ -5131,7 +5131,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -5161,7 +5161,7 @@ spec:
       namespace: moved
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -5180,7 +5180,7 @@ spec:
       env: prod
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - setWeight: 10
     progressDeadlineSeconds: 15
@@ -5219,7 +5219,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -5241,7 +5241,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - pause: 1
         setWeight: 50
@@ -5266,7 +5266,7 @@ spec:
       env: prod
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - setWeight: 10
     progressDeadlineSeconds: 8
@@ -5284,7 +5284,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -5309,7 +5309,7 @@ spec:
       env: prod
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - setWeight: 10
     progressDeadlineSeconds: 8
@@ -5327,7 +5327,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 2
+      soak: 2
       steps:
       - pause: 1
         setWeight: 10
@@ -5371,7 +5371,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 50
@@ -5417,7 +5417,7 @@ spec:
       env: prod
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 34
@@ -5439,7 +5439,7 @@ spec:
       env: prod
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 34
@@ -5461,7 +5461,7 @@ spec:
       env: prod
   rolloutStrategy:
     canary:
-      soakSeconds: 1
+      soak: 1
       steps:
       - pause: 1
         setWeight: 34
@@ -5500,7 +5500,7 @@ metadata:
 spec:
   rolloutStrategy:
     canary:
-      soakSeconds: 0
+      soak: 0
       steps:
       - setWeight: 50
   targetClusters:

@@ -3,17 +3,17 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+c5fa9cc3
+    rollout.example.com/release: 0.1.0+e52c24ba
   name: rolloutactions.rollout.example.com
 spec:
   group: rollout.example.com
   names:
     categories:
-    - rollouts
+    - clusterrollout-api
     kind: RolloutAction
     plural: rolloutactions
     shortNames:
-    - ra
+    - roact
     singular: rolloutaction
   scope: Cluster
   versions:
@@ -71,10 +71,11 @@ spec:
             properties:
               action:
                 description: |-
-                  The action to perform. Approve: continues past a step whose approval is Required. Abort: ends the run and rolls
+                  The action to perform. Approve: continues past a step whose approval is Required, or ends the hold
+                  PodCanaryUnsupported if an approval guards the pods. Abort: ends the run and rolls
                   back every updated cluster. Retry: rolls out a rolled-back or failed revision again, reassigns it to clusters
                   whose failure was tolerated or that failed to catch up, or restarts expired deadlines. Resume: continues a run
-                  that is on hold with reason StoreRebuilt, EarlierRevisionRejected, RollbackBlocked, NoRequestMetrics,
+                  that waits with reason StoreRebuilt, EarlierRevisionRejected, RollbackBlocked, NoRequestMetrics, BaselineFailing,
                   PodCanaryUnsupported, PodCanaryNoTraffic, TrafficDropped, SlowerThanBaseline or EarlierStageFailing. AcceptHub:
                   accepts the current state of the hub, which releases all rollouts that are on hold with reason HubRestored.
                   Rollback: rejects a revision, during its run or after it, and rolls back every cluster that has it. For a first

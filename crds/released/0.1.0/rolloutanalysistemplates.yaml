@@ -3,13 +3,13 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+c6a0b87d
+    rollout.example.com/release: 0.1.0+252d2367
   name: rolloutanalysistemplates.rollout.example.com
 spec:
   group: rollout.example.com
   names:
     categories:
-    - rollouts
+    - clusterrollout-api
     kind: RolloutAnalysisTemplate
     plural: rolloutanalysistemplates
     shortNames:
@@ -85,12 +85,16 @@ spec:
                       silentSeconds:
                         default: 300
                         description: |-
-                          The time without a notification after which the alert is considered missing, in seconds. Must be greater than
-                          Alertmanager's repeat_interval for the alert. 30 to 86400. Defaults to 300.
-                        format: int64
+                          The time without a notification after which the alert is considered missing, as seconds or a string such as 5m. Must
+                          be greater than Alertmanager's repeat_interval for the alert. 30s to 24h. Defaults to 5m.
                         maximum: 86400.0
                         minimum: 30.0
-                        type: integer
+                        nullable: true
+                        pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|[{][{] *args[.]
+                        x-kubernetes-int-or-string: true
+                        x-kubernetes-validations:
+                        - message: must be 30s to 24h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                          rule: type(self) in [int] || self.startsWith('{{') || (duration(self) >= duration('30s') && duration(self) <= duration('86400s'))
                     type: object
                 required:
                 - match
@@ -524,8 +528,8 @@ spec:
                     type: string
                   minRequests:
                     description: |-
-                      The minimum number of requests for a verdict on a workload in a cluster. 1 to 1000000000. Defaults
-                      to the controller's configured value, which is 100 unless overridden.
+                      The minimum number of requests for a pass of a workload in a cluster. Five errors can fail it with fewer. 1 to
+                      1000000000. Defaults to the controller's configured value, which is 100 unless overridden.
                     format: int64
                     maximum: 1000000000.0
                     minimum: 1.0
@@ -533,7 +537,7 @@ spec:
                     type: integer
                   minimum:
                     description: |-
-                      The minimum success rate, from "0%" to "100%" with up to four decimal places. Defaults to the controller's
+                      The minimum success rate: "0%", or "1%" to "100%" with up to four decimal places. Defaults to the controller's
                       configured value, which is "99.5%" unless overridden.
                     maxLength: 80
                     nullable: true
@@ -600,6 +604,10 @@ spec:
                   message: set either convention, or good and total
                   reason: FieldValueInvalid
                   rule: '!(has(self.convention) && has(self.good))'
+                - fieldPath: .minimum
+                  message: a minimum below 1% would pass almost any release; for a ratio of 0.99, write 99%
+                  reason: FieldValueInvalid
+                  rule: '!has(self.minimum) || !self.minimum.matches(''^0[.]0*[1-9]'')'
             type: object
             x-kubernetes-validations:
             - fieldPath: .prometheus

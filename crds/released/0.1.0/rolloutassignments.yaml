@@ -3,13 +3,13 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+91479890
+    rollout.example.com/release: 0.1.0+fd0505b2
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
   names:
     categories:
-    - rollouts
+    - clusterrollout-api
     kind: RolloutAssignment
     plural: rolloutassignments
     shortNames:
@@ -448,9 +448,7 @@ spec:
                     maxProperties: 64
                     type: object
                   matchedRevision:
-                    description: |-
-                      A revision that the objects may have: the assigned one if they already matched it, or one that the cluster
-                      may have had when it left the rollout. If it is set, `revision` is unconfirmed.
+                    description: The assigned revision, if the objects already matched it. Restoring this state then does not remove that revision.
                     maxLength: 64
                     nullable: true
                     type: string
@@ -635,6 +633,11 @@ spec:
                       blocks it.
                     maxLength: 512
                     type: string
+                  outage:
+                    description: |-
+                      Whether a workload has lost all its ready pods, and its new pods cannot start. The cluster then fails without waiting for
+                      the progress deadline.
+                    type: boolean
                   partiallyApplied:
                     description: Whether part of the change was applied before the rest was rejected.
                     type: boolean
@@ -1136,6 +1139,11 @@ spec:
                     items:
                       description: The state of one workload before its update.
                       properties:
+                        faulty:
+                          default: 0
+                          description: How many of those were not ready or kept restarting. A pod canary tolerates as many among its old pods.
+                          format: int32
+                          type: integer
                         nodes:
                           description: The nodes that those pods were scheduled on or created for. At most 128.
                           items:
@@ -1146,6 +1154,11 @@ spec:
                         outdated:
                           default: 0
                           description: The number of pods with an earlier template.
+                          format: int32
+                          type: integer
+                        pods:
+                          default: 0
+                          description: The number of pods that were ready or trying to start.
                           format: int32
                           type: integer
                         restarts:

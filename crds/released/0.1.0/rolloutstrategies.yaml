@@ -3,13 +3,13 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+fc0f50f4
+    rollout.example.com/release: 0.1.0+66d4e7fb
   name: rolloutstrategies.rollout.example.com
 spec:
   group: rollout.example.com
   names:
     categories:
-    - rollouts
+    - clusterrollout-api
     kind: RolloutStrategy
     plural: rolloutstrategies
     shortNames:
@@ -37,16 +37,19 @@ spec:
                 description: The canary steps and the final soak, as a single stage that has all clusters. Mutually exclusive with stages.
                 nullable: true
                 properties:
-                  soakSeconds:
+                  soak:
                     description: |-
-                      The time that all clusters must stay healthy before the rollout has Succeeded, in seconds. The soak ends the
-                      final step, after any pause and approval of that step. 0 to 2592000 (30 days). Defaults to the longest pause in
-                      steps. A rollout with an analysis and no pause soaks for 60s if this is unset or 0.
-                    format: int64
+                      The time that all clusters must stay healthy before the rollout has Succeeded, as seconds or a string such as
+                      90s, 15m or 24h. The soak ends the final step, after any pause and approval of that step. At most 720h. Defaults to
+                      the longest pause in steps. A rollout with an analysis and no pause soaks for 60s if this is unset or 0.
                     maximum: 2592000.0
                     minimum: 0.0
                     nullable: true
-                    type: integer
+                    pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                      rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
                   steps:
                     description: |-
                       The steps, in order. If the last one sets pods, or a setWeight below 100, an implicit final step to 100% follows.
@@ -68,6 +71,13 @@ spec:
                           minimum: 0.0
                           nullable: true
                           pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                          properties:
+                            duration:
+                              description: Not supported. Unlike in Argo Rollouts, pause is the duration itself.
+                              enum:
+                              - 'none; a pause belongs to the step that sets the weight, as in {setWeight: 10, pause: 10m}'
+                              nullable: true
+                              x-kubernetes-int-or-string: true
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                           - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
@@ -143,13 +153,17 @@ spec:
               minReadySeconds:
                 default: 5
                 description: |-
-                  The minimum time that a cluster must be continuously healthy before it counts as healthy, in seconds. Until then
-                  it counts as updating. This time counts toward progressDeadlineSeconds and must be less than it. 0 to 86399.
-                  Defaults to 5, which catches a container that has no readiness probe and exits at once.
-                format: int64
-                maximum: 86399.0
+                  The minimum time that a cluster must be continuously healthy before it counts as healthy, as seconds or a string
+                  such as 1m. Until then it counts as updating. This time counts toward progressDeadlineSeconds and must be less than it.
+                  Defaults to 5s, which catches a container that has no readiness probe and exits at once.
+                maximum: 86400.0
                 minimum: 0.0
-                type: integer
+                nullable: true
+                pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                x-kubernetes-int-or-string: true
+                x-kubernetes-validations:
+                - message: must be 0s to 24h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                  rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('86400s'))
               onNewRevision:
                 default: Supersede
                 description: |-
@@ -213,13 +227,17 @@ spec:
               progressDeadlineSeconds:
                 default: 600
                 description: |-
-                  The maximum time for which a cluster's update or rollback may make no progress, in seconds. As in a Deployment,
-                  each replaced pod restarts this time. A cluster that exceeds it has failed. It also limits the recovery from a
-                  disruption later in the run, such as scaling, a node drain, an eviction or a restart. 1 to 86400. Defaults to 600.
-                format: int64
+                  The maximum time for which a cluster's update or rollback may make no progress, as seconds or a string such as
+                  10m. As in a Deployment, each replaced pod restarts this time. A cluster that exceeds it has failed. It also limits the recovery from a
+                  disruption later in the run, such as scaling, a node drain, an eviction or a restart. 1s to 24h. Defaults to 10m.
                 maximum: 86400.0
                 minimum: 1.0
-                type: integer
+                nullable: true
+                pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                x-kubernetes-int-or-string: true
+                x-kubernetes-validations:
+                - message: must be 1s to 24h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                  rule: type(self) in [int] || (duration(self) >= duration('1s') && duration(self) <= duration('86400s'))
               stages:
                 description: |-
                   The groups of clusters to update, in order, such as staging and then production. A cluster belongs to the first
@@ -287,12 +305,16 @@ spec:
                                 silentSeconds:
                                   default: 300
                                   description: |-
-                                    The time without a notification after which the alert is considered missing, in seconds. Must be greater than
-                                    Alertmanager's repeat_interval for the alert. 30 to 86400. Defaults to 300.
-                                  format: int64
+                                    The time without a notification after which the alert is considered missing, as seconds or a string such as 5m. Must
+                                    be greater than Alertmanager's repeat_interval for the alert. 30s to 24h. Defaults to 5m.
                                   maximum: 86400.0
                                   minimum: 30.0
-                                  type: integer
+                                  nullable: true
+                                  pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                                  x-kubernetes-int-or-string: true
+                                  x-kubernetes-validations:
+                                  - message: must be 30s to 24h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                                    rule: type(self) in [int] || (duration(self) >= duration('30s') && duration(self) <= duration('86400s'))
                               type: object
                           required:
                           - match
@@ -732,8 +754,8 @@ spec:
                               type: string
                             minRequests:
                               description: |-
-                                The minimum number of requests for a verdict on a workload in a cluster. 1 to 1000000000. Defaults
-                                to the controller's configured value, which is 100 unless overridden.
+                                The minimum number of requests for a pass of a workload in a cluster. Five errors can fail it with fewer. 1 to
+                                1000000000. Defaults to the controller's configured value, which is 100 unless overridden.
                               format: int64
                               maximum: 1000000000.0
                               minimum: 1.0
@@ -741,7 +763,7 @@ spec:
                               type: integer
                             minimum:
                               description: |-
-                                The minimum success rate, from "0%" to "100%" with up to four decimal places. Defaults to the controller's
+                                The minimum success rate: "0%", or "1%" to "100%" with up to four decimal places. Defaults to the controller's
                                 configured value, which is "99.5%" unless overridden.
                               maxLength: 9
                               nullable: true
@@ -808,6 +830,10 @@ spec:
                             message: set either convention, or good and total
                             reason: FieldValueInvalid
                             rule: '!(has(self.convention) && has(self.good))'
+                          - fieldPath: .minimum
+                            message: a minimum below 1% would pass almost any release; for a ratio of 0.99, write 99%
+                            reason: FieldValueInvalid
+                            rule: '!has(self.minimum) || !self.minimum.matches(''^0[.]0*[1-9]'')'
                         templates:
                           description: |-
                             The RolloutAnalysisTemplates that are measured in addition to the metrics here. Their metrics are named
@@ -979,6 +1005,13 @@ spec:
                             minimum: 0.0
                             nullable: true
                             pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                            properties:
+                              duration:
+                                description: Not supported. Unlike in Argo Rollouts, pause is the duration itself.
+                                enum:
+                                - 'none; a pause belongs to the step that sets the weight, as in {setWeight: 10, pause: 10m}'
+                                nullable: true
+                                x-kubernetes-int-or-string: true
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
                             - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
@@ -1046,20 +1079,24 @@ spec:
               unhealthyGracePeriodSeconds:
                 default: 60
                 description: |-
-                  The time for which a cluster that was healthy in the run can be unhealthy before it fails, in seconds. It applies
-                  when a container cannot start or a pod stops being ready, and when the pods do not reveal the cause. If pods are
-                  only pending, starting, restarting or being replaced, progressDeadlineSeconds applies instead. 1 to 86400.
-                  Defaults to 60.
-                format: int64
+                  The time for which a cluster that was healthy in the run can be unhealthy before it fails, as seconds or a string
+                  such as 5m. It applies when a container cannot start or a pod stops being ready, and when the pods do not reveal the cause. If pods are
+                  only pending, starting, restarting or being replaced, progressDeadlineSeconds applies instead. 1s to 24h.
+                  Defaults to 1m.
                 maximum: 86400.0
                 minimum: 1.0
-                type: integer
+                nullable: true
+                pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                x-kubernetes-int-or-string: true
+                x-kubernetes-validations:
+                - message: must be 1s to 24h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                  rule: type(self) in [int] || (duration(self) >= duration('1s') && duration(self) <= duration('86400s'))
             type: object
             x-kubernetes-validations:
             - fieldPath: .minReadySeconds
               message: minReadySeconds must be less than progressDeadlineSeconds
               reason: FieldValueInvalid
-              rule: self.minReadySeconds < self.progressDeadlineSeconds
+              rule: '(type(self.minReadySeconds) in [int] ? int(self.minReadySeconds) : duration(self.minReadySeconds).getSeconds()) < (type(self.progressDeadlineSeconds) in [int] ? int(self.progressDeadlineSeconds) : duration(self.progressDeadlineSeconds).getSeconds())'
             - message: exactly one of canary and stages is required
               reason: FieldValueInvalid
               rule: has(self.canary) != has(self.stages)

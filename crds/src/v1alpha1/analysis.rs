@@ -8,7 +8,7 @@ use kube::KubeSchema;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use super::duration::{Seconds, duration_schema, interval_schema};
+use super::duration::{Seconds, duration_schema, interval_schema, silence_schema};
 use super::metric::Metric;
 
 /// The metrics that are measured on each updated cluster from the time it is healthy. A failure rolls the run back at
@@ -199,11 +199,11 @@ pub struct Watchdog {
     #[serde(default = "default_watchdog")]
     #[schemars(length(min = 1, max = 128))]
     pub alertname: String,
-    /// The time without a notification after which the alert is considered missing, in seconds. Must be greater than
-    /// Alertmanager's repeat_interval for the alert. 30 to 86400. Defaults to 300.
+    /// The time without a notification after which the alert is considered missing, as seconds or a string such as 5m. Must
+    /// be greater than Alertmanager's repeat_interval for the alert. 30s to 24h. Defaults to 5m.
     #[serde(default = "default_silent_seconds")]
-    #[schemars(range(min = 30, max = 86_400))]
-    pub silent_seconds: i64,
+    #[schemars(schema_with = "silence_schema")]
+    pub silent_seconds: Seconds,
 }
 
 /// A reference to a Prometheus, either by its name in the controller's configuration or by an allowed address.
@@ -237,8 +237,9 @@ pub struct PrometheusRef {
 #[x_kube(validation = Rule::new("has(self.good) == has(self.total)").message("good and total must be set together; omit both to use the controller's default queries").reason(Reason::FieldValueInvalid).field_path(".good"))]
 #[x_kube(validation = Rule::new("!(has(self.maxSlowdown) && has(self.good))").message("maxSlowdown needs the queries of a convention; with good and total, check the duration in analysis.metrics").reason(Reason::FieldValueInvalid).field_path(".maxSlowdown"))]
 #[x_kube(validation = Rule::new("!(has(self.convention) && has(self.good))").message("set either convention, or good and total").reason(Reason::FieldValueInvalid).field_path(".convention"))]
+#[x_kube(validation = Rule::new("!has(self.minimum) || !self.minimum.matches('^0[.]0*[1-9]')").message("a minimum below 1% would pass almost any release; for a ratio of 0.99, write 99%").reason(Reason::FieldValueInvalid).field_path(".minimum"))]
 pub struct SuccessRate {
-    /// The minimum success rate, from "0%" to "100%" with up to four decimal places. Defaults to the controller's
+    /// The minimum success rate: "0%", or "1%" to "100%" with up to four decimal places. Defaults to the controller's
     /// configured value, which is "99.5%" unless overridden.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub minimum: Option<Percentage>,
@@ -360,8 +361,8 @@ fn default_watchdog() -> String {
     "Watchdog".to_owned()
 }
 
-fn default_silent_seconds() -> i64 {
-    300
+fn default_silent_seconds() -> Seconds {
+    Seconds(300)
 }
 
 /// A ratio that is stored in millionths and serialized as a percentage, such as "99.5%".

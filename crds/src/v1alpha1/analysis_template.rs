@@ -20,7 +20,7 @@ const MAX_REFERENCE_CHARS: u64 = 80;
     kind = "RolloutAnalysisTemplate",
     plural = "rolloutanalysistemplates",
     shortname = "roat",
-    category = "rollouts",
+    category = "clusterrollout-api",
     derive = "PartialEq",
     doc = "A RolloutAnalysisTemplate is an analysis that rollouts and stages reference in analysis.templates. A run pins its templates when it starts, so editing or deleting a template does not affect a run in progress.",
     validation = Rule::new("self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$') && size(self.metadata.name) <= 63").message("metadata.name must be a DNS label of at most 63 characters").reason(Reason::FieldValueInvalid),

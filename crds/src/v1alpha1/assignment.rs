@@ -35,7 +35,7 @@ use crate::{
     kind = "RolloutAssignment",
     plural = "rolloutassignments",
     shortname = "roas",
-    category = "rollouts",
+    category = "clusterrollout-api",
     status = "RolloutAssignmentStatus",
     derive = "PartialEq",
     doc = "A RolloutAssignment is the desired state that the hub has assigned to this cluster for one rollout. The agent writes and reconciles it. Users should treat it as read-only.",

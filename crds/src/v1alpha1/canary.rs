@@ -4,7 +4,7 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::duration::{Seconds, duration_schema};
+use super::duration::{Seconds, duration_schema, pause_schema};
 use super::int_or_percent::IntOrPercent;
 
 /// The canary steps and the final soak.
@@ -16,12 +16,12 @@ pub struct Canary {
     #[schemars(length(min = 1, max = 32), extend("x-kubernetes-list-type" = "atomic"))]
     #[x_kube(validation = Rule::new("self.map(step, step.setWeight).isSorted()").message("setWeight must not decrease from one step to the next").reason(Reason::FieldValueInvalid))]
     pub steps: Vec<Step>,
-    /// The time that all clusters must stay healthy before the rollout has Succeeded, in seconds. The soak ends the
-    /// final step, after any pause and approval of that step. 0 to 2592000 (30 days). Defaults to the longest pause in
-    /// steps. A rollout with an analysis and no pause soaks for 60s if this is unset or 0.
+    /// The time that all clusters must stay healthy before the rollout has Succeeded, as seconds or a string such as
+    /// 90s, 15m or 24h. The soak ends the final step, after any pause and approval of that step. At most 720h. Defaults to
+    /// the longest pause in steps. A rollout with an analysis and no pause soaks for 60s if this is unset or 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 0, max = 2_592_000))]
-    pub soak_seconds: Option<i64>,
+    #[schemars(schema_with = "duration_schema")]
+    pub soak: Option<Seconds>,
 }
 
 impl Canary {
@@ -48,7 +48,7 @@ pub struct Step {
     /// The time to wait after all clusters in the step are healthy, as seconds or a string such as 90s, 15m or 24h. At
     /// most 720h. Defaults to 0, so the run continues as soon as they are healthy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "duration_schema")]
+    #[schemars(schema_with = "pause_schema")]
     pub pause: Option<Seconds>,
     /// Whether the step needs manual approval. Required: after its pause, the step waits until a user approves it with
     /// a RolloutAction (action Approve). Until then, the run updates no more clusters or pods than the steps up to this one

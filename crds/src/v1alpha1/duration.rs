@@ -5,9 +5,11 @@ use std::str::FromStr;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 /// The longest pause, soak or rollback window: 30 days.
 pub const MAX_DURATION_SECONDS: i64 = 2_592_000;
+const DAY_SECONDS: i64 = 86_400;
 
 /// A whole number of seconds. It is read from an integer or from a string of hours, minutes and seconds (`90s`, `15m`,
 /// `1h30m`), and is written as an integer.
@@ -53,6 +55,35 @@ pub(super) fn duration_schema(_: &mut SchemaGenerator) -> Schema {
     bounded_schema(0, MAX_DURATION_SECONDS)
 }
 
+/// Returns the schema of a step's pause, which explains itself to a user who writes Argo's `pause: {duration: 10m}`.
+///
+/// The API server rejects unknown fields and wrong types before it runs a CEL rule, so only an `enum` can carry the advice.
+pub(super) fn pause_schema(generator: &mut SchemaGenerator) -> Schema {
+    let mut schema = duration_schema(generator);
+    let duration = json!({
+        "description": "Not supported. Unlike in Argo Rollouts, pause is the duration itself.",
+        "x-kubernetes-int-or-string": true,
+        "enum": ["none; a pause belongs to the step that sets the weight, as in {setWeight: 10, pause: 10m}"],
+    });
+    schema.insert("properties".to_owned(), json!({"duration": duration}));
+    schema
+}
+
+/// Returns the schema of a progress deadline or a grace period.
+pub(super) fn deadline_schema(_: &mut SchemaGenerator) -> Schema {
+    bounded_schema(1, DAY_SECONDS)
+}
+
+/// Returns the schema of `minReadySeconds`, which another rule keeps below the progress deadline.
+pub(super) fn min_ready_schema(_: &mut SchemaGenerator) -> Schema {
+    bounded_schema(0, DAY_SECONDS)
+}
+
+/// Returns the schema of the time after which a watchdog alert is missing.
+pub(super) fn silence_schema(_: &mut SchemaGenerator) -> Schema {
+    bounded_schema(30, DAY_SECONDS)
+}
+
 /// Returns the schema of the length of a deployment window.
 pub(super) fn positive_duration_schema(_: &mut SchemaGenerator) -> Schema {
     bounded_schema(1, MAX_DURATION_SECONDS)
@@ -89,7 +120,7 @@ fn bounded_schema(min: i64, max: i64) -> Schema {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{from_value, json};
+    use serde_json::from_value;
 
     use super::*;
 

@@ -21,7 +21,7 @@ pub const AUTHOR_ANNOTATION: &str = "rollout.example.com/author";
     kind = "RolloutPolicy",
     plural = "rolloutpolicies",
     shortname = "ropol",
-    category = "rollouts",
+    category = "clusterrollout-api",
     derive = "PartialEq",
     doc = "A RolloutPolicy restricts how and when rollouts update the clusters and namespaces that it selects. All matching policies apply, and no policy blocks a rollback.",
     validation = Rule::new("self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$') && size(self.metadata.name) <= 63").message("metadata.name must be a DNS label of at most 63 characters").reason(Reason::FieldValueInvalid),

@@ -48,7 +48,7 @@ impl Fleet {
     pub fn strategy(&self, pause: u32) -> Value {
         json!({
             "maxConcurrency": format!("{}%", self.arguments.max_concurrency),
-            "canary": {"steps": [{"setWeight": 100, "pause": pause}], "soakSeconds": 0},
+            "canary": {"steps": [{"setWeight": 100, "pause": pause}], "soak": 0},
         })
     }
 

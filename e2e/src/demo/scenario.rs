@@ -174,8 +174,8 @@ mod tests {
             |scenario: &Scenario| crds::yaml::from_str::<crds::ClusterScopeRollout>(&scenario.manifest).unwrap();
         let (good, bad) = (parse(&Scenario::good()), parse(&Scenario::never_ready()));
         assert_eq!(good.metadata.name, parse(&Scenario::failing_requests(None)).metadata.name);
-        assert_eq!(good.spec.rollout_strategy.as_ref().unwrap().progress_deadline_seconds, 600);
-        assert_eq!(bad.spec.rollout_strategy.as_ref().unwrap().progress_deadline_seconds, 15);
+        assert_eq!(good.spec.rollout_strategy.as_ref().unwrap().progress_deadline_seconds.0, 600);
+        assert_eq!(bad.spec.rollout_strategy.as_ref().unwrap().progress_deadline_seconds.0, 15);
         assert_eq!(good.metadata.name, bad.metadata.name, "both scenarios must use the same rollout");
         assert!(parse(&Scenario::slow_requests()).spec.analysis.is_some());
         assert_eq!(parse(&Scenario::pipeline()).spec.rollout_strategy.unwrap().stages.len(), 2);

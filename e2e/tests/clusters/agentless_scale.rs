@@ -136,7 +136,7 @@ async fn roll_out(
     names: &[String],
 ) {
     let started = Instant::now();
-    let canary = "{steps: [{setWeight: 10}], soakSeconds: 0}";
+    let canary = "{steps: [{setWeight: 10}], soak: 0}";
     let strategy = format!("{{maxConcurrency: \"50%\", maxUnreachable: {unreachable}, canary: {canary}}}");
     apply(playground, &rollout("scale", "clusterSelector: {matchLabels: {env: fake}}", image, &strategy)).await;
     wait_for_phase(playground, "scale", Phase::Succeeded).await;

@@ -20,8 +20,7 @@ const MEMBERS: [&str; 2] = [CANARY, "prod-us-west"];
 fn checkout(image: &str, pause: u32) -> String {
     let analysis = "{alerts: {match: {severity: critical}, watchdog: {silentSeconds: 30}}}";
     let targets = format!("targetClusters: [{}]\n  analysis: {analysis}", MEMBERS.join(", "));
-    let strategy =
-        format!("{{maxConcurrency: 2, canary: {{steps: [{{setWeight: 10, pause: {pause}}}], soakSeconds: 6}}}}");
+    let strategy = format!("{{maxConcurrency: 2, canary: {{steps: [{{setWeight: 10, pause: {pause}}}], soak: 6}}}}");
     rollout("checkout", &targets, image, &strategy)
 }
 

@@ -17,7 +17,7 @@ const FAILING_IMAGE: &str = "registry.example.com/checkout:v3-e20";
 
 fn checkout(image: &str, canary: &str) -> String {
     let targets = format!("targetClusters: [{}]\n  analysis: {{interval: 5}}", MEMBERS.join(", "));
-    rollout("checkout", &targets, image, &format!("{{maxConcurrency: 2, canary: {{{canary}, soakSeconds: 10}}}}"))
+    rollout("checkout", &targets, image, &format!("{{maxConcurrency: 2, canary: {{{canary}, soak: 10}}}}"))
 }
 
 #[tokio::test(flavor = "multi_thread")]

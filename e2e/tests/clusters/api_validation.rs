@@ -113,7 +113,12 @@ const INVALID_CASES: &[InvalidCase] = &[
         "analysis: {successRate: {minimum: 0.99%}}\n  rolloutStrategy: {",
         &["successRate.minimum", "write 99%"],
     ),
-    ("minReadySeconds at the deadline", "rolloutStrategy: {", "rolloutStrategy: {minReadySeconds: 10m, ", &["less than"]),
+    (
+        "minReadySeconds at the deadline",
+        "rolloutStrategy: {",
+        "rolloutStrategy: {minReadySeconds: 10m, ",
+        &["less than"],
+    ),
     ("a deadline of 0", "rolloutStrategy: {", "rolloutStrategy: {progressDeadlineSeconds: 0, ", &["progressDeadline"]),
 ];
 

@@ -18,8 +18,8 @@ use crate::common::{
     rollout_of, shared, wait_for_output, wait_for_phase, wait_for_reason, wait_for_run, wait_for_status,
 };
 
-const AT_ONCE: &str = "{canary: {steps: [{setWeight: 100}], soakSeconds: 0}}";
-const EAST_FIRST: &str = "{canary: {steps: [{setWeight: 50, approval: Required}], soakSeconds: 0}}";
+const AT_ONCE: &str = "{canary: {steps: [{setWeight: 100}], soak: 0}}";
+const EAST_FIRST: &str = "{canary: {steps: [{setWeight: 50, approval: Required}], soak: 0}}";
 
 fn rollout(name: &str, artifact: &Artifact, strategy: &str) -> String {
     rollout_of(name, &format!("targetClusters: [{EAST}, {WEST}]"), &format!("artifact: {}", json!(artifact)), strategy)

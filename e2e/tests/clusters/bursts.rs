@@ -21,9 +21,8 @@ const BURST: Rule = Rule { error_permille: Some(200.0), ..Rule::NONE };
 const HEALTHY_FOR: Duration = Duration::from_mins(5);
 
 fn checkout(soak_seconds: u32) -> String {
-    let strategy = format!(
-        "{{maxConcurrency: 2, canary: {{steps: [{{setWeight: 10, pause: 15}}], soakSeconds: {soak_seconds}}}}}"
-    );
+    let strategy =
+        format!("{{maxConcurrency: 2, canary: {{steps: [{{setWeight: 10, pause: 15}}], soak: {soak_seconds}}}}}");
     rollout("checkout", &format!("targetClusters: [{EAST}, {WEST}, {MARS}]"), V2, &strategy)
 }
 

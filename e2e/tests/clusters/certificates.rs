@@ -231,5 +231,5 @@ async fn replica_cas(fleet: &InstalledFleet) -> BTreeSet<String> {
 async fn reachable_conditions(fleet: &InstalledFleet) -> String {
     let path =
         r#"-o=jsonpath={range .items[*]}{.metadata.name} {.status.conditions[?(@.type=="Reachable")]}{"\n"}{end}"#;
-    fleet.hub.kubectl().ok(&["get", "mc", "-l", "env=prod", path]).await.unwrap()
+    fleet.hub.kubectl().ok(&["get", "membercluster", "-l", "env=prod", path]).await.unwrap()
 }

@@ -40,12 +40,12 @@ async fn rule_30_to_36_and_40_run_survives_member_payload_and_hub_changes() {
 /// Starts with four of six members. During the first pause, one is created, one is relabeled to match, and one stops
 /// matching.
 async fn step_sizes_follow_membership_changes(playground: &Playground) {
-    playground.kubectl().ok(&["delete", "mc", "member-5"]).await.unwrap();
+    playground.kubectl().ok(&["delete", "membercluster", "member-5"]).await.unwrap();
     label_member(playground, "member-6", "env=staging").await;
     let before = checkout_states(playground).await;
     let strategy = |first: u32, second: u32| {
         format!(
-            "{{maxConcurrency: 3, canary: {{steps: [{{setWeight: 25, pause: {first}}}, {{setWeight: 50, pause: {second}}}], soakSeconds: 0}}}}"
+            "{{maxConcurrency: 3, canary: {{steps: [{{setWeight: 25, pause: {first}}}, {{setWeight: 50, pause: {second}}}], soak: 0}}}}"
         )
     };
     apply(playground, &manifest(V2, &strategy(600, 600))).await;
@@ -87,9 +87,8 @@ async fn step_sizes_follow_membership_changes(playground: &Playground) {
 /// Starts a rollback that cannot finish, because the first member's controller manager is stopped and the Deployment's
 /// status is not updated.
 async fn start_stuck_rollback(playground: &Playground, image: &str, deadline_seconds: u32) {
-    let strategy = format!(
-        "{{progressDeadlineSeconds: {deadline_seconds}, canary: {{steps: [{{setWeight: 10}}], soakSeconds: 0}}}}"
-    );
+    let strategy =
+        format!("{{progressDeadlineSeconds: {deadline_seconds}, canary: {{steps: [{{setWeight: 10}}], soak: 0}}}}");
     apply(playground, &manifest(image, &strategy)).await;
     wait_for_image(playground, "member-1", image).await;
     playground.stop_part("member-1/controller-manager").await.unwrap();
@@ -122,7 +121,7 @@ async fn new_payload_waits_for_rollback(playground: &Playground) {
 
 /// The rollout object is unavailable during the outage, so this step queries the members and the controllers.
 async fn rollout_holds_during_hub_outage(playground: &Playground) {
-    let strategy = "{maxConcurrency: 6, canary: {steps: [{setWeight: 10, pause: 40}], soakSeconds: 0}}";
+    let strategy = "{maxConcurrency: 6, canary: {steps: [{setWeight: 10, pause: 40}], soak: 0}}";
     apply(playground, &manifest(V4, strategy)).await;
     wait_for_reason(playground, ROLLOUT, "Pause").await;
     let stopped = Instant::now();
@@ -153,8 +152,7 @@ async fn rollout_holds_during_hub_outage(playground: &Playground) {
 /// The desired payload is quarantined, so the previous revision is still the accepted one.
 async fn rule_35_member_joining_after_rollback_gets_accepted_revision(playground: &Playground) {
     let before = checkout_states(playground).await;
-    let strategy =
-        "{progressDeadlineSeconds: 8, minReadySeconds: 0, canary: {steps: [{setWeight: 10}], soakSeconds: 0}}";
+    let strategy = "{progressDeadlineSeconds: 8, minReadySeconds: 0, canary: {steps: [{setWeight: 10}], soak: 0}}";
     apply(playground, &manifest(NEVER_READY_3, strategy)).await;
     wait_for_phase(playground, ROLLOUT, Phase::RolledBack).await;
     label_member(playground, "member-4", "env=prod").await;
@@ -203,7 +201,7 @@ spec:
     name: extra
     images: {extra: registry.example.com/extra:v2}
     ifMissing: Skip
-  rolloutStrategy: {canary: {steps: [{setWeight: 50}], soakSeconds: 0}}
+  rolloutStrategy: {canary: {steps: [{setWeight: 50}], soak: 0}}
 ";
     apply(playground, manifest).await;
     let done = wait_for_phase(playground, "extra", Phase::Succeeded).await;

@@ -160,7 +160,6 @@ async fn check_directory(playground: &Playground, commit: impl Fn(&str, &str) ->
     red.run("kubectl clusterrollout approve ci-a ci-b", 1, &["approve stage prod, step 0", "--yes"]).await;
     red.run("kubectl clusterrollout approve ci-a ci-b ci-images --yes", 1, &["1 of 3 rollouts: ci-images"]).await;
     red.job("wait", 0, &["skipped rollout ci-images is RolledBack"]).await;
-    red.run("kubectl clusterrollout wait -f rollouts", 1, &["all of their rollouts count"]).await;
 
     let pipe = "kubectl apply -f rollouts -o json | kubectl clusterrollout wait -f -";
     red.run(pipe, 0, &["Skipped 3 unchanged", "changed no rollout"]).await;
@@ -173,6 +172,7 @@ async fn check_directory(playground: &Playground, commit: impl Fn(&str, &str) ->
     playground.plugin().ok(&["abort", "ci-a", "--reason=test"]).await.unwrap();
     wait_for_phase(playground, "ci-a", Phase::RolledBack).await;
     blue.job("wait", 1, &["rollout ci-a"]).await;
+    blue.run("kubectl clusterrollout wait -f rollouts", 1, &["Skipped 1 unchanged: ci-images"]).await;
     blue.run("kubectl clusterrollout retry ci-a ci-b --reason test --yes", 1, &["retry ci-a", "1 of 2 rollouts: ci-b"])
         .await;
 }

@@ -6,7 +6,7 @@ use crds::Phase;
 use e2e::disk;
 use e2e::playground::Playground;
 
-const STRATEGY: &str = "{canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}";
+const STRATEGY: &str = "{canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}";
 
 #[test]
 fn rule_39_replica_with_clock_skew_does_not_lead() {

@@ -157,8 +157,9 @@ async fn roll_back_then_succeed(playground: &Playground) {
 
 async fn unlisted_member_is_cordoned_until_relisted(playground: &Playground, file: &std::path::Path) {
     let kubectl = playground.kubectl();
-    let cordoned =
-        async |member: &str| kubectl.ok(&["get", "mc", member, "-o", "jsonpath={.spec.cordoned}"]).await.unwrap();
+    let cordoned = async |member: &str| {
+        kubectl.ok(&["get", "membercluster", member, "-o", "jsonpath={.spec.cordoned}"]).await.unwrap()
+    };
     let text = std::fs::read(file).unwrap();
     std::fs::remove_file(file).unwrap();
     kubectl.ok(&["delete", "kubefedcluster", "-n", NAMESPACE, KUBEFED]).await.unwrap();

@@ -19,7 +19,7 @@ const BASELINE_TRAFFIC: Rule = Rule { rps: Some(20_000.0), ..Rule::NONE };
 fn checkout(image: &str) -> String {
     let analysis = "{interval: 5, compare: {with: NotYetUpdated, maxDrop: \"0.3%\"}}";
     let targets = format!("targetClusters: [{}]\n  analysis: {analysis}", MEMBERS.join(", "));
-    let strategy = "{maxConcurrency: 2, canary: {steps: [{setWeight: 10, pause: 40}], soakSeconds: 5}}";
+    let strategy = "{maxConcurrency: 2, canary: {steps: [{setWeight: 10, pause: 40}], soak: 5}}";
     rollout("checkout", &targets, image, strategy)
 }
 

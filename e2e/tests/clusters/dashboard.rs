@@ -33,7 +33,7 @@ async fn dashboard_updates_live_and_shows_killed_agent_as_unreachable() {
     browser.run("location.hash = '#rollout=checkout';").await.unwrap();
     browser.wait_until("no rollout", "return document.body.innerText.includes('not found');").await;
 
-    let strategy = "{canary: {steps: [{setWeight: 10, pause: 6}, {setWeight: 50}], soakSeconds: 1}}";
+    let strategy = "{canary: {steps: [{setWeight: 10, pause: 6}, {setWeight: 50}], soak: 1}}";
     apply(&playground, &rollout("checkout", "clusterSelector: {matchLabels: {env: prod}}", V2, strategy)).await;
     browser
         .wait_until("one member healthy", &card_script("card.dataset.healthy === '1' && card.dataset.total === '3'"))
@@ -186,7 +186,10 @@ async fn dashboard_login_shows_only_permitted_actions() {
     browser.wait_until("the rollout as succeeded", &card_script("card.dataset.phase === 'Succeeded'")).await;
     stage_is_shown_and_run_rolls_back_after_success(&browser).await;
     let alba = "system:serviceaccount:users:alba";
-    assert_eq!(kubectl.ok(&["get", "ra", "-o=jsonpath={.items[*].spec.user}"]).await.unwrap(), [alba; 4].join(" "));
+    assert_eq!(
+        kubectl.ok(&["get", "rolloutaction", "-o=jsonpath={.items[*].spec.user}"]).await.unwrap(),
+        [alba; 4].join(" ")
+    );
     let shell = Shell::new(dir.path(), &[playground.dir()]).with_env("CLUSTERROLLOUT_TOKEN", token("vera").await);
     let history = shell.run("kubectl clusterrollout history checkout --run 2").await;
     assert!(history.lines().any(|line| line.contains("Approved") && line.contains(alba)), "{history}");

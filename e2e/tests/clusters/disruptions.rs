@@ -46,7 +46,7 @@ async fn set_container_waiting(playground: &Playground, name: &str, reason: &str
 /// Starts a rollout that waits after the canary.
 async fn start(playground: &Playground, name: &str, payload: &str) {
     let steps = "[{setWeight: 50, pause: 1, approval: Required}]";
-    let strategy = format!("{{unhealthyGracePeriodSeconds: 8, canary: {{steps: {steps}, soakSeconds: 0}}}}");
+    let strategy = format!("{{unhealthyGracePeriodSeconds: 8, canary: {{steps: {steps}, soak: 0}}}}");
     apply(playground, &rollout_of(name, &format!("targetClusters: [{CANARY}, {WEST}]"), payload, &strategy)).await;
     wait_for_reason(playground, name, "Approval").await;
 }

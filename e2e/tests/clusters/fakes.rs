@@ -50,7 +50,7 @@ async fn fakes_keep_state_per_rollout_and_can_be_slow_fail_or_disconnect() {
 async fn roll_out(playground: &Playground, name: &str, tag: &str, deadline: u32) {
     let payload =
         format!("workload: {{kind: Deployment, namespace: shop, name: {name}, images: {{app: 'app:{tag}'}}}}");
-    let canary = "{steps: [{setWeight: 100}], soakSeconds: 0}";
+    let canary = "{steps: [{setWeight: 100}], soak: 0}";
     let strategy = format!("{{maxConcurrency: '100%', progressDeadlineSeconds: {deadline}, canary: {canary}}}");
     apply(playground, &rollout_of(name, "clusterSelector: {matchLabels: {fake: 'true'}}", &payload, &strategy)).await;
 }

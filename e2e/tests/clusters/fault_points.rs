@@ -67,7 +67,7 @@ async fn run_rollout(playground: &Playground, number: i64, fault: Option<&str>) 
         controllers::arm_fault(playground, stage);
     }
     let selector = "clusterSelector: {matchLabels: {env: prod}}";
-    let strategy = "{maxConcurrency: 1, canary: {steps: [{setWeight: 34, pause: 1}], soakSeconds: 1}}";
+    let strategy = "{maxConcurrency: 1, canary: {steps: [{setWeight: 34, pause: 1}], soak: 1}}";
     let image = format!("registry.example.com/checkout:fault-{number}");
     apply(playground, &rollout(ROLLOUT, selector, &image, strategy)).await;
     if let Some(stage) = fault {

@@ -65,7 +65,7 @@ fn clone_set() -> Value {
 }
 
 fn rollout(name: &str, workload: &str, extra_spec: &str) -> String {
-    let strategy = "{progressDeadlineSeconds: 60, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}";
+    let strategy = "{progressDeadlineSeconds: 60, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}";
     let payload = format!("workload: {{{workload}}}\n  {extra_spec}");
     rollout_of(name, &format!("targetClusters: [{CANARY}, {WEST}]"), &payload, strategy)
 }

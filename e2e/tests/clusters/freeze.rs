@@ -91,7 +91,7 @@ async fn run(tool: &Kubectl, user: &str, command: &str, input: &str) -> Output {
 
 /// Commits an `Apply` for a member whose agent has just died.
 async fn assign_to_disconnected_member(playground: &Playground) {
-    let strategy = "{canary: {steps: [{setWeight: 100}], soakSeconds: 0}}";
+    let strategy = "{canary: {steps: [{setWeight: 100}], soak: 0}}";
     let manifest = rollout("undelivered", &format!("targetClusters: [{MARS}]"), V2, strategy);
     apply(playground, &format!("{manifest}  paused: true\n")).await;
     wait_for_status(playground, "undelivered", "to observe the member", |status| {

@@ -16,7 +16,7 @@ const FAILING: &str = "registry.example.com/checkout:v3-e50";
 /// Returns a rollout of `image` to all three members, canary first. `analysis` is flow-style YAML.
 fn checkout(image: &str, analysis: &str) -> String {
     let targets = format!("targetClusters: [{}]\n  analysis: {analysis}", MEMBERS.join(", "));
-    let strategy = "{maxConcurrency: 2, canary: {steps: [{setWeight: 10, pause: 15}], soakSeconds: 10}}";
+    let strategy = "{maxConcurrency: 2, canary: {steps: [{setWeight: 10, pause: 15}], soak: 10}}";
     rollout("checkout", &targets, image, strategy)
 }
 
@@ -161,8 +161,7 @@ fn member_side_analysis_passes_and_fails() {
 fn failure_rolls_back_mid_wave() {
     shared::THREE_WITH_PROMETHEUS.run(async |playground| {
         let targets = format!("targetClusters: [{}]\n  analysis: {{interval: 5}}", MEMBERS.join(", "));
-        let strategy =
-            "{maxConcurrency: 1, minReadySeconds: 20, canary: {steps: [{setWeight: 100}], soakSeconds: 600}}";
+        let strategy = "{maxConcurrency: 1, minReadySeconds: 20, canary: {steps: [{setWeight: 100}], soak: 600}}";
         let failing = image("v3-e60");
         apply(playground, &rollout("checkout", &targets, &failing, strategy)).await;
         let status = wait_for_phase(playground, "checkout", Phase::RolledBack).await;

@@ -44,9 +44,8 @@ spec:
 ";
 
 fn rollout(name: &str, deadline: u32, payload: &str) -> String {
-    let strategy = format!(
-        "{{progressDeadlineSeconds: {deadline}, canary: {{steps: [{{setWeight: 50, pause: 1}}], soakSeconds: 0}}}}"
-    );
+    let strategy =
+        format!("{{progressDeadlineSeconds: {deadline}, canary: {{steps: [{{setWeight: 50, pause: 1}}], soak: 0}}}}");
     rollout_of(name, &format!("targetClusters: [{CANARY}, {WEST}]"), payload, &strategy)
 }
 

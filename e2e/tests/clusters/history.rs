@@ -20,7 +20,7 @@ const BAD: &str = "registry.example.com/checkout:v3-e80";
 fn checkout(image: &str) -> String {
     let targets =
         "clusterSelector: {matchLabels: {env: prod}}\n  analysis: {interval: 5, successRate: {minimum: 99.5%}}";
-    rollout("checkout", targets, image, "{canary: {steps: [{setWeight: 10, pause: 15}], soakSeconds: 10}}")
+    rollout("checkout", targets, image, "{canary: {steps: [{setWeight: 10, pause: 15}], soak: 10}}")
 }
 
 async fn run_details(playground: &Playground, uid: &str, run: i64) -> RunDetails {

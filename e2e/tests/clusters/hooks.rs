@@ -81,7 +81,7 @@ impl Release<'_> {
         }
         objects.push(object("v1", "Namespace", self.name, json!({})));
         let payload = format!("manifests: {}\n  {settings}", json!(objects));
-        let strategy = "{canary: {steps: [{setWeight: 100}], soakSeconds: 0}}";
+        let strategy = "{canary: {steps: [{setWeight: 100}], soak: 0}}";
         apply(self.playground, &rollout_of(self.name, &format!("targetClusters: [{EAST}]"), &payload, strategy)).await;
     }
 

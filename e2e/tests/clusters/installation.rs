@@ -29,7 +29,12 @@ async fn install_enroll_and_first_rollout_succeed() {
     // Enroll in two steps, as when no machine can reach both clusters.
     let printed = fleet.plugin.ok(&["enroll", MEMBERS[1], "--label", "env=prod"]).await.unwrap();
     fleet.members[1].kubectl().ok_with_input(&["apply", "--server-side", "-f", "-"], &printed).await.unwrap();
-    fleet.hub.kubectl().ok(&["wait", "membercluster", MEMBERS[1], "--for=condition=Reachable", "--timeout=110s"]).await.unwrap();
+    fleet
+        .hub
+        .kubectl()
+        .ok(&["wait", "membercluster", MEMBERS[1], "--for=condition=Reachable", "--timeout=110s"])
+        .await
+        .unwrap();
     fleet.roll_out("first", V2).await;
     // Without an address, the plugin connects through the hub's API server.
     let runs = fleet.plugin.ok(&["history", "first"]).await.unwrap();

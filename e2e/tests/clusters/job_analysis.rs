@@ -17,7 +17,7 @@ use crate::common::{
 use crate::history::assert_check_is_shown;
 
 const AGENT: &str = "prod-us-east/agent";
-const STRATEGY: &str = "{canary: {steps: [{setWeight: 100}], soakSeconds: 5}}";
+const STRATEGY: &str = "{canary: {steps: [{setWeight: 100}], soak: 5}}";
 const KEEPS_RUNNING: &str = "never-ready";
 
 /// Returns a `JobSpec`. The arguments are further fields of the Job and of its pod, as flow-style YAML.

@@ -41,7 +41,7 @@ fn deployment(image: &str) -> Value {
 }
 
 async fn roll_out(playground: &Playground, payload: &str) {
-    let strategy = "{maxConcurrency: 3, canary: {steps: [{setWeight: 100}], soakSeconds: 0}}";
+    let strategy = "{maxConcurrency: 3, canary: {steps: [{setWeight: 100}], soak: 0}}";
     apply(playground, &rollout_of(NAME, &format!("targetClusters: [{EAST}, {WEST}, fake-0001]"), payload, strategy))
         .await;
 }

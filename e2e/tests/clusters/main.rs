@@ -11,6 +11,7 @@
 mod common;
 
 mod actions;
+mod adopt;
 mod agent_permissions;
 mod agent_policies;
 mod agentless_scale;

@@ -128,7 +128,7 @@ fn forged_fence_stops_only_that_member() {
         let path = r#"jsonpath={.items[*].status.conditions[?(@.type=="Reachable")].reason}"#;
         wait_for_output(
             &playground.kubectl(),
-            &["get", "mc", EAST, WEST, "-o", path],
+            &["get", "membercluster", EAST, WEST, "-o", path],
             "AheadOfStore HeartbeatReceived",
         )
         .await;
@@ -180,7 +180,7 @@ fn poisoned_member_is_recovered_manually() {
 
 /// Returns a rollout to both members that pauses for `pause` seconds after the first.
 fn checkout(pause: u32) -> String {
-    let strategy = format!("{{canary: {{steps: [{{setWeight: 50, pause: {pause}}}], soakSeconds: 0}}}}");
+    let strategy = format!("{{canary: {{steps: [{{setWeight: 50, pause: {pause}}}], soak: 0}}}}");
     rollout("checkout", &format!("targetClusters: [{EAST}, {WEST}]"), V2, &strategy)
 }
 

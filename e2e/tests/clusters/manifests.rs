@@ -49,7 +49,7 @@ spec:
   - clusterSelector: {{matchLabels: {{rollout.example.com/member: {MARS}}}}}
     target: {{kind: ConfigMap, name: web}}
     jsonPatch: [{{op: add, path: /data/place, value: mars}}]
-  rolloutStrategy: {{progressDeadlineSeconds: 15, minReadySeconds: 0, canary: {{steps: [{{setWeight: 33, pause: 1}}], soakSeconds: 0}}}}
+  rolloutStrategy: {{progressDeadlineSeconds: 15, minReadySeconds: 0, canary: {{steps: [{{setWeight: 33, pause: 1}}], soak: 0}}}}
 "
     )
 }

@@ -121,7 +121,7 @@ async fn check_dashboard_queries(assets: &Assets, playground: &Playground, rende
         Prometheus::prepare(assets, &PrometheusSetup { dir: &dir, logs: &logs, targets: &targets, web: None }).unwrap();
     std::fs::write(dir.join("hub.rules.yaml"), crds::yaml::to_string(&rendered.rules).unwrap()).unwrap();
     prometheus.part().start().await.unwrap();
-    let strategy = "{canary: {steps: [{setWeight: 50, pause: 15}], soakSeconds: 1}, progressDeadlineSeconds: 20}";
+    let strategy = "{canary: {steps: [{setWeight: 50, pause: 15}], soak: 1}, progressDeadlineSeconds: 20}";
     let targets = "targetClusters: [member-1, member-2]\n  analysis: {interval: 5}";
     apply(playground, &rollout("checkout", targets, V2, strategy)).await;
     wait_for_phase(playground, "checkout", Phase::Succeeded).await;

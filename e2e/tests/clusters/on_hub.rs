@@ -27,7 +27,7 @@ fn revision(tag: &str) -> String {
     let workload = "apiVersion: argoproj.io/v1alpha1, kind: Application, location: Hub, namespace: argocd, \
                     name: 'checkout-{{cluster}}'";
     let payload = format!("workload: {{{workload}, set: [{{path: spec.source.targetRevision, value: {tag}}}]}}");
-    let strategy = "{progressDeadlineSeconds: 60, canary: {steps: [{setWeight: 33, pause: 1}], soakSeconds: 1}}";
+    let strategy = "{progressDeadlineSeconds: 60, canary: {steps: [{setWeight: 33, pause: 1}], soak: 1}}";
     rollout_of("everywhere", "clusterSelector: {matchLabels: {argo: hub}}", &payload, strategy)
 }
 
@@ -123,7 +123,7 @@ async fn agent_cannot_be_installed_next_to_the_controller(playground: &Playgroun
         assert!(output.stderr.contains("namespace rollout-system is reserved for the hub"), "{output:?}");
     }
     // A cluster can be enrolled under a new name only after its member is deleted.
-    kubectl.ok(&["delete", "mc", "hub"]).await.unwrap();
+    kubectl.ok(&["delete", "membercluster", "hub"]).await.unwrap();
     plugin.ok(&[&enroll[..], &["--no-agent"]].concat()).await.unwrap();
     kubectl.ok(&["-n", HUB_AGENT_NAMESPACE, "get", "secret", crds::ENROLLMENT_SECRET]).await.unwrap();
 
@@ -159,8 +159,8 @@ async fn agent_cannot_be_installed_next_to_the_controller(playground: &Playgroun
 /// Without the hub as a member, the rollout cannot proceed and reports how to fix that.
 async fn missing_hub_member_is_reported(playground: &Playground) {
     let kubectl = playground.kubectl();
-    let member = kubectl.ok(&["get", "mc", "hub", "-o", "json"]).await.unwrap();
-    kubectl.ok(&["delete", "mc", "hub"]).await.unwrap();
+    let member = kubectl.ok(&["get", "membercluster", "hub", "-o", "json"]).await.unwrap();
+    kubectl.ok(&["delete", "membercluster", "hub"]).await.unwrap();
     let status = wait_for_reason(playground, "everywhere", "Invalid").await;
     let message = status.waiting_on.unwrap().message_with_steps();
     assert!(message.contains("kubectl clusterrollout enroll hub"), "{message}");

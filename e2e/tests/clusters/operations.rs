@@ -113,7 +113,7 @@ async fn deleted_ca_secret_is_written_back(fleet: &InstalledFleet) {
 /// Loses the hub's namespace while both members run a revision that awaits approval. No member is enrolled again.
 async fn rollback_works_after_namespace_deletion(fleet: &InstalledFleet, shell: &Shell) {
     let hub = fleet.hub.kubectl();
-    let strategy = "{canary: {steps: [{setWeight: 100, approval: Required}], soakSeconds: 0}}";
+    let strategy = "{canary: {steps: [{setWeight: 100, approval: Required}], soak: 0}}";
     let manifest = rollout(ROLLOUT, "clusterSelector: {matchLabels: {env: prod}}", V3, strategy);
     hub.apply_server_side(&manifest).await.unwrap();
     let get_reason = ["get", "csro", ROLLOUT, "-o=jsonpath={.status.waitingOn.reason}"];

@@ -26,7 +26,7 @@ const SECONDS_PER_POD: u32 = 3;
 const WITH_DEADLINE: &str = "{progressDeadlineSeconds: 18, minReadySeconds: 0, canary: {steps: [{setWeight: 100}]}}";
 const ALL_AT_ONCE: &str = "{minReadySeconds: 0, canary: {steps: [{setWeight: 100}]}}";
 const WITH_APPROVAL: &str =
-    "{minReadySeconds: 0, canary: {steps: [{setWeight: 100, pause: 1, approval: Required}], soakSeconds: 0}}";
+    "{minReadySeconds: 0, canary: {steps: [{setWeight: 100, pause: 1, approval: Required}], soak: 0}}";
 
 static SLOW_UPDATES: Group =
     Group::new(&shared::ONE).with_clean_up(|playground| Box::pin(delete_workloads(playground)));

@@ -148,7 +148,7 @@ async fn wait_for_end(playground: &Playground, name: &str, run: i64, phase: Phas
 }
 
 async fn release_images(playground: &Playground) -> anyhow::Result<()> {
-    let strategy = "{canary: {steps: [{setWeight: 50, pause: 60}], soakSeconds: 30}}";
+    let strategy = "{canary: {steps: [{setWeight: 50, pause: 60}], soak: 30}}";
     for (run, image, phase) in
         [(1, V2, Phase::Succeeded), (2, "registry.example.com/checkout:v3-e200", Phase::RolledBack)]
     {

@@ -12,7 +12,7 @@ const OVERRIDE_IMAGE: &str = "mirror.example.com/checkout:v2";
 
 fn manifest(image: &str, overrides: &str) -> String {
     let targets = format!("targetClusters: [{EAST}, {WEST}, {MARS}]\n  overrides: {overrides}");
-    rollout(ROLLOUT, &targets, image, "{maxConcurrency: 3, canary: {steps: [{setWeight: 34}], soakSeconds: 0}}")
+    rollout(ROLLOUT, &targets, image, "{maxConcurrency: 3, canary: {steps: [{setWeight: 34}], soak: 0}}")
 }
 
 fn image_override(selector: &str, image: &str) -> String {

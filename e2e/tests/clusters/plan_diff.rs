@@ -14,7 +14,7 @@ fn manifest(color: &str, other: &str) -> String {
   - {apiVersion: v1, kind: ConfigMap, metadata: {namespace: shop, name: diff}, data: {name: '${NAME}', color: 'COLOR'}}
   - {apiVersion: v1, kind: ConfigMap, metadata: {namespace: shop, name: OTHER}}";
     let payload = payload.replace("COLOR", color).replace("OTHER", other);
-    let strategy = "{canary: {steps: [{setWeight: 100}], soakSeconds: 0}}";
+    let strategy = "{canary: {steps: [{setWeight: 100}], soak: 0}}";
     rollout_of(ROLLOUT, &format!("targetClusters: [{EAST}, {WEST}]"), &payload, strategy)
 }
 

@@ -42,11 +42,11 @@ async fn state_tracks_stopped_and_restarted_parts() {
         assert!(is_alive(playground.pid(&name).unwrap().unwrap()), "{name}");
     }
     let endpoints = "jsonpath={range .items[*]}{.metadata.name}={.spec.connection.endpoint};{end}";
-    let endpoints = playground.kubectl().ok(&["get", "mc", "-o", endpoints]).await.unwrap();
+    let endpoints = playground.kubectl().ok(&["get", "membercluster", "-o", endpoints]).await.unwrap();
     assert!(endpoints.starts_with("prod-us-east=https://127.") && endpoints.ends_with("prod-us-west=;"));
 
     // The kubectl wrapper needs no kubeconfig flag and includes the plugin.
-    for arguments in [&["get", "mc"][..], &["clusterrollout", "--help"]] {
+    for arguments in [&["get", "membercluster"][..], &["clusterrollout", "--help"]] {
         let kubectl = std::process::Command::new(dir.path().join("kubectl")).args(arguments).output().unwrap();
         assert!(kubectl.status.success() && !kubectl.stdout.is_empty(), "{arguments:?}: {kubectl:?}");
     }

@@ -8,7 +8,7 @@ use crds::Phase;
 use e2e::playground::Playground;
 use serde_json::json;
 
-const STRATEGY: &str = "{canary: {steps: [{setWeight: 50, pause: 15}], soakSeconds: 10}}";
+const STRATEGY: &str = "{canary: {steps: [{setWeight: 50, pause: 15}], soak: 10}}";
 
 /// Returns the spec's lines for two members and one metric.
 fn targets(from: &str, query: &str) -> String {

@@ -77,7 +77,7 @@ async fn invalid_input_changes_nothing(fleet: &InstalledFleet, shell: &Shell) {
     ] {
         assert_contains_all(&run_failing(shell, &format!("{ENROLL} --contexts {flags}")).await, &[expected]);
     }
-    assert_eq!(fleet.hub.kubectl().ok(&["get", "mc", "-o=name"]).await.unwrap(), "");
+    assert_eq!(fleet.hub.kubectl().ok(&["get", "membercluster", "-o=name"]).await.unwrap(), "");
 }
 
 /// The namespace `shop` existed before the enrollment.

@@ -126,7 +126,7 @@ fn rule_27_prometheus_faults_hold_gate_and_recover() {
 
 fn checkout(analysis: &str) -> String {
     let targets = format!("targetClusters: [member-1, member-2]\n  analysis: {analysis}");
-    rollout("checkout", &targets, IMAGE, "{canary: {steps: [{setWeight: 50, pause: 5}], soakSeconds: 1}}")
+    rollout("checkout", &targets, IMAGE, "{canary: {steps: [{setWeight: 50, pause: 5}], soak: 1}}")
 }
 
 /// Waits until the gate has the given verdict and message. With a verdict, also waits for the run to hold.

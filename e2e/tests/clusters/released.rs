@@ -41,7 +41,10 @@ async fn objects_from_earlier_releases_stay_intact_and_writable() {
         ] {
             kubectl.apply_server_side(&file(name)).await.unwrap();
         }
-        kubectl.wait_for_resources(&["csro", "mc", "ra", "roat", "ropol", "rostrat"]).await.unwrap();
+        kubectl
+            .wait_for_resources(&["csro", "membercluster", "rolloutaction", "roat", "ropol", "rostrat"])
+            .await
+            .unwrap();
         kubectl.apply_server_side(&file("objects.yaml")).await.unwrap();
         let before = specs(&kubectl).await;
         assert!(before.len() > 20, "{} objects", before.len());

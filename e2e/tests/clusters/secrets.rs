@@ -19,7 +19,7 @@ fn secret(name: &str, mut fields: Value) -> Value {
 
 fn rollout(objects: &[Value]) -> String {
     let (targets, payload) = (format!("targetClusters: [{EAST}]"), format!("manifests: {}", json!(objects)));
-    rollout_of(NAME, &targets, &payload, "{canary: {steps: [{setWeight: 100}], soakSeconds: 0}}")
+    rollout_of(NAME, &targets, &payload, "{canary: {steps: [{setWeight: 100}], soak: 0}}")
 }
 
 #[test]

@@ -30,7 +30,7 @@ spec:
       - setWeight: 10    # first 10 % of the clusters
         pause: 20
       - setWeight: 50    # then up to 50 %
-      soakSeconds: 2
+      soak: 2
   workload:
     kind: Deployment
     namespace: shop
@@ -139,10 +139,12 @@ async fn kubectl_shows_status_and_events(playground: &Playground) {
     let expected = ["RunStarted", "StepStarted", "PauseStarted", "SoakStarted", "Succeeded", "2 clusters healthy"];
     let text = wait_for_describe(playground, "fragment", &expected).await;
     assert!(text.contains("Step 2 of 3"), "each step has its own event:\n{text}");
-    let members = playground.kubectl().ok(&["get", "mc"]).await.unwrap();
+    let members = playground.kubectl().ok(&["get", "membercluster"]).await.unwrap();
     assert_eq!(members.matches("True").count(), 4, "both are reachable and bound: {members}");
     let label = format!("rollout.example.com/member={EAST}");
-    assert!(playground.kubectl().ok(&["get", "mc", "-l", &label, "-o", "name"]).await.unwrap().contains(EAST));
+    assert!(
+        playground.kubectl().ok(&["get", "membercluster", "-l", &label, "-o", "name"]).await.unwrap().contains(EAST)
+    );
 }
 
 async fn agent_enforces_workload_without_controllers(playground: &Playground) {

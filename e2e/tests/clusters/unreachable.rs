@@ -18,7 +18,7 @@ const ROLLOUT: &str = "checkout";
 fn manifest(image: &str, steps: &str) -> String {
     let targets = format!("targetClusters: [{FIRST}, {SECOND}, {THIRD}]");
     let strategy = format!(
-        "{{maxConcurrency: 1, maxUnreachable: 1, progressDeadlineSeconds: 20, canary: {{steps: [{steps}], soakSeconds: 0}}}}"
+        "{{maxConcurrency: 1, maxUnreachable: 1, progressDeadlineSeconds: 20, canary: {{steps: [{steps}], soak: 0}}}}"
     );
     rollout(ROLLOUT, &targets, image, &strategy)
 }

@@ -25,12 +25,12 @@ fn manifest(substitute: &str) -> String {
 }
 
 fn rollout(payload: &str) -> String {
-    let strategy = "{canary: {steps: [{setWeight: 50}], soakSeconds: 0}}";
+    let strategy = "{canary: {steps: [{setWeight: 50}], soak: 0}}";
     rollout_of(ROLLOUT, &format!("targetClusters: [{EAST}, {WEST}]"), payload, strategy)
 }
 
 async fn annotate(playground: &Playground, member: &str, annotation: &str) {
-    playground.kubectl().ok(&["annotate", "--overwrite", "mc", member, annotation]).await.unwrap();
+    playground.kubectl().ok(&["annotate", "--overwrite", "membercluster", member, annotation]).await.unwrap();
 }
 
 async fn wait_for_site(playground: &Playground, member: &str, site: &str) {

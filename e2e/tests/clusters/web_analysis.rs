@@ -194,7 +194,7 @@ fn manifest(name: &str, member: &str, checks: &[(Value, &str)]) -> String {
     let targets =
         format!("targetClusters: [{member}]\n  analysis: {{interval: 5, metrics: {}}}", metrics.collect::<Value>());
     let payload = format!("workload: {{kind: Deployment, namespace: shop, name: {name}, images: {{app: '{V2}'}}}}");
-    rollout_of(name, &targets, &payload, "{canary: {steps: [{setWeight: 100, pause: 5}], soakSeconds: 0}}")
+    rollout_of(name, &targets, &payload, "{canary: {steps: [{setWeight: 100, pause: 5}], soak: 0}}")
 }
 
 async fn start(playground: &Playground, name: &str, member: &str, checks: &[(Value, &str)]) {
@@ -220,7 +220,7 @@ fn rule_69_example_succeeds() {
     WEB.run(async |playground| {
         join_all([EAST, WEST].map(|member| label_member(playground, member, "env=prod"))).await;
         let example = include_str!("../../../examples/web-analysis.yaml").replace("5m", "5s").replace("30s", "5s");
-        apply(playground, &example.replace("canary:", "canary:\n      soakSeconds: 5")).await;
+        apply(playground, &example.replace("canary:", "canary:\n      soak: 5")).await;
         wait_for_phase(playground, "checkout", Phase::Succeeded).await;
         assert_eq!(members_with(playground, V2).await, [EAST, WEST]);
     });

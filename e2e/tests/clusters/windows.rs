@@ -110,7 +110,7 @@ fn rule_74_stages_wait_for_their_windows_across_a_leader_change() {
         assert!(status.finished_at.unwrap().0 >= opens_at);
         assert_eq!(members_with(playground, V2).await, [EAST, WEST]);
         playground.start_part(&leader).await.unwrap();
-        playground.kubectl().ok(&["label", "mc", "--all", "env=prod", "--overwrite"]).await.unwrap();
+        playground.kubectl().ok(&["label", "membercluster", "--all", "env=prod", "--overwrite"]).await.unwrap();
     });
 }
 
@@ -121,7 +121,7 @@ fn rule_74_regions_wait_for_office_hours_and_an_alert_rolls_back_at_night() {
         playground.set_traffic_rules(&[(ALL_MEMBERS, HIGH_TRAFFIC)]).unwrap();
         for (member, geo, wave) in [(EAST, "geo=us", "wave=1"), (WEST, "geo=us", "wave=2"), (MARS, "geo=eu", "wave=3")]
         {
-            hub.ok(&["label", "mc", member, "env=prod", geo, wave, "--overwrite"]).await.unwrap();
+            hub.ok(&["label", "membercluster", member, "env=prod", geo, wave, "--overwrite"]).await.unwrap();
         }
         let text = ["policy.yaml", "hands-off.yaml"].map(read_example).join("---\n");
         let [_, eu, us, mut rollout] =
@@ -154,7 +154,7 @@ fn rule_74_regions_wait_for_office_hours_and_an_alert_rolls_back_at_night() {
         assert_eq!(members_with(playground, V1).await.len(), 3);
         send_alert(playground, "resolved", started_at).await;
         hub.ok(&["delete", "csro", "checkout"]).await.unwrap();
-        hub.ok(&["label", "mc", "--all", "geo-", "wave-"]).await.unwrap();
+        hub.ok(&["label", "membercluster", "--all", "geo-", "wave-"]).await.unwrap();
     });
 }
 

@@ -175,7 +175,7 @@ impl<'a> Example<'a> {
         let mut rollout = self.rollout.clone();
         let spec = &mut rollout["spec"];
         spec["workload"]["set"][0]["value"] = tag.into();
-        spec["rolloutStrategy"] = json!({"progressDeadlineSeconds": 60, "canary": {"steps": [step], "soakSeconds": 5}});
+        spec["rolloutStrategy"] = json!({"progressDeadlineSeconds": 60, "canary": {"steps": [step], "soak": 5}});
         spec["analysis"]["interval"] = 5.into();
         if self.playground.prometheus().is_err() {
             spec["analysis"] = json!({"timerOnly": true});

@@ -29,7 +29,7 @@ async fn installation_survives_restarts_and_scaling_and_uninstalls_cleanly() {
 
 async fn replace_agent_with_member_chart() {
     let remove = operations_blocks("clusters", "Removing the hub's agent").concat();
-    shell().run(&remove.replace("mc hub", "mc prod-us-east")).await;
+    shell().run(&remove.replace("membercluster hub", "membercluster prod-us-east")).await;
     let install = r#"
         helm install rollout-member "oci://$REGISTRY/charts/rollout-member" --version "$VERSION" \
           --namespace rollout-agent --create-namespace --set "prometheus.url=$PROMETHEUS" \

@@ -9,7 +9,7 @@ use crate::workload::{HEALTH_ONLY, Workload};
 
 const CONFIGURED: Workload = Workload { kind: "Deployment", name: "configured" };
 /// The approval keeps the run open for as many restarts as a test needs.
-const WITH_APPROVAL: &str = "{canary: {steps: [{setWeight: 100, pause: 1, approval: Required}], soakSeconds: 0}}";
+const WITH_APPROVAL: &str = "{canary: {steps: [{setWeight: 100, pause: 1, approval: Required}], soak: 0}}";
 
 #[tokio::test]
 async fn ordinary_config_change_is_judged_on_pods_that_read_it() {

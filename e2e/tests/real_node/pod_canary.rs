@@ -5,8 +5,8 @@ use crds::Phase;
 use crate::cluster::{kubectl, push_release, wait_for_output};
 use crate::workload::Workload;
 
-const WITH_CANARY: &str = "{canary: {steps: [{setWeight: 100, pods: 1, pause: 45}], soakSeconds: 0}}";
-const WITHOUT_CANARY: &str = "{canary: {steps: [{setWeight: 100, pause: 45}], soakSeconds: 0}}";
+const WITH_CANARY: &str = "{canary: {steps: [{setWeight: 100, pods: 1, pause: 45}], soak: 0}}";
+const WITHOUT_CANARY: &str = "{canary: {steps: [{setWeight: 100, pause: 45}], soak: 0}}";
 /// The canary gets a request every two seconds, so the defaults would need longer pauses.
 const ANALYSIS: &str = "{interval: 10s, successRate: {minRequests: 20}}";
 /// Twice the share of one pod in eleven, because kube-proxy picks a pod at random.

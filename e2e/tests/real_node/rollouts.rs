@@ -48,7 +48,7 @@ async fn stuck_stateful_set_pod_is_replaced_in_the_rollback() {
 async fn job_calls_the_service_and_its_failure_names_the_logs() {
     let analysis = "{metrics: [{name: smoke-test, job: {spec: {template: {spec: {containers: [{name: test, \
         image: 'registry.example.com/checkout:v1', args: ['--smoke-test=http://{{workload}}.{{namespace}}/health']}]}}}}}]}";
-    let strategy = "{canary: {steps: [{setWeight: 100, pause: 10}], soakSeconds: 0}}";
+    let strategy = "{canary: {steps: [{setWeight: 100, pause: 10}], soak: 0}}";
     let workload = Workload::deployment("tested").await;
     workload.roll_out("v2", strategy, Some(analysis)).await;
     workload.expect_outcome(Phase::Succeeded, "v2").await;
@@ -69,7 +69,7 @@ async fn job_calls_the_service_and_its_failure_names_the_logs() {
 async fn web_check_passes_fails_or_holds_through_the_service_proxy() {
     let analysis = r#"{interval: 10s, metrics: [{name: health, web: {url: 'http://checked.{{namespace}}/health'},
         successCondition: 'result.status == "ok"'}]}"#;
-    let strategy = "{canary: {steps: [{setWeight: 100, pause: 20}], soakSeconds: 0}}";
+    let strategy = "{canary: {steps: [{setWeight: 100, pause: 20}], soak: 0}}";
     let workload = Workload::deployment("checked").await;
     set_target_port("checked", 8081).await;
     workload.roll_out("v2", strategy, Some(analysis)).await;
@@ -93,7 +93,7 @@ async fn set_target_port(service: &str, port: u16) {
 async fn outage_from_a_missing_image_does_not_wait_for_the_deadline() {
     let recreate = |manifest: &str| manifest.replace("  template:", "  strategy: {type: Recreate}\n  template:");
     let workload = Workload::create_edited("Deployment", "mistyped", 0, recreate).await;
-    workload.roll_out("mistyped", "{canary: {steps: [{setWeight: 100}], soakSeconds: 0}}", None).await;
+    workload.roll_out("mistyped", "{canary: {steps: [{setWeight: 100}], soak: 0}}", None).await;
     assert_contains_all(&workload.expect_outcome(Phase::RolledBack, "v1").await, &["had an outage", "not found"]);
     workload.delete().await;
 }

@@ -9,7 +9,7 @@ use crate::workload::Workload;
 /// The same binaries are published again as this version.
 const NEXT_VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "-next");
 /// The approval keeps the run from ending before the upgrade does.
-const STRATEGY: &str = "{canary: {steps: [{setWeight: 100, pause: 60, approval: Required}], soakSeconds: 0}}";
+const STRATEGY: &str = "{canary: {steps: [{setWeight: 100, pause: 60, approval: Required}], soak: 0}}";
 
 #[tokio::test]
 async fn run_finishes_and_can_be_rolled_back_after_an_upgrade_of_hub_and_agent() {

@@ -34,7 +34,7 @@ fn rollout(objects: &[Value], step: &str) -> String {
         "database",
         "clusterSelector: {matchLabels: {env: prod}}",
         &payload,
-        &format!("{{canary: {{steps: [{step}], soakSeconds: 0}}}}"),
+        &format!("{{canary: {{steps: [{step}], soak: 0}}}}"),
     )
 }
 

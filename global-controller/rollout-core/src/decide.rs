@@ -28,6 +28,7 @@ mod reject;
 mod release;
 mod rollback;
 mod start;
+mod survey;
 mod window;
 
 use std::collections::BTreeSet;
@@ -35,7 +36,7 @@ use std::sync::Arc;
 
 use crate::common::MemberName;
 use crate::holds::may_roll_back;
-use crate::model::{Command, Decision, Inputs, RolloutState};
+use crate::model::{Command, Decision, Inputs, MemberPhase, RolloutState};
 use crate::planning::impact::{Impact, member_impact};
 use crate::planning::untested::untested_content;
 use crate::progress::tally::Tally;
@@ -89,6 +90,7 @@ fn run_phases(draft: &mut Draft<'_>) -> bool {
         window::check_window(draft);
     }
 
+    survey::survey_members(draft);
     advance::advance_runs(draft);
 
     // Bring each member to its target.
@@ -98,6 +100,7 @@ fn run_phases(draft: &mut Draft<'_>) -> bool {
         assign::assign_updates(draft);
         rollback::end_rollbacks(draft);
     }
+    survey::recheck_surveys(draft);
     deletion::advance_deletion(draft);
 
     claims::release_unneeded_claims(draft);
@@ -221,6 +224,12 @@ fn changed_members(state: &RolloutState, before: &Inputs, inputs: &Inputs) -> Op
     }
     changed.extend(reports.changes_since(&before.reports).map(|(name, ..)| name.clone()));
     changed.extend(assignments.changes_since(&before.assignments).map(|(name, ..)| name.clone()));
+    // After a no-op, a member's observation decides whether its stage must run for it (rule 94).
+    if let Some(run) = state.accepted_run().filter(|run| run.was_no_op())
+        && changed.iter().any(|name| state.phase_in(run, name) == MemberPhase::Observing)
+    {
+        return None;
+    }
     Some(changed)
 }
 

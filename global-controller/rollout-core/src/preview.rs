@@ -99,6 +99,9 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
         let window = format::duration(rollout.window_seconds.into());
         plan.notes.push(format!("the analysis continues for {window} after the run succeeds (rollback.window)"));
     }
+    if state.accepted_revision().is_none() && payload.content.workload().is_some() {
+        plan.notes.push("if all clusters already run these images, the run skips these steps and succeeds".to_owned());
+    }
     plan.notes.extend(plan_notes(rollout, &members, &waves, inputs));
     pod_canary::add_findings(&payload.content, &waves, inputs, &mut plan);
     variables::report_missing(&payload.content, &members, inputs, &mut plan);

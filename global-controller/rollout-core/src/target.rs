@@ -258,6 +258,9 @@ impl<'a> Member<'a> {
         if self.state.is_held(run) {
             return false;
         }
+        if run.surveys(self.name, &self.state.plan) {
+            return true;
+        }
         let index = self.inputs.stage_of(run, self.name, self.record);
         if !run.stage_at(index).has_passed() || self.awaits_steps(run, index) {
             return run.is_progressing() && index == run.stage_index && run.admitted.contains(self.name);

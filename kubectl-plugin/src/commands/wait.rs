@@ -1,6 +1,7 @@
 //! `wait`: waits for a revision or one of its stages, and reports the outcome as an exit code.
 
 mod files;
+mod last_apply;
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;

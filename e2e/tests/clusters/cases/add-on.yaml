@@ -4,7 +4,7 @@ kind: ClusterScopeRollout
 metadata: {name: add-on}
 spec:
   targetClusters: [prod-us-east, prod-us-west]
-  rolloutStrategy: {canary: {steps: [{setWeight: 50}], soakSeconds: 0}}
+  rolloutStrategy: {canary: {steps: [{setWeight: 50}], soak: 0}}
   manifests:
   - {apiVersion: v1, kind: Namespace, metadata: {name: garden, labels: {pod-security.kubernetes.io/enforce: baseline}}}
   - {apiVersion: v1, kind: Secret, metadata: {namespace: garden, name: certificate}}

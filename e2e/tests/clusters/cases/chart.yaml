@@ -4,7 +4,7 @@ kind: ClusterScopeRollout
 metadata: {name: chart}
 spec:
   clusterSelector: {matchLabels: {env: prod}}
-  rolloutStrategy: {canary: {steps: [{setWeight: 100}], soakSeconds: 0}}
+  rolloutStrategy: {canary: {steps: [{setWeight: 100}], soak: 0}}
   # Test clusters have no controllers for these kinds.
   healthCheckExprs:
   - {apiVersion: v1, kind: PersistentVolumeClaim, current: "true"}

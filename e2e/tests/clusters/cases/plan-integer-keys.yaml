@@ -12,4 +12,4 @@ spec:
     data:
       9000: shop/checkout:8080
       5432: shop/ledger:5432
-  rolloutStrategy: {progressDeadlineSeconds: 60, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}
+  rolloutStrategy: {progressDeadlineSeconds: 60, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}

@@ -15,7 +15,6 @@ pub async fn fleet(dir: &Path) -> Fleet {
 pub fn checkout(image: &str, pause: u32) -> String {
     let targets = format!("targetClusters: [{CANARY}, {WEST}, {MARS}]");
     let steps = format!("[{{setWeight: 10, pause: {pause}}}]");
-    let strategy =
-        format!("{{progressDeadlineSeconds: 10, minReadySeconds: 0, canary: {{steps: {steps}, soakSeconds: 1}}}}");
+    let strategy = format!("{{progressDeadlineSeconds: 10, minReadySeconds: 0, canary: {{steps: {steps}, soak: 1}}}}");
     rollout("checkout", &targets, image, &strategy)
 }

@@ -11,7 +11,7 @@ pub fn manifest(name: &str, tag: &str, analysis: &str, (query, condition): (&str
     let targets = format!("targetClusters: [member-1]\n  analysis: {{interval: 5, metrics: {metrics}, {analysis}}}");
     let images = format!("{{app: 'registry.example.com/{name}:{tag}'}}");
     let payload = format!("workload: {{kind: Deployment, namespace: shop, name: {name}, images: {images}}}");
-    rollout_of(name, &targets, &payload, "{canary: {steps: [{setWeight: 100, pause: 5}], soakSeconds: 1}}")
+    rollout_of(name, &targets, &payload, "{canary: {steps: [{setWeight: 100, pause: 5}], soak: 1}}")
 }
 
 /// Creates the Deployment `name`, applies the [`manifest`], waits for `phase`, and deletes both again.

@@ -9,8 +9,7 @@ use tokio::process::Command;
 pub const MEMBERS: [&str; 2] = ["prod-us-east", "prod-us-west"];
 /// An image whose pods never become ready.
 pub const BAD: &str = "registry.example.com/checkout:never-ready-1";
-pub const STRATEGY: &str =
-    "{progressDeadlineSeconds: 60, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}";
+pub const STRATEGY: &str = "{progressDeadlineSeconds: 60, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}";
 
 /// Returns the checkout Deployment with the given image.
 pub fn checkout(image: &str) -> Value {

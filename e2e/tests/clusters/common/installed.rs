@@ -154,7 +154,7 @@ impl InstalledFleet {
 
     /// Rolls out an image to both members and waits for success.
     pub async fn roll_out(&self, name: &str, image: &str) {
-        let strategy = "{canary: {steps: [{setWeight: 50}], soakSeconds: 0}}";
+        let strategy = "{canary: {steps: [{setWeight: 50}], soak: 0}}";
         let text = rollout(name, "clusterSelector: {matchLabels: {env: prod}}", image, strategy);
         self.hub.kubectl().apply_server_side(&text).await.unwrap();
         eventually(&format!("{name} to roll out {image}"), || async {

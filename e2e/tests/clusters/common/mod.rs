@@ -288,7 +288,7 @@ pub async fn wait_for_approval(
 
 /// Sets (`key=value`) or removes (`key-`) a member's label. A test on a shared fleet must undo the change.
 pub async fn label_member(playground: &Playground, member: &str, label: &str) {
-    playground.kubectl().ok(&["label", "mc", member, label, "--overwrite"]).await.unwrap();
+    playground.kubectl().ok(&["label", "membercluster", member, label, "--overwrite"]).await.unwrap();
 }
 
 /// Runs the plugin's `wait` command and asserts its exit code.

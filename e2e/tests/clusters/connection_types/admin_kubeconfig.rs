@@ -46,7 +46,7 @@ pub(super) async fn store_kubeconfig(playground: &Playground, kubeconfig: &str) 
 }
 
 async fn roll_out(playground: &Playground, name: &str, payload: &str) {
-    let strategy = "{canary: {steps: [{setWeight: 100}], soakSeconds: 0}}";
+    let strategy = "{canary: {steps: [{setWeight: 100}], soak: 0}}";
     apply(playground, &rollout_of(name, &format!("targetClusters: [{SECRET}]"), payload, strategy)).await;
 }
 

@@ -17,7 +17,7 @@ const REBUILT: &str = "registry.example.com/checkout:rebuilt";
 /// Requires the rollout `checkout` to have succeeded on all members. `file` is the kubeconfig of [`DIRECTORY`].
 pub async fn member_is_a_cluster_not_a_name(playground: &Playground, file: &Path) {
     for member in MEMBERS {
-        let shown = ["get", "mc", member, "-o", "jsonpath={.status.clusterID}"];
+        let shown = ["get", "membercluster", member, "-o", "jsonpath={.status.clusterID}"];
         wait_for_output(&playground.kubectl(), &shown, &cluster_id(playground, member).await).await;
     }
     tokio::join!(second_name_is_a_duplicate(playground), name_moves_only_by_rebinding(playground, file));
@@ -43,7 +43,7 @@ async fn second_name_is_a_duplicate(playground: &Playground) {
     wait_for_bound(playground, SECOND, "DuplicateCluster").await;
     std::fs::remove_file(file).unwrap();
     super::wait_for_condition(playground, SECOND, "Listed", "False").await;
-    kubectl.ok(&["delete", "mc", SECOND]).await.unwrap();
+    kubectl.ok(&["delete", "membercluster", SECOND]).await.unwrap();
 }
 
 /// Two members get each other's kubeconfig, and then their own again. Each cluster then holds the assignments, fences
@@ -92,7 +92,7 @@ fn kubeconfig(playground: &Playground, cluster: &str, context: &str) -> String {
 async fn wait_for_bound(playground: &Playground, member: &str, reason: &str) -> String {
     let path = r#"jsonpath={range .status.conditions[?(@.type=="Bound")]}{.reason}: {.message}{end}"#;
     eventually(&format!("{member} to have the reason {reason}"), || async {
-        let text = playground.kubectl().ok(&["get", "mc", member, "--ignore-not-found", "-o", path]).await?;
+        let text = playground.kubectl().ok(&["get", "membercluster", member, "--ignore-not-found", "-o", path]).await?;
         Ok(if text.starts_with(reason) { Ok(text) } else { Err(text) })
     })
     .await

@@ -89,7 +89,7 @@ async fn files_with_one_context_name_are_two_members(playground: &Playground) {
     std::fs::remove_file(dir.join("clusters.yaml")).unwrap();
     std::fs::write(dir.join("store-20.yaml"), &first).unwrap();
     wait_for_condition(playground, DIRECTORY, "Listed", "False").await;
-    playground.kubectl().ok(&["delete", "mc", DIRECTORY, SECRET]).await.unwrap();
+    playground.kubectl().ok(&["delete", "membercluster", DIRECTORY, SECRET]).await.unwrap();
     let wrong_ca = second.replace(
         &STANDARD.encode(&playground.member(SECRET).unwrap().server().ca),
         &STANDARD.encode(playground.ca().certificate()),
@@ -105,9 +105,10 @@ async fn files_with_one_context_name_are_two_members(playground: &Playground) {
     std::fs::rename(dir.join("store-20.yaml"), dir.join("store-10.yaml")).unwrap();
     let origins = r"jsonpath={.items[*].metadata.annotations.rollout\.example\.com/origin}";
     let expected = "Context store-30.yaml/default Context store-10.yaml/default";
-    wait_for_output(&playground.kubectl(), &["get", "mc", "store-10", "store-20", "-o", origins], expected).await;
+    wait_for_output(&playground.kubectl(), &["get", "membercluster", "store-10", "store-20", "-o", origins], expected)
+        .await;
     let image = "registry.example.com/checkout:store-20";
-    let strategy = "{canary: {steps: [{setWeight: 100}], soakSeconds: 0}}";
+    let strategy = "{canary: {steps: [{setWeight: 100}], soak: 0}}";
     apply(playground, &rollout("store", "targetClusters: [store-20]", image, strategy)).await;
     wait_for_run(playground, "store", 1, Phase::Succeeded).await;
     assert_eq!(members_with(playground, image).await, [DIRECTORY]);
@@ -148,5 +149,5 @@ async fn missing_permission_is_shown(playground: &Playground) {
 
 async fn wait_until_unblocked(playground: &Playground, member: &str) {
     let message = r#"jsonpath={.status.conditions[?(@.type=="Blocked")].message}"#;
-    wait_for_output(&playground.kubectl(), &["get", "mc", member, "-o", message], "").await;
+    wait_for_output(&playground.kubectl(), &["get", "membercluster", member, "-o", message], "").await;
 }

@@ -72,7 +72,7 @@ fn config_maps(name: &str, color: &str) -> Value {
 pub async fn rule_78_authors_cannot_be_forged_or_left_stale(playground: &Playground) {
     let kubectl = playground.kubectl();
     let payload = format!("enforce: true\n  manifests: {}", config_maps("a", "red"));
-    let strategy = "{canary: {steps: [{setWeight: 100}], soakSeconds: 0}}";
+    let strategy = "{canary: {steps: [{setWeight: 100}], soak: 0}}";
     apply(playground, &rollout_of("settings", &format!("targetClusters: [{MEMBER}]"), &payload, strategy)).await;
     wait_for_run(playground, "settings", 1, Phase::Succeeded).await;
     let uid = kubectl.ok(&["get", "csro", "settings", "-o=jsonpath={.metadata.uid}"]).await.unwrap();

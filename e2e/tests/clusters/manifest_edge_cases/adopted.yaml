@@ -5,7 +5,7 @@ kind: ClusterScopeRollout
 metadata: {name: kubectl}
 spec:
   targetClusters: [prod-us-east, prod-us-west]
-  rolloutStrategy: {progressDeadlineSeconds: 20, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}
+  rolloutStrategy: {progressDeadlineSeconds: 20, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}
   forceConflicts: true
   manifests:
   - apiVersion: autoscaling/v2
@@ -33,7 +33,7 @@ kind: ClusterScopeRollout
 metadata: {name: kubectl}
 spec:
   targetClusters: [prod-us-east, prod-us-west]
-  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}
+  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}
   forceConflicts: true
   manifests:
   - apiVersion: autoscaling/v2

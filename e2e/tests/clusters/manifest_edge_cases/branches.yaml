@@ -4,7 +4,7 @@ kind: ClusterScopeRollout
 metadata: {name: branches}
 spec:
   targetClusters: [prod-us-east, prod-us-west]
-  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}
+  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}
   manifests:
   - apiVersion: apps/v1
     kind: Deployment
@@ -45,7 +45,7 @@ kind: ClusterScopeRollout
 metadata: {name: branches}
 spec:
   targetClusters: [prod-us-east, prod-us-west]
-  rolloutStrategy: {progressDeadlineSeconds: 20, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}
+  rolloutStrategy: {progressDeadlineSeconds: 20, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}
   manifests:
   - apiVersion: apps/v1
     kind: Deployment
@@ -86,7 +86,7 @@ kind: ClusterScopeRollout
 metadata: {name: branches}
 spec:
   targetClusters: [prod-us-east, prod-us-west]
-  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}
+  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}
   manifests:
   - apiVersion: apps/v1
     kind: Deployment
@@ -127,7 +127,7 @@ kind: ClusterScopeRollout
 metadata: {name: branches}
 spec:
   targetClusters: [prod-us-east, prod-us-west]
-  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}
+  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}
   manifests:
   - apiVersion: apps/v1
     kind: Deployment

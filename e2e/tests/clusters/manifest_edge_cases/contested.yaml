@@ -4,7 +4,7 @@ kind: ClusterScopeRollout
 metadata: {name: contested}
 spec:
   targetClusters: [prod-us-east, prod-us-west]
-  rolloutStrategy: {progressDeadlineSeconds: 5, minReadySeconds: 0, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}
+  rolloutStrategy: {progressDeadlineSeconds: 5, minReadySeconds: 0, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}
   manifests:
   - {apiVersion: v1, kind: ConfigMap, metadata: {namespace: contested, name: settings}, data: {color: red}}
   - apiVersion: v1
@@ -18,7 +18,7 @@ kind: ClusterScopeRollout
 metadata: {name: halved}
 spec:
   targetClusters: [prod-us-east, prod-us-west]
-  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}
+  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}
   manifests:
   - {apiVersion: v1, kind: ConfigMap, metadata: {namespace: contested, name: halved}, data: {a: "1"}}
   - {apiVersion: v1, kind: Namespace, metadata: {name: halved}}

@@ -4,7 +4,7 @@ kind: ClusterScopeRollout
 metadata: {name: dropped}
 spec:
   targetClusters: [prod-us-east, prod-us-west]
-  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}
+  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}
   forceConflicts: true
   manifests:
   - {apiVersion: v1, kind: ConfigMap, metadata: {namespace: dropped, name: anchor}, data: {v: "1"}}
@@ -18,7 +18,7 @@ kind: ClusterScopeRollout
 metadata: {name: dropped}
 spec:
   targetClusters: [prod-us-east, prod-us-west]
-  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}
+  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}
   forceConflicts: true
   manifests:
   - {apiVersion: v1, kind: ConfigMap, metadata: {namespace: dropped, name: anchor}, data: {v: "2"}}

@@ -4,7 +4,7 @@ kind: ClusterScopeRollout
 metadata: {name: hidden}
 spec:
   targetClusters: [prod-us-east, prod-us-west]
-  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}
+  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}
   manifests:
   - apiVersion: apiextensions.k8s.io/v1
     kind: CustomResourceDefinition
@@ -24,7 +24,7 @@ kind: ClusterScopeRollout
 metadata: {name: hidden}
 spec:
   targetClusters: [prod-us-east, prod-us-west]
-  rolloutStrategy: {progressDeadlineSeconds: 60, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}
+  rolloutStrategy: {progressDeadlineSeconds: 60, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}
   manifests:
   - apiVersion: apiextensions.k8s.io/v1
     kind: CustomResourceDefinition
@@ -44,7 +44,7 @@ kind: ClusterScopeRollout
 metadata: {name: hidden}
 spec:
   targetClusters: [prod-us-east, prod-us-west]
-  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}
+  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}
   manifests:
   - apiVersion: apiextensions.k8s.io/v1
     kind: CustomResourceDefinition

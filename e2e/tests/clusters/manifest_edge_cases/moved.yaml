@@ -4,7 +4,7 @@ kind: ClusterScopeRollout
 metadata: {name: moved-from}
 spec:
   targetClusters: [prod-us-east, prod-us-west]
-  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}
+  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}
   manifests:
   - {apiVersion: v1, kind: ConfigMap, metadata: {namespace: moved, name: one}, data: {owner: from}}
   - {apiVersion: v1, kind: ConfigMap, metadata: {namespace: moved, name: moved}, data: {owner: from}}
@@ -18,7 +18,7 @@ kind: ClusterScopeRollout
 metadata: {name: moved-to}
 spec:
   targetClusters: [prod-us-east, prod-us-west]
-  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}
+  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}
   manifests:
   - {apiVersion: v1, kind: ConfigMap, metadata: {namespace: moved, name: two}, data: {owner: to}}
   - {apiVersion: v1, kind: ConfigMap, metadata: {namespace: moved, name: moved}, data: {owner: to}}
@@ -29,6 +29,6 @@ kind: ClusterScopeRollout
 metadata: {name: moved-from}
 spec:
   targetClusters: [prod-us-east, prod-us-west]
-  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}
+  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}
   manifests:
   - {apiVersion: v1, kind: ConfigMap, metadata: {namespace: moved, name: one}, data: {owner: from}}

@@ -4,7 +4,7 @@ kind: ClusterScopeRollout
 metadata: {name: pruned}
 spec:
   targetClusters: [prod-us-east, prod-us-west]
-  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}
+  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}
   manifests:
   - apiVersion: v1
     kind: ConfigMap
@@ -29,7 +29,7 @@ kind: ClusterScopeRollout
 metadata: {name: pruned}
 spec:
   targetClusters: [prod-us-east, prod-us-west]
-  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}
+  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}
   manifests:
   - apiVersion: v1
     kind: ConfigMap
@@ -54,7 +54,7 @@ kind: ClusterScopeRollout
 metadata: {name: pruned}
 spec:
   targetClusters: [prod-us-east, prod-us-west]
-  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}
+  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}
   manifests:
   - apiVersion: v1
     kind: ConfigMap

@@ -5,7 +5,7 @@ metadata: {name: shared}
 spec:
   targetClusters: [prod-us-east, prod-us-west]
   forceConflicts: true
-  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}
+  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}
   manifests:
   - apiVersion: apps/v1
     kind: Deployment
@@ -24,7 +24,7 @@ kind: ClusterScopeRollout
 metadata: {name: shared}
 spec:
   targetClusters: [prod-us-east, prod-us-west]
-  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}
+  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}
   manifests:
   - apiVersion: apps/v1
     kind: Deployment

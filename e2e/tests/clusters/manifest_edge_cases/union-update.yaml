@@ -4,7 +4,7 @@ kind: ClusterScopeRollout
 metadata: {name: union-update}
 spec:
   targetClusters: [prod-us-east, prod-us-west]
-  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}
+  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}
   manifests:
   - apiVersion: apps/v1
     kind: Deployment
@@ -23,7 +23,7 @@ kind: ClusterScopeRollout
 metadata: {name: union-update}
 spec:
   targetClusters: [prod-us-east, prod-us-west]
-  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}
+  rolloutStrategy: {progressDeadlineSeconds: 600, canary: {steps: [{setWeight: 50, pause: 1}], soak: 1}}
   manifests:
   - apiVersion: apps/v1
     kind: Deployment

@@ -134,9 +134,8 @@ impl<'a> Case<'a> {
 
     pub async fn release_payload(&self, payload: &str, steps: &str) {
         let deadline = self.deadline_seconds;
-        let strategy = format!(
-            "{{progressDeadlineSeconds: {deadline}, minReadySeconds: 0, canary: {{steps: {steps}, soakSeconds: 1}}}}"
-        );
+        let strategy =
+            format!("{{progressDeadlineSeconds: {deadline}, minReadySeconds: 0, canary: {{steps: {steps}, soak: 1}}}}");
         apply(self.playground, &rollout_of(&self.name, &self.targets, payload, &strategy)).await;
     }
 

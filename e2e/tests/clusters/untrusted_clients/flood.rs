@@ -94,7 +94,7 @@ pub async fn check_other_clients_unaffected(playground: &Playground) {
         }
         // Runs alternate between two images, and each goes through the leader.
         let image = if runs % 2 == 0 { V1 } else { V2 };
-        let strategy = "{canary: {steps: [{setWeight: 100}], soakSeconds: 0}}";
+        let strategy = "{canary: {steps: [{setWeight: 100}], soak: 0}}";
         apply(playground, &rollout("checkout", &format!("targetClusters: [{MEMBER}]"), image, strategy)).await;
         wait_for_phase(playground, "checkout", Phase::Succeeded).await;
         assert!(is_reachable(playground).await, "{MEMBER} became unreachable");
@@ -235,5 +235,5 @@ async fn register_forever(client: Client, url: String, counts: RegistrationCount
 
 async fn is_reachable(playground: &Playground) -> bool {
     let path = r#"jsonpath={.status.conditions[?(@.type=="Reachable")].status}"#;
-    playground.kubectl().ok(&["get", "mc", MEMBER, "-o", path]).await.unwrap() == "True"
+    playground.kubectl().ok(&["get", "membercluster", MEMBER, "-o", path]).await.unwrap() == "True"
 }

@@ -276,7 +276,7 @@ subjects: [{kind: ServiceAccount, name: vera, namespace: users}]
 pub async fn check_dashboard_and_operations_listeners(playground: &Playground) {
     let kubectl = playground.kubectl();
     kubectl.apply_server_side(&format!("{}{METRICS_RBAC}", accounts::USERS)).await.unwrap();
-    let strategy = "{canary: {steps: [{setWeight: 100}], soakSeconds: 0}}";
+    let strategy = "{canary: {steps: [{setWeight: 100}], soak: 0}}";
     apply(playground, &rollout("checkout", &format!("targetClusters: [{MEMBER}]"), V2, strategy)).await;
     let revision = wait_for_phase(playground, "checkout", Phase::Succeeded).await.revision.unwrap().0;
     let object = kubectl.ok(&["get", "csro", "checkout", "-o", "json"]).await.unwrap();

@@ -7,7 +7,7 @@ use crds::{IMPLICIT_STAGE, Reason, StagePhase};
 use super::draft::Draft;
 use super::{actions, gate, window};
 use crate::analysis::GateEvaluation;
-use crate::common::{MemberName, RunId, RunNumber, format};
+use crate::common::{MemberName, RunId, RunNumber, Timestamp, format};
 use crate::holds::members::check_canary_removals;
 use crate::holds::{may_advance, may_end_phase, may_enter_stage, may_follow_spec};
 use crate::model::{Acceptance, Effect, EventKind, RevisionEvent, Rollout, Run, RunPhase};
@@ -345,11 +345,12 @@ pub(super) fn mark_succeeded(draft: &mut Draft<'_>, id: RunId) {
         run.finished_at = Some(now);
     });
     let number = draft.state.find_run(id).map_or(RunNumber::NONE, |run| run.number);
+    let suffix = draft.state.find_run(id).map_or("", Run::unmeasured_suffix);
     let header = &mut draft.state.header;
     header.settled_run = header.settled_run.max(number);
     header.superseded_runs = 0;
     draft.needs_replan = true;
-    draft.emit_run_event(id, EventKind::Normal, reason, &message);
+    draft.emit_run_event(id, EventKind::Normal, reason, &format!("{message}{suffix}"));
     window::sync_window(draft);
 }
 
@@ -364,6 +365,12 @@ fn describe_success(view: RunView<'_>) -> (Reason, String) {
         let reason = if run.effect == Effect::Changed { Reason::Succeeded } else { Reason::NothingToDo };
         return (reason, format!("Run {number} succeeded: accepted revision {revision} has no stage left to pass"));
     }
+    let skipped = format::skipped_suffix(&state.skipped_members());
+    if run.was_no_op() && !run.is_accepted() {
+        let total = format::clusters(state.plan.len());
+        let message = format!("Run {number} changed nothing: {total} already ran revision {revision}{skipped}");
+        return (Reason::NothingToDo, message);
+    }
     let total = format::clusters(view.total().healthy);
     let (cordoned, mut unreachable): (Vec<&MemberName>, Vec<&MemberName>) = view
         .pending_members()
@@ -375,7 +382,7 @@ fn describe_success(view: RunView<'_>) -> (Reason, String) {
         format::retried_suffix(&state.retried_members(run)),
         format::tolerated_suffix(&state.failed_members(run)),
         format::deferred_suffix(&unreachable, &cordoned),
-        format::skipped_suffix(&state.skipped_members()),
+        skipped,
     ]
     .concat();
     if run.effect == Effect::Changed || run.failures() > 0 {
@@ -391,8 +398,12 @@ fn accept(draft: &mut Draft<'_>, id: RunId) {
     for earlier in draft.active_run_ids().into_iter().filter(|other| *other < id) {
         supersede(draft, earlier, &run);
     }
-    let acceptance =
-        Acceptance { at: draft.inputs.now, min_window_seconds: window::min_seconds(&run), ..Acceptance::default() };
+    let acceptance = Acceptance {
+        at: draft.inputs.now,
+        min_window_seconds: window::min_seconds(&run),
+        is_unmeasured: run.gating.passed_at == Timestamp::EPOCH,
+        ..Acceptance::default()
+    };
     window::close_window(draft, &format!(", because run {} has succeeded", run.number));
     let previous = draft.state.accepted_run().map(|run| run.id);
     for other in draft.state.runs.iter_mut().filter(|other| Some(other.id) != previous) {

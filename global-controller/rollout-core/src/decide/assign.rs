@@ -8,7 +8,7 @@ use super::{build_assignment, lag, release};
 use crate::analysis::Preflight;
 use crate::common::{MemberName, RunId, format};
 use crate::holds::{may_follow_spec, may_observe, may_update};
-use crate::model::{ContentId, Effect, EventKind, MemberPhase, MemberRecord, RollbackCheck, Run, UpdateStatus};
+use crate::model::{ContentId, Effect, EventKind, MemberPhase, MemberRecord, RollbackCheck, Run, Survey, UpdateStatus};
 use crate::planning::untested::untested_content;
 use crate::progress::category::Category;
 use crate::progress::reports::current_report;
@@ -51,7 +51,9 @@ pub(super) fn assign_updates(draft: &mut Draft<'_>) {
     for id in draft.live_run_ids() {
         if draft.is_current() {
             assign_observe(draft, id);
-            lag::postpone_failing_members(draft, id);
+            if draft.state.find_run(id).is_some_and(|run| run.survey == Survey::Off) {
+                lag::postpone_failing_members(draft, id);
+            }
         }
         if draft.is_current() {
             assign_apply(draft, id);
@@ -135,8 +137,9 @@ fn assign_apply(draft: &mut Draft<'_>, id: RunId) {
                 return;
             }
             build_assignment::apply(draft, &run, &name, observed);
-            let effect =
-                if inputs.runs_revision(&run, &name, &observed.images) { Effect::Confirmed } else { Effect::Changed };
+            let is_same =
+                inputs.runs_revision(&run, &name, &observed.images) || (run.was_no_op() && observed.matches_payload);
+            let effect = if is_same { Effect::Confirmed } else { Effect::Changed };
             if let Some(run) = draft.state.find_run_mut(id) {
                 run.effect = run.effect.max(effect);
             }

@@ -101,6 +101,9 @@ fn end_reason(state: &RolloutState, run: &Run) -> String {
         {
             "the revision had already passed every stage".to_owned()
         }
+        RunPhase::Succeeded if run.was_no_op() && !run.is_successor() => {
+            format!("nothing to do: {} already ran the revision", format::clusters(state.plan.len()))
+        }
         RunPhase::Succeeded => {
             let on_revision = state.members_in(run, MemberPhase::is_assigned).len();
             let tolerated = format::tolerated_suffix(&state.failed_members(run));
@@ -112,7 +115,11 @@ fn end_reason(state: &RolloutState, run: &Run) -> String {
             };
             let no_change_prefix =
                 if run.effect == Effect::Changed || run.failures() > 0 { "" } else { "nothing to do: " };
-            format!("{no_change_prefix}{} healthy{partial}{tolerated}{pending}{skipped}", format::clusters(on_revision))
+            let healthy = format::clusters(on_revision);
+            format!(
+                "{no_change_prefix}{healthy} healthy{partial}{tolerated}{pending}{skipped}{}",
+                run.unmeasured_suffix()
+            )
         }
         RunPhase::RolledBack => run.describe_failure(),
         RunPhase::Failed => format!("{}; not all clusters could be rolled back", run.describe_failure()),

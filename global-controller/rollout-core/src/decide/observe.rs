@@ -53,8 +53,11 @@ fn record_report(draft: &mut Draft<'_>, name: &MemberName) -> bool {
     if let Some(message) = growth {
         draft.emit_event(EventKind::Warning, "PodCanaryGrew", &message);
     }
+    // If the workload changed between its observation and the `Apply` of a no-op, the member needs its stage (rule 94).
+    let has_left_no_op =
+        next.phase == MemberPhase::Planned && draft.state.find_run(next.run).is_some_and(Run::was_no_op);
     draft.set_record(name, next);
-    draft.needs_replan |= was_ahead;
+    draft.needs_replan |= was_ahead || has_left_no_op;
     true
 }
 

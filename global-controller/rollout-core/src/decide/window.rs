@@ -28,7 +28,8 @@ pub(super) fn sync_window(draft: &mut Draft<'_>) {
     let inputs = draft.inputs;
     let now = inputs.now;
     let Some(rollout) = inputs.desired.rollout().filter(|_| inputs.hub.restored.is_none()) else { return };
-    let Some(run) = draft.state.successful_run() else { return };
+    // After a no-op, a rollback would change nothing either.
+    let Some(run) = draft.state.successful_run().filter(|run| !run.was_no_op()) else { return };
     // If v3 is queued when v2 succeeds, the spec already names v3. The window of v2 still opens, with that spec's
     // length.
     let is_opening = run.finished_at == Some(now) && run.window_ends_at().is_none();

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crds::{AssignedFields, AssignedManifests, AssignedWorkload, Content, Intent, Payload, Substitution, images_hash};
+use crds::{
+    AssignedFields, AssignedManifests, AssignedWorkload, Content, Intent, Payload, ReportOutcome, Substitution,
+    WorkloadObservation, images_hash,
+};
 
 use super::variables::resolve_variables;
 use crate::common::{Diagnosis, MemberName};
@@ -135,6 +138,17 @@ impl Inputs {
         let content = run.payload.workload().map(|_| self.content_for(&run.payload, member));
         let Some(MemberContent::Workload(desired)) = content else { return false };
         desired.images.iter().all(|(container, image)| images.get(container) == Some(image))
+    }
+
+    /// Returns a member's answer to the `Observe` assignment of a run, if it shows that `Apply` would change nothing.
+    pub(crate) fn find_matching_observation(&self, run: &Run, member: &MemberName) -> Option<&WorkloadObservation> {
+        let (assignment, report) = self.report(member)?;
+        let is_answer = assignment.intent == Intent::Observe
+            && run.has_issued(assignment)
+            && report.outcome == ReportOutcome::Observed
+            && !self.has_outdated_observation(run, member);
+        let observed = report.workload.as_ref().filter(|_| is_answer)?;
+        (observed.matches_payload || self.runs_revision(run, member, &observed.images)).then_some(observed)
     }
 
     /// Returns whether `run` is accepted, and the member has been healthy with exactly the content that it gets in that run.

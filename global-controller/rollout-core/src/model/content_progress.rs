@@ -5,19 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use crds::Payload;
 use serde::{Deserialize, Serialize};
 
-use crate::common::MemberName;
+use crate::common::{MemberName, StageName};
 
 /// Identifies content within one payload: the index of the variant, and a bit for each of the at most 32 overrides.
 /// Variables are not part of it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ContentId(usize, u32);
 
 impl ContentId {
-    /// Returns the content that a member's labels select. `None` if the payload offers no choice, or no variant matches.
+    /// Returns the content that a member's labels select. `None` if no variant matches.
     pub(crate) fn of(payload: &Payload, member: &MemberName, labels: &BTreeMap<String, String>) -> Option<Self> {
-        if payload.variants.is_empty() && payload.overrides.is_empty() {
-            return None;
-        }
         let name = payload.variant_for(member, labels)?;
         let variant = payload.variants.iter().position(|variant| variant.name == name).unwrap_or(0);
         Some(Self(variant, payload.overrides_for(member, labels).iter().fold(0, |bits, index| bits | (1 << index))))
@@ -37,7 +34,8 @@ impl ContentId {
     }
 }
 
-/// How far a run has tested each content. Empty for a payload without variants and overrides.
+/// How far a run has tested each content. Empty for a payload without variants and overrides, unless the run was a
+/// no-op.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ContentProgress {
@@ -49,4 +47,15 @@ pub struct ContentProgress {
     pub late: BTreeSet<ContentId>,
     /// The content for which a member has run the rollback check.
     pub rollback_checked: BTreeSet<ContentId>,
+    /// Set if the run succeeded as a no-op, which tests nothing. All content is then untested, except in these stages, whose
+    /// steps a member has passed since (rule 94).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tested_stages: Option<BTreeSet<StageName>>,
+}
+
+impl ContentProgress {
+    /// Returns whether a member of a stage may get the content without the steps of that stage.
+    pub(crate) fn has_passed(&self, content: ContentId, stage: &StageName) -> bool {
+        self.passed.contains(&content) && self.tested_stages.as_ref().is_none_or(|stages| stages.contains(stage))
+    }
 }

@@ -75,6 +75,9 @@ pub struct Run {
     pub prerequisites: Option<Prerequisites>,
     /// What the run has done to members so far.
     pub effect: Effect,
+    /// How far the run is with finding out whether it changes anything (rule 94).
+    #[serde(default, skip_serializing_if = "crate::gate::sample::is_default")]
+    pub survey: Survey,
     /// Whether members would be able to roll back the payload.
     #[serde(default, skip_serializing_if = "RollbackCheck::is_pending")]
     pub rollback_check: RollbackCheck,
@@ -107,6 +110,18 @@ pub enum Effect {
     Changed,
 }
 
+/// Which members a run observes beyond its steps, to find out whether all of them already run its revision (rule 94).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Survey {
+    /// No member. The run follows its steps, or has ended.
+    #[default]
+    Off,
+    /// The first member of the plan, even if its stage awaits an approval. Most runs find a difference there.
+    FirstMember,
+    /// All members. None is updated meanwhile.
+    AllMembers,
+}
+
 /// The record that a revision has passed all stages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -121,6 +136,9 @@ pub struct Acceptance {
     /// Whether the revision is accepted again because a later one was rejected. Nothing older is kept to return to.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_reinstated: bool,
+    /// Whether the revision was accepted although no analysis had passed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_unmeasured: bool,
 }
 
 /// The gate of a run, and the times from which its measurements count.
@@ -380,6 +398,7 @@ impl Run {
             expedited_by: None,
             prerequisites: None,
             effect: Effect::None,
+            survey: Survey::Off,
             rollback_check: RollbackCheck::Pending,
             first_failure: String::new(),
             failure: None,
@@ -425,6 +444,35 @@ impl Run {
     /// Returns whether the run has assigned its revision to any member.
     pub fn has_assigned(&self) -> bool {
         self.effect > Effect::None
+    }
+
+    /// Returns whether the run observes a member of `plan` although no step may have reached it (rule 94).
+    pub(crate) fn surveys(&self, name: &MemberName, plan: &[MemberName]) -> bool {
+        match self.survey {
+            Survey::FirstMember if self.is_progressing() => plan.first() == Some(name),
+            Survey::AllMembers => self.is_progressing(),
+            Survey::Off | Survey::FirstMember => false,
+        }
+    }
+
+    /// Returns whether the revision was accepted because all members already ran it (rule 94).
+    pub(crate) fn was_no_op(&self) -> bool {
+        self.contents.tested_stages.is_some()
+    }
+
+    /// Returns whether a member can have untested content in a stage that has passed. Otherwise the stages alone decide.
+    pub(crate) fn tracks_contents(&self) -> bool {
+        !self.payload.variants.is_empty() || !self.payload.overrides.is_empty() || self.was_no_op()
+    }
+
+    /// Returns whether the revision was accepted although no analysis had passed.
+    pub(crate) fn is_unmeasured(&self) -> bool {
+        self.acceptance.is_some_and(|acceptance| acceptance.is_unmeasured)
+    }
+
+    /// Returns the words that follow the description of a success without analysis, or an empty string.
+    pub(crate) fn unmeasured_suffix(&self) -> &'static str {
+        if self.is_unmeasured() { "; not measured" } else { "" }
     }
 
     /// Returns whether the run has replaced an earlier one with the same ID.
@@ -519,7 +567,8 @@ impl Run {
     /// Returns the untested content that a member has from this run, even if it has been relabeled since.
     pub(crate) fn untested_update(&self, record: &MemberRecord) -> Option<ContentId> {
         let is_managed = record.run == self.id && record.phase != MemberPhase::Withdrawing;
-        record.untested_content.filter(|content| is_managed && !self.contents.passed.contains(content))
+        let stage = record.stage.as_ref().unwrap_or(StageName::UNNAMED);
+        record.untested_content.filter(|content| is_managed && !self.contents.has_passed(*content, stage))
     }
 
     /// Returns the name of the `RolloutStrategy` that the run has followed from its beginning for all planned members.

@@ -97,6 +97,10 @@ pub(crate) fn pass_stage(run: &mut Run, state: &RolloutState, inputs: &Inputs) {
         // An unreachable member may be failing with its variant unseen, so that variant stays untested (rule 80).
         if state.phase_in(run, name).is_assigned() && inputs.is_reachable(name) {
             run.contents.passed.insert(content);
+            let stage = run.stage_name().clone();
+            if let Some(tested) = &mut run.contents.tested_stages {
+                tested.insert(stage);
+            }
         }
     }
     run.contents.planned.clear();

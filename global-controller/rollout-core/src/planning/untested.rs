@@ -2,6 +2,8 @@
 //!
 //! *Content* is a variant with a set of overrides. Suppose v2 has passed prod with the variant `amd64`, and a cluster
 //! with `arm64` joins. No cluster has run that content, so prod repeats its steps for it instead of a catch-up.
+//!
+//! A run that changed nothing has tested no content at all (rule 94).
 
 use std::collections::BTreeSet;
 
@@ -16,8 +18,7 @@ pub(crate) fn untested_content(
     state: &RolloutState,
     inputs: &Inputs,
 ) -> Option<ContentId> {
-    // Without variants and overrides, all members get the same content, and the stages alone decide.
-    if run.payload.is_uniform() {
+    if !run.tracks_contents() {
         return None;
     }
     let record = state.members.get(name);
@@ -25,8 +26,10 @@ pub(crate) fn untested_content(
         return run.untested_update(record);
     }
     let content = ContentId::of(&run.payload, name, inputs.labels_of(name))?;
-    let is_tested =
-        run.contents.passed.contains(&content) || record.is_some_and(|one| inputs.has_run_content(run, name, one));
+    let stage = &run.stage_at(inputs.stage_of(run, name, record)).name;
+    let is_tested = run.contents.has_passed(content, stage)
+        || record.is_some_and(|one| inputs.has_run_content(run, name, one))
+        || (run.was_no_op() && inputs.find_matching_observation(run, name).is_some());
     (!is_tested).then_some(content)
 }
 
@@ -137,5 +140,8 @@ pub(crate) fn unplan_content(run: &mut Run, name: &MemberName, state: &RolloutSt
 pub(crate) fn describe_untested(run: &Run, index: usize, state: &RolloutState, inputs: &Inputs) -> Option<String> {
     let members = untested_members(run, index, state, inputs);
     let (name, content) = members.into_iter().find(|(name, _)| is_evidence(run, name, state, inputs))?;
+    if run.was_no_op() {
+        return Some(format!("cluster {name} may not run the revision yet, which was accepted without a test"));
+    }
     Some(format!("cluster {name} now gets {}, which no cluster has passed", content.describe(&run.payload)))
 }

@@ -7,7 +7,7 @@ use super::reports::{MemberProblem, current_report, member_problem, rollback_pro
 use super::rollback::RollbackCategory;
 use super::tally::{Group, StageCounts, Tally};
 use crate::common::{MemberName, ShortList};
-use crate::model::{ContentId, Inputs, RollbackCheck, RolloutState, Run, Weight};
+use crate::model::{ContentId, Inputs, RollbackCheck, RolloutState, Run, Survey, Weight};
 use crate::planning::untested::retested_content;
 
 /// A rollout's state and inputs, with the tally of its members.
@@ -194,6 +194,9 @@ impl<'a> RunView<'a> {
     /// Returns how many more members of a stage may be assigned the revision.
     pub fn capacity(&self, index: usize) -> usize {
         let run = self.run;
+        if run.is_progressing() && run.survey != Survey::Off {
+            return 0;
+        }
         // The first member to receive manifests is updated alone, because it runs the rollback check for the others.
         if run.rollback_check == RollbackCheck::Pending && run.payload.workload().is_none() && run.is_candidate() {
             return 1_usize.saturating_sub(self.total().updating);

@@ -124,6 +124,7 @@ impl SavedRun {
             // These come from the spec or from the members, or are lost on purpose.
             payload: _,
             admitted: _,
+            survey: _,
             rules: _,
             prerequisites: _,
             on_drift: _,
@@ -165,6 +166,7 @@ impl SavedRun {
                 planned: truncate(&contents.planned),
                 late: truncate(&contents.late),
                 rollback_checked: BTreeSet::new(),
+                tested_stages: contents.tested_stages.clone(),
             },
             effect: *effect,
             started_at: *started_at,

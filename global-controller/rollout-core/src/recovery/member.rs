@@ -73,7 +73,7 @@ pub(crate) fn adopt_member(
     let is_from_successor = spec.rollout.run == run.number.get() && run.is_successor();
     // The labels may have changed since the assignment.
     if spec.content_hash() == Some(inputs.content_for(&run.payload, name).hash()) {
-        let content = ContentId::of(&run.payload, name, inputs.labels_of(name));
+        let content = ContentId::of(&run.payload, name, inputs.labels_of(name)).filter(|_| run.tracks_contents());
         // A catch-up to the accepted v2 delivers only tested content. Untested content comes from a stage that a
         // successor repeats (rule 80).
         record.untested_content =

@@ -71,6 +71,9 @@ pub struct NotifiedRun {
     pub version: String,
     /// A description such as "Deployment shop/checkout at ccaf0e5 (app=shop:v3)", at most 256 characters.
     pub payload: String,
+    /// Whether the revision was accepted although no analysis had passed.
+    #[serde(default, rename = "notMeasured", skip_serializing_if = "std::ops::Not::not")]
+    pub is_unmeasured: bool,
 }
 
 impl RolloutNotification {
@@ -92,7 +95,13 @@ impl NotifiedRun {
         let description = PayloadDescription::of(&run.revision, &run.payload);
         let payload = format!("{} at {}", description.workload, description.revision_with_content());
         let payload = format::truncate_middle(&payload, MAX_PAYLOAD_CHARS);
-        Self { number: run.number, revision: run.revision.clone(), version: run.payload.info.version.clone(), payload }
+        Self {
+            number: run.number,
+            revision: run.revision.clone(),
+            version: run.payload.info.version.clone(),
+            payload,
+            is_unmeasured: run.is_unmeasured(),
+        }
     }
 }
 

@@ -211,9 +211,9 @@ fn check_alerts(path: &str, alerts: &crds::AlertGate, problems: &mut Problems) -
         problems.require(is_literal, &field(name), text, message);
     }
     let watchdog = watchdog.as_ref().map(|crds::Watchdog { alertname, silent_seconds }| {
-        problems.check_range(&field("watchdog.silentSeconds"), *silent_seconds, 30, 86_400);
+        problems.check_range(&field("watchdog.silentSeconds"), silent_seconds.0, 30, 86_400);
         // An out-of-range value was reported above, so the result is never used.
-        let silent_seconds = u32::try_from(*silent_seconds).unwrap_or_default();
+        let silent_seconds = u32::try_from(silent_seconds.0).unwrap_or_default();
         WatchdogRule { alertname: alertname.clone(), timeout_seconds: silent_seconds }
     });
     AlertRule { labels: labels.clone(), namespaces: namespaces.clone(), cluster_label: cluster_label.clone(), watchdog }

@@ -115,7 +115,7 @@ fn check_canary(canary: &crds::Canary, defaults: Stage, problems: &mut Problems)
     let field = "spec.rolloutStrategy.canary.steps";
     problems.check_count(field, canary.steps.len(), 1..=MAX_STEPS, "must have 1 to 32 steps");
     let steps = check_steps(field, &canary.steps, problems);
-    let soak_seconds = check_soak("spec.rolloutStrategy.canary.soakSeconds", canary.soak_seconds, &steps, problems);
+    let soak_seconds = check_soak("spec.rolloutStrategy.canary.soak", canary.soak.map(|soak| soak.0), &steps, problems);
     Stage { name: StageName::unnamed(), optional: false, steps, soak_seconds, ..defaults }
 }
 

@@ -150,20 +150,20 @@ fn check_strategy(
     }
     problems.check_range(
         "spec.rolloutStrategy.progressDeadlineSeconds",
-        strategy.progress_deadline_seconds,
+        strategy.progress_deadline_seconds.0,
         1,
         MAX_DEADLINE_SECONDS,
     );
     problems.check_range(
         "spec.rolloutStrategy.unhealthyGracePeriodSeconds",
-        strategy.unhealthy_grace_period_seconds,
+        strategy.unhealthy_grace_period_seconds.0,
         1,
         MAX_DEADLINE_SECONDS,
     );
     let failures = FailureRules {
-        progress_deadline_seconds: strategy.progress_deadline_seconds,
-        unhealthy_grace_period_seconds: strategy.unhealthy_grace_period_seconds,
-        min_ready_seconds: strategy.min_ready_seconds,
+        progress_deadline_seconds: strategy.progress_deadline_seconds.0,
+        unhealthy_grace_period_seconds: strategy.unhealthy_grace_period_seconds.0,
+        min_ready_seconds: strategy.min_ready_seconds.0,
         max_unreachable: strategy.max_unreachable,
         ..FailureRules::default()
     };
@@ -197,8 +197,8 @@ fn check_order(order: &WaveOrder, problems: &mut Problems) {
 }
 
 fn check_min_ready(strategy: &RolloutStrategySpec, problems: &mut Problems) {
-    let seconds = strategy.min_ready_seconds;
+    let seconds = strategy.min_ready_seconds.0;
     let field = "spec.rolloutStrategy.minReadySeconds";
-    let is_valid = (0..strategy.progress_deadline_seconds.max(1)).contains(&seconds);
+    let is_valid = (0..strategy.progress_deadline_seconds.0.max(1)).contains(&seconds);
     problems.require(is_valid, field, &seconds.to_string(), "must be at least 0 and less than progressDeadlineSeconds");
 }

@@ -8,3 +8,4 @@ mod simulation;
 mod any_order;
 mod approvals;
 mod lost_store;
+mod no_op;

@@ -60,7 +60,7 @@ fn rule_33_and_37_run_succeeds_with_deferred_members_and_lists_them_until_update
     let last = sim.run_to_completion().pop().unwrap();
     assert_eq!(
         last,
-        "Normal Succeeded: Run 1 succeeded: 2 clusters healthy at revision v2; 1 deferred (unreachable): m02"
+        "Normal Succeeded: Run 1 succeeded: 2 clusters healthy at revision v2; 1 deferred (unreachable): m02; not measured"
     );
     assert_eq!((sim.phase(), sim.reason()), (Phase::Succeeded, "Deferred"));
     let summary = sim.summary();

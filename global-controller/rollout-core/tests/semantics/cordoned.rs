@@ -50,7 +50,10 @@ fn rule_37_unreachable_and_cordoned_members_are_reported_separately() {
     sim.cordon("m4", true);
     let lines = sim.run_to_completion();
     let succeeded = lines.iter().find(|line| line.contains("Succeeded")).unwrap();
-    assert!(succeeded.ends_with("; 1 deferred (unreachable): m3; 1 deferred (cordoned): m4"), "{succeeded}");
+    assert!(
+        succeeded.ends_with("; 1 deferred (unreachable): m3; 1 deferred (cordoned): m4; not measured"),
+        "{succeeded}"
+    );
     let message = sim.message();
     assert!(message.contains("m3: unreachable; and on cluster m4: cordoned"), "{message}");
 }

@@ -56,7 +56,7 @@ fn rule_48_every_run_is_recorded_with_outcome_and_reason() {
     assert_eq!(
         history_lines(&sim),
         [
-            "1 v2 Succeeded: 2 clusters healthy",
+            "1 v2 Succeeded: 2 clusters healthy; not measured",
             "2 bad1 RolledBack: cluster m01 made no progress for 30s",
             "3 v3 Superseded: superseded by run 4 (revision v4)",
             "4 v4 Aborted: aborted by alice (testing)",

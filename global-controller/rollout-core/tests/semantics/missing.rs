@@ -47,7 +47,7 @@ fn rule_21_run_succeeds_without_skipped_members_and_lists_them() {
     let succeeded = lines.iter().find(|line| line.starts_with("Normal Succeeded")).unwrap();
     assert_eq!(
         succeeded,
-        "Normal Succeeded: Run 1 succeeded: 8 clusters healthy at revision v2; 2 skipped (workload missing): m02, m09"
+        "Normal Succeeded: Run 1 succeeded: 8 clusters healthy at revision v2; 2 skipped (workload missing): m02, m09; not measured"
     );
     assert_eq!(sim.summary().status.healthy_summary, "8/8");
     assert!(sim.assignments["m02"].spec.intent == crds::Intent::Observe, "the skipped member is still observed");

@@ -164,8 +164,8 @@ fn rule_05_run_that_changes_no_member_ends_with_nothing_to_do() {
     for agent in sim.agents.values_mut() {
         agent.live_images = Some(images("v2"));
     }
-    let last = sim.run_to_completion().pop();
-    assert_eq!(last.as_deref(), Some("Normal NothingToDo: Run 1 changed nothing: 2 clusters already ran revision v2"));
+    let event = "Normal NothingToDo: Run 1 changed nothing: 2 clusters already ran revision v2; not measured";
+    assert!(sim.run_to_completion().iter().any(|line| line == event));
     let complete = sim.summary().conditions.pop().unwrap();
     assert_eq!((complete.kind, complete.status, complete.reason.as_str()), ("Complete", Some(true), "NothingToDo"));
 }
@@ -184,5 +184,8 @@ fn rule_05_one_changed_member_is_enough_for_success() {
     let mut sim = Simulation::with_targets(&["m1", "m2"], "[{setWeight: 50}]");
     sim.agents.get_mut("m1").unwrap().live_images = Some(images("v2"));
     let last = sim.run_to_completion().pop();
-    assert_eq!(last.as_deref(), Some("Normal Succeeded: Run 1 succeeded: 2 clusters healthy at revision v2"));
+    assert_eq!(
+        last.as_deref(),
+        Some("Normal Succeeded: Run 1 succeeded: 2 clusters healthy at revision v2; not measured")
+    );
 }

@@ -109,7 +109,7 @@ fn rule_10_last_step_is_followed_by_the_implicit_step_and_a_soak_of_the_longest_
             "Observe m2: run 1 v2",
             "Apply m2: run 1 v2 over v1, previous v1",
             "Normal SoakStarted: Soak started with 2 clusters healthy: lasts 5m, until 2026-01-01T00:11:00Z",
-            "Normal Succeeded: Run 1 succeeded: 2 clusters healthy at revision v2",
+            "Normal Succeeded: Run 1 succeeded: 2 clusters healthy at revision v2; not measured",
         ]
     );
     assert_eq!(sim.wake_at, None);
@@ -163,5 +163,5 @@ fn rule_10_soak_succeeds_only_while_every_member_is_healthy() {
     assert_eq!(sim.decide(), ["Warning MemberUnhealthy: Cluster m2 is no longer healthy (Progressing: 1 of 2 pods)"]);
     assert_eq!(sim.reason(), "MemberUnhealthy");
     sim.send_report("m2", ReportOutcome::Healthy);
-    assert_eq!(sim.decide(), ["Normal Succeeded: Run 1 succeeded: 2 clusters healthy at revision v2"]);
+    assert_eq!(sim.decide(), ["Normal Succeeded: Run 1 succeeded: 2 clusters healthy at revision v2; not measured"]);
 }

@@ -139,7 +139,7 @@ fn numbers_are_range_checked() {
     for (pause, valid) in [(0, true), (2_592_000, true), (2_592_001, false), (-1, false)] {
         let expected = if valid { vec![] } else { vec![format!("{steps}.pause")] };
         assert_eq!(invalid_fields(|spec| spec.steps = format!("[{{setWeight: 1, pause: {pause}}}]")), expected);
-        let expected = if valid { vec![] } else { vec!["spec.rolloutStrategy.canary.soakSeconds".to_owned()] };
+        let expected = if valid { vec![] } else { vec!["spec.rolloutStrategy.canary.soak".to_owned()] };
         assert_eq!(invalid_fields(|spec| spec.soak_seconds = Some(pause)), expected);
     }
     for (seconds, valid) in [(0, false), (1, true), (86_400, true), (86_401, false)] {

@@ -129,7 +129,11 @@ impl Simulation {
                     before.admitted.contains(member)
                 };
                 // A repeated stage of the accepted revision leaves tested content to the rollback window.
-                let is_tested = record.untested_content.is_none_or(|content| before.contents.passed.contains(&content));
+                let contents = &before.contents;
+                let is_stage_tested =
+                    contents.tested_stages.as_ref().is_none_or(|all| all.contains(before.stage_name()));
+                let is_tested =
+                    record.untested_content.is_none_or(|one| contents.passed.contains(&one) && is_stage_tested);
                 record.run == before.id
                     && !(is_tested && before.is_accepted() && before.stage().is_repeated)
                     && is_in_stage

@@ -48,6 +48,8 @@ const PHASES = {
 const AWAITING_APPROVAL = { tone: "busy", icon: "◔", text: "Awaiting approval" };
 // The phase stays Succeeded when a failure in the rollback window is only reported.
 const DEGRADED = { tone: "bad", icon: "▲", text: "Succeeded, degraded" };
+// Only the health of the pods was checked, so this is not green.
+const NOT_MEASURED = { tone: "neutral", icon: "✓", text: "Succeeded, not measured" };
 
 // A title for each value of status.waitingOn.reason (see `WaitingOn` in rollout-core).
 const WAITING_TITLES = {
@@ -133,9 +135,15 @@ const isDegraded = ({ waitingOn }) => waitingOn?.reason === "DegradedAfterSucces
 
 export const waitingTitle = (waiting) => (waiting ? WAITING_TITLES[waiting.reason] ?? sentenceCase(waiting.reason) : "");
 
+function phaseStyle(data) {
+  if (isDegraded(data)) return DEGRADED;
+  if (data.phase === "Succeeded" && data.notMeasured) return NOT_MEASURED;
+  return PHASES[data.phase] ?? { tone: "neutral", icon: "○" };
+}
+
 export function phaseBadge(data) {
   const awaitsApproval = data.state === "approval" || (data.phase === "Holding" && data.waitingOn?.reason === "Approval");
-  const phase = awaitsApproval ? AWAITING_APPROVAL : isDegraded(data) ? DEGRADED : PHASES[data.phase] ?? { tone: "neutral", icon: "○" };
+  const phase = awaitsApproval ? AWAITING_APPROVAL : phaseStyle(data);
   const paused = data.paused && data.phase !== "Paused" ? ", paused" : "";
   const { tone, icon } = data.state === "attention" && phase.tone !== "bad" ? { tone: "bad", icon: "▲" } : phase;
   return element("span", `phase tone-${tone}`, `${icon} ${phase.text ?? sentenceCase(data.phase ?? "New")}${paused}`);

@@ -39,6 +39,9 @@ pub(super) struct RolloutView {
     /// `status.versionSummary`, such as "v1 (v2 rolled back)". Before the first run, the version of the spec.
     pub version: Option<String>,
     pub phase: Option<Phase>,
+    /// Whether the accepted revision succeeded without analysis.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub not_measured: bool,
     pub paused: bool,
     pub run: i64,
     /// Name of the current stage. Empty for a rollout without stages.
@@ -213,6 +216,7 @@ impl RolloutView {
             accepted_revision: status.accepted_revision,
             queued_revision: status.queued_revision,
             expedited_by: status.expedited_by,
+            not_measured: status.not_measured,
             strategy: status.strategy,
             analysis_templates: status.analysis_templates,
             rollback: status.rollback,

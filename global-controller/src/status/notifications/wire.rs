@@ -32,7 +32,7 @@ pub(super) fn render(delivery: &Delivery<'_>, receiver: &NotificationReceiver) -
         Some(run) if !needs_action => format!("{}#run={}/{}", receiver.dashboard_url, record.uid, run.number),
         _ => format!("{}#rollout={}", receiver.dashboard_url, record.rollout),
     };
-    let (kind, predicate, emoji) = describe_event(*event);
+    let (kind, predicate, emoji) = describe_event(*event, run.as_ref().is_some_and(|run| run.is_unmeasured));
     // The summary is formatted text in a chat, and tenants choose the version.
     let is_unsafe = |character: char| !character.is_ascii_alphanumeric() && !".-_+,".contains(character);
     let summary = match run.as_ref().filter(|run| !run.version.is_empty()) {
@@ -56,11 +56,14 @@ pub(super) fn render(delivery: &Delivery<'_>, receiver: &NotificationReceiver) -
 }
 
 /// Returns the webhook's `type`, the end of the summary, and the name of an emoji.
-fn describe_event(event: NotificationEvent) -> (&'static str, &'static str, &'static str) {
+fn describe_event(event: NotificationEvent, is_unmeasured: bool) -> (&'static str, &'static str, &'static str) {
     match event {
         NotificationEvent::Started => ("rollout.started", "started", "arrow_forward"),
         NotificationEvent::ApprovalNeeded => ("rollout.approval_needed", "is waiting for approval", "raised_hand"),
         NotificationEvent::StageCompleted => ("rollout.stage_completed", "completed a stage", "heavy_check_mark"),
+        NotificationEvent::Succeeded if is_unmeasured => {
+            ("rollout.succeeded", "succeeded (not measured)", "grey_question")
+        }
         NotificationEvent::Succeeded => ("rollout.succeeded", "succeeded", "white_check_mark"),
         NotificationEvent::OnHold => ("rollout.on_hold", "is on hold", "warning"),
         NotificationEvent::RolledBack => ("rollout.rolled_back", "was rolled back", "rewind"),

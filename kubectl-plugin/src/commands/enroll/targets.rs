@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use anyhow::{Result, bail, ensure};
 
 use crate::arguments::{Connection, EnrollArguments};
-use crate::kubectl::{KUBECTL_NOT_FOUND, check_output, kubectl, member_connection};
+use crate::kubectl::{derive_name, list_contexts, member_connection};
 
 /// A cluster to enroll.
 pub(super) struct Target {
@@ -30,15 +30,12 @@ pub(super) async fn resolve(hub: &Connection, arguments: &EnrollArguments) -> Re
         let has_access = member_context.is_some() || member_kubeconfig.is_some();
         return Ok(vec![Target { name: name.clone(), access: has_access.then(|| connect(member_context.as_deref())) }]);
     }
-    let output = kubectl(&connect(None)).args(["config", "get-contexts", "--output=name"]).output().await;
-    let output = output.context(KUBECTL_NOT_FOUND)?;
-    let known = check_output(&output).map_err(|stderr| anyhow!("failed to read the kubeconfig: {stderr}"))?;
-    let known = String::from_utf8_lossy(known);
+    let known = list_contexts(&connect(None)).await?;
     let mut targets = Vec::new();
     for entry in contexts {
         let (name, context) = entry.split_once('=').unwrap_or((derive_name(entry), entry));
         ensure!(
-            known.lines().any(|line| line == context),
+            known.iter().any(|line| line == context),
             "context '{context}' is not in the kubeconfig; nothing was changed. See kubectl config get-contexts"
         );
         ensure!(
@@ -56,19 +53,6 @@ pub(super) async fn resolve(hub: &Connection, arguments: &EnrollArguments) -> Re
         );
     }
     Ok(targets)
-}
-
-/// Returns the cluster's name in a context of EKS, GKE, eksctl or kubeadm, and any other context as it is. Nothing is
-/// rewritten, because the name has to match the `cluster` label of the member's metrics.
-fn derive_name(context: &str) -> &str {
-    if context.starts_with("arn:") {
-        return context.rsplit('/').next().unwrap_or(context);
-    }
-    if context.starts_with("gke_") {
-        return context.rsplit('_').next().unwrap_or(context);
-    }
-    let cluster = context.rsplit('@').next().unwrap_or(context);
-    if cluster.ends_with(".eksctl.io") { cluster.split('.').next().unwrap_or(cluster) } else { cluster }
 }
 
 /// Returns the first two targets with the same key. An empty key is unknown, and equals no other.
@@ -104,6 +88,8 @@ pub(super) fn summarize(results: &[(&Target, Result<ExitCode>)]) -> ExitCode {
 
 #[cfg(test)]
 mod tests {
+    use anyhow::Context as _;
+
     use super::*;
 
     #[test]

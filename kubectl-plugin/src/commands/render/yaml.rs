@@ -10,7 +10,7 @@ use serde_json::Value;
 const KEYWORDS: [&str; 9] = ["y", "n", "yes", "no", "on", "off", "true", "false", "null"];
 
 /// Formats the entries of a map or list in block style, indented by `indent` spaces.
-pub(super) fn format_block(value: &Value, indent: usize) -> String {
+pub(crate) fn format_block(value: &Value, indent: usize) -> String {
     let mut text = " ".repeat(indent);
     write_value(&mut text, value, indent);
     text

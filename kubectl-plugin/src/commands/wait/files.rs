@@ -1,16 +1,16 @@
 //! `wait -f`: waits for the rollouts that an apply has changed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, ensure};
 use crds::{ClusterScopeRollout, Phase};
 use futures::TryStreamExt as _;
 use futures::stream::FuturesUnordered;
-use kube::ResourceExt as _;
+use kube::ResourceExt;
 use rollout_client::HubClient;
 
-use super::{EXIT_HELD, EXIT_SUPERSEDED, EXIT_TIMEOUT, Target, wait_for_target};
+use super::{EXIT_HELD, EXIT_SUPERSEDED, EXIT_TIMEOUT, Target, last_apply, wait_for_target};
 use crate::arguments::{Connection, Files, WaitLimits};
 use crate::commands::plan::files::read_files;
 use crate::output::format_names;
@@ -25,17 +25,15 @@ pub(crate) async fn run_for_files(
     // An object with a UID is what the hub has stored. In others, it may drop, default or retain fields of the payload.
     let applied = read_files(connection, files, |object| object.0["metadata"]["uid"].is_null()).await?;
     ensure!(applied.errors.is_empty(), applied.errors.join("\n"));
-    // A single rollout is what the job is about, so repeating the job must not hide its failure.
-    let has_several = applied.rollouts.len() > 1;
-    // After an apply, a dry run changes nothing, whether or not that apply did.
-    let may_skip = has_several && !applied.has_dry_run;
-    if has_several && !may_skip {
-        eprintln!(
-            "Note: the files do not show what the apply changed, so all of their rollouts count. To skip the unchanged ones, \
-             pipe the output of kubectl apply -o json to wait -f -"
-        );
-    }
-    let (skipped, awaited): (Vec<_>, Vec<_>) = applied.rollouts.iter().partition(|one| may_skip && is_unchanged(one));
+    let unchanged = match &applied.rollouts[..] {
+        // A single rollout is what the job is about, so repeating the job must not hide its failure.
+        [_] => BTreeSet::new(),
+        // After an apply, a dry run changes nothing, whether or not that apply did.
+        rollouts if applied.has_dry_run => last_apply::find_unchanged(hub, rollouts).await?,
+        rollouts => rollouts.iter().filter(|one| is_unchanged(one)).map(ResourceExt::name_any).collect(),
+    };
+    let (skipped, awaited): (Vec<_>, Vec<_>) =
+        applied.rollouts.iter().partition(|one| unchanged.contains(&one.name_any()));
     print_skipped(&skipped);
     if awaited.is_empty() {
         println!("The apply changed no rollout, so there is nothing to wait for.");

@@ -156,5 +156,5 @@ fn forget_failures(draft: &mut Draft<'_>, id: RunId) {
         count_failures(run, state, inputs);
     });
     // The members may have moved to other stages or variants since they failed.
-    draft.needs_replan |= draft.state.find_run(id).is_some_and(|run| run.stages.len() > 1 || !run.payload.is_uniform());
+    draft.needs_replan |= draft.state.find_run(id).is_some_and(|run| run.stages.len() > 1 || run.tracks_contents());
 }

@@ -1,0 +1,64 @@
+//! `adopt` writes rollouts for live workloads, which succeed without a restart or an approval (rule 94).
+
+use serde_json::json;
+
+use crate::common::pods::{Pods, TEMPORARY, apply_objects, delete_workloads, workload};
+use crate::common::{
+    EAST, WEST, assert_contains_all, assert_fails, assets, label_member, shared, status, wait_for_reason,
+};
+
+#[test]
+fn rule_94_adopted_workloads_keep_their_pods_and_need_no_approval() {
+    shared::TWO.run(async |playground| {
+        let plugin = playground.plugin();
+        let deployment = |name, tag| workload("Deployment", name, tag, json!({"replicas": 1}));
+        let database = workload("StatefulSet", "db", "v1", json!({"replicas": 1, "serviceName": "db"}));
+        let east = [deployment("auth", "v1"), deployment("cart", "v2"), database];
+        let west = [deployment("auth", "v1"), deployment("cart", "v1")];
+        let mut pods = Vec::new();
+        let mut kubeconfigs = Vec::new();
+        for (member, env, objects) in [(EAST, "staging", &east[..]), (WEST, "prod", &west[..])] {
+            label_member(playground, member, &format!("env={env}")).await;
+            apply_objects(playground, member, objects).await;
+            kubeconfigs.push(playground.member_kubeconfig(member).unwrap().display().to_string());
+            let selected = Pods::select(playground, member, TEMPORARY).await;
+            selected.wait_for(objects.len(), "ready", |pod| pod.is_ready()).await;
+            pods.push((selected.list_uids().await, selected));
+        }
+        let merged = playground.dir().join("adopt.kubeconfig");
+        let mut merge = tokio::process::Command::new(assets().await.path(e2e::assets::Tool::Kubectl));
+        merge.args(["config", "view", "--flatten"]).env("KUBECONFIG", kubeconfigs.join(":"));
+        std::fs::write(&merged, merge.output().await.unwrap().stdout).unwrap();
+        let directory = playground.dir().join("adopted").display().to_string();
+        let command = format!(
+            "adopt auth cart db -n shop --stages env=staging,prod --steps 100:pods=1 --approval-before staging,prod \
+             --output-dir {directory} --member-kubeconfig {}",
+            merged.display()
+        );
+        let adopt = async |more: &str| {
+            plugin.run(&command.split_whitespace().chain(more.split_whitespace()).collect::<Vec<_>>()).await.unwrap()
+        };
+
+        assert_fails(&adopt(&format!("--contexts {EAST}={WEST}")).await, &["it is another cluster"]);
+        let written = adopt("").await;
+        assert_contains_all(&written.stderr, &["Left out Deployment shop/cart: its images differ", "Wrote 2 rollouts"]);
+        let auth = std::fs::read_to_string(format!("{directory}/auth.yaml")).unwrap();
+        assert_eq!(auth, include_str!("../../../examples/adopted.yaml"));
+        playground.kubectl().ok(&["apply", "-f", &directory]).await.unwrap();
+        let waited = plugin.ok(&["wait", "-f", &directory, "--timeout=2m"]).await.unwrap();
+        assert_eq!(waited.matches("succeeded (not measured)").count(), 2, "{waited}");
+        assert_eq!(status(playground, "auth").await.unwrap().counts.healthy, 2);
+        assert_contains_all(&plugin.ok(&["get"]).await.unwrap(), &["Succeeded (not measured)"]);
+        for (before, selected) in pods {
+            assert_eq!(selected.list_uids().await, before);
+        }
+
+        // A workload that differs is a release, which waits for its approval.
+        let written = adopt(&format!("--images-from {EAST}")).await;
+        assert_contains_all(&written.stderr, &["shop/auth: it already has rollout auth", "Wrote 1 rollout "]);
+        playground.kubectl().ok(&["apply", "-f", &directory]).await.unwrap();
+        wait_for_reason(playground, "cart", "Approval").await;
+        delete_workloads(playground).await;
+        playground.kubectl().ok(&["delete", "rolloutstrategy", "shop"]).await.unwrap();
+    });
+}

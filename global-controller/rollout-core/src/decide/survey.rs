@@ -1,0 +1,149 @@
+//! Lets a run succeed at once if all its members already run the revision (rule 94).
+//!
+//! The run observes its first members as usual. Only if they run the revision does it observe the others. At the first doubt, it
+//! follows its steps.
+
+use std::collections::BTreeSet;
+
+use crds::{Intent, StagePhase};
+
+use super::advance;
+use super::draft::Draft;
+use crate::common::{MemberName, RunId};
+use crate::holds::{may_advance, may_enter_stage};
+use crate::model::{Effect, Inputs, RolloutState, Run, Survey};
+use crate::progress::category::Category;
+use crate::progress::view::{RolloutView, RunView};
+use crate::target::rejected_revision;
+
+/// The categories of a member that has yet to answer its `Observe` assignment.
+const PENDING: [Category; 3] = [Category::NotRequested, Category::Observing, Category::AwaitingHeartbeat];
+
+/// What the observations so far show.
+enum Finding {
+    /// More are needed.
+    Incomplete,
+    /// The observed members run the revision.
+    Same,
+    /// The run may change a member.
+    Different,
+}
+
+/// Returns the survey with which a run starts. `state` does not have the run yet.
+pub(super) fn first_survey(run: &Run, state: &RolloutState, inputs: &Inputs) -> Survey {
+    let has_hooks = run.payload.manifests().is_some_and(|manifests| manifests.has_hooks);
+    // If v2 is still being measured, a v3 with the same images must not accept them for it.
+    let awaits_verdict = state.run_in_window().is_some() || state.active_runs().any(Run::has_assigned);
+    if run.is_accepted() || run.has_assigned() || has_hooks || awaits_verdict {
+        return Survey::Off;
+    }
+    if state.plan.iter().all(|name| may_be_unchanged(run, name, state, inputs)) {
+        Survey::FirstMember
+    } else {
+        Survey::Off
+    }
+}
+
+/// Returns whether nothing that is known about a member rules out a no-op. `Observe` stops drift repair, so this
+/// avoids a survey that would fail.
+fn may_be_unchanged(run: &Run, name: &MemberName, state: &RolloutState, inputs: &Inputs) -> bool {
+    if inputs.is_unreachable(name) || inputs.is_cordoned(name) || !is_settled(name, state, inputs) {
+        return false;
+    }
+    let Some(assignment) = inputs.assignments.get(name).filter(|one| one.intent != Intent::Observe) else {
+        return true;
+    };
+    let observed = inputs.report(name).and_then(|(_, report)| report.workload.as_ref());
+    let has_same_content = assignment.content_hash() == Some(inputs.content_for(&run.payload, name).hash());
+    // The assignment of a rollback names the content that it removes.
+    (has_same_content && assignment.intent == Intent::Apply)
+        || observed.is_some_and(|observed| inputs.runs_revision(run, name, &observed.images))
+}
+
+/// Returns whether a member has no update that is rejected or lacks a verdict, not even one of a deleted rollout (rule 51).
+fn is_settled(name: &MemberName, state: &RolloutState, inputs: &Inputs) -> bool {
+    let has_open_update = state.members.get(name).is_some_and(|one| state.is_updated(one) || one.inherited().is_some());
+    !has_open_update && rejected_revision(name, state, inputs).is_none()
+}
+
+/// Widens or ends the survey of each run in progress.
+pub(super) fn survey_members(draft: &mut Draft<'_>) {
+    for id in draft.active_run_ids() {
+        while draft.is_current() && advance_survey(draft, id) {}
+    }
+}
+
+/// Requests another decision if the assignments of this one have settled a survey, as when a member lacks a label.
+pub(super) fn recheck_surveys(draft: &mut Draft<'_>) {
+    let surveying = draft.state.active_runs().filter(|run| run.survey != Survey::Off);
+    for id in surveying.map(|run| run.id).collect::<Vec<_>>() {
+        draft.needs_replan |= !matches!(draft.run_view(id).map(compare_members), None | Some(Finding::Incomplete));
+    }
+}
+
+/// Makes one transition of a run's survey, and returns whether another may follow.
+fn advance_survey(draft: &mut Draft<'_>, id: RunId) -> bool {
+    if draft.state.find_run(id).is_none_or(|run| run.survey == Survey::Off) {
+        return false;
+    }
+    let Some(finding) = draft.run_view(id).map(compare_members) else { return false };
+    let Some(run) = draft.state.find_run_mut(id) else { return false };
+    match finding {
+        Finding::Incomplete => return false,
+        Finding::Different => run.survey = Survey::Off,
+        Finding::Same if run.survey == Survey::FirstMember => run.survey = Survey::AllMembers,
+        Finding::Same => {
+            pass_untested(run);
+            advance::mark_succeeded(draft, id);
+        }
+    }
+    draft.discard_tally();
+    true
+}
+
+/// Marks the stages with members as succeeded, without counting any of them as tested. The members then catch up.
+fn pass_untested(run: &mut Run) {
+    run.survey = Survey::Off;
+    run.effect = Effect::Confirmed;
+    run.contents.planned.clear();
+    run.contents.tested_stages = Some(BTreeSet::new());
+    for stage in run.stages.iter_mut().filter(|stage| stage.members > 0) {
+        stage.phase = StagePhase::Succeeded;
+    }
+}
+
+fn compare_members(view: RunView<'_>) -> Finding {
+    let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
+    // In a pipeline, a later run may update the members meanwhile, or an earlier one may still reach them.
+    if state.active_runs().count() > 1 {
+        return Finding::Different;
+    }
+    let has_extra_member = state.plan.first().is_some_and(|first| !run.admitted.contains(first));
+    let surveyed = match run.survey {
+        Survey::AllMembers => state.plan.len(),
+        Survey::FirstMember | Survey::Off => run.admitted.len() + usize::from(has_extra_member),
+    };
+    let pending: usize = PENDING.into_iter().map(|category| view.count(category)).sum();
+    let ready = view.count(Category::Ready);
+    // Any other category means that a member cannot be observed now, or has a problem that the steps report.
+    if pending + ready < surveyed || may_enter_stage(run, state, inputs).is_err() {
+        return Finding::Different;
+    }
+    // Waiting for the last answer keeps the cost of each report independent of the size of the fleet.
+    if ready == 0 || (run.survey == Survey::AllMembers && pending > 0) {
+        return Finding::Incomplete;
+    }
+    if !view.members(Category::Ready).all(|name| is_unchanged(run, name, state, inputs)) {
+        return Finding::Different;
+    }
+    // An empty stage has nothing to test, but a policy may forbid skipping it (rule 75).
+    let is_stage_required = run.stages.iter().any(|stage| stage.required_by.is_some());
+    if may_advance(view).is_ok() && !is_stage_required { Finding::Same } else { Finding::Incomplete }
+}
+
+/// Returns whether all pods of a member run the revision and are healthy.
+fn is_unchanged(run: &Run, name: &MemberName, state: &RolloutState, inputs: &Inputs) -> bool {
+    let observed = inputs.find_matching_observation(run, name);
+    observed.is_some_and(|observed| observed.healthy && !observed.outdated_pods && !observed.partial)
+        && is_settled(name, state, inputs)
+}
