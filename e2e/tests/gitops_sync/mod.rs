@@ -6,7 +6,7 @@ mod case;
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use crds::{PlanResponse, Reason};
+use crds::{PlanResponse, Reason, WaitingOnStatus};
 use e2e::kubectl::Kubectl;
 use e2e::playground::{Playground, samples};
 use serde_json::{Value, json};
@@ -105,6 +105,15 @@ pub async fn pause_survives_unless_git_sets_it(
     assert_contains_all(&live, &["cordoned: true", crds::BINDING_ANNOTATION]);
 }
 
+/// Returns the hold that `plan` predicts for a canary of `v2`, and checks its exit code.
+async fn plan_canary(playground: &Playground, case: &Case<'_>) -> Option<WaitingOnStatus> {
+    let rollout = image_rollout(case, "v2", ONE_POD).to_string();
+    let output = playground.plugin().run_with_input(&["plan", "-f", "-", "-o=json"], &rollout).await.unwrap();
+    let hold = serde_json::from_str::<PlanResponse>(&output.stdout).unwrap().needs_action;
+    assert_eq!(output.code, Some(i32::from(hold.is_some())));
+    hold
+}
+
 /// A workload in Git, and what `plan` says about its canary before the tool has an ignore rule.
 pub struct GitWorkload {
     kind: &'static str,
@@ -143,6 +152,10 @@ impl GitWorkload {
         source.sync(&object).await;
         case.wait_for_pods(&[("v1", 3)]).await;
         case.run(&["rollout", "status", self.kind, name]).await;
+        if plan_canary(playground, &case).await.is_some_and(|hold| hold.message.contains("minReadySeconds in Git")) {
+            object["spec"]["minReadySeconds"] = 1.into();
+            source.sync(&object).await;
+        }
         let before = case.read().await["spec"].clone();
         self.configure(playground, source, &case, &mut object).await;
 
@@ -174,14 +187,7 @@ impl GitWorkload {
 
     /// Does what `plan` says. If the agent cannot read the tool's object, only the first canary shows that the image is reverted.
     async fn configure(&self, playground: &Playground, source: &impl Source, case: &Case<'_>, object: &mut Value) {
-        let rollout = image_rollout(case, "v2", ONE_POD).to_string();
-        let plan = async || {
-            let output = playground.plugin().run_with_input(&["plan", "-f", "-", "-o=json"], &rollout).await.unwrap();
-            let hold = serde_json::from_str::<PlanResponse>(&output.stdout).unwrap().needs_action;
-            assert_eq!(output.code, Some(i32::from(hold.is_some())));
-            hold
-        };
-        let predicted = plan().await;
+        let predicted = plan_canary(playground, case).await;
         let is_tried = predicted.is_none();
         if is_tried {
             case.release("v2", ONE_POD).await;
@@ -209,7 +215,7 @@ impl GitWorkload {
         if is_tried {
             case.act("retry").await;
         } else {
-            assert_eq!(plan().await, None);
+            assert_eq!(plan_canary(playground, case).await, None);
         }
     }
 }

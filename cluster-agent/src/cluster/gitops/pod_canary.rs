@@ -43,31 +43,34 @@ impl GitOpsOwner {
         }
         let in_git = self.list_borrowed_in_git(live);
         // Flux applies its ignore rules after a dry run, in which the deadline would be below the borrowed `minReadySeconds`.
-        let fails_dry_run =
-            self.tool != OwnerKind::Application && in_git.contains(&DEADLINE) && !in_git.contains(&MIN_READY);
+        // It drops a value of 0, and never sets a field that it already ignores.
+        if self.tool != OwnerKind::Application && in_git.contains(&DEADLINE) && !in_git.contains(&MIN_READY) {
+            return Some(format!(
+                "is managed by {self}, whose dry run would fail during the canary, because Git sets progressDeadlineSeconds \
+                 without minReadySeconds. Set minReadySeconds in Git to at least 1, and let Flux apply it before you ignore it"
+            ));
+        }
         let is_ignored = match object {
             Some(object) => in_git.iter().all(|path| self.has_rule_for(object, images, path)),
             None => live["metadata"]["annotations"][IGNORED_ANNOTATION] == "true",
         };
-        if is_ignored && !fails_dry_run {
+        if is_ignored {
             return None;
         }
         let mut paths = images.paths.to_vec();
-        paths.extend(fails_dry_run.then(|| MIN_READY.to_owned()));
         let rule_paths = in_git.iter().map(|path| if path.starts_with(ROLLING_UPDATE) { ROLLING_UPDATE } else { path });
         paths.extend(rule_paths.map(str::to_owned));
         paths.dedup();
         let config = self.format_ignore_rule(FieldsToSet { paths: &paths, ..images });
-        let mut steps = vec![format!("To ignore them, set {config}")];
-        if fails_dry_run {
-            steps.push("Also set minReadySeconds in Git, for example to 0, or Flux fails during the canary".to_owned());
-        }
-        if object.is_none() {
-            steps.push(format!(
-                "The agent cannot read that object, so then annotate the workload with {IGNORED_ANNOTATION}=true"
-            ));
-        }
-        Some(format!("is managed by {self}, which would revert fields that the canary borrows. {}", steps.join(". ")))
+        let message = format!(
+            "is managed by {self}, which would revert fields that the canary borrows. To ignore them, set {config}"
+        );
+        Some(match object {
+            Some(_) => message,
+            None => format!(
+                "{message}. The agent cannot read that object, so then annotate the workload with {IGNORED_ANNOTATION}=true"
+            ),
+        })
     }
 
     /// Returns the borrowed fields that a sync would reset. Returns all of them if the owner keeps no record of what it
@@ -191,7 +194,7 @@ mod tests {
 
         let only_deadline = applied("kustomize-controller", &["progressDeadlineSeconds"]);
         let message = conflict(OwnerKind::Kustomization, Some(&format!("{{{rule}}}")), &only_deadline).unwrap();
-        assert!(message.contains("minReadySeconds in Git") && message.contains(MIN_READY), "{message}");
+        assert!(message.contains("minReadySeconds in Git"), "{message}");
     }
 
     #[test]
