@@ -102,7 +102,16 @@ impl Applier {
         if !live.has_borrowed_fields || !assignment.is_intact {
             return Ok(());
         }
-        let Some(action) = CanaryAction::choose(assignment, is_in_sync, live.recreation) else { return Ok(()) };
+        // Argo CD or Flux reverts only the images. Any other images than the previous ones must stay at the limit.
+        let is_reverted = !is_in_sync
+            && assignment.reported_outcome() == Some(ReportOutcome::ManagedByGitOps)
+            && assignment.previous_images().is_some_and(|images| live.runs_images(&images));
+        let action = if is_reverted {
+            Some(CanaryAction::Remove)
+        } else {
+            CanaryAction::choose(assignment, is_in_sync, live.recreation)
+        };
+        let Some(action) = action else { return Ok(()) };
         let manager = &field_manager_name(&assignment.spec.rollout.name);
         let canary =
             CanaryTarget { assignment, object: &target.object(), kind: &Kind::of_workload(target.kind), manager };

@@ -38,17 +38,17 @@ pub(super) enum CanaryAction {
     Sync,
     /// Restore the old template, because no field makes Kubernetes take new pods back. The next apply ends this.
     Recreate,
-    /// Remove the canary if a user or a GitOps tool has undone it.
+    /// Remove the canary if a user has undone it.
     FinishUndo,
+    /// Remove the canary. The workload must have the template of its old pods.
+    Remove,
 }
 
 impl CanaryAction {
     /// Returns the action for a workload that has borrowed fields.
     pub(super) fn choose(assignment: &Assignment, is_in_sync: bool, recreation: Option<Recreation>) -> Option<Self> {
-        let leaves_drift = matches!(
-            assignment.reported_outcome(),
-            Some(ReportOutcome::Contended | ReportOutcome::Drifted | ReportOutcome::ManagedByGitOps)
-        );
+        let leaves_drift =
+            matches!(assignment.reported_outcome(), Some(ReportOutcome::Contended | ReportOutcome::Drifted));
         match (is_in_sync, recreation) {
             _ if assignment.spec.intent == Intent::Observe => None,
             (true, Some(Recreation::Needed)) => Some(Self::Recreate),
@@ -84,7 +84,7 @@ impl BorrowedWorkload {
             _ if self.fields.is_none() => return None,
             CanaryAction::Recreate if !is_held => return None,
             CanaryAction::FinishUndo if self.history.sets().last()?.is_canary() => return None,
-            CanaryAction::FinishUndo => self.history.plan_removal(&self.live),
+            CanaryAction::FinishUndo | CanaryAction::Remove => self.history.plan_removal(&self.live),
             CanaryAction::Sync | CanaryAction::Recreate => self.goal_of(assignment),
         };
         match goal {

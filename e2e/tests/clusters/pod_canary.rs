@@ -127,7 +127,8 @@ fn rule_89_canary_needs_flux_to_ignore_the_fields_in_git() {
         case.wait_for_canary("v1", "v2").await;
 
         // Flux reverts the image after all, and the canary must not outlive it.
-        kubectl.ok_with_input(&as_flux, &manifest).await.unwrap();
+        let image = format!("app={}", e2e::playground::samples::image("app", "v1"));
+        case.run(&["set", "image", "deployment", &case.name, &image, "--field-manager=kustomize-controller"]).await;
         wait_for_reason(playground, &case.name, "ManagedByGitOps").await;
         let get = ["get", "deployment", &case.name, "-o=jsonpath={.spec.progressDeadlineSeconds}"];
         wait_for_output(&kubectl, &get, "600").await;

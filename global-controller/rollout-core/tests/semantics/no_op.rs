@@ -109,7 +109,7 @@ fn rule_94_skipped_member_does_not_prevent_a_no_op_and_needs_its_approval_later(
 
 #[test]
 fn rule_94_workload_that_a_whole_stage_lacks_is_a_no_op() {
-    for missing in [&["staging1"][..], &["prod1", "prod2"]] {
+    for (missing, next_reason) in [(&["staging1"][..], "StageEmpty"), (&["prod1", "prod2"], "Pause")] {
         let mut sim = two_stages();
         sim.edit(|spec| spec.if_missing = Some("Skip".to_owned()));
         for member in missing {
@@ -118,7 +118,7 @@ fn rule_94_workload_that_a_whole_stage_lacks_is_a_no_op() {
         sim.settle();
         assert_eq!((sim.phase(), sim.reason()), (Phase::Succeeded, "done"), "{missing:?}");
         sim.release_image("v2");
-        assert_eq!(sim.reason(), "StageEmpty", "{missing:?}");
+        assert_eq!(sim.reason(), next_reason, "{missing:?}");
     }
 }
 

@@ -61,7 +61,7 @@ impl Fleet<'_> {
         if copies.len() < self.clusters {
             workload["ifMissing"] = json!(crds::IfMissing::Skip);
             let counts = format!("only {} of {} clusters have it", copies.len(), self.clusters);
-            warnings.push(format!("{counts}. A release skips the others, and holds if that leaves a stage empty."));
+            warnings.push(format!("{counts}. A release skips the others, and can hold if that leaves a stage empty."));
         }
         Ok(Adoption { name: self.choose_name(key)?, workload, warnings })
     }
