@@ -148,6 +148,7 @@ pub(crate) enum Command {
 
   # Add a workload whose images differ, and release the images of prod-eu everywhere
   kubectl clusterrollout adopt cart -n shop -l env --strategy shop --images-from prod-eu --output-dir rollouts")]
+    #[allow(clippy::doc_markdown)] // This is help text, not Markdown.
     Adopt(Box<AdoptArguments>),
     /// Display one or many rollouts
     #[command(visible_alias = "list")]

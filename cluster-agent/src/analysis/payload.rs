@@ -97,7 +97,7 @@ async fn read_object(
     Ok(PayloadFinding::Found { containers, release, conflict, obstacle })
 }
 
-/// Returns the GitOps conflict and the obstacle to a pod canary that an update of `live` to `images` would report.
+/// Returns the conflict with Argo CD or Flux, and the obstacle to a pod canary that an update of `live` to `images` would report.
 async fn predict_holds(
     client: &Client,
     object: &ObjectRef,

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::common::pods::{Pods, TEMPORARY, apply_objects, delete_workloads, workload};
+use crate::common::pods::{PodView, Pods, TEMPORARY, apply_objects, delete_workloads, workload};
 use crate::common::{
     EAST, WEST, assert_contains_all, assert_fails, assets, label_member, shared, status, wait_for_reason,
 };
@@ -22,7 +22,7 @@ fn rule_94_adopted_workloads_keep_their_pods_and_need_no_approval() {
             apply_objects(playground, member, objects).await;
             kubeconfigs.push(playground.member_kubeconfig(member).unwrap().display().to_string());
             let selected = Pods::select(playground, member, TEMPORARY).await;
-            selected.wait_for(objects.len(), "ready", |pod| pod.is_ready()).await;
+            selected.wait_for(objects.len(), "ready", PodView::is_ready).await;
             pods.push((selected.list_uids().await, selected));
         }
         let merged = playground.dir().join("adopt.kubeconfig");

@@ -62,7 +62,7 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Ad
         Some(strategy) if needs_strategy(hub, &strategy).await? => Some(strategy),
         _ => None,
     };
-    write_objects(strategy, &rollouts, arguments.output_dir.as_deref())
+    write_objects(strategy.as_ref(), &rollouts, arguments.output_dir.as_deref())
 }
 
 /// Returns the part of the spec that all rollouts have in common, and the strategy that it refers to, unless the user has one.
@@ -126,10 +126,10 @@ async fn needs_strategy(hub: &HubClient, strategy: &Value) -> Result<bool> {
 }
 
 /// Prints the objects, or writes them to files that do not exist yet.
-fn write_objects(strategy: Option<Value>, rollouts: &[Value], directory: Option<&Path>) -> Result<()> {
+fn write_objects(strategy: Option<&Value>, rollouts: &[Value], directory: Option<&Path>) -> Result<()> {
     let name_of = |object: &Value| object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
     // kubectl applies the files in the order of their names, and the rollouts need the strategy.
-    let strategy = strategy.iter().map(|object| (format!("0-strategy-{}.yaml", name_of(object)), object));
+    let strategy = strategy.into_iter().map(|object| (format!("0-strategy-{}.yaml", name_of(object)), object));
     let files = strategy.chain(rollouts.iter().map(|object| (format!("{}.yaml", name_of(object)), object)));
     let Some(directory) = directory else {
         for (_, object) in files {

@@ -41,7 +41,7 @@ pub(crate) async fn undo(hub: &HubClient, controller_url: &str, name: &str, argu
     if !full_payload.is_complete() {
         bail!("the manifests of revision {label} are no longer available");
     }
-    write_payload(hub, rollout.clone(), &full_payload).await?;
+    Box::pin(write_payload(hub, rollout.clone(), &full_payload)).await?;
     println!("clusterscoperollout/{name} spec restored to revision {label}");
     if running_ahead_of_spec(&rollout, &history) == Some(revision) {
         println!(

@@ -151,7 +151,7 @@ async fn perform_action(hub: &HubClient, body: ActionBody) -> Result<String> {
             let payload = payload.context("undo requires a payload")?;
             ensure!(crds::parsed_size(payload.get().as_bytes()) <= MAX_PARSED_BYTES, "the payload is too large");
             let payload: FullPayload = serde_json::from_str(payload.get()).context("invalid payload")?;
-            undo::write_payload(hub, hub.rollout(&name).await?, &payload).await?;
+            Box::pin(undo::write_payload(hub, hub.rollout(&name).await?, &payload)).await?;
             return Ok(format!("clusterscoperollout/{name} spec restored to the earlier revision"));
         }
         Button::Approve => {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// A field that a GitOps tool resets at its next sync.
+/// A field that Argo CD or Flux resets at its next sync.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{tool} sets {field} from Git and reverts this change at its next sync, unless it ignores the field")]
 pub struct Revert {
@@ -16,7 +16,7 @@ pub struct Revert {
     field: String,
 }
 
-/// Returns a field that the merge patch changes in the live `object`, and that a GitOps tool would change back.
+/// Returns a field that the merge patch changes in the live `object`, and that Argo CD or Flux would change back.
 pub fn find_revert(object: &impl Serialize, patch: &Value) -> Option<Revert> {
     let live = json!(object);
     let metadata = &live["metadata"];

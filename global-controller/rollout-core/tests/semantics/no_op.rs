@@ -57,7 +57,7 @@ fn rule_94_no_op_needs_no_metrics_pause_or_approval() {
 fn rule_94_manifests_that_match_are_a_no_op() {
     let mut sim = two_stages();
     sim.edit(|spec| {
-        spec.manifests = Some("[{apiVersion: v1, kind: ConfigMap, metadata: {namespace: shop, name: web}}]".to_owned())
+        spec.manifests = Some("[{apiVersion: v1, kind: ConfigMap, metadata: {namespace: shop, name: web}}]".to_owned());
     });
     let payload = sim.rollout().unwrap().payload.clone().unwrap().content;
     let hash = crds::AssignedManifests::of(payload.manifests().unwrap(), &[], Vec::new()).hash;
@@ -92,7 +92,7 @@ fn rule_94_any_doubt_about_one_member_keeps_all_steps() {
 fn rule_94_ordinary_release_observes_no_later_stage() {
     let mut sim = two_stages();
     sim.release_image("v2");
-    assert_eq!(Vec::from_iter(sim.assignments.keys().map(ToString::to_string)), ["staging1"]);
+    assert_eq!(sim.assignments.keys().map(ToString::to_string).collect::<Vec<_>>(), ["staging1"]);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::live::{Copies, WorkloadKey};
 use crate::arguments::AdoptArguments;
 
-/// The labels and annotations with which a GitOps tool marks its objects.
+/// The labels and annotations with which Flux and Argo CD mark their objects.
 const GITOPS_MARKS: [(&str, &str); 3] = [
     ("kustomize.toolkit.fluxcd.io/name", "Flux"),
     ("helm.toolkit.fluxcd.io/name", "Flux"),

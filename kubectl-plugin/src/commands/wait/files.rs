@@ -84,7 +84,7 @@ async fn wait_for_all(hub: &HubClient, rollouts: &[&ClusterScopeRollout], limits
         }
     }
     if !pending.is_empty() {
-        eprintln!("Warning: stopped waiting for {}", format_names(&Vec::from_iter(pending.into_keys())));
+        eprintln!("Warning: stopped waiting for {}", format_names(&pending.into_keys().collect::<Vec<_>>()));
     }
     let most_severe_first = [1, EXIT_TIMEOUT, EXIT_HELD, EXIT_SUPERSEDED].map(ExitCode::from);
     Ok(most_severe_first.into_iter().find(|code| codes.contains(code)).unwrap_or(ExitCode::SUCCESS))

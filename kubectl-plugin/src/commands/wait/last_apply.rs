@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn only_rollouts_from_before_the_last_apply_are_unchanged() {
-        let rollouts = [
+        let rollouts = vec![
             rollout("earlier-failure", "RolledBack", "kubectl", 970),
             rollout("earlier-run", "Verifying", "kubectl", 100),
             rollout("recent-run", "Verifying", "kubectl", 900),
