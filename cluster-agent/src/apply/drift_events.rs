@@ -1,4 +1,4 @@
-//! Tells whoever changed a workload why the change is gone, in an Event on that workload (rule 22).
+//! Explains why a manual change to a workload is gone, in an Event on that workload (rule 22).
 //!
 //! Events are best effort. They are written in the background, and neither retried nor awaited.
 

@@ -334,6 +334,10 @@ pub(super) fn mark_succeeded(draft: &mut Draft<'_>, id: RunId) {
     }
     draft.update_run(id, |run, _| {
         run.leave_stage();
+        // A cluster that joined after a no-op may have passed an analysis.
+        if let Some(acceptance) = &mut run.acceptance {
+            acceptance.is_unmeasured &= run.gating.passed_at == Timestamp::EPOCH;
+        }
         // A successor that had no stage left to enter has no gate yet. It takes that of the last stage with members.
         if run.gating.gate.is_none() {
             let last = run.stages.iter().rposition(|stage| stage.has_succeeded() && stage.members > 0);

@@ -105,6 +105,8 @@ fn advance_survey(draft: &mut Draft<'_>, id: RunId) -> bool {
 fn pass_untested(run: &mut Run) {
     run.survey = Survey::Off;
     run.effect = Effect::Confirmed;
+    // Without a gate, the run ends in its last stage.
+    run.gating.gate = None;
     run.contents.planned.clear();
     run.contents.tested_stages = Some(BTreeSet::new());
     for stage in run.stages.iter_mut().filter(|stage| stage.members > 0) {

@@ -23,6 +23,10 @@ impl ContentId {
     /// Names the content for users, such as `variant eu with spec.overrides[1]`.
     pub(crate) fn describe(self, payload: &Payload) -> String {
         let Self(variant, bits) = self;
+        // Only after a no-op is a payload without any choice untested.
+        if payload.variants.is_empty() && payload.overrides.is_empty() {
+            return "the steps of its stage with this revision, which was accepted without a test".to_owned();
+        }
         let base =
             payload.variants.get(variant).map_or("the payload".to_owned(), |one| format!("variant {}", one.name));
         let overrides: Vec<u32> = (0..u32::BITS).filter(|index| bits & (1 << index) != 0).collect();

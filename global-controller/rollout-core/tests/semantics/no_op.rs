@@ -46,6 +46,7 @@ fn rule_94_no_op_needs_no_metrics_pause_or_approval() {
         sim.assert_fleet("done", "v1 v1 v1");
         assert_eq!((sim.phase(), sim.summary().status.not_measured), (Phase::Succeeded, true));
         assert_eq!(sim.condition("Complete").reason, "NothingToDo");
+        assert_eq!(sim.summary().status.stage, "prod");
         for reason in ["ApprovalRequired", "PauseStarted", "PodCanarySkipped", "RollbackWindowStarted", "Preflight"] {
             assert_eq!(events(&lines, reason), [""; 0]);
         }
@@ -129,6 +130,7 @@ fn rule_94_joining_member_needs_the_approval_of_its_own_stage() {
     set_live(&mut sim, "staging2", "v0");
     sim.run_for(150);
     sim.assert_fleet("done", "v1 v1 v1 v1");
+    assert!(!sim.summary().status.not_measured);
 
     // What staging has tested opens no other stage.
     sim.join("prod3");
