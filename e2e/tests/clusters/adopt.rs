@@ -59,6 +59,7 @@ fn rule_94_adopted_workloads_keep_their_pods_and_need_no_approval() {
         playground.kubectl().ok(&["apply", "-f", &directory]).await.unwrap();
         wait_for_reason(playground, "cart", "Approval").await;
         delete_workloads(playground).await;
+        label_member(playground, EAST, "env=prod").await;
         playground.kubectl().ok(&["delete", "rolloutstrategy", "shop"]).await.unwrap();
     });
 }
