@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn only_rollouts_from_before_the_last_apply_are_unchanged() {
-        let rollouts = [
+        let rollouts = vec![
             rollout("earlier-failure", "RolledBack", "kubectl", [950, 980]),
             rollout("earlier-run", "Verifying", "kubectl", [100, 110]),
             rollout("recent-run", "Verifying", "kubectl", [900, 910]),
