@@ -196,7 +196,7 @@ pub fn may_have_dependents(object: &ObjectRef) -> bool {
 
 /// Returns true for a Flux `HelmRelease`.
 pub fn is_helm_release(object: &ObjectRef) -> bool {
-    object.group() == "helm.toolkit.fluxcd.io" && object.kind == "HelmRelease"
+    object.is_helm_release()
 }
 
 /// Returns true if a release is older than its `HelmRelease`, or helm-controller has not recorded its first action yet.

@@ -77,7 +77,8 @@ impl Applier {
                     && replaces_pods
                     && let Some(observed) = &mut assessment.workload
                 {
-                    let support = Box::pin(self.find_image_support(assignment, target)).await?;
+                    let manager = field_manager_name(&assignment.spec.rollout.name);
+                    let support = Box::pin(self.find_image_support(target, &manager)).await?;
                     observed.pod_canary_support = Some(Box::new(support));
                 }
                 let images = plan::desired_images(assignment);

@@ -25,6 +25,11 @@ pub struct ObjectRef {
 }
 
 impl ObjectRef {
+    /// Returns true for a Flux `HelmRelease`.
+    pub(crate) fn is_helm_release(&self) -> bool {
+        self.group() == "helm.toolkit.fluxcd.io" && self.kind == "HelmRelease"
+    }
+
     /// Returns true for a ConfigMap.
     pub fn is_config_map(&self) -> bool {
         self.group().is_empty() && self.kind == "ConfigMap"

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Manifest, ObjectRef};
+use crate::ObjectRef;
 
 /// The virtual resource in [`crate::GROUP`] whose resource names grant permissions for namespaces. It has no objects.
 pub const NAMESPACES_RESOURCE: &str = "namespaces";
@@ -39,14 +39,6 @@ impl Scopes {
                 _ => scopes.namespaces.insert(object.namespace.clone()),
             };
         }
-        scopes
-    }
-
-    /// Returns the scopes that contain these manifests, and the namespaces that Flux deploys them to.
-    pub fn from_manifests(manifests: &[Manifest]) -> Self {
-        let mut scopes = Self::from_objects(&manifests.iter().map(Manifest::object).collect::<Vec<_>>());
-        let delivered = manifests.iter().flat_map(Manifest::target_namespaces);
-        scopes.namespaces.extend(delivered.map(str::to_owned));
         scopes
     }
 

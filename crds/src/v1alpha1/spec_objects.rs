@@ -93,6 +93,14 @@ fn cut(part: &str) -> &str {
 }
 
 impl Scopes {
+    /// Returns the scopes that contain these manifests, and the namespaces that Flux deploys them to.
+    pub fn from_manifests(manifests: &[Manifest]) -> Self {
+        let mut scopes = Self::from_objects(&manifests.iter().map(Manifest::object).collect::<Vec<_>>());
+        let delivered = manifests.iter().flat_map(Manifest::target_namespaces);
+        scopes.namespaces.extend(delivered.map(str::to_owned));
+        scopes
+    }
+
     /// Returns the scopes that a rollout with this spec changes. For an artifact, these are the declared ones.
     pub fn from_spec(spec: &ClusterScopeRolloutSpec) -> Self {
         if let Some(artifact) = &spec.artifact {

@@ -8,9 +8,8 @@ use serde_json::Value;
 
 use crate::apply::desired::DesiredObject;
 use crate::apply::errors::Error;
-use crate::apply::images::field_manager_name;
 use crate::apply::{Applier, SyncContext};
-use crate::cluster::assignment::{Assignment, MAX_MESSAGE_CHARS, truncate_message};
+use crate::cluster::assignment::{MAX_MESSAGE_CHARS, truncate_message};
 use crate::cluster::discovery::Kind;
 use crate::cluster::gitops::FieldsToSet;
 use crate::cluster::workload::Workload;
@@ -21,13 +20,12 @@ impl Applier {
     /// Returns the support for a change to the images of a workload.
     pub(in crate::apply) async fn find_image_support(
         &self,
-        assignment: &Assignment,
         target: &AssignedWorkload,
+        manager: &str,
     ) -> Result<PodCanarySupport, Error> {
         let object = &target.object();
         let live = objects::read(&self.client, object, &Kind::of_workload(target.kind)).await?.unwrap_or_default();
         let paths = Workload::from_json(&live).map(|live| live.paths_of(&target.images)).unwrap_or_default();
-        let manager = &field_manager_name(&assignment.spec.rollout.name);
         let images = FieldsToSet { object: ("apps", &object.kind, &object.name), paths: &paths, manager };
         let obstacle = find_obstacle(&self.client, object, &without_canary(live), Some(images)).await?;
         Ok(obstacle.map(|obstacle| refuse(object, &obstacle)).unwrap_or_default())

@@ -60,7 +60,7 @@ impl Manifest {
     /// Returns the values named `tag` or `imageTag` of a `HelmRelease`, where the chart chooses the repository.
     pub fn image_tags(&self) -> BTreeSet<String> {
         let mut tags = BTreeSet::new();
-        if crate::deletion::is_helm_release(&self.object()) {
+        if self.object().is_helm_release() {
             collect_tags("", &self.0["spec"]["values"], &mut tags);
         }
         tags

@@ -66,7 +66,8 @@ impl Fleet<'_> {
         Ok(Adoption { name: self.choose_name(key)?, workload, warnings })
     }
 
-    fn has_target(&self, rollout: &ClusterScopeRollout, (name, kind): &WorkloadKey) -> bool {
+    fn has_target(&self, rollout: &ClusterScopeRollout, key: &WorkloadKey) -> bool {
+        let (name, kind) = key;
         let is_target = |object: &crds::ObjectRef| {
             object.kind == kind.as_str() && object.namespace == self.arguments.namespace && object.name == *name
         };
@@ -109,7 +110,8 @@ impl Fleet<'_> {
     }
 
     /// Returns the workload's name, qualified as far as needed to replace no other rollout.
-    fn choose_name(&mut self, (name, kind): &WorkloadKey) -> Result<String, String> {
+    fn choose_name(&mut self, key: &WorkloadKey) -> Result<String, String> {
+        let (name, kind) = key;
         let name = name.replace('.', "-");
         let qualified = format!("{}-{name}", self.arguments.namespace);
         let with_kind = format!("{qualified}-{}", kind.as_str().to_ascii_lowercase());
