@@ -362,20 +362,13 @@ impl MemberController {
         self.spawn_as_holder(&mut tasks, async move { outbox.run(&hub).await });
         let cache = Arc::clone(&self.cache);
         let queue = Arc::clone(&self.queue);
-        self.spawn_as_holder(
-            &mut tasks,
-            watches::workloads::run(
-                self.client.clone(),
-                self.reconciler.applier.policy.clone(),
-                Arc::clone(&cache),
-                Arc::clone(&queue),
-            ),
-        );
-        let watch_registry = Arc::clone(&self.reconciler.watch_registry);
-        self.spawn_as_holder(
-            &mut tasks,
-            watches::objects::run(self.client.clone(), watch_registry, Arc::clone(&queue)),
-        );
+        let object_watches = watches::objects::ObjectWatches {
+            client: self.client.clone(),
+            registry: Arc::clone(&self.reconciler.watch_registry),
+            cache: Arc::clone(&cache),
+            queue: Arc::clone(&queue),
+        };
+        self.spawn_as_holder(&mut tasks, object_watches.run());
         self.spawn_as_holder(&mut tasks, self.reconciler.applier.state_store.clone().run_cleanup());
         self.spawn_as_holder(&mut tasks, Arc::clone(&self.query_runner).run_cleanup());
         self.spawn_as_holder(&mut tasks, worker::run(cache, queue, Arc::clone(&self.reconciler)));

@@ -43,6 +43,7 @@ rules:
   - pods
   verbs:
   - list
+  - watch
 - apiGroups:
   - apps
   resources:

@@ -7,6 +7,7 @@
 //! processes, such as `hub/apiserver`, which tests can stop and restart.
 
 pub mod alertmanager;
+pub mod api_proxy;
 pub mod assets;
 pub mod bases;
 pub mod binaries;

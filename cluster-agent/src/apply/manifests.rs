@@ -87,7 +87,7 @@ impl Applier {
                         observed.untested_config = Some(untested);
                     }
                 }
-                // A field-patched object has no rollout label, so no watch event triggers a reconcile. Poll instead.
+                // The consumers of a patched Flux source are not watched, and a patch reads only one object.
                 let is_watched = assessment.outcome != ReportOutcome::Progressing
                     || ctx.desired.objects.iter().all(|item| !item.is_field_patch);
                 let requeue_at = requeue_at.or_else(|| (!is_watched).then(|| Instant::now() + POLL_INTERVAL));

@@ -6,16 +6,16 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use crds::{
-    AssignedWorkload, BundleRequest, DeadlineState, Fence, Intent, ReportOutcome, RolloutAssignment,
-    RolloutAssignmentSpec, RolloutAssignmentStatus,
+    BundleRequest, DeadlineState, Fence, Intent, ReportOutcome, RolloutAssignment, RolloutAssignmentSpec,
+    RolloutAssignmentStatus,
 };
 use kube::ResourceExt as _;
 use kube::runtime::reflector::{self, ObjectRef, Store};
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::cluster::REQUEST_TIMEOUT;
-use crate::cluster::assignment::{Target, WorkloadTarget};
+use crate::cluster::assignment::Target;
 
 /// The cache of local assignments.
 #[derive(Debug)]
@@ -28,6 +28,9 @@ pub struct AssignmentCache {
     bundles: Mutex<BTreeMap<String, (BundleRequest, BTreeSet<u64>)>>,
     /// The rollout and fence of the latest rollback from the hub, and the time at which it arrived.
     received_rollback: Mutex<Option<(String, Fence, Instant)>>,
+    /// Newer versions of cached assignments, by name, that the watch has not delivered yet.
+    offers: Mutex<BTreeMap<String, RolloutAssignment>>,
+    offered: Notify,
 }
 
 /// Writes watch events into the cache.
@@ -43,6 +46,8 @@ impl AssignmentCache {
             changes: watch::Sender::new(()),
             bundles: Mutex::default(),
             received_rollback: Mutex::default(),
+            offers: Mutex::default(),
+            offered: Notify::new(),
         };
         (Arc::new(cache), writer)
     }
@@ -83,6 +88,35 @@ impl AssignmentCache {
         self.store.get(&ObjectRef::new(rollout))
     }
 
+    /// Offers an assignment that was just read or written, so that a rollback never waits for the watch (rule 62).
+    pub fn offer(&self, assignment: &RolloutAssignment) {
+        let name = assignment.name_any();
+        let mut offers = self.offers.lock();
+        if self.lags_behind(assignment) && offers.get(&name).is_none_or(|other| is_newer(assignment, other)) {
+            let mut assignment = assignment.clone();
+            assignment.managed_fields_mut().clear();
+            offers.insert(name, assignment);
+            self.offered.notify_one();
+        }
+    }
+
+    /// Waits for an offered assignment that is still newer than the cached one. This method is cancel safe.
+    pub async fn next_offer(&self) -> RolloutAssignment {
+        loop {
+            let next = self.offers.lock().pop_first();
+            match next {
+                Some((_, assignment)) if self.lags_behind(&assignment) => return assignment,
+                Some(_) => {}
+                None => self.offered.notified().await,
+            }
+        }
+    }
+
+    /// Only the watch adds assignments, because an offer could arrive after their deletion.
+    fn lags_behind(&self, assignment: &RolloutAssignment) -> bool {
+        self.get(&assignment.name_any()).is_some_and(|cached| is_newer(assignment, &cached))
+    }
+
     /// Returns true if the rollout has a rollback without a result, from the hub or after its deadline.
     pub fn is_rolling_back(&self, rollout: &str) -> bool {
         self.get(rollout).is_some_and(|assignment| {
@@ -120,22 +154,6 @@ impl AssignmentCache {
         self.all().iter().map(|assignment| Target::from(&assignment.spec)).collect()
     }
 
-    /// Returns the workloads that the assignments target and that match `include`.
-    pub fn workloads(&self, include: impl Fn(&AssignedWorkload) -> bool) -> BTreeSet<WorkloadTarget> {
-        let assignments = self.all();
-        let workloads = assignments.iter().filter_map(|assignment| assignment.spec.workload.as_deref());
-        workloads.filter(|workload| include(workload)).map(WorkloadTarget::from).collect()
-    }
-
-    /// Returns the rollouts whose assignments target the workload.
-    pub fn rollouts_of(&self, target: &WorkloadTarget) -> Vec<String> {
-        let targets_workload = |assignment: &RolloutAssignment| {
-            assignment.spec.workload.as_deref().map(WorkloadTarget::from).as_ref() == Some(target)
-        };
-        let assignments = self.store.state_filter(targets_workload);
-        assignments.iter().map(|assignment| assignment.name_any()).collect()
-    }
-
     /// Returns true if the assignment of a rollout that has none of these UIDs includes the object.
     pub fn is_referenced_except_by(&self, uids: &[&String], object: &crds::ObjectRef) -> bool {
         let id = object_id(object);
@@ -169,6 +187,13 @@ impl AssignmentCache {
     pub fn subscribe(&self) -> watch::Receiver<()> {
         self.changes.subscribe()
     }
+}
+
+/// Returns true if `assignment` is a later version of the same object as `other`.
+fn is_newer(assignment: &RolloutAssignment, other: &RolloutAssignment) -> bool {
+    let version =
+        |one: &RolloutAssignment| (one.metadata.generation, one.status.as_ref().map(|status| status.sequence));
+    assignment.metadata.uid == other.metadata.uid && version(assignment) > version(other)
 }
 
 /// Returns true if the assignment has no result yet.
@@ -212,6 +237,27 @@ mod tests {
         cache.mark_synced();
         let all = futures::future::try_join_all(waiters);
         tokio::time::timeout(std::time::Duration::from_secs(30), all).await.unwrap().unwrap();
+    }
+
+    #[test]
+    fn rule_62_offer_only_advances_a_cached_assignment() {
+        use futures::FutureExt as _;
+        let (cache, mut writer) = AssignmentCache::new();
+        let version = |generation| {
+            let mut assignment = manifest_assignment();
+            assignment.metadata.generation = Some(generation);
+            assignment
+        };
+        let next = || cache.next_offer().now_or_never().and_then(|offer| offer.metadata.generation);
+        cache.offer(&version(2));
+        assert_eq!(next(), None);
+        writer.apply_watcher_event(&Event::Apply(version(1)));
+        cache.offer(&version(3));
+        cache.offer(&version(2));
+        assert_eq!(next(), Some(3));
+        cache.offer(&version(3));
+        writer.apply_watcher_event(&Event::Apply(version(4)));
+        assert_eq!(next(), None);
     }
 
     #[test]

@@ -87,8 +87,8 @@ impl ClusterId {
         let service = tower::service_fn(move |request: Request<Body>| {
             let id = Arc::clone(&shared);
             async move {
-                if request.method() == Method::GET {
-                    // Nothing is reported without a write, so reads need no check.
+                if request.method() == Method::GET || is_dry_run(&request) {
+                    // Nothing is reported without a write, so reads and dry runs need no check.
                 } else if request.uri().path().starts_with(LEASE_API) {
                     // Only the Lease holder can report to the hub that the ID is no longer readable. A renewal is
                     // a patch that tests the UID of the Lease, and must not depend on a second request.
@@ -105,6 +105,12 @@ impl ClusterId {
     }
 }
 
+/// Returns true if the API server stores nothing. A Service behind its proxy ignores the parameter.
+fn is_dry_run(request: &Request<Body>) -> bool {
+    let mut parameters = request.uri().query().unwrap_or_default().split('&');
+    parameters.any(|pair| pair == "dryRun=All") && request.extensions().get::<kubeconfig::ProxiedRequest>().is_none()
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
@@ -114,6 +120,16 @@ mod tests {
 
     use super::*;
     use crate::testing::fake_api_server::fake_api_server;
+
+    #[test]
+    fn rule_53_only_a_real_dry_run_skips_the_check() {
+        let post = |uri| Request::post(uri).body(Body::empty()).unwrap();
+        assert!(is_dry_run(&post("/configmaps?&dryRun=All&force=true")));
+        assert!(!is_dry_run(&post("/configmaps?fieldManager=dryRun=All")));
+        let mut web_check = post("/services/web/proxy/order?dryRun=All");
+        web_check.extensions_mut().insert(kubeconfig::ProxiedRequest);
+        assert!(!is_dry_run(&web_check));
+    }
 
     #[tokio::test]
     async fn rule_53_nothing_is_written_once_the_address_leads_elsewhere() {

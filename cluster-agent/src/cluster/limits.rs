@@ -37,9 +37,9 @@ const MAX_SCOPE_BYTES: usize = 192 * MIB;
 const BUFFER_COPIES: usize = 3;
 /// The maximum number of pages of one list. At 100 objects per page, it exceeds the Kubernetes limit of 150,000 pods.
 pub(super) const MAX_PAGES: usize = 4_096;
-/// The maximum number of workload watches, and of object watches, for an agentless member. Each one has a connection
-/// with up to 400 KiB of buffers. The periodic resync covers the remaining targets.
-const MAX_REMOTE_WATCHES: usize = 128;
+/// The maximum number of object watches for an agentless member. Each one has a connection with up to 400 KiB of
+/// buffers. The remaining objects are polled.
+const MAX_REMOTE_WATCHES: usize = 256;
 /// The assignment cache gets one of this many parts of a member's budget, and requests get the rest.
 const BUDGET_PARTS: usize = 4;
 /// How long a violation is reported. It exceeds the longest retry delay, so a lasting problem is reported without gaps.
@@ -261,7 +261,7 @@ pub fn cache_limit() -> Option<usize> {
     current_budget().map(|budget| budget.cache_limit)
 }
 
-/// Returns the maximum number of workload watches, and of object watches, for the current member.
+/// Returns the maximum number of object watches for the current member.
 pub fn max_watches() -> usize {
     current_budget().map_or(usize::MAX, |_| MAX_REMOTE_WATCHES)
 }

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::discovery::Kind;
 pub use super::write_mode::WriteMode;
-use crate::cluster::{self, Error, call};
+use crate::cluster::{self, Error, call, watch_scopes};
 
 /// The maximum length of an object reference. A group and a name have up to 253 bytes each, a version and a kind 63.
 const MAX_REFERENCE_BYTES: usize = 1_024;
@@ -44,7 +44,10 @@ pub async fn read(client: &Client, object: &ObjectRef, kind: &Kind) -> Result<Op
     if object.is_secret() {
         return Ok(None);
     }
-    let found = call("read an object", api(client, object, kind).get_opt(&object.name)).await?;
+    let found = call("read an object", api(client, object, kind).get_opt(&object.name)).await;
+    let found = found.inspect_err(|_| watch_scopes::mark_unwatched())?;
+    let version = found.as_ref().and_then(|found| found.metadata.resource_version.as_deref());
+    watch_scopes::record_read(&kind.resource, &object.namespace, &object.name, version);
     Ok(found.map(to_json))
 }
 

@@ -16,7 +16,7 @@ use serde_json::Value;
 use crate::cluster::gitops::GitOpsOwner;
 use crate::cluster::limits::parse_embedded;
 use crate::cluster::pods::format_create_failure;
-use crate::cluster::{Error, call};
+use crate::cluster::{Error, call, resource, watch_scopes};
 
 /// Maximum number of missing pods for which the pods are listed on every change.
 pub const MAX_MISSING_PODS_FOR_LISTING: i32 = 32;
@@ -420,7 +420,7 @@ pub async fn read(client: &Client, target: &AssignedWorkload) -> Result<Option<W
     let name = &target.name;
     let operation = "read the workload";
     let client = client.clone();
-    Ok(match target.kind {
+    let live = match target.kind {
         WorkloadKind::Deployment => {
             let object = call(operation, Api::<Deployment>::namespaced(client, namespace).get_opt(name)).await?;
             object.as_ref().map(Workload::from)
@@ -433,7 +433,10 @@ pub async fn read(client: &Client, target: &AssignedWorkload) -> Result<Option<W
             let object = call(operation, Api::<DaemonSet>::namespaced(client, namespace).get_opt(name)).await?;
             object.as_ref().map(Workload::from)
         }
-    })
+    };
+    let resource = resource("apps", "v1", target.kind.as_str(), target.kind.plural());
+    watch_scopes::record_read(&resource, namespace, name, live.as_ref().map(|live| live.resource_version.as_str()));
+    Ok(live)
 }
 
 #[cfg(test)]

@@ -11,10 +11,15 @@ use tokio::sync::Notify;
 
 use crate::common::backoff;
 
-/// The interval between reconciles of an assignment when nothing changes.
+/// The interval between reconciles of an assignment that is in progress, or that no watch covers.
 pub const RESYNC_INTERVAL: Duration = Duration::from_secs(10);
 /// The same for a large payload that is not changing. Each reconcile reads all of its objects.
 const SLOW_RESYNC_INTERVAL: Duration = Duration::from_mins(1);
+/// The shortest and the longest interval for a settled assignment, before a jitter of up to half. Watches cover its
+/// objects, so this only checks the stored state, the dry runs and the API server's watch cache.
+const SETTLED_RANGE: (Duration, Duration) = (Duration::from_mins(5), Duration::from_mins(30));
+/// The interval that each assignment of the member adds, so that together they cost about one request per second.
+const SETTLED_INTERVAL_PER_NAME: Duration = Duration::from_secs(15);
 /// The minimum interval between reconciles of one assignment. It coalesces bursts of events and rate-limits fights with
 /// another field manager.
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
@@ -55,6 +60,8 @@ pub enum Requeue {
     Resync,
     /// The reconcile of a large payload succeeded, and nothing is in progress. Requeue after a longer interval.
     SlowResync,
+    /// Nothing is in progress, and watches report every change. Requeue at this time if there is one, or else rarely.
+    Settled(Option<Instant>),
     /// The reconcile succeeded. Requeue at this time, or after [`RESYNC_INTERVAL`] if that is sooner.
     At(Instant),
     /// The reconcile failed. Requeue with exponential backoff.
@@ -128,6 +135,12 @@ impl Schedule {
             }
             Requeue::Resync => RESYNC_INTERVAL,
             Requeue::SlowResync => SLOW_RESYNC_INTERVAL,
+            Requeue::Settled(Some(then)) => then.saturating_duration_since(now).clamp(MIN_INTERVAL, SETTLED_RANGE.0),
+            Requeue::Settled(None) => {
+                let names = u32::try_from(self.due.len() + self.running.len()).unwrap_or(u32::MAX);
+                let interval = SETTLED_INTERVAL_PER_NAME.saturating_mul(names);
+                interval.clamp(SETTLED_RANGE.0, SETTLED_RANGE.1).mul_f64(0.5 + 0.5 * jitter)
+            }
             Requeue::At(then) => then.saturating_duration_since(now).clamp(MIN_INTERVAL, RESYNC_INTERVAL),
             Requeue::Backoff => backoff::backoff_delay(failures, BACKOFF_RANGE.0, BACKOFF_RANGE.1, jitter),
         };
@@ -289,6 +302,24 @@ mod tests {
             schedule.finish("a", Requeue::At(now + Duration::from_secs(seconds)), now, 1.0);
             assert_eq!(schedule.next(now, 2, priority), NextItem::At(now + wait), "{seconds}");
         }
+    }
+
+    #[test]
+    fn settled_assignments_share_a_resync_rate() {
+        let mut schedule = Schedule::default();
+        let start = Instant::now();
+        for index in 0..100 {
+            schedule.enqueue(&index.to_string(), start);
+        }
+        let mut resyncs = 0;
+        for second in 0..3_600 {
+            let now = start + Duration::from_secs(second);
+            while let NextItem::Now(name) = schedule.next(now, 2, priority) {
+                resyncs += usize::from(second > 0);
+                schedule.finish(&name, Requeue::Settled(None), now, 0.5);
+            }
+        }
+        assert_eq!(resyncs, 300);
     }
 
     #[test]

@@ -34,7 +34,7 @@ use crate::apply::{Applier, SyncResult};
 use crate::cluster::assignment::{Assignment, BundledObjects};
 use crate::cluster::assignment_cache::{AssignmentCache, is_active};
 use crate::cluster::lease::LeaseWatch;
-use crate::cluster::watch_scopes::WatchRegistry;
+use crate::cluster::watch_scopes::{self, Coverage, WatchRegistry};
 use crate::cluster::workload::Workload;
 use crate::cluster::{self, call, limits};
 use crate::common::clock::now;
@@ -96,7 +96,7 @@ pub struct Reconciler {
     pub deadlines: Deadlines,
     /// Follows the pods of the assignments.
     pub pod_tracker: PodTracker,
-    /// The scopes that contain the objects of each rollout.
+    /// The objects that each rollout depends on.
     pub watch_registry: Arc<WatchRegistry>,
     /// The errors that keep the hub from getting any report.
     pub problems: Arc<Problems>,
@@ -213,7 +213,7 @@ impl Reconciler {
             // A rollback must not wait for the download or the slot of the revision that it replaces.
             () = self.superseded(cached) => return Ok(PassResult::Done(Requeue::At(Instant::now()))),
         };
-        let pass = Box::pin(self.run_pass(rollout, cached, heads));
+        let pass = self.watch_registry.track(rollout, Box::pin(self.run_pass(rollout, cached, heads)));
         let Some(slot) = slot else { return pass.await };
         slot.run(pass).await
     }
@@ -243,8 +243,7 @@ impl Reconciler {
             None => {
                 let mut assignment = Assignment::from_object(cached);
                 assignment.bundled = Arc::clone(&bundled);
-                live.objects =
-                    Box::pin(self.applier.read_objects(&assignment, heads.state, &self.watch_registry)).await?;
+                live.objects = Box::pin(self.applier.read_objects(&assignment, heads.state)).await?;
             }
         }
         let found = call("read the assignment", self.assignments.get_opt(rollout)).await;
@@ -256,6 +255,7 @@ impl Reconciler {
             }
             return Ok(PassResult::Done(Requeue::Forget));
         };
+        self.cache.offer(&current);
         if is_outdated(cached, &current) {
             return Ok(PassResult::AssignmentChanged(Box::new(current)));
         }
@@ -318,8 +318,16 @@ impl Reconciler {
             && assessment.workload.as_ref().is_some_and(|observed| observed.healthy);
         let is_idle =
             matches!(assessment.outcome, ReportOutcome::Observed | ReportOutcome::Healthy | ReportOutcome::Drifted);
+        if assessment.outcome != ReportOutcome::Observed && assignment.reported_outcome() != Some(assessment.outcome) {
+            // The reported outcome is itself an input of the next pass.
+            watch_scopes::recheck_at(Instant::now() + MIN_LIST_INTERVAL);
+        }
+        let is_settled = is_settled(&assessment) && footprint.is_steady();
         let requeue = match self.report_status(assignment, current, assessment).await? {
             Requeue::Resync if may_crash_unnoticed => Requeue::At(Instant::now() + MIN_LIST_INTERVAL),
+            Requeue::Resync if is_settled && let Coverage::Watched(until) = watch_scopes::coverage() => {
+                Requeue::Settled(until)
+            }
             Requeue::Resync if live.is_large && is_idle => Requeue::SlowResync,
             requeue => requeue,
         };
@@ -395,9 +403,8 @@ impl Reconciler {
         current.status = Some(status.clone());
         let parameters = PostParams { field_manager: Some(AGENT_MANAGER.to_owned()), ..PostParams::default() };
         // The `resourceVersion` precondition ensures that a sequence number is never reused.
-        self.record_update(
-            call("write the status", self.assignments.replace_status(&name, &parameters, &current)).await,
-        )?;
+        let written = call("write the status", self.assignments.replace_status(&name, &parameters, &current)).await;
+        self.cache.offer(&self.record_update(written)?);
         self.applier.changes.forget(&name);
         if assignment.reported_outcome() != Some(status.outcome) {
             let outcome = status.outcome.as_str();
@@ -430,6 +437,14 @@ impl Reconciler {
         let deadline_at = assignment.status.as_ref().and_then(|status| self.deadlines.expiry(assignment, status));
         Ok(deadline_at.map_or(Requeue::Resync, Requeue::At))
     }
+}
+
+/// Returns true if an assessment does not expire. A crash is forgotten after a time, and a pod canary has timers.
+fn is_settled(assessment: &Assessment) -> bool {
+    use ReportOutcome::{Drifted, Healthy, Observed, Reverted, WorkloadMissing};
+    let mut observed = assessment.workload.iter();
+    matches!(assessment.outcome, Observed | Healthy | Drifted | Reverted | WorkloadMissing)
+        && observed.all(|one| one.recent_crash.is_none() && one.pod_state.is_none() && one.canaries.is_empty())
 }
 
 /// Returns true if the assignment's spec has changed since it was cached.

@@ -250,6 +250,14 @@ impl Footprint {
         !self.pod_sets.is_empty() || !self.namespaces.is_empty()
     }
 
+    /// Returns true if nothing is updating or unready. Otherwise, health also depends on nodes, Events and the time.
+    pub fn is_steady(&self) -> bool {
+        let is_changing = |set: &PodSet| {
+            set.has_unready_pods || set.is_status_stale || set.is_rolling || !set.excluded_nodes.is_empty()
+        };
+        !self.has_unready_object && self.pending_syncs.is_empty() && !self.pod_sets.iter().any(is_changing)
+    }
+
     /// Returns true if Argo CD or Flux deploys `apps/v1` workloads to this cluster.
     pub fn has_managed_workloads(&self) -> bool {
         !self.managed.is_empty()

@@ -24,7 +24,7 @@ use crate::cluster::assignment::Assignment;
 use crate::cluster::discovery::Kind;
 use crate::cluster::json_object::JsonObject as _;
 use crate::cluster::workload::Workload;
-use crate::cluster::{Error, call};
+use crate::cluster::{Error, call, watch_scopes};
 use crate::common::clock::now;
 
 /// Grace period after a change during which an unready object is not diagnosed.
@@ -119,6 +119,7 @@ impl Inspector {
         }
         let mut may_await_pods = footprint.pod_sets.iter().any(|set| !set.is_judged_by_agent && set.counts.is_some());
         if readiness == Readiness::Ready && flux::is_source(&value) {
+            watch_scopes::mark_unwatched();
             let all = flux::list_consumers(&self.client, &value).await?;
             let was_healthy = assignment.effective_intent() == Intent::Apply && assignment.healthy_at().is_some();
             let mut consumers = Vec::new();
@@ -221,6 +222,7 @@ fn wait_for_controller(object: &Value, readiness: Readiness) -> Readiness {
         _ => return readiness,
     };
     if since.is_some_and(|time| time.as_millisecond() + wait_millis > now().0.as_millisecond()) {
+        watch_scopes::mark_unwatched();
         return Readiness::InProgress("waiting for the controller to observe the change".to_owned());
     }
     readiness

@@ -17,7 +17,7 @@ use super::nodes;
 use super::progress::PodCounts;
 use crate::cluster::list::{OnOversized, list_mapped};
 use crate::cluster::pods::CLEAN_EXITS_ANNOTATION;
-use crate::cluster::{Error, pods, workload};
+use crate::cluster::{Error, pods, resource, watch_scopes, workload};
 use crate::common::clock::now;
 
 /// How long a working node may take to create the sandbox of a pod, or to remove a pod after its grace period.
@@ -258,6 +258,7 @@ struct ArgoReplicaSet {
 }
 
 async fn list_argo_replica_sets(client: &Client, namespace: &str) -> Result<Vec<ArgoReplicaSet>, Error> {
+    watch_scopes::mark_unwatched();
     let api: Api<ReplicaSet> = Api::namespaced(client.clone(), namespace);
     let summarize = |replica_set: ReplicaSet| {
         let rollout = replica_set.owner_references().iter().find(|owner| owner.kind == "Rollout")?.name.clone();
@@ -313,9 +314,20 @@ pub async fn has_rejected_pods(client: &Client, set: &PodSet, before: &WorkloadB
 pub async fn list_pods(client: &Client, set: &PodSet) -> Result<Vec<PodFacts>, Error> {
     let api: Api<Pod> = Api::namespaced(client.clone(), &set.namespace);
     let is_excluded = |pod: &Pod| pods::node_name(pod).is_some_and(|node| set.excluded_nodes.contains(&node));
-    let summarize =
-        |pod: Pod| (set.owns(&pod) && restarts_always(&pod) && !is_excluded(&pod)).then(|| PodFacts::of(&pod));
-    list_mapped("list pods", &api, ListParams::default().labels(&set.selector), OnOversized::Skip, summarize).await
+    let resource = resource("", "v1", "Pod", "pods");
+    let summarize = |pod: Pod| {
+        let facts = (set.owns(&pod) && restarts_always(&pod) && !is_excluded(&pod)).then(|| PodFacts::of(&pod))?;
+        if facts.is_ready() {
+            // A container can restart without any change to the status of its workload.
+            watch_scopes::record_read(&resource, &set.namespace, &facts.name, pod.metadata.resource_version.as_deref());
+        } else if !facts.is_leaving() {
+            watch_scopes::mark_unwatched();
+        }
+        Some(facts)
+    };
+    let parameters = ListParams::default().labels(&set.selector);
+    let listed = list_mapped("list pods", &api, parameters, OnOversized::Skip, summarize).await;
+    listed.inspect_err(|_| watch_scopes::mark_unwatched())
 }
 
 #[cfg(test)]

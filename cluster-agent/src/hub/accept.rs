@@ -309,6 +309,8 @@ impl Acceptor {
         let spec = assignment.spec.clone();
         match &current {
             Some(current) if current.spec == spec && Assignment::from_object(current).is_intact => {
+                // The webhook of another pod may have stored it.
+                self.cache.offer(current);
                 Ok(Acceptance::Stored)
             }
             None if spec.intent == Intent::Withdraw => {
@@ -352,6 +354,7 @@ impl Acceptor {
         let parameters = PatchParams::apply(AGENT_MANAGER).force();
         let written = call("write the assignment", self.api.patch(name, &parameters, &Patch::Apply(body))).await;
         let written = written.map_err(classify_write_error)?;
+        self.cache.offer(&written);
         if Assignment::from_object(&written).is_intact {
             tracing::info!(rollout = name, intent = spec.intent.as_str(), %fence, "accepted assignment");
         } else {

@@ -98,5 +98,6 @@ mod two_members;
 mod unreachable;
 mod untrusted_clients;
 mod variables;
+mod watches;
 mod web_analysis;
 mod windows;

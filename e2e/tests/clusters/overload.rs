@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use crds::Phase;
+use e2e::api_proxy::{self, Upstream};
 use e2e::control_plane::ControlPlane;
 use e2e::harness::TestDir;
 use e2e::node::Isolation;
@@ -47,35 +47,17 @@ struct Faults {
 
 type Overload = Arc<Faults>;
 
-#[derive(Clone)]
 struct Proxy {
-    client: reqwest::Client,
-    url: String,
-    token: String,
+    upstream: Upstream,
     overload: Overload,
 }
 
 impl Proxy {
     /// Restarts the parts behind a proxy for their cluster's API server.
     async fn insert(playground: &Playground, plane: &ControlPlane, parts: &[String], overload: &Overload) {
-        let token = playground.slot(&parts[0]).unwrap().file("var/run/secrets/kubernetes.io/serviceaccount/token");
-        let ca = reqwest::Certificate::from_pem(plane.server().ca.as_bytes()).unwrap();
-        let proxy = Self {
-            client: reqwest::Client::builder().no_proxy().http1_only().tls_certs_only([ca]).build().unwrap(),
-            url: plane.server().url.clone(),
-            token: std::fs::read_to_string(token).unwrap(),
-            overload: Arc::clone(overload),
-        };
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
-        let router = axum::Router::new().fallback(move |request| proxy.respond(request));
-        tokio::spawn(axum::serve(listener, router).into_future());
-        for part in parts {
-            let path = playground.slot(part).unwrap().file("kubeconfig");
-            std::fs::write(&path, std::fs::read_to_string(&path).unwrap().replace(&plane.server().url, &url)).unwrap();
-            playground.stop_part(part).await.unwrap();
-            playground.start_part(part).await.unwrap();
-        }
+        let overload = Arc::clone(overload);
+        let respond = move |upstream, request| Self { upstream, overload: Arc::clone(&overload) }.respond(request);
+        api_proxy::insert(playground, plane, parts, respond).await.unwrap();
     }
 
     async fn respond(self, request: Request) -> Response {
@@ -97,22 +79,15 @@ impl Proxy {
             tokio::time::sleep(LATENCY).await;
         }
         let Some(code) = fault.flatten() else {
-            return self.forward(request).await.unwrap_or_else(|_| StatusCode::BAD_GATEWAY.into_response());
+            return self.upstream.forward(request).await;
         };
         if code == 504 {
             // A write that timed out may still have happened.
-            drop(self.forward(request).await);
+            drop(self.upstream.forward(request).await);
         }
         let status =
             json!({"apiVersion": "v1", "kind": "Status", "status": "Failure", "code": code, "message": "overloaded"});
         (StatusCode::from_u16(code).unwrap(), axum::Json(status)).into_response()
-    }
-
-    async fn forward(&self, request: Request) -> anyhow::Result<Response> {
-        let (head, body) = request.into_parts();
-        let request = self.client.request(head.method, format!("{}{}", self.url, head.uri)).headers(head.headers);
-        let response = request.bearer_auth(&self.token).body(to_bytes(body, usize::MAX).await?).send().await?;
-        Ok(Response::from(response).map(Body::new))
     }
 }
 

@@ -195,6 +195,7 @@ impl Applier {
                     format!("the pods of {workload} may run the rejected configuration: {}", with_causes(&error))
                 }
             };
+            crate::cluster::watch_scopes::mark_unwatched();
             let message = truncate_message(&message);
             if assessment.outcome == ReportOutcome::Healthy {
                 assessment.outcome = ReportOutcome::UpdateBlocked;

@@ -8,7 +8,7 @@ use crds::{ObjectRef, RetainedObjects, WorkloadObservation};
 use crate::apply::state_machine::LiveState as _;
 use crate::apply::{Applier, SyncContext};
 use crate::cluster::assignment::truncate_message;
-use crate::cluster::claims;
+use crate::cluster::{claims, watch_scopes};
 use crate::common::logging::with_causes;
 
 impl Applier {
@@ -16,7 +16,8 @@ impl Applier {
     pub(super) async fn report_leftovers(&self, ctx: &SyncContext<'_>, observed: &mut WorkloadObservation) {
         let mut parts = Vec::from_iter(describe_unpruned(ctx));
         for target in ctx.desired.objects.iter().filter(|target| target.object.kind == "StatefulSet") {
-            parts.extend(self.describe_outdated_claims(ctx, &target.object).await);
+            let outdated = self.describe_outdated_claims(ctx, &target.object).await;
+            parts.extend(outdated.inspect(|_| watch_scopes::mark_unwatched()));
         }
         let current = BTreeSet::from_iter(ctx.list_kept_by_helm());
         let dropped: Vec<_> = ctx.stored.state.kept_by_helm.iter().filter(|object| !current.contains(object)).collect();

@@ -1,7 +1,5 @@
 //! Reads the stored state and the live objects of a manifest rollout.
 
-use std::collections::BTreeSet;
-
 use crds::{Intent, ObjectRef, RolloutAssignmentSpec};
 use futures::{StreamExt as _, stream};
 
@@ -14,8 +12,7 @@ use crate::apply::snapshot::{MAX_REFERENCES, ManifestState};
 use crate::apply::{Applier, MAX_CONCURRENCY, UnreadableObject};
 use crate::cluster::assignment::{Assignment, FinishedJob};
 use crate::cluster::chunks::Head;
-use crate::cluster::watch_scopes::{WatchRegistry, WatchScope};
-use crate::cluster::{self, claims, limits, objects};
+use crate::cluster::{self, claims, limits, objects, watch_scopes};
 use crate::health::footprint::Footprint;
 use crate::health::live_objects::{LiveObject, LiveObjects};
 
@@ -88,13 +85,8 @@ impl Applier {
     }
 
     /// Reads the stored state and every past, current and desired object of a rollout. Each object is read in the API
-    /// version in which it is applied, and its scope is registered in `watches`.
-    pub async fn read_objects(
-        &self,
-        assignment: &Assignment,
-        state: Head,
-        watches: &WatchRegistry,
-    ) -> Result<RolloutObjects, Error> {
+    /// version in which it is applied.
+    pub async fn read_objects(&self, assignment: &Assignment, state: Head) -> Result<RolloutObjects, Error> {
         let rollout = &assignment.spec.rollout.name;
         let mut rollout_objects = self.read_own_state(assignment, state).await?;
         let Some(objects) = objects_to_read(assignment, &rollout_objects.stored.state) else {
@@ -102,16 +94,12 @@ impl Applier {
             let message = format!("the assignment and {location} reference more than {MAX_REFERENCES} objects");
             return Ok(RolloutObjects { rejection: Some(Rejection::Invalid(message)), ..rollout_objects });
         };
-        let mut scopes = BTreeSet::new();
         let reads: Vec<_> =
             objects.iter().map(|object| limits::hold_packed(self.read_object(assignment, object))).collect();
         let mut reads = stream::iter(reads).buffered(MAX_CONCURRENCY);
         for object in &objects {
-            match reads.next().await.unwrap_or(Ok((None, None))) {
-                Ok((scope, live)) => {
-                    scopes.extend(scope);
-                    rollout_objects.live_objects.insert(object, live);
-                }
+            match reads.next().await.unwrap_or(Ok(None)) {
+                Ok(live) => rollout_objects.live_objects.insert(object, live),
                 Err(SyncError::Rejected(rejection)) if is_assigned(assignment, object) => {
                     return Ok(RolloutObjects { rejection: Some(rejection), ..rollout_objects });
                 }
@@ -136,10 +124,7 @@ impl Applier {
         let was_read = |item: &&ObjectRef| objects.iter().any(|other| other.is_same(item));
         for object in rollout_objects.stored.state.retained.iter().filter(|item| !was_read(item)) {
             match limits::hold_packed(self.read_object(assignment, object)).await {
-                Ok((scope, live)) => {
-                    scopes.extend(scope);
-                    rollout_objects.live_objects.insert(object, live);
-                }
+                Ok(live) => rollout_objects.live_objects.insert(object, live),
                 // The agent may list the claims of a pruned `StatefulSet` even if rollouts may not manage claims.
                 Err(SyncError::Rejected(_)) if claims::is_deleted(&self.client, object).await => {}
                 // An object that cannot be read may still exist.
@@ -150,7 +135,6 @@ impl Applier {
                 }
             }
         }
-        watches.set(rollout, &scopes);
         if rollout_objects.is_inherited {
             let RolloutObjects { stored, live_objects, unreadable_objects, .. } = &mut rollout_objects;
             let is_readable = |object: &ObjectRef| !unreadable_objects.iter().any(|(other, _)| other.is_same(object));
@@ -174,21 +158,16 @@ impl Applier {
         Ok(RolloutObjects { stored, is_inherited, ..RolloutObjects::default() })
     }
 
-    async fn read_object(
-        &self,
-        assignment: &Assignment,
-        object: &ObjectRef,
-    ) -> Result<(Option<WatchScope>, Option<LiveObject>), SyncError> {
-        let kind = self.find_target_kind(assignment, object).await?;
+    async fn read_object(&self, assignment: &Assignment, object: &ObjectRef) -> Result<Option<LiveObject>, SyncError> {
+        let kind = self.find_target_kind(assignment, object).await.inspect_err(|_| watch_scopes::mark_unwatched())?;
         // Secrets are not watched either.
-        if object.is_secret() {
-            return Ok((None, None));
-        }
-        let Some(kind) = kind else { return Ok((None, None)) };
-        let scope = WatchScope::new(&kind.resource, &object.namespace);
+        let Some(kind) = kind.filter(|_| !object.is_secret()) else {
+            watch_scopes::mark_unwatched();
+            return Ok(None);
+        };
         match objects::read(&self.client, object, &kind).await {
-            Ok(None) => Ok((Some(scope), None)),
-            Ok(Some(value)) => Ok((Some(scope), Some(self.assess_object(assignment, object, &kind, value).await?))),
+            Ok(None) => Ok(None),
+            Ok(Some(value)) => Ok(Some(self.assess_object(assignment, object, &kind, value).await?)),
             Err(error) => Err(SyncError::classify(object, error.into())),
         }
     }

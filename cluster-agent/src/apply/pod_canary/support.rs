@@ -13,7 +13,7 @@ use crate::cluster::assignment::{MAX_MESSAGE_CHARS, truncate_message};
 use crate::cluster::discovery::Kind;
 use crate::cluster::gitops::FieldsToSet;
 use crate::cluster::workload::Workload;
-use crate::cluster::{claims, objects};
+use crate::cluster::{claims, objects, watch_scopes};
 use crate::health::readiness::items_at;
 
 impl Applier {
@@ -85,7 +85,9 @@ pub(crate) async fn find_obstacle(
     }
     let Some(owner) = Workload::from_json(next).and_then(|workload| workload.gitops_owner) else { return Ok(None) };
     let Some(images) = images else { return Ok(Some(Obstacle::GitOps)) };
-    Ok(owner.find_canary_conflict(client, next, images).await.map(Obstacle::Reverted))
+    // A user removes this obstacle in an object of Argo CD or Flux.
+    let conflict = owner.find_canary_conflict(client, next, images).await.inspect(|_| watch_scopes::mark_unwatched());
+    Ok(conflict.map(Obstacle::Reverted))
 }
 
 impl SyncContext<'_> {

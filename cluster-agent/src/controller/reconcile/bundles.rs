@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crds::{BundleError, BundleRequest, ManifestBundle, Manifests};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use crds::{BundleError, BundleRequest, ManifestBundle, Manifests, short_sha256};
 
 use super::slots::{Lane, Slots};
 use crate::apply::errors::Error;
@@ -21,6 +22,10 @@ const CONTENT_KEY: &str = "content";
 const JSON_BYTES_KEY: &str = "jsonBytes";
 /// The key of the space-separated [`object_id`] of each object.
 const OBJECTS_KEY: &str = "objects";
+/// The key of a small bundle in base64. Without chunks, each reconcile saves a request, and each revision five.
+const BUNDLE_KEY: &str = "bundle";
+/// The key of the hash of that text.
+const BUNDLE_HASH_KEY: &str = "bundleHash";
 
 /// Stores the latest bundle of each rollout.
 pub struct BundleStore {
@@ -38,12 +43,15 @@ impl BundleStore {
         let mut head = self.read_head(&request.rollout).await?;
         if !is_requested(&head, request) {
             let slot = slots.acquire(Lane::Download).await;
-            let (data, bundle) = slot.run(self.download(request)).await?;
-            if bundle.as_bytes().len() <= Manifests::MAX_INLINE_BYTES {
+            let (mut data, bundle) = slot.run(self.download(request)).await?;
+            let mut bytes = bundle.as_bytes();
+            if bytes.len() <= Manifests::MAX_INLINE_BYTES {
                 // A slow member must not delay the small payloads of the others.
                 drop(slot);
+                let text = BASE64_STANDARD.encode(std::mem::take(&mut bytes));
+                data.extend([(BUNDLE_HASH_KEY.to_owned(), short_sha256(&text)), (BUNDLE_KEY.to_owned(), text)]);
             }
-            self.chunks.write(&mut head, data, bundle.as_bytes()).await.map_err(Error::BundleWrite)?;
+            self.chunks.write(&mut head, data, bytes).await.map_err(Error::BundleWrite)?;
         }
         self.cache.index_bundle(request, object_ids(&head));
         Ok(head)
@@ -74,7 +82,10 @@ impl BundleStore {
     /// Reads the objects of a stored bundle. A damaged bundle is deleted, so that the next reconcile fetches it again.
     pub async fn load(&self, head: &Head) -> Result<BundledObjects, Error> {
         let operation = "load the stored manifests";
-        let bytes = self.chunks.read_chunks(head).await?;
+        let bytes = match head.get(BUNDLE_KEY) {
+            Some(text) if head.get(BUNDLE_HASH_KEY) == Some(&short_sha256(text)) => BASE64_STANDARD.decode(text).ok(),
+            _ => self.chunks.read_chunks(head).await?,
+        };
         let Some(objects) = bytes.and_then(|bytes| unpack(&ManifestBundle::from_bytes(&bytes).ok()?).ok()) else {
             self.chunks.delete(head).await?;
             return Err(Error::BundleDamaged);

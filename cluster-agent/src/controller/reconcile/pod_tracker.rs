@@ -13,8 +13,8 @@ use parking_lot::Mutex;
 use self::holds::{Holds, PodFindings};
 use crate::apply::Applier;
 use crate::apply::state_machine::{Assessment, Failure};
-use crate::cluster::Error;
 use crate::cluster::assignment::{Assignment, truncate_message};
+use crate::cluster::{Error, watch_scopes};
 use crate::common::clock::now;
 use crate::common::logging::with_causes;
 use crate::health::baseline::{self, ExcusedPods};
@@ -242,6 +242,8 @@ impl TrackedRun {
                 baselines => baselines?,
             };
             self.next_list_at = Instant::now() + SETTLED_LIST_INTERVAL;
+        } else if assignment.records_baselines() && footprint.has_workloads() {
+            watch_scopes::recheck_at(self.next_list_at);
         }
         if assignment.records_baselines() {
             let mut syncs = footprint.pending_syncs.iter();
@@ -280,6 +282,8 @@ impl TrackedRun {
             if assessment.outcome == ReportOutcome::Healthy {
                 self.crashes.deleted = None;
             }
+        } else if footprint.has_workloads() {
+            watch_scopes::recheck_at(self.next_list_at);
         }
         let now = now().0.as_second();
         let crash = self.crashes.describe_recent(now);

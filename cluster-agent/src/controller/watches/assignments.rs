@@ -12,7 +12,6 @@ use kube::runtime::WatchStreamExt as _;
 use kube::runtime::watcher::{self, Event, watcher};
 use kube::{Api, Client, ResourceExt as _};
 
-use super::{MAX_NAME_BYTES, PAGE_SIZE};
 use crate::cluster::assignment_cache::{AssignmentCache, Writer};
 use crate::cluster::limits::{self, LimitError};
 use crate::cluster::list::{OnOversized, list_mapped};
@@ -23,6 +22,11 @@ use crate::common::problems::Problems;
 use crate::controller::queue::WorkQueue;
 use crate::hub::resync::Resync;
 
+/// Objects per page in the initial list. With 500, the client's default, large objects would exceed the limit for a
+/// response.
+const PAGE_SIZE: u32 = 50;
+/// The maximum length of an assignment's name, as of any object. Longer names are ignored, because the queue keeps names.
+const MAX_NAME_BYTES: usize = 253;
 /// The server-side timeout of each watch, in seconds. A dead watch is detected 5s later.
 const WATCH_TIMEOUT_SECONDS: u32 = 60;
 /// How long the watch omits oversized assignments before it checks them again.
@@ -52,12 +56,15 @@ pub async fn run(client: Client, mut writer: Writer, subscribers: Subscribers) {
     let mut versions = SpecVersions::default();
     let mut sizes = CacheSizes::default();
     loop {
-        let Some(event) = events.next().await else {
+        let next = tokio::select! {
+            event = events.next() => event.inspect(|event| subscribers.record_problem(event)),
+            newer = subscribers.cache.next_offer() => Some(Ok(Event::Apply(newer))),
+        };
+        let Some(event) = next else {
             events = watch(&client, PAGE_SIZE, &[]);
             page_size = PAGE_SIZE;
             continue;
         };
-        subscribers.record_problem(&event);
         match event {
             Ok(Event::Apply(object) | Event::InitApply(object)) if object.name_any().len() > MAX_NAME_BYTES => {}
             Ok(event) => {

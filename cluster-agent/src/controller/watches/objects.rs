@@ -1,60 +1,218 @@
-//! Watches the objects that rollouts have applied, so that a change to one of them enqueues its assignment promptly.
+//! Watches the objects and pods that reconciles have read, with one watch per kind and namespace (rule 22).
+//!
+//! A watch requests only metadata, and starts with the current version of every object. Opening it again therefore
+//! reveals, in one request, every event that the previous one has missed. `kube`'s watcher would resume after them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crds::ROLLOUT_LABEL;
-use futures::StreamExt as _;
-use kube::api::{DynamicObject, PartialObjectMeta};
-use kube::runtime::WatchStreamExt as _;
-use kube::runtime::watcher::{self, Event, watcher};
-use kube::{Api, Client, ResourceExt as _};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use kube::api::{DynamicObject, PartialObjectMeta, WatchEvent, WatchParams};
+use kube::{Client, ResourceExt as _};
+use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument as _;
 
-use super::{MAX_NAME_BYTES, PAGE_SIZE, TARGET_WATCH_TIMEOUT_SECONDS};
+use crate::cluster::assignment_cache::AssignmentCache;
 use crate::cluster::limits;
-use crate::cluster::watch_scopes::{WatchRegistry, WatchScope};
+use crate::cluster::watch_scopes::{MAX_SCOPE_OBJECTS, WatchRegistry, WatchScope};
+use crate::common::backoff::{Backoff, jitter};
 use crate::common::logging::with_causes;
 use crate::controller::queue::WorkQueue;
 
-/// The debounce delay for changes to the watch set, because a rollout's objects are discovered over successive
-/// reconciles.
-const DEBOUNCE: Duration = Duration::from_millis(20);
+/// The shortest and the longest time for which a watch stays open. A missed event is noticed within the longest and two
+/// [`GRACE`] periods, which leaves 50s of five minutes for the repair.
+const PERIOD_RANGE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_mins(4));
+/// The period that each scope of the member needs, so that up to 120 scopes cost one request every two seconds.
+const PERIOD_PER_SCOPE: Duration = Duration::from_secs(2);
+/// The period that each object in the scope needs, because each is sent again.
+const PERIOD_PER_OBJECT: Duration = Duration::from_millis(100);
+/// The time in which a watch must show the existing objects, and end after its period.
+const GRACE: Duration = Duration::from_secs(5);
+/// The minimum and maximum delay after a failed watch, as in client-go.
+const RETRY_DELAY: (Duration, Duration) = (Duration::from_millis(800), Duration::from_secs(30));
+/// The interval at which unused watches are stopped. Not every reconcile lists the pods, so they must not stop at once.
+const PRUNE_INTERVAL: Duration = Duration::from_mins(1);
 
-/// Maintains one watch per scope. Never returns. Dropping the future stops the watches.
-pub async fn run(client: Client, registry: Arc<WatchRegistry>, queue: Arc<WorkQueue>) {
-    let mut running: BTreeMap<WatchScope, AbortOnDropHandle<()>> = BTreeMap::new();
-    loop {
-        let needed: BTreeSet<WatchScope> = registry.all().into_iter().take(limits::max_watches()).collect();
-        running.retain(|scope, watch| needed.contains(scope) && !watch.is_finished());
-        for scope in needed {
-            running.entry(scope.clone()).or_insert_with(|| {
-                let watch = watch_scope(scope.api(&client), scope, Arc::clone(&queue));
-                AbortOnDropHandle::new(tokio::spawn(limits::hold_buffers(watch).in_current_span()))
-            });
+type Event = kube::Result<WatchEvent<PartialObjectMeta<DynamicObject>>>;
+
+/// The reason that a watch ended early.
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error(transparent)]
+    Request(#[from] kube::Error),
+    #[error("the API server closed the watch")]
+    Closed,
+    #[error("there are more than {MAX_SCOPE_OBJECTS} objects")]
+    TooMany,
+}
+
+/// Enqueues the assignments whose objects have changed.
+#[derive(Clone)]
+pub struct ObjectWatches {
+    pub client: Client,
+    pub registry: Arc<WatchRegistry>,
+    pub cache: Arc<AssignmentCache>,
+    pub queue: Arc<WorkQueue>,
+}
+
+impl ObjectWatches {
+    /// Maintains one watch per scope. Never returns. Dropping the future stops the watches.
+    pub async fn run(self) {
+        let mut running: BTreeMap<WatchScope, AbortOnDropHandle<()>> = BTreeMap::new();
+        let mut prunings = tokio::time::interval(PRUNE_INTERVAL);
+        loop {
+            tokio::select! {
+                () = self.registry.added() => {}
+                _ = prunings.tick() => self.registry.prune(),
+            }
+            let mut needed = self.registry.all();
+            running.retain(|scope, watch| !watch.is_finished() && needed.remove(scope));
+            for scope in needed {
+                if running.len() < limits::max_watches() {
+                    let watch = limits::hold_buffers(self.clone().keep_watching(scope.clone()));
+                    running.insert(scope, AbortOnDropHandle::new(tokio::spawn(watch.in_current_span())));
+                } else {
+                    self.enqueue(&scope, self.registry.mark_broken(&scope));
+                }
+            }
         }
-        registry.changed().await;
-        tokio::time::sleep(DEBOUNCE).await;
+    }
+
+    /// Opens one watch after another. While they fail, the rollouts of the scope are polled.
+    async fn keep_watching(self, scope: WatchScope) {
+        let mut backoff = Backoff::new(RETRY_DELAY.0, RETRY_DELAY.1);
+        let mut objects = 0;
+        loop {
+            match self.watch(&scope, choose_period(self.registry.count(), objects), GRACE).await {
+                Ok(count) => {
+                    objects = count;
+                    backoff.reset();
+                }
+                Err(error) => {
+                    let rollouts = self.registry.mark_broken(&scope);
+                    if !rollouts.is_empty() {
+                        tracing::warn!(?scope, error = with_causes(&error), "object watch failed; polling instead");
+                    }
+                    self.enqueue(&scope, rollouts);
+                    let delay = if matches!(error, Error::TooMany) { PERIOD_RANGE.1 } else { backoff.next(jitter()) };
+                    tokio::time::sleep(delay).await;
+                }
+            }
+        }
+    }
+
+    /// Watches a scope for up to `period`, and returns the number of its objects.
+    async fn watch(&self, scope: &WatchScope, period: Duration, grace: Duration) -> Result<usize, Error> {
+        self.registry.reopen(scope);
+        let api = scope.api(&self.client);
+        let parameters = WatchParams::default().timeout(u32::try_from(period.as_secs()).unwrap_or(u32::MAX));
+        let mut events = pin!(stream::once(api.watch(&parameters, "0")).try_flatten());
+        let mut objects = 0;
+        if let Ok(result) = timeout(grace, self.read_events(scope, &mut events, &mut objects)).await {
+            return result.and(Err(Error::Closed));
+        }
+        self.registry.mark_working(scope);
+        self.enqueue(scope, self.registry.unconfirmed(scope));
+        match timeout(period, self.read_events(scope, &mut events, &mut objects)).await {
+            Ok(Err(Error::TooMany)) => Err(Error::TooMany),
+            // The next watch shows whether an error lasts.
+            _ => Ok(objects),
+        }
+    }
+
+    /// Handles events until the watch ends, and counts the added objects.
+    async fn read_events(
+        &self,
+        scope: &WatchScope,
+        events: &mut (impl Stream<Item = Event> + Unpin),
+        objects: &mut usize,
+    ) -> Result<(), Error> {
+        while let Some(event) = events.next().await.transpose()? {
+            *objects += usize::from(matches!(event, WatchEvent::Added(_)));
+            let (object, version) = match &event {
+                _ if *objects > MAX_SCOPE_OBJECTS => return Err(Error::TooMany),
+                WatchEvent::Added(object) | WatchEvent::Modified(object) => (object, object.resource_version()),
+                WatchEvent::Deleted(object) => (object, None),
+                WatchEvent::Bookmark(_) => continue,
+                WatchEvent::Error(status) => return Err(kube::Error::Api(status.clone()).into()),
+            };
+            self.enqueue(scope, self.registry.observe(scope, &object.name_any(), version.as_deref()));
+        }
+        Ok(())
+    }
+
+    fn enqueue(&self, scope: &WatchScope, rollouts: impl IntoIterator<Item = Arc<str>>) {
+        for rollout in rollouts {
+            // An image rollout has only one workload, so there are no further events to wait for.
+            if scope.has_workloads() && self.cache.get(&rollout).is_some_and(|one| one.spec.workload.is_some()) {
+                self.queue.enqueue(&rollout);
+            } else {
+                self.queue.enqueue_debounced(&rollout);
+            }
+        }
     }
 }
 
-/// Watches the objects in one scope. It requests only metadata, and only for objects with the rollout label.
-async fn watch_scope(api: Api<PartialObjectMeta<DynamicObject>>, scope: WatchScope, queue: Arc<WorkQueue>) {
-    let config =
-        watcher::Config::default().labels(ROLLOUT_LABEL).page_size(PAGE_SIZE).timeout(TARGET_WATCH_TIMEOUT_SECONDS);
-    let mut events = pin!(watcher(api, config).default_backoff());
-    while let Some(event) = events.next().await {
-        match event {
-            Ok(Event::Apply(object) | Event::InitApply(object) | Event::Delete(object)) => {
-                if let Some(rollout) = object.labels().get(ROLLOUT_LABEL).filter(|name| name.len() <= MAX_NAME_BYTES) {
-                    queue.enqueue_debounced(rollout);
-                }
-            }
-            Ok(Event::Init | Event::InitDone) => {}
-            Err(error) => tracing::warn!(?scope, error = with_causes(&error), "object watch failed"),
-        }
+/// Returns how long a watch stays open, given the number of the member's scopes and of the objects in this one.
+fn choose_period(scopes: usize, objects: usize) -> Duration {
+    let scale = |unit: Duration, count| unit.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX));
+    scale(PERIOD_PER_SCOPE, scopes).max(scale(PERIOD_PER_OBJECT, objects)).clamp(PERIOD_RANGE.0, PERIOD_RANGE.1)
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::Body;
+    use serde_json::json;
+
+    use super::*;
+    use crate::cluster::resource;
+    use crate::cluster::watch_scopes::record_read;
+    use crate::controller::queue::Priority;
+    use crate::testing::fake_api_server::fake_api_server;
+
+    /// Runs one watch that shows these names and versions and then stays silent, after a reconcile has read `web` in
+    /// version 1. Returns whether the watch worked, and whether it enqueued the rollout.
+    async fn watch_once(status: u16, shown: Vec<(&'static str, &'static str)>) -> (bool, bool) {
+        let client = fake_api_server(move |request| {
+            assert!(request.is_metadata_only() && request.number("resourceVersion") == Some(0));
+            let lines = shown.clone().into_iter().map(|(name, version)| {
+                let object = json!({"metadata": {"name": name, "resourceVersion": version}});
+                Ok::<_, std::io::Error>(format!("{}\n", json!({"type": "ADDED", "object": object})))
+            });
+            let events = Body::from_stream(stream::iter(lines).chain(stream::pending()));
+            (status, if status == 200 { events } else { "{}".into() })
+        });
+        let watches =
+            ObjectWatches { client, registry: Arc::default(), cache: AssignmentCache::new().0, queue: Arc::default() };
+        let config_maps = resource("", "v1", "ConfigMap", "configmaps");
+        watches.registry.track("a", async { record_read(&config_maps, "shop", "web", Some("1")) }).await;
+        let scope = WatchScope::new(&config_maps, "shop");
+        let result = watches.watch(&scope, Duration::ZERO, Duration::from_secs(1)).await;
+        let next = timeout(Duration::from_secs(1), watches.queue.next(1, |_| Priority::Normal));
+        (result.is_ok(), next.await.is_ok())
+    }
+
+    #[tokio::test]
+    async fn rule_22_next_watch_reveals_a_missed_event() {
+        let (unchanged, changed, deleted, silent, forbidden) = tokio::join!(
+            watch_once(200, vec![("other", "7"), ("web", "1")]),
+            watch_once(200, vec![("web", "2")]),
+            watch_once(200, vec![("other", "7")]),
+            watch_once(200, vec![]),
+            watch_once(403, vec![]),
+        );
+        assert_eq!((unchanged, forbidden), ((true, false), (false, false)));
+        assert_eq!([changed, deleted, silent], [(true, true); 3]);
+    }
+
+    #[test]
+    fn rule_22_missed_event_is_noticed_within_five_minutes_on_any_member() {
+        // A silent watch ends one grace period late, and the next one gets another to show its objects.
+        assert!(choose_period(usize::MAX, usize::MAX) + 2 * GRACE <= Duration::from_secs(250));
+        let seconds = [(2, 3), (100, 3), (2, 300)].map(|(scopes, objects)| choose_period(scopes, objects).as_secs());
+        assert_eq!(seconds, [10, 200, 30]);
     }
 }

@@ -20,9 +20,10 @@
   resources: [jobs]
   verbs: [get, create, patch, delete]
 {{- end }}
+# A container can crash without any change to the status of its workload.
 - apiGroups: [""]
   resources: [pods]
-  verbs: [list]
+  verbs: [list, watch]
 # Pruning skips objects that pods or pod templates still reference. A pod canary is judged by its ReplicaSet.
 - apiGroups: [apps]
   resources: [replicasets, controllerrevisions]
