@@ -72,6 +72,21 @@ pub(crate) struct Contents {
     pub(crate) journal: BTreeSet<String>,
 }
 
+/// What a reader does with the keys that it has verified.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Keys {
+    Load,
+    /// The table in the [`Contents`] has only its header.
+    Discard,
+}
+
+/// The keys that a reader has seen.
+#[derive(Default)]
+struct KeyCursor {
+    count: u64,
+    last: String,
+}
+
 fn corrupt(detail: impl Into<String>) -> Error {
     Error::Corrupt { detail: detail.into() }
 }
@@ -141,6 +156,11 @@ pub(crate) fn save(dir: &Path, table: &Table) -> Result<SnapshotFile, Error> {
 /// Reads a snapshot file and verifies every block.
 pub(crate) fn load(path: &Path) -> Result<Table, Error> {
     Ok(read(&mut BufReader::new(File::open(path)?))?.table)
+}
+
+/// Verifies a snapshot file as [`load`] does, but holds only one block in memory. Returns its metadata.
+pub(crate) fn verify(path: &Path) -> Result<SnapshotMeta, Error> {
+    Ok(read_with(&mut BufReader::new(File::open(path)?), Keys::Discard, |_, _| Ok(()))?.table.meta())
 }
 
 /// Writes the table as a snapshot, or as a backup if `extras` is set.
@@ -220,14 +240,14 @@ fn write_block(output: &mut impl Write, block: Writer) -> Result<(), Error> {
 
 /// Reads a snapshot and verifies every block.
 pub(crate) fn read(input: &mut impl Read) -> Result<Contents, Error> {
-    read_with(input, |_, _| Ok(()))
+    read_with(input, Keys::Load, |_, _| Ok(()))
 }
 
 /// Extracts the journal files of a backup into a directory.
 pub(crate) fn extract_journal(backup: &Path, dir: &Path) -> Result<(), Error> {
     let mut created = BTreeSet::new();
     let mut input = BufReader::new(File::open(backup)?);
-    read_with(&mut input, |name, chunk| {
+    read_with(&mut input, Keys::Discard, |name, chunk| {
         let path = journal_file_path(dir, name);
         // Overwrite anything left by an interrupted attempt.
         let is_new = created.insert(path.clone());
@@ -244,6 +264,7 @@ pub(crate) fn extract_journal(backup: &Path, dir: &Path) -> Result<(), Error> {
 /// Reads a snapshot, verifies every block, and passes the journal file chunks to a callback in order.
 fn read_with(
     input: &mut impl Read,
+    keys: Keys,
     mut on_journal_chunk: impl FnMut(&str, &[u8]) -> io::Result<()>,
 ) -> Result<Contents, Error> {
     let mut magic = [0; MAGIC.len()];
@@ -252,12 +273,13 @@ fn read_with(
         return Err(corrupt("invalid magic number"));
     }
     let mut table = read_header(read_block(input)?)?;
+    let mut cursor = KeyCursor::default();
     let mut origin = None;
     let mut journal = BTreeSet::new();
     loop {
         let mut block = Reader::new(read_block(input)?);
         match block.u8("block kind")? {
-            KEYS => read_keys(block, &mut table)?,
+            KEYS => read_keys(block, &mut cursor, (keys == Keys::Load).then_some(&mut table))?,
             ORIGIN => origin = Some(read_origin(block)?),
             JOURNAL => {
                 let name = block.string("file", MAX_NAME_BYTES)?;
@@ -271,7 +293,7 @@ fn read_with(
             END => {
                 let count = block.u64("key count")?;
                 block.finish()?;
-                let found = table.len() as u64;
+                let found = cursor.count;
                 if count != found {
                     return Err(corrupt(format!("found {found} keys, expected {count}")));
                 }
@@ -314,13 +336,21 @@ fn read_origin(mut block: Reader) -> Result<Origin, Error> {
     Ok(Origin { cluster, replica, taken_seconds })
 }
 
-fn read_keys(mut block: Reader, table: &mut Table) -> Result<(), Error> {
+fn read_keys(mut block: Reader, cursor: &mut KeyCursor, mut table: Option<&mut Table>) -> Result<(), Error> {
     while block.remaining() > 0 {
         let key = block.string("key", MAX_KEY_BYTES)?;
         let revision = block.u64("revision")?;
-        // Copy the value, because a slice would keep the whole block in memory.
-        let value = Bytes::copy_from_slice(&block.bytes("value", MAX_TXN_BYTES)?);
-        table.load(KeyValue { key, value, revision });
+        let value = block.bytes("value", MAX_TXN_BYTES)?;
+        // A block that was written in place of another has a valid checksum, and may have as many keys.
+        if cursor.count > 0 && key <= cursor.last {
+            return Err(corrupt("keys are not in ascending order"));
+        }
+        cursor.count += 1;
+        cursor.last.clone_from(&key);
+        if let Some(table) = &mut table {
+            // Copy the value, because a slice would keep the whole block in memory.
+            table.load(KeyValue { key, value: Bytes::copy_from_slice(&value), revision });
+        }
     }
     Ok(())
 }
@@ -370,8 +400,32 @@ mod tests {
         for offset in 0..bytes.len() {
             let mut flipped = bytes.clone();
             flipped[offset] ^= 4;
-            assert!(read(&mut flipped.as_slice()).is_err(), "byte {offset}");
-            assert!(read(&mut &bytes[..offset]).is_err(), "truncated at {offset}");
+            for keys in [Keys::Load, Keys::Discard] {
+                assert!(read_with(&mut flipped.as_slice(), keys, |_, _| Ok(())).is_err(), "byte {offset}");
+                assert!(read_with(&mut &bytes[..offset], keys, |_, _| Ok(())).is_err(), "truncated at {offset}");
+            }
+        }
+    }
+
+    #[test]
+    fn verification_keeps_no_keys_and_detects_misplaced_blocks() {
+        let dir = tempfile::tempdir().unwrap();
+        let table = table(5000);
+        let path = save(dir.path(), &table).unwrap().path;
+        assert_eq!(verify(&path).unwrap(), table.meta());
+        let bytes = fs::read(&path).unwrap();
+        assert!(read_with(&mut bytes.as_slice(), Keys::Discard, |_, _| Ok(())).unwrap().table.is_empty());
+
+        let mut rest = &bytes[MAGIC.len()..];
+        let [first, second, third] = [(); 3].map(|()| {
+            read_block(&mut rest).unwrap();
+            bytes.len() - rest.len()
+        });
+        let repeated = [&bytes[..second], &bytes[first..second], &bytes[third..]].concat();
+        let missing = [&bytes[..second], &bytes[third..]].concat();
+        for damaged in [repeated, missing] {
+            fs::write(&path, damaged).unwrap();
+            assert!(matches!(verify(&path), Err(Error::Corrupt { .. })));
         }
     }
 

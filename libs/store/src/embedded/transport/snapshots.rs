@@ -58,7 +58,7 @@ pub(crate) async fn send(shared: &ReplicaState, snapshot_request: SnapshotReques
     let newest = newest.filter(|file| file.position.index >= index).ok_or(Error::Missing { index })?;
     let path = newest.path.clone();
     // Verify the file before sending, so that corruption is reported on this replica.
-    let meta = tokio::task::spawn_blocking(move || snapshot::load(&path).map(|table| table.meta())).await??;
+    let meta = tokio::task::spawn_blocking(move || snapshot::verify(&path)).await??;
     let file = tokio::fs::File::open(&newest.path).await?;
     let mut header = Vec::new();
     frames::push(&mut header, &SnapshotMessage::encode(snapshot_request.term, &meta));
@@ -158,14 +158,14 @@ async fn download(
         }
     }
     file.sync_all().await.map_err(internal_error)?;
-    let table = verify(path.to_owned()).await?;
+    let table = load(path.to_owned()).await?;
     if table.meta() != *message.meta() {
         return Err(Rejection::bad_request("snapshot does not match its header"));
     }
     Ok((message, table))
 }
 
-async fn verify(path: PathBuf) -> Result<Table, Rejection> {
+async fn load(path: PathBuf) -> Result<Table, Rejection> {
     let loaded = tokio::task::spawn_blocking(move || snapshot::load(&path)).await;
     let loaded = loaded.map_err(Rejection::bad_request)?;
     loaded.map_err(Rejection::bad_request)
