@@ -18,7 +18,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mtls::{Identity, Role};
+use mtls::{Dialer, Identity, Role};
 use reqwest::Url;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
@@ -82,6 +82,7 @@ pub async fn run(settings: RemoteAgentSettings, stop: CancellationToken) -> Resu
     let hub_kube_client = cluster::create_client(settings.hub_kubeconfig.as_deref()).await?;
     let identity = identity::init(settings.tls_dir.as_deref(), Role::RemoteAgent, &settings.common.process_name)?;
     let http_client = mtls::remote_agent_client(&identity, settings.proxy.as_deref())?;
+    let dialer = Dialer::new(http_client, settings.hub_urls.len());
     let operations = listen(settings.operations_address).await?;
     let metrics = Arc::<Metrics>::default();
     let health = Arc::<HealthTracker>::default();
@@ -109,14 +110,8 @@ pub async fn run(settings: RemoteAgentSettings, stop: CancellationToken) -> Resu
     if let Some(dir) = &dir {
         tasks.spawn(Arc::clone(dir).watch(hub_kube_client.clone(), Arc::clone(&changes)));
     }
-    let context = Arc::new(connection::RemoteAgentContext {
-        settings,
-        hub_kube_client,
-        http_client,
-        identity,
-        metrics,
-        problems,
-    });
+    let context =
+        Arc::new(connection::RemoteAgentContext { settings, hub_kube_client, dialer, identity, metrics, problems });
     let mut managed_members: BTreeMap<String, ManagedMember> = BTreeMap::new();
     let work = async {
         loop {

@@ -1,11 +1,13 @@
 //! Communication with the hub's controller: assignments arrive over the stream or the webhook, and reports leave
 //! through the outbox.
 //!
-//! [`HubClient`] posts to the controller replica that the stream is connected to, and fails over to the others. It
-//! never contacts the hub's API server.
+//! [`HubClient`] posts to the controller replica that the stream is connected to, and fails over to the others. All
+//! requests share one [`Dialer`], so the agent makes one connection attempt at a time. It never contacts the hub's API server.
 
 pub mod accept;
 pub mod admission;
+#[cfg(test)]
+mod connection_test;
 pub mod heartbeat;
 pub mod identity;
 mod inbox;
@@ -23,9 +25,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crds::{BundleRequest, ManifestBundle};
+use mtls::{Dialer, SendError};
 use reqwest::{Client, StatusCode, Url};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+
+use self::link::{LinkGuard, StreamLink};
 
 /// The timeout of one request to one replica. The response to a report is sent once a quorum has persisted it.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -43,7 +48,7 @@ pub enum Error {
         /// The URL of the request.
         url: Url,
         /// The underlying error.
-        source: reqwest::Error,
+        source: SendError,
     },
     /// The replica returned an error status.
     #[error("'{url}' returned {status}: {reason}")]
@@ -64,7 +69,7 @@ impl Error {
     /// Returns true if the hub may have processed the request despite the error.
     pub fn may_have_taken_effect(&self) -> bool {
         match self {
-            Self::Unreachable { source, .. } => !source.is_connect(),
+            Self::Unreachable { source, .. } => source.may_have_been_sent(),
             Self::Status { .. } => !self.is_rejection(),
             Self::NoUrls => false,
         }
@@ -89,14 +94,14 @@ impl Error {
 /// A client for the hub's controller replicas.
 #[derive(Debug)]
 pub struct HubClient {
-    http_client: Client,
+    dialer: Dialer,
     urls: Vec<Url>,
     preferred_index: AtomicUsize,
     /// The value of [`crds::BINDING_HEADER`].
     binding: parking_lot::Mutex<String>,
     /// Notified when the hub does not accept that binding.
     binding_refused: tokio::sync::Notify,
-    link: link::StreamLink,
+    link: StreamLink,
     /// The member's own identity. `None` for a remote agent.
     identity: Option<Arc<mtls::Identity>>,
 }
@@ -104,13 +109,18 @@ pub struct HubClient {
 impl HubClient {
     /// Creates a client for the replicas at the given base URLs. `http_client` presents the client certificate.
     pub fn new(http_client: Client, urls: Vec<Url>) -> Self {
+        Self::with_dialer(Dialer::new(http_client, urls.len()), urls)
+    }
+
+    /// Creates a client that shares its connections with the other users of `dialer`.
+    pub fn with_dialer(dialer: Dialer, urls: Vec<Url>) -> Self {
         Self {
-            http_client,
+            dialer,
             urls,
             preferred_index: AtomicUsize::new(0),
             binding: parking_lot::Mutex::default(),
             binding_refused: tokio::sync::Notify::new(),
-            link: link::StreamLink::default(),
+            link: StreamLink::default(),
             identity: None,
         }
     }
@@ -140,18 +150,23 @@ impl HubClient {
     pub async fn request<T: Serialize + Sync, R: DeserializeOwned>(&self, path: &str, body: &T) -> Result<R, Error> {
         let response = self.send(path, body, REQUEST_TIMEOUT).await?;
         let url = response.url().clone();
-        response.json().await.map_err(|source| Error::Unreachable { url, source })
+        response.json().await.map_err(|error| Error::Unreachable { url, source: error.into() })
     }
 
     /// Fetches the bytes of a bundle. Stops reading once they exceed the limit for a bundle.
     pub async fn fetch_bundle(&self, request: &BundleRequest) -> Result<Vec<u8>, Error> {
-        let mut response = self.send("/v1/bundles", request, BUNDLE_TIMEOUT).await?;
+        let path = "/v1/bundles";
+        // A reconcile must not wait out an outage of the hub, because it may have a deadline to enforce.
+        if let Err(source) = self.dialer.check_reachable() {
+            return Err(Error::Unreachable { url: self.url(0, path).ok_or(Error::NoUrls)?, source });
+        }
+        let mut response = self.send(path, request, BUNDLE_TIMEOUT).await?;
         let mut bytes = Vec::new();
         while bytes.len() <= ManifestBundle::MAX_COMPRESSED_BYTES {
             match response.chunk().await {
                 Ok(Some(chunk)) => bytes.extend_from_slice(&chunk),
                 Ok(None) => break,
-                Err(source) => return Err(Error::Unreachable { url: response.url().clone(), source }),
+                Err(error) => return Err(Error::Unreachable { url: response.url().clone(), source: error.into() }),
             }
         }
         Ok(bytes)
@@ -164,7 +179,7 @@ impl HubClient {
         body: &T,
         timeout: Duration,
     ) -> Result<reqwest::Response, Error> {
-        let first = self.preferred_index.load(Ordering::Relaxed);
+        let first = self.dialer.next_replica(self.preferred_index.load(Ordering::Relaxed)).await;
         let mut failure = Error::NoUrls;
         for offset in 0..self.urls.len() {
             match self.post_to(first.wrapping_add(offset), path, body, timeout).await {
@@ -183,15 +198,22 @@ impl HubClient {
         timeout: Duration,
     ) -> Result<reqwest::Response, Error> {
         let url = self.url(index, path).ok_or(Error::NoUrls)?;
-        let sent = self
-            .with_binding(self.http_client.post(url.clone()))
-            .headers(telemetry::trace_headers())
-            .timeout(timeout)
-            .json(body)
-            .send()
-            .await;
+        let build = |client: &Client, limit| {
+            self.with_binding(client.post(url.clone())).headers(telemetry::trace_headers()).timeout(limit).json(body)
+        };
+        let sent = self.dialer.send(index, timeout, build).await;
         let response = sent.map_err(|source| Error::Unreachable { url: url.clone(), source })?;
         if response.status().is_success() { Ok(response) } else { Err(self.rejection(url, response).await) }
+    }
+
+    /// Opens the assignment stream of `member` to one replica, with the heartbeats of `link` as the request body.
+    async fn open_stream(&self, index: usize, member: &str, link: &LinkGuard<'_>) -> Result<reqwest::Response, Error> {
+        let mut url = self.url(index, "/v1/assignments").ok_or(Error::NoUrls)?;
+        url.query_pairs_mut().append_pair("member", member);
+        let build = |client: &Client, _| self.with_binding(client.post(url.clone())).body(link.attach());
+        let sent = self.dialer.send(index, REQUEST_TIMEOUT, build).await;
+        let response = sent.map_err(|source| Error::Unreachable { url: url.clone(), source })?;
+        if response.status() == StatusCode::OK { Ok(response) } else { Err(self.rejection(url, response).await) }
     }
 
     fn with_binding(&self, request: reqwest::RequestBuilder) -> reqwest::RequestBuilder {

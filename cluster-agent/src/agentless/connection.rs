@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kube::Client;
-use mtls::Identity;
+use mtls::{Dialer, Identity};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
@@ -33,8 +33,8 @@ pub(super) struct RemoteAgentContext {
     pub settings: RemoteAgentSettings,
     /// The client for the hub's API server.
     pub hub_kube_client: Client,
-    /// The HTTP client for the controllers.
-    pub http_client: reqwest::Client,
+    /// The connections to the controllers.
+    pub dialer: Dialer,
     pub identity: Arc<Identity>,
     pub metrics: Arc<Metrics>,
     /// The failure to obtain the certificate, which blocks all members.
@@ -117,7 +117,7 @@ async fn manage_member(
             Err(reason) => return Some(reason),
         },
     };
-    let hub = HubClient::new(context.http_client.clone(), context.settings.hub_urls.clone());
+    let hub = HubClient::with_dialer(context.dialer.clone(), context.settings.hub_urls.clone());
     let member_context = controller::MemberContext {
         client: client.clone(),
         hub,

@@ -63,7 +63,14 @@ impl Admission {
     pub async fn wait(&self) -> Result<Binding, Error> {
         let mut backoff = Backoff::hub();
         loop {
-            let delay = match self.ask_hub(self.read_request().await?).await {
+            let request = self.read_request().await?;
+            // The next attempt to connect can take 20s, during which no deadline would be enforced.
+            if self.hub.dialer.check_reachable().is_err()
+                && let Some(binding) = self.local_binding(&request.cluster_id).await
+            {
+                return Ok(binding);
+            }
+            let delay = match self.ask_hub(request).await {
                 Verdict::Bound(binding) => return Ok(binding),
                 Verdict::Refused => REFUSED_INTERVAL,
                 Verdict::Unknown(id) => match self.local_binding(&id).await {

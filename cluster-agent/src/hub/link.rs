@@ -28,14 +28,9 @@ struct OpenStream {
 pub(super) struct LinkGuard<'a>(&'a StreamLink);
 
 impl StreamLink {
-    /// Attaches a new stream and returns its request body.
-    pub fn attach(&self) -> (LinkGuard<'_>, reqwest::Body) {
-        let (heartbeats, mut receiver) = mpsc::channel(1);
-        *self.0.lock() = Some(OpenStream { heartbeats, unacknowledged: None, confirmed_at: None });
-        let body = futures::stream::poll_fn(move |context| {
-            receiver.poll_recv(context).map(|heartbeat| heartbeat.map(|()| Ok::<_, Infallible>("\n")))
-        });
-        (LinkGuard(self), reqwest::Body::wrap_stream(body))
+    /// Returns the end for a new stream.
+    pub fn guard(&self) -> LinkGuard<'_> {
+        LinkGuard(self)
     }
 
     /// Sends a heartbeat on the stream. Returns true if the hub acknowledged it in time.
@@ -57,6 +52,15 @@ impl StreamLink {
 }
 
 impl LinkGuard<'_> {
+    /// Returns the request body of the stream, which replaces that of an earlier try.
+    pub fn attach(&self) -> reqwest::Body {
+        let (heartbeats, mut receiver) = mpsc::channel(1);
+        *self.0.0.lock() = Some(OpenStream { heartbeats, unacknowledged: None, confirmed_at: None });
+        reqwest::Body::wrap_stream(futures::stream::poll_fn(move |context| {
+            receiver.poll_recv(context).map(|heartbeat| heartbeat.map(|()| Ok::<_, Infallible>("\n")))
+        }))
+    }
+
     pub fn record_ack(&self) {
         if let Some(waiting) = self.0.0.lock().as_mut().and_then(|open| open.unacknowledged.take()) {
             // The heartbeat may have timed out.
@@ -85,18 +89,21 @@ mod tests {
     async fn only_an_acknowledged_heartbeat_counts() {
         let link = StreamLink::default();
         assert!(!link.send_heartbeat().await, "no stream");
-        let (guard, _body) = link.attach();
+        let guard = link.guard();
+        let _body = guard.attach();
         assert!(!link.send_heartbeat().await, "no acknowledgment");
         assert!(!futures::join!(link.send_heartbeat(), async { guard.record_ack() }).0, "late acknowledgment");
         drop(guard);
-        let (guard, _body) = link.attach();
+        let guard = link.guard();
+        let _body = guard.attach();
         assert!(futures::join!(link.send_heartbeat(), async { guard.record_ack() }).0);
     }
 
     #[tokio::test]
     async fn confirmation_expires_and_ends_with_the_stream() {
         let link = StreamLink::default();
-        let (guard, _body) = link.attach();
+        let guard = link.guard();
+        let _body = guard.attach();
         guard.record_confirmation();
         assert!(link.is_confirmed());
         link.0.lock().as_mut().unwrap().confirmed_at = Instant::now().checked_sub(CONFIRMATION_TTL);

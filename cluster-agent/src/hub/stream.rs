@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use crds::{AssignmentEvent, ProblemReason, Report, ReportOutcome, RolloutAssignment};
 use k8s_openapi::jiff::Timestamp;
 use parking_lot::Mutex;
-use reqwest::{Body, Response, StatusCode};
+use reqwest::Response;
 use tokio::sync::Notify;
 
 use super::inbox::{Inbox, Work};
@@ -16,7 +16,7 @@ use super::link::LinkGuard;
 use super::outbox::Outbox;
 use super::progress::{IntakeResult, StreamProgress};
 use super::resync::Resync;
-use super::{HubClient, REQUEST_TIMEOUT, upload};
+use super::{HubClient, upload};
 use crate::cluster::assignment_cache::{AssignmentCache, current_status};
 use crate::common::backoff::{self, Backoff, jitter};
 use crate::common::logging::with_causes;
@@ -38,8 +38,6 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 enum Error {
     #[error(transparent)]
     Hub(#[from] super::Error),
-    #[error("hub did not respond within {}s", REQUEST_TIMEOUT.as_secs())]
-    Timeout,
     #[error("failed to read the stream")]
     Read(#[from] reqwest::Error),
     #[error("hub closed the stream")]
@@ -99,6 +97,7 @@ impl AssignmentStream {
         let mut index = backoff::random_index(self.hub.urls().len());
         let mut backoff = Backoff::hub();
         loop {
+            index = self.hub.dialer.next_replica(index).await;
             let Err(error) = self.consume(index, &mut backoff).await;
             tracing::warn!(error = with_causes(&error), "assignment stream ended; reconnecting");
             if matches!(error, Error::Accept(_) | Error::Malformed(_) | Error::TooLong(_)) {
@@ -112,8 +111,8 @@ impl AssignmentStream {
     async fn consume(&self, index: usize, backoff: &mut Backoff) -> Result<Infallible, Error> {
         // Call this before the hub reads, because the list satisfies only earlier requests.
         self.resync.list_started();
-        let (link, heartbeats) = self.hub.link.attach();
-        let response = self.open(index, heartbeats).await?;
+        let link = self.hub.link.guard();
+        let response = self.hub.open_stream(index, &self.member, &link).await?;
         self.hub.prefer_replica(index);
         let _open = GaugeGuard::new(&self.metrics.stream_connected);
         tracing::info!(url = %response.url(), "assignment stream opened");
@@ -190,20 +189,6 @@ impl AssignmentStream {
                     upload::upload_assignments(&self.member, &self.hub, &self.acceptor, &self.problems).await;
                 }
             }
-        }
-    }
-
-    async fn open(&self, index: usize, heartbeats: Body) -> Result<Response, Error> {
-        let mut url = self.hub.url(index, "/v1/assignments").ok_or(super::Error::NoUrls)?;
-        url.query_pairs_mut().append_pair("member", &self.member);
-        let request = self.hub.with_binding(self.hub.http_client.post(url.clone())).body(heartbeats);
-        let sent = tokio::time::timeout(REQUEST_TIMEOUT, request.send()).await;
-        let response = sent.map_err(|_| Error::Timeout)?;
-        let response = response.map_err(|source| super::Error::Unreachable { url: url.clone(), source })?;
-        if response.status() == StatusCode::OK {
-            Ok(response)
-        } else {
-            Err(self.hub.rejection(url, response).await.into())
         }
     }
 

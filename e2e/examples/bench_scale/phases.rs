@@ -123,17 +123,43 @@ fn print_latencies(load: &str, samples: &[[Duration; 2]]) {
 pub async fn restart(fleet: &Fleet) -> Result<()> {
     let (probe, playground) = ("probe-restart", &fleet.playground);
     prepare_probe(fleet, probe).await?;
+    let fakes = Meter::start(|| vec![std::process::id()]);
     let (meter, killed_at, controllers) = (fleet.meter(), Instant::now(), playground.controllers());
     try_join_all(controllers.iter().map(|(id, _)| playground.kill_part(id))).await?;
-    fleet.waiting_for.replace("the replicas to be ready".to_owned());
-    try_join_all(controllers.iter().map(|(id, _)| playground.start_part(id))).await?;
-    print_row("restart: ready", meter.read());
-    print_row("restart: next decision", time_next_decision(fleet, probe, killed_at).await?);
-    fleet.wait_until_connected().await;
-    print_row("restart: all members connected", meter.read());
+    let members = fleet.arguments.members.get();
+    fleet.wait_for_count("a fake to disconnect", 1, || members.saturating_sub(fleet.ledger().connected())).await;
+    let start = async {
+        fleet.waiting_for.replace("the replicas to be ready".to_owned());
+        try_join_all(controllers.iter().map(|(id, _)| playground.start_part(id))).await?;
+        print_row("restart: ready", meter.read());
+        print_row("restart: next decision", time_next_decision(fleet, probe, killed_at).await?);
+        anyhow::Ok(())
+    };
+    let reconnect = async {
+        fleet.wait_for_count("fakes to connect", members.div_ceil(2), || fleet.ledger().connected()).await;
+        print_row("restart: half of the members connected", meter.read());
+        fleet.wait_until_connected().await;
+        print_row("restart: all members connected", meter.read());
+        print_row("  fakes", fakes.read());
+        Ok(())
+    };
+    try_join(start, reconnect).await?;
+    print_row("restart: evicted connections", count_evictions(fleet).await?);
     fleet.settle().await;
     print_row("restart: settled", meter.read());
     Ok(())
+}
+
+/// Returns how many connections of agents the replicas have evicted since they started. Nearly all are handshakes.
+async fn count_evictions(fleet: &Fleet) -> Result<u64> {
+    let series = r#"clusterrollout_controller_rejected_total{listener="agents",reason="evicted"} "#;
+    let mut total = 0;
+    for (id, _) in fleet.playground.controllers() {
+        let metrics = fleet.playground.metrics(&id).await?;
+        let count = metrics.lines().find_map(|line| line.strip_prefix(series));
+        total += count.context("the controller does not count evictions")?.parse::<u64>()?;
+    }
+    Ok(total)
 }
 
 /// Kills the leader of a quiet fleet, and the next leader a third of the way through a rollout of all services.

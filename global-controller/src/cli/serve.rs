@@ -367,8 +367,9 @@ impl Listeners {
         let bind = |listener, address| async move {
             TcpListener::bind(address).await.map_err(|source| Error::Listen { listener, address, source })
         };
+        let address = config.listen.agents;
         Ok(Self {
-            agents: bind("agent", config.listen.agents).await?,
+            agents: mtls::listen(address).map_err(|source| Error::Listen { listener: "agent", address, source })?,
             dashboard: bind("dashboard", config.listen.dashboard).await?,
             exposed: match config.listen.exposed {
                 Some(address) => Some(bind("dashboard", address).await?),

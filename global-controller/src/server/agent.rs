@@ -136,8 +136,10 @@ async fn authorize_peer(
     request: Request,
     next: Next,
 ) -> Result<Response, ApiError> {
-    if let Err(rejection) = member::check_certificate(&hub_cache, &mirror, &peer) {
-        return Ok((Extension(CloseConnection), rejection).into_response());
+    match member::check_certificate(&hub_cache, &mirror, &peer) {
+        Err(rejection @ ApiError::Forbidden(_)) => return Ok((Extension(CloseConnection), rejection).into_response()),
+        // A replica that is starting keeps the connection. Otherwise the fleet would repeat its handshakes until it is ready.
+        result => result?,
     }
     let path = request.uri().path();
     if peer.role != Role::Replica && REPLICA_ONLY_PATHS.iter().any(|prefix| path.starts_with(prefix)) {

@@ -11,11 +11,10 @@ use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 
 use crate::credentials::{Error, TrustAnchors, alpn_protocols, provider};
+use crate::dialer::{CONNECT_TIMEOUT, Dialer};
 use crate::serve::MAX_REMOTE_AGENT_STREAMS;
 use crate::{Identity, Peer, Role};
 
-/// Timeout for connecting. A handshake takes two round trips, which is under a second even between continents.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval and timeout of HTTP/2 pings. They detect a dead peer within seconds instead of TCP's 15 minutes.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 /// Idle time before an agent pings. It exceeds the heartbeat interval, so an agent that gets acknowledgments never pings.
@@ -28,10 +27,10 @@ pub fn client(identity: &Arc<Identity>, server_role: Role) -> Result<reqwest::Cl
     Ok(with_certificate(identity, ExpectedServer::any(server_role), None)?.build()?)
 }
 
-/// Creates a client for replicas, optionally through a proxy such as `http://proxy:3128`. The proxy uses CONNECT and
-/// sees only the destination.
+/// Creates an agent's client for a [`Dialer`], optionally through a proxy such as `http://proxy:3128`. The proxy uses
+/// CONNECT and sees only the destination.
 pub fn client_with_proxy(identity: &Arc<Identity>, proxy: Option<&str>) -> Result<reqwest::Client, Error> {
-    let builder = with_certificate(identity, ExpectedServer::any(Role::Replica), proxy)?;
+    let builder = Dialer::configure(with_certificate(identity, ExpectedServer::any(Role::Replica), proxy)?);
     // The pool counts a connection that carries only the stream as idle, and would open a second one for the next report.
     Ok(builder.pool_idle_timeout(None).http2_keep_alive_interval(AGENT_PING_INTERVAL).build()?)
 }
@@ -40,7 +39,7 @@ pub fn client_with_proxy(identity: &Arc<Identity>, proxy: Option<&str>) -> Resul
 ///
 /// The connection window is the sum of all stream windows, so one unread stream cannot block the others.
 pub fn remote_agent_client(identity: &Arc<Identity>, proxy: Option<&str>) -> Result<reqwest::Client, Error> {
-    let builder = with_certificate(identity, ExpectedServer::any(Role::Replica), proxy)?;
+    let builder = Dialer::configure(with_certificate(identity, ExpectedServer::any(Role::Replica), proxy)?);
     let builder = builder.http2_initial_stream_window_size(REMOTE_AGENT_STREAM_WINDOW);
     Ok(builder.http2_initial_connection_window_size(REMOTE_AGENT_STREAM_WINDOW * MAX_REMOTE_AGENT_STREAMS).build()?)
 }

@@ -74,8 +74,8 @@ impl ConnectionLimiter {
 
     /// Creates a limiter that lets the older half of the connections finish. The caller must limit their duration.
     ///
-    /// After a restart, 10,000 agents open 5,000 connections per second. If each evicted the oldest of 512 handshakes, none
-    /// that takes over 0.1s would ever finish, and the retries would never end.
+    /// After a restart, 10,000 agents open 2,700 connections per second. If each evicted the oldest of 512 handshakes, none
+    /// that takes over 0.2s would ever finish, and the retries would never end.
     pub fn for_handshakes(max_connections: usize) -> Arc<Self> {
         Arc::new(Self { max_connections, choose_victim: SlotTable::find_median, table: Mutex::default() })
     }

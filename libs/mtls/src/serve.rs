@@ -26,7 +26,7 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, ServerConfig, SignatureScheme};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -56,6 +56,9 @@ const AGENT_PING_INTERVAL: Duration = Duration::from_secs(16);
 const REMOTE_AGENT_WINDOW_BYTES: u32 = 1_024 * MAX_REMOTE_AGENT_STREAMS;
 /// Maximum unsent data per response to an agent. A rollback cannot overtake this data.
 const AGENT_SEND_BUFFER_BYTES: usize = 32 * 1024;
+/// Maximum number of connections that wait to be accepted, which is Linux's default for `net.core.somaxconn`. All agents
+/// reconnect at once after a restart, and each dropped SYN costs a second.
+const LISTEN_BACKLOG: u32 = 4_096;
 /// Maximum number of concurrent handshakes. Each normally takes milliseconds.
 const MAX_PENDING_HANDSHAKES: usize = 512;
 /// Maximum number of unauthenticated connections in total, and the lifetime of each, which is enough for one request.
@@ -98,6 +101,15 @@ impl ClientLimits {
             None => Self { connections: MAX_ANONYMOUS_CONNECTIONS, streams: 4, bodies: Some(BodyLimits::ANONYMOUS) },
         }
     }
+}
+
+/// Binds a listener whose backlog fits a reconnecting fleet.
+pub fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    // The connections of the previous process may still be in TIME_WAIT.
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(LISTEN_BACKLOG)
 }
 
 /// Serves until `shutdown` is canceled. Adds the client's [`Peer`] to each request's extensions, and rejects clients

@@ -1,4 +1,5 @@
-//! The agent protocol of a fake. Requests, intervals and retries match those of `cluster-agent/src/hub`.
+//! The agent protocol of a fake. Requests, intervals and retries match those of `cluster-agent/src/hub`, and both connect
+//! through a [`Dialer`].
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -12,6 +13,7 @@ use crds::{
     AGENT_API_LEVEL, AgentInfo, AssignmentEvent, BINDING_HEADER, BindRequest, Binding, BundleRequest, Heartbeat,
     Heartbeats, Manifest, ManifestBundle, RegisterRequest, Reports, RolloutAssignmentSpec, short_sha256,
 };
+use mtls::Dialer;
 use parking_lot::Mutex;
 use reqwest::{Body, Client, RequestBuilder, Response};
 use serde::Serialize;
@@ -37,7 +39,7 @@ pub(super) struct FakeAgent {
     member: String,
     cluster: Mutex<FakeCluster>,
     behaviors: watch::Receiver<Behaviors>,
-    client: Client,
+    dialer: Dialer,
     /// Base URLs of the replicas' agent listeners.
     urls: Arc<[String]>,
     /// Index of the replica that is tried first, modulo their number.
@@ -62,12 +64,13 @@ impl FakeAgent {
         replica: usize,
         behaviors: watch::Receiver<Behaviors>,
     ) -> Result<Self> {
-        let builder = Client::builder()
+        let builder = Dialer::configure(Client::builder())
             .pool_idle_timeout(None)
             .http2_keep_alive_interval(PING_INTERVAL)
             .http2_keep_alive_timeout(PING_TIMEOUT);
+        let client = ca.client_from(builder, &ca.issue(MEMBER_ORGANIZATION, &cluster.member)?)?;
         Ok(Self {
-            client: ca.client_from(builder, &ca.issue(MEMBER_ORGANIZATION, &cluster.member)?)?,
+            dialer: Dialer::new(client, urls.len()),
             member: cluster.member.clone(),
             cluster: Mutex::new(cluster),
             behaviors,
@@ -128,22 +131,30 @@ impl FakeAgent {
 
     async fn keep_stream(&self) {
         let mut backoff = Backoff::default();
-        for replica in self.replica.load(Ordering::Relaxed)..usize::MAX {
+        let mut replica = self.replica.load(Ordering::Relaxed);
+        loop {
+            replica = self.dialer.next_replica(replica).await;
             let result = self.read_stream(replica, &mut backoff).await;
             tracing::debug!(fake = self.member, ?result, "assignment stream ended");
+            replica += 1;
             backoff.wait().await;
         }
     }
 
     async fn read_stream(&self, replica: usize, backoff: &mut Backoff) -> Result<()> {
-        let (heartbeats, mut receiver) = mpsc::channel(1);
-        *self.heartbeats.lock() = Some(heartbeats.downgrade());
-        let body = futures::stream::poll_fn(move |context| {
-            receiver.poll_recv(context).map(|heartbeat| heartbeat.map(|()| Ok::<_, Infallible>("\n")))
-        });
-        let request =
-            self.request(replica, "/v1/assignments").body(Body::wrap_stream(body)).query(&[("member", &self.member)]);
-        let mut stream = timeout(REQUEST_TIMEOUT, request.send()).await??.error_for_status()?;
+        // Dropping the sender ends the request body.
+        let sender = Mutex::new(None);
+        let build = |client: &Client, _| {
+            let (heartbeats, mut receiver) = mpsc::channel(1);
+            *self.heartbeats.lock() = Some(heartbeats.downgrade());
+            *sender.lock() = Some(heartbeats);
+            let body = futures::stream::poll_fn(move |context| {
+                receiver.poll_recv(context).map(|heartbeat| heartbeat.map(|()| Ok::<_, Infallible>("\n")))
+            });
+            let request = self.request(client, replica, "/v1/assignments");
+            request.body(Body::wrap_stream(body)).query(&[("member", &self.member)])
+        };
+        let mut stream = Box::pin(self.dialer.send(replica, REQUEST_TIMEOUT, build)).await?.error_for_status()?;
         self.replica.store(replica, Ordering::Relaxed);
         let ledger = Arc::clone(&self.cluster.lock().ledger);
         let (mut buffer, mut connection) = (Vec::new(), None);
@@ -261,27 +272,33 @@ impl FakeAgent {
     }
 
     /// Posts to the stream's replica, then to the others, until one accepts or rejects the request.
-    async fn post(&self, path: &str, body: &(impl Serialize + Sync)) -> reqwest::Result<Response> {
-        let (first, mut offset) = (self.replica.load(Ordering::Relaxed), 0);
+    async fn post(&self, path: &str, body: &(impl Serialize + Sync)) -> Result<Response> {
+        let first = self.dialer.next_replica(self.replica.load(Ordering::Relaxed)).await;
+        let mut offset = 0;
         loop {
-            let request = self.request(first + offset, path).timeout(REQUEST_TIMEOUT).json(body);
-            match request.send().await.and_then(Response::error_for_status) {
+            match Box::pin(self.post_to(first + offset, path, body)).await {
                 Err(error) if !is_rejection(&error) && offset + 1 < self.urls.len() => offset += 1,
                 result => return result,
             }
         }
     }
 
-    fn request(&self, replica: usize, path: &str) -> RequestBuilder {
+    async fn post_to(&self, replica: usize, path: &str, body: &(impl Serialize + Sync)) -> Result<Response> {
+        let build = |client: &Client, limit| self.request(client, replica, path).timeout(limit).json(body);
+        Ok(self.dialer.send(replica, REQUEST_TIMEOUT, build).await?.error_for_status()?)
+    }
+
+    fn request(&self, client: &Client, replica: usize, path: &str) -> RequestBuilder {
         let url = format!("{}{path}", self.urls[replica % self.urls.len()]);
-        self.client.post(url).header(BINDING_HEADER, self.binding.lock().as_str())
+        client.post(url).header(BINDING_HEADER, self.binding.lock().as_str())
     }
 }
 
 /// Returns true if retrying the request unchanged would fail again.
-fn is_rejection(error: &reqwest::Error) -> bool {
+fn is_rejection(error: &anyhow::Error) -> bool {
     error
-        .status()
+        .downcast_ref()
+        .and_then(reqwest::Error::status)
         .is_some_and(|status| status.is_client_error() && ![408, 412, 421, 425, 429].contains(&status.as_u16()))
 }
 

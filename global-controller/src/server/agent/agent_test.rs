@@ -70,6 +70,17 @@ async fn only_replicas_reach_store_routes_and_rejections_are_counted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn starting_replica_keeps_the_connections_of_members() {
+    let replica = TestReplica::unsynced().await;
+    let routes = routes_for_peer(&replica, Peer { enrolled_at: 1, ..Peer::new(Role::Member, "m1") });
+    let request = axum::http::Request::post("/v1/heartbeats").body(axum::body::Body::empty()).unwrap();
+    let response = routes.oneshot(request).await.unwrap();
+    assert_eq!(response.status(), 503);
+    assert!(response.extensions().get::<CloseConnection>().is_none());
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn removed_member_is_disconnected_before_its_body_is_read() {
     let replica = TestReplica::with_records(Vec::new()).await;
     let routes = routes_for_peer(&replica, Peer::new(Role::Member, "m1"));
